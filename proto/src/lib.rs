@@ -19,4 +19,5 @@ pub mod well_known {
 pub use prost::Message;
 
 pub mod convert;
+pub mod file;
 pub mod tls;

@@ -34,9 +34,15 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("weft-shim", &[]),
+    ("weft-client", &["weft-proto", "weft-model", "weft-image", "weft-template"]),
     (
         "weft",
+        &["weft-client", "weft-daemon", "weft-proto", "weft-image", "weft-overlay", "weft-worker"],
+    ),
+    (
+        "weft-daemon",
         &[
+            "weft-client",
             "weft-proto",
             "weft-model",
             "weft-ipam",
@@ -250,9 +256,7 @@ fn each_source(mut look: impl FnMut(&str, usize, &str)) {
 /// Returns the source files of all crates, relative to the root.
 fn sources() -> Vec<String> {
     let mut found = Vec::new();
-    for top in ["ipam", "model", "proto", "manager", "worker", "overlay", "dns", "cli", "tests"] {
-        walk(&root().join(top), &mut found);
-    }
+    walk(&root(), &mut found);
     found.sort();
     found
 }

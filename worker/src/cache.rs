@@ -8,9 +8,8 @@ use std::{
 };
 
 use weft_model::Assignments;
+use weft_proto::file;
 use weft_proto::tls::Cipher;
-
-use crate::file;
 
 /// Name of the file. A new version is written to a second file and renamed, so that a crash leaves
 /// either the old or the new one.

@@ -21,7 +21,6 @@ pub mod desired;
 pub mod doctor;
 pub mod facts;
 pub mod failpoint;
-pub mod file;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod health;

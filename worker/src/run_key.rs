@@ -11,12 +11,11 @@ use std::{
     sync::Arc,
 };
 
+use weft_proto::file;
 use weft_proto::tls::{
     Cipher,
     seal::{draw, key_of_text, key_text},
 };
-
-use crate::file;
 
 const FILE: &str = "state.key";
 

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use weft_model::AttachmentId;
 
 use super::netns::{Identity, WayOut};
-use crate::file;
+use weft_proto::file;
 
 /// File with all attachments. A new version is written to a second file and renamed.
 const FILE: &str = "attachments.json";

@@ -10,7 +10,7 @@ use super::cgroup::Applied;
 use super::layout::Layout;
 use super::rootfs::Layer;
 use super::{ContainerConfig, Error};
-use crate::file;
+use weft_proto::file;
 
 mod upgrade;
 

@@ -15,7 +15,9 @@ use weft_model::{
 };
 
 use super::Defaults;
-use crate::{desired::AssignmentIndex, file, host_network, resolv_conf::HostConf};
+use weft_proto::file;
+
+use crate::{desired::AssignmentIndex, host_network, resolv_conf::HostConf};
 
 /// Contents of two of the files. The third, hostname, never changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,7 +19,9 @@ use serde::{Deserialize, Serialize};
 use weft_model::{State, command::Proposal};
 
 use self::copy::Copy;
-use crate::{failpoint, file};
+use weft_proto::file;
+
+use crate::failpoint;
 
 /// Name of the file. A new version is written to a second file and renamed.
 const FILE: &str = "log";

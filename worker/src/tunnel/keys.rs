@@ -10,9 +10,8 @@ use std::{
 
 use rand::{TryRng as _, rngs::SysRng};
 use weft_overlay::wire::Key;
+use weft_proto::file;
 use weft_proto::tls::Cipher;
-
-use crate::file;
 
 /// Directory below the state directory.
 const DIRECTORY: &str = "wireguard";

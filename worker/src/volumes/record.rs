@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use super::{Error, Volume, failed};
-use crate::file;
+use weft_proto::file;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Record {

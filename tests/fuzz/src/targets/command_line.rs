@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use weft::{
-    args::values::{self, mount, run},
-    daemon::settings::check_text,
-};
+use weft_client::args::values::{self, mount, run};
+use weft_daemon::settings::check_text;
 use weft_template::{MAX_OUTPUT, Template};
 
 /// Values of command-line flags.

@@ -6,8 +6,7 @@ use std::{
     io::{self, Write as _},
     path::{Path, PathBuf},
 };
-
-use crate::file;
+use weft_proto::file;
 
 #[derive(Debug)]
 pub(super) struct Copy {

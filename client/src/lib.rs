@@ -1,4 +1,4 @@
-//! The `weft` binary: the command line, which is a plain API client, and the daemon.
+//! The command line, which is a plain client of the gRPC API.
 //!
 //! Reading order: [`args`] defines the command line, [`commands`] implements the commands with
 //! [`client`], [`docker`] converts objects to Docker's formats, and [`output`] prints them.
@@ -8,12 +8,9 @@
 pub mod args;
 pub mod client;
 pub mod commands;
-pub mod daemon;
 pub mod docker;
 pub mod error;
 pub mod output;
 pub mod protobuf;
 pub mod run;
 pub mod text_file;
-
-pub use run::main;

@@ -116,7 +116,7 @@ async fn backup(
     let special = std::fs::metadata(&args.file).is_ok_and(|found| !found.is_file());
     let written = match special {
         true => std::fs::write(&args.file, &file),
-        false => weft_worker::file::replace(&args.file, &file),
+        false => weft_proto::file::replace(&args.file, &file),
     };
     written.map_err(|source| CliError::Io { what: args.file.display().to_string(), source })?;
     let about = match seal::is_sealed(&file) {

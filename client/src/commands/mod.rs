@@ -24,7 +24,6 @@ pub mod network;
 pub mod node;
 pub mod prune;
 pub mod reach;
-pub mod reset;
 pub mod run;
 pub mod run_spec;
 pub mod selection;

@@ -31,7 +31,7 @@ fn ids() -> String {
 /// Returns the spec created by a `run` command line.
 async fn asked(line: &str) -> RunSpec {
     let daemon = Daemon::start();
-    let words = weft::args::values::words(line).unwrap().0;
+    let words = weft_client::args::values::words(line).unwrap().0;
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let found = daemon.run(&words).await;
     assert_eq!(found.code, 0, "{line}: {}", found.err);
@@ -275,7 +275,7 @@ async fn conflicting_flags() {
     ];
     for (line, wanted) in cases {
         let daemon = Daemon::start();
-        let words = weft::args::values::words(line).unwrap().0;
+        let words = weft_client::args::values::words(line).unwrap().0;
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let found = daemon.run(&words).await;
         assert_eq!(found.code, 125, "{line}: {}", found.err);

@@ -13,11 +13,11 @@ use std::{
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use weft_model::{ClusterId, NodeId, object::SecretKey, spec::Role};
+use weft_proto::file;
 use weft_proto::tls::{
     Cipher, Identity,
     store::{self, StoreError},
 };
-use weft_worker::file;
 
 use super::datakeys::{DataKeys, KeysError};
 

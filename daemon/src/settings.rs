@@ -18,7 +18,7 @@ use weft_worker::{
     tunnel::WireguardConfig,
 };
 
-use crate::{
+use weft_client::{
     args::{
         DaemonArgs,
         daemon::{DEFAULT_CONFIG, LogFormat, NetworkDefaults, WireguardKind},
@@ -181,7 +181,9 @@ impl Settings {
     /// # Errors
     /// If the log filter is invalid.
     pub fn start_log(&self) -> anyhow::Result<()> {
-        let filter = EnvFilter::try_new(log_filter(&self.log_level))
+        // Filters written for 0.1.0 name this crate `weft::daemon`.
+        let level = self.log_level.replace("weft::daemon", "weft_daemon");
+        let filter = EnvFilter::try_new(log_filter(&level))
             .with_context(|| format!("log level {:?}", self.log_level))?;
         let log = tracing_subscriber::fmt()
             .with_env_filter(filter)
@@ -422,7 +424,7 @@ mod tests {
     use super::*;
 
     /// Configuration file of the package.
-    const EXAMPLE: &str = include_str!("../../../deploy/weft.toml");
+    const EXAMPLE: &str = include_str!("../../deploy/weft.toml");
 
     #[test]
     fn errors_are_one_line_with_the_line_number() {
@@ -455,7 +457,7 @@ mod tests {
     #[test]
     fn packaged_configuration_lists_every_flag_and_sets_none() {
         toml::from_str::<File>(EXAMPLE).unwrap();
-        let command = crate::run::command();
+        let command = weft_client::run::command();
         let daemon = command.find_subcommand("daemon").unwrap();
         let flags = daemon.get_arguments().filter_map(clap::Arg::get_long);
         for flag in flags.filter(|flag| !["config", "help"].contains(flag)) {

@@ -5,13 +5,13 @@
 
 use std::ffi::OsString;
 
-use weft::{
+use weft_client::{
     args::{Cli, Command, container::Verb, service::ServiceCommand},
     run::{ParseError, read, typed, usage_code, usage_message},
 };
 
 fn parse(line: &str) -> Result<Cli, ParseError> {
-    let words = weft::args::values::words(line).unwrap().0;
+    let words = weft_client::args::values::words(line).unwrap().0;
     let argv: Vec<OsString> =
         std::iter::once("weft".to_owned()).chain(words).map(OsString::from).collect();
     read(&argv)
@@ -415,16 +415,16 @@ fn unsupported_docker_features_have_exit_code_125() {
         assert!(found.contains(text), "{line}: {found}");
     }
     for line in ["cluster recover", "top", "dns dump"] {
-        let error = weft::commands::not_implemented(&parse(line).unwrap().command).unwrap();
+        let error = weft_client::commands::not_implemented(&parse(line).unwrap().command).unwrap();
         assert_eq!(error.exit_code(), 125, "{line}");
     }
-    let top = weft::commands::not_implemented(&parse("top web").unwrap().command).unwrap();
+    let top = weft_client::commands::not_implemented(&parse("top web").unwrap().command).unwrap();
     assert_eq!(top.hint().as_deref(), Some("weft exec CONTAINER ps"));
 }
 
 #[test]
 fn help_hides_planned_commands() {
-    let mut command = weft::run::command();
+    let mut command = weft_client::run::command();
     command.build();
     let help = command.render_long_help().to_string();
     for word in ["service", "network", "exec", "attach", "doctor"] {

@@ -1,46 +1,20 @@
-//! Runs the program: from the process arguments to the exit code.
+//! Parses the process arguments, and reports invalid ones.
 
 use std::{
     ffi::OsString,
-    io::{self, IsTerminal, Write},
-    process::ExitCode,
+    io::{self, Write},
 };
 
 use clap::{
     CommandFactory, FromArgMatches,
     error::{ContextKind, ContextValue, ErrorKind},
 };
-use weft_image::auth::ConfigFile;
 
 use crate::{
-    args::{Cli, Command, boolean, connection, run::SystemCommand, unsupported},
-    client::Client,
-    commands::{self, Context, Terminal},
+    args::{Cli, boolean, connection, unsupported},
     error::{CliError, EXIT_DAEMON, EXIT_USAGE},
     output::escape::one_line,
 };
-
-/// Runs the program. `argv` includes the program name.
-///
-/// Arguments that start with `__container` run the container runtime's helper, which forks and must
-/// therefore start before any thread exists. `wire` runs the userspace WireGuard process, which is
-/// only started by the daemon and blocks signals before its first thread.
-pub fn main(argv: Vec<OsString>) -> ExitCode {
-    if argv.get(1).is_some_and(|word| word.to_string_lossy().starts_with("__container")) {
-        return weft_worker::container::helper::main(argv.into_iter().skip(1));
-    }
-    if argv.get(1).is_some_and(|word| word == "wire") {
-        return weft_overlay::wire::main(argv.into_iter().skip(2));
-    }
-    let cli = match read(&argv) {
-        Ok(cli) => cli,
-        Err(ParseError::Clap(command, error)) => {
-            return ExitCode::from(print_parse_error(&command, &error));
-        }
-        Err(ParseError::Unsupported(error)) => return finish(Err(error)),
-    };
-    finish(execute(cli, typed(&argv)))
-}
 
 /// Returns the command line for running the same command on another node: without the connection
 /// options, but with `--node`.
@@ -151,7 +125,7 @@ pub fn usage_code(command: &str) -> u8 {
 }
 
 /// Prints a clap error in the format of all errors.
-fn print_parse_error(command: &str, error: &clap::Error) -> u8 {
+pub fn print_parse_error(command: &str, error: &clap::Error) -> u8 {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             // A closed standard output cannot be reported.
@@ -193,88 +167,4 @@ pub fn usage_message(command: &str, error: &clap::Error) -> String {
     let whole = whole.trim_end();
     let hint = one_line(&tip.unwrap_or_else(|| format!("{whole} --help")));
     format!("error: {}: {why}\nhint: {hint}\n", if command.is_empty() { "weft" } else { command })
-}
-
-fn execute(cli: Cli, typed: Option<String>) -> Result<(), CliError> {
-    let runtime = |threads: Option<usize>| {
-        let mut builder = tokio::runtime::Builder::new_multi_thread();
-        if let Some(threads) = threads {
-            builder.worker_threads(threads);
-        }
-        builder
-            .enable_all()
-            .build()
-            .map_err(|source| CliError::Io { what: "cannot start the runtime".into(), source })
-    };
-    let command = match cli.command {
-        Command::Daemon(args) => {
-            weft_worker::memory::bound_heaps();
-            return runtime(None)?.block_on(crate::daemon::run(*args)).map_err(|error| {
-                // The alternate format includes the causes, on one line.
-                let refused = CliError::refused("daemon", format!("{error:#}"));
-                match crate::daemon::hint(&error) {
-                    Some(hint) => refused.or_hint(hint),
-                    None => refused,
-                }
-            });
-        }
-        Command::Completion(args) => return commands::shell::completion(args.shell),
-        Command::Man(args) => return commands::shell::man(&args.dir),
-        command => command,
-    };
-    if let Some(error) = commands::not_implemented(&command) {
-        return Err(error);
-    }
-    // The command runs on this thread and may block on a slow reader of its output. The worker
-    // thread keeps the connection alive.
-    let runtime = runtime(Some(1))?;
-    let result = runtime.block_on(async {
-        let (mut out, mut err) = (io::stdout(), io::stderr());
-        let terminal = Terminal { out: out.is_terminal(), err: err.is_terminal() };
-        let mut context = Context {
-            out: &mut out,
-            err: &mut err,
-            terminal,
-            now: jiff::Timestamp::now,
-            docker_config: ConfigFile::of_user(),
-        };
-        if let Command::Logout(args) = &command {
-            return commands::login::logout(args, &mut context);
-        }
-        if let Command::System(SystemCommand::Reset(args)) = &command {
-            return commands::reset::reset(&cli.connection, args, &mut context).await;
-        }
-        let client = match (&command, Client::connect(&cli.connection).await) {
-            (_, Ok(client)) => Some(client.with_typed(typed)),
-            // Without a daemon, the client version is still known, and so are many problems.
-            (Command::Version(_), Err(error @ CliError::Unreachable { .. })) => {
-                error.report(&mut io::stderr().lock());
-                None
-            }
-            (Command::Doctor(_), Err(CliError::Unreachable { .. })) => None,
-            (_, Err(error)) => return Err(error),
-        };
-        match (client, command) {
-            (Some(client), command) => commands::run(&client, command, &mut context).await,
-            (None, Command::Doctor(args)) => {
-                commands::doctor::offline(&cli.connection, &args, &mut context)
-            }
-            (None, command) => commands::info::client_version(command, &mut context),
-        }
-    });
-    // A thread may still be blocked on reading standard input.
-    runtime.shutdown_background();
-    result
-}
-
-fn finish(result: Result<(), CliError>) -> ExitCode {
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        // A closed pipe, as with `head`, is not an error.
-        Err(error) if error.is_closed_output() => ExitCode::SUCCESS,
-        Err(error) => {
-            error.report(&mut io::stderr().lock());
-            ExitCode::from(error.exit_code())
-        }
-    }
 }

@@ -19,7 +19,7 @@ use tokio::{net::UnixStream, time::Instant};
 use weft_worker::reset::{Containers, reset};
 
 use super::{lock, membership::MembershipStore, settings};
-use crate::{args, args::DaemonArgs, run};
+use weft_client::{args, args::DaemonArgs, run};
 
 /// Unit installed by the package and by `make install`.
 const UNIT: &str = "weft.service";

@@ -1,19 +1,13 @@
 //! `weft doctor`: lists problems of this node and its connections, with their fixes.
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use weft_proto::v1::{self, DoctorFinding, DoctorSeverity};
-use weft_worker::doctor::{
-    Facts, Finding, examine,
-    facts::Policy,
-    gather::{self, Query},
-};
 
 use super::Context;
 use crate::{
-    args::{Connection, FormatArgs},
+    args::FormatArgs,
     client::Client,
-    daemon::settings,
     error::{CliError, EXIT_REFUSED},
     output::{
         escape::one_line,
@@ -49,47 +43,8 @@ pub async fn doctor(
     print(&answer.into_inner().findings, args, context)
 }
 
-/// Checks this host without a daemon. The connection error has already been printed.
-pub fn offline(
-    connection: &Connection,
-    args: &FormatArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
-    let query = query(connection)?;
-    let facts = Facts { host: gather::host(&query), daemon: None };
-    let findings: Vec<_> = examine(&facts).iter().map(to_proto).collect();
-    print(&findings, args, context)
-}
-
-/// Takes the run directory from the daemon's socket and everything else from the configuration
-/// file.
-fn query(connection: &Connection) -> Result<Query, CliError> {
-    let refused = |error: anyhow::Error| CliError::refused("doctor", format!("{error:#}"));
-    let outline = settings::file_settings().map_err(refused)?;
-    let socket = connection.host.strip_prefix("unix://").map(PathBuf::from);
-    let run_dir = socket.and_then(|socket| Some(socket.parent()?.to_owned()));
-    let wireguard = match weft_overlay::kernel::wireguard_available() {
-        Ok(()) => "kernel (this kernel has WireGuard)".to_owned(),
-        Err(error) => format!("userspace ({error})"),
-    };
-    Ok(Query {
-        // Another socket belongs to another daemon with an unknown state directory.
-        state_dir: run_dir
-            .as_ref()
-            .is_none_or(|dir| *dir == outline.run_dir)
-            .then_some(outline.state_dir),
-        run_dir: run_dir.unwrap_or(outline.run_dir),
-        policy: Policy { nftables: outline.nftables, ip_forward: outline.ip_forward },
-        wireguard,
-        ports: vec![("tcp", outline.listen.port(), "managers and nodes")],
-    })
-}
-
-fn to_proto(finding: &Finding) -> DoctorFinding {
-    weft_worker::api::doctor_finding(finding)
-}
-
-fn print(
+/// Prints the findings, and fails if one of them is a problem.
+pub fn print(
     findings: &[DoctorFinding],
     args: &FormatArgs,
     context: &mut Context<'_>,

@@ -13,7 +13,7 @@ use weft_worker::metrics::{
     family::{counter, gauge, gauges},
 };
 
-use crate::daemon::{node::Node, renewal};
+use crate::{node::Node, renewal};
 
 /// Metrics of the node's membership and certificate.
 pub fn membership(node: &Node) -> Vec<Family> {

@@ -2,17 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
-use weft_proto::v1;
-use weft_worker::reset::Containers;
-
-use super::{Context, terminal};
-use crate::{
+use weft_client::{
     args::{Connection, DaemonArgs, connection::DEFAULT_HOST, run::SystemResetArgs},
     client::Client,
-    daemon::reset::Installed,
+    commands::{Context, terminal},
     error::CliError,
     output::escape::one_line,
 };
+use weft_daemon::reset::Installed;
+use weft_proto::v1;
+use weft_worker::reset::Containers;
 
 const WHAT: &str = "system reset";
 

@@ -35,7 +35,7 @@ use super::{
     refusal::{failed, not_a_member},
     renewal,
 };
-use crate::protobuf::BACKUP_PART_BYTES;
+use weft_client::protobuf::BACKUP_PART_BYTES;
 
 /// Maximum size of a backup, the same as for a snapshot.
 const BACKUP_MAX: usize = 1024 * 1024 * 1024;

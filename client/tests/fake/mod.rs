@@ -19,7 +19,7 @@ use tokio_stream::{
     wrappers::{ReceiverStream, UnboundedReceiverStream, UnixListenerStream},
 };
 use tonic::{Request, Response, Status, Streaming, transport::Server};
-use weft::{
+use weft_client::{
     client::Client,
     commands::{Context, Terminal},
     error::CliError,
@@ -198,7 +198,7 @@ impl Daemon {
             now: || jiff::Timestamp::from_second(NOW).unwrap(),
             docker_config: Some(ConfigFile::new(self.docker_config())),
         };
-        let result = weft::commands::run(&client, cli.command, &mut context).await;
+        let result = weft_client::commands::run(&client, cli.command, &mut context).await;
         Outcome::of(result, out, err)
     }
 }

@@ -8,7 +8,7 @@ mod fake;
 
 use fake::{Daemon, NOW};
 use tonic::Status;
-use weft::commands::Terminal;
+use weft_client::commands::Terminal;
 use weft_proto::v1::*;
 use weft_proto::well_known::Timestamp;
 

@@ -9,6 +9,8 @@
 //! exports metrics, [`doctor`] collects facts for diagnosis, and [`reset`] removes Weft from the
 //! host.
 
+#![forbid(unsafe_code)]
+
 mod addresses;
 mod autolock;
 mod cluster_service;
@@ -46,9 +48,9 @@ pub use settings::Settings;
 use tokio_util::task::AbortOnDropHandle;
 use weft_worker::worker::StartError;
 
-use crate::args::DaemonArgs;
 use listen::PendingAddresses;
 use node::Node;
+use weft_client::args::DaemonArgs;
 
 /// Runs the daemon until it is stopped. Stopping does not change the kernel state or the
 /// containers.

@@ -780,9 +780,10 @@ async fn service_logs_have_prefixes_and_separate_streams() {
 
 #[tokio::test]
 async fn unreachable_daemon() {
-    let cli =
-        weft::run::read(&["weft", "-H", "unix:///nowhere/weft.sock", "node", "ls"].map(Into::into));
-    let error = weft::client::Client::connect(&cli.unwrap().connection).await.unwrap_err();
+    let cli = weft_client::run::read(
+        &["weft", "-H", "unix:///nowhere/weft.sock", "node", "ls"].map(Into::into),
+    );
+    let error = weft_client::client::Client::connect(&cli.unwrap().connection).await.unwrap_err();
     let mut text = Vec::new();
     error.report(&mut text);
     assert_eq!(error.exit_code(), 125);
