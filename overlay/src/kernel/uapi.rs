@@ -25,22 +25,11 @@ pub const SOL_NETLINK: i32 = 270;
 
 // rtnetlink.h
 pub const RTM_NEWLINK: u16 = 16;
-pub const RTM_DELLINK: u16 = 17;
-pub const RTM_GETLINK: u16 = 18;
 pub const RTM_NEWADDR: u16 = 20;
-pub const RTM_DELADDR: u16 = 21;
-pub const RTM_GETADDR: u16 = 22;
 pub const RTM_NEWROUTE: u16 = 24;
-pub const RTM_DELROUTE: u16 = 25;
-pub const RTM_GETROUTE: u16 = 26;
 pub const RTM_NEWNEIGH: u16 = 28;
-pub const RTM_DELNEIGH: u16 = 29;
-pub const RTM_GETNEIGH: u16 = 30;
 pub const RTM_NEWRULE: u16 = 32;
-pub const RTM_DELRULE: u16 = 33;
-pub const RTM_GETRULE: u16 = 34;
 pub const RTM_NEWNSID: u16 = 88;
-pub const RTM_GETNSID: u16 = 90;
 pub const RTNLGRP_LINK: i32 = 1;
 pub const RTNLGRP_NEIGH: i32 = 3;
 pub const RTNLGRP_IPV4_IFADDR: i32 = 5;
@@ -50,7 +39,6 @@ pub const RTNLGRP_IPV6_IFADDR: i32 = 9;
 pub const RTNLGRP_IPV6_ROUTE: i32 = 11;
 pub const RTNLGRP_IPV6_RULE: i32 = 19;
 pub const RTA_DST: u16 = 1;
-pub const RTA_SRC: u16 = 2;
 pub const RTA_OIF: u16 = 4;
 pub const RTA_GATEWAY: u16 = 5;
 pub const RTA_PREFSRC: u16 = 7;
@@ -60,7 +48,6 @@ pub const RTA_TABLE: u16 = 15;
 pub const RTAX_MTU: u16 = 2;
 pub const RTN_UNICAST: u8 = 1;
 pub const RTN_PROHIBIT: u8 = 8;
-pub const RT_SCOPE_LINK: u8 = 253;
 pub const RT_TABLE_MAIN: u8 = 254;
 
 // if_link.h
@@ -73,9 +60,7 @@ pub const IFLA_OPERSTATE: u16 = 16;
 pub const IFLA_LINKINFO: u16 = 18;
 pub const IFLA_IFALIAS: u16 = 20;
 pub const IFLA_STATS64: u16 = 23;
-pub const IFLA_AF_SPEC: u16 = 26;
 pub const IFLA_GROUP: u16 = 27;
-pub const IFLA_NET_NS_FD: u16 = 28;
 pub const IFLA_LINK_NETNSID: u16 = 37;
 pub const IF_OPER_UNKNOWN: u8 = 0;
 pub const IF_OPER_UP: u8 = 6;
@@ -83,14 +68,9 @@ pub const IFLA_INFO_KIND: u16 = 1;
 pub const IFLA_INFO_DATA: u16 = 2;
 pub const IFLA_INFO_SLAVE_KIND: u16 = 4;
 pub const IFLA_INFO_SLAVE_DATA: u16 = 5;
-pub const VETH_INFO_PEER: u16 = 1;
-pub const IFLA_INET6_ADDR_GEN_MODE: u16 = 8;
-pub const IN6_ADDR_GEN_MODE_NONE: u8 = 1;
 pub const IFLA_VLAN_ID: u16 = 1;
 pub const IFLA_MACVLAN_MODE: u16 = 1;
 pub const IFLA_IPVLAN_MODE: u16 = 1;
-pub const IFLA_BR_STP_STATE: u16 = 5;
-pub const IFLA_BR_MCAST_SNOOPING: u16 = 23;
 pub const IFLA_BRPORT_MODE: u16 = 4;
 pub const IFLA_BRPORT_LEARNING: u16 = 8;
 pub const IFLA_BRPORT_UNICAST_FLOOD: u16 = 9;
@@ -102,7 +82,6 @@ pub const IFLA_VXLAN_LOCAL: u16 = 4;
 pub const IFLA_VXLAN_LEARNING: u16 = 7;
 pub const IFLA_VXLAN_PORT: u16 = 15;
 pub const IFLA_VXLAN_LOCAL6: u16 = 17;
-pub const IFLA_VXLAN_UDP_CSUM: u16 = 18;
 
 // if_tun.h
 pub const IFLA_TUN_TYPE: u16 = 3;
@@ -143,14 +122,12 @@ pub const WGALLOWEDIP_A_CIDR_MASK: u16 = 3;
 // if_addr.h
 pub const IFA_ADDRESS: u16 = 1;
 pub const IFA_LOCAL: u16 = 2;
-pub const IFA_F_NODAD: u8 = 0x02;
 
 // neighbour.h
 pub const NDA_DST: u16 = 1;
 pub const NDA_LLADDR: u16 = 2;
 pub const NDA_MASTER: u16 = 9;
 pub const NTF_SELF: u8 = 0x02;
-pub const NTF_MASTER: u8 = 0x04;
 pub const NUD_FAILED: u16 = 0x20;
 pub const NUD_NOARP: u16 = 0x40;
 pub const NUD_PERMANENT: u16 = 0x80;
@@ -161,7 +138,6 @@ pub const FRA_GOTO: u16 = 4;
 pub const FRA_PRIORITY: u16 = 6;
 pub const FRA_FWMARK: u16 = 10;
 pub const FRA_TABLE: u16 = 15;
-pub const FRA_FWMASK: u16 = 16;
 pub const FRA_PROTOCOL: u16 = 21;
 pub const FR_ACT_TO_TBL: u8 = 1;
 pub const FR_ACT_GOTO: u8 = 2;
@@ -170,7 +146,6 @@ pub const FR_ACT_PROHIBIT: u8 = 8;
 
 // net_namespace.h
 pub const NETNSA_NSID: u16 = 1;
-pub const NETNSA_FD: u16 = 3;
 
 // nfnetlink.h
 pub const NFNL_SUBSYS_CTNETLINK: u16 = 1;

@@ -1,12 +1,15 @@
 //! Encodes and decodes netlink messages.
 //!
 //! A message is a header, a fixed part, and attributes that may nest; all aligned to four bytes (RFC 3549).
-//! Written by hand instead of through typed crates, because tables are compared by the bytes that the kernel
-//! lists, and because dozens of requests go out in one system call.
+//! Requests about links, addresses, neighbours and routes come from rtnetlink. Answers are read here,
+//! attribute by attribute: the library rejects a whole message if a newer kernel has extended one
+//! attribute, and nftables rules are compared byte for byte.
 
 use std::fmt;
 
-use super::uapi::{NLA_F_NESTED, NLA_TYPE_MASK};
+use rtnetlink::{packet_core::Emitable as _, packet_route::RouteNetlinkMessage};
+
+use super::uapi::{NLA_F_NESTED, NLA_TYPE_MASK, NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST};
 
 /// Length of `struct nlmsghdr`.
 pub(crate) const HEADER: usize = 16;
@@ -38,6 +41,22 @@ impl Message {
         bytes.extend(fixed);
         bytes.resize(align(bytes.len()), 0);
         Self { bytes }
+    }
+
+    /// Encodes a request that the kernel acknowledges.
+    pub(crate) fn request(request: &RouteNetlinkMessage, flags: u16) -> Self {
+        Self::route(request, NLM_F_ACK | flags)
+    }
+
+    /// Encodes a request for all objects of a kind.
+    pub(crate) fn dump(request: &RouteNetlinkMessage) -> Self {
+        Self::route(request, NLM_F_DUMP)
+    }
+
+    fn route(request: &RouteNetlinkMessage, flags: u16) -> Self {
+        let mut body = vec![0; request.buffer_len()];
+        request.emit(&mut body);
+        Self::new(request.message_type(), NLM_F_REQUEST | flags, &body)
     }
 
     /// Adds an attribute.

@@ -1,18 +1,22 @@
 //! Addresses on links.
 
 use ipnet::IpNet;
+use rtnetlink::packet_route::{
+    RouteNetlinkMessage::{DelAddress, GetAddress, NewAddress},
+    address::{AddressAttribute, AddressHeaderFlags, AddressMessage},
+};
 
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{Message, attribute, family_byte, get_ip, get_u32, ip_bytes};
+use crate::kernel::wire::{Message, attribute, get_ip, get_u32};
 
 /// Length of `struct ifaddrmsg`.
 const FIXED: usize = 8;
 
 /// Returns all addresses of a namespace, with the index of their link.
 pub(crate) fn dump(socket: &mut Socket) -> Result<Vec<(u32, IpNet)>, KernelError> {
-    let question = Message::new(RTM_GETADDR, NLM_F_REQUEST | NLM_F_DUMP, &[0; FIXED]);
+    let question = Message::dump(&GetAddress(AddressMessage::default()));
     socket.dump("addresses", &question, |message, rows| {
         if message.kind == RTM_NEWADDR {
             rows.extend(parse(message.body));
@@ -37,18 +41,20 @@ pub(crate) fn is_kernels_own(net: IpNet) -> bool {
 /// Returns the message that adds an address. It is usable at once, without duplicate address
 /// detection: our addresses are allocated elsewhere.
 pub(crate) fn add(index: u32, net: IpNet) -> Message {
-    message(RTM_NEWADDR, NLM_F_CREATE | NLM_F_REPLACE, index, net)
+    Message::request(&NewAddress(message(index, net)), NLM_F_CREATE | NLM_F_REPLACE)
 }
 
 pub(crate) fn delete(index: u32, net: IpNet) -> Message {
-    message(RTM_DELADDR, 0, index, net)
+    Message::request(&DelAddress(message(index, net)), 0)
 }
 
-fn message(kind: u16, flags: u16, index: u32, net: IpNet) -> Message {
-    let mut fixed = vec![family_byte(net.addr()), net.prefix_len(), IFA_F_NODAD, 0];
-    fixed.extend(index.to_ne_bytes());
-    let mut message = Message::new(kind, NLM_F_REQUEST | NLM_F_ACK | flags, &fixed);
-    let bytes = ip_bytes(net.addr());
-    message.put(IFA_LOCAL, &bytes).put(IFA_ADDRESS, &bytes);
+fn message(index: u32, net: IpNet) -> AddressMessage {
+    let mut message = AddressMessage::default();
+    message.header.family = net.addr().into();
+    message.header.prefix_len = net.prefix_len();
+    message.header.flags = AddressHeaderFlags::Nodad;
+    message.header.index = index;
+    message.attributes =
+        vec![AddressAttribute::Local(net.addr()), AddressAttribute::Address(net.addr())];
     message
 }

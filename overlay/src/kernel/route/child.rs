@@ -5,13 +5,14 @@
 //! because some kernels (6.1 is one) refuse to create a device whose name exists in the sender's
 //! namespace. If the process is killed in between, the device is already marked as ours.
 
-use super::link::{CREATE, fixed};
+use rtnetlink::{LinkIpVlan, LinkMacVlan, LinkVlan};
+
+use super::link::{creation, described};
 use crate::dataplane::{IpvlanMode, MacvlanMode};
 use crate::kernel::KernelError;
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{Message, attribute, get_u16, get_u32};
 use crate::kernel_state::{Link, LinkKind};
-use crate::names::LINK_GROUP;
 
 /// Kind of such a device, without its parent.
 #[derive(Clone, Copy, Debug)]
@@ -94,33 +95,18 @@ pub(crate) fn parent(kind: &LinkKind) -> Option<&str> {
 /// Returns the message that creates such a device on the parent with this index, in the namespace
 /// behind `netns`, or in the socket's.
 pub(crate) fn create(name: &str, link: &Link, parent: u32, netns: Option<u32>) -> Message {
-    let mut message = Message::new(RTM_NEWLINK, CREATE, &fixed(0, 0, 0));
-    message.text(IFLA_IFNAME, name).u32(IFLA_GROUP, LINK_GROUP).u32(IFLA_LINK, parent);
-    if let Some(netns) = netns {
-        message.u32(IFLA_NET_NS_FD, netns);
-    }
-    if link.mtu != 0 {
-        message.u32(IFLA_MTU, link.mtu);
-    }
-    if let Some(mac) = link.mac {
-        message.put(IFLA_ADDRESS, &mac.0);
-    }
-    message.nest(IFLA_LINKINFO, |info| {
-        info.text(IFLA_INFO_KIND, configuration(&link.kind).0);
-        info.nest(IFLA_INFO_DATA, |data| match &link.kind {
-            LinkKind::Vlan { tag, .. } => {
-                data.put(IFLA_VLAN_ID, &tag.to_ne_bytes());
-            }
-            LinkKind::Macvlan { mode, .. } => {
-                data.u32(IFLA_MACVLAN_MODE, macvlan_number(*mode));
-            }
-            LinkKind::Ipvlan { mode, .. } => {
-                data.put(IFLA_IPVLAN_MODE, &ipvlan_number(*mode).to_ne_bytes());
-            }
-            _ => {}
-        });
-    });
-    message
+    let device = match link.kind {
+        LinkKind::Vlan { tag, .. } => LinkVlan::new(name, parent, tag).build(),
+        LinkKind::Macvlan { mode, .. } => {
+            LinkMacVlan::new(name, parent, macvlan_number(mode).into()).build()
+        }
+        LinkKind::Ipvlan { mode, .. } => {
+            LinkIpVlan::new(name, parent, ipvlan_number(mode).into()).build()
+        }
+        // The kernel rejects a device without a kind.
+        _ => Default::default(),
+    };
+    creation(described(device, link, netns))
 }
 
 /// Returns the kernel's name for a kind, and its configuration option.

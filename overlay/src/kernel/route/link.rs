@@ -1,7 +1,14 @@
 //! Links: bridges, VXLAN devices, veths, and their flags as ports.
 
+mod change;
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+
+use rtnetlink::{
+    LinkUnspec,
+    packet_route::{RouteNetlinkMessage::GetLink, link::LinkMessage},
+};
 
 use super::{Indexes, child};
 use crate::kernel::KernelError;
@@ -9,8 +16,10 @@ use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{self, Message, attribute, attributes, get_ip, get_text, get_u32};
 use crate::kernel_state::{Link, LinkKind, Object, Objects, PortFlags, put};
-use crate::mtu;
 use crate::names::{self, ALIAS_PREFIX, LINK_GROUP, Mac};
+pub(crate) use change::{
+    configure, create, create_in, create_pair, creation, delete, described, mark, rename,
+};
 
 /// Length of `struct ifinfomsg`.
 const FIXED: usize = 16;
@@ -78,7 +87,7 @@ impl RawLink {
 }
 
 pub(crate) fn dump(socket: &mut Socket) -> Result<Vec<RawLink>, KernelError> {
-    let question = Message::new(RTM_GETLINK, NLM_F_REQUEST | NLM_F_DUMP, &[0; FIXED]);
+    let question = Message::dump(&GetLink(LinkMessage::default()));
     socket.dump("links", &question, |message, rows| {
         if message.kind == RTM_NEWLINK {
             rows.extend(parse(message.body));
@@ -329,209 +338,10 @@ fn value(raw: &RawLink, all: &Indexes, parents: &Indexes, veth: LinkKind) -> Lin
     }
 }
 
-pub(super) fn fixed(index: u32, flags: u32, change: u32) -> Vec<u8> {
-    let mut bytes = vec![0; 4];
-    bytes.extend(index.to_ne_bytes());
-    bytes.extend(flags.to_ne_bytes());
-    bytes.extend(change.to_ne_bytes());
-    bytes
-}
-
-pub(super) const CREATE: u16 = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL;
-
-/// Returns the message that creates a bridge, VXLAN or WireGuard device, down and unmarked.
-pub(crate) fn create(name: &str, link: &Link) -> Option<Message> {
-    let mut message = Message::new(RTM_NEWLINK, CREATE, &fixed(0, 0, 0));
-    message.text(IFLA_IFNAME, name).u32(IFLA_GROUP, LINK_GROUP);
-    if link.mtu != 0 {
-        message.u32(IFLA_MTU, link.mtu);
-    }
-    if let Some(mac) = link.mac {
-        message.put(IFLA_ADDRESS, &mac.0);
-    }
-    match &link.kind {
-        LinkKind::Bridge => {
-            message.nest(IFLA_LINKINFO, |info| {
-                info.text(IFLA_INFO_KIND, "bridge").nest(IFLA_INFO_DATA, |data| {
-                    // Snooping would drop multicast frames that neighbour discovery needs.
-                    data.u32(IFLA_BR_STP_STATE, 0).put(IFLA_BR_MCAST_SNOOPING, &[0]);
-                });
-            });
-        }
-        LinkKind::Vxlan { vni, local, port } => {
-            message.nest(IFLA_LINKINFO, |info| {
-                info.text(IFLA_INFO_KIND, "vxlan").nest(IFLA_INFO_DATA, |data| {
-                    vxlan_data(data, *vni, Some(*local), *port);
-                });
-            });
-        }
-        LinkKind::Tunnelled { vni, port } => {
-            message.nest(IFLA_LINKINFO, |info| {
-                info.text(IFLA_INFO_KIND, "vxlan").nest(IFLA_INFO_DATA, |data| {
-                    vxlan_data(data, *vni, None, *port);
-                });
-            });
-        }
-        LinkKind::WireGuard => {
-            message.nest(IFLA_LINKINFO, |info| {
-                info.text(IFLA_INFO_KIND, "wireguard");
-            });
-        }
-        LinkKind::Stub { peer } => {
-            message.nest(IFLA_LINKINFO, |info| {
-                info.text(IFLA_INFO_KIND, "veth").nest(IFLA_INFO_DATA, |data| {
-                    data.nest(VETH_INFO_PEER, |end| {
-                        end.raw(&fixed(0, 0, 0)).text(IFLA_IFNAME, peer).u32(IFLA_MTU, link.mtu);
-                        end.u32(IFLA_GROUP, LINK_GROUP);
-                    });
-                });
-            });
-        }
-        LinkKind::Loopback
-        | LinkKind::Veth
-        | LinkKind::Inner { .. }
-        | LinkKind::Vlan { .. }
-        | LinkKind::Macvlan { .. }
-        | LinkKind::Ipvlan { .. }
-        | LinkKind::PointToPointLink
-        | LinkKind::Tap
-        | LinkKind::Internal
-        | LinkKind::Foreign => return None,
-    }
-    Some(message)
-}
-
-/// Returns the message that creates a device in the namespace behind `netns`, sent from another
-/// one: the device's own socket stays in the sender's namespace.
-pub(crate) fn create_in(name: &str, link: &Link, netns: u32) -> Option<Message> {
-    let mut message = create(name, link)?;
-    message.u32(IFLA_NET_NS_FD, netns);
-    Some(message)
-}
-
-/// Returns the message that marks a link as ours.
-pub(crate) fn mark(index: u32, alias: &str) -> Message {
-    let mut message = Message::new(RTM_NEWLINK, NLM_F_REQUEST | NLM_F_ACK, &fixed(index, 0, 0));
-    message.u32(IFLA_GROUP, LINK_GROUP).text(IFLA_IFALIAS, alias);
-    message
-}
-
-/// Writes the options of a VXLAN device. Without a source address, the route to the destination
-/// determines it.
-fn vxlan_data(data: &mut Message, vni: u32, local: Option<IpAddr>, port: u16) {
-    data.u32(IFLA_VXLAN_ID, vni)
-        .put(IFLA_VXLAN_PORT, &port.to_be_bytes())
-        .put(IFLA_VXLAN_LEARNING, &[0]);
-    match local {
-        // The inner packet has its own checksum, and some hardware gets the outer one wrong.
-        Some(IpAddr::V4(v4)) => {
-            data.put(IFLA_VXLAN_LOCAL, &v4.octets()).put(IFLA_VXLAN_UDP_CSUM, &[0])
-        }
-        // Over IPv6 the checksum is mandatory (RFC 8200) unless both ends agree.
-        Some(IpAddr::V6(v6)) => data.put(IFLA_VXLAN_LOCAL6, &v6.octets()),
-        None => data.put(IFLA_VXLAN_UDP_CSUM, &[0]),
-    };
-}
-
-/// Returns the message that creates a veth: the other end in the namespace behind `netns`, with its
-/// name, MAC and MTU, and the veth itself in the one behind `own`, or in the socket's.
-pub(crate) fn create_pair(
-    name: &str,
-    link: &Link,
-    inner_name: &str,
-    inner: &Link,
-    netns: u32,
-    own: Option<u32>,
-) -> Message {
-    let mut message = Message::new(RTM_NEWLINK, CREATE, &fixed(0, 0, 0));
-    message.text(IFLA_IFNAME, name).u32(IFLA_MTU, link.mtu).u32(IFLA_GROUP, LINK_GROUP);
-    if let Some(mac) = link.mac {
-        message.put(IFLA_ADDRESS, &mac.0);
-    }
-    if let Some(own) = own {
-        message.u32(IFLA_NET_NS_FD, own);
-    }
-    message.nest(IFLA_LINKINFO, |info| {
-        info.text(IFLA_INFO_KIND, "veth").nest(IFLA_INFO_DATA, |data| {
-            data.nest(VETH_INFO_PEER, |peer| {
-                peer.raw(&fixed(0, 0, 0)).text(IFLA_IFNAME, inner_name).u32(IFLA_MTU, inner.mtu);
-                peer.u32(IFLA_GROUP, LINK_GROUP);
-                if let Some(mac) = inner.mac {
-                    peer.put(IFLA_ADDRESS, &mac.0);
-                }
-                peer.u32(IFLA_NET_NS_FD, netns);
-            });
-        });
-    });
-    message
-}
-
-/// Returns the messages that give the link with this index the values of `link`; `master` is the
-/// bridge's index, 0 for none.
-///
-/// Two messages, because port flags can only be set on a port, and must be set before it is up.
-pub(crate) fn configure(index: u32, link: &Link, master: u32) -> Vec<Message> {
-    let ack = NLM_F_REQUEST | NLM_F_ACK;
-    let mut first = Message::new(RTM_NEWLINK, ack, &fixed(index, 0, 0));
-    if link.kind != LinkKind::Loopback {
-        first.text(IFLA_IFALIAS, &link.alias);
-        if link.mtu != 0 {
-            first.u32(IFLA_MTU, link.mtu);
-        }
-        // Below IPv6's smallest MTU, or without IPv6 in the kernel, a link has no IPv6 settings.
-        if link.mtu >= mtu::MINIMUM && crate::kernel::sysctl::has_ipv6() {
-            // No link-local address: all nodes share the gateway's MAC, so a bridge must not send
-            // packets of its own.
-            first.nest(IFLA_AF_SPEC, |spec| {
-                spec.nest(libc::AF_INET6 as u16, |six| {
-                    six.put(IFLA_INET6_ADDR_GEN_MODE, &[IN6_ADDR_GEN_MODE_NONE]);
-                });
-            });
-        }
-    }
-    if let Some(mac) = link.mac {
-        first.put(IFLA_ADDRESS, &mac.0);
-    }
-    if link.port.is_some() {
-        first.u32(IFLA_MASTER, master);
-    }
-    let up = if link.up { UP } else { 0 };
-    let mut second = Message::new(RTM_NEWLINK, ack, &fixed(index, up, UP));
-    if let Some(port) = link.port {
-        second.nest(IFLA_LINKINFO, |info| {
-            info.text(IFLA_INFO_SLAVE_KIND, "bridge").nest(IFLA_INFO_SLAVE_DATA, |data| {
-                data.put(IFLA_BRPORT_LEARNING, &[port.learning.into()])
-                    .put(IFLA_BRPORT_UNICAST_FLOOD, &[port.flood.into()])
-                    .put(IFLA_BRPORT_NEIGH_SUPPRESS, &[port.neigh_suppress.into()])
-                    .put(IFLA_BRPORT_ISOLATED, &[port.isolated.into()])
-                    .put(IFLA_BRPORT_MODE, &[port.hairpin.into()]);
-                if let Some(locked) = port.locked {
-                    data.put(IFLA_BRPORT_LOCKED, &[locked.into()]);
-                }
-            });
-        });
-    }
-    vec![first, second]
-}
-
-/// Returns the message that renames a link, which must be down.
-pub(crate) fn rename(index: u32, name: &str) -> Message {
-    let mut message = Message::new(RTM_NEWLINK, NLM_F_REQUEST | NLM_F_ACK, &fixed(index, 0, 0));
-    message.text(IFLA_IFNAME, name);
-    message
-}
-
-/// Returns the message that removes a link by its name.
-pub(crate) fn delete(name: &str) -> Message {
-    let mut message = Message::new(RTM_DELLINK, NLM_F_REQUEST | NLM_F_ACK, &fixed(0, 0, 0));
-    message.text(IFLA_IFNAME, name);
-    message
-}
-
 /// Returns whether a link carries packets. Querying a single link makes the kernel complete a
 /// pending change of its carrier (since Linux 6.8; `linkwatch_sync_dev`).
 pub(crate) fn has_carrier(socket: &mut Socket, index: u32) -> Result<bool, KernelError> {
-    let question = Message::new(RTM_GETLINK, NLM_F_REQUEST | NLM_F_ACK, &fixed(index, 0, 0));
+    let question = Message::request(&GetLink(LinkUnspec::new_with_index(index).build()), 0);
     let mut state = None;
     socket.ask("link state", question, |message| {
         if message.kind == RTM_NEWLINK {
@@ -543,8 +353,7 @@ pub(crate) fn has_carrier(socket: &mut Socket, index: u32) -> Result<bool, Kerne
 
 /// Returns the index of a link.
 pub(crate) fn find(socket: &mut Socket, name: &str) -> Result<u32, KernelError> {
-    let mut question = Message::new(RTM_GETLINK, NLM_F_REQUEST | NLM_F_ACK, &fixed(0, 0, 0));
-    question.text(IFLA_IFNAME, name);
+    let question = Message::request(&GetLink(LinkUnspec::new_with_name(name).build()), 0);
     let missing = || KernelError::NoLink { name: name.to_owned() };
     let mut index = None;
     let asked = socket.ask("link by name", question, |message| {

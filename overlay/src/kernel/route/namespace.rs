@@ -1,5 +1,10 @@
 //! Namespace IDs, by which the kernel refers to other namespaces in its events.
 
+use rtnetlink::packet_route::{
+    RouteNetlinkMessage::{GetNsId, NewNsId},
+    nsid::{NsidAttribute, NsidMessage},
+};
+
 use crate::kernel::KernelError;
 use crate::kernel::netns::NetnsHandle;
 use crate::kernel::socket::Socket;
@@ -13,12 +18,13 @@ const ANY: u32 = u32::MAX;
 
 /// Returns the ID of a namespace as seen from the socket's; one is assigned if there was none.
 pub(crate) fn id(socket: &mut Socket, netns: &NetnsHandle) -> Result<Option<i32>, KernelError> {
-    let mut give = Message::new(RTM_NEWNSID, NLM_F_REQUEST | NLM_F_ACK, &[0; FIXED]);
-    give.u32(NETNSA_NSID, ANY).u32(NETNSA_FD, netns.fd());
+    let mut message = NsidMessage::default();
+    message.attributes.push(NsidAttribute::Fd(netns.fd()));
+    let ask = Message::request(&GetNsId(message.clone()), 0);
+    message.attributes.push(NsidAttribute::Id(ANY.cast_signed()));
+    let give = Message::request(&NewNsId(message), 0);
     // EEXIST: it already has one.
     socket.request(vec![give]).map_err(|error| KernelError::io("namespace id", &error))?;
-    let mut ask = Message::new(RTM_GETNSID, NLM_F_REQUEST | NLM_F_ACK, &[0; FIXED]);
-    ask.u32(NETNSA_FD, netns.fd());
     let mut found = None;
     socket.ask("namespace id", ask, |message| {
         if message.kind == RTM_NEWNSID {

@@ -1,15 +1,20 @@
 //! Entries of forwarding databases, and permanent neighbours.
 
+use std::net::IpAddr;
+
+use rtnetlink::packet_route::{
+    AddressFamily,
+    RouteNetlinkMessage::{DelNeighbour, GetNeighbour, NewNeighbour},
+    neighbour::{NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState},
+};
+
 use super::Indexes;
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{
-    Message, Received, attribute, family_byte, get_ip, get_u16, get_u32, ip_bytes,
-};
+use crate::kernel::wire::{Message, Received, attribute, get_ip, get_u16, get_u32};
 use crate::kernel_state::{Fdb, Object, Objects, put};
 use crate::names::Mac;
-use std::net::IpAddr;
 
 /// Length of `struct ndmsg`.
 const FIXED: usize = 12;
@@ -37,10 +42,8 @@ fn parse<'a>(message: &Received<'_>, ours: &'a Indexes) -> Option<Row<'a>> {
     })
 }
 
-fn question(family: u8) -> Message {
-    let mut fixed = [0; FIXED];
-    fixed[0] = family;
-    Message::new(RTM_GETNEIGH, NLM_F_REQUEST | NLM_F_DUMP, &fixed)
+fn question(family: AddressFamily) -> Message {
+    Message::dump(&GetNeighbour(entry(family, 0, None, None)))
 }
 
 /// Returns the FDB entries on our links.
@@ -49,7 +52,7 @@ pub(crate) fn forwarding(
     ours: &Indexes,
     objects: &mut Objects,
 ) -> Result<(), KernelError> {
-    let rows = socket.dump("FDB entries", &question(BRIDGE), |message, rows| {
+    let rows = socket.dump("FDB entries", &question(AddressFamily::Bridge), |message, rows| {
         if message.kind == RTM_NEWNEIGH
             && let Some(row) = parse(message, ours)
         {
@@ -86,7 +89,7 @@ pub(crate) fn neighbours(
     ours: &Indexes,
     objects: &mut Objects,
 ) -> Result<(), KernelError> {
-    let rows = socket.dump("neighbours", &question(0), |message, rows| {
+    let rows = socket.dump("neighbours", &question(AddressFamily::Unspec), |message, rows| {
         if message.kind == RTM_NEWNEIGH
             && message.body.first() != Some(&BRIDGE)
             && let Some(row) = parse(message, ours)
@@ -107,51 +110,47 @@ pub(crate) fn write_row(row: &Fdb, indexes: &Indexes) -> Result<Message, KernelE
         Fdb::Copy { .. } => NLM_F_CREATE | NLM_F_APPEND,
         Fdb::Tunnel { .. } | Fdb::Behind { .. } => NLM_F_CREATE | NLM_F_REPLACE,
     };
-    row_message(RTM_NEWNEIGH, mode, row, indexes)
+    Ok(Message::request(&NewNeighbour(fdb_entry(row, indexes)?), mode))
 }
 
 pub(crate) fn delete_row(row: &Fdb, indexes: &Indexes) -> Result<Message, KernelError> {
-    row_message(RTM_DELNEIGH, 0, row, indexes)
+    Ok(Message::request(&DelNeighbour(fdb_entry(row, indexes)?), 0))
 }
 
-fn row_message(kind: u16, mode: u16, row: &Fdb, indexes: &Indexes) -> Result<Message, KernelError> {
+fn fdb_entry(row: &Fdb, indexes: &Indexes) -> Result<NeighbourMessage, KernelError> {
     let (link, mac, dst) = match row {
         Fdb::Tunnel { link, mac, dst } => (link, *mac, Some(*dst)),
         Fdb::Copy { link, dst } => (link, Mac::default(), Some(*dst)),
         Fdb::Behind { port, mac, .. } => (port, *mac, None),
     };
-    let (state, flags) = match dst {
-        Some(_) => (NUD_PERMANENT, NTF_SELF),
-        None => (NUD_NOARP, NTF_MASTER),
+    let mut message = entry(AddressFamily::Bridge, indexes.need(link)?, Some(mac), dst);
+    (message.header.state, message.header.flags) = match dst {
+        Some(_) => (NeighbourState::Permanent, NeighbourFlags::Own),
+        None => (NeighbourState::Noarp, NeighbourFlags::Controller),
     };
-    let fixed = fixed(BRIDGE, indexes.need(link)?, state, flags);
-    let mut message = Message::new(kind, NLM_F_REQUEST | NLM_F_ACK | mode, &fixed);
-    message.put(NDA_LLADDR, &mac.0);
-    if let Some(dst) = dst {
-        message.put(NDA_DST, &ip_bytes(dst));
-    }
     Ok(message)
 }
 
-fn fixed(family: u8, index: u32, state: u16, flags: u8) -> Vec<u8> {
-    let mut fixed = vec![family, 0, 0, 0];
-    fixed.extend(index.to_ne_bytes());
-    fixed.extend(state.to_ne_bytes());
-    fixed.extend([flags, 0]);
-    fixed
+fn entry(
+    family: AddressFamily,
+    index: u32,
+    mac: Option<Mac>,
+    dst: Option<IpAddr>,
+) -> NeighbourMessage {
+    let mut message = NeighbourMessage::default();
+    message.header.family = family;
+    message.header.ifindex = index;
+    message.attributes.extend(mac.map(|mac| NeighbourAttribute::LinkLayerAddress(mac.0.into())));
+    message.attributes.extend(dst.map(|dst| NeighbourAttribute::Destination(dst.into())));
+    message
 }
 
 pub(crate) fn add(index: u32, address: IpAddr, mac: Mac) -> Message {
-    let fixed = fixed(family_byte(address), index, NUD_PERMANENT, 0);
-    let mode = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE;
-    let mut message = Message::new(RTM_NEWNEIGH, mode, &fixed);
-    message.put(NDA_DST, &ip_bytes(address)).put(NDA_LLADDR, &mac.0);
-    message
+    let mut message = entry(address.into(), index, Some(mac), Some(address));
+    message.header.state = NeighbourState::Permanent;
+    Message::request(&NewNeighbour(message), NLM_F_CREATE | NLM_F_REPLACE)
 }
 
 pub(crate) fn delete(index: u32, address: IpAddr) -> Message {
-    let fixed = fixed(family_byte(address), index, 0, 0);
-    let mut message = Message::new(RTM_DELNEIGH, NLM_F_REQUEST | NLM_F_ACK, &fixed);
-    message.put(NDA_DST, &ip_bytes(address));
-    message
+    Message::request(&DelNeighbour(entry(address.into(), index, None, Some(address))), 0)
 }

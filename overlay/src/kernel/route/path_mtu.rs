@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use rtnetlink::{RouteMessageBuilder, packet_route::RouteNetlinkMessage::GetRoute};
+
 use super::link::RawLink;
 use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{Message, attribute, family_byte, get_u32, ip_bytes};
+use crate::kernel::wire::{Message, attribute, get_u32};
 
 /// Most nodes whose route is looked up; each lookup takes the kernel a few microseconds.
 const LOOKUPS_MAX: usize = 64;
@@ -72,9 +74,8 @@ fn leads_out(link: &RawLink) -> bool {
 /// host.
 fn lookup(socket: &mut Socket, links: &[RawLink], from: IpAddr, to: IpAddr) -> Option<u32> {
     let bits = if to.is_ipv4() { 32 } else { 128 };
-    let header = [family_byte(to), bits, bits, 0, 0, 0, 0, 0, 0, 0, 0, 0];
-    let mut question = Message::new(RTM_GETROUTE, NLM_F_REQUEST | NLM_F_ACK, &header);
-    question.put(RTA_DST, &ip_bytes(to)).put(RTA_SRC, &ip_bytes(from));
+    let path = RouteMessageBuilder::<IpAddr>::new().destination_prefix(to, bits).ok()?;
+    let question = Message::request(&GetRoute(path.source_prefix(from, bits).ok()?.build()), 0);
     let mut found = None;
     let asked = socket.ask("route lookup", question, |message| {
         if message.kind == RTM_NEWROUTE {

@@ -3,18 +3,24 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
+use rtnetlink::packet_route::{
+    AddressFamily,
+    RouteNetlinkMessage::{DelRoute, DelRule, GetRoute, GetRule, NewRoute, NewRule},
+    route::{RouteAttribute, RouteMessage, RouteScope, RouteType},
+    rule::{self, RuleAttribute, RuleMessage},
+};
 
 use super::Indexes;
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{Message, attribute, family_byte, get_ip, get_text, get_u32, ip_bytes};
+use crate::kernel::wire::{Message, attribute, get_ip, get_text, get_u32};
 use crate::kernel_state::{Family, Object, Objects, Rule, RuleAction, RuleMatch, put};
 use crate::names::PROTOCOL;
 
 /// Length of `struct rtmsg` and `struct fib_rule_hdr`.
 const FIXED: usize = 12;
-const CHANGE: u16 = NLM_F_REQUEST | NLM_F_ACK;
+const REPLACE: u16 = NLM_F_CREATE | NLM_F_REPLACE;
 
 struct RawRoute {
     table: u32,
@@ -27,7 +33,7 @@ struct RawRoute {
 
 /// Returns the routes with our protocol number.
 fn dump(socket: &mut Socket) -> Result<Vec<RawRoute>, KernelError> {
-    let question = Message::new(RTM_GETROUTE, NLM_F_REQUEST | NLM_F_DUMP, &[0; FIXED]);
+    let question = Message::dump(&GetRoute(RouteMessage::default()));
     socket.dump("routes", &question, |message, rows| {
         if message.kind == RTM_NEWROUTE && message.body.get(5) == Some(&PROTOCOL) {
             rows.extend(parse(message.body));
@@ -84,38 +90,32 @@ pub(crate) fn defaults(
     Ok(())
 }
 
-fn fixed(net: IpNet, kind: u8, table: u8) -> Vec<u8> {
-    // Scope universe; the kernel ignores it for deletion and prohibit routes.
-    vec![family_byte(net.addr()), net.prefix_len(), 0, 0, table, PROTOCOL, 0, kind, 0, 0, 0, 0]
-}
-
-fn prohibit_route(kind: u16, flags: u16, table: u32, net: IpNet) -> Message {
-    let mut message = Message::new(kind, CHANGE | flags, &fixed(net, RTN_PROHIBIT, 0));
-    message.put(RTA_DST, &ip_bytes(net.addr())).u32(RTA_TABLE, table);
+fn route(net: IpNet, kind: RouteType, table: u32) -> RouteMessage {
+    let mut message = RouteMessage::default();
+    message.header.address_family = net.addr().into();
+    message.header.destination_prefix_length = net.prefix_len();
+    message.header.protocol = PROTOCOL.into();
+    message.header.kind = kind;
+    message.attributes =
+        vec![RouteAttribute::Destination(net.addr().into()), RouteAttribute::Table(table)];
     message
 }
 
 pub(crate) fn add_prohibit(table: u32, net: IpNet) -> Message {
-    prohibit_route(RTM_NEWROUTE, NLM_F_CREATE | NLM_F_REPLACE, table, net)
+    Message::request(&NewRoute(route(net, RouteType::Prohibit, table)), REPLACE)
 }
 
 pub(crate) fn delete_prohibit(table: u32, net: IpNet) -> Message {
-    prohibit_route(RTM_DELROUTE, 0, table, net)
+    Message::request(&DelRoute(route(net, RouteType::Prohibit, table)), 0)
 }
 
-fn route(kind: u16, flags: u16, net: IpNet, via: Option<IpAddr>, index: u32) -> Message {
-    let mut header = fixed(net, RTN_UNICAST, RT_TABLE_MAIN);
-    if via.is_none() {
-        header[6] = RT_SCOPE_LINK;
+fn unicast(net: IpNet, via: Option<IpAddr>, index: u32) -> RouteMessage {
+    let mut message = route(net, RouteType::Unicast, RT_TABLE_MAIN.into());
+    match via {
+        Some(via) => message.attributes.push(RouteAttribute::Gateway(via.into())),
+        None => message.header.scope = RouteScope::Link,
     }
-    let mut message = Message::new(kind, CHANGE | flags, &header);
-    if net.prefix_len() > 0 {
-        message.put(RTA_DST, &ip_bytes(net.addr()));
-    }
-    if let Some(via) = via {
-        message.put(RTA_GATEWAY, &ip_bytes(via));
-    }
-    message.u32(RTA_OIF, index);
+    message.attributes.push(RouteAttribute::Oif(index));
     message
 }
 
@@ -125,20 +125,18 @@ pub(crate) fn add_route(
     index: u32,
     source: Option<IpAddr>,
 ) -> Message {
-    let mut message = route(RTM_NEWROUTE, NLM_F_CREATE | NLM_F_REPLACE, net, via, index);
-    if let Some(source) = source {
-        message.put(RTA_PREFSRC, &ip_bytes(source));
-    }
-    message
+    let mut message = unicast(net, via, index);
+    message.attributes.extend(source.map(|source| RouteAttribute::PrefSource(source.into())));
+    Message::request(&NewRoute(message), REPLACE)
 }
 
 pub(crate) fn delete_route(net: IpNet, via: Option<IpAddr>, index: u32) -> Message {
-    route(RTM_DELROUTE, 0, net, via, index)
+    Message::request(&DelRoute(unicast(net, via, index)), 0)
 }
 
 /// Adds our policy rules to `objects`.
 pub(crate) fn rules(socket: &mut Socket, objects: &mut Objects) -> Result<(), KernelError> {
-    let question = Message::new(RTM_GETRULE, NLM_F_REQUEST | NLM_F_DUMP, &[0; FIXED]);
+    let question = Message::dump(&GetRule(RuleMessage::default()));
     let rules = socket.dump("rules", &question, |message, rows| {
         if message.kind == RTM_NEWRULE {
             rows.extend(parse_rule(message.body));
@@ -174,39 +172,34 @@ fn parse_rule(body: &[u8]) -> Option<Rule> {
     Some(Rule { family, priority: number(FRA_PRIORITY)?, on, action })
 }
 
-fn rule(kind: u16, flags: u16, rule: &Rule) -> Message {
-    let family = match rule.family {
-        Family::V4 => libc::AF_INET,
-        Family::V6 => libc::AF_INET6,
+fn rule(rule: &Rule) -> RuleMessage {
+    let mut message = RuleMessage::default();
+    message.header.family = match rule.family {
+        Family::V4 => AddressFamily::Inet,
+        Family::V6 => AddressFamily::Inet6,
     };
-    let (action, value) = match rule.action {
-        RuleAction::Lookup(table) => (FR_ACT_TO_TBL, Some((FRA_TABLE, table))),
-        RuleAction::Prohibit => (FR_ACT_PROHIBIT, None),
-        RuleAction::Goto(priority) => (FR_ACT_GOTO, Some((FRA_GOTO, priority))),
-        RuleAction::Nop => (FR_ACT_NOP, None),
+    let (action, target) = match rule.action {
+        RuleAction::Lookup(table) => (rule::RuleAction::ToTable, Some(RuleAttribute::Table(table))),
+        RuleAction::Prohibit => (rule::RuleAction::Prohibit, None),
+        RuleAction::Goto(priority) => (rule::RuleAction::Goto, Some(RuleAttribute::Goto(priority))),
+        RuleAction::Nop => (rule::RuleAction::Nop, None),
     };
-    let fixed = [family as u8, 0, 0, 0, 0, 0, 0, action, 0, 0, 0, 0];
-    let mut message = Message::new(kind, CHANGE | flags, &fixed);
-    message.u32(FRA_PRIORITY, rule.priority).put(FRA_PROTOCOL, &[PROTOCOL]);
-    match &rule.on {
-        RuleMatch::Iif(iif) => {
-            message.text(FRA_IIFNAME, iif);
-        }
-        RuleMatch::Mark(mark) => {
-            message.u32(FRA_FWMARK, *mark).u32(FRA_FWMASK, *mark);
-        }
-        RuleMatch::All => {}
-    }
-    if let Some((kind, value)) = value {
-        message.u32(kind, value);
-    }
+    message.header.action = action;
+    message.attributes = match &rule.on {
+        RuleMatch::Iif(iif) => vec![RuleAttribute::Iifname(iif.clone())],
+        RuleMatch::Mark(mark) => vec![RuleAttribute::FwMark(*mark), RuleAttribute::FwMask(*mark)],
+        RuleMatch::All => Vec::new(),
+    };
+    message.attributes.push(RuleAttribute::Priority(rule.priority));
+    message.attributes.push(RuleAttribute::Protocol(PROTOCOL.into()));
+    message.attributes.extend(target);
     message
 }
 
 pub(crate) fn add_rule(new: &Rule) -> Message {
-    rule(RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, new)
+    Message::request(&NewRule(rule(new)), NLM_F_CREATE | NLM_F_EXCL)
 }
 
 pub(crate) fn delete_rule(old: &Rule) -> Message {
-    rule(RTM_DELRULE, 0, old)
+    Message::request(&DelRule(rule(old)), 0)
 }
