@@ -237,18 +237,9 @@ fn identity(connection: &Connection) -> Result<Identity, CliError> {
     let roots = read("--tls-ca", &connection.tls_ca)?;
     let chain = read("--tls-cert", &connection.tls_cert)?;
     let key = read("--tls-key", &connection.tls_key)?;
-    Identity::from_pem(&chain, &key, &roots)
-        .map_err(|error| CliError::usage("--tls-ca, --tls-cert, --tls-key", error_chain(&error)))
-}
-
-fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut next = error.source();
-    while let Some(deeper) = next {
-        text = format!("{text}: {deeper}");
-        next = deeper.source();
-    }
-    text
+    Identity::from_pem(&chain, &key, &roots).map_err(|error| {
+        CliError::usage("--tls-ca, --tls-cert, --tls-key", weft_model::error::chain(&error))
+    })
 }
 
 /// The system's error message without "(os error N)".

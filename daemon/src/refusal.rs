@@ -35,11 +35,5 @@ pub fn invalid(message: impl Into<String>, hint: &str) -> Status {
 
 /// Error caused by the state of this machine, with its causes.
 pub fn failed(what: &str, error: &dyn std::error::Error) -> Status {
-    let mut text = format!("{what}: {error}");
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text.push_str(&format!(": {error}"));
-        cause = error.source();
-    }
-    Status::failed_precondition(text)
+    Status::failed_precondition(format!("{what}: {}", weft_model::error::chain(error)))
 }

@@ -16,8 +16,8 @@ mod term;
 
 use std::time::Duration;
 
-use weft_model::{NodeId, Rejected, TunnelReport, object::NodeDescription, spec::Role};
-use weft_proto::convert::session::{AssignmentsUpdate, Reports};
+use weft_model::{NodeId, Rejected};
+pub use weft_proto::session::{FromWorker, Hello, ToWorker, Welcome};
 
 pub(crate) use admission::Start;
 pub use handler::SessionHandler;
@@ -25,51 +25,6 @@ pub(crate) use handler::{managers, move_aside, other_machines_at};
 pub use sessions::Sessions;
 
 use crate::store::ProposeError;
-
-/// A message from a worker.
-#[derive(Clone, Debug, PartialEq)]
-pub enum FromWorker {
-    /// First message, sent again whenever the description changes.
-    Hello(Hello),
-    Heartbeat,
-    /// The node's data plane matches the assignments of this revision.
-    Applied(u64),
-    /// Status of the node's tasks.
-    Reports(Reports),
-    /// Keys of the node for encrypted links.
-    Tunnel(TunnelReport),
-}
-
-/// Description of a worker.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Hello {
-    pub description: NodeDescription,
-    /// Random for each start of the daemon.
-    pub boot_id: String,
-    /// Incarnation of the Raft store, on managers.
-    pub raft_incarnation: Option<String>,
-}
-
-/// A message to a worker.
-#[derive(Clone, Debug, PartialEq)]
-pub enum ToWorker {
-    /// First message.
-    Welcome(Welcome),
-    Assignments(AssignmentsUpdate),
-    /// The reports up to this number are in the log.
-    ReportsTaken(u64),
-}
-
-/// The answer to a hello.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Welcome {
-    /// Interval between heartbeats.
-    pub heartbeat: Duration,
-    /// Number, ID and address of all managers, to reconnect if this one fails.
-    pub managers: Vec<(u64, NodeId, String)>,
-    /// Role of the node in the cluster.
-    pub role: Role,
-}
 
 /// Reasons for the end of a session.
 #[derive(Debug, thiserror::Error)]

@@ -16,6 +16,7 @@ use weft_proto::{
         node::{availability_of, description_of, role},
         status::{hinted, invalid, refused},
     },
+    session::manager_peer,
     tls::{JoinToken, issued_by},
     v1::{
         IssueCertificateRequest, IssueCertificateResponse, RenewCertificateRequest,
@@ -31,7 +32,7 @@ use crate::{
         csr::proven_key, prove_member, valid_roots,
     },
     clock::system_time,
-    dispatcher::{grpc::manager_peer, other_machines_at},
+    dispatcher::other_machines_at,
     gate::{Credential, Denied, judge},
     manager::Manager,
 };

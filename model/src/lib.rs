@@ -10,6 +10,7 @@ pub mod cable;
 pub mod check;
 pub mod command;
 pub mod constraint;
+pub mod error;
 pub mod id;
 pub mod mac;
 pub mod object;

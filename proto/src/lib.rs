@@ -20,4 +20,5 @@ pub use prost::Message;
 
 pub mod convert;
 pub mod file;
+pub mod session;
 pub mod tls;

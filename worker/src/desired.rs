@@ -15,12 +15,11 @@ use weft_model::{
         ServiceItem, Visibility, label_key,
     },
     object::{Foreign, Holder},
-    spec::{Driver, EndpointMode, IpvlanMode as IpvlanWish, MacvlanMode as MacvlanWish},
+    spec::{Driver, EndpointMode},
 };
 use weft_overlay::{
-    Dataplane, Ipvlan, IpvlanMode, Kind, Macvlan, MacvlanMode, Netns, NetnsRef, Network,
-    NetworkKey, Overlay, Plain, Port, Remote, Report, Sandbox, Subnet, Underlay,
-    kernel::KernelError,
+    Dataplane, Ipvlan, Kind, Macvlan, Netns, NetnsRef, Network, NetworkKey, Overlay, Plain, Port,
+    Remote, Report, Sandbox, Subnet, Underlay, kernel::KernelError,
 };
 
 mod tunnel;
@@ -169,10 +168,10 @@ impl<'a> AssignmentIndex<'a> {
                 None => Kind::Overlay(self.overlay(node, id)),
                 // The network segment itself delivers packets to its members.
                 Some(Segment::Macvlan { parent, mode }) => {
-                    Kind::Macvlan(Macvlan { parent: Some(parent.clone()), mode: macvlan(*mode) })
+                    Kind::Macvlan(Macvlan { parent: Some(parent.clone()), mode: *mode })
                 }
                 Some(Segment::Ipvlan { parent, mode }) => {
-                    Kind::Ipvlan(Ipvlan { parent: Some(parent.clone()), mode: ipvlan(*mode) })
+                    Kind::Ipvlan(Ipvlan { parent: Some(parent.clone()), mode: *mode })
                 }
             },
         }
@@ -366,25 +365,6 @@ pub(crate) fn key_without_vni(id: NetworkId) -> NetworkKey {
         *byte = u8::from_str_radix(&digits[at..at + 2], 16).expect("an ID is hex digits");
     }
     NetworkKey::Local(first)
-}
-
-/// Converts a macvlan mode for the data plane.
-pub(crate) fn macvlan(mode: MacvlanWish) -> MacvlanMode {
-    match mode {
-        MacvlanWish::Bridge => MacvlanMode::Bridge,
-        MacvlanWish::Private => MacvlanMode::Private,
-        MacvlanWish::Vepa => MacvlanMode::Vepa,
-        MacvlanWish::Passthru => MacvlanMode::Passthru,
-    }
-}
-
-/// Converts an ipvlan mode for the data plane.
-pub(crate) fn ipvlan(mode: IpvlanWish) -> IpvlanMode {
-    match mode {
-        IpvlanWish::L2 => IpvlanMode::L2,
-        IpvlanWish::L3 => IpvlanMode::L3,
-        IpvlanWish::L3s => IpvlanMode::L3s,
-    }
 }
 
 /// Returns each address with the prefix length of its subnet.

@@ -19,10 +19,10 @@ use tokio::{
     sync::{mpsc, watch},
     time::Instant,
 };
-use weft_model::{Assignments, TunnelReport, object::NodeDescription, spec::Role};
-use weft_proto::convert::{
-    session::{AssignmentsUpdate, Reports},
-    status::COPY_HINT,
+use weft_model::{Assignments, object::NodeDescription, spec::Role};
+use weft_proto::{
+    convert::{session::Reports, status::COPY_HINT},
+    session::{FromWorker, Hello, ToWorker, Welcome},
 };
 
 use crate::{
@@ -47,47 +47,6 @@ const KEEP_AGAIN: Duration = Duration::from_secs(2);
 /// Maximum number of reports in one message.
 const REPORTS_MAX: usize = 500;
 
-/// Messages from the worker.
-#[derive(Clone, Debug, PartialEq)]
-pub enum ToManager {
-    /// The first message.
-    Hello {
-        /// Description of this node.
-        description: NodeDescription,
-        /// Random ID of each start of the daemon.
-        boot: String,
-        /// Incarnation of the Raft store, on a manager.
-        raft_incarnation: Option<String>,
-    },
-    Heartbeat,
-    /// The kernel has applied the assignments of this revision, and they are saved.
-    Applied(u64),
-    /// Status changes of tasks.
-    Reports(Reports),
-    /// This node's properties for encrypted links.
-    Tunnel(TunnelReport),
-}
-
-/// Messages from the manager.
-#[derive(Clone, Debug, PartialEq)]
-pub enum FromManager {
-    /// The first message.
-    Welcome {
-        /// Interval of the heartbeats.
-        heartbeat: Duration,
-        /// Addresses of the managers.
-        managers: Vec<SocketAddr>,
-        /// Desired role of this node.
-        role: Role,
-        /// Source address of this node's connection, as seen by the manager.
-        seen_from: Option<IpAddr>,
-    },
-    /// All assignments, or changes to them.
-    Assignments(AssignmentsUpdate),
-    /// Messages with reports up to this number were saved.
-    ReportsTaken(u64),
-}
-
 /// Reason why there is no session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ended {
@@ -107,9 +66,9 @@ impl From<String> for Ended {
 /// Channels of an open session.
 pub struct Pipe {
     /// To the manager.
-    pub up: mpsc::Sender<ToManager>,
+    pub up: mpsc::Sender<FromWorker>,
     /// From the manager. Closed at the end of the session, after the reason if there is one.
-    pub down: mpsc::Receiver<Result<FromManager, Ended>>,
+    pub down: mpsc::Receiver<Result<ToWorker, Ended>>,
 }
 
 /// Opens sessions.
@@ -237,12 +196,12 @@ impl<D: Dial> Session<D> {
     }
 
     async fn serve(&mut self, manager: SocketAddr, mut pipe: Pipe) -> Result<(), Ended> {
-        let hello = ToManager::Hello {
+        let hello = Hello {
             description: self.description.borrow_and_update().clone(),
-            boot: self.boot.clone(),
+            boot_id: self.boot.clone(),
             raft_incarnation: self.raft_incarnation.borrow_and_update().clone(),
         };
-        send(&pipe, hello).await?;
+        send(&pipe, FromWorker::Hello(hello)).await?;
         let mut reports = self.reports.changes();
         let mut acks = AckTracker::default();
         let mut sent = SentReports::default();
@@ -263,7 +222,7 @@ impl<D: Dial> Session<D> {
                 _ = again.tick(), if acks.has_unsaved() => {
                     acks.save(&self.cache, &self.assigned.borrow().1);
                 }
-                _ = beat.tick() => send(&pipe, ToManager::Heartbeat).await?,
+                _ = beat.tick() => send(&pipe, FromWorker::Heartbeat).await?,
                 _ = reports.changed() => self.send_reports(&pipe, &mut sent).await?,
                 _ = self.end.changed() => self.send_tunnel_report(&pipe).await?,
                 _ = self.reconcile_status.changed() => {}
@@ -273,7 +232,7 @@ impl<D: Dial> Session<D> {
             }
             let applied = self.reconcile_status.borrow_and_update().revision;
             if let Some(revision) = acks.next_ack(applied) {
-                send(&pipe, ToManager::Applied(revision)).await?;
+                send(&pipe, FromWorker::Applied(revision)).await?;
             }
         }
     }
@@ -281,7 +240,9 @@ impl<D: Dial> Session<D> {
     async fn welcome(&self, manager: SocketAddr, pipe: &mut Pipe) -> Result<Duration, Ended> {
         let first = tokio::time::timeout(WELCOME_DEADLINE, pipe.down.recv()).await;
         match first {
-            Ok(Some(Ok(FromManager::Welcome { heartbeat, managers, role, seen_from }))) => {
+            Ok(Some(Ok(ToWorker::Welcome(Welcome { heartbeat, managers, role, seen_from })))) => {
+                let managers: Vec<_> =
+                    managers.iter().filter_map(|(_, _, address)| address.parse().ok()).collect();
                 tracing::info!(%manager, "connected to a manager");
                 self.contact.send_modify(|contact| {
                     contact.manager = Some(manager);
@@ -306,10 +267,10 @@ impl<D: Dial> Session<D> {
         }
     }
 
-    fn take(&self, message: FromManager, acks: &mut AckTracker) -> Result<(), String> {
+    fn take(&self, message: ToWorker, acks: &mut AckTracker) -> Result<(), String> {
         match message {
-            FromManager::Welcome { .. } => Err("unexpected second welcome message".to_owned()),
-            FromManager::Assignments(update) => {
+            ToWorker::Welcome(_) => Err("unexpected second welcome message".to_owned()),
+            ToWorker::Assignments(update) => {
                 let mut next = if update.complete {
                     Assignments::default()
                 } else {
@@ -326,7 +287,7 @@ impl<D: Dial> Session<D> {
                 self.assign(next, acks);
                 Ok(())
             }
-            FromManager::ReportsTaken(_) => Ok(()),
+            ToWorker::ReportsTaken(_) => Ok(()),
         }
     }
 
@@ -352,7 +313,7 @@ impl<D: Dial> Session<D> {
         if report.keys.is_empty() {
             return Ok(());
         }
-        send(pipe, ToManager::Tunnel(report)).await
+        send(pipe, FromWorker::Tunnel(report)).await
     }
 
     async fn send_reports(&self, pipe: &Pipe, sent: &mut SentReports) -> Result<(), String> {
@@ -360,7 +321,7 @@ impl<D: Dial> Session<D> {
         for part in reports.chunks(REPORTS_MAX) {
             sent.messages += 1;
             let reports = Reports { number: sent.messages, reports: part.to_vec() };
-            send(pipe, ToManager::Reports(reports)).await?;
+            send(pipe, FromWorker::Reports(reports)).await?;
         }
         sent.newest = newest;
         Ok(())
@@ -392,6 +353,6 @@ struct SentReports {
     messages: u64,
 }
 
-async fn send(pipe: &Pipe, message: ToManager) -> Result<(), String> {
+async fn send(pipe: &Pipe, message: FromWorker) -> Result<(), String> {
     pipe.up.send(message).await.map_err(|_| "the session has ended".to_owned())
 }

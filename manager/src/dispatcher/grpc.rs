@@ -8,23 +8,19 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 use weft_model::{Command, NodeId, spec::Role};
 use weft_proto::{
-    convert::{
-        node::{description_of, role},
-        session::{Reports, tunnel_from_wire},
-        status::{copy, hinted, invalid, not_member, refused},
-    },
+    convert::status::{copy, hinted, not_member, refused},
     v1::{
         AttachForeignRequest, AttachForeignResponse, DetachForeignRequest, DetachForeignResponse,
         ForeignReadyRequest, ForeignReadyResponse, GetNetworkRequest, GetNetworkResponse,
         GetNodeRequest, GetNodeResponse, GetTaskRequest, GetTaskResponse, InspectClusterRequest,
         InspectClusterResponse, LeaveClusterRequest, LeaveClusterResponse, ListNetworksRequest,
-        ListNetworksResponse, ListTasksRequest, ListTasksResponse, ManagerPeer, ProbeNodesRequest,
+        ListNetworksResponse, ListTasksRequest, ListTasksResponse, ProbeNodesRequest,
         ProbeNodesResponse, SessionRequest, SessionResponse,
-        dispatcher_service_server::DispatcherService, session_request, session_response,
+        dispatcher_service_server::DispatcherService,
     },
 };
 
-use super::{FromWorker, Hello, SessionEnd, Start, ToWorker, Welcome};
+use super::{FromWorker, SessionEnd, Start, ToWorker};
 use crate::{
     api::{Api, caller_of, cluster, foreign, origin_of, probe, root, worker_view},
     manager::{Core, Manager, write_failed},
@@ -34,7 +30,6 @@ use crate::{
 const INBOUND_MAX: usize = 64;
 /// Maximum number of queued messages to a worker.
 const OUTBOUND_MAX: usize = 16;
-const BOOT_ID_MAX: usize = 64;
 
 type Answers = ReceiverStream<Result<SessionResponse, Status>>;
 
@@ -215,7 +210,7 @@ async fn read(
     to_handler: mpsc::Sender<FromWorker>,
 ) -> Option<Status> {
     while let Some(request) = requests.next().await {
-        let message = match request.and_then(|request| message_of(&request)) {
+        let message = match request.and_then(|request| FromWorker::from_wire(&request)) {
             Ok(message) => message,
             Err(status) => return Some(status),
         };
@@ -231,68 +226,16 @@ async fn write(
     seen_from: Option<IpAddr>,
     answers: &mpsc::Sender<Result<SessionResponse, Status>>,
 ) {
-    while let Some(message) = from_handler.recv().await {
-        if answers.send(Ok(answer(message, seen_from))).await.is_err() {
+    while let Some(mut message) = from_handler.recv().await {
+        if let ToWorker::Welcome(welcome) = &mut message {
+            welcome.seen_from = seen_from;
+        }
+        if answers.send(Ok(message.to_wire())).await.is_err() {
             return;
         }
     }
     // The handler has ended and returns the reason itself.
     std::future::pending().await
-}
-
-fn message_of(request: &SessionRequest) -> Result<FromWorker, Status> {
-    use session_request::Request as Wire;
-    match &request.request {
-        Some(Wire::Hello(hello)) => Ok(FromWorker::Hello(hello_of(hello)?)),
-        Some(Wire::Heartbeat(_)) => Ok(FromWorker::Heartbeat),
-        Some(Wire::Applied(applied)) => Ok(FromWorker::Applied(applied.revision)),
-        Some(Wire::Reports(bytes)) => Reports::from_wire(bytes)
-            .map(FromWorker::Reports)
-            .map_err(|error| Status::invalid_argument(format!("{error}: {}", error.source))),
-        Some(Wire::Tunnel(bytes)) => tunnel_from_wire(bytes)
-            .map(FromWorker::Tunnel)
-            .map_err(|error| Status::invalid_argument(format!("{error}: {}", error.source))),
-        None => Err(Status::invalid_argument("this version does not support this type of message")),
-    }
-}
-
-fn hello_of(hello: &session_request::Hello) -> Result<Hello, Status> {
-    let missing = || Status::invalid_argument("the hello has no node description");
-    let description = hello.description.as_ref().ok_or_else(missing)?;
-    if hello.boot_id.is_empty() || hello.boot_id.len() > BOOT_ID_MAX {
-        let message = format!("the boot ID must have 1 to {BOOT_ID_MAX} characters");
-        return Err(Status::invalid_argument(message));
-    }
-    let incarnation = Some(hello.raft_incarnation.clone()).filter(|text| !text.is_empty());
-    Ok(Hello {
-        description: description_of(description).map_err(|error| invalid(&error))?,
-        boot_id: hello.boot_id.clone(),
-        raft_incarnation: incarnation,
-    })
-}
-
-fn answer(message: ToWorker, seen_from: Option<IpAddr>) -> SessionResponse {
-    use session_response::Response as Wire;
-    let response = match message {
-        ToWorker::Welcome(welcome) => Wire::Welcome(welcome_to_wire(&welcome, seen_from)),
-        ToWorker::Assignments(update) => Wire::Assignments(update.to_wire()),
-        ToWorker::ReportsTaken(number) => Wire::ReportsTaken(number),
-    };
-    SessionResponse { response: Some(response) }
-}
-
-fn welcome_to_wire(welcome: &Welcome, seen_from: Option<IpAddr>) -> session_response::Welcome {
-    session_response::Welcome {
-        heartbeat_ms: u32::try_from(welcome.heartbeat.as_millis()).unwrap_or(u32::MAX),
-        managers: welcome.managers.iter().map(manager_peer).collect(),
-        role: role(welcome.role).into(),
-        seen_from: seen_from.map(|ip| ip.to_canonical().to_string()).unwrap_or_default(),
-    }
-}
-
-/// Converts a manager's number, ID and address for nodes.
-pub(crate) fn manager_peer((number, node, address): &(u64, NodeId, String)) -> ManagerPeer {
-    ManagerPeer { number: *number, node_id: node.to_string(), addr: address.clone() }
 }
 
 /// Returns the status for the end of a session; `None` if the worker closed it.

@@ -190,7 +190,12 @@ impl<L: StateStore> Session<'_, L> {
     fn welcome(&self) -> Result<Welcome, SessionEnd> {
         let role = self.handler.member(self.node)?;
         let state = self.handler.state_store.view();
-        Ok(Welcome { heartbeat: self.handler.timings.heartbeat, managers: managers(&state), role })
+        Ok(Welcome {
+            heartbeat: self.handler.timings.heartbeat,
+            managers: managers(&state),
+            role,
+            seen_from: None,
+        })
     }
 
     async fn take(

@@ -12,7 +12,7 @@ use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body::{Body as HttpBody, Frame};
 use tonic::{Code, Status, body::Body};
 use tower::{Service as _, ServiceExt as _};
-use weft_model::Node;
+use weft_model::{Node, error::chain};
 use weft_proto::{
     convert::status::{RETRY, hinted, outcome_unknown},
     tls::{ConnectError, address::HostPortError},
@@ -195,13 +195,4 @@ impl HttpBody for ForwardedBody {
     fn is_end_stream(&self) -> bool {
         self.body.as_ref().is_none_or(Body::is_end_stream)
     }
-}
-
-/// Formats an error with its causes: tonic's own message is only "transport error".
-pub(super) fn chain(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |error| error.source());
-    std::iter::once(error.to_string())
-        .chain(causes.map(ToString::to_string))
-        .collect::<Vec<_>>()
-        .join(": ")
 }

@@ -64,7 +64,7 @@ async fn ask_one(
     body: Bytes,
 ) -> Result<Response<Body>, Refused> {
     let unavailable =
-        |why: &dyn std::error::Error| Refused::Unavailable(super::forward::chain(why));
+        |why: &dyn std::error::Error| Refused::Unavailable(weft_model::error::chain(why));
     let address: HostPort = manager.parse().map_err(|error| unavailable(&error))?;
     let mut request = Request::new(Body::new(Full::new(body)));
     *request.method_mut() = head.method.clone();

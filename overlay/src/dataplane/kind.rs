@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
+pub use weft_model::spec::{IpvlanMode, MacvlanMode, Protocol};
 use weft_wire::Member;
 
 use crate::names::Mac;
@@ -125,25 +126,6 @@ pub struct Opening {
     pub port: u16,
 }
 
-/// A transport protocol with ports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Protocol {
-    Tcp,
-    Udp,
-    Sctp,
-}
-
-impl Protocol {
-    /// Returns the protocol number in IP headers (IANA, "Assigned Internet Protocol Numbers").
-    pub fn number(self) -> u8 {
-        match self {
-            Protocol::Tcp => 6,
-            Protocol::Udp => 17,
-            Protocol::Sctp => 132,
-        }
-    }
-}
-
 /// Members on a host device, each with its own MAC.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Macvlan {
@@ -153,36 +135,12 @@ pub struct Macvlan {
     pub mode: MacvlanMode,
 }
 
-/// Modes of a macvlan device (linux/if_link.h, `MACVLAN_MODE_*`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MacvlanMode {
-    /// Members communicate directly.
-    Bridge,
-    /// Members cannot communicate.
-    Private,
-    /// Members communicate through an external switch that sends frames back.
-    Vepa,
-    /// The only member has exclusive use of the device.
-    Passthru,
-}
-
 /// Members on a host device, all with its MAC.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ipvlan {
     /// Parent device, as in [`Macvlan::parent`].
     pub parent: Option<String>,
     pub mode: IpvlanMode,
-}
-
-/// Modes of an ipvlan device (linux/if_link.h, `IPVLAN_MODE_*`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum IpvlanMode {
-    /// Switches frames: the gateway is a neighbour.
-    L2,
-    /// Routes packets: there is no neighbour, and no gateway.
-    L3,
-    /// Routes packets, with the host's connection tracking.
-    L3s,
 }
 
 /// Members as ports of an Open vSwitch bridge.

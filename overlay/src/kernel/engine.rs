@@ -1,7 +1,6 @@
 //! The userspace WireGuard engine, for kernels without WireGuard: a separate process that is always
 //! given a complete configuration.
 
-use std::error::Error;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -48,13 +47,8 @@ impl Process {
         question: impl FnOnce(&mut Client) -> Result<T, ClientError>,
     ) -> Result<T, KernelError> {
         let answer = Client::connect(&self.run_dir).and_then(|mut client| question(&mut client));
-        answer.map_err(|error| KernelError::Engine { message: with_causes(&error) })
+        answer.map_err(|error| KernelError::Engine { message: weft_model::error::chain(&error) })
     }
-}
-
-fn with_causes(error: &dyn Error) -> String {
-    let causes = std::iter::successors(error.source(), |cause| (*cause).source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
 impl WireEngine for Process {

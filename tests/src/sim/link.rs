@@ -11,10 +11,10 @@ use std::{
 use tokio::sync::mpsc::{self, error::TrySendError};
 use weft_manager::{
     ManagerSlot,
-    dispatcher::{FromWorker, Hello, ToWorker, Welcome},
+    dispatcher::{FromWorker, ToWorker},
 };
 use weft_model::{Assignments, NodeId};
-use weft_worker::session::{Dial, Ended, FromManager, Pipe, QUEUE, ToManager};
+use weft_worker::session::{Dial, Ended, Pipe, QUEUE};
 
 use super::{
     clock::{SimClock, millis},
@@ -34,7 +34,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Links(Arc<Mutex<BTreeMap<u64, Link>>>, Net, SimClock);
 
 /// Message to a worker, or the reason for the end of the session.
-type Down = Result<FromManager, Ended>;
+type Down = Result<ToWorker, Ended>;
 
 struct Link {
     worker: HostId,
@@ -169,7 +169,7 @@ impl Links {
                 let ended = loop {
                     tokio::select! {
                         ended = &mut serving => break ended,
-                        Some(message) = from_handler.recv() => self.down(link, Ok(to_worker(message))),
+                        Some(message) = from_handler.recv() => self.down(link, Ok(message)),
                     }
                 };
                 self.down(link, Err(ended.to_string().into()));
@@ -229,7 +229,7 @@ impl Link {
         let (tracker, received) = (&self.tracker, &mut self.received);
         let up = self.up.flush(now, |_| {});
         let down = self.down.flush(now, |message| {
-            if let Ok(FromManager::Assignments(update)) = message {
+            if let Ok(ToWorker::Assignments(update)) = message {
                 tracker.receive(received, update);
             }
         });
@@ -273,38 +273,13 @@ impl Dial for Dialler {
         // This task ends with the session, which drops the sender.
         tokio::spawn(async move {
             while let Some(message) = outgoing.recv().await {
-                if let ToManager::Applied(revision) = &message {
+                if let FromWorker::Applied(revision) = &message {
                     tracker.applied(*revision);
                 }
-                links.up(link, from_worker(message));
+                links.up(link, message);
             }
             links.hang_up(link);
         });
         Ok(Pipe { up, down })
-    }
-}
-
-fn from_worker(message: ToManager) -> FromWorker {
-    match message {
-        ToManager::Hello { description, boot, raft_incarnation } => {
-            FromWorker::Hello(Hello { description, boot_id: boot, raft_incarnation })
-        }
-        ToManager::Heartbeat => FromWorker::Heartbeat,
-        ToManager::Applied(revision) => FromWorker::Applied(revision),
-        ToManager::Reports(reports) => FromWorker::Reports(reports),
-        ToManager::Tunnel(report) => FromWorker::Tunnel(report),
-    }
-}
-
-fn to_worker(message: ToWorker) -> FromManager {
-    match message {
-        ToWorker::Welcome(Welcome { heartbeat, managers, role }) => FromManager::Welcome {
-            heartbeat,
-            managers: managers.iter().filter_map(|(_, _, address)| address.parse().ok()).collect(),
-            role,
-            seen_from: None,
-        },
-        ToWorker::Assignments(update) => FromManager::Assignments(update),
-        ToWorker::ReportsTaken(number) => FromManager::ReportsTaken(number),
     }
 }

@@ -5,13 +5,13 @@
 //! (`shim/src/proxy.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
 
 use nix::errno::Errno;
 use nix::sys::socket::{Backlog, SockaddrStorage, bind, listen, setsockopt, sockopt};
+pub use weft_model::spec::Protocol;
 
 use super::Error;
 use super::shim::Shim;
@@ -21,31 +21,6 @@ const BACKLOG: i32 = 4096;
 /// Sockets in one message to the shim, which accepts as many. A unix socket carries up to 253
 /// (SCM_MAX_FD).
 const BATCH: usize = 64;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Protocol {
-    Tcp,
-    Udp,
-    Sctp,
-}
-
-impl Protocol {
-    const ALL: [Self; 3] = [Self::Tcp, Self::Udp, Self::Sctp];
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Tcp => "tcp",
-            Self::Udp => "udp",
-            Self::Sctp => "sctp",
-        }
-    }
-}
-
-impl fmt::Display for Protocol {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
 
 /// A host port that is published for a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -70,7 +45,7 @@ impl HostPort {
     pub(super) fn parse(words: &str) -> Option<Self> {
         let mut words = words.split(' ');
         let name = words.next()?;
-        let protocol = Protocol::ALL.into_iter().find(|protocol| protocol.name() == name)?;
+        let protocol = Protocol::ALL.into_iter().find(|protocol| protocol.word() == name)?;
         let listen = words.next()?.parse().ok()?;
         Some(Self { protocol, listen, target: words.next()?.parse().ok()? })
     }

@@ -6,7 +6,7 @@ use std::{fs, io, path::PathBuf, sync::Arc, time::Duration};
 use weft_model::{
     Container, ContainerId,
     object::{Endpoint, Holder, PortBinding, Wanted},
-    spec::{NetworkMode, Protocol},
+    spec::NetworkMode,
 };
 
 use super::{
@@ -237,11 +237,7 @@ fn host_ports(local: &Local, container: &Container) -> Vec<HostPort> {
         let same = targets.iter().find(|t| t.is_ipv4() == binding.host_ip.is_ipv4());
         let target = same.or_else(|| targets.first())?;
         Some(HostPort {
-            protocol: match binding.protocol {
-                Protocol::Tcp => crate::container::Protocol::Tcp,
-                Protocol::Udp => crate::container::Protocol::Udp,
-                Protocol::Sctp => crate::container::Protocol::Sctp,
-            },
+            protocol: binding.protocol,
             listen: (binding.host_ip, binding.host_port).into(),
             target: (*target, binding.port).into(),
         })

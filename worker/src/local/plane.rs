@@ -27,8 +27,8 @@ use super::{
 };
 use crate::{
     desired::{
-        AssignmentIndex, LocalSandbox, LocalSandboxes, ipvlan, key_of, key_without_vni, macvlan,
-        network_key, with_prefixes,
+        AssignmentIndex, LocalSandbox, LocalSandboxes, key_of, key_without_vni, network_key,
+        with_prefixes,
     },
     resolv_conf::Resolving,
 };
@@ -88,11 +88,11 @@ impl Own<'_> {
             Driver::Bridge => Kind::Bridge(self.bridge(network)),
             Driver::Macvlan => Kind::Macvlan(Macvlan {
                 parent: spec.parent().map(ToOwned::to_owned),
-                mode: macvlan(spec.macvlan_mode()),
+                mode: spec.macvlan_mode(),
             }),
             Driver::Ipvlan => Kind::Ipvlan(Ipvlan {
                 parent: spec.parent().map(ToOwned::to_owned),
-                mode: ipvlan(spec.ipvlan_mode()),
+                mode: spec.ipvlan_mode(),
             }),
             Driver::Ovs => {
                 let theirs = spec.ovs_bridge().map(ToOwned::to_owned);
@@ -132,7 +132,7 @@ impl Own<'_> {
                     openings.extend(ports(target).into_iter().map(|(port, protocol)| Opening {
                         from,
                         to,
-                        protocol: overlay_protocol(protocol),
+                        protocol,
                         port,
                     }));
                 }
@@ -191,7 +191,7 @@ impl Own<'_> {
         let publish = |binding: &PortBinding| {
             let target = targets.iter().find(|t| t.is_ipv4() == binding.host_ip.is_ipv4())?;
             Some(Publish {
-                protocol: overlay_protocol(binding.protocol),
+                protocol: binding.protocol,
                 host: binding.host_ip,
                 host_port: binding.host_port,
                 network: key(network),
@@ -353,14 +353,6 @@ pub fn device(network: &Object) -> String {
 pub fn ports(container: &Container) -> BTreeSet<(u16, Protocol)> {
     let published = container.spec.publish.iter().map(|publish| (publish.port, publish.protocol));
     container.spec.expose.iter().copied().chain(published).collect()
-}
-
-fn overlay_protocol(protocol: Protocol) -> weft_overlay::Protocol {
-    match protocol {
-        Protocol::Tcp => weft_overlay::Protocol::Tcp,
-        Protocol::Udp => weft_overlay::Protocol::Udp,
-        Protocol::Sctp => weft_overlay::Protocol::Sctp,
-    }
 }
 
 /// Returns each address with the prefix length of its subnet.
