@@ -40,5 +40,6 @@ pub mod tunnel;
 pub mod usage;
 pub mod volumes;
 pub mod worker;
+mod workload;
 
 pub use worker::{Config, Worker};

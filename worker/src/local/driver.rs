@@ -25,13 +25,12 @@ use crate::{
     failpoint,
     health::Watching,
     resolv_conf::HostConf,
-    usage, volumes,
+    volumes,
+    workload::RETRY,
 };
 
 /// Exit code of a container whose end was not observed (Docker's).
 const EXIT_UNKNOWN: i32 = 255;
-/// Delay between attempts to save an end or to remove what is left.
-const RETRY: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// The container in the node's state; `None` once it is removed from the state.
 pub(super) type Known = watch::Receiver<Option<Arc<Container>>>;
@@ -446,21 +445,16 @@ impl Driver {
 
     /// Removes the container from the runtime.
     async fn clear(&mut self) {
-        let id = make::runtime_id(self.id);
-        while let Err(error) = self.local.context.runtime.remove(&id).await {
-            tracing::warn!(container = %self.id.short(), %error, "failed to remove the container, retrying");
-            tokio::time::sleep(RETRY).await;
-        }
+        self.local.workload(self.id).remove().await;
         self.made = false;
         make::forget_files(self);
     }
 
     /// Removes the anonymous volumes of a container that was removed because of `--rm`.
     async fn remove_volumes(&self, container: &Container) {
-        let (context, state) = (&self.local.context, self.local.engine.state());
+        let state = self.local.engine.state();
         let names = volumes::anonymous(&container.spec.container.mounts);
-        let (id, runtime) = (self.id.to_string(), &*context.runtime);
-        usage::remove_volumes(&context.volumes, runtime, Some(&state), &id, names).await;
+        self.local.workload(self.id).remove_volumes(Some(&state), names).await;
     }
 
     /// Changes the state, retrying until the disk accepts it.

@@ -1,7 +1,7 @@
 //! Steps of a start, in order, and of the teardown: the container, its ports, its networks, its
 //! command.
 
-use std::{fs, io, path::PathBuf, sync::Arc, time::Duration};
+use std::{fs, io, path::PathBuf, sync::Arc};
 
 use weft_model::{
     Container, ContainerId,
@@ -22,16 +22,13 @@ use crate::{
         ContainerConfig, ContainerId as RuntimeId, Created, EXIT_NOT_STARTED, Error, EtcFile,
         Found, HostPort, Image, NetNamespace, Phase, chain,
     },
-    desired::{AssignmentIndex, LocalSandbox, LocalSandboxes, key_of},
+    desired::{AssignmentIndex, LocalSandbox, LocalSandboxes},
     failpoint,
     reconciler::SandboxConfig,
     tasks,
+    workload::{Workload, start_error},
 };
 
-/// How long the kernel may take to apply the networks before the start fails.
-const NETWORK_DEADLINE: Duration = Duration::from_secs(10);
-/// How long to wait for the removal of the networks, which disappear with the namespace anyway.
-const NETWORK_REMOVAL_DEADLINE: Duration = Duration::from_secs(5);
 /// Label of the containers of `weft run`.
 pub(super) const LABEL: &str = "weft.run";
 
@@ -52,29 +49,12 @@ pub(super) enum Stop {
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
         let exit_code = error.exit_code();
-        Self::Failed(Failed { exit_code, message: docker_message(&error) })
+        Self::Failed(Failed { exit_code, message: start_error(&error) })
     }
 }
 
 fn failed(message: impl Into<String>) -> Stop {
     Stop::Failed(Failed { exit_code: EXIT_NOT_STARTED, message: message.into() })
-}
-
-/// Returns the error as Docker's users know it.
-fn docker_message(error: &Error) -> String {
-    match error {
-        Error::PortInUse { listen, source, .. } => match source.raw_os_error() {
-            Some(libc::EADDRINUSE) => {
-                format!("Bind for {listen} failed: port is already allocated")
-            }
-            Some(_) | None => format!("Bind for {listen} failed: {source}"),
-        },
-        // Later lines of the library's message repeat the first one.
-        Error::NotStarted { reason, .. } => {
-            format!("cannot start: {}", reason.lines().next().unwrap_or_default())
-        }
-        other => chain(other),
-    }
 }
 
 /// Returns the runtime's ID of a container.
@@ -257,24 +237,20 @@ async fn connect_networks(
         NetworkMode::Host | NetworkMode::Container(_) => return Ok(()),
     }
     let local = Arc::clone(&driver.local);
-    let holder = Holder::Container(driver.id);
+    let workload = local.workload(driver.id);
     let sandbox = sandbox(created.netns, created.dns.as_ref().map(|dns| dns.port));
-    if let Some(dns) = created.dns {
-        let served = local.context.names.add_unknown(&key_of(holder), dns.udp, dns.tcp);
-        served.map_err(|error| failed(error.to_string()))?;
-    }
     let dns = overrides(container, &local.defaults);
-    local.context.reconciler.put(holder, SandboxConfig { local: sandbox, dns });
+    workload.connect(SandboxConfig { local: sandbox, dns }, created.dns).map_err(failed)?;
     if container.endpoints.iter().any(Endpoint::foreign) {
         local.wait_for_addresses(container).await.map_err(|error| failed(error.to_string()))?;
     }
     let revision = local.engine.state().revision();
-    let applied = local.context.reconciler.wait_applied(holder, revision, NETWORK_DEADLINE);
+    let applied = workload.connected(revision);
     tokio::pin!(applied);
     loop {
         tokio::select! {
             applied = &mut applied => {
-                applied.map_err(|why| failed(format!("network: {why}")))?;
+                applied.map_err(failed)?;
                 break;
             }
             () = driver.wait_changed() => if !driver.is_wanted() {
@@ -309,15 +285,9 @@ pub(super) async fn adopt(
     if !matches!(container.spec.network, NetworkMode::Networks | NetworkMode::None) {
         return Ok(());
     }
-    let holder = Holder::Container(driver.id);
     let sandbox_config =
         adopted(container, found, &local.defaults).ok_or("the network namespace is missing")?;
-    let dns = local.context.runtime.dns_sockets(&found.id).await.map_err(|e| e.to_string())?;
-    let served = local.context.names.add_unknown(&key_of(holder), dns.udp, dns.tcp);
-    served.map_err(|error| error.to_string())?;
-    local.context.reconciler.put(holder, sandbox_config);
-    local.context.reconciler.resync();
-    Ok(())
+    local.workload(driver.id).adopt(sandbox_config).await
 }
 
 /// Returns the sandbox of a running container, for the first reconciliation.
@@ -337,10 +307,7 @@ pub(super) fn adopted(
 /// The writable layer is kept.
 pub(super) async fn tear_down(driver: &mut Driver) {
     let local = Arc::clone(&driver.local);
-    let holder = Holder::Container(driver.id);
-    // Fails if its names were never served.
-    let _ = local.context.names.remove(&key_of(holder));
-    local.context.reconciler.remove_sandbox(holder, NETWORK_REMOVAL_DEADLINE).await;
+    local.workload(driver.id).disconnect().await;
     if !driver.made {
         return;
     }
@@ -437,6 +404,10 @@ pub(super) async fn release_addresses(driver: &Driver, container: &Container) {
 }
 
 impl Local {
+    pub(super) fn workload(&self, id: ContainerId) -> Workload<'_> {
+        Workload { context: &self.context, holder: Holder::Container(id), id: runtime_id(id) }
+    }
+
     /// Returns the directory of a container's files for /etc.
     pub(super) fn etc(&self, id: ContainerId) -> PathBuf {
         self.state_dir.join("containers").join(id.to_string()).join("etc")

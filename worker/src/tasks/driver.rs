@@ -1,6 +1,6 @@
 //! Driver of one task: creates, starts, watches, releases and finally removes its container.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use tokio::sync::watch;
 use weft_model::{
@@ -12,20 +12,14 @@ use weft_model::{
 
 use super::{Context, make, sandbox_config, unhealthy};
 use crate::{
-    container::{Created, Error, Exit, Found, Image, Phase, chain},
+    container::{Created, Exit, Found, Image, Phase, chain},
     desired::{AssignmentIndex, LocalSandbox},
     health::{self, Checked, Health},
     images::{self, Prepared},
     reconciler::SandboxConfig,
-    usage, volumes,
+    volumes,
+    workload::{RETRY, Workload, start_error},
 };
-
-/// How long the kernel may take to apply the networks before the task fails.
-const NETWORK_DEADLINE: Duration = Duration::from_secs(10);
-/// How long to wait for the removal of the networks, which disappear with the namespace anyway.
-const NETWORK_REMOVAL_DEADLINE: Duration = Duration::from_secs(5);
-/// Delay between attempts to remove what is left of a container.
-const REMOVAL_RETRY: Duration = Duration::from_secs(2);
 
 type Wanted = watch::Receiver<Option<Arc<Task>>>;
 
@@ -98,7 +92,7 @@ pub(super) async fn drive(
             }
         }
     } else {
-        driver.disconnect_networks().await;
+        driver.workload().disconnect().await;
     }
     driver.remove().await;
 }
@@ -111,8 +105,12 @@ struct Driver {
 }
 
 impl Driver {
-    fn holder(&self) -> Holder {
-        Holder::Task(self.id)
+    fn workload(&self) -> Workload<'_> {
+        Workload {
+            context: &self.context,
+            holder: Holder::Task(self.id),
+            id: make::container_id(self.id),
+        }
     }
 
     /// Runs the container until its end.
@@ -247,7 +245,7 @@ impl Driver {
         match self.context.runtime.start(&make::container_id(self.id)).await {
             Ok(pid) => Ok(Some(pid)),
             Err(error) => {
-                let mut end = End::failed(why_not_started(&error));
+                let mut end = End::failed(start_error(&error));
                 let status = self.context.runtime.status(&make::container_id(self.id)).await;
                 if let Ok(Phase::Exited(exit)) = status.map(|status| status.phase) {
                     end.exit_code = Some(exit.code);
@@ -279,46 +277,22 @@ impl Driver {
             ifname: None,
             default_gateway: true,
         };
-        if let Some(dns) = created.dns {
-            self.context
-                .names
-                .add_unknown(&self.id.to_string(), dns.udp, dns.tcp)
-                .map_err(End::failed)?;
-        }
         let dns = make::overrides(task);
-        self.context.reconciler.put(self.holder(), SandboxConfig { local, dns });
-        Ok(())
+        self.workload().connect(SandboxConfig { local, dns }, created.dns).map_err(End::failed)
     }
 
     /// Waits until the kernel has applied the networks. Returns false if the task is no longer
     /// requested.
     async fn wait_applied(&self, wanted: &mut Wanted) -> Result<bool, End> {
-        let mut status = self.context.reconciler.status();
-        let deadline = tokio::time::Instant::now() + NETWORK_DEADLINE;
-        loop {
-            let trouble = {
-                let now = status.borrow_and_update();
-                if now.sandboxes.contains(&self.holder()) {
-                    match now.troubled.get(&self.holder()) {
-                        None => return Ok(true),
-                        Some(why) => Some(why.clone()),
-                    }
-                } else {
-                    None
-                }
-            };
-            if !is_wanted(wanted) {
-                return Ok(false);
-            }
+        let workload = self.workload();
+        let mut connected = std::pin::pin!(workload.connected(0));
+        while is_wanted(wanted) {
             tokio::select! {
-                _ = status.changed() => {}
-                _ = wanted.changed() => {}
-                () = tokio::time::sleep_until(deadline) => {
-                    let why = trouble.unwrap_or_else(|| "the data plane was not reconciled in time".to_owned());
-                    return Err(End::failed(format!("network: {why}")));
-                }
+                connected = &mut connected => return connected.map(|()| true).map_err(End::failed),
+                Ok(()) = wanted.changed() => {}
             }
         }
+        Ok(false)
     }
 
     /// Takes over a running container, whose networks are already configured.
@@ -328,15 +302,7 @@ impl Driver {
         }
         let sandbox = sandbox_config(found, make::overrides(task))
             .ok_or("its saved configuration is missing")?;
-        let dns =
-            self.context.runtime.dns_sockets(&found.id).await.map_err(|error| error.to_string())?;
-        self.context
-            .names
-            .add_unknown(&self.id.to_string(), dns.udp, dns.tcp)
-            .map_err(|error| error.to_string())?;
-        self.context.reconciler.put(self.holder(), sandbox);
-        self.context.reconciler.resync();
-        Ok(())
+        self.workload().adopt(sandbox).await
     }
 
     /// Waits for the container's end, and stops it when the task is no longer requested or
@@ -431,50 +397,24 @@ impl Driver {
         report.error = end.error;
         report.exit_code = end.exit_code;
         self.report(report.clone());
-        self.disconnect_networks().await;
+        self.workload().disconnect().await;
         while let Err(error) = self.context.runtime.release(&make::container_id(self.id)).await {
             tracing::warn!(task = %self.id, %error, "failed to release the container, retrying");
-            tokio::time::sleep(REMOVAL_RETRY).await;
+            tokio::time::sleep(RETRY).await;
         }
         report.released = true;
         self.report(report);
     }
 
-    async fn disconnect_networks(&self) {
-        // Fails if its names were never served.
-        let _ = self.context.names.remove(&self.id.to_string());
-        let mut status = self.context.reconciler.status();
-        self.context.reconciler.take(self.holder());
-        let gone = status.wait_for(|status| !status.sandboxes.contains(&self.holder()));
-        // On a timeout, the links are removed together with the namespace.
-        let _ = tokio::time::timeout(NETWORK_REMOVAL_DEADLINE, gone).await;
-    }
-
     async fn remove(&self) {
-        while let Err(error) = self.context.runtime.remove(&make::container_id(self.id)).await {
-            tracing::warn!(task = %self.id, %error, "failed to remove the container, retrying");
-            tokio::time::sleep(REMOVAL_RETRY).await;
-        }
-        let (context, names) = (&self.context, self.volumes.clone());
-        let id = self.id.to_string();
-        usage::remove_volumes(&context.volumes, &*context.runtime, None, &id, names).await;
+        self.workload().remove().await;
+        self.workload().remove_volumes(None, self.volumes.clone()).await;
         self.context.reports.forget(self.id);
     }
 
     fn report(&self, report: TaskReport) {
         tracing::info!(task = %self.id.short(), state = %report.state, error = report.error, "task changed state");
         self.context.reports.note(report);
-    }
-}
-
-/// Returns the reason without the container's name, which the reader knows. Later lines of the
-/// library's message repeat the first one.
-fn why_not_started(error: &Error) -> String {
-    match error {
-        Error::NotStarted { reason, .. } => {
-            format!("cannot start: {}", reason.lines().next().unwrap_or_default())
-        }
-        other => chain(other),
     }
 }
 
