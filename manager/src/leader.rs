@@ -30,14 +30,14 @@ pub(crate) async fn follow(core: Arc<Core>) {
             lost = leadership.wait_for(over) => if lost.is_err() {
                 return;
             },
-            () = lead(&core) => {}
+            () = lead(&core, term) => {}
         }
         info!(term, "this manager is no longer the leader");
     }
 }
 
 /// Runs the leader's tasks until it is dropped.
-async fn lead(core: &Arc<Core>) {
+async fn lead(core: &Arc<Core>, term: u64) {
     // Everything committed by earlier leaders must be in view before any decision.
     while let Err(error) = core.store.read_barrier().await {
         warn!(%error, "failed to catch up with the committed log");
@@ -47,6 +47,7 @@ async fn lead(core: &Arc<Core>) {
     if core.store.view().cluster().is_some() {
         flush_proposals(core).await;
     }
+    core.in_flight.caught_up(term);
     let mut scope = JoinSet::new();
     scope.spawn(control::run(Arc::clone(core)));
     scope.spawn(keys::run(Arc::clone(core)));

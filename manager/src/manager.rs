@@ -5,6 +5,7 @@
 //! demoted while its listeners stay open.
 
 mod channels;
+mod concurrent;
 mod config;
 mod decide;
 mod founding;
@@ -97,8 +98,9 @@ pub(crate) struct Core {
     pub(crate) closing: CancellationToken,
     ids: Mutex<SeededIds>,
     /// Held from reading the state until a decision is written, so that two calls do not choose the
-    /// same ID or address.
-    pub(crate) deciding: tokio::sync::Mutex<()>,
+    /// same ID or address. Writes that claim their resources in `in_flight` share it.
+    pub(crate) deciding: tokio::sync::RwLock<()>,
+    pub(crate) in_flight: concurrent::InFlight,
 }
 
 impl Manager {
@@ -238,7 +240,8 @@ impl Manager {
             wrong_tokens: Mutex::default(),
             closing: CancellationToken::new(),
             ids: Mutex::new(SeededIds::new(config.seed)),
-            deciding: tokio::sync::Mutex::new(()),
+            deciding: tokio::sync::RwLock::new(()),
+            in_flight: concurrent::InFlight::default(),
         });
         let mut tasks = JoinSet::new();
         tasks.spawn(leader::follow(Arc::clone(&core)));

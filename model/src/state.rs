@@ -8,8 +8,10 @@ mod client;
 mod cluster;
 mod concerned;
 mod container;
+mod difference;
 mod foreign;
 mod indexed;
+mod journal;
 mod level;
 mod local;
 mod network;
@@ -26,6 +28,7 @@ use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 pub use concerned::Concerned;
+pub use difference::Pair;
 pub use local::Surroundings;
 pub use network::AddressUse;
 

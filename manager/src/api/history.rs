@@ -4,12 +4,12 @@
 //! between two states are computed once and shared by all watches.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     sync::{Arc, RwLock},
 };
 
 use tokio::sync::watch;
-use weft_model::{Network, Node, Service, State, Task};
+use weft_model::{Network, Node, Service, State, Task, state::Pair};
 
 use crate::manager::Core;
 
@@ -153,30 +153,27 @@ pub(super) fn listing(state: &State) -> Vec<Event> {
 /// Returns the changes from one state to a later one, with referenced objects first.
 fn changes(before: &State, after: &State) -> Vec<Event> {
     let mut events = Vec::new();
-    compare(before.nodes(), after.nodes(), |it| it.id, Object::Node, &mut events);
-    compare(before.networks(), after.networks(), |it| it.id, Object::Network, &mut events);
-    compare(before.services(), after.services(), |it| it.id, Object::Service, &mut events);
-    compare(before.tasks(), after.tasks(), |it| it.id, Object::Task, &mut events);
+    compare(&before.changed_nodes(after), Object::Node, &mut events);
+    compare(&before.changed_networks(after), Object::Network, &mut events);
+    compare(&before.changed_services(after), Object::Service, &mut events);
+    compare(&before.changed_tasks(after), Object::Task, &mut events);
     events
 }
 
-fn compare<'a, T: PartialEq + 'a, K: Ord>(
-    before: impl Iterator<Item = &'a Arc<T>>,
-    after: impl Iterator<Item = &'a Arc<T>>,
-    key: impl Fn(&T) -> K,
+fn compare<T: PartialEq>(
+    pairs: &[Pair<'_, T>],
     object: impl Fn(Arc<T>) -> Object,
     events: &mut Vec<Event>,
 ) {
-    let mut old: BTreeMap<K, &Arc<T>> = before.map(|it| (key(it), it)).collect();
     let mut note = |kind, it: &Arc<T>| events.push(Event { kind, object: object(Arc::clone(it)) });
-    for it in after {
-        match old.remove(&key(it)) {
-            None => note(Kind::Created, it),
-            Some(was) if !Arc::ptr_eq(was, it) && was != it => note(Kind::Updated, it),
-            Some(_) => {}
+    for pair in pairs {
+        match (pair.old, pair.new) {
+            (None, Some(new)) => note(Kind::Created, new),
+            (Some(old), Some(new)) if old != new => note(Kind::Updated, new),
+            _ => {}
         }
     }
-    for gone in old.into_values() {
+    for gone in pairs.iter().filter(|pair| pair.new.is_none()).flat_map(Pair::any) {
         note(Kind::Removed, gone);
     }
 }

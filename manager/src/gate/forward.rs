@@ -65,15 +65,25 @@ pub(super) async fn leader(core: &Core) -> Result<Leader, Status> {
     }
     let mut leadership = core.store.leadership();
     let known = leadership.wait_for(|now| now.is_leader() || now.leader.is_some());
-    match tokio::time::timeout(core.timings.leader_wait, known).await {
-        Ok(Ok(now)) if now.is_leader() => Ok(Leader::Own),
-        Ok(Ok(now)) => match &now.leader {
+    let patience = async {
+        tokio::time::sleep(core.timings.leader_wait * 3 / 4).await;
+        // Only a majority can complete an election.
+        if core.store.status().missing().is_empty() {
+            tokio::time::sleep(core.timings.leader_wait / 4).await;
+        }
+    };
+    let known = tokio::select! {
+        known = known => known,
+        () = patience => return Err(no_leader(&core.store.status())),
+    };
+    match known {
+        Ok(now) if now.is_leader() => Ok(Leader::Own),
+        Ok(now) => match &now.leader {
             Some(peer) if peer.number != core.number => Ok(Leader::Other(peer.clone())),
             // This manager won the election but has not taken over yet.
             Some(_) | None => Err(leadership_moving()),
         },
-        Ok(Err(_)) => Err(Status::unavailable("this manager is shutting down")),
-        Err(_) => Err(no_leader(&core.store.status())),
+        Err(_) => Err(Status::unavailable("this manager is shutting down")),
     }
 }
 

@@ -16,7 +16,7 @@ pub(super) async fn run(core: Arc<Core>) {
     loop {
         changes.mark_unchanged();
         // API calls allocate addresses, too.
-        let deciding = core.deciding.lock().await;
+        let deciding = core.deciding.write().await;
         let state = core.store.view();
         let now = core.clock.now().max(state.now());
         let step = core.with_ids(|ids| controller::step(&state, now, ids));

@@ -45,6 +45,9 @@ impl Core {
         name: Option<Named>,
         mut choose: impl FnMut(&State, &mut dyn IdSource) -> Result<Command, Status>,
     ) -> Result<(String, Arc<State>), Status> {
+        if let Some(id) = self.decide_in_parallel(name.clone(), &mut choose).await? {
+            return Ok((id, self.store.view()));
+        }
         let _deciding = self.lock_decisions().await?;
         let mut last = None;
         for _ in 0..CHOICES_MAX {
@@ -92,12 +95,8 @@ impl Core {
     }
 
     /// Waits for the lock on decisions.
-    async fn lock_decisions(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, Status> {
-        let turn = tokio::time::timeout(TURN_WAIT, self.deciding.lock()).await;
-        turn.map_err(|_| {
-            let message = format!("timed out after {TURN_WAIT:?} waiting for other changes");
-            hinted(Code::Unavailable, message, Some(RETRY))
-        })
+    async fn lock_decisions(&self) -> Result<tokio::sync::RwLockWriteGuard<'_, ()>, Status> {
+        in_turn(self.deciding.write()).await
     }
 
     /// Writes commands that need no decision and have no request ID.
@@ -106,6 +105,14 @@ impl Core {
         let (_, outcome) = self.store.propose(proposal).await.map_err(WriteError::Store)?;
         outcome.into_result().map(drop).map_err(WriteError::Refused)
     }
+}
+
+/// Waits for a lock, at most [`TURN_WAIT`].
+pub(super) async fn in_turn<F: Future>(lock: F) -> Result<F::Output, Status> {
+    tokio::time::timeout(TURN_WAIT, lock).await.map_err(|_| {
+        let message = format!("timed out after {TURN_WAIT:?} waiting for other changes");
+        hinted(Code::Unavailable, message, Some(RETRY))
+    })
 }
 
 /// A write that failed, or whose outcome is unknown.

@@ -14,7 +14,7 @@ use super::types::{NodeRecord, TypeConfig};
 use crate::store::{Follower, Machine, Member, MemberError, Status};
 
 /// Number of maximum election timeouts without an answer after which a manager counts as silent.
-const SILENT_AFTER: u32 = 4;
+const SILENT_AFTER: u32 = 3;
 
 type Changed =
     Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;

@@ -219,3 +219,27 @@ async fn a_duplicate_network_is_reported_by_name() {
     let (message, _) = refused(create(&mut client, spec).await, Code::InvalidArgument);
     assert!(message.contains("net") && message.contains("given twice"), "{message}");
 }
+
+#[tokio::test]
+async fn parallel_writes_share_no_address_and_lose_no_update() {
+    const CLIENTS: u64 = 16;
+    let node = Node::first().await;
+    network(&node).await;
+    let client = ServiceServiceClient::new(node.local());
+    create(&mut client.clone(), web(0, "a")).await.unwrap();
+    let write = async |number| {
+        let mut client = client.clone();
+        let spec = ServiceSpec { name: format!("s{number}"), ..web(0, "a") };
+        let mut created = create(&mut client, spec).await.unwrap();
+        created.virtual_ips.remove(0).addresses
+    };
+    let addresses = futures::future::join_all((0..CLIENTS).map(write)).await;
+    assert_eq!(std::collections::BTreeSet::from_iter(addresses).len() as u64, CLIENTS);
+
+    let force = UpdateServiceRequest { service: "web".into(), force: true, ..Default::default() };
+    let update = async |_| client.clone().update(force.clone()).await.unwrap();
+    futures::future::join_all((0..CLIENTS).map(update)).await;
+    let state = node.manager().view();
+    let web = state.services().find(|service| service.spec.name == "web").unwrap();
+    assert_eq!(web.spec.force_update, CLIENTS);
+}

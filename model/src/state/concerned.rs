@@ -3,7 +3,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::State;
+use super::{
+    State,
+    difference::{Pair, differences},
+};
 use crate::{
     id::{NetworkId, NodeId},
     object::{Node, Service},
@@ -32,8 +35,8 @@ impl State {
     /// Returns the nodes whose assignments may differ between this state and `next`.
     pub fn concerned(&self, next: &Self) -> Concerned {
         let cluster = |state: &Self| state.cluster().map(Arc::as_ptr);
-        let nodes = differences(self.nodes.iter(), next.nodes.iter());
-        let services = differences(self.services.iter(), next.services.iter());
+        let nodes = self.changed_nodes(next);
+        let services = self.changed_services(next);
         let foreigners = differences(self.foreigners.iter(), next.foreigners.iter());
         // Every node knows the members, the names in use, and the revoked clients.
         if cluster(self) != cluster(next)
@@ -51,18 +54,18 @@ impl State {
                 [self, next].into_iter().flat_map(|state| state.attachments_on(node.id));
             touched.networks.extend(attachments.map(|attachment| attachment.network));
         }
-        for network in differences(self.networks.iter(), next.networks.iter()) {
+        for network in self.changed_networks(next) {
             touched.networks.extend(network.any().map(|network| network.id));
         }
         for service in services.iter().flat_map(Pair::any) {
             touched.networks.extend(service.spec.networks.iter().map(|usage| usage.network));
             touched.nodes.extend(next.tasks_of(service.id).filter_map(|task| task.node));
         }
-        for attachment in differences(self.attachments.iter(), next.attachments.iter()) {
+        for attachment in self.attachments.differences(&next.attachments) {
             touched.nodes.extend(attachment.any().filter_map(|attachment| attachment.node));
             touched.networks.extend(attachment.any().map(|attachment| attachment.network));
         }
-        for task in differences(self.tasks.iter(), next.tasks.iter()) {
+        for task in self.changed_tasks(next) {
             for task in task.any() {
                 touched.nodes.extend(task.node);
                 let attachments = task.attachments.iter().filter_map(|id| next.attachment(*id));
@@ -87,22 +90,6 @@ struct Touched {
     networks: BTreeSet<NetworkId>,
 }
 
-/// An object in two states; at least one of them has it.
-struct Pair<'a, T> {
-    old: Option<&'a Arc<T>>,
-    new: Option<&'a Arc<T>>,
-}
-
-impl<'a, T> Pair<'a, T> {
-    fn both(&self) -> Option<(&'a Arc<T>, &'a Arc<T>)> {
-        self.old.zip(self.new)
-    }
-
-    fn any(&self) -> impl Iterator<Item = &'a Arc<T>> + use<'a, T> {
-        self.old.into_iter().chain(self.new)
-    }
-}
-
 /// Returns whether a node was added, removed, or changed in something that all nodes know.
 fn moved(node: &Pair<'_, Node>) -> bool {
     node.both().is_none_or(|(old, new)| {
@@ -120,29 +107,4 @@ fn renamed(service: &Pair<'_, Service>) -> bool {
         };
         old.spec.name != new.spec.name || aliases(old) != aliases(new)
     })
-}
-
-/// Returns the objects that differ between two iterators, which are ordered by key.
-fn differences<'a, K: Ord + 'a, T: 'a>(
-    old: impl Iterator<Item = (&'a K, &'a Arc<T>)>,
-    new: impl Iterator<Item = (&'a K, &'a Arc<T>)>,
-) -> Vec<Pair<'a, T>> {
-    let (mut old, mut new) = (old.peekable(), new.peekable());
-    let mut found = Vec::new();
-    loop {
-        let pair = match (old.peek(), new.peek()) {
-            (None, None) => return found,
-            (Some((first, _)), Some((second, _))) if first == second => {
-                Pair { old: old.next().map(|(_, old)| old), new: new.next().map(|(_, new)| new) }
-            }
-            (Some((first, _)), Some((second, _))) if first < second => {
-                Pair { old: old.next().map(|(_, old)| old), new: None }
-            }
-            (Some(_), None) => Pair { old: old.next().map(|(_, old)| old), new: None },
-            (_, Some(_)) => Pair { old: None, new: new.next().map(|(_, new)| new) },
-        };
-        if !pair.both().is_some_and(|(old, new)| Arc::ptr_eq(old, new)) {
-            found.push(pair);
-        }
-    }
 }

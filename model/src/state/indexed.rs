@@ -6,6 +6,10 @@ use std::{net::IpAddr, sync::Arc};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::{
+    difference::{Pair, differences},
+    journal::Journal,
+};
 use crate::{
     id::{AttachmentId, NetworkId, NodeId, ServiceId, TaskId},
     object::{Attachment, Service, Task},
@@ -63,11 +67,16 @@ impl Refers for Service {
 pub(super) struct Indexed<T: Refers> {
     objects: RedBlackTreeMapSync<T::Id, Arc<T>>,
     index: RedBlackTreeMapSync<Referent, RedBlackTreeSetSync<T::Id>>,
+    journal: Journal<T::Id>,
 }
 
 impl<T: Refers> Default for Indexed<T> {
     fn default() -> Self {
-        Self { objects: RedBlackTreeMapSync::default(), index: RedBlackTreeMapSync::default() }
+        Self {
+            objects: RedBlackTreeMapSync::default(),
+            index: RedBlackTreeMapSync::default(),
+            journal: Journal::default(),
+        }
     }
 }
 
@@ -86,6 +95,15 @@ impl<T: Refers> Indexed<T> {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&T::Id, &Arc<T>)> {
         self.objects.iter()
+    }
+
+    /// Returns the objects that differ in `next`, ordered by ID.
+    pub(super) fn differences<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, T>> {
+        let Some(ids) = next.journal.since(&self.journal) else {
+            return differences(self.iter(), next.iter());
+        };
+        let pairs = ids.iter().map(|id| Pair { old: self.get(id), new: next.get(id) });
+        pairs.filter(Pair::differs).collect()
     }
 
     /// Returns the objects that refer to `referent`, ordered by ID.
@@ -111,12 +129,14 @@ impl<T: Refers> Indexed<T> {
             }
         }
         self.objects.insert_mut(id, object);
+        self.journal.record(id);
     }
 
     pub(super) fn remove_mut(&mut self, id: &T::Id) {
         let old = self.objects.get(id).map(|old| old.referents());
         self.forget(*id, old.unwrap_or_default());
         self.objects.remove_mut(id);
+        self.journal.record(*id);
     }
 
     fn forget(&mut self, id: T::Id, referents: Vec<Referent>) {

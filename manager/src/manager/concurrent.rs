@@ -1,0 +1,110 @@
+//! Writes to different objects in parallel, so that they share round trips and disk syncs.
+//!
+//! Such a write needs no read barrier: the leader has applied everything of earlier terms, and the
+//! commit itself proves that it still leads. Refusals have no such proof, so they are decided again
+//! under the exclusive lock, like conflicts and all other kinds of commands.
+
+use std::{
+    collections::BTreeSet,
+    net::IpAddr,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use tonic::Status;
+use weft_model::{Command, Named, NodeId, Proposal, ServiceId, State};
+
+use super::{Core, write_failed};
+use crate::ids::IdSource;
+
+/// The parallel writes in flight.
+#[derive(Default)]
+pub(crate) struct InFlight(Mutex<Claims>);
+
+#[derive(Default)]
+struct Claims {
+    /// Last term in which this manager has caught up as the leader.
+    term: Option<u64>,
+    held: BTreeSet<Resource>,
+}
+
+/// Something that only one write in flight may change or allocate.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Resource {
+    Node(NodeId),
+    Service(ServiceId),
+    Address(IpAddr),
+}
+
+/// Releases its resources when dropped.
+struct Claim<'a>(&'a InFlight, BTreeSet<Resource>);
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        let mut claims = self.0.lock();
+        for resource in &self.1 {
+            claims.held.remove(resource);
+        }
+    }
+}
+
+impl InFlight {
+    /// Allows parallel writes in `term`.
+    pub(crate) fn caught_up(&self, term: u64) {
+        self.lock().term = Some(term);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Claims> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Core {
+    /// Writes the command of `choose` and returns the ID of its object. Returns `None` if nothing
+    /// has changed and the write must be decided under the exclusive lock.
+    pub(super) async fn decide_in_parallel(
+        &self,
+        name: Option<Named>,
+        choose: impl FnOnce(&State, &mut dyn IdSource) -> Result<Command, Status>,
+    ) -> Result<Option<String>, Status> {
+        let _shared = super::decide::in_turn(self.deciding.read()).await?;
+        let Some((proposal, _claim)) = self.claim(name, choose) else { return Ok(None) };
+        let (_, outcome) =
+            self.store.propose(proposal).await.map_err(|error| write_failed(&error))?;
+        Ok(outcome.into_result().ok().map(|applied| applied.id))
+    }
+
+    fn claim(
+        &self,
+        request: Option<Named>,
+        choose: impl FnOnce(&State, &mut dyn IdSource) -> Result<Command, Status>,
+    ) -> Option<(Proposal, Claim<'_>)> {
+        // Locked before the state is read: a write is either in the state or still holds its claim.
+        let mut claims = self.in_flight.lock();
+        let state = self.store.view();
+        let is_retry = request.as_ref().is_some_and(|name| state.recorded(&name.id).is_some());
+        if is_retry || claims.term != Some(self.store.leadership().borrow().term) {
+            return None;
+        }
+        let command = self.with_ids(|ids| choose(&state, ids)).ok()?;
+        let resources = resources(&command).filter(|wanted| wanted.is_disjoint(&claims.held))?;
+        claims.held.extend(&resources);
+        drop(claims);
+        let claim = Claim(&self.in_flight, resources);
+        let proposal = Proposal { request: None, now: self.clock.now(), commands: vec![command] };
+        state.attempt(&proposal).ok()?;
+        Some((Proposal { request, ..proposal }, claim))
+    }
+}
+
+/// Returns what a command changes or allocates, if `State::apply` detects all its other conflicts.
+fn resources(command: &Command) -> Option<BTreeSet<Resource>> {
+    match command {
+        Command::CreateService { id, vips, .. } | Command::UpdateService { id, vips, .. } => {
+            let addresses = vips.values().flatten().copied().map(Resource::Address);
+            Some(addresses.chain([Resource::Service(*id)]).collect())
+        }
+        Command::RemoveService { id, .. } => Some([Resource::Service(*id)].into()),
+        Command::UpdateNode { id, .. } => Some([Resource::Node(*id)].into()),
+        _ => None,
+    }
+}

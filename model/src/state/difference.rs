@@ -1,0 +1,73 @@
+//! Objects that differ between two states, ordered by ID.
+
+use std::sync::Arc;
+
+use super::{Map, State};
+use crate::object::{Network, Node, Service, Task};
+
+/// An object in two states; at least one of them has it.
+pub struct Pair<'a, T> {
+    pub old: Option<&'a Arc<T>>,
+    pub new: Option<&'a Arc<T>>,
+}
+
+impl<'a, T> Pair<'a, T> {
+    pub(super) fn differs(&self) -> bool {
+        self.old.map(Arc::as_ptr) != self.new.map(Arc::as_ptr)
+    }
+
+    pub fn both(&self) -> Option<(&'a Arc<T>, &'a Arc<T>)> {
+        self.old.zip(self.new)
+    }
+
+    pub fn any(&self) -> impl Iterator<Item = &'a Arc<T>> + use<'a, T> {
+        self.old.into_iter().chain(self.new)
+    }
+}
+
+impl State {
+    pub fn changed_nodes<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, Node>> {
+        of_maps(&self.nodes, &next.nodes)
+    }
+
+    pub fn changed_networks<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, Network>> {
+        of_maps(&self.networks, &next.networks)
+    }
+
+    pub fn changed_services<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, Service>> {
+        self.services.differences(&next.services)
+    }
+
+    pub fn changed_tasks<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, Task>> {
+        self.tasks.differences(&next.tasks)
+    }
+}
+
+fn of_maps<'a, K: Ord, T>(old: &'a Map<K, T>, new: &'a Map<K, T>) -> Vec<Pair<'a, T>> {
+    if old.ptr_eq(new) { Vec::new() } else { differences(old.iter(), new.iter()) }
+}
+
+/// Returns the objects that differ between two iterators, which are ordered by key.
+pub(super) fn differences<'a, K: Ord + 'a, T: 'a>(
+    old: impl Iterator<Item = (&'a K, &'a Arc<T>)>,
+    new: impl Iterator<Item = (&'a K, &'a Arc<T>)>,
+) -> Vec<Pair<'a, T>> {
+    let (mut old, mut new) = (old.peekable(), new.peekable());
+    let mut found = Vec::new();
+    loop {
+        let pair = match (old.peek(), new.peek()) {
+            (None, None) => return found,
+            (Some((first, _)), Some((second, _))) if first == second => {
+                Pair { old: old.next().map(|(_, old)| old), new: new.next().map(|(_, new)| new) }
+            }
+            (Some((first, _)), Some((second, _))) if first < second => {
+                Pair { old: old.next().map(|(_, old)| old), new: None }
+            }
+            (Some(_), None) => Pair { old: old.next().map(|(_, old)| old), new: None },
+            (_, Some(_)) => Pair { old: None, new: new.next().map(|(_, new)| new) },
+        };
+        if pair.differs() {
+            found.push(pair);
+        }
+    }
+}
