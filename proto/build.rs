@@ -4,8 +4,13 @@ use std::{env, error::Error, fs, path::PathBuf};
 
 use prost::Message;
 
-const FILES: [&str; 4] =
-    ["weft/v1/types.proto", "weft/v1/api.proto", "weft/v1/image.proto", "weft/v1/internal.proto"];
+const FILES: [&str; 5] = [
+    "weft/v1/types.proto",
+    "weft/v1/api.proto",
+    "weft/v1/image.proto",
+    "weft/v1/internal.proto",
+    "weft/v1/secret.proto",
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=weft");
@@ -14,6 +19,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     // The reflection service sends this descriptor set to clients.
     fs::write(out.join("weft.v1.bin"), descriptors.encode_to_vec())?;
     // Ordered maps: a message that is decoded and encoded again has the same bytes.
-    tonic_prost_build::configure().btree_map(".").compile_fds(descriptors)?;
+    let builder = tonic_prost_build::configure().btree_map(".");
+    // The content of secrets must not reach a log.
+    builder
+        .skip_debug([".weft.v1.SecretSpec", ".weft.v1.UpdateSecretRequest"])
+        .compile_fds(descriptors)?;
     Ok(())
 }

@@ -19,7 +19,7 @@ use weft_proto::{
         container_service_client::ContainerServiceClient, image_service_client::ImageServiceClient,
         local_network_service_client::LocalNetworkServiceClient,
         network_service_client::NetworkServiceClient, node_service_client::NodeServiceClient,
-        service_service_client::ServiceServiceClient,
+        secret_service_client::SecretServiceClient, service_service_client::ServiceServiceClient,
         task_container_service_client::TaskContainerServiceClient,
         task_service_client::TaskServiceClient, volume_service_client::VolumeServiceClient,
         watch_service_client::WatchServiceClient,
@@ -84,6 +84,8 @@ stubs! {
     networks -> NetworkServiceClient;
     /// Networks of the connected node.
     local_networks -> LocalNetworkServiceClient;
+    /// Secrets and configs.
+    secrets -> SecretServiceClient;
     services -> ServiceServiceClient;
     tasks -> TaskServiceClient;
     /// Containers of tasks, on any node.

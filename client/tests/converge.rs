@@ -194,7 +194,7 @@ async fn unschedulable_task_times_out_with_the_reason() {
     assert!(found.err.contains("web.1: pending (no suitable node: 2 nodes drained)\n"));
     assert!(
         found.err.ends_with(
-            "error: service web: not converged, no progress for 30s: web.1: no suitable \
+            "error: service web: not converged, no progress for 5s: web.1: no suitable \
              node: 2 nodes drained\nhint: weft node update --availability active NODE\n"
         ),
         "{}",

@@ -373,12 +373,12 @@ fn usage_errors_of_run_and_exec_have_exit_code_125() {
 #[test]
 fn unsupported_docker_features_have_exit_code_125() {
     let table = [
-        ("service create --secret x nginx", "unsupported: --secret"),
-        ("service create --secret=x nginx", "unsupported: --secret"),
+        ("service create --isolation x nginx", "unsupported: --isolation"),
+        ("service create --isolation=x nginx", "unsupported: --isolation"),
         ("service create -p 80:80 nginx", "unsupported: -p"),
         ("service create --publish 80:80 nginx", "unsupported: --publish"),
         ("service create --health-start-interval 1s nginx", "unsupported: --health-start-interval"),
-        ("service update --secret-add x web", "unsupported: --secret-add"),
+        ("secret create --driver vault x -", "unsupported: --driver"),
         ("service update --publish-add 80:80 web", "unsupported: --publish-add"),
         ("service create --mount type=npipe,target=/x x", "unsupported: type=npipe"),
         ("run --security-opt seccomp=a.json x", "unsupported: --security-opt seccomp=a.json"),

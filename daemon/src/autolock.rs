@@ -123,7 +123,15 @@ pub async fn apply(node: &Node, joined: &Joined) -> io::Result<()> {
 fn next(node: &Node, joined: &Joined) -> Option<DataKeys> {
     let keys = node.membership().data_keys();
     match (node.manager(), joined.member().role) {
-        (Some(manager), _) => keys.for_cluster(manager.view().cluster()?),
+        (Some(manager), _) => {
+            let state = manager.view();
+            let cluster = state.cluster()?;
+            // A store of 0.1.0 is unencrypted, and must not stay so with secrets in it.
+            if !keys.encrypts() && state.has_secrets() {
+                return Some(keys.rotated(cluster.spec.autolock, cluster.meta.version));
+            }
+            keys.for_cluster(cluster)
+        }
         (None, Role::Worker) => keys.for_worker(),
         (None, Role::Manager) => None,
     }

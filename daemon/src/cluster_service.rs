@@ -68,10 +68,16 @@ type Parts = tokio_stream::Iter<std::vec::IntoIter<Result<BackupResponse, Status
 impl ClusterService for ClusterApi {
     type BackupStream = Parts;
 
-    async fn backup(&self, _: Request<BackupRequest>) -> Result<Response<Parts>, Status> {
+    async fn backup(&self, request: Request<BackupRequest>) -> Result<Response<Parts>, Status> {
         let manager = manager(&*self.node()?)?;
-        let file = api::cluster::backup(&manager).await?;
-        let part = |data: &[u8]| Ok(BackupResponse { data: data.to_vec() });
+        let (file, key) = api::cluster::backup(&manager).await?;
+        if key.is_some() && !request.get_ref().accept_key {
+            return Err(Status::failed_precondition(
+                "a backup with secrets is encrypted, and this client cannot store its key",
+            ));
+        }
+        let key = key.unwrap_or_default();
+        let part = |data: &[u8]| Ok(BackupResponse { data: data.to_vec(), key: key.clone() });
         let parts: Vec<_> = file.chunks(BACKUP_PART_BYTES).map(part).collect();
         Ok(Response::new(tokio_stream::iter(parts)))
     }

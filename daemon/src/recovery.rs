@@ -115,7 +115,7 @@ pub(super) async fn restore(
             let hint = match error {
                 BackupError::Unreadable(_) => "give a file that `weft cluster backup` wrote",
                 BackupError::Locked | BackupError::Key(_) => {
-                    "give the unlock key that the cluster had when the backup was made"
+                    "give the unlock key that the cluster had when the backup was made, or the key in FILE.key"
                 }
             };
             invalid(error.to_string(), hint)

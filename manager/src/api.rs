@@ -13,10 +13,12 @@ mod logs;
 mod networks;
 mod nodes;
 mod pages;
+mod plan;
 pub mod probe;
 mod raft;
 pub(crate) mod resolve;
 pub mod root;
+pub(crate) mod secrets;
 mod services;
 mod task_containers;
 mod tasks;
@@ -27,7 +29,8 @@ use tonic::{Request, Status, service::Routes};
 use weft_proto::v1::{
     dispatcher_service_server::DispatcherServiceServer, join_service_server::JoinServiceServer,
     network_service_server::NetworkServiceServer, node_service_server::NodeServiceServer,
-    raft_service_server::RaftServiceServer, service_service_server::ServiceServiceServer,
+    raft_service_server::RaftServiceServer, secret_service_server::SecretServiceServer,
+    service_service_server::ServiceServiceServer,
     task_container_service_server::TaskContainerServiceServer,
     task_service_server::TaskServiceServer, watch_service_server::WatchServiceServer,
 };
@@ -51,6 +54,7 @@ pub fn add_services(routes: Routes, slot: ManagerSlot) -> Routes {
         .add_service(NodeServiceServer::new(api.clone()))
         .add_service(NetworkServiceServer::new(api.clone()))
         .add_service(ServiceServiceServer::new(api.clone()))
+        .add_service(SecretServiceServer::new(api.clone()))
         .add_service(TaskServiceServer::new(api.clone()))
         .add_service(TaskContainerServiceServer::new(api.clone()))
         .add_service(WatchServiceServer::new(api.clone()))

@@ -36,24 +36,30 @@ impl From<codec::CodecError> for BackupError {
     }
 }
 
-/// Context for [`seal::seal`], so that no other encrypted file is accepted as a backup.
-const PLACE: &str = "backup";
-
 impl Backup {
     /// Creates a backup of `state`.
     pub fn new(node: NodeId, state: State) -> Self {
         Self { version: schema::VERSION.to_owned(), node, state }
     }
 
-    /// Encodes the file, encrypted with the cluster's unlock key if it has one.
+    /// Returns the key that protects secrets in a cluster without an unlock key. It stays the same
+    /// until the root certificate is rotated, so that operators store it once.
+    pub fn own_key(&self) -> Option<SecretKey> {
+        let cluster = self.state.cluster()?;
+        let key =
+            || SecretKey(seal::keyed_digest(cluster.root_key.as_bytes(), seal::BACKUP.as_bytes()));
+        (cluster.spec.autolock.is_none() && self.state.has_secrets()).then(key)
+    }
+
+    /// Encodes the file, encrypted with the cluster's unlock key or with [`Self::own_key`].
     ///
     /// # Errors
     /// [`BackupError`].
     pub fn to_bytes(&self) -> Result<Vec<u8>, BackupError> {
         let bytes = codec::seal(BACKUP, &codec::encode(BACKUP.what, self)?);
         let key = self.state.cluster().and_then(|cluster| cluster.spec.autolock);
-        Ok(match key {
-            Some(key) => seal::seal(&key, PLACE, &bytes),
+        Ok(match key.or_else(|| self.own_key()) {
+            Some(key) => seal::seal(&key, seal::BACKUP, &bytes),
             None => bytes,
         })
     }
@@ -67,7 +73,7 @@ impl Backup {
         let opened;
         let bytes = if seal::is_sealed(bytes) {
             let key = key.ok_or(BackupError::Locked)?;
-            opened = seal::open(key, PLACE, bytes).map_err(BackupError::Key)?;
+            opened = seal::open(key, seal::BACKUP, bytes).map_err(BackupError::Key)?;
             &opened
         } else {
             bytes

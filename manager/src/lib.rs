@@ -23,6 +23,7 @@ mod leader;
 pub mod manager;
 pub(crate) mod raft;
 mod recovery;
+mod secrets;
 pub mod store;
 mod templates;
 

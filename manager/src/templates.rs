@@ -19,7 +19,7 @@ const ACTION: &str = "{{";
 /// Template fields that are expanded. Braces around anything else belong to the program in the
 /// container.
 const SUBJECTS: [&str; 3] = [".Service.", ".Node.", ".Task."];
-const HINT: &str = "available template fields: .Service.ID, .Name and .Labels; .Node.ID, .Hostname, .Platform.OS and \
+pub(crate) const HINT: &str = "available template fields: .Service.ID, .Name and .Labels; .Node.ID, .Hostname, .Platform.OS and \
                     .Platform.Architecture; .Task.ID, .Name and .Slot";
 
 /// Template values, under Swarm's names.
@@ -110,6 +110,11 @@ impl Scope {
     }
 }
 
+/// Returns the template values of a task.
+pub(crate) fn values(task: &Task, state: &State) -> Value {
+    Scope::of(task, state).value()
+}
+
 /// Checks that the templates of a spec can be expanded.
 ///
 /// # Errors
@@ -131,7 +136,7 @@ pub(crate) fn expand_all(assignments: &mut Assignments, state: &State) {
         if let Item::Task(task) = item
             && is_expandable(&task.container)
         {
-            let scope = Scope::of(task, state).value();
+            let scope = values(task, state);
             expand_container(Arc::make_mut(&mut Arc::make_mut(task).container), &scope);
         }
     }
@@ -141,7 +146,11 @@ fn is_expandable(container: &ContainerSpec) -> bool {
     let in_mount = |mount: &Mount| match mount {
         Mount::Bind { source, target, .. } => source.contains(ACTION) || target.contains(ACTION),
         Mount::Tmpfs { target, .. } => target.contains(ACTION),
-        Mount::Volume { name, target, .. } => name.contains(ACTION) || target.contains(ACTION),
+        Mount::Volume { name, target, options, labels, .. } => options
+            .values()
+            .chain(labels.values())
+            .chain([name, target])
+            .any(|text| text.contains(ACTION)),
     };
     !container.hostname_template.is_empty()
         || container.env.iter().any(|pair| pair.contains(ACTION) || !pair.contains('='))
@@ -178,9 +187,10 @@ fn each_text<E>(
                 look("--mount", target)?;
             }
             Mount::Tmpfs { target, .. } => look("--mount", target)?,
-            Mount::Volume { name, target, .. } => {
-                look("--mount", name)?;
-                look("--mount", target)?;
+            Mount::Volume { name, target, options, labels, .. } => {
+                for text in options.values_mut().chain(labels.values_mut()).chain([name, target]) {
+                    look("--mount", text)?;
+                }
             }
         }
     }

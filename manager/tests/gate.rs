@@ -80,6 +80,7 @@ fn allowed(path: &str) -> &'static str {
         | ("weft.v1.NodeService", "List" | "Get" | "Links")
         | ("weft.v1.NetworkService" | "weft.v1.LocalNetworkService", "List" | "Get")
         | ("weft.v1.ServiceService", "List" | "Get" | "Logs")
+        | ("weft.v1.SecretService", "List" | "Get")
         | ("weft.v1.TaskService", "List" | "Get")
         | ("weft.v1.TaskContainerService", "Get" | "Logs")
         | ("weft.v1.ContainerService", "List" | "Get" | "Logs" | "Wait")
@@ -87,6 +88,7 @@ fn allowed(path: &str) -> &'static str {
         | ("weft.v1.WatchService", "Watch")
         | (_, "ServerReflectionInfo") => "LMCV",
         ("weft.v1.JoinService", "RenewExpiredCertificate") => "MWA",
+        ("weft.v1.DispatcherService", "ReadSecret") => "M",
         ("weft.v1.DispatcherService", "Leave") => "MWR",
         ("weft.v1.JoinService", "RenewCertificate") | ("weft.v1.DispatcherService", _) => "MW",
         ("weft.v1.JoinService", _) => "LMWCA",

@@ -19,6 +19,7 @@ use crate::{
     object::{Foreign, Holder, Node, Task},
     root::RootsItem,
     schema::is_default,
+    secret::{SecretData, SecretVersion},
     spec::{Driver, EndpointMode, IpvlanMode, MacvlanMode, NetworkSpec, Role, Scope},
     state::State,
     task_state::Desired,
@@ -42,6 +43,10 @@ pub enum Key {
     Endpoint(AttachmentId),
     /// A task of the node.
     Task(TaskId),
+    /// Content of a secret or config that a starting task of the node needs.
+    Secret(SecretVersion),
+    /// Content for one task alone, such as an expanded template, by its index in the task's secrets.
+    TaskSecret(TaskId, usize),
     /// An external network namespace on the node.
     Foreign(AttachmentId),
 }
@@ -56,6 +61,8 @@ pub enum Item {
     Peer(PeerItem),
     Endpoint(EndpointItem),
     Task(Arc<Task>),
+    /// The content, or the reason why there is none. Never written to the node's disk.
+    Secret(Result<SecretData, String>),
     Foreign(Arc<Foreign>),
 }
 

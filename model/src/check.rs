@@ -40,6 +40,8 @@ impl State {
         self.check_foreigners(&mut found);
         self.check_tasks(&mut found);
         self.check_names(&mut found);
+        let lost = self.services().filter_map(|service| self.check_secrets_of(&service.spec).err());
+        found.extend(lost.map(|error| error.to_string()));
         self.check_nodes(&mut found);
         self.check_tunnels(&mut found);
         self.check_containers(&mut found);

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::request::{Digest, Named};
 use crate::{
     cable::PointToPointEnd,
-    id::{AttachmentId, CableId, ContainerId, NetworkId, NodeId, ServiceId, TaskId},
+    id::{AttachmentId, CableId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId},
     object::{
         ClientCertificate, Cluster, ClusterSpec, ExtraToken, LastRun, NodeDescription, NodeState,
         PendingReason, PortBinding, Secret, Slot, Subnet, UpdateStatus, Wanted,
@@ -18,6 +18,7 @@ use crate::{
     rejected::Rejected,
     root::RootRotation,
     schema::{Level, is_default},
+    secret::{SecretData, SecretSpec},
     spec::{EndpointSpec, Invalid, NetworkSpec, NodeSpec, Role, RunSpec, ServiceSpec},
     task_state::{Desired, TaskState},
     time::Time,
@@ -272,6 +273,21 @@ pub enum Command {
     },
     /// Removes a service and stops its tasks.
     RemoveService { id: ServiceId },
+    /// Creates a secret or config.
+    CreateSecret { id: SecretId, spec: SecretSpec, data: SecretData },
+    /// Changes a secret or config.
+    UpdateSecret {
+        id: SecretId,
+        /// Expected version; `None` skips the check.
+        expect: Option<u64>,
+        labels: BTreeMap<String, String>,
+        /// New content; the same as before adds no version.
+        data: Option<SecretData>,
+        /// Services to update to the newest content.
+        services: Vec<ServiceId>,
+    },
+    /// Removes a secret or config that no service uses.
+    RemoveSecret { id: SecretId },
     /// Creates a task for a slot of a service, from the current service spec.
     CreateTask {
         id: TaskId,
@@ -408,6 +424,7 @@ impl Command {
             Self::RotateRoot { certificate_expiry: Some(expiry), .. } => {
                 ClusterSpec { certificate_expiry: *expiry, ..ClusterSpec::default() }.check()
             }
+            Self::CreateSecret { spec, data, .. } => spec.check(Some(data)),
             Self::CreateNetwork { spec, .. } => spec.check(),
             Self::CreateService { spec, .. } | Self::UpdateService { spec, .. } => spec.check(),
             Self::CreateContainer { spec, .. } => spec.check(),

@@ -84,6 +84,10 @@ id!(
     ServiceId
 );
 id!(
+    /// ID of a secret or config.
+    SecretId
+);
+id!(
     /// ID of a task and of its container.
     TaskId
 );

@@ -18,6 +18,7 @@ pub mod rejected;
 mod request;
 pub mod root;
 pub mod schema;
+pub mod secret;
 pub mod spec;
 pub mod state;
 pub mod task_state;
@@ -29,7 +30,8 @@ pub use cable::{PointToPointEnd, PointToPointLink};
 pub use check::Violation;
 pub use command::{Applied, Command, Digest, Named, Outcome, Proposal};
 pub use id::{
-    AttachmentId, CableId, ClusterId, ContainerId, NetworkId, NodeId, RequestId, ServiceId, TaskId,
+    AttachmentId, CableId, ClusterId, ContainerId, NetworkId, NodeId, RequestId, SecretId,
+    ServiceId, TaskId,
 };
 pub use object::{Attachment, Cluster, Container, Network, Node, Service, Subnet, Task};
 pub use rejected::Rejected;

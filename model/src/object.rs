@@ -21,7 +21,9 @@ pub use container::{Container, Endpoint, HealthState, LastRun, PortBinding, Want
 use crate::{
     id::{AttachmentId, ContainerId, NetworkId, NodeId, ServiceId, TaskId},
     schema::is_default,
-    spec::{ContainerSpec, NetworkSpec, NetworkUse, NodeSpec, ServiceSpec},
+    spec::{
+        ContainerSpec, NetworkSpec, NetworkUse, NodeSpec, Reservations, ServiceSpec, UpdateConfig,
+    },
     task_state::{Desired, TaskState},
     time::Time,
     tunnel::Tunnel,
@@ -325,6 +327,26 @@ pub struct Service {
     pub update: Option<UpdateStatus>,
 }
 
+impl Service {
+    /// Returns whether the task is a success of the current run of this job.
+    pub fn is_completed_by(&self, task: &Task) -> bool {
+        self.spec.mode.is_job()
+            && task.spec_version == self.spec_version
+            && task.status.state == TaskState::Complete
+            && task.desired != Desired::Remove
+    }
+
+    /// Returns the settings of the current or most recent update. For a rollback, those of the spec
+    /// that is undone take precedence.
+    pub fn update_config(&self) -> UpdateConfig {
+        let undone = self.previous.as_ref().and_then(|spec| spec.rollback);
+        let is_rollback = self.update.as_ref().is_some_and(|update| {
+            matches!(update.state, UpdateState::RollbackStarted | UpdateState::RollbackPaused)
+        });
+        undone.or(self.spec.rollback).filter(|_| is_rollback).unwrap_or(self.spec.update)
+    }
+}
+
 /// Position of a task within its service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Slot {
@@ -377,6 +399,9 @@ pub struct Task {
     pub start_at: Time,
     /// Number of tasks in this slot that failed in a row before this one.
     pub attempt: u32,
+    /// Resources set aside on the node until the task has ended.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reservations: Reservations,
     /// Time at which the container started to run; `None` if it never ran.
     #[serde(default)]
     pub ran_since: Option<Time>,
@@ -410,6 +435,11 @@ impl Task {
     pub fn container_name(&self) -> String {
         const DIGITS: usize = 25;
         format!("{}.{}", self.name(), &self.id.to_string()[..DIGITS])
+    }
+
+    /// Returns whether the task should run and does not yet.
+    pub fn is_starting(&self) -> bool {
+        self.is_live() && self.status.state < TaskState::Running
     }
 
     /// Returns whether the task should run and still can.

@@ -123,6 +123,9 @@ impl Rejected {
                 Some("weft cluster client-cert --ls".to_owned())
             }
             Self::NotFound { kind, .. } => Some(format!("weft {kind} ls")),
+            Self::Exists { kind, name, .. } if kind == "secret" || kind == "config" => {
+                Some(format!("to change its content: weft {kind} update {name} FILE"))
+            }
             Self::Exists { .. } => Some("choose another name".to_owned()),
             Self::OtherEncryption { name, encrypted, .. } => {
                 let option = if *encrypted { "encrypted=false" } else { "encrypted" };

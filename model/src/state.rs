@@ -18,6 +18,7 @@ mod network;
 mod node;
 mod predefined;
 mod root;
+mod secret;
 mod service;
 mod task;
 mod tunnel;
@@ -36,13 +37,17 @@ use self::indexed::{Indexed, Referent};
 use crate::{
     cable::PointToPointLink,
     command::{Applied, Command, Digest, Named, Outcome, Proposal},
-    id::{AttachmentId, CableId, ContainerId, NetworkId, NodeId, RequestId, ServiceId, TaskId},
+    id::{
+        AttachmentId, CableId, ContainerId, NetworkId, NodeId, RequestId, SecretId, ServiceId,
+        TaskId,
+    },
     object::{
         Attachment, ClientCertificate, Cluster, Container, Foreign, Holder, Network, Node,
         RemovedNode, Service, Task, Wanted,
     },
     rejected::Rejected,
     schema::{Level, is_default},
+    secret::Secret,
     time::Time,
 };
 
@@ -74,6 +79,8 @@ pub struct State {
     services: Indexed<Service>,
     tasks: Indexed<Task>,
     attachments: Indexed<Attachment>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    secrets: Map<SecretId, Secret>,
     // Older snapshots lack these fields.
     #[serde(default)]
     foreigners: Map<AttachmentId, Foreign>,
@@ -159,6 +166,11 @@ impl State {
                 self.set_update_status(*id, *expect, status)
             }
             Command::RemoveService { id } => self.remove_service(*id),
+            Command::CreateSecret { id, spec, data } => self.create_secret(*id, spec, data),
+            Command::UpdateSecret { id, expect, labels, data, services } => {
+                self.update_secret(*id, *expect, labels, data.as_ref(), services)
+            }
+            Command::RemoveSecret { id } => self.remove_secret(*id),
             Command::CreateTask { id, service, slot, attempt, start_at } => {
                 self.create_task(*id, *service, *slot, *attempt, *start_at)
             }

@@ -7,14 +7,17 @@
 pub mod cluster;
 pub mod container;
 pub mod details;
+pub mod differences;
 pub mod environment;
 mod field;
 pub mod mask;
 pub mod network;
 pub mod node;
 pub mod run;
+pub mod secret;
 pub mod service;
 pub mod session;
 pub mod status;
 pub mod task;
+mod update;
 pub mod value;

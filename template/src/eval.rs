@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::{
-    MAX_OUTPUT, MAX_STEPS, MAX_VALUES, TemplateError, funcs,
+    Lookup, MAX_OUTPUT, MAX_STEPS, MAX_VALUES, TemplateError, funcs,
     parse::{Binding, Node, Operand, Pipeline},
     show,
 };
@@ -13,8 +13,12 @@ use super::{
 const FREE_MAPS: [&str; 6] =
     ["Labels", "Options", "AuxiliaryAddresses", "Label", "Sysctls", "Annotations"];
 
-pub(super) fn render(nodes: &[Node], data: &Value) -> Result<String, TemplateError> {
-    let mut eval = Eval { out: String::new(), steps: 0, bytes: 0, variables: vec![] };
+pub(super) fn render(
+    nodes: &[Node],
+    data: &Value,
+    lookup: Lookup<'_>,
+) -> Result<String, TemplateError> {
+    let mut eval = Eval { out: String::new(), steps: 0, bytes: 0, variables: vec![], lookup };
     eval.variables.push((String::new(), data.clone()));
     eval.block(nodes, data)?;
     Ok(eval.out)
@@ -27,7 +31,8 @@ enum Flow {
     Continue,
 }
 
-struct Eval {
+struct Eval<'a> {
+    lookup: Lookup<'a>,
     out: String,
     steps: usize,
     /// Size of all values so far.
@@ -40,7 +45,7 @@ fn exec<T>(at: impl Into<String>, why: impl Into<String>) -> Result<T, TemplateE
     Err(TemplateError::Exec { at: at.into(), why: why.into() })
 }
 
-impl Eval {
+impl Eval<'_> {
     fn block(&mut self, nodes: &[Node], dot: &Value) -> Result<Flow, TemplateError> {
         let scope = self.variables.len();
         let mut flow = Flow::On;
@@ -235,8 +240,14 @@ impl Eval {
             args.push(self.operand(operand, dot)?);
         }
         args.extend(piped);
-        let made = funcs::call(name, &args)
-            .map_err(|why| TemplateError::Exec { at: name.to_owned(), why })?;
+        let made = match &args[..] {
+            _ if funcs::exists(name) => funcs::call(name, &args),
+            [Value::String(key)] => {
+                (self.lookup)(name, key).map(Value::String).ok_or_else(|| "not found".to_owned())
+            }
+            _ => Err(format!("{name} needs one string")),
+        };
+        let made = made.map_err(|why| TemplateError::Exec { at: name.to_owned(), why })?;
         self.count(&made)?;
         Ok(made)
     }

@@ -39,6 +39,9 @@ pub enum TemplateError {
     Exec { at: String, why: String },
 }
 
+/// Returns the result of an additional function, given its name and its only argument.
+pub type Lookup<'a> = &'a dyn Fn(&str, &str) -> Option<String>;
+
 /// A parsed template, which can be rendered with any number of values.
 #[derive(Debug, Clone)]
 pub struct Template {
@@ -49,24 +52,41 @@ impl Template {
     /// Parses a format. `\t` and `\n` outside actions are replaced by a tab and a newline, as in
     /// all list formats of Docker's documentation.
     pub fn parse(text: &str) -> Result<Self, TemplateError> {
-        Self::read(text, lex::Escapes::Replace)
+        Self::read(text, lex::Escapes::Replace, &[])
     }
 
     /// Parses a template without replacing escapes outside actions.
     pub fn parse_verbatim(text: &str) -> Result<Self, TemplateError> {
-        Self::read(text, lex::Escapes::Keep)
+        Self::parse_with(text, &[])
     }
 
-    fn read(text: &str, escapes: lex::Escapes) -> Result<Self, TemplateError> {
+    /// Like [`Self::parse_verbatim`], with additional functions for [`Self::render_with`].
+    pub fn parse_with(
+        text: &str,
+        functions: &'static [&'static str],
+    ) -> Result<Self, TemplateError> {
+        Self::read(text, lex::Escapes::Keep, functions)
+    }
+
+    fn read(
+        text: &str,
+        escapes: lex::Escapes,
+        functions: &'static [&'static str],
+    ) -> Result<Self, TemplateError> {
         if text.len() > MAX_TEMPLATE {
             let why = format!("longer than {MAX_TEMPLATE} bytes");
             return Err(TemplateError::Parse { line: 1, why });
         }
-        Ok(Self { nodes: parse::parse(lex::lex(text, escapes)?)? })
+        Ok(Self { nodes: parse::parse(lex::lex(text, escapes)?, functions)? })
     }
 
     /// Renders the template with one value.
     pub fn render(&self, data: &Value) -> Result<String, TemplateError> {
-        eval::render(&self.nodes, data)
+        self.render_with(data, &|_, _| None)
+    }
+
+    /// Renders a template with additional functions.
+    pub fn render_with(&self, data: &Value, lookup: Lookup<'_>) -> Result<String, TemplateError> {
+        eval::render(&self.nodes, data, lookup)
     }
 }

@@ -49,8 +49,12 @@ pub(super) enum Operand {
     Function(String),
 }
 
-pub(super) fn parse(tokens: Vec<Spanned>) -> Result<Vec<Node>, TemplateError> {
-    let mut parser = Parser { tokens: tokens.into_iter().peekable(), line: 1, depth: 0, loops: 0 };
+pub(super) fn parse(
+    tokens: Vec<Spanned>,
+    functions: &'static [&'static str],
+) -> Result<Vec<Node>, TemplateError> {
+    let mut parser =
+        Parser { tokens: tokens.into_iter().peekable(), line: 1, depth: 0, loops: 0, functions };
     let (nodes, end) = parser.block()?;
     match end {
         Stop::Text => Ok(nodes),
@@ -73,6 +77,8 @@ struct Parser {
     line: usize,
     depth: usize,
     loops: usize,
+    /// Functions of the caller.
+    functions: &'static [&'static str],
 }
 
 impl Parser {
@@ -293,7 +299,11 @@ impl Parser {
                 Ok(Operand::Variable(name, path))
             }
             Some(Token::Constant(value)) => Ok(Operand::Constant(value)),
-            Some(Token::Word(word)) if funcs::exists(&word) => Ok(Operand::Function(word)),
+            Some(Token::Word(word))
+                if funcs::exists(&word) || self.functions.contains(&word.as_str()) =>
+            {
+                Ok(Operand::Function(word))
+            }
             Some(Token::Word(word)) => self.fail(format!("function {word:?} not defined")),
             Some(Token::LeftParen) => {
                 self.deeper()?;

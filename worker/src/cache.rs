@@ -2,12 +2,13 @@
 //! links keep working, even after a restart of the daemon.
 
 use std::{
+    borrow::Cow,
     fs, io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
 };
 
-use weft_model::Assignments;
+use weft_model::{Assignments, assignments::Item};
 use weft_proto::file;
 use weft_proto::tls::Cipher;
 
@@ -67,7 +68,8 @@ impl Cache {
     }
 
     fn write(&self, assignments: &Assignments) -> io::Result<()> {
-        let body = rmp_serde::to_vec_named(assignments).map_err(io::Error::other)?;
+        let body =
+            rmp_serde::to_vec_named(&without_secrets(assignments)).map_err(io::Error::other)?;
         let sum = crc32fast::hash(&body).to_be_bytes();
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         self.replace(&[&MAGIC[..], &sum, &body].concat())
@@ -95,17 +97,32 @@ impl Cache {
     }
 }
 
+/// Running containers have their secrets; the managers send those of starting tasks again.
+fn without_secrets(assignments: &Assignments) -> Cow<'_, Assignments> {
+    let is_secret = |item: &Item| matches!(item, Item::Secret(_));
+    let mut kept = Cow::Borrowed(assignments);
+    if assignments.items.values().any(is_secret) {
+        kept.to_mut().items.retain(|_, item| !is_secret(item));
+    }
+    kept
+}
+
 #[cfg(test)]
 mod tests {
+    use weft_model::{TaskId, assignments::Key};
+
     use super::*;
 
     #[test]
-    fn saved_assignments_are_loaded_and_damage_is_detected() {
+    fn saved_assignments_are_loaded_without_secrets_and_damage_is_detected() {
         let directory = tempfile::tempdir().unwrap();
         let cache = Cache::new(directory.path(), Cipher::default());
         assert_eq!(cache.load(), None);
         let set = Assignments { revision: 7, ..Assignments::default() };
-        cache.save(&set).unwrap();
+        let mut with_secret = set.clone();
+        let key = Key::TaskSecret(TaskId::from_bytes([1; 32]), 0);
+        with_secret.items.insert(key, Item::Secret(Ok(b"hunter2".to_vec().into())));
+        cache.save(&with_secret).unwrap();
         assert_eq!(cache.load(), Some(set));
         let path = directory.path().join(FILE);
         let whole = fs::read(&path).unwrap();

@@ -122,6 +122,8 @@ impl<'a> AssignmentIndex<'a> {
                     | Key::Peer(_)
                     | Key::Endpoint(_)
                     | Key::Task(_)
+                    | Key::Secret(_)
+                    | Key::TaskSecret(..)
                     | Key::Foreign(_),
                     _,
                 ) => {}

@@ -6,6 +6,7 @@
 
 mod driver;
 mod make;
+mod secrets;
 mod unhealthy;
 
 use std::{collections::BTreeMap, sync::Arc};

@@ -115,6 +115,8 @@ pub enum ObjectKind {
     Service,
     Node,
     Task,
+    Secret,
+    Config,
 }
 
 #[derive(Debug, Args)]

@@ -11,7 +11,9 @@ pub mod image;
 pub mod nearest;
 pub mod network;
 pub mod node;
+pub mod rollout;
 pub mod run;
+pub mod secret;
 pub mod service;
 pub mod unsupported;
 pub mod values;
@@ -56,6 +58,12 @@ pub enum Command {
     /// Manage volumes
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
+    /// Manage secrets
+    #[command(subcommand)]
+    Secret(secret::SecretCommand),
+    /// Manage configs
+    #[command(subcommand)]
+    Config(secret::SecretCommand),
     /// Manage services
     #[command(subcommand)]
     Service(service::ServiceCommand),

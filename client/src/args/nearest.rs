@@ -14,11 +14,6 @@ const COMMANDS: &[(&str, &str, &str)] = &[
     ("", "search", "search on the registry's website, such as https://hub.docker.com"),
     ("volume", "update", "create another volume: weft volume create --opt K=V NAME"),
     ("", "compose stack", STACKS),
-    (
-        "",
-        "config secret",
-        "bind mount a file of the node: weft service create --mount type=bind,source=FILE,target=FILE,readonly",
-    ),
     ("", "rename", "weft network connect --alias NAME NETWORK CONTAINER adds a DNS name"),
     (
         "",
@@ -54,9 +49,6 @@ pub fn to_command(group: &str, word: &str) -> Option<&'static str> {
 
 const CPUS: &str = "--cpus N, such as 0.5";
 const MEMORY: &str = "--memory SIZE, such as 512m";
-const UPDATE: &str = "rollbacks use --update-parallelism, --update-delay and --update-order";
-const MOUNT: &str =
-    "bind mount a file of the node: --mount type=bind,source=FILE,target=FILE,readonly";
 
 const SIGNAL: &str = "weft kill --signal SIGNAL CONTAINER";
 
@@ -75,10 +67,7 @@ const FLAGS: &[(&str, &str, &str)] = &[
         "containers on the same network can reach the service by name; use weft run --publish for \
          a single container",
     ),
-    ("service create", "env-file", "--env K=V for each variable"),
     ("exec", "env-file", "--env K=V for each variable"),
-    ("", "reserve-cpu", "--limit-cpu N, such as 0.5"),
-    ("", "reserve-memory", "--limit-memory SIZE, such as 512m"),
     ("", "cpu-period cpu-quota cpu-shares c cpuset-cpus", CPUS),
     ("", "kernel-memory memory-reservation memory-swap memory-swappiness", MEMORY),
     ("", "volumes-from volume-driver", "--volume SOURCE:TARGET for each directory"),
@@ -89,18 +78,7 @@ const FLAGS: &[(&str, &str, &str)] = &[
     ("", "with-registry-auth", AUTH),
     ("rmi", "no-prune", "weft rmi removes no parents: images have none"),
     ("", "log-driver log-opt", "weft logs and weft service logs show the output"),
-    ("", "secret secret-add secret-rm config config-add config-rm", MOUNT),
-    (
-        "",
-        "rollback-delay rollback-failure-action rollback-monitor rollback-order rollback-parallelism \
-         rollback-max-failure-ratio",
-        UPDATE,
-    ),
-    (
-        "",
-        "update-monitor update-max-failure-ratio",
-        "--update-failure-action pause|continue|rollback",
-    ),
+    ("secret create", "driver d", "pipe the content in: PROGRAM | weft secret create NAME -"),
     ("stop", "signal s", SIGNAL),
     (
         "cluster ca",

@@ -195,6 +195,8 @@ pub struct FileFlags {
     /// Mount a tmpfs directory: TARGET[:size=64m,mode=1777]
     #[arg(long, value_name = "TARGET", value_parser = mount::tmpfs)]
     pub tmpfs: Vec<v1::Mount>,
+    #[command(flatten)]
+    pub secrets: super::secret::SecretFlags,
     /// Size of /dev/shm, such as 1g [default: 64m]
     #[arg(long, value_name = "BYTES", value_parser = values::bytes)]
     pub shm_size: Option<u64>,

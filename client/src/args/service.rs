@@ -1,12 +1,19 @@
 //! `weft service ...`. `create` and `update` share the single-value settings; `update` changes
 //! lists with `--X-add` and `--X-rm`, as in Docker.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, ValueEnum};
 use weft_proto::v1;
 
-use super::{ListArgs, container::LogFlags, run::HealthFlags, values};
+use super::{
+    ListArgs,
+    container::LogFlags,
+    rollout::RolloutFlags,
+    run::HealthFlags,
+    secret::{SecretChanges, SecretFlags},
+    values,
+};
 
 #[derive(Debug, Subcommand)]
 pub enum ServiceCommand {
@@ -45,25 +52,15 @@ pub enum RestartArg {
     None,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum OrderArg {
-    StopFirst,
-    StartFirst,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum FailureArg {
-    Pause,
-    Continue,
-    Rollback,
-}
-
 /// Settings shared by `create` and `update`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
+#[derive(Debug, Clone, Default, PartialEq, Args)]
 pub struct Settings {
     /// Number of tasks
     #[arg(long, value_name = "N", value_parser = values::replicas)]
     pub replicas: Option<u32>,
+    /// Maximum number of tasks of a replicated job that run at once (0: all)
+    #[arg(long, value_name = "N", value_parser = values::replicas)]
+    pub max_concurrent: Option<u32>,
     /// Maximum number of tasks per node (0: unlimited)
     #[arg(long, value_name = "N")]
     pub replicas_max_per_node: Option<u32>,
@@ -82,24 +79,20 @@ pub struct Settings {
     /// Maximum restarts per task (0: unlimited)
     #[arg(long, value_name = "N")]
     pub restart_max_attempts: Option<u32>,
-    /// Window used to evaluate the restart policy
+    /// Time within which --restart-max-attempts counts the restarts
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     pub restart_window: Option<Duration>,
     /// Time to wait before force killing a container
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     pub stop_grace_period: Option<Duration>,
-    /// Maximum number of tasks updated simultaneously (0: all at once)
-    #[arg(long, value_name = "N")]
-    pub update_parallelism: Option<u32>,
-    /// Delay between updates
-    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
-    pub update_delay: Option<Duration>,
-    /// Update order
-    #[arg(long, value_enum)]
-    pub update_order: Option<OrderArg>,
-    /// Action on update failure
-    #[arg(long, value_enum)]
-    pub update_failure_action: Option<FailureArg>,
+    #[command(flatten)]
+    pub rollout: RolloutFlags,
+    /// Reserve memory on the node of each task, such as 512m
+    #[arg(long, value_name = "BYTES", value_parser = values::bytes)]
+    pub reserve_memory: Option<u64>,
+    /// Reserve CPUs on the node of each task, such as 0.5
+    #[arg(long = "reserve-cpu", value_name = "CPUS", value_parser = values::nano_cpus)]
+    pub reserve_nano_cpus: Option<u64>,
     /// Limit memory per task, such as 512m (0: unlimited)
     #[arg(long, value_name = "BYTES", value_parser = values::bytes)]
     pub limit_memory: Option<u64>,
@@ -132,14 +125,14 @@ pub struct WaitArgs {
 #[command(
     allow_negative_numbers = true,
     after_help = "Without --detach, the command waits for the service to converge. It fails with exit code 1 \
-                  after 3 failed tasks in one slot, or after 30 seconds without progress; the service is \
-                  not removed."
+                  after 3 failed tasks in one slot, after 5 seconds without a node or an address for a task, or \
+                  after 30 seconds without progress; the service is not removed."
 )]
 pub struct ServiceCreateArgs {
     /// Service name [default: random]
     #[arg(long)]
     pub name: Option<String>,
-    /// Service mode: replicated or global
+    /// Service mode: replicated, global, replicated-job or global-job
     #[arg(long, default_value = "replicated", value_parser = values::service_mode)]
     pub mode: values::ModeArg,
     /// Network attachments: NAME[,alias=ALIAS] or name=NAME,alias=ALIAS
@@ -154,6 +147,11 @@ pub struct ServiceCreateArgs {
     /// Set environment variables; K alone copies the local value
     #[arg(short, long, value_name = "K[=V]", value_parser = values::env)]
     pub env: Vec<String>,
+    /// Read environment variables from a file, one K=V or K per line; quotes are kept
+    #[arg(long, value_name = "FILE")]
+    pub env_file: Vec<PathBuf>,
+    #[command(flatten)]
+    pub secrets: SecretFlags,
     /// Attach a filesystem mount: type=volume,source=NAME,target=DIR,
     /// type=bind,source=DIR,target=DIR[,readonly] or type=tmpfs,target=DIR
     #[arg(long, value_name = "MOUNT", value_parser = values::mount)]
@@ -221,6 +219,9 @@ pub struct ServiceUpdateArgs {
     /// Roll back to the previous specification; cannot be combined with changes
     #[arg(long)]
     pub rollback: bool,
+    /// Print what would change and how many tasks it affects, and change nothing
+    #[arg(long)]
+    pub plan: bool,
     #[command(flatten)]
     pub changes: ServiceChanges,
     #[command(flatten)]
@@ -269,6 +270,8 @@ pub struct ServiceChanges {
     /// Remove an environment variable
     #[arg(long, value_name = "K")]
     pub env_rm: Vec<String>,
+    #[command(flatten)]
+    pub secrets: SecretChanges,
     /// Add or update a mount on a service
     #[arg(long, value_name = "MOUNT", value_parser = values::mount)]
     pub mount_add: Vec<v1::Mount>,

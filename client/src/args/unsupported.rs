@@ -13,20 +13,15 @@ const FLAGS: &[(&str, &str)] = &[
     ("network prune", "filter"),
     (
         "service create",
-        "publish p config credential-spec env-file generic-resource health-start-interval \
-         isolation log-driver log-opt max-concurrent no-resolve-image \
-         oom-score-adj reserve-cpu reserve-memory rollback-delay rollback-failure-action \
-         rollback-max-failure-ratio rollback-monitor rollback-order rollback-parallelism secret tty \
-         t update-max-failure-ratio update-monitor with-registry-auth runtime",
+        "publish p credential-spec generic-resource health-start-interval \
+         isolation log-driver log-opt no-resolve-image \
+         oom-score-adj tty t with-registry-auth runtime",
     ),
     (
         "service update",
-        "publish-add publish-rm config-add config-rm credential-spec \
+        "publish-add publish-rm credential-spec \
          generic-resource-add generic-resource-rm health-start-interval \
-         isolation log-driver log-opt max-concurrent no-resolve-image oom-score-adj reserve-cpu \
-         reserve-memory rollback-delay rollback-failure-action rollback-max-failure-ratio \
-         rollback-monitor rollback-order rollback-parallelism secret-add secret-rm tty t \
-         update-max-failure-ratio update-monitor with-registry-auth",
+         isolation log-driver log-opt no-resolve-image oom-score-adj tty t with-registry-auth",
     ),
     ("attach", "tap"),
     ("service logs", "details"),
@@ -52,6 +47,7 @@ const FLAGS: &[(&str, &str)] = &[
          storage-opt use-api-socket userns uts volume-driver \
          volumes-from",
     ),
+    ("secret create", "driver d"),
     ("start", "checkpoint checkpoint-dir"),
     ("restart", "signal s"),
     ("rm", "link l"),
@@ -118,11 +114,11 @@ mod tests {
     #[test]
     fn only_docker_flags_are_unsupported() {
         let known = |command, name| flag(command, name).is_some();
-        assert!(known("service create", "--secret"));
+        assert!(known("service create", "--isolation"));
         assert!(known("service create", "-p"));
-        assert!(!known("service create", "--sercet"));
+        assert!(!known("service create", "--isolatoin"));
         assert!(!known("service create", "--p"));
-        assert!(!known("node ls", "--secret"));
+        assert!(!known("node ls", "--isolation"));
         assert!(known("container run", "--pid") && known("container ls", "-s"));
         assert!(known("image pull", "--all-tags") && known("image ls", "--tree"));
     }

@@ -106,7 +106,7 @@ pub fn service_mode(text: &str) -> Result<ModeArg, String> {
         "global" => ModeArg::Global,
         "replicated-job" => ModeArg::ReplicatedJob,
         "global-job" => ModeArg::GlobalJob,
-        _ => return Err("expected replicated or global".into()),
+        _ => return Err("expected replicated or global, or replicated-job or global-job".into()),
     })
 }
 

@@ -1,30 +1,30 @@
 //! `weft cluster ...`
 
-use std::{
-    io::{Read as _, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::Path,
-};
+use std::{io::Write, os::unix::fs::OpenOptionsExt, path::Path};
 
 use weft_proto::{
-    tls::{Identity, NodeKey, Role, seal},
+    tls::{Identity, NodeKey, Role},
     v1,
 };
 
-use super::{Context, autolock, availability, ca, inspect, role, style};
+use super::{
+    Context, autolock, availability,
+    backup::{backup, restore},
+    ca, inspect, role, style,
+};
 use crate::{
     args::{
         ListArgs,
         cluster::{
-            BackupArgs, ClientCertArgs, ClientRoleArg, ClusterCommand, InitArgs, JoinArgs,
-            JoinTokenArgs, RestoreArgs, RoleArg, UpdateArgs,
+            ClientCertArgs, ClientRoleArg, ClusterCommand, InitArgs, JoinArgs, JoinTokenArgs,
+            RoleArg, UpdateArgs,
         },
     },
     client::{Client, request_id},
     docker,
     error::CliError,
     output::list,
-    protobuf::{BACKUP_PART_BYTES, duration},
+    protobuf::duration,
 };
 
 /// Runs a cluster command.
@@ -95,79 +95,6 @@ async fn init(client: &Client, args: InitArgs, context: &mut Context<'_>) -> Res
         "" => Ok(()),
         key => autolock::print(key, context),
     }
-}
-
-async fn backup(
-    client: &Client,
-    args: &BackupArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
-    let failed = |status| client.refused("cluster backup", &status);
-    let answer = client.cluster().backup(v1::BackupRequest {}).await;
-    let mut parts = answer.map_err(failed)?.into_inner();
-    let mut file = Vec::new();
-    while let Some(part) = parts.message().await.map_err(failed)? {
-        file.extend(part.data);
-    }
-    if args.file == Path::new("-") {
-        return Ok(context.out.write_all(&file)?);
-    }
-    // Devices and pipes are written to, regular files are replaced.
-    let special = std::fs::metadata(&args.file).is_ok_and(|found| !found.is_file());
-    let written = match special {
-        true => std::fs::write(&args.file, &file),
-        false => weft_proto::file::replace(&args.file, &file),
-    };
-    written.map_err(|source| CliError::Io { what: args.file.display().to_string(), source })?;
-    let about = match seal::is_sealed(&file) {
-        true => {
-            "It is encrypted with the current unlock key: store that key as well (weft cluster unlock-key)."
-        }
-        false => {
-            "It contains the cluster's private keys: anyone who can read it can control the cluster."
-        }
-    };
-    context.line(&format!("Wrote {}. {about}", args.file.display()))
-}
-
-async fn restore(
-    client: &Client,
-    args: RestoreArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
-    let what = format!("cluster restore {}", args.file.display());
-    let failed = |source| CliError::Io { what: what.clone(), source };
-    let mut file = Vec::new();
-    match args.file == Path::new("-") {
-        true => std::io::stdin().read_to_end(&mut file).map_err(failed)?,
-        false => std::fs::File::open(&args.file)
-            .and_then(|mut from| from.read_to_end(&mut file))
-            .map_err(failed)?,
-    };
-    let mut parts: Vec<_> = file
-        .chunks(BACKUP_PART_BYTES)
-        .map(|part| v1::RestoreRequest { data: part.to_vec(), ..v1::RestoreRequest::default() })
-        .collect();
-    let Some(first) = parts.first_mut() else {
-        return Err(CliError::refused(what, "the file is empty"));
-    };
-    if seal::is_sealed(&file) {
-        if args.file == Path::new("-") {
-            return Err(CliError::refused(what, "the backup is encrypted")
-                .or_hint("give a file name: the unlock key is read from standard input"));
-        }
-        first.unlock_key = autolock::read_key(context)?;
-    }
-    first.advertise_addr = args.addresses.advertise_addr;
-    first.data_path_addr = args.addresses.data_path_addr;
-    first.listen_addr = args.addresses.listen_addr;
-    let answer = client.cluster().restore(tokio_stream::iter(parts)).await;
-    let answer = answer.map_err(|status| client.refused(&what, &status))?.into_inner();
-    context.line(&format!(
-        "Cluster restored: current node ({}) is now its only manager. To add managers, run 'weft cluster join-token manager' \
-         and follow the instructions, or 'weft node promote NODE'.",
-        answer.node_id
-    ))
 }
 
 fn join_command(token: &str, addr: &str) -> String {

@@ -3,6 +3,7 @@
 
 mod draw;
 mod ends;
+mod time_limit;
 mod track;
 
 use std::time::Duration;
@@ -23,9 +24,6 @@ use crate::{
     error::{CliError, what},
 };
 
-/// How long to wait without any change. Scheduling and starting a task takes less; a task that
-/// cannot be scheduled shows no changes.
-pub const NO_PROGRESS: Duration = Duration::from_secs(30);
 /// How long all tasks must run before the service counts as stable. A command that fails at once
 /// has failed by then.
 pub const STABLE_FOR: Duration = Duration::from_millis(500);
@@ -55,7 +53,7 @@ pub async fn wait(
     let verdict = waiting.run(context).await?;
     match verdict {
         Verdict::Converged => {
-            waiting.printer.done(context.err)?;
+            waiting.printer.done(waiting.tracker.is_job(), context.err)?;
             Ok(())
         }
         Verdict::Failed { why, hint } => Err(CliError::Refused { what, why, hint: Some(hint) }),
@@ -81,7 +79,7 @@ struct Waiter<'a> {
 impl Waiter<'_> {
     /// Returns how long to wait without any change.
     fn time_limit(&self) -> Duration {
-        NO_PROGRESS + self.tracker.health_check_time()
+        self.tracker.time_limit()
     }
 
     /// Follows the stream, reopening it when it breaks, until there is a verdict. `Waiting` means
@@ -136,7 +134,12 @@ impl Waiter<'_> {
             match timeout_at(deadline, stream.message()).await {
                 Ok(Ok(Some(message))) => {
                     self.revision = self.revision.max(message.revision);
+                    let limit = self.time_limit();
                     self.tracker.apply(message);
+                    // The time of an expected pause does not count against a shorter limit.
+                    if self.time_limit() < limit {
+                        self.changed = Instant::now();
+                    }
                 }
                 Ok(Ok(None)) => return Ok(Err(Status::unavailable("the stream ended"))),
                 Ok(Err(status)) => return Ok(Err(status)),

@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 use tonic::{Code, Status};
+use weft_model::secret::SecretKind;
 use weft_proto::v1;
 
 use super::{
@@ -18,7 +19,7 @@ use crate::{
 };
 
 /// Order in which object types are searched.
-const KINDS: [ObjectKind; 7] = [
+const KINDS: [ObjectKind; 9] = [
     ObjectKind::Container,
     ObjectKind::Image,
     ObjectKind::Network,
@@ -26,6 +27,8 @@ const KINDS: [ObjectKind; 7] = [
     ObjectKind::Service,
     ObjectKind::Node,
     ObjectKind::Task,
+    ObjectKind::Secret,
+    ObjectKind::Config,
 ];
 
 /// `weft inspect NAME...`
@@ -202,6 +205,12 @@ async fn get(client: &Client, name: &str, kind: ObjectKind) -> Result<Value, Sta
             let answer = client.services().get(request).await?.into_inner();
             Ok(docker::service::inspect(&answer.service.unwrap_or_default()))
         }
+        ObjectKind::Secret => Ok(docker::secret::inspect(
+            &super::secret::get(client, SecretKind::Secret, &name).await?,
+        )),
+        ObjectKind::Config => Ok(docker::secret::inspect(
+            &super::secret::get(client, SecretKind::Config, &name).await?,
+        )),
         ObjectKind::Node => {
             let request = v1::GetNodeRequest { node: name };
             let answer = client.nodes().get(request).await?.into_inner();

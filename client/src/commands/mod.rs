@@ -4,6 +4,7 @@
 pub mod attached;
 pub mod attachments;
 pub mod autolock;
+mod backup;
 pub mod ca;
 pub mod capabilities;
 pub mod cluster;
@@ -24,10 +25,13 @@ pub mod network;
 pub mod node;
 pub mod prune;
 pub mod reach;
+mod rollout;
 pub mod run;
 pub mod run_spec;
+pub mod secret;
 pub mod selection;
 pub mod service;
+mod service_plan;
 pub mod service_spec;
 pub mod shell;
 pub mod terminal;
@@ -38,6 +42,7 @@ use std::{future::Future, io::Write};
 use futures::StreamExt as _;
 use jiff::Timestamp;
 use weft_image::auth::ConfigFile;
+use weft_model::secret::SecretKind;
 use weft_proto::v1;
 
 use crate::{
@@ -146,6 +151,8 @@ pub async fn run(
         Command::Node(command) => node::run(client, command, context).await,
         Command::Network(command) => network::run(client, command, context).await,
         Command::Volume(command) => volume::run(client, command, context).await,
+        Command::Secret(command) => secret::run(client, SecretKind::Secret, command, context).await,
+        Command::Config(command) => secret::run(client, SecretKind::Config, command, context).await,
         Command::Service(command) => service::run(client, command, context).await,
         Command::Verb(verb) => container_verb(client, verb, context).await,
         Command::Container(command) => container(client, command, context).await,
@@ -234,6 +241,8 @@ pub fn not_implemented(command: &Command) -> Option<CliError> {
         | Command::Node(_)
         | Command::Network(_)
         | Command::Volume(_)
+        | Command::Secret(_)
+        | Command::Config(_)
         | Command::Service(_)
         | Command::Verb(_)
         | Command::Container(_)

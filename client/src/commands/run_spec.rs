@@ -1,6 +1,6 @@
 //! Converts the flags of `run` and `create` to a spec. Reads the files named by the flags.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use weft_proto::v1;
 
@@ -58,10 +58,12 @@ fn container(args: &SpecArgs) -> Result<v1::ContainerSpec, CliError> {
         image: image.to_owned(),
         args: command,
         entrypoint,
-        env: environment(process)?,
+        env: environment(&process.env_file, &process.env)?,
         hostname: network.hostname.clone().unwrap_or_default(),
         labels: labels(process)?.into_iter().collect(),
         mounts: mounts.into_iter().flatten().cloned().collect(),
+        secrets: args.files.secrets.secret.clone(),
+        configs: args.files.secrets.config.clone(),
         hosts: network.add_host.clone(),
         dns: network.dns.iter().map(ToString::to_string).collect(),
         dns_search: network.dns_search.clone(),
@@ -184,9 +186,9 @@ fn networks(flags: &NetworkFlags) -> Result<(String, Vec<v1::EndpointSpec>), Cli
     Ok((String::new(), networks))
 }
 
-fn environment(flags: &ProcessFlags) -> Result<Vec<String>, CliError> {
+pub(super) fn environment(files: &[PathBuf], pairs: &[String]) -> Result<Vec<String>, CliError> {
     let mut all = Vec::new();
-    for file in &flags.env_file {
+    for file in files {
         for line in lines("--env-file", file)? {
             let name = line.split('=').next().unwrap_or_default();
             if name.is_empty() || name.contains(char::is_whitespace) {
@@ -202,7 +204,7 @@ fn environment(flags: &ProcessFlags) -> Result<Vec<String>, CliError> {
         }
     }
     // Unset variables are skipped here, too.
-    all.extend(flags.env.iter().filter(|pair| pair.contains('=')).cloned());
+    all.extend(pairs.iter().filter(|pair| pair.contains('=')).cloned());
     Ok(all)
 }
 

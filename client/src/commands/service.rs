@@ -1,13 +1,13 @@
 //! `weft service ...`
 
 use tonic::Code;
-use weft_proto::v1;
+use weft_proto::{v1, well_known::FieldMask};
 
 use super::{
     Context,
     converge::{self, Goal},
     filter::Filters,
-    inspect, logs, network, service_spec, style,
+    inspect, logs, network, service_plan, service_spec, style,
 };
 use crate::{
     args::{
@@ -84,7 +84,7 @@ async fn create(
 }
 
 /// Waits until the service has converged, unless `--detach` is given.
-async fn wait_converged(
+pub(super) async fn wait_converged(
     client: &Client,
     service: v1::Service,
     before: Option<&v1::Service>,
@@ -108,7 +108,7 @@ async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Resu
         let spec = service.spec.clone().unwrap_or_default();
         filters.prefix_of("name", &spec.name)
             && filters.prefix_of("id", &service.id)
-            && filters.word("mode", docker::service::mode(&spec))
+            && filters.word("mode", &docker::service::mode(&spec).replace(' ', "-"))
             && filters.labels("label", &spec.labels)
     });
     services.sort_by_key(|service| service.spec.as_ref().map(|spec| spec.name.clone()));
@@ -203,7 +203,11 @@ pub fn print_tasks(
 }
 
 /// Returns a service by name.
-async fn get(client: &Client, command: &str, name: &str) -> Result<v1::Service, CliError> {
+pub(super) async fn get(
+    client: &Client,
+    command: &str,
+    name: &str,
+) -> Result<v1::Service, CliError> {
     let answer = client
         .call(&what(command, name), || {
             let request = v1::GetServiceRequest { service: name.to_owned() };
@@ -235,7 +239,23 @@ async fn inspect_services(
 /// Maximum number of retries after concurrent changes.
 const MAX_CONFLICTS: usize = 5;
 /// Page size for lists.
-const PAGE: u32 = 1_000;
+pub(super) const PAGE: u32 = 1_000;
+
+/// Returns the request that replaces the whole spec of a service.
+fn update_request(
+    before: &v1::Service,
+    spec: v1::ServiceSpec,
+    force: bool,
+) -> v1::UpdateServiceRequest {
+    v1::UpdateServiceRequest {
+        service: before.id.clone(),
+        version: before.meta.as_ref().map_or(0, |meta| meta.version),
+        spec: Some(spec),
+        force,
+        update_mask: Some(FieldMask { paths: vec!["*".to_owned()] }),
+        request_id: request_id(),
+    }
+}
 
 /// Reads a service, changes its spec and writes it back, retrying if it was changed concurrently.
 /// Returns the service before and after the change.
@@ -251,14 +271,7 @@ async fn change(
         let before = get(client, command, name).await?;
         let mut spec = before.spec.clone().unwrap_or_default();
         change(&mut spec)?;
-        let request = v1::UpdateServiceRequest {
-            service: before.id.clone(),
-            version: before.meta.as_ref().map_or(0, |meta| meta.version),
-            spec: Some(spec),
-            force,
-            update_mask: None,
-            request_id: request_id(),
-        };
+        let request = update_request(&before, spec, force);
         let result = client
             .try_call(|| {
                 let (mut stub, request) = (client.services(), request.clone());
@@ -281,6 +294,9 @@ async fn update(
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
     if args.rollback {
+        if args.plan {
+            return Err(CliError::usage("--rollback", "cannot be combined with --plan"));
+        }
         if args.changes != ServiceChanges::default() {
             return Err(CliError::usage("--rollback", "cannot be combined with other changes"));
         }
@@ -295,6 +311,13 @@ async fn update(
     };
     let id_of =
         |name: &str| names.iter().find(|(_, known)| *known == name).map(|(id, _)| id.clone());
+    if args.plan {
+        let before = get(client, "service update", &args.service).await?;
+        let mut spec = before.spec.clone().unwrap_or_default();
+        service_spec::update(&mut spec, changes, id_of)?;
+        let request = update_request(&before, spec, changes.force);
+        return service_plan::print(client, &args.service, request, context).await;
+    }
     let (before, after) = change(client, "service update", &args.service, changes.force, |spec| {
         service_spec::update(spec, changes, id_of)
     })

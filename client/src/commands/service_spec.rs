@@ -1,16 +1,12 @@
-//! Converts flags to a service spec: a complete one for `create`, changes for `update`. Pure
-//! functions.
+//! Converts flags to a service spec: a complete one for `create`, changes for `update`.
 
 use weft_model::spec::RESTART_DELAY;
-use weft_proto::v1;
+use weft_proto::v1::{self, service_mode::Mode};
 
-use super::{capabilities, health};
+use super::{capabilities, health, rollout, run_spec, secret};
 use crate::{
     args::{
-        service::{
-            EndpointModeArg, FailureArg, OrderArg, RestartArg, ServiceChanges, ServiceCreateArgs,
-            Settings,
-        },
+        service::{EndpointModeArg, RestartArg, ServiceChanges, ServiceCreateArgs, Settings},
         values::ModeArg,
     },
     error::CliError,
@@ -21,16 +17,18 @@ use crate::{
 pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec, CliError> {
     let mode = match args.mode {
         ModeArg::Replicated => replicated(1),
-        ModeArg::Global if args.settings.replicas.is_some() => {
-            return Err(CliError::usage("--replicas", "requires --mode replicated"));
+        ModeArg::Global | ModeArg::GlobalJob if args.settings.replicas.is_some() => {
+            return Err(CliError::usage(
+                "--replicas",
+                "requires --mode replicated or replicated-job",
+            ));
         }
-        ModeArg::Global => v1::service_mode::Mode::Global(v1::service_mode::Global {}),
-        ModeArg::ReplicatedJob => {
-            return Err(CliError::unsupported("service create", "--mode replicated-job"));
-        }
-        ModeArg::GlobalJob => {
-            return Err(CliError::unsupported("service create", "--mode global-job"));
-        }
+        ModeArg::Global => Mode::Global(v1::service_mode::Global {}),
+        ModeArg::GlobalJob => Mode::GlobalJob(v1::service_mode::GlobalJob {}),
+        ModeArg::ReplicatedJob => Mode::ReplicatedJob(v1::service_mode::ReplicatedJob {
+            total_completions: args.settings.max_concurrent.unwrap_or(1).max(1),
+            max_concurrent: 0,
+        }),
     };
     let (image, command) = match args.image_and_args.split_first() {
         Some((image, command)) => (image.clone(), command.to_vec()),
@@ -45,7 +43,9 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec, C
             entrypoint: args.entrypoint.clone().unwrap_or_default().0,
             groups: args.group.clone(),
             ulimits: args.ulimit.clone(),
-            env: environment(Vec::new(), &args.env, &[]),
+            env: environment(Vec::new(), &run_spec::environment(&args.env_file, &args.env)?, &[]),
+            secrets: args.secrets.secret.clone(),
+            configs: args.secrets.config.clone(),
             labels: args.container_label.iter().cloned().collect(),
             mounts: args.mount.clone(),
             hosts: args.host.clone(),
@@ -76,18 +76,22 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec, C
     Ok(spec)
 }
 
-fn replicated(replicas: u32) -> v1::service_mode::Mode {
-    v1::service_mode::Mode::Replicated(v1::service_mode::Replicated { replicas })
+fn replicated(replicas: u32) -> Mode {
+    Mode::Replicated(v1::service_mode::Replicated { replicas })
 }
 
 /// Sets the number of replicas. Fails for global services.
 pub fn scale(spec: &mut v1::ServiceSpec, replicas: u32) -> Result<(), CliError> {
-    match spec.mode.as_ref().and_then(|mode| mode.mode.as_ref()) {
-        Some(v1::service_mode::Mode::Global(_)) => Err(CliError::refused(
+    match spec.mode.as_mut().and_then(|mode| mode.mode.as_mut()) {
+        Some(Mode::ReplicatedJob(job)) => {
+            job.total_completions = replicas;
+            Ok(())
+        }
+        Some(Mode::Global(_) | Mode::GlobalJob(_)) => Err(CliError::refused(
             format!("service {}", spec.name),
             "a global service cannot be scaled: it runs one task on each node",
         )),
-        Some(v1::service_mode::Mode::Replicated(_)) | None => {
+        Some(Mode::Replicated(_)) | None => {
             spec.mode = Some(v1::ServiceMode { mode: Some(replicated(replicas)) });
             Ok(())
         }
@@ -97,6 +101,18 @@ pub fn scale(spec: &mut v1::ServiceSpec, replicas: u32) -> Result<(), CliError> 
 fn settings(spec: &mut v1::ServiceSpec, given: &Settings) -> Result<(), CliError> {
     if let Some(replicas) = given.replicas {
         scale(spec, replicas)?;
+    }
+    if let Some(most) = given.max_concurrent {
+        match spec.mode.as_mut().and_then(|mode| mode.mode.as_mut()) {
+            Some(Mode::ReplicatedJob(job)) => job.max_concurrent = most,
+            _ => return Err(CliError::usage("--max-concurrent", "requires --mode replicated-job")),
+        }
+    }
+    if let Some(bytes) = given.reserve_memory {
+        spec.reservations.get_or_insert_default().memory_bytes = bytes;
+    }
+    if let Some(nano) = given.reserve_nano_cpus {
+        spec.reservations.get_or_insert_default().nano_cpus = nano;
     }
     if let Some(most) = given.replicas_max_per_node {
         spec.placement.get_or_insert_default().max_replicas_per_node = most;
@@ -109,8 +125,7 @@ fn settings(spec: &mut v1::ServiceSpec, given: &Settings) -> Result<(), CliError
     }
     container_settings(spec.container.get_or_insert_default(), given);
     restart_settings(spec, given);
-    update_settings(spec, given);
-    Ok(())
+    rollout::apply(spec, &given.rollout)
 }
 
 fn container_settings(container: &mut v1::ContainerSpec, given: &Settings) {
@@ -170,41 +185,6 @@ fn restart_settings(spec: &mut v1::ServiceSpec, given: &Settings) {
     }
 }
 
-fn update_settings(spec: &mut v1::ServiceSpec, given: &Settings) {
-    let any = given.update_parallelism.is_some()
-        || given.update_delay.is_some()
-        || given.update_order.is_some()
-        || given.update_failure_action.is_some();
-    if !any {
-        return;
-    }
-    let update = spec.update.get_or_insert_with(|| v1::UpdateConfig {
-        parallelism: Some(1),
-        order: v1::UpdateOrder::StopFirst.into(),
-        failure_action: v1::FailureAction::Pause.into(),
-        ..Default::default()
-    });
-    if let Some(parallelism) = given.update_parallelism {
-        update.parallelism = Some(parallelism);
-    }
-    if let Some(delay) = given.update_delay {
-        update.delay = Some(duration(delay));
-    }
-    if let Some(order) = given.update_order {
-        update.set_order(match order {
-            OrderArg::StopFirst => v1::UpdateOrder::StopFirst,
-            OrderArg::StartFirst => v1::UpdateOrder::StartFirst,
-        });
-    }
-    if let Some(action) = given.update_failure_action {
-        update.set_failure_action(match action {
-            FailureArg::Pause => v1::FailureAction::Pause,
-            FailureArg::Continue => v1::FailureAction::Continue,
-            FailureArg::Rollback => v1::FailureAction::Rollback,
-        });
-    }
-}
-
 /// Applies the changes of `service update`. Networks may be stored by ID, so `network_ids` resolves
 /// names.
 pub fn update(
@@ -241,6 +221,7 @@ pub fn update(
     labels(&mut spec.labels, &args.label_add, &args.label_rm);
     let container = spec.container.get_or_insert_default();
     update_container(container, args)?;
+    secret::change(container, &args.secrets)?;
     settings(spec, &args.settings)
 }
 

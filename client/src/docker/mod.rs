@@ -7,6 +7,8 @@ pub mod container;
 pub mod image;
 pub mod network;
 pub mod node;
+mod rollout;
+pub mod secret;
 pub mod service;
 pub mod task;
 pub mod tunnel;

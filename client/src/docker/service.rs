@@ -1,9 +1,9 @@
 //! Services.
 
 use serde_json::{Value, json};
-use weft_proto::{convert::service::parallelism, v1};
+use weft_proto::v1::{self, service_mode::Mode};
 
-use super::{Trunc, label_text, meta, object};
+use super::{Trunc, label_text, meta, object, rollout, secret};
 use crate::{
     output::{
         list::{Columns, Row},
@@ -29,17 +29,48 @@ pub const COLUMNS: Columns = Columns {
 /// Returns the mode in Docker's terms.
 pub fn mode(spec: &v1::ServiceSpec) -> &'static str {
     match spec.mode.as_ref().and_then(|mode| mode.mode.as_ref()) {
-        Some(v1::service_mode::Mode::Global(_)) => "global",
-        Some(v1::service_mode::Mode::Replicated(_)) | None => "replicated",
+        Some(Mode::Global(_)) => "global",
+        Some(Mode::ReplicatedJob(_)) => "replicated job",
+        Some(Mode::GlobalJob(_)) => "global job",
+        Some(Mode::Replicated(_)) | None => "replicated",
     }
 }
 
 /// Returns the requested number of replicas; `None` for a global service.
 pub fn replicas(spec: &v1::ServiceSpec) -> Option<u32> {
     match spec.mode.as_ref().and_then(|mode| mode.mode.as_ref()) {
-        Some(v1::service_mode::Mode::Global(_)) => None,
-        Some(v1::service_mode::Mode::Replicated(replicated)) => Some(replicated.replicas),
+        Some(Mode::Global(_) | Mode::GlobalJob(_)) => None,
+        Some(Mode::ReplicatedJob(job)) => Some(job.total_completions),
+        Some(Mode::Replicated(replicated)) => Some(replicated.replicas),
         None => Some(1),
+    }
+}
+
+/// Returns whether the tasks are meant to end.
+pub fn is_job(spec: &v1::ServiceSpec) -> bool {
+    matches!(
+        spec.mode.and_then(|mode| mode.mode),
+        Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_))
+    )
+}
+
+/// Returns the limit for the running tasks of a job, if it has one.
+fn max_concurrent(spec: &v1::ServiceSpec) -> Option<u32> {
+    match spec.mode?.mode? {
+        Mode::ReplicatedJob(job) if job.max_concurrent > 0 => Some(job.max_concurrent),
+        _ => None,
+    }
+}
+
+fn mode_value(spec: &v1::ServiceSpec) -> Value {
+    match (replicas(spec), is_job(spec)) {
+        (Some(replicas), false) => json!({"Replicated": {"Replicas": replicas}}),
+        (Some(total), true) => {
+            let most = max_concurrent(spec).unwrap_or(total);
+            json!({"ReplicatedJob": {"MaxConcurrent": most, "TotalCompletions": total}})
+        }
+        (None, false) => json!({"Global": {}}),
+        (None, true) => json!({"GlobalJob": {}}),
     }
 }
 
@@ -47,7 +78,11 @@ fn replicas_text(service: &v1::Service, spec: &v1::ServiceSpec) -> String {
     let wanted = replicas(spec).unwrap_or(service.desired_tasks);
     let most = spec.placement.as_ref().map_or(0, |placement| placement.max_replicas_per_node);
     let running = service.running_tasks;
-    if most == 0 {
+    if is_job(spec) {
+        let completed = service.completed_tasks;
+        let due = wanted.saturating_sub(completed).min(max_concurrent(spec).unwrap_or(wanted));
+        format!("{running}/{due} ({completed}/{wanted} completed)")
+    } else if most == 0 {
         format!("{running}/{wanted}")
     } else {
         format!("{running}/{wanted} (max {most} per node)")
@@ -115,6 +150,10 @@ pub fn inspect(service: &v1::Service) -> Value {
         "RunningTasks": service.running_tasks,
         "DesiredTasks": replicas(&spec).unwrap_or(service.desired_tasks),
     });
+    if is_job(&spec) {
+        value["ServiceStatus"]["CompletedTasks"] = service.completed_tasks.into();
+        value["JobStatus"] = json!({"JobIteration": {"Index": service.spec_version}});
+    }
     if let Some(stuck) = &service.stuck {
         value["Stuck"] = json!({"Reason": stuck.reason, "Hint": stuck.hint});
     }
@@ -136,10 +175,6 @@ fn spec_value(spec: &v1::ServiceSpec) -> Value {
         .iter()
         .map(|network| json!({"Target": network.network, "Aliases": network.aliases}))
         .collect();
-    let mode = match replicas(spec) {
-        Some(replicas) => json!({"Replicated": {"Replicas": replicas}}),
-        None => json!({"Global": {}}),
-    };
     let mut value = json!({
         "Name": spec.name,
         "Labels": object(&spec.labels),
@@ -152,9 +187,13 @@ fn spec_value(spec: &v1::ServiceSpec) -> Value {
             }},
             "Networks": networks,
         },
-        "Mode": mode,
+        "Mode": mode_value(spec),
         "EndpointSpec": {"Mode": endpoint_mode(spec)},
     });
+    if let Some(reserved) = spec.reservations {
+        value["TaskTemplate"]["Resources"]["Reservations"] =
+            json!({"NanoCPUs": reserved.nano_cpus, "MemoryBytes": reserved.memory_bytes});
+    }
     if let Some(restart) = &spec.restart {
         value["TaskTemplate"]["RestartPolicy"] = json!({
             "Condition": condition(restart.condition()),
@@ -178,14 +217,7 @@ fn spec_value(spec: &v1::ServiceSpec) -> Value {
             "MaxReplicas": placement.max_replicas_per_node,
         });
     }
-    if let Some(update) = &spec.update {
-        value["UpdateConfig"] = json!({
-            "Parallelism": parallelism(update),
-            "Delay": nanos_value(update.delay.as_ref()),
-            "FailureAction": failure_action(update.failure_action()),
-            "Order": order(update.order()),
-        });
-    }
+    rollout::add_values(spec, &mut value);
     value
 }
 
@@ -231,6 +263,7 @@ pub fn container_spec(container: &v1::ContainerSpec) -> Value {
             "Options": container.dns_options,
         });
     }
+    secret::add_references(container, &mut value);
     add_security(container, &mut value);
     if let Some(health) = &container.health {
         value["Healthcheck"] = super::container::healthcheck(health);
@@ -278,7 +311,7 @@ fn mount(mount: &v1::Mount) -> Value {
     value
 }
 
-fn nanos_value(span: Option<&ProtoDuration>) -> Value {
+pub(super) fn nanos_value(span: Option<&ProtoDuration>) -> Value {
     // Protobuf durations can exceed 64 bits of nanoseconds (292 years).
     i64::try_from(nanos(span)).unwrap_or(i64::MAX).into()
 }
@@ -288,21 +321,6 @@ fn condition(condition: v1::RestartCondition) -> &'static str {
         v1::RestartCondition::Unspecified | v1::RestartCondition::Any => "any",
         v1::RestartCondition::OnFailure => "on-failure",
         v1::RestartCondition::None => "none",
-    }
-}
-
-fn failure_action(action: v1::FailureAction) -> &'static str {
-    match action {
-        v1::FailureAction::Unspecified | v1::FailureAction::Pause => "pause",
-        v1::FailureAction::Continue => "continue",
-        v1::FailureAction::Rollback => "rollback",
-    }
-}
-
-fn order(order: v1::UpdateOrder) -> &'static str {
-    match order {
-        v1::UpdateOrder::Unspecified | v1::UpdateOrder::StopFirst => "stop-first",
-        v1::UpdateOrder::StartFirst => "start-first",
     }
 }
 
@@ -328,13 +346,7 @@ pub fn pretty(service: &v1::Service) -> String {
         lines.push("Placement:".to_owned());
         lines.push(format!(" Constraints:\t{}", placement.constraints.join(", ")));
     }
-    if let Some(update) = &spec.update {
-        lines.push("UpdateConfig:".to_owned());
-        lines.push(format!(" Parallelism:\t{}", parallelism(update)));
-        lines.push(format!(" Delay:\t\t{}", go_duration(nanos(update.delay.as_ref()))));
-        lines.push(format!(" On failure:\t{}", failure_action(update.failure_action())));
-        lines.push(format!(" Update order:\t{}", order(update.order())));
-    }
+    lines.extend(rollout::lines(&spec));
     lines.push("ContainerSpec:".to_owned());
     lines.push(format!(" Image:\t\t{}", container.image));
     if !container.entrypoint.is_empty() {
@@ -349,6 +361,7 @@ pub fn pretty(service: &v1::Service) -> String {
     if let Some(health) = &container.health {
         lines.extend(health_lines(health));
     }
+    lines.extend(secret::reference_lines(&container));
     if !spec.networks.is_empty() {
         let names: Vec<&str> = spec.networks.iter().map(|n| n.network.as_str()).collect();
         lines.push(format!("Networks:\t{}", names.join(" ")));
@@ -379,7 +392,7 @@ fn health_lines(health: &v1::Health) -> Vec<String> {
 }
 
 /// Escapes control characters in a line, except for its own tabs.
-fn printable(line: &str) -> String {
+pub(super) fn printable(line: &str) -> String {
     let parts: Vec<String> = line.split('\t').map(crate::output::escape::one_line).collect();
     parts.join("\t")
 }

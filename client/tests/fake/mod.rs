@@ -427,6 +427,9 @@ impl ServiceService for Fake {
         state.created.extend(request.spec);
         Ok(Response::new(CreateServiceResponse { service: state.services.first().cloned() }))
     }
+    async fn plan_update(&self, _: Request<UpdateServiceRequest>) -> Answer<PlanUpdateResponse> {
+        Err(Status::unimplemented("the fake has no controllers"))
+    }
     async fn list(&self, _: Request<ListServicesRequest>) -> Answer<ListServicesResponse> {
         Ok(Response::new(ListServicesResponse {
             services: self.state().services.clone(),

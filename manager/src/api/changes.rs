@@ -39,7 +39,18 @@ pub(super) fn service(
 
 /// Copies the fields that clients of 0.1.0 do not know and therefore leave out.
 fn with_unknown(mut new: v1::ServiceSpec, present: &v1::ServiceSpec) -> v1::ServiceSpec {
+    new.rollback = new.rollback.or(present.rollback);
+    new.reservations = new.reservations.or(present.reservations);
+    if let (Some(update), Some(had)) = (&mut new.update, &present.update)
+        && update.monitor.is_none()
+        && update.max_failure_ratio == 0.0
+    {
+        (update.monitor, update.max_failure_ratio) = (had.monitor, had.max_failure_ratio);
+    }
     if let (Some(container), Some(had)) = (&mut new.container, &present.container) {
+        if container.secrets.is_empty() && container.configs.is_empty() {
+            (container.secrets, container.configs) = (had.secrets.clone(), had.configs.clone());
+        }
         container.no_new_privileges |= had.no_new_privileges;
         container.seccomp_unconfined |= had.seccomp_unconfined;
     }

@@ -345,13 +345,14 @@ fn raft_health(status: &StoreStatus) -> RaftHealth {
     }
 }
 
-/// Returns a backup of the cluster.
-pub async fn backup(manager: &Manager) -> Result<Bytes, Status> {
+/// Returns a backup of the cluster, and its own key if it has one.
+pub async fn backup(manager: &Manager) -> Result<(Bytes, Option<String>), Status> {
     let state = State::clone(&*manager.current().await?);
     let backup = Backup::new(manager.node(), state);
+    let key = backup.own_key().as_ref().map(seal::key_text);
     let made = tokio::task::spawn_blocking(move || backup.to_bytes()).await;
     let made = made.map_err(|error| Status::internal(error.to_string()))?;
-    made.map(Bytes::from).map_err(|error| Status::internal(error.to_string()))
+    made.map(|file| (Bytes::from(file), key)).map_err(|error| Status::internal(error.to_string()))
 }
 
 /// Returns why the cluster cannot be changed, if there is no leader.

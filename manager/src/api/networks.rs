@@ -97,14 +97,7 @@ impl NetworkService for Api {
         };
         let name = named(request.get_ref())?;
         let (outcome, before) = manager.core.decide_each(name, unused).await?;
-        let mut removed = Vec::new();
-        for result in outcome.results {
-            match result {
-                Ok(applied) => removed.push(name_of(&before, applied.id)),
-                Err(error) if is_overtaken(&error) => {}
-                Err(error) => return Err(refused(&error)),
-            }
-        }
+        let removed = pruned(outcome)?.into_iter().map(|id| name_of(&before, id)).collect();
         Ok(Response::new(PruneNetworksResponse { removed }))
     }
 }
@@ -115,9 +108,18 @@ fn name_of(state: &State, id: String) -> String {
     found.map_or(id, |network| network.spec.name.clone())
 }
 
-/// Returns whether the network came into use or was removed meanwhile.
-fn is_overtaken(error: &Rejected) -> bool {
-    matches!(error, Rejected::InUse { .. } | Rejected::NotFound { .. })
+/// Returns the IDs of the objects that a prune has removed.
+pub(super) fn pruned(outcome: weft_model::Outcome) -> Result<Vec<String>, Status> {
+    let mut removed = Vec::new();
+    for result in outcome.results {
+        match result {
+            Ok(applied) => removed.push(applied.id),
+            // The object came into use or was removed meanwhile.
+            Err(Rejected::InUse { .. } | Rejected::NotFound { .. }) => {}
+            Err(error) => return Err(refused(&error)),
+        }
+    }
+    Ok(removed)
 }
 
 /// Returns the cluster, which exists in every state but the first.

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use tonic::{Code, Status};
 use weft_model::{
-    Network, Node, NodeId, Rejected, Service, State, Task, object::RemovedNode, spec::escape,
+    Network, Node, NodeId, Rejected, Service, State, Task,
+    object::RemovedNode,
+    secret::{Secret, SecretKind},
+    spec::escape,
 };
 use weft_proto::convert::status::{hinted, refused};
 
@@ -12,6 +15,9 @@ use weft_proto::convert::status::{hinted, refused};
 const CANDIDATES_SHOWN: usize = 5;
 /// Maximum number of characters of an unknown name in an error.
 pub(crate) const NAME_SHOWN: usize = 64;
+
+/// Minimum length of an ID prefix that identifies a secret.
+const SECRET_PREFIX_MIN: usize = 4;
 
 /// A kind of object.
 struct Kind {
@@ -51,6 +57,21 @@ pub(crate) fn service(state: &State, text: &str) -> Result<Arc<Service>, Status>
         object: service,
     });
     find(&Kind { word: "service" }, text, all.collect())
+}
+
+/// Finds a secret or config by name, ID or unique ID prefix.
+pub(crate) fn secret(state: &State, kind: SecretKind, text: &str) -> Result<Arc<Secret>, Status> {
+    // A missing secret named "db" must not resolve to another one whose ID happens to start so.
+    let is_candidate = |secret: &&Arc<Secret>| {
+        text.len() >= SECRET_PREFIX_MIN || secret.spec.name.eq_ignore_ascii_case(text)
+    };
+    let all = state.secrets(kind).filter(is_candidate).map(|secret| Candidate {
+        id: secret.id.to_string(),
+        names: vec![secret.spec.name.clone()],
+        live: true,
+        object: secret,
+    });
+    find(&Kind { word: kind.word() }, text, all.collect())
 }
 
 /// Finds a node by host name, ID or unique ID prefix; "self" means `asked`.

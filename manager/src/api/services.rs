@@ -25,7 +25,7 @@ use weft_proto::{
     },
 };
 
-use super::{Api, changes, logs, pages, resolve};
+use super::{Api, changes, logs, pages, plan, resolve, secrets};
 use crate::{ids::IdSource, manager::named, templates};
 
 #[tonic::async_trait]
@@ -89,16 +89,21 @@ impl ServiceService for Api {
         let name = named(&request)?;
         let choice = |state: &State, _: &mut dyn IdSource| {
             let service = resolve::service(state, &request.service)?;
-            let wire =
-                changes::service(&service.spec, &request).map_err(|error| invalid(&error))?;
-            let mut spec = parse_spec(state, &wire)?;
-            spec.force_update = service.spec.force_update + u64::from(request.force);
-            let expect = (request.version != 0).then_some(request.version);
-            update(state, &service, spec, expect, UpdateKind::Update)
+            requested_update(state, &service, &request)
         };
         let (id, state) = manager.decide(name, choice).await?;
         let service = Some(shown(&state, &id)?);
         Ok(Response::new(UpdateServiceResponse { service }))
+    }
+
+    async fn plan_update(
+        &self,
+        request: Request<UpdateServiceRequest>,
+    ) -> Result<Response<v1::PlanUpdateResponse>, Status> {
+        let state = self.manager()?.current().await?;
+        let service = resolve::service(&state, &request.get_ref().service)?;
+        let command = requested_update(&state, &service, request.get_ref())?;
+        plan::of(&state, &service, command).map(Response::new)
     }
 
     async fn rollback(
@@ -146,6 +151,25 @@ impl ServiceService for Api {
     }
 }
 
+/// Decides the update that a request asks for.
+fn requested_update(
+    state: &State,
+    service: &Service,
+    request: &UpdateServiceRequest,
+) -> Result<Command, Status> {
+    let wire = changes::service(&service.spec, request).map_err(|error| invalid(&error))?;
+    let mut spec = parse_spec(state, &wire)?;
+    spec.force_update = service.spec.force_update + u64::from(request.force);
+    // New contents are not rolled out to a job; its next run takes them.
+    if spec.mode.is_job() && !spec.makes_same_tasks(&service.spec) {
+        for usage in &mut spec.container.secrets {
+            usage.version = usage.version.and_then(|old| Some(state.secret(old.id)?.newest()));
+        }
+    }
+    let expect = (request.version != 0).then_some(request.version);
+    update(state, service, spec, expect, UpdateKind::Update)
+}
+
 /// Finds a service by name, ID or ID prefix and converts it for the API.
 fn shown(state: &State, text: &str) -> Result<v1::Service, Status> {
     let service = resolve::service(state, text)?;
@@ -157,10 +181,11 @@ fn parse_spec(state: &State, wire: &v1::ServiceSpec) -> Result<ServiceSpec, Stat
     let spec = spec_of(wire, |text| {
         resolve::network(state, text).map(|network| network.id).map_err(SpecError::Name)
     });
-    let spec = spec.map_err(|wrong| match wrong {
+    let mut spec = spec.map_err(|wrong| match wrong {
         SpecError::Field(error) => invalid(&error),
         SpecError::Name(status) => status,
     })?;
+    spec.container.secrets = secrets::uses(state, wire)?;
     refuse_duplicate_networks(state, &spec).map_err(|error| invalid(&error))?;
     spec.check().and_then(|()| templates::check(&spec)).map_err(|error| invalid(&error))?;
     Ok(spec)

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use weft_model::{
     Node, Service, State, Task,
     object::{NodeState, Slot},
-    spec::Availability,
+    spec::{Availability, Reservations},
 };
 
 /// Reason why a node is unsuitable for a task.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FilterReason {
+    /// The node has room once its stopping tasks have ended.
+    Releasing,
     OutOfTouch,
     /// Paused or drained.
     Unavailable(&'static str),
@@ -20,6 +22,8 @@ pub(super) enum FilterReason {
     NoIpv6,
     /// The maximum number of replicas per node is reached.
     Replicas(u32),
+    /// The named resource is reserved by other tasks, or the node has too little of it.
+    Insufficient(&'static str),
     /// The task is bound to another node.
     NotItsNode,
 }
@@ -66,7 +70,27 @@ pub(super) fn check(
     if most > 0 && held >= most as usize {
         return Err(FilterReason::Replicas(most));
     }
-    Ok(())
+    check_room(state, task, node)
+}
+
+/// Checks that the node has room for the task beside the reservations of its other tasks.
+fn check_room(state: &State, task: &Task, node: &Node) -> Result<(), FilterReason> {
+    let wanted = task.reservations;
+    if wanted == Reservations::default() {
+        return Ok(());
+    }
+    let lacking = |counts: fn(&Task) -> bool| {
+        let (mut memory, mut cpus) = (node.description.memory, node.description.nano_cpus);
+        for other in state.tasks_on(node.id).filter(|other| counts(other)) {
+            memory = memory.saturating_sub(other.reservations.memory);
+            cpus = cpus.saturating_sub(other.reservations.nano_cpus);
+        }
+        (wanted.memory > memory).then_some("memory").or((wanted.nano_cpus > cpus).then_some("CPUs"))
+    };
+    if lacking(|other| !other.status.state.is_final()).is_none() {
+        return Ok(());
+    }
+    Err(lacking(Task::is_live).map_or(FilterReason::Releasing, FilterReason::Insufficient))
 }
 
 /// Formats the reasons with their number of nodes: `no suitable node (2 nodes drained; 1 node
@@ -78,6 +102,10 @@ pub(super) fn explain(reasons: &BTreeMap<FilterReason, usize>) -> String {
         .map(|(reason, count)| {
             let nodes = if *count == 1 { "1 node".to_owned() } else { format!("{count} nodes") };
             match reason {
+                FilterReason::Releasing => format!("waiting for tasks to stop on {nodes}"),
+                FilterReason::Insufficient(what) => {
+                    format!("insufficient resources on {nodes}: {what}")
+                }
                 FilterReason::OutOfTouch => format!("{nodes} unreachable"),
                 FilterReason::Unavailable(how) => format!("{nodes} {how}"),
                 FilterReason::Constraint(constraint) => {
@@ -98,10 +126,14 @@ pub(super) fn explain(reasons: &BTreeMap<FilterReason, usize>) -> String {
     }
 }
 
-/// Returns a hint for the first of the reasons.
+/// Returns a hint for the first of the reasons; empty if it passes by itself.
 pub(super) fn hint(reasons: &BTreeMap<FilterReason, usize>) -> &'static str {
     let can_help = |reason: &&FilterReason| **reason != FilterReason::NotItsNode;
     match reasons.keys().find(can_help) {
+        Some(FilterReason::Releasing) => "",
+        Some(FilterReason::Insufficient(_)) => {
+            "lower --reserve-memory or --reserve-cpu, scale down, or add nodes"
+        }
         Some(FilterReason::OutOfTouch) => "weft node ls: start the daemon on nodes that are down",
         Some(FilterReason::Unavailable(_)) => "weft node update --availability active NODE",
         Some(FilterReason::Constraint(_)) => "weft node update --label-add KEY=VALUE NODE",

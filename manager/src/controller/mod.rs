@@ -8,6 +8,8 @@
 mod allocator;
 mod draft;
 mod filter;
+pub(crate) mod forecast;
+mod jobs;
 pub(crate) mod keys;
 mod orchestrator;
 mod reaper;
@@ -39,18 +41,22 @@ pub struct Step {
 /// Runs all controllers on the state.
 pub fn step(state: &State, now: Time, ids: &mut dyn IdSource) -> Step {
     let mut draft = Draft::new(state, now);
+    run_rounds(&mut draft, ids);
+    draft.finish()
+}
+
+fn run_rounds(draft: &mut Draft, ids: &mut dyn IdSource) {
     for _ in 0..ROUNDS {
         let decided = draft.decisions();
         draft.forget_wakes();
-        orchestrator::run(&mut draft, ids);
-        update::run(&mut draft, ids);
-        allocator::run(&mut draft, ids);
-        scheduler::run(&mut draft);
-        reaper::run(&mut draft);
-        root::run(&mut draft);
+        orchestrator::run(draft, ids);
+        update::run(draft, ids);
+        allocator::run(draft, ids);
+        scheduler::run(draft);
+        reaper::run(draft);
+        root::run(draft);
         if draft.decisions() == decided || draft.is_full() {
             break;
         }
     }
-    draft.finish()
 }

@@ -5,12 +5,13 @@ use std::{sync::Arc, time::Duration};
 use weft_model::{
     Command, Desired, Node, Service, State, Task, TaskId, TaskState, Time,
     object::Slot,
-    spec::{Availability, Mode, RestartCondition, UpdateOrder},
+    spec::{Availability, RestartCondition, UpdateOrder},
 };
 
 use super::{
     draft::Draft,
     filter::carries_networks,
+    jobs,
     slots::{self, ended_by_itself, fills, is_ending, runs},
 };
 use crate::ids::IdSource;
@@ -25,27 +26,43 @@ pub(super) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
     let services: Vec<_> = draft.state().services().cloned().collect();
     for service in services {
         leave_unsuitable_nodes(draft, &service);
-        // Filling one slot does not change the others.
-        let mut tasks = slots::of(draft.state(), &service);
-        for slot in wanted_slots(draft, &service) {
-            fill(draft, &service, slot, &tasks.remove(&slot).unwrap_or_default(), ids);
+        if service.spec.mode.is_job() {
+            jobs::run(draft, &service, ids);
+        } else {
+            // Filling one slot does not change the others.
+            let mut tasks = slots::of(draft.state(), &service);
+            for slot in wanted_slots(draft.state(), &service) {
+                fill(draft, &service, slot, &tasks.remove(&slot).unwrap_or_default(), ids);
+            }
         }
         stop_unwanted(draft, &service);
     }
 }
 
 /// Returns the slots that should have a task.
-fn wanted_slots(draft: &Draft, service: &Service) -> Vec<Slot> {
-    match service.spec.mode {
-        Mode::Replicated { replicas } => (1..=replicas).map(Slot::Replica).collect(),
-        Mode::Global => {
-            let eligible = |node: &&Arc<Node>| {
-                is_suitable(draft.state(), service, node)
-                    && node.spec.availability == Availability::Active
-            };
-            draft.state().nodes().filter(eligible).map(|node| Slot::Node(node.id)).collect()
-        }
+pub(super) fn wanted_slots(state: &State, service: &Service) -> Vec<Slot> {
+    if let Some(replicas) = service.spec.mode.replicas() {
+        return (1..=replicas).map(Slot::Replica).collect();
     }
+    let eligible = |node: &&Arc<Node>| {
+        is_suitable(state, service, node) && node.spec.availability == Availability::Active
+    };
+    state.nodes().filter(eligible).map(|node| Slot::Node(node.id)).collect()
+}
+
+/// Returns whether the slot is no longer needed.
+pub(super) fn is_unwanted(state: &State, service: &Service, slot: Slot) -> bool {
+    match (service.spec.mode.replicas(), slot) {
+        (Some(replicas), Slot::Replica(number)) => number > replicas,
+        (Some(_), Slot::Node(_)) | (None, Slot::Replica(_)) => true,
+        (None, Slot::Node(node)) => state.node(node).is_none(),
+    }
+}
+
+/// Returns whether the task is on a node that is not suitable for it.
+pub(super) fn is_misplaced(state: &State, service: &Service, task: &Task) -> bool {
+    let node = task.node.and_then(|node| state.node(node));
+    node.is_some_and(|node| !is_suitable(state, service, node))
 }
 
 /// Returns whether the node is suitable for tasks of the service.
@@ -61,10 +78,7 @@ fn leave_unsuitable_nodes(draft: &mut Draft, service: &Service) {
         .state()
         .tasks_of(service.id)
         .filter(|task| task.is_live())
-        .filter(|task| {
-            let node = task.node.and_then(|node| draft.state().node(node));
-            node.is_some_and(|node| !is_suitable(draft.state(), service, node))
-        })
+        .filter(|task| is_misplaced(draft.state(), service, task))
         .map(|task| task.id)
         .collect();
     for task in unsuitable {
@@ -74,11 +88,7 @@ fn leave_unsuitable_nodes(draft: &mut Draft, service: &Service) {
 
 /// Stops the tasks of slots that are no longer needed.
 fn stop_unwanted(draft: &mut Draft, service: &Service) {
-    let unwanted = |slot: Slot| match (service.spec.mode, slot) {
-        (Mode::Replicated { replicas }, Slot::Replica(number)) => number > replicas,
-        (Mode::Replicated { .. }, Slot::Node(_)) | (Mode::Global, Slot::Replica(_)) => true,
-        (Mode::Global, Slot::Node(node)) => draft.state().node(node).is_none(),
-    };
+    let unwanted = |slot: Slot| is_unwanted(draft.state(), service, slot);
     let tasks: Vec<_> = draft
         .state()
         .tasks_of(service.id)
@@ -90,21 +100,23 @@ fn stop_unwanted(draft: &mut Draft, service: &Service) {
     }
 }
 
-/// Ensures that a slot with the given tasks has exactly one live task.
-fn fill(
+/// Ensures that a slot with the given tasks has exactly one live task. Returns whether it created
+/// one.
+pub(super) fn fill(
     draft: &mut Draft,
     service: &Service,
     slot: Slot,
     tasks: &[Arc<Task>],
     ids: &mut dyn IdSource,
-) {
+) -> bool {
     let filling: Vec<_> =
         tasks.iter().filter(|task| fills(draft.state(), task)).map(Arc::clone).collect();
     if !filling.is_empty() {
-        return keep_one(draft, service, &filling);
+        keep_one(draft, service, &filling);
+        return false;
     }
     if tasks.iter().any(|task| is_ending(draft.state(), task)) {
-        return;
+        return false;
     }
     let start = match tasks.first().filter(|newest| ended_by_itself(newest)) {
         Some(newest) if newest.spec_version == service.spec_version => {
@@ -112,27 +124,39 @@ fn fill(
             if newest.desired == Desired::Running {
                 draft.decide(Command::Stop { task: newest.id, desired: Desired::Shutdown });
             }
-            restart(service, newest, draft.now())
+            restart(service, newest, tasks, draft.now())
         }
         Some(_) | None => Some((0, draft.now())),
     };
-    if let Some((attempt, start_at)) = start {
-        let id = TaskId::from_bytes(ids.bytes());
-        draft.decide(Command::CreateTask { id, service: service.id, slot, attempt, start_at });
-    }
+    let Some((attempt, start_at)) = start else { return false };
+    let id = TaskId::from_bytes(ids.bytes());
+    draft.decide(Command::CreateTask { id, service: service.id, slot, attempt, start_at });
+    true
 }
 
 /// Returns the number of consecutive failures and the start time of the task that replaces an ended
 /// one, if the policy allows a restart.
-fn restart(service: &Service, ended: &Task, now: Time) -> Option<(u32, Time)> {
+fn restart(service: &Service, ended: &Task, slot: &[Arc<Task>], now: Time) -> Option<(u32, Time)> {
     let policy = service.spec.restart;
     let wanted = match policy.condition {
         RestartCondition::Any => true,
         RestartCondition::OnFailure => ended.status.state != TaskState::Complete,
         RestartCondition::None => false,
     };
-    let was_healthy = ended.ran_since.is_some_and(|run| ended.status.since.since(run) >= HEALTHY);
+    // A job that fails after a long run has failed all the same.
+    let was_healthy = !service.spec.mode.is_job()
+        && ended.ran_since.is_some_and(|run| ended.status.since.since(run) >= HEALTHY);
     let attempt = if was_healthy { 1 } else { ended.attempt + 1 };
+    if policy.has_window() {
+        let counts = |task: &&Arc<Task>| {
+            task.spec_version == ended.spec_version
+                && task.attempt > 0
+                && ended.status.since.since(task.meta.created) < policy.window
+        };
+        let allowed = wanted && slot.iter().filter(counts).count() < policy.max_attempts as usize;
+        // With a back-off, the attempts would leave the window before they reach the limit.
+        return allowed.then(|| (attempt, now.max(ended.status.since + policy.delay)));
+    }
     let exhausted = policy.max_attempts > 0 && ended.attempt >= policy.max_attempts;
     if !wanted || exhausted {
         return None;
@@ -155,7 +179,7 @@ fn keep_one(draft: &mut Draft, service: &Service, filling: &[Arc<Task>]) {
     };
     let Some(keeper) = filling.iter().max_by_key(rank) else { return };
     let starting = current(keeper) && !runs(keeper);
-    let start_first = service.spec.update.order == UpdateOrder::StartFirst;
+    let start_first = service.update_config().order == UpdateOrder::StartFirst;
     let until_then = filling
         .iter()
         .filter(|task| start_first && starting && !current(task))

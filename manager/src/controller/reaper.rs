@@ -19,11 +19,18 @@ pub(super) fn run(draft: &mut Draft) {
             slots.entry((task.service, task.slot)).or_default().push(Arc::clone(task));
         }
     }
-    for tasks in slots.values_mut() {
+    for ((service, _), tasks) in &mut slots {
+        let service = draft.state().service(*service);
         tasks.sort_by_key(|task| std::cmp::Reverse((task.meta.created, task.attempt, task.id)));
         // Always keep the last task of a slot, so that the reason of its end can be read.
-        let kept = (limit as usize).max(1);
-        gone.extend(tasks.iter().skip(kept).map(|task| task.id));
+        let mut kept = limit.max(1);
+        // The history is also the record of recent restarts, and of the successes of a job.
+        if let Some(service) = service.filter(|service| service.spec.restart.has_window()) {
+            kept = kept.max(service.spec.restart.max_attempts.saturating_add(1));
+        }
+        let is_success = |task: &Task| service.is_some_and(|service| service.is_completed_by(task));
+        let old = tasks.iter().skip(kept as usize).filter(|task| !is_success(task));
+        gone.extend(old.map(|task| task.id));
     }
     for task in gone {
         let ended = draft

@@ -55,8 +55,8 @@ pub(super) fn run(draft: &mut Draft) {
         return;
     }
     let mut load = Load::of(draft.state());
-    // If no node is suitable for one replica, none is for the next.
-    let mut unplaceable: BTreeMap<ServiceId, Reasons> = BTreeMap::new();
+    // If no node is suitable for one replica, none is for the next of the same spec.
+    let mut unplaceable: BTreeMap<(ServiceId, u64), Reasons> = BTreeMap::new();
     for task in waiting {
         if draft.is_full() {
             return;
@@ -66,7 +66,8 @@ pub(super) fn run(draft: &mut Draft) {
             continue;
         }
         let is_replica = matches!(task.slot, Slot::Replica(_));
-        if let Some(reasons) = unplaceable.get(&task.service).filter(|_| is_replica) {
+        let same = (task.service, task.spec_version);
+        if let Some(reasons) = unplaceable.get(&same).filter(|_| is_replica) {
             explain(draft, &task, reasons);
             continue;
         }
@@ -79,7 +80,7 @@ pub(super) fn run(draft: &mut Draft) {
             Err(reasons) => {
                 explain(draft, &task, &reasons);
                 if is_replica {
-                    unplaceable.insert(service.id, reasons);
+                    unplaceable.insert(same, reasons);
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! Rolls out a changed spec by replacing the tasks of the former spec in batches.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use weft_model::{
     Command, Desired, Service, Task, TaskId, Time,
@@ -11,9 +11,13 @@ use weft_model::{
 
 use super::{
     draft::Draft,
+    orchestrator::wanted_slots,
     slots::{self, ended_by_itself, fills, is_ending, runs},
 };
 use crate::ids::IdSource;
+
+/// Start of the status message during a rollback.
+const ROLLING_BACK: &str = "rollback in progress";
 
 /// Advances every update.
 pub(super) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
@@ -44,42 +48,54 @@ enum Phase {
 }
 
 fn advance(draft: &mut Draft, service: &Service, update: &UpdateStatus, ids: &mut dyn IdSource) {
-    if let Some(failed) = first_failure(draft, service, update) {
-        match service.spec.update.failure_action {
-            FailureAction::Continue => {}
-            FailureAction::Pause => return pause(draft, service, update, &failed),
-            FailureAction::Rollback => return roll_back(draft, service, update, &failed),
+    let config = service.update_config();
+    let mut slots = slots::of(draft.state(), service);
+    // The slot of a global service on a drained node has only a history, and gets no new task.
+    let wanted = BTreeSet::from_iter(wanted_slots(draft.state(), service));
+    slots.retain(|slot, tasks| wanted.contains(slot) || tasks.iter().any(|task| task.is_live()));
+    let failure = |tasks: &[Arc<Task>]| {
+        tasks.iter().find(|task| counts_as_failure(service, update, task)).cloned()
+    };
+    let failed: Vec<_> = slots.values().filter_map(|tasks| failure(tasks)).collect();
+    if let Some(first) = failed.first().filter(|_| !config.tolerates(failed.len(), slots.len())) {
+        return match config.failure_action {
+            FailureAction::Rollback => roll_back(draft, service, update, first),
+            FailureAction::Pause | FailureAction::Continue => pause(draft, service, update, first),
+        };
+    }
+    // The restart policy takes over the slots whose failure is tolerated.
+    for task in failed.iter().filter_map(|task| slots.remove(&task.slot)).flatten() {
+        if task.is_live() && task.spec_version != service.spec_version {
+            draft.decide(Command::Stop { task: task.id, desired: Desired::Shutdown });
         }
     }
-    let phases: Vec<_> = slots::of(draft.state(), service)
-        .into_values()
-        .filter_map(|tasks| {
-            let (phase, former) = phase(draft, service, &tasks)?;
-            Some((phase, former, tasks))
-        })
-        .collect();
-    if phases.iter().all(|(phase, _, _)| *phase == Phase::Done) {
-        return complete(draft, service, update);
-    }
-    if let Some(at) = rest_until(service, update, phases.iter().flat_map(|(_, _, tasks)| tasks))
-        && at > draft.now()
-    {
+    let phases: Vec<_> = slots.values().filter_map(|tasks| phase(draft, service, tasks)).collect();
+    let is_done = phases.iter().all(|(phase, _)| *phase == Phase::Done);
+    let rest = match (is_done, update.state) {
+        (false, _) => config.delay,
+        (true, UpdateState::Updating) => config.final_watch(),
+        (true, _) => config.monitor.unwrap_or_default(),
+    };
+    let until = last_start(service, update, slots.values().flatten()).map(|start| start + rest);
+    if let Some(at) = until.filter(|at| *at > draft.now()) {
         return draft.wake(at);
     }
-    let changing = phases.iter().filter(|(phase, _, _)| *phase == Phase::Changing).count();
-    let room = match service.spec.update.parallelism {
+    if is_done {
+        return complete(draft, service, update);
+    }
+    let changing = phases.iter().filter(|(phase, _)| *phase == Phase::Changing).count();
+    let room = match config.parallelism {
         0 => usize::MAX,
         most => (most as usize).saturating_sub(changing),
     };
-    let next = phases.iter().filter(|(phase, _, _)| *phase == Phase::Former).take(room);
-    for former in next.filter_map(|(_, former, _)| former.clone()) {
-        replace(draft, service, &former, ids);
+    for former in phases.iter().filter_map(|(_, former)| former.as_ref()).take(room) {
+        replace(draft, service, former, ids);
     }
 }
 
 /// Starts to replace a task of the former spec.
 fn replace(draft: &mut Draft, service: &Service, former: &Task, ids: &mut dyn IdSource) {
-    match service.spec.update.order {
+    match service.update_config().order {
         UpdateOrder::StopFirst => {
             draft.decide(Command::Stop { task: former.id, desired: Desired::Shutdown });
         }
@@ -126,8 +142,8 @@ fn phase(
     }
 }
 
-/// Returns when the next batch may start: `delay` after the last new task started to run.
-fn rest_until<'a>(
+/// Returns when the last new task started to run.
+fn last_start<'a>(
     service: &Service,
     update: &UpdateStatus,
     tasks: impl Iterator<Item = &'a Arc<Task>>,
@@ -135,18 +151,18 @@ fn rest_until<'a>(
     tasks
         .filter(|task| task.spec_version == service.spec_version && runs(task))
         .filter(|task| task.meta.created >= update.started)
-        .map(|task| task.status.since + service.spec.update.delay)
+        .map(|task| task.status.since)
         .max()
 }
 
-fn first_failure(draft: &Draft, service: &Service, update: &UpdateStatus) -> Option<Arc<Task>> {
-    let failed = |task: &&Arc<Task>| {
-        task.spec_version == service.spec_version
-            && task.meta.created >= update.started
-            && ended_by_itself(task)
-            && task.status.exit_code != Some(0)
-    };
-    draft.state().tasks_of(service.id).find(failed).cloned()
+/// Returns whether a task of the update has failed within the monitoring period.
+fn counts_as_failure(service: &Service, update: &UpdateStatus, task: &Task) -> bool {
+    let ran = task.ran_since.map(|start| task.status.since.since(start)).unwrap_or_default();
+    task.spec_version == service.spec_version
+        && task.meta.created >= update.started
+        && ended_by_itself(task)
+        && task.status.exit_code != Some(0)
+        && service.update_config().monitor.is_none_or(|monitor| ran <= monitor)
 }
 
 fn pause(draft: &mut Draft, service: &Service, update: &UpdateStatus, failed: &Task) {
@@ -169,6 +185,15 @@ fn roll_back(draft: &mut Draft, service: &Service, update: &UpdateStatus, failed
     let expect = Some(service.meta.version);
     let kind = UpdateKind::Rollback;
     draft.decide(Command::UpdateService { id: service.id, expect, spec, vips, kind });
+    let Some(next) = draft.state().service(service.id).cloned() else { return };
+    match next.update.clone().filter(|status| status.state == UpdateState::RollbackStarted) {
+        Some(status) => {
+            let message = format!("{ROLLING_BACK}: {} failed: {}", failed.name(), reason(failed));
+            set_status(draft, &next, UpdateStatus { message, ..status });
+        }
+        // The former spec cannot be restored, for example because one of its secrets was removed.
+        None => pause(draft, service, update, failed),
+    }
 }
 
 fn complete(draft: &mut Draft, service: &Service, update: &UpdateStatus) {
@@ -177,7 +202,9 @@ fn complete(draft: &mut Draft, service: &Service, update: &UpdateStatus) {
         _ => (UpdateState::Completed, "update completed"),
     };
     let completed = Some(draft.now());
-    let message = message.to_owned();
+    // Keep the failure that caused a rollback.
+    let cause = update.message.strip_prefix(ROLLING_BACK).unwrap_or_default();
+    let message = format!("{message}{cause}");
     set_status(draft, service, UpdateStatus { state, completed, message, ..update.clone() });
 }
 

@@ -12,17 +12,17 @@ use weft_proto::{
     v1::{
         AttachForeignRequest, AttachForeignResponse, DetachForeignRequest, DetachForeignResponse,
         ForeignReadyRequest, ForeignReadyResponse, GetNetworkRequest, GetNetworkResponse,
-        GetNodeRequest, GetNodeResponse, GetTaskRequest, GetTaskResponse, InspectClusterRequest,
-        InspectClusterResponse, LeaveClusterRequest, LeaveClusterResponse, ListNetworksRequest,
-        ListNetworksResponse, ListTasksRequest, ListTasksResponse, ProbeNodesRequest,
-        ProbeNodesResponse, SessionRequest, SessionResponse,
+        GetNodeRequest, GetNodeResponse, GetSecretRequest, GetTaskRequest, GetTaskResponse,
+        InspectClusterRequest, InspectClusterResponse, LeaveClusterRequest, LeaveClusterResponse,
+        ListNetworksRequest, ListNetworksResponse, ListTasksRequest, ListTasksResponse,
+        ProbeNodesRequest, ProbeNodesResponse, SecretSpec, SessionRequest, SessionResponse,
         dispatcher_service_server::DispatcherService,
     },
 };
 
 use super::{FromWorker, SessionEnd, Start, ToWorker};
 use crate::{
-    api::{Api, caller_of, cluster, foreign, origin_of, probe, root, worker_view},
+    api::{Api, caller_of, cluster, foreign, origin_of, probe, root, secrets, worker_view},
     manager::{Core, Manager, write_failed},
 };
 
@@ -150,6 +150,15 @@ impl DispatcherService for Api {
     ) -> Result<Response<ListTasksResponse>, Status> {
         let node = calling_node(&request)?;
         worker_view::tasks(&self.manager()?, node, request.get_ref()).await.map(Response::new)
+    }
+
+    async fn read_secret(
+        &self,
+        request: Request<GetSecretRequest>,
+    ) -> Result<Response<SecretSpec>, Status> {
+        let state = self.manager()?.current().await?;
+        let secret = secrets::find(&state, request.get_ref().kind, &request.get_ref().secret)?;
+        Ok(Response::new(secrets::with_content(&secret)))
     }
 
     async fn get_task(

@@ -276,6 +276,7 @@ impl<L: StateStore> Session<'_, L> {
         }
         let mut next = state.assignments(self.node);
         templates::expand_all(&mut next, &state);
+        crate::secrets::add_contents(&mut next, &state);
         let update = match &self.sent {
             None => AssignmentsUpdate {
                 complete: true,

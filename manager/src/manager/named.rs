@@ -6,10 +6,11 @@ use tonic::Status;
 use weft_model::{Digest, Named};
 use weft_proto::Message;
 use weft_proto::v1::{
-    ClientCertificateRequest, CreateNetworkRequest, CreateServiceRequest, JoinTokenRequest,
-    PruneNetworksRequest, RemoveNetworkRequest, RemoveNodeRequest, RemoveServiceRequest,
-    RevokeClientCertificateRequest, RollbackServiceRequest, RotateKeyRequest, RotateRootRequest,
-    UnlockKeyRequest, UpdateClusterRequest, UpdateNodeRequest, UpdateServiceRequest,
+    ClientCertificateRequest, CreateNetworkRequest, CreateSecretRequest, CreateServiceRequest,
+    JoinTokenRequest, PruneNetworksRequest, PruneSecretsRequest, RemoveNetworkRequest,
+    RemoveNodeRequest, RemoveSecretRequest, RemoveServiceRequest, RevokeClientCertificateRequest,
+    RollbackServiceRequest, RotateKeyRequest, RotateRootRequest, UnlockKeyRequest,
+    UpdateClusterRequest, UpdateNodeRequest, UpdateSecretRequest, UpdateServiceRequest,
 };
 
 use super::parse_request_id;
@@ -38,11 +39,14 @@ macro_rules! requests {
 requests!(
     ClientCertificateRequest,
     CreateNetworkRequest,
+    CreateSecretRequest,
     CreateServiceRequest,
     JoinTokenRequest,
     PruneNetworksRequest,
+    PruneSecretsRequest,
     RemoveNetworkRequest,
     RemoveNodeRequest,
+    RemoveSecretRequest,
     RemoveServiceRequest,
     RevokeClientCertificateRequest,
     RollbackServiceRequest,
@@ -51,6 +55,7 @@ requests!(
     UnlockKeyRequest,
     UpdateClusterRequest,
     UpdateNodeRequest,
+    UpdateSecretRequest,
     UpdateServiceRequest,
 );
 

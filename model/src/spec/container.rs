@@ -9,7 +9,7 @@ use super::{
     image::{ROOTFS, check_image},
     mount::check_host_device,
 };
-use crate::schema::is_default;
+use crate::{schema::is_default, secret::SecretUse};
 
 /// Maximum total size of arguments and environment variables in bytes. The kernel's limit for
 /// `execve` is higher, but messages should not be larger.
@@ -100,6 +100,9 @@ pub struct ContainerSpec {
     pub hostname: String,
     pub labels: BTreeMap<String, String>,
     pub mounts: Vec<Mount>,
+    /// Secrets, then configs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub secrets: Vec<SecretUse>,
     /// Additional entries of /etc/hosts.
     pub hosts: Vec<(String, IpAddr)>,
     /// Name servers instead of the host's.
@@ -192,6 +195,7 @@ impl ContainerSpec {
             hostname: String::new(),
             labels: BTreeMap::new(),
             mounts: Vec::new(),
+            secrets: Vec::new(),
             hosts: Vec::new(),
             dns: Vec::new(),
             dns_search: Vec::new(),
@@ -232,6 +236,7 @@ impl ContainerSpec {
         check_image(&self.image)?;
         self.check_arguments()?;
         self.check_names()?;
+        self.check_secrets()?;
         check_label_count(&self.labels)?;
         if self.stop_grace > STOP_GRACE_MAX {
             let value = format!("{} s", self.stop_grace.as_secs());

@@ -10,6 +10,7 @@ mod option;
 mod run;
 mod security;
 mod service;
+mod update;
 
 pub use container::{ContainerSpec, Health, HealthTest, Limits, STOP_GRACE};
 pub use image::{OCI_LAYOUT, ROOTFS};
@@ -22,9 +23,10 @@ pub use run::{
     EndpointSpec, InvalidWord, Link, NetworkMode, Protocol, PublishSpec, Restart, RunSpec,
 };
 pub use service::{
-    EndpointMode, FailureAction, Mode, NetworkUse, Placement, RESTART_DELAY, RestartCondition,
-    RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder,
+    EndpointMode, Mode, NetworkUse, Placement, RESTART_DELAY, Reservations, RestartCondition,
+    RestartPolicy, ServiceSpec,
 };
+pub use update::{FailureAction, UpdateConfig, UpdateOrder};
 
 use serde::{Deserialize, Serialize};
 

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{ContainerSpec, Invalid, check_label_count, check_name};
-use crate::{constraint::Constraint, id::NetworkId};
+use super::{ContainerSpec, FailureAction, Invalid, UpdateConfig, check_label_count, check_name};
+use crate::{constraint::Constraint, id::NetworkId, schema::is_default};
 
 /// Maximum number of replicas of a service: a mistyped number must not fill the log.
 const REPLICAS_MAX: u32 = 10_000;
@@ -15,6 +15,8 @@ const NETWORKS_MAX: usize = 64;
 const ALIASES_MAX: usize = 64;
 /// Default delay before a task is restarted, as in Docker.
 pub const RESTART_DELAY: Duration = Duration::from_secs(5);
+/// Maximum number of restarts within a window: their tasks stay in the history to be counted.
+const WINDOW_ATTEMPTS_MAX: u32 = 1_000;
 /// Maximum of any delay.
 const DELAY_MAX: Duration = Duration::from_secs(24 * 3600);
 
@@ -25,6 +27,31 @@ pub enum Mode {
     Replicated { replicas: u32 },
     /// One task on each node.
     Global,
+    /// Tasks on any nodes, until `completions` of them have succeeded.
+    ReplicatedJob {
+        completions: u32,
+        /// 0: all at once.
+        max_concurrent: u32,
+    },
+    /// One successful task on each node.
+    GlobalJob,
+}
+
+impl Mode {
+    /// Returns the number of slots; `None` if there is one for each node.
+    pub fn replicas(self) -> Option<u32> {
+        match self {
+            Self::Replicated { replicas } | Self::ReplicatedJob { completions: replicas, .. } => {
+                Some(replicas)
+            }
+            Self::Global | Self::GlobalJob => None,
+        }
+    }
+
+    /// Returns whether the tasks are meant to end.
+    pub fn is_job(self) -> bool {
+        matches!(self, Self::ReplicatedJob { .. } | Self::GlobalJob)
+    }
 }
 
 /// How DNS queries for the service's name are answered.
@@ -65,11 +92,42 @@ pub struct RestartPolicy {
     pub delay: Duration,
     /// Maximum restarts in a row; 0: unlimited.
     pub max_attempts: u32,
+    /// Unless 0, `max_attempts` counts the restarts within this time.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub window: Duration,
+}
+
+impl RestartPolicy {
+    /// Returns whether restarts are limited within a window.
+    pub fn has_window(&self) -> bool {
+        self.max_attempts > 0 && !self.window.is_zero()
+    }
+
+    fn check(&self) -> Result<(), Invalid> {
+        if self.has_window() && self.max_attempts > WINDOW_ATTEMPTS_MAX {
+            let reason = format!("at most {WINDOW_ATTEMPTS_MAX} with --restart-window");
+            return Err(Invalid::new("--restart-max-attempts", self.max_attempts, reason)
+                .hint("0 is unlimited"));
+        }
+        check_delay("--restart-delay", self.delay)
+    }
+}
+
+pub(super) fn check_delay(field: &str, delay: Duration) -> Result<(), Invalid> {
+    if delay > DELAY_MAX {
+        return Err(Invalid::new(field, format!("{} s", delay.as_secs()), "at most 24h"));
+    }
+    Ok(())
 }
 
 impl Default for RestartPolicy {
     fn default() -> Self {
-        Self { condition: RestartCondition::Any, delay: RESTART_DELAY, max_attempts: 0 }
+        Self {
+            condition: RestartCondition::Any,
+            delay: RESTART_DELAY,
+            max_attempts: 0,
+            window: Duration::ZERO,
+        }
     }
 }
 
@@ -84,48 +142,13 @@ pub struct Placement {
     pub spread: Vec<String>,
 }
 
-/// Order of stopping and starting when a task is replaced.
+/// Resources that the scheduler sets aside for a task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum UpdateOrder {
-    /// Stop the old task before starting the new one.
-    #[default]
-    StopFirst,
-    /// Start the new task before stopping the old one.
-    StartFirst,
-}
-
-/// Action when a task fails during an update.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum FailureAction {
-    /// Pause the update.
-    #[default]
-    Pause,
-    /// Continue the update.
-    Continue,
-    /// Restore the previous spec.
-    Rollback,
-}
-
-/// Settings for rolling updates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UpdateConfig {
-    /// Number of tasks replaced at once; 0: all.
-    pub parallelism: u32,
-    /// Delay from the start of one batch to the next.
-    pub delay: Duration,
-    pub order: UpdateOrder,
-    pub failure_action: FailureAction,
-}
-
-impl Default for UpdateConfig {
-    fn default() -> Self {
-        Self {
-            parallelism: 1,
-            delay: Duration::ZERO,
-            order: UpdateOrder::StopFirst,
-            failure_action: FailureAction::Pause,
-        }
-    }
+pub struct Reservations {
+    /// Bytes.
+    pub memory: u64,
+    /// Billionths of a CPU.
+    pub nano_cpus: u64,
 }
 
 /// Service configuration given by the user.
@@ -142,6 +165,11 @@ pub struct ServiceSpec {
     pub endpoint_mode: EndpointMode,
     pub restart: RestartPolicy,
     pub placement: Placement,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reservations: Reservations,
+    /// Settings for rollbacks; `None`: those of `update`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rollback: Option<UpdateConfig>,
     pub update: UpdateConfig,
     /// Incremented to replace all tasks although nothing else has changed.
     pub force_update: u64,
@@ -159,6 +187,8 @@ impl ServiceSpec {
             endpoint_mode: EndpointMode::Vip,
             restart: RestartPolicy::default(),
             placement: Placement::default(),
+            reservations: Reservations::default(),
+            rollback: None,
             update: UpdateConfig::default(),
             force_update: 0,
         }
@@ -169,6 +199,7 @@ impl ServiceSpec {
         self.container == other.container
             && self.networks == other.networks
             && self.placement == other.placement
+            && self.reservations == other.reservations
             && self.force_update == other.force_update
     }
 
@@ -187,19 +218,25 @@ impl ServiceSpec {
         if self.container.host_network {
             self.container.check_on_host()?;
         }
-        if let Mode::Replicated { replicas } = self.mode
-            && replicas > REPLICAS_MAX
-        {
+        if let Some(replicas) = self.mode.replicas().filter(|replicas| *replicas > REPLICAS_MAX) {
             return Err(Invalid::new("--replicas", replicas, format!("at most {REPLICAS_MAX}")));
         }
-        for (field, delay) in
-            [("--restart-delay", self.restart.delay), ("--update-delay", self.update.delay)]
-        {
-            if delay > DELAY_MAX {
-                return Err(Invalid::new(field, format!("{} s", delay.as_secs()), "at most 24h"));
-            }
-        }
+        self.restart.check()?;
+        self.check_updates()?;
         self.check_networks()
+    }
+
+    fn check_updates(&self) -> Result<(), Invalid> {
+        self.update.check("--update")?;
+        let Some(rollback) = self.rollback else { return Ok(()) };
+        if rollback.failure_action == FailureAction::Rollback {
+            return Err(Invalid::new(
+                "--rollback-failure-action",
+                "rollback",
+                "must be pause or continue",
+            ));
+        }
+        rollback.check("--rollback")
     }
 
     fn check_networks(&self) -> Result<(), Invalid> {

@@ -13,6 +13,8 @@ use crate::{
 const ADDRESSES_OUTSIDE_RANGE: Level = 1;
 /// Level that allows nodes to change to another root certificate.
 const ROOT_ROTATION: Level = 1;
+/// Level that allows secrets and configs.
+const SECRETS: Level = 1;
 
 impl State {
     /// Returns the schema level of the cluster.
@@ -48,6 +50,9 @@ impl State {
         let rotates = |command: &Command| matches!(command, Command::RotateRoot { .. });
         if proposal.commands.iter().any(rotates) {
             return Some((ROOT_ROTATION, "a rotation of the root certificate".to_owned()));
+        }
+        if proposal.commands.iter().any(|command| matches!(command, Command::CreateSecret { .. })) {
+            return Some((SECRETS, "a secret or config".to_owned()));
         }
         let named =
             schema::needs(&proposal.commands).map(|(level, part)| (level, part.to_string()));

@@ -64,10 +64,13 @@ impl State {
                 UpdateKind::Rollback => (UpdateState::RollbackStarted, "rollback in progress"),
             };
             let message = message.to_owned();
-            next.update = Some(UpdateStatus { state, started: self.now, completed: None, message });
+            let status = UpdateStatus { state, started: self.now, completed: None, message };
+            // A job is not rolled out: it runs again.
+            next.update = (!spec.mode.is_job()).then_some(status);
         }
         self.services.insert_mut(id, Arc::new(next));
         self.release_vips(&service.vips, vips);
+        self.drop_unused_contents();
         Ok(Applied::of(id))
     }
 
@@ -94,6 +97,7 @@ impl State {
         }
         self.services.remove_mut(&id);
         self.clear_service_of_foreigners(id);
+        self.drop_unused_contents();
         self.release_vips(&service.vips, &Vips::new());
         Ok(Applied::of(id))
     }
@@ -106,6 +110,7 @@ impl State {
         if let Some(other) = other {
             return Err(self.service_exists(other.id, &spec.name));
         }
+        self.check_secrets_of(spec)?;
         if let Some(present) = present {
             if present.spec.name != spec.name {
                 let reason = "a service cannot be renamed";

@@ -54,6 +54,7 @@ impl State {
             attachments: Vec::new(),
             start_at,
             attempt,
+            reservations: service.spec.reservations,
             ran_since: None,
             stuck: None,
             released: true,

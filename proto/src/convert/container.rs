@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use weft_model::secret::SecretKind;
 use weft_model::spec::{
     Access, ContainerSpec, Health, HealthTest, Invalid, Limits, Missing, Mount, Ulimit,
 };
 
-use super::value;
+use super::{secret, value};
 use crate::v1;
 
 /// Converts a spec to its message.
@@ -21,6 +22,8 @@ pub fn spec(spec: &ContainerSpec) -> v1::ContainerSpec {
         },
         labels: value::map(spec.labels.clone()),
         mounts: spec.mounts.iter().map(mount).collect(),
+        secrets: secret::references(&spec.secrets, SecretKind::Secret),
+        configs: secret::references(&spec.secrets, SecretKind::Config),
         hosts: spec.hosts.iter().map(|(name, address)| format!("{name}:{address}")).collect(),
         dns: spec.dns.iter().map(ToString::to_string).collect(),
         dns_search: spec.dns_search.clone(),
@@ -73,6 +76,7 @@ pub fn spec_of(wire: &v1::ContainerSpec) -> Result<ContainerSpec, Invalid> {
     spec.hostname.clone_from(&wire.hostname);
     spec.labels = value::map(wire.labels.clone());
     spec.mounts = wire.mounts.iter().map(mount_of).collect::<Result<_, _>>()?;
+    spec.secrets = secret::uses_of(wire);
     spec.hosts = wire.hosts.iter().map(|line| host_of(line)).collect::<Result<_, _>>()?;
     let servers = wire.dns.iter();
     spec.dns = servers.map(|text| value::address("--dns", text)).collect::<Result<_, _>>()?;

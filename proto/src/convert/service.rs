@@ -1,15 +1,18 @@
 //! Conversion of services.
 
+use std::collections::BTreeSet;
+
 use prost_types::FieldMask;
 use weft_model::{
     NetworkId, Service, State, TaskState,
-    object::{UpdateState, UpdateStatus},
     spec::{
-        EndpointMode, FailureAction, Invalid, Limits, Mode, NetworkUse, Placement,
-        RestartCondition, RestartPolicy, STOP_GRACE, ServiceSpec, UpdateConfig, UpdateOrder,
+        EndpointMode, Invalid, Limits, Mode, NetworkUse, Placement, Reservations, RestartCondition,
+        RestartPolicy, STOP_GRACE, ServiceSpec, UpdateConfig,
     },
 };
 
+pub use super::update::parallelism;
+use super::update::{update, update_of, update_status};
 use super::{container, network, value};
 use crate::v1;
 
@@ -33,6 +36,8 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         endpoint_mode: endpoint_mode(spec.endpoint_mode).into(),
         restart: Some(restart(&spec.restart)),
         placement: Some(placement(&spec.placement)),
+        reservations: reservations(spec.reservations),
+        rollback: spec.rollback.as_ref().map(update),
         update: Some(update(&spec.update)),
     }
 }
@@ -81,7 +86,9 @@ pub fn spec_of<E: From<Invalid>>(
         endpoint_mode: endpoint_mode_of(wire.endpoint_mode)?,
         restart: restart_of(wire.restart.as_ref())?,
         placement: placement_of(wire.placement.as_ref())?,
-        update: update_of(wire.update.as_ref())?,
+        reservations: reservations_of(wire.reservations.unwrap_or_default()),
+        rollback: wire.rollback.map(|wire| update_of("--rollback", Some(&wire))).transpose()?,
+        update: update_of("--update", wire.update.as_ref())?,
         force_update: 0,
     })
 }
@@ -104,10 +111,14 @@ fn usage(usage: &NetworkUse) -> v1::NetworkAttachmentSpec {
 }
 
 fn mode(mode: Mode) -> v1::ServiceMode {
-    use v1::service_mode::{Global, Mode as Wire, Replicated};
+    use v1::service_mode::{Global, GlobalJob, Mode as Wire, Replicated, ReplicatedJob};
     let mode = match mode {
         Mode::Replicated { replicas } => Wire::Replicated(Replicated { replicas }),
         Mode::Global => Wire::Global(Global {}),
+        Mode::ReplicatedJob { completions, max_concurrent } => {
+            Wire::ReplicatedJob(ReplicatedJob { total_completions: completions, max_concurrent })
+        }
+        Mode::GlobalJob => Wire::GlobalJob(GlobalJob {}),
     };
     v1::ServiceMode { mode: Some(mode) }
 }
@@ -118,6 +129,11 @@ fn mode_of(wire: Option<&v1::ServiceMode>) -> Mode {
     match wire.and_then(|wire| wire.mode.as_ref()) {
         Some(Wire::Replicated(replicated)) => Mode::Replicated { replicas: replicated.replicas },
         Some(Wire::Global(_)) => Mode::Global,
+        Some(Wire::ReplicatedJob(job)) => Mode::ReplicatedJob {
+            completions: job.total_completions,
+            max_concurrent: job.max_concurrent,
+        },
+        Some(Wire::GlobalJob(_)) => Mode::GlobalJob,
         None => Mode::Replicated { replicas: 1 },
     }
 }
@@ -147,17 +163,14 @@ fn restart(policy: &RestartPolicy) -> v1::RestartPolicy {
         condition: condition.into(),
         delay: Some(value::duration(policy.delay)),
         max_attempts: policy.max_attempts,
-        window: None,
+        window: (!policy.window.is_zero()).then(|| value::duration(policy.window)),
     }
 }
 
 fn restart_of(wire: Option<&v1::RestartPolicy>) -> Result<RestartPolicy, Invalid> {
     let default = RestartPolicy::default();
     let Some(wire) = wire else { return Ok(default) };
-    if value::span("--restart-window", wire.window.as_ref())?.is_some_and(|span| !span.is_zero()) {
-        let reason = "not supported: all consecutive attempts count";
-        return Err(Invalid::new("--restart-window", "", reason));
-    }
+    let window = value::span("--restart-window", wire.window.as_ref())?.unwrap_or_default();
     let condition = match v1::RestartCondition::try_from(wire.condition) {
         Ok(v1::RestartCondition::Unspecified) => default.condition,
         Ok(v1::RestartCondition::Any) => RestartCondition::Any,
@@ -169,7 +182,16 @@ fn restart_of(wire: Option<&v1::RestartPolicy>) -> Result<RestartPolicy, Invalid
         }
     };
     let delay = value::span("--restart-delay", wire.delay.as_ref())?.unwrap_or(default.delay);
-    Ok(RestartPolicy { condition, delay, max_attempts: wire.max_attempts })
+    Ok(RestartPolicy { condition, delay, max_attempts: wire.max_attempts, window })
+}
+
+fn reservations(reserved: Reservations) -> Option<v1::Reservations> {
+    let wire = v1::Reservations { memory_bytes: reserved.memory, nano_cpus: reserved.nano_cpus };
+    (reserved != Reservations::default()).then_some(wire)
+}
+
+fn reservations_of(wire: v1::Reservations) -> Reservations {
+    Reservations { memory: wire.memory_bytes, nano_cpus: wire.nano_cpus }
 }
 
 fn placement(placement: &Placement) -> v1::Placement {
@@ -196,64 +218,22 @@ fn placement_of(wire: Option<&v1::Placement>) -> Result<Placement, Invalid> {
     })
 }
 
-fn update(config: &UpdateConfig) -> v1::UpdateConfig {
-    let order = match config.order {
-        UpdateOrder::StopFirst => v1::UpdateOrder::StopFirst,
-        UpdateOrder::StartFirst => v1::UpdateOrder::StartFirst,
-    };
-    let failure_action = match config.failure_action {
-        FailureAction::Pause => v1::FailureAction::Pause,
-        FailureAction::Continue => v1::FailureAction::Continue,
-        FailureAction::Rollback => v1::FailureAction::Rollback,
-    };
-    v1::UpdateConfig {
-        parallelism: Some(config.parallelism),
-        delay: Some(value::duration(config.delay)),
-        order: order.into(),
-        failure_action: failure_action.into(),
-    }
-}
-
-fn update_of(wire: Option<&v1::UpdateConfig>) -> Result<UpdateConfig, Invalid> {
-    let default = UpdateConfig::default();
-    let Some(wire) = wire else { return Ok(default) };
-    let order = match v1::UpdateOrder::try_from(wire.order) {
-        Ok(v1::UpdateOrder::Unspecified | v1::UpdateOrder::StopFirst) => UpdateOrder::StopFirst,
-        Ok(v1::UpdateOrder::StartFirst) => UpdateOrder::StartFirst,
-        Err(_) => {
-            let reason = "must be stop-first or start-first";
-            return Err(Invalid::new("--update-order", wire.order, reason));
-        }
-    };
-    let failure_action = match v1::FailureAction::try_from(wire.failure_action) {
-        Ok(v1::FailureAction::Unspecified | v1::FailureAction::Pause) => FailureAction::Pause,
-        Ok(v1::FailureAction::Continue) => FailureAction::Continue,
-        Ok(v1::FailureAction::Rollback) => FailureAction::Rollback,
-        Err(_) => {
-            let reason = "must be pause, continue or rollback";
-            return Err(Invalid::new("--update-failure-action", wire.failure_action, reason));
-        }
-    };
-    let delay = value::span("--update-delay", wire.delay.as_ref())?.unwrap_or(default.delay);
-    Ok(UpdateConfig { parallelism: parallelism(wire), delay, order, failure_action })
-}
-
-/// Returns how many tasks are replaced at once; 0: all.
-pub fn parallelism(wire: &v1::UpdateConfig) -> u32 {
-    // Release 0.1.0 cannot send a 0, but always sends these two fields.
-    let all_at_once = wire.order != 0 && wire.failure_action != 0;
-    let absent = if all_at_once { 0 } else { UpdateConfig::default().parallelism };
-    wire.parallelism.unwrap_or(absent)
-}
-
 /// Converts a service to its message, with the number of its running tasks.
 pub fn service(state: &State, service: &Service) -> v1::Service {
     let live = || state.tasks_of(service.id).filter(|task| task.is_live());
     let running = live().filter(|task| task.status.state == TaskState::Running).count();
+    let tasks = || state.tasks_of(service.id);
+    let completed = tasks().filter(|task| service.is_completed_by(task)).count();
     let desired = match service.spec.mode {
-        Mode::Replicated { replicas } => replicas as usize,
+        Mode::Replicated { replicas } | Mode::ReplicatedJob { completions: replicas, .. } => {
+            replicas as usize
+        }
         // One per suitable node: the orchestrator has created a task for each.
         Mode::Global => live().count(),
+        Mode::GlobalJob => {
+            let current = tasks().filter(|task| task.spec_version == service.spec_version);
+            current.map(|task| task.slot).collect::<BTreeSet<_>>().len()
+        }
     };
     let vips = service.vips.iter().map(|(id, addresses)| v1::VirtualIp {
         network_id: id.to_string(),
@@ -271,27 +251,10 @@ pub fn service(state: &State, service: &Service) -> v1::Service {
         update_status: service.update.as_ref().map(update_status),
         running_tasks: u32::try_from(running).unwrap_or(u32::MAX),
         desired_tasks: u32::try_from(desired).unwrap_or(u32::MAX),
+        completed_tasks: u32::try_from(completed).unwrap_or(u32::MAX),
         spec_version: service.spec_version,
         stuck: None,
         defaults: Some(defaults(&service.spec)),
-    }
-}
-
-fn update_status(status: &UpdateStatus) -> v1::UpdateStatus {
-    let phase = match status.state {
-        UpdateState::Updating => v1::UpdateState::Updating,
-        UpdateState::Paused => v1::UpdateState::Paused,
-        UpdateState::Completed => v1::UpdateState::Completed,
-        UpdateState::RollbackStarted => v1::UpdateState::RollbackStarted,
-        UpdateState::RollbackPaused => v1::UpdateState::RollbackPaused,
-        UpdateState::RollbackCompleted => v1::UpdateState::RollbackCompleted,
-    };
-    v1::UpdateStatus {
-        phase: phase.into(),
-        state: status.state.word().to_owned(),
-        started_at: Some(value::timestamp(status.started)),
-        completed_at: status.completed.map(value::timestamp),
-        message: status.message.clone(),
     }
 }
 
@@ -309,7 +272,7 @@ mod tests {
     }
 
     fn any_update() -> impl Strategy<Value = UpdateConfig> {
-        use {FailureAction as F, UpdateOrder as O};
+        use weft_model::spec::{FailureAction as F, UpdateOrder as O};
         (
             any::<u32>(),
             0..10_u64.pow(12),
@@ -321,6 +284,8 @@ mod tests {
                 delay: Duration::from_nanos(nanos),
                 order,
                 failure_action,
+                monitor: Some(Duration::from_nanos(nanos + 1)),
+                max_failures_ppm: parallelism % UpdateConfig::ALL_SLOTS,
             })
     }
 
@@ -331,6 +296,7 @@ mod tests {
                 condition,
                 delay: Duration::from_nanos(nanos),
                 max_attempts,
+                window: Duration::from_nanos(nanos / 2),
             })
     }
 
@@ -355,6 +321,8 @@ mod tests {
             mode in prop_oneof![
                 any::<u32>().prop_map(|replicas| Mode::Replicated { replicas }),
                 Just(Mode::Global),
+                Just(Mode::ReplicatedJob { completions: 5, max_concurrent: 2 }),
+                Just(Mode::GlobalJob),
             ],
             dnsrr in any::<bool>(),
             networks in prop::collection::vec(any_use(), 0..3),
@@ -365,6 +333,8 @@ mod tests {
             let endpoint_mode = if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip };
             let given = ServiceSpec {
                 mode, networks, endpoint_mode, restart, placement, update,
+                rollback: dnsrr.then_some(update),
+                reservations: Reservations { memory: 1, nano_cpus: 2 },
                 ..ServiceSpec::replicated("web", 1, container)
             };
             let parse = |text: &str| {

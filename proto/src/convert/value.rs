@@ -101,7 +101,7 @@ pub(super) fn meta(meta: &Meta) -> v1::Meta {
 
 /// Converts the reason why an object is pending. `retry` is the time of the next automatic attempt,
 /// if known.
-pub(super) fn stuck(stuck: &PendingReason, retry: Option<Time>) -> v1::Stuck {
+pub fn stuck(stuck: &PendingReason, retry: Option<Time>) -> v1::Stuck {
     v1::Stuck {
         reason: stuck.reason.clone(),
         hint: stuck.hint.clone(),

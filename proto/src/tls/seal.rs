@@ -17,6 +17,8 @@ use weft_model::object::SecretKey;
 
 use super::base36;
 
+/// Place of a backup, so that no other encrypted file is accepted as one.
+pub const BACKUP: &str = "backup";
 /// First byte of a sealed record. MessagePack never uses it, and no text starts with it.
 const MARK: u8 = 0xc1;
 /// Prefix of an unlock key in text form.
@@ -79,9 +81,14 @@ pub fn open(key: &SecretKey, place: &str, sealed: &[u8]) -> Result<Vec<u8>, NotO
     Ok(text)
 }
 
+/// Returns the HMAC-SHA256 of `text`, which also serves as a derived key.
+pub fn keyed_digest(key: &[u8], text: &[u8]) -> [u8; 32] {
+    let digest = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text);
+    digest.as_ref().try_into().expect("a digest of SHA-256 has 32 bytes")
+}
+
 fn key_of(key: &SecretKey, place: &str) -> LessSafeKey {
-    let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key.0), place.as_bytes());
-    let key = UnboundKey::new(&AES_256_GCM, derived.as_ref());
+    let key = UnboundKey::new(&AES_256_GCM, &keyed_digest(&key.0, place.as_bytes()));
     LessSafeKey::new(key.expect("a digest of SHA-256 has the length of a key"))
 }
 

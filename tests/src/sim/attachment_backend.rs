@@ -10,6 +10,7 @@ use rand::RngExt as _;
 use tonic::{Code, Status};
 use weft_model::{AttachmentId, NodeId};
 use weft_proto::tls::LiveIdentity;
+use weft_proto::v1::{GetSecretRequest, SecretSpec};
 use weft_worker::{
     attach::{Ask, AttachmentBackend, Held, Identity, NetnsError, WayOut},
     container::{ContainerId, Error},
@@ -100,6 +101,10 @@ impl AttachmentBackend for SimAttachmentBackend {
         };
         let late = |_| Status::new(Code::Unavailable, "no manager responded");
         tokio::time::timeout(REQUEST_TIMEOUT, rounds).await.map_err(late)?
+    }
+
+    async fn read_secret(&self, _: &GetSecretRequest) -> Result<SecretSpec, Status> {
+        Err(Status::not_found("the simulated cluster has no secrets"))
     }
 
     fn show(&self, _identity: Option<LiveIdentity>) {}

@@ -219,6 +219,7 @@ impl Client {
                 order: random.random_range(1..=2),
                 // "Continue": a random container failure must not stop an update permanently.
                 failure_action: 2,
+                ..Default::default()
             }),
             ..Default::default()
         }
@@ -381,7 +382,7 @@ fn free_addresses(entries: &Entries, network: &str) -> usize {
 pub(super) fn variable_fields(spec: &ServiceSpec) -> (String, Option<u32>, Vec<String>) {
     let replicas = spec.mode.as_ref().and_then(|mode| match &mode.mode {
         Some(Mode::Replicated(replicated)) => Some(replicated.replicas),
-        Some(Mode::Global(_)) | None => None,
+        Some(Mode::Global(_) | Mode::ReplicatedJob(_) | Mode::GlobalJob(_)) | None => None,
     });
     let args = spec.container.as_ref().map(|container| container.args.clone());
     (spec.name.clone(), replicas, args.unwrap_or_default())

@@ -79,6 +79,8 @@ impl Facts {
                     | Key::Service(_)
                     | Key::Endpoint(_)
                     | Key::Task(_)
+                    | Key::Secret(_)
+                    | Key::TaskSecret(..)
                     | Key::Foreign(_),
                     _,
                 ) => {}

@@ -86,11 +86,7 @@ const OTHERS: &[Case<'static>] = &[
     ("service create --name x --network shop,alias=../y IMAGE true", 1, &["../y"]),
     ("service create --name x --network shop --limit-memory banana IMAGE true", 2, &["banana"]),
     ("service create --name x --network shop --nonsense IMAGE true", 2, &["--nonsense"]),
-    (
-        "service create --name x --network shop --secret s IMAGE true",
-        125,
-        &["unsupported", "--secret"],
-    ),
+    ("service create --name x --network shop --secret s IMAGE true", 1, &["no such secret: s"]),
     ("service create --name x", 2, &["IMAGE"]),
     ("service scale web", 2, &["web"]),
     ("service scale web=-1", 2, &["-1"]),

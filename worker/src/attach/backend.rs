@@ -6,7 +6,10 @@ use std::{path::Path, sync::Arc};
 use async_trait::async_trait;
 use tokio::sync::watch;
 use tonic::Status;
-use weft_proto::tls::LiveIdentity;
+use weft_proto::{
+    tls::LiveIdentity,
+    v1::{GetSecretRequest, SecretSpec},
+};
 
 use super::{
     Ask, Identity, Leader, NetnsError, WayOut,
@@ -54,6 +57,9 @@ pub trait AttachmentBackend: Send + Sync + 'static {
     /// effect.
     async fn ask(&self, ask: &Ask) -> Result<(), Status>;
 
+    /// Reads a secret from the managers, with the errors of [`Self::ask`].
+    async fn read_secret(&self, request: &GetSecretRequest) -> Result<SecretSpec, Status>;
+
     /// Sets the certificate for the managers; `None` outside of a cluster.
     fn show(&self, identity: Option<LiveIdentity>);
 }
@@ -95,6 +101,10 @@ impl AttachmentBackend for LiveBackend {
 
     async fn ask(&self, ask: &Ask) -> Result<(), Status> {
         self.leader.ask(ask).await
+    }
+
+    async fn read_secret(&self, request: &GetSecretRequest) -> Result<SecretSpec, Status> {
+        self.leader.read_secret(request).await
     }
 
     fn show(&self, identity: Option<LiveIdentity>) {

@@ -3,14 +3,14 @@
 use std::{net::SocketAddr, time::Duration};
 
 use tokio::{sync::watch, time::timeout};
-use tonic::{Code, Status};
+use tonic::{Code, Status, transport::Channel};
 use weft_model::AttachmentId;
 use weft_proto::{
     convert::status::{hinted, locked},
     tls::{HostPort, LiveIdentity, channel},
     v1::{
-        AttachForeignRequest, DetachForeignRequest, ForeignReadyRequest,
-        dispatcher_service_client::DispatcherServiceClient,
+        AttachForeignRequest, DetachForeignRequest, ForeignReadyRequest, GetSecretRequest,
+        SecretSpec, dispatcher_service_client::DispatcherServiceClient,
     },
 };
 
@@ -22,6 +22,8 @@ const CALL_DEADLINE: Duration = Duration::from_secs(8);
 const DEADLINE: Duration = Duration::from_secs(15);
 /// Delay between rounds.
 const PAUSE: Duration = Duration::from_millis(200);
+
+type Client = DispatcherServiceClient<Channel>;
 
 /// A request to the managers.
 #[derive(Clone, Debug)]
@@ -58,6 +60,22 @@ impl Leader {
     /// The manager's error, or UNAVAILABLE if none responded; the request may then have taken
     /// effect.
     pub async fn ask(&self, ask: &Ask) -> Result<(), Status> {
+        self.call(|client| send(client, ask)).await
+    }
+
+    /// Reads a secret with its content.
+    ///
+    /// # Errors
+    /// As for [`Self::ask`]; PERMISSION_DENIED on a worker.
+    pub async fn read_secret(&self, request: &GetSecretRequest) -> Result<SecretSpec, Status> {
+        let read = |mut client: Client| async move { client.read_secret(request.clone()).await };
+        Ok(self.call(read).await?.into_inner())
+    }
+
+    async fn call<T, F>(&self, send: impl Fn(Client) -> F) -> Result<T, Status>
+    where
+        F: Future<Output = Result<T, Status>>,
+    {
         let identity = self.identity.borrow().clone();
         let Some(identity) = identity else {
             if self.contact.borrow().locked {
@@ -71,7 +89,8 @@ impl Leader {
         let rounds = async {
             loop {
                 for manager in self.managers() {
-                    match timeout(CALL_DEADLINE, self.at(&identity, manager, ask)).await {
+                    let answer = async { send(connect(&identity, manager)?).await };
+                    match timeout(CALL_DEADLINE, answer).await {
                         Ok(Err(status)) if is_transient(&status) => {
                             last = format!("manager {manager}: {}", status.message());
                         }
@@ -94,26 +113,24 @@ impl Leader {
         let others = contact.managers.iter().filter(|other| Some(**other) != contact.manager);
         contact.manager.into_iter().chain(others.copied()).collect()
     }
+}
 
-    async fn at(
-        &self,
-        identity: &LiveIdentity,
-        manager: SocketAddr,
-        ask: &Ask,
-    ) -> Result<(), Status> {
-        let address: HostPort = manager
-            .to_string()
-            .parse()
-            .map_err(|error| Status::unavailable(format!("address {manager}: {error}")))?;
-        let mut client = DispatcherServiceClient::new(channel(identity, &address));
-        match ask {
-            Ask::Attach(request) => client.attach_foreign(request.clone()).await.map(drop),
-            Ask::Ready(id) => {
-                client.foreign_ready(ForeignReadyRequest { id: id.to_string() }).await.map(drop)
-            }
-            Ask::Detach(id) => {
-                client.detach_foreign(DetachForeignRequest { id: id.to_string() }).await.map(drop)
-            }
+fn connect(identity: &LiveIdentity, manager: SocketAddr) -> Result<Client, Status> {
+    let address: HostPort = manager
+        .to_string()
+        .parse()
+        .map_err(|error| Status::unavailable(format!("address {manager}: {error}")))?;
+    Ok(Client::new(channel(identity, &address)))
+}
+
+async fn send(mut client: Client, ask: &Ask) -> Result<(), Status> {
+    match ask {
+        Ask::Attach(request) => client.attach_foreign(request.clone()).await.map(drop),
+        Ask::Ready(id) => {
+            client.foreign_ready(ForeignReadyRequest { id: id.to_string() }).await.map(drop)
+        }
+        Ask::Detach(id) => {
+            client.detach_foreign(DetachForeignRequest { id: id.to_string() }).await.map(drop)
         }
     }
 }

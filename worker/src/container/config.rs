@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weft_image::config::{DEFAULT_PATH, merge_env};
+use weft_model::secret::SecretUse;
 use weft_model::spec::{Mount, Ulimit};
 
 use super::{Error, ulimits};
@@ -144,6 +145,9 @@ pub struct ContainerConfig {
     pub limits: Limits,
     /// Volumes have a name. Those that do not exist are created.
     pub mounts: Vec<Mount>,
+    /// Files whose contents are given at each start.
+    #[serde(default)]
+    pub secrets: Vec<SecretUse>,
     /// Make the root file system read-only.
     pub read_only: bool,
     /// Kernel settings below /proc/sys by dotted name, as in Docker's `--sysctl`.
@@ -209,6 +213,7 @@ impl ContainerConfig {
             network: NetNamespace::Own,
             limits: Limits::default(),
             mounts: Vec::new(),
+            secrets: Vec::new(),
             read_only: false,
             sysctls: BTreeMap::new(),
             cap_add: Vec::new(),

@@ -15,10 +15,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::sync::{OwnedMutexGuard, broadcast};
 use tokio::task::AbortHandle;
+use weft_model::secret::SecretData;
 
 use super::cgroup::Parents;
 use super::kept::Kept;
 use super::layout::{Layout, containers};
+use super::secrets::Offer;
 use super::shim::{self, Shim};
 use super::status::ShimStatus;
 use super::{
@@ -388,6 +390,12 @@ impl Runtime for Embedded {
             shim.start(self.inner.helper.as_fd(), &start_flags, &oom, &self.argv(&layout)).await?;
         crate::failpoint!("container.start.done");
         Ok(pid)
+    }
+
+    async fn start_with(&self, id: &ContainerId, secrets: &[SecretData]) -> Result<i32, Error> {
+        let layout = self.exists(id)?;
+        let _offer = (!secrets.is_empty()).then(|| Offer::new(&layout, secrets)).transpose()?;
+        self.start(id).await
     }
 
     async fn status(&self, id: &ContainerId) -> Result<Status, Error> {

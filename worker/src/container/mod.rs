@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::sync::broadcast;
+use weft_model::secret::SecretData;
 
 mod attach;
 mod capabilities;
@@ -37,6 +38,7 @@ mod ports;
 mod program;
 mod rootfs;
 mod seccomp;
+mod secrets;
 mod shim;
 mod spec;
 mod status;
@@ -146,6 +148,12 @@ pub trait Runtime: Send + Sync + 'static {
     /// `NotStarted` with exit code 126 or 127 if the command cannot be executed or found. The
     /// container is then `Exited` with that code, and must still be removed.
     async fn start(&self, id: &ContainerId) -> Result<i32, Error>;
+
+    /// Like `start`, with the contents of the configured secrets, in their order. A runtime whose
+    /// containers have no files needs none.
+    async fn start_with(&self, id: &ContainerId, _secrets: &[SecretData]) -> Result<i32, Error> {
+        self.start(id).await
+    }
 
     async fn status(&self, id: &ContainerId) -> Result<Status, Error>;
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::cgroup::Applied;
 use super::devices::{self, Device};
 use super::layout::Layout;
-use super::{Access, ContainerConfig, Mount, Ulimit, ulimits};
+use super::{Access, ContainerConfig, Mount, Ulimit, secrets, ulimits};
 use crate::volumes::Volumes;
 
 /// Paths that a container must not read (moby `oci/defaults.go`).
@@ -136,6 +136,12 @@ fn own_mounts(config: &ContainerConfig, layout: &Layout) -> Vec<Value> {
     for file in ["resolv.conf", "hosts", "hostname"] {
         let target = Path::new("/etc").join(file);
         let mount = bind(&layout.etc(file), &target, &["bind", "nosuid", "nodev"]);
+        out.push((target, mount));
+    }
+    for (index, usage) in config.secrets.iter().enumerate() {
+        let target = PathBuf::from(usage.path());
+        let mount =
+            bind(&secrets::source(layout, index), &target, &["bind", "ro", "nosuid", "nodev"]);
         out.push((target, mount));
     }
     let volumes = Volumes::new(layout.node_state());

@@ -85,6 +85,7 @@ impl Local {
         let spec = spec_of(&spec).map_err(Rejected::from)?;
         // Errors name the flags of `weft run`.
         RunSpec::new("new", spec.clone()).check().map_err(Rejected::from)?;
+        self.secrets(&spec).await.map_err(CallError::Managers)?;
         let prepared = self.context.images.prepare(&spec).await?;
         if let Image::Rootfs(directory) = &prepared.image {
             self.context.runtime.check_image(directory).await?;

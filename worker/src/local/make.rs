@@ -73,6 +73,8 @@ pub(super) async fn begin(driver: &mut Driver, container: &Arc<Container>) -> Re
     let id = runtime_id(driver.id);
     check_links(&driver.local, container)?;
     check_devices(&driver.local, container)?;
+    let secrets = driver.local.secrets(&container.spec.container).await;
+    let secrets = secrets.map_err(|status| failed(status.message()))?;
     let created = create(driver, container).await?;
     failpoint!("local.start.made");
     let ports = host_ports(&driver.local, container);
@@ -91,7 +93,7 @@ pub(super) async fn begin(driver: &mut Driver, container: &Arc<Container>) -> Re
     if !driver.is_wanted() {
         return Err(Stop::Unwanted);
     }
-    let pid = runtime.start(&id).await?;
+    let pid = runtime.start_with(&id, &secrets).await?;
     failpoint!("local.start.started");
     Ok(pid)
 }

@@ -5,7 +5,8 @@
 //! the kernel and for DNS, [`files`] for a container's /etc. [`calls`] has the operations of users,
 //! [`choose`] the choices made for them.
 //!
-//! **Architecture invariant:** the managers are contacted only for addresses on cluster networks.
+//! **Architecture invariant:** the managers are contacted only for addresses on cluster networks,
+//! and for secrets.
 
 mod backoff;
 mod calls;
@@ -28,6 +29,7 @@ mod networks;
 mod pair;
 pub mod plane;
 mod predefined;
+mod secrets;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

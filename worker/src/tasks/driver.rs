@@ -10,7 +10,7 @@ use weft_model::{
     spec::ContainerSpec,
 };
 
-use super::{Context, make, sandbox_config, unhealthy};
+use super::{Context, make, sandbox_config, secrets, unhealthy};
 use crate::{
     container::{Created, Exit, Found, Image, Phase, chain},
     desired::{AssignmentIndex, LocalSandbox},
@@ -228,6 +228,8 @@ impl Driver {
         image: Image,
         wanted: &mut Wanted,
     ) -> Result<Option<i32>, End> {
+        let secrets = secrets::wait_for(task, self.context.assigned.clone()).await;
+        let Some(secrets) = secrets.map_err(End::failed)? else { return Ok(None) };
         let config = self.config(task, image)?;
         let created = self
             .context
@@ -242,7 +244,7 @@ impl Driver {
             }
         }
         self.report(task_report(self.id, TaskState::Starting, "starting"));
-        match self.context.runtime.start(&make::container_id(self.id)).await {
+        match self.context.runtime.start_with(&make::container_id(self.id), &secrets).await {
             Ok(pid) => Ok(Some(pid)),
             Err(error) => {
                 let mut end = End::failed(start_error(&error));

@@ -75,6 +75,7 @@ pub(crate) fn of_spec(id: ContainerId, spec: &ContainerSpec, image: Image) -> Co
     config.stop_signal = spec.stop_signal.unwrap_or(libc::SIGTERM);
     config.limits = limits(spec.limits);
     config.mounts.clone_from(&spec.mounts);
+    config.secrets.clone_from(&spec.secrets);
     config.user.clone_from(&spec.user);
     config.tty = spec.tty;
     // The input ends with the client that writes to it, as with `run -i`.

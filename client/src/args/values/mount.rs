@@ -102,7 +102,7 @@ pub fn mount(text: &str) -> Result<v1::Mount, String> {
 
 /// Splits at commas. As in Docker, a field in double quotes may contain some, and `""` in it is a
 /// quote: `"volume-opt=o=addr=10.0.0.9,rw"`.
-fn fields(text: &str) -> Result<Vec<String>, String> {
+pub fn fields(text: &str) -> Result<Vec<String>, String> {
     let (mut fields, mut field, mut quoted) = (Vec::new(), String::new(), false);
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {

@@ -55,9 +55,9 @@ impl Printer {
     }
 
     /// Prints the final line.
-    pub fn done(&mut self, err: &mut dyn Write) -> Result<(), CliError> {
+    pub fn done(&mut self, is_job: bool, err: &mut dyn Write) -> Result<(), CliError> {
         if !self.quiet {
-            writeln!(err, "verify: Service converged")?;
+            writeln!(err, "{}", if is_job { "job complete" } else { "verify: Service converged" })?;
             err.flush()?;
         }
         Ok(())

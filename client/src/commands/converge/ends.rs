@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use weft_proto::v1::{self, DesiredState, RestartCondition, TaskState};
 
 use super::track::{since, slot};
-use crate::docker::task::state_of;
+use crate::{
+    docker::{service::is_job, task::state_of},
+    protobuf::nanos,
+};
 
 /// Returns whether the task exited by itself, successfully or not.
 pub(super) fn has_ended(task: &v1::Task) -> bool {
@@ -30,17 +33,27 @@ pub(super) fn finished<'a>(
         let over = tasks
             .iter()
             .all(|task| has_ended(task) || task.desired_state() != DesiredState::Running);
-        let ended = tasks.iter().filter(|task| has_ended(task)).count();
-        let newest =
-            tasks.into_iter().filter(|task| has_ended(task)).max_by_key(|task| since(task))?;
+        let newest = *tasks.iter().filter(|task| has_ended(task)).max_by_key(|task| since(task))?;
+        let ended =
+            tasks.iter().filter(|task| has_ended(task) && in_window(spec, task, newest)).count();
         (over && !will_restart(spec, newest, ended)).then_some(newest)
     };
     slots.into_values().filter_map(last).collect()
 }
 
+/// Returns whether the end of `task` still counts against the restart limit when `newest` ends.
+fn in_window(spec: &v1::ServiceSpec, task: &v1::Task, newest: &v1::Task) -> bool {
+    let window = nanos(spec.restart.and_then(|policy| policy.window).as_ref());
+    let at = |(seconds, nanos): (i64, i32)| i128::from(seconds) * 1_000_000_000 + i128::from(nanos);
+    window == 0 || at(since(newest)) - at(since(task)) < window
+}
+
 /// Returns whether a finished task will be replaced. `ended` is the number of finished tasks in its
 /// slot, including this one.
 fn will_restart(spec: &v1::ServiceSpec, task: &v1::Task, ended: usize) -> bool {
+    if is_job(spec) && !has_failed(task) {
+        return false;
+    }
     let Some(policy) = &spec.restart else { return true };
     let exhausted = policy.max_attempts > 0 && ended > policy.max_attempts as usize;
     !exhausted

@@ -7,19 +7,17 @@ use std::{
 
 use weft_proto::v1::{self, TaskState, watch_response::Object};
 
-use super::ends::{self, has_ended, has_failed};
-use crate::{
-    docker::{
-        service::replicas,
-        task::{reason, state, state_of},
-    },
-    protobuf::nanos,
+use super::{
+    ends::{self, has_ended, has_failed},
+    time_limit,
+};
+use crate::docker::{
+    service::{is_job, replicas},
+    task::{reason, state, state_of},
 };
 
 /// Number of finished tasks in a slot after which the wait fails.
 const MAX_ENDS: usize = 3;
-/// Maximum time to wait for health checks, whatever the spec allows.
-const CHECKING_MAX: Duration = Duration::from_secs(600);
 
 /// Definition of success.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -180,16 +178,14 @@ impl Tracker {
             && self.finished_tasks().is_empty()
     }
 
-    /// Returns the time that health checks of started tasks may still take. Waiting for them shows
-    /// no other changes.
-    pub fn health_check_time(&self) -> Duration {
-        let container = self.spec_of(self.service()).and_then(|spec| spec.container.as_ref());
-        let health = container.and_then(|container| container.health.as_ref());
-        let starting = self.current().any(|task| state_of(task) == TaskState::Starting);
-        match health.filter(|_| starting) {
-            Some(health) => max_health_check_time(health),
-            None => Duration::ZERO,
-        }
+    /// Returns how long to wait without any change.
+    pub fn time_limit(&self) -> Duration {
+        time_limit::of(self.service(), self.tasks.values(), &self.current().collect::<Vec<_>>())
+    }
+
+    /// Returns whether the tasks are meant to end.
+    pub fn is_job(&self) -> bool {
+        self.service().spec.as_ref().is_some_and(is_job)
     }
 
     fn service(&self) -> &v1::Service {
@@ -230,7 +226,8 @@ impl Tracker {
             return None;
         }
         let service = self.service.as_ref()?;
-        let running = self.current().filter(|task| state_of(task) == TaskState::Running).count()
+        let serves = |task: &&v1::Task| !self.is_job() && state_of(task) == TaskState::Running;
+        let running = self.current().filter(serves).count()
             + self.finished_tasks().iter().filter(|task| !has_failed(task)).count();
         let wanted = match self.spec_of(service).and_then(replicas) {
             Some(replicas) => replicas as usize,
@@ -283,7 +280,7 @@ impl Tracker {
     /// Returns the reason and a hint if the tasks of a slot keep exiting.
     fn failing_slot(&self) -> Option<(String, String)> {
         let mut slots: BTreeMap<(u32, &str), Vec<&v1::Task>> = BTreeMap::new();
-        for task in self.ends() {
+        for task in self.ends().filter(|task| !self.is_job() || has_failed(task)) {
             slots.entry(slot(task)).or_default().push(task);
         }
         let tasks = slots.into_values().find(|tasks| tasks.len() >= MAX_ENDS)?;
@@ -396,22 +393,6 @@ fn end_reason(task: &v1::Task) -> String {
         (None, false) => status.message,
         (None, true) => state(status.state()).to_owned(),
     }
-}
-
-/// Maximum time from starting a container until its health is known, with the node's defaults.
-fn max_health_check_time(health: &v1::Health) -> Duration {
-    /// Docker's default interval and timeout.
-    const SPAN: Duration = Duration::from_secs(30);
-    /// Docker's default number of retries.
-    const RETRIES: u32 = 3;
-    let given = |span: &Option<crate::protobuf::ProtoDuration>| {
-        let nanos = u64::try_from(nanos(span.as_ref())).unwrap_or(u64::MAX);
-        Duration::from_nanos(nanos)
-    };
-    let or = |span: Duration| if span.is_zero() { SPAN } else { span };
-    let retries = if health.retries == 0 { RETRIES } else { health.retries };
-    let checks = (or(given(&health.interval)) + or(given(&health.timeout))).saturating_mul(retries);
-    given(&health.start_period).saturating_add(checks).min(CHECKING_MAX)
 }
 
 fn step(state: TaskState) -> usize {

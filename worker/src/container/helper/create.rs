@@ -34,7 +34,9 @@ use crate::container::confinement::Confinement;
 use crate::container::kept::Kept;
 use crate::container::layout::Layout;
 use crate::container::user::{self, Identity};
-use crate::container::{ContainerConfig, EXIT_NOT_STARTED, Error, cgroup, mounts, rootfs, wire};
+use crate::container::{
+    ContainerConfig, EXIT_NOT_STARTED, Error, cgroup, mounts, rootfs, secrets, wire,
+};
 
 const REPORT_FD: i32 = 3;
 /// The shim's own program.
@@ -69,6 +71,7 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
     let identity = user::find_in(&layout.root(), &config.user, &config.groups)
         .map_err(|e| Refused { code: NOT_EXECUTABLE, reason: e.to_string() })?;
     chown_stdio(&identity);
+    secrets::provide(&config.secrets, layout).map_err(refused)?;
     rootfs::make_dirs_inside(&layout.root(), &config.cwd).map_err(refused)?;
     set_network(&config).map_err(refused)?;
     bind_cgroups(layout, &applied).map_err(refused)?;

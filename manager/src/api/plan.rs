@@ -1,0 +1,46 @@
+//! Preview of a service update: its changes and its cost.
+
+use tonic::Status;
+use weft_model::{Command, Proposal, Service, State};
+use weft_proto::{
+    convert::{differences, service::spec, status::refused, value},
+    v1,
+};
+
+use super::resolve;
+use crate::{controller::forecast, ids::SeededIds};
+
+/// Applies `update` to a copy of the state and describes the result.
+pub(super) fn of(
+    state: &State,
+    before: &Service,
+    update: Command,
+) -> Result<v1::PlanUpdateResponse, Status> {
+    let proposal = Proposal { request: None, now: state.now(), commands: vec![update] };
+    state.raise_for(&proposal).map_err(|error| refused(&error))?;
+    let (next, applied) = state.attempt(&proposal).map_err(|error| refused(&error))?;
+    let after = resolve::service(&next, &applied.id)?;
+    let cost = forecast::of(&next, &after, &mut SeededIds::random());
+    let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+    Ok(v1::PlanUpdateResponse {
+        changes: differences::between(&with_names(state, before), &with_names(state, &after)),
+        replaced_tasks: count(cost.replaced),
+        added_tasks: count(cost.added),
+        removed_tasks: count(cost.removed),
+        batches: count(cost.batches),
+        min_running_tasks: count(cost.min_running),
+        waiting_time: Some(value::duration(cost.waiting)),
+        stuck: cost.pending.map(|pending| value::stuck(&pending, None)),
+    })
+}
+
+/// Returns the spec with the names of its networks instead of their IDs.
+fn with_names(state: &State, service: &Service) -> v1::ServiceSpec {
+    let mut wire = spec(&service.spec);
+    for usage in &mut wire.networks {
+        if let Some(network) = usage.network.parse().ok().and_then(|id| state.network(id)) {
+            usage.network.clone_from(&network.spec.name);
+        }
+    }
+    wire
+}

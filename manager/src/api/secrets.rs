@@ -1,0 +1,183 @@
+//! The API of secrets and configs.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use tonic::{Request, Response, Status};
+use weft_model::{
+    Command, SecretId, Service, State,
+    secret::{Secret, SecretData, SecretKind, SecretSpec, SecretUse, SecretVersion},
+};
+use weft_proto::{
+    convert::{environment::HideEnvironment, secret as convert, status::invalid},
+    tls::seal::keyed_digest,
+    v1::{self, secret_service_server::SecretService},
+};
+
+use super::{
+    Api,
+    networks::{cluster, pruned},
+    pages, resolve,
+};
+use crate::{ids::IdSource, manager::named, secrets::check_template};
+
+#[tonic::async_trait]
+impl SecretService for Api {
+    async fn create(
+        &self,
+        request: Request<v1::CreateSecretRequest>,
+    ) -> Result<Response<v1::CreateSecretResponse>, Status> {
+        let name = named(request.get_ref())?;
+        let wire = request.into_inner().spec.unwrap_or_default();
+        let choice = |_: &State, ids: &mut dyn IdSource| create(&wire, ids);
+        let (id, state) = self.manager()?.decide(name, choice).await?;
+        let secret = Some(convert::secret(&state, &*find(&state, wire.kind, &id)?));
+        Ok(Response::new(v1::CreateSecretResponse { secret }))
+    }
+
+    async fn list(
+        &self,
+        request: Request<v1::ListSecretsRequest>,
+    ) -> Result<Response<v1::ListSecretsResponse>, Status> {
+        let state = self.manager()?.current().await?;
+        let v1::ListSecretsRequest { kind, page_size, page_token, labels } = request.get_ref();
+        let wanted = state
+            .secrets(kind_of(*kind)?)
+            .filter(|one| pages::has_labels(&one.spec.labels, labels));
+        let id = |secret: &Secret| secret.id.to_string();
+        let wire = |secret: &Secret| convert::secret(&state, secret);
+        let (secrets, next_page_token) = pages::page(wanted, id, (*page_size, page_token), wire)?;
+        Ok(Response::new(v1::ListSecretsResponse { secrets, next_page_token }))
+    }
+
+    async fn get(
+        &self,
+        request: Request<v1::GetSecretRequest>,
+    ) -> Result<Response<v1::GetSecretResponse>, Status> {
+        let state = self.manager()?.current().await?;
+        let found = find(&state, request.get_ref().kind, &request.get_ref().secret)?;
+        let mut secret = convert::secret(&state, &found);
+        secret.digest = digest(&state, &found.data)?;
+        // Like environment variables, configs often contain passwords.
+        let hidden = request.extensions().get::<HideEnvironment>().is_some();
+        if found.spec.kind == SecretKind::Config && !hidden {
+            secret.spec = Some(with_content(&found));
+        }
+        Ok(Response::new(v1::GetSecretResponse { secret: Some(secret) }))
+    }
+
+    async fn update(
+        &self,
+        request: Request<v1::UpdateSecretRequest>,
+    ) -> Result<Response<v1::UpdateSecretResponse>, Status> {
+        let request = request.into_inner();
+        let choice = |state: &State, _: &mut dyn IdSource| {
+            let secret = find(state, request.kind, &request.secret)?;
+            let mut labels = secret.spec.labels.clone();
+            labels.retain(|key, _| !request.label_rm.contains(key));
+            labels.extend(request.label_add.clone());
+            let expect = (request.version != 0).then_some(request.version);
+            update(state, &secret, expect, labels, request.data.as_deref(), |_| true)
+        };
+        let (id, state) = self.manager()?.decide(named(&request)?, choice).await?;
+        let secret = Some(convert::secret(&state, &*find(&state, request.kind, &id)?));
+        Ok(Response::new(v1::UpdateSecretResponse { secret }))
+    }
+
+    async fn remove(
+        &self,
+        request: Request<v1::RemoveSecretRequest>,
+    ) -> Result<Response<v1::RemoveSecretResponse>, Status> {
+        let request = request.into_inner();
+        let choice = |state: &State, _: &mut dyn IdSource| {
+            Ok(Command::RemoveSecret { id: find(state, request.kind, &request.secret)?.id })
+        };
+        let (secret_id, _) = self.manager()?.decide(named(&request)?, choice).await?;
+        Ok(Response::new(v1::RemoveSecretResponse { secret_id }))
+    }
+
+    async fn prune(
+        &self,
+        request: Request<v1::PruneSecretsRequest>,
+    ) -> Result<Response<v1::PruneSecretsResponse>, Status> {
+        let (name, kind) = (named(request.get_ref())?, kind_of(request.get_ref().kind)?);
+        let unused = |state: &State| {
+            let ids = state.secrets(kind).map(|secret| secret.id);
+            let unused = ids.filter(|id| state.secret_users(*id).next().is_none());
+            unused.map(|id| Command::RemoveSecret { id }).collect()
+        };
+        let (outcome, before) = self.manager()?.core.decide_each(name, unused).await?;
+        let name_of = |id: String| {
+            let found = id.parse().ok().and_then(|id| before.secret(id));
+            found.map_or(id, |secret| secret.spec.name.clone())
+        };
+        let removed = pruned(outcome)?.into_iter().map(name_of).collect();
+        Ok(Response::new(v1::PruneSecretsResponse { removed }))
+    }
+}
+
+/// Decides the creation of a secret.
+pub(super) fn create(wire: &v1::SecretSpec, ids: &mut dyn IdSource) -> Result<Command, Status> {
+    let spec = convert::spec_of(wire).map_err(|error| invalid(&error))?;
+    let data = SecretData::from(wire.data.clone());
+    check(&spec, Some(&data))?;
+    Ok(Command::CreateSecret { id: SecretId::from_bytes(ids.bytes()), spec, data })
+}
+
+/// Decides the update of a secret. If `data` is given, it is rolled out to the users that `rolls`
+/// selects. Jobs are left out, because they would run again.
+pub(super) fn update(
+    state: &State,
+    secret: &Secret,
+    expect: Option<u64>,
+    labels: BTreeMap<String, String>,
+    data: Option<&[u8]>,
+    rolls: impl Fn(&Service) -> bool,
+) -> Result<Command, Status> {
+    let data = data.map(|bytes| SecretData::from(bytes.to_vec()));
+    let spec = SecretSpec { labels, ..secret.spec.clone() };
+    check(&spec, data.as_ref())?;
+    let users = state.secret_users(secret.id).map(|(service, _)| service);
+    let rolled = users.filter(|user| data.is_some() && !user.spec.mode.is_job() && rolls(user));
+    let services = rolled.map(|service| service.id).collect();
+    Ok(Command::UpdateSecret { id: secret.id, expect, labels: spec.labels, data, services })
+}
+
+fn check(spec: &SecretSpec, data: Option<&SecretData>) -> Result<(), Status> {
+    let template = data.filter(|_| spec.template);
+    spec.check(data)
+        .and_then(|()| template.map_or(Ok(()), |data| check_template(spec, data)))
+        .map_err(|error| invalid(&error))
+}
+
+/// Looks up the secrets and configs of a service, and chooses their versions.
+pub(super) fn uses(state: &State, wire: &v1::ServiceSpec) -> Result<Vec<SecretUse>, Status> {
+    let find = |(kind, reference): (SecretKind, &v1::SecretReference)| {
+        let secret = resolve::secret(state, kind, &reference.source)?;
+        let version = Some(match reference.content_version {
+            0 => secret.newest(),
+            number => SecretVersion { id: secret.id, number },
+        });
+        Ok(SecretUse { version, ..convert::use_of(kind, &secret.spec.name, reference) })
+    };
+    wire.container.iter().flat_map(convert::references_of).map(find).collect()
+}
+
+/// Finds a secret by the kind and name in a request.
+pub(crate) fn find(state: &State, kind: i32, text: &str) -> Result<Arc<Secret>, Status> {
+    resolve::secret(state, kind_of(kind)?, text)
+}
+
+/// Converts a secret to a message with its newest content.
+pub(crate) fn with_content(secret: &Secret) -> v1::SecretSpec {
+    v1::SecretSpec { data: secret.data.bytes().to_vec(), ..convert::spec(&secret.spec) }
+}
+
+fn kind_of(wire: i32) -> Result<SecretKind, Status> {
+    convert::kind_of(wire).map_err(|error| invalid(&error))
+}
+
+/// Returns a digest that tells contents apart. It is keyed, so that passwords cannot be guessed.
+fn digest(state: &State, data: &SecretData) -> Result<String, Status> {
+    let key = keyed_digest(cluster(state)?.root_key.as_bytes(), b"secret digest");
+    Ok(keyed_digest(&key, data.bytes()).map(|byte| format!("{byte:02x}")).concat())
+}

@@ -1,0 +1,45 @@
+//! Runs each slot of a job until a task of the current spec has succeeded.
+
+use weft_model::{Command, Desired, Service, Task, spec::Mode};
+
+use super::{
+    draft::Draft,
+    orchestrator::{fill, wanted_slots},
+    slots::{self, fills, is_ending},
+};
+use crate::ids::IdSource;
+
+/// Starts tasks in the unfinished slots, as many at once as the job allows.
+pub(super) fn run(draft: &mut Draft, service: &Service, ids: &mut dyn IdSource) {
+    stop_superseded(draft, service);
+    let mut slots = slots::of(draft.state(), service);
+    let state = draft.state().clone();
+    let is_active = |task: &Task| fills(&state, task) || is_ending(&state, task);
+    let active = slots.values().filter(|tasks| tasks.iter().any(|task| is_active(task))).count();
+    let mut room = match service.spec.mode {
+        Mode::ReplicatedJob { max_concurrent: most @ 1.., .. } => {
+            (most as usize).saturating_sub(active)
+        }
+        _ => usize::MAX,
+    };
+    for slot in wanted_slots(&state, service) {
+        let tasks = slots.remove(&slot).unwrap_or_default();
+        let is_done = tasks.iter().any(|task| service.is_completed_by(task));
+        let may_run = room > 0 || tasks.iter().any(|task| is_active(task));
+        if !is_done && may_run && fill(draft, service, slot, &tasks, ids) {
+            room = room.saturating_sub(1);
+        }
+    }
+}
+
+/// Stops the tasks of earlier runs and of finished slots.
+fn stop_superseded(draft: &mut Draft, service: &Service) {
+    for tasks in slots::of(draft.state(), service).into_values() {
+        let is_done = tasks.iter().any(|task| service.is_completed_by(task));
+        for task in tasks.iter().filter(|task| task.desired == Desired::Running) {
+            if is_done || task.spec_version != service.spec_version {
+                draft.decide(Command::Stop { task: task.id, desired: Desired::Shutdown });
+            }
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Secrets and configs: named files with numbered versions of their content.
+
+use std::{collections::BTreeMap, fmt, path::Path, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use crate::{
+    id::SecretId,
+    object::Meta,
+    spec::{ContainerSpec, Invalid, check_label_count},
+};
+
+/// Default permission bits of the file, as in Docker.
+pub const DEFAULT_MODE: u32 = 0o444;
+/// Maximum size of all secrets and configs of one container.
+pub const CONTAINER_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Maximum number of secrets and configs of one container.
+const USES_MAX: usize = 256;
+/// Maximum length of a name, as in Docker.
+const NAME_MAX: usize = 64;
+/// Maximum length of a target.
+const TARGET_MAX: usize = 255;
+
+/// The kinds differ in their size limit and default path, and in whether they can be read back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum SecretKind {
+    Secret,
+    Config,
+}
+
+impl SecretKind {
+    /// Returns the name on the command line.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Secret => "secret",
+            Self::Config => "config",
+        }
+    }
+
+    /// Returns the flag that gives one to a container.
+    pub fn flag(self) -> &'static str {
+        match self {
+            Self::Secret => "--secret",
+            Self::Config => "--config",
+        }
+    }
+
+    /// Returns the maximum size of the content, as in Docker.
+    pub fn max_bytes(self) -> usize {
+        match self {
+            Self::Secret => 500 * 1024 - 1,
+            Self::Config => 1000 * 1024 - 1,
+        }
+    }
+
+    /// Returns the absolute path of a target in the container.
+    pub fn path(self, target: &str) -> String {
+        match self {
+            _ if target.starts_with('/') => target.to_owned(),
+            Self::Secret => format!("/run/secrets/{target}"),
+            Self::Config => format!("/{target}"),
+        }
+    }
+}
+
+/// Content of a secret. Clones share it, and its `Debug` output does not reveal it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretData(Arc<ByteBuf>);
+
+impl SecretData {
+    pub fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl From<Vec<u8>> for SecretData {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self(Arc::new(ByteBuf::from(bytes)))
+    }
+}
+
+impl fmt::Debug for SecretData {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SecretData(..)")
+    }
+}
+
+/// Settings of a secret or config.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretSpec {
+    pub kind: SecretKind,
+    /// Unique within the kind, ignoring case.
+    pub name: String,
+    pub labels: BTreeMap<String, String>,
+    /// Whether the content is a Go template, which is expanded for each task.
+    pub template: bool,
+}
+
+impl SecretSpec {
+    /// Validates the settings, and the content if it is given.
+    ///
+    /// # Errors
+    /// The first invalid field.
+    pub fn check(&self, data: Option<&SecretData>) -> Result<(), Invalid> {
+        let (word, most) = (self.kind.word(), self.kind.max_bytes());
+        let plain = |c: char| c.is_ascii_alphanumeric();
+        let clean = self.name.chars().all(|c| plain(c) || "_.-".contains(c));
+        let ends = self.name.starts_with(plain) && self.name.ends_with(plain);
+        if !clean || !ends || self.name.len() > NAME_MAX {
+            let reason = format!(
+                "must be 1 to {NAME_MAX} letters, digits, \"_\", \".\" and \"-\", and begin and end \
+                 with a letter or digit"
+            );
+            return Err(Invalid::new(&format!("{word} name"), &self.name, reason));
+        }
+        check_label_count(&self.labels)?;
+        match data.map(|data| data.bytes().len()) {
+            Some(size) if !(1..=most).contains(&size) => {
+                Err(Invalid::new("content size", size, format!("a {word} has 1 to {most} bytes")))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+/// A secret or config.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Secret {
+    pub id: SecretId,
+    pub meta: Meta,
+    pub spec: SecretSpec,
+    /// Number of the newest content, from 1.
+    pub number: u64,
+    /// The newest content.
+    pub data: SecretData,
+    /// Earlier contents that a service, its previous spec or a starting task refers to.
+    pub earlier: BTreeMap<u64, SecretData>,
+}
+
+impl Secret {
+    /// Returns the version of the newest content.
+    pub fn newest(&self) -> SecretVersion {
+        SecretVersion { id: self.id, number: self.number }
+    }
+
+    /// Returns the content with this number, if it is still stored.
+    pub fn content(&self, number: u64) -> Option<&SecretData> {
+        if number == self.number { Some(&self.data) } else { self.earlier.get(&number) }
+    }
+}
+
+/// Identifies one content of a secret, which never changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SecretVersion {
+    pub id: SecretId,
+    pub number: u64,
+}
+
+/// A secret or config as a file in a container.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretUse {
+    pub kind: SecretKind,
+    /// Name of the secret.
+    pub source: String,
+    /// `None` for a container of `weft run`, which gets the newest content at each start.
+    pub version: Option<SecretVersion>,
+    /// See [`SecretKind::path`].
+    pub target: String,
+    pub uid: u32,
+    pub gid: u32,
+    /// Permission bits.
+    pub mode: u32,
+}
+
+impl SecretUse {
+    /// Returns the absolute path of the file in the container.
+    pub fn path(&self) -> String {
+        self.kind.path(&self.target)
+    }
+
+    fn check(&self) -> Result<(), Invalid> {
+        let invalid =
+            |value: String, reason: &str| Err(Invalid::new(self.kind.flag(), value, reason));
+        let target = &self.target;
+        let unnamed = matches!(target.rsplit('/').next(), None | Some("" | "."));
+        let leaves = target.split('/').any(|part| part == "..");
+        if unnamed || leaves || target.contains(char::is_control) || target.len() > TARGET_MAX {
+            let reason = format!(
+                "must be the path of a file, of at most {TARGET_MAX} bytes and without \"..\""
+            );
+            return invalid(format!("target={target}"), &reason);
+        }
+        if self.mode > 0o777 {
+            return invalid(format!("mode={:o}", self.mode), "must be from 0 to 0777, octal");
+        }
+        // chown(2) takes this value for "unchanged".
+        if self.uid == u32::MAX || self.gid == u32::MAX {
+            return invalid(u32::MAX.to_string(), "is not a user or group ID");
+        }
+        Ok(())
+    }
+}
+
+impl ContainerSpec {
+    /// Returns the versions of the container's secrets and configs.
+    pub fn secret_versions(&self) -> impl Iterator<Item = SecretVersion> {
+        self.secrets.iter().filter_map(|usage| usage.version)
+    }
+
+    pub(crate) fn check_secrets(&self) -> Result<(), Invalid> {
+        if self.secrets.len() > USES_MAX {
+            let reason = format!("at most {USES_MAX} secrets and configs");
+            return Err(Invalid::new("--secret", self.secrets.len(), reason));
+        }
+        self.secrets.iter().try_for_each(SecretUse::check)?;
+        let mounts = self.mounts.iter().map(|mount| mount.target().to_owned());
+        let paths: Vec<_> = self.secrets.iter().map(SecretUse::path).chain(mounts).collect();
+        for (usage, path) in self.secrets.iter().zip(&paths) {
+            if paths.iter().filter(|other| Path::new(other).starts_with(path)).count() > 1 {
+                let reason = "another secret, config or mount is at or below this path";
+                return Err(Invalid::new(usage.kind.flag(), format!("target={path}"), reason)
+                    .hint("choose another one: source=NAME,target=FILE"));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,88 @@
+//! Settings for rolling updates and rollbacks.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Invalid, service::check_delay};
+use crate::schema::is_default;
+
+/// Default time to watch the last new task of an update that can be rolled back, as in Docker.
+const MONITOR: Duration = Duration::from_secs(5);
+
+/// Order of stopping and starting when a task is replaced.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpdateOrder {
+    /// Stop the old task before starting the new one.
+    #[default]
+    StopFirst,
+    /// Start the new task before stopping the old one.
+    StartFirst,
+}
+
+/// Action when a task fails during an update.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FailureAction {
+    /// Pause the update.
+    #[default]
+    Pause,
+    /// Continue the update.
+    Continue,
+    /// Restore the previous spec.
+    Rollback,
+}
+
+/// Settings for rolling updates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateConfig {
+    /// Number of tasks replaced at once; 0: all.
+    pub parallelism: u32,
+    /// Delay from the start of one batch to the next.
+    pub delay: Duration,
+    pub order: UpdateOrder,
+    pub failure_action: FailureAction,
+    /// Time after the start of a task in which its failure counts; `None`: until the update ends.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub monitor: Option<Duration>,
+    /// Share of the slots that may fail, in parts per million.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub max_failures_ppm: u32,
+}
+
+impl Default for UpdateConfig {
+    fn default() -> Self {
+        Self {
+            parallelism: 1,
+            delay: Duration::ZERO,
+            order: UpdateOrder::StopFirst,
+            failure_action: FailureAction::Pause,
+            monitor: None,
+            max_failures_ppm: 0,
+        }
+    }
+}
+
+impl UpdateConfig {
+    /// The value of `max_failures_ppm` that stands for all slots.
+    pub const ALL_SLOTS: u32 = 1_000_000;
+
+    /// Returns whether the update goes on although `failed` of `slots` slots have failed.
+    pub fn tolerates(&self, failed: usize, slots: usize) -> bool {
+        self.failure_action == FailureAction::Continue
+            || failed as u64 * u64::from(Self::ALL_SLOTS)
+                <= slots as u64 * u64::from(self.max_failures_ppm)
+    }
+
+    /// Returns how long the last new task is watched before the update is complete. By then there is
+    /// nothing left to pause, so by default only a possible rollback is worth the wait.
+    pub fn final_watch(&self) -> Duration {
+        let rolls_back = self.failure_action == FailureAction::Rollback;
+        self.monitor.unwrap_or(if rolls_back { MONITOR } else { Duration::ZERO })
+    }
+
+    /// `flags` is the common start of the flags in errors.
+    pub(super) fn check(&self, flags: &str) -> Result<(), Invalid> {
+        check_delay(&format!("{flags}-delay"), self.delay)?;
+        check_delay(&format!("{flags}-monitor"), self.monitor.unwrap_or_default())
+    }
+}

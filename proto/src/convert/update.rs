@@ -1,0 +1,97 @@
+//! Conversion of the settings and the status of rolling updates.
+
+use weft_model::{
+    object::{UpdateState, UpdateStatus},
+    spec::{FailureAction, Invalid, UpdateConfig, UpdateOrder},
+};
+
+use super::value;
+use crate::v1;
+
+pub(super) fn update(config: &UpdateConfig) -> v1::UpdateConfig {
+    let order = match config.order {
+        UpdateOrder::StopFirst => v1::UpdateOrder::StopFirst,
+        UpdateOrder::StartFirst => v1::UpdateOrder::StartFirst,
+    };
+    let failure_action = match config.failure_action {
+        FailureAction::Pause => v1::FailureAction::Pause,
+        FailureAction::Continue => v1::FailureAction::Continue,
+        FailureAction::Rollback => v1::FailureAction::Rollback,
+    };
+    v1::UpdateConfig {
+        parallelism: Some(config.parallelism),
+        delay: Some(value::duration(config.delay)),
+        order: order.into(),
+        failure_action: failure_action.into(),
+        monitor: config.monitor.map(value::duration),
+        max_failure_ratio: f64::from(config.max_failures_ppm) / f64::from(UpdateConfig::ALL_SLOTS),
+    }
+}
+
+/// `flags` is the common start of the flags in errors.
+pub(super) fn update_of(
+    flags: &str,
+    wire: Option<&v1::UpdateConfig>,
+) -> Result<UpdateConfig, Invalid> {
+    let default = UpdateConfig::default();
+    let Some(wire) = wire else { return Ok(default) };
+    let flag = |name: &str| format!("{flags}-{name}");
+    let order = match v1::UpdateOrder::try_from(wire.order) {
+        Ok(v1::UpdateOrder::Unspecified | v1::UpdateOrder::StopFirst) => UpdateOrder::StopFirst,
+        Ok(v1::UpdateOrder::StartFirst) => UpdateOrder::StartFirst,
+        Err(_) => {
+            let reason = "must be stop-first or start-first";
+            return Err(Invalid::new(&flag("order"), wire.order, reason));
+        }
+    };
+    let failure_action = match v1::FailureAction::try_from(wire.failure_action) {
+        Ok(v1::FailureAction::Unspecified | v1::FailureAction::Pause) => FailureAction::Pause,
+        Ok(v1::FailureAction::Continue) => FailureAction::Continue,
+        Ok(v1::FailureAction::Rollback) => FailureAction::Rollback,
+        Err(_) => {
+            let reason = "must be pause, continue or rollback";
+            return Err(Invalid::new(&flag("failure-action"), wire.failure_action, reason));
+        }
+    };
+    let delay = value::span(&flag("delay"), wire.delay.as_ref())?.unwrap_or(default.delay);
+    let monitor = value::span(&flag("monitor"), wire.monitor.as_ref())?;
+    let ratio = wire.max_failure_ratio;
+    if !(0.0..=1.0).contains(&ratio) {
+        return Err(Invalid::new(&flag("max-failure-ratio"), ratio, "must be from 0 to 1"));
+    }
+    Ok(UpdateConfig {
+        parallelism: parallelism(wire),
+        delay,
+        order,
+        failure_action,
+        // As in Docker, 0 stands for the default.
+        monitor: monitor.filter(|span| !span.is_zero()),
+        max_failures_ppm: (ratio * f64::from(UpdateConfig::ALL_SLOTS)).round() as u32,
+    })
+}
+
+/// Returns how many tasks are replaced at once; 0: all.
+pub fn parallelism(wire: &v1::UpdateConfig) -> u32 {
+    // Release 0.1.0 cannot send a 0, but always sends these two fields.
+    let all_at_once = wire.order != 0 && wire.failure_action != 0;
+    let absent = if all_at_once { 0 } else { UpdateConfig::default().parallelism };
+    wire.parallelism.unwrap_or(absent)
+}
+
+pub(super) fn update_status(status: &UpdateStatus) -> v1::UpdateStatus {
+    let phase = match status.state {
+        UpdateState::Updating => v1::UpdateState::Updating,
+        UpdateState::Paused => v1::UpdateState::Paused,
+        UpdateState::Completed => v1::UpdateState::Completed,
+        UpdateState::RollbackStarted => v1::UpdateState::RollbackStarted,
+        UpdateState::RollbackPaused => v1::UpdateState::RollbackPaused,
+        UpdateState::RollbackCompleted => v1::UpdateState::RollbackCompleted,
+    };
+    v1::UpdateStatus {
+        phase: phase.into(),
+        state: status.state.word().to_owned(),
+        started_at: Some(value::timestamp(status.started)),
+        completed_at: status.completed.map(value::timestamp),
+        message: status.message.clone(),
+    }
+}
