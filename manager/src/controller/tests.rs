@@ -1,5 +1,7 @@
 //! Tests of the controllers on a small cluster with simulated workers.
 
+mod policies;
+
 use std::{sync::Arc, time::Duration};
 
 use weft_model::{

@@ -16,7 +16,7 @@ fn with_key(host: &Host, args: &[&str], key: &str) -> Output {
 }
 
 /// Returns the files below `dir` that contain one of the texts.
-fn find_secrets(dir: &Path, texts: &[&str]) -> Vec<String> {
+pub(super) fn find_secrets(dir: &Path, texts: &[&str]) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("an entry")) {
         let path = entry.path();
