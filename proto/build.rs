@@ -4,9 +4,10 @@ use std::{env, error::Error, fs, path::PathBuf};
 
 use prost::Message;
 
-const FILES: [&str; 5] = [
+const FILES: &[&str] = &[
     "weft/v1/types.proto",
     "weft/v1/api.proto",
+    "weft/v1/container.proto",
     "weft/v1/image.proto",
     "weft/v1/internal.proto",
     "weft/v1/secret.proto",

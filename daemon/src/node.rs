@@ -103,6 +103,7 @@ impl Node {
             state_dir: settings.state_dir.clone(),
             run_dir: settings.run_dir.clone(),
             defaults: settings.defaults(),
+            containers: settings.containers.clone(),
             wireguard: settings.wireguard,
             registries: settings.registries.clone(),
             encrypt: matches!(found, Some(StoredMember::Locked(_)))

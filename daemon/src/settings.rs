@@ -1,5 +1,7 @@
 //! Configuration of the daemon: flags take precedence over the file.
 
+mod containers;
+
 use std::{
     fs,
     io::IsTerminal as _,
@@ -48,6 +50,13 @@ struct File {
     metrics_addr: Option<SocketAddr>,
     log_level: Option<String>,
     log_format: Option<String>,
+    log_driver: Option<String>,
+    #[serde(default)]
+    log_opt: Vec<String>,
+    #[serde(default)]
+    default_ulimit: Vec<String>,
+    #[serde(default)]
+    cdi_spec_dir: Vec<String>,
     // Defaults for new networks and containers, parsed like the flags.
     bridge: Option<String>,
     bip: Option<String>,
@@ -87,6 +96,7 @@ pub struct Settings {
     pub metrics: Option<SocketAddr>,
     /// Defaults for new networks and containers of this node.
     pub network: NetworkDefaults,
+    pub containers: weft_worker::container::Defaults,
     /// WireGuard implementation for encrypted overlay networks.
     pub wireguard: WireguardConfig,
     /// How image registries are reached.
@@ -104,6 +114,7 @@ impl Settings {
         let file = read(args.config.as_deref())?;
         let network = network(&args.network, &file)?;
         let settings = Self {
+            containers: containers::defaults(args.containers, &file)?,
             state_dir: args.state_dir.or(file.state_dir).unwrap_or_else(|| STATE_DIR.into()),
             run_dir: args.run_dir.or(file.run_dir).unwrap_or_else(|| RUN_DIR.into()),
             node_name: args.node_name.or(file.node_name),
@@ -335,6 +346,7 @@ fn check(network: &NetworkDefaults) -> anyhow::Result<()> {
 /// If there are unknown keys or invalid values.
 pub fn check_text(text: &str) -> anyhow::Result<NetworkDefaults> {
     let file = parse(text)?;
+    containers::defaults(Default::default(), &file)?;
     wireguard(None, file.wireguard.as_deref())?;
     network(&NetworkDefaults::default(), &file)
 }

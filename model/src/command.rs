@@ -19,7 +19,10 @@ use crate::{
     root::RootRotation,
     schema::{Level, is_default},
     secret::{SecretData, SecretSpec},
-    spec::{EndpointSpec, Invalid, NetworkSpec, NodeSpec, Role, RunSpec, ServiceSpec},
+    spec::{
+        CgroupOptions, EndpointSpec, Invalid, Limits, NetworkSpec, NodeSpec, Restart, Role,
+        RunSpec, ServiceSpec, check_name,
+    },
     task_state::{Desired, TaskState},
     time::Time,
     tunnel::{Rotation, TunnelReport},
@@ -369,6 +372,10 @@ pub enum Command {
         /// Ignored if the current target state is closer to removal.
         wanted: Wanted,
     },
+    /// Gives a container another name.
+    RenameContainer { id: ContainerId, name: String },
+    /// Replaces the settings of a container that can change while it runs.
+    UpdateContainer { id: ContainerId, limits: Limits, cgroup: CgroupOptions, restart: Restart },
     /// Connects a container to another network.
     Connect { container: ContainerId, spec: EndpointSpec, endpoint: NewEndpoint },
     /// Disconnects a container from a network.
@@ -429,6 +436,7 @@ impl Command {
             Self::CreateService { spec, .. } | Self::UpdateService { spec, .. } => spec.check(),
             Self::CreateContainer { spec, .. } => spec.check(),
             Self::Connect { spec, .. } => spec.check(),
+            Self::RenameContainer { name, .. } => check_name("container name", name),
             _ => Ok(()),
         }
     }

@@ -198,6 +198,13 @@ impl State {
             }
             Command::Disconnect { container, network } => self.disconnect(*container, *network),
             Command::ConnectPair { id, ends } => self.connect_pair(*id, ends),
+            Command::RenameContainer { id, name } => self.rename_container(*id, name),
+            Command::UpdateContainer { id, limits, cgroup, restart } => {
+                self.change_spec(*id, |spec| {
+                    (spec.container.limits, spec.restart) = (*limits, *restart);
+                    spec.container.cgroup.clone_from(cgroup);
+                })
+            }
             Command::ForgetContainer { id } => self.forget_container(*id),
             Command::NoteClient { certificate } => self.note_client(certificate),
             Command::RevokeClient { serials } => self.revoke_client(serials),

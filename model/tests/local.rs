@@ -677,7 +677,7 @@ fn old_snapshots_and_specs_are_read() {
     let old = without(serde_json::to_value(&spec).unwrap(), &new);
     assert_eq!(serde_json::from_value::<ContainerSpec>(old).unwrap(), spec);
     let mount = serde_json::json!({ "Tmpfs": { "target": "/t" } });
-    let wanted = Mount::Tmpfs { target: "/t".into(), size: None, mode: None };
+    let wanted = Mount::Tmpfs { target: "/t".into(), size: None, mode: None, options: Vec::new() };
     assert_eq!(serde_json::from_value::<Mount>(mount).unwrap(), wanted);
 }
 

@@ -30,7 +30,6 @@ use crate::{
 };
 
 pub use make::{attachments_label, labels};
-pub(crate) use make::{command, of_spec};
 
 /// Services that the drivers use.
 pub struct Context {
@@ -86,7 +85,7 @@ fn sandbox_config(found: &Found, dns: Overrides) -> Option<SandboxConfig> {
     let local = LocalSandbox {
         netns: found.netns()?,
         dns_port: found.status.dns_port,
-        attachments: attachments_label(&config.labels),
+        attachments: attachments_label(&config.spec.labels),
         ifname: None,
         default_gateway: true,
     };

@@ -37,7 +37,7 @@ impl Usage {
                 Image::Layers { id, .. } => id.parse().ok(),
                 Image::Rootfs(_) => None,
             };
-            let (container, volumes) = (found.id.to_string(), volumes(&config.mounts));
+            let (container, volumes) = (found.id.to_string(), volumes(&config.spec.mounts));
             let one = Use { container: container.clone(), name: config.name, image, volumes };
             all.insert(container, one);
         }

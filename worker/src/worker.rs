@@ -49,6 +49,7 @@ pub struct Config {
     pub run_dir: PathBuf,
     /// Defaults for new networks and containers of this node.
     pub defaults: Defaults,
+    pub containers: container::Defaults,
     /// Settings for encrypted links.
     pub wireguard: WireguardConfig,
     /// How image registries are reached.
@@ -119,7 +120,8 @@ impl Worker {
     /// # Errors
     /// If a part of the worker cannot start.
     pub async fn start(config: &Config) -> Result<Self, StartError> {
-        let runtime = EmbeddedConfig::new(&config.run_dir, &config.state_dir);
+        let mut runtime = EmbeddedConfig::new(&config.run_dir, &config.state_dir);
+        runtime.defaults = config.containers.clone();
         let runtime: Arc<dyn Runtime> = Arc::new(Embedded::new(runtime)?);
         let holders = Holders::new(&config.run_dir, &config.state_dir)?;
         let backend =

@@ -48,7 +48,22 @@ pub struct DaemonArgs {
     #[arg(long, value_name = "URL")]
     pub registry_mirror: Vec<String>,
     #[command(flatten)]
+    pub containers: ContainerDefaults,
+    #[command(flatten)]
     pub network: NetworkDefaults,
+}
+
+#[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = "Container defaults")]
+pub struct ContainerDefaults {
+    #[command(flatten)]
+    pub log: crate::options::log::LogDriverFlags,
+    /// Default resource limits of processes, such as nofile=1024:4096
+    #[arg(long, value_name = "NAME=SOFT[:HARD]")]
+    pub default_ulimit: Vec<String>,
+    /// Directories with CDI files for --gpus and --device [default: /etc/cdi, /var/run/cdi]
+    #[arg(long, value_name = "DIR")]
+    pub cdi_spec_dir: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -47,7 +47,6 @@ pub fn to_command(group: &str, word: &str) -> Option<&'static str> {
     found.map(|(_, _, hint)| *hint)
 }
 
-const CPUS: &str = "--cpus N, such as 0.5";
 const MEMORY: &str = "--memory SIZE, such as 512m";
 
 const SIGNAL: &str = "weft kill --signal SIGNAL CONTAINER";
@@ -68,16 +67,14 @@ const FLAGS: &[(&str, &str, &str)] = &[
          a single container",
     ),
     ("exec", "env-file", "--env K=V for each variable"),
-    ("", "cpu-period cpu-quota cpu-shares c cpuset-cpus", CPUS),
-    ("", "kernel-memory memory-reservation memory-swap memory-swappiness", MEMORY),
-    ("", "volumes-from volume-driver", "--volume SOURCE:TARGET for each directory"),
+    ("", "kernel-memory memory-swappiness", MEMORY),
+    ("", "volume-driver", "--volume SOURCE:TARGET for each directory"),
     ("", "domainname", "--hostname NAME.DOMAIN"),
     ("", "annotation", "--label K=V"),
     ("", "attach a", "the output is shown unless --detach is given"),
     ("", "health-start-interval", "--health-interval DURATION"),
     ("", "with-registry-auth", AUTH),
     ("rmi", "no-prune", "weft rmi removes no parents: images have none"),
-    ("", "log-driver log-opt", "weft logs and weft service logs show the output"),
     ("secret create", "driver d", "pipe the content in: PROGRAM | weft secret create NAME -"),
     ("stop", "signal s", SIGNAL),
     (

@@ -10,7 +10,10 @@ use super::{
     image::PullPolicy,
     values::{self, mount, run as parts},
 };
-use crate::commands::escape::Keys;
+use crate::{
+    commands::escape::Keys,
+    options::{log::LogDriverFlags, resources::ResourceFlags, sharing::SharingFlags},
+};
 
 #[derive(Debug, Args)]
 pub struct RunArgs {
@@ -69,6 +72,12 @@ pub struct SpecArgs {
     pub network: NetworkFlags,
     #[command(flatten)]
     pub process: ProcessFlags,
+    #[command(flatten)]
+    pub log: LogDriverFlags,
+    #[command(flatten)]
+    pub resources: ResourceFlags,
+    #[command(flatten)]
+    pub sharing: SharingFlags,
     #[command(flatten)]
     pub files: FileFlags,
     #[command(flatten)]
@@ -167,16 +176,6 @@ pub struct ProcessFlags {
     /// Timeout (in seconds) to stop a container [default: 10]
     #[arg(long, value_name = "SECONDS", value_parser = values::seconds)]
     pub stop_timeout: Option<u32>,
-    /// Memory limit, such as 512m
-    #[arg(short, long, value_name = "BYTES", value_parser = values::bytes)]
-    pub memory: Option<u64>,
-    /// Number of CPUs, such as 0.5
-    #[arg(long, value_name = "CPUS", value_parser = values::nano_cpus)]
-    pub cpus: Option<u64>,
-    /// Limit on processes and threads (0 or -1: unlimited)
-    #[arg(long, value_name = "N", allow_hyphen_values = true,
-          value_parser = clap::value_parser!(i64).range(-1..))]
-    pub pids_limit: Option<i64>,
     /// Set a resource limit of the processes, such as nofile=1024:4096 (-1: unlimited)
     #[arg(long, value_name = "NAME=SOFT[:HARD]", value_parser = values::ulimit)]
     pub ulimit: Vec<v1::Ulimit>,
@@ -188,6 +187,9 @@ pub struct FileFlags {
     /// Mount a volume or a host path: SOURCE:TARGET[:ro]; without a source, an anonymous volume
     #[arg(short, long, value_name = "[SOURCE:]TARGET", value_parser = mount::volume)]
     pub volume: Vec<v1::Mount>,
+    /// Mount the volumes and host paths of another container
+    #[arg(long, value_name = "CONTAINER[:ro]")]
+    pub volumes_from: Vec<String>,
     /// Attach a filesystem mount: type=volume,source=NAME,target=PATH,
     /// type=bind,source=PATH,target=PATH[,readonly] or type=tmpfs,target=PATH[,tmpfs-size=64m]
     #[arg(long, value_name = "MOUNT", value_parser = values::mount)]
@@ -200,7 +202,7 @@ pub struct FileFlags {
     /// Size of /dev/shm, such as 1g [default: 64m]
     #[arg(long, value_name = "BYTES", value_parser = values::bytes)]
     pub shm_size: Option<u64>,
-    /// Add a host device to the container: HOST[:CONTAINER[:rwm]]
+    /// Add a host device to the container: HOST[:CONTAINER[:rwm]], or a CDI name
     #[arg(long, value_name = "DEVICE", value_parser = mount::device)]
     pub device: Vec<String>,
     /// Mount the container's root filesystem read-only
@@ -220,7 +222,7 @@ pub struct SecurityFlags {
     /// Give extended privileges to this container
     #[arg(long)]
     pub privileged: bool,
-    /// Security options: no-new-privileges (disable setuid programs) or seccomp=unconfined (allow all system calls)
+    /// Security options: no-new-privileges (disable setuid programs), seccomp=FILE, seccomp=unconfined (allow all system calls) or systempaths=unconfined
     #[arg(long, value_name = "OPTION", value_parser = parts::security_opt)]
     pub security_opt: Vec<parts::SecurityOpt>,
     /// Set a namespaced kernel parameter

@@ -14,6 +14,7 @@ use super::{
     secret::{SecretChanges, SecretFlags},
     values,
 };
+use crate::options::{log::LogDriverFlags, resources};
 
 #[derive(Debug, Subcommand)]
 pub enum ServiceCommand {
@@ -108,6 +109,17 @@ pub struct Settings {
     /// Username or UID: NAME|UID[:GROUP|GID]
     #[arg(short, long)]
     pub user: Option<String>,
+    /// Allocate a pseudo-TTY
+    #[arg(short, long)]
+    pub tty: Option<bool>,
+    /// Preference of the kernel's out-of-memory killer, from -1000 to 1000
+    #[arg(long, value_name = "N")]
+    pub oom_score_adj: Option<i32>,
+    /// Swap per task in addition to --limit-memory (-1: unlimited) [default: as much as memory]
+    #[arg(long, value_name = "BYTES", value_parser = resources::swap)]
+    pub memory_swap: Option<i64>,
+    #[command(flatten)]
+    pub log: LogDriverFlags,
 }
 
 /// Whether to wait for the service to converge.

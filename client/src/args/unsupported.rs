@@ -14,38 +14,24 @@ const FLAGS: &[(&str, &str)] = &[
     (
         "service create",
         "publish p credential-spec generic-resource health-start-interval \
-         isolation log-driver log-opt no-resolve-image \
-         oom-score-adj tty t with-registry-auth runtime",
+         isolation no-resolve-image \
+         with-registry-auth runtime",
     ),
     (
         "service update",
         "publish-add publish-rm credential-spec \
          generic-resource-add generic-resource-rm health-start-interval \
-         isolation log-driver log-opt no-resolve-image oom-score-adj tty t with-registry-auth",
+         isolation no-resolve-image with-registry-auth",
     ),
     ("attach", "tap"),
     ("service logs", "details"),
     (
         "run",
-        "annotation attach a blkio-weight blkio-weight-device cgroup-parent cgroupns cpu-period \
-         cpu-quota cpu-rt-period cpu-rt-runtime cpu-shares c cpuset-cpus cpuset-mems \
-         device-cgroup-rule device-read-bps device-read-iops device-write-bps \
-         device-write-iops disable-content-trust domainname gpus health-start-interval \
-         ipc isolation kernel-memory link-local-ip log-driver log-opt memory-reservation \
-         memory-swap memory-swappiness oom-kill-disable oom-score-adj pid runtime \
-         storage-opt use-api-socket userns uts volume-driver \
-         volumes-from",
-    ),
-    (
-        "create",
-        "annotation attach a blkio-weight blkio-weight-device cgroup-parent cgroupns cpu-period \
-         cpu-quota cpu-rt-period cpu-rt-runtime cpu-shares c cpuset-cpus cpuset-mems \
-         device-cgroup-rule device-read-bps device-read-iops device-write-bps \
-         device-write-iops disable-content-trust domainname gpus health-start-interval \
-         ipc isolation kernel-memory link-local-ip log-driver log-opt memory-reservation \
-         memory-swap memory-swappiness oom-kill-disable oom-score-adj pid runtime \
-         storage-opt use-api-socket userns uts volume-driver \
-         volumes-from",
+        "annotation attach a blkio-weight blkio-weight-device cgroup-parent cgroupns cpu-rt-period \
+         cpu-rt-runtime cpuset-mems device-cgroup-rule device-read-bps device-read-iops \
+         device-write-bps device-write-iops disable-content-trust domainname health-start-interval \
+         isolation kernel-memory link-local-ip memory-swappiness oom-kill-disable storage-opt \
+         use-api-socket uts volume-driver",
     ),
     ("secret create", "driver d"),
     ("start", "checkpoint checkpoint-dir"),
@@ -103,7 +89,7 @@ fn is_known(command: &str, flag: &str) -> bool {
     flag == format!("{dashes}{name}")
         && FLAGS
             .iter()
-            .filter(|(known, _)| *known == command)
+            .filter(|(known, _)| *known == command || (*known, command) == ("run", "create"))
             .any(|(_, flags)| flags.split_whitespace().any(|known| known == name))
 }
 
@@ -119,7 +105,7 @@ mod tests {
         assert!(!known("service create", "--isolatoin"));
         assert!(!known("service create", "--p"));
         assert!(!known("node ls", "--isolation"));
-        assert!(known("container run", "--pid") && known("container ls", "-s"));
+        assert!(known("container run", "--uts") && known("container ls", "-s"));
         assert!(known("image pull", "--all-tags") && known("image ls", "--tree"));
     }
 }

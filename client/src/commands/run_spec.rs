@@ -38,6 +38,7 @@ pub fn spec(args: &SpecArgs) -> Result<v1::RunSpec, CliError> {
         expose: args.network.expose.clone(),
         restart: args.restart.clone(),
         auto_remove: args.rm,
+        volumes_from: args.files.volumes_from.clone(),
         links: args.network.link.clone(),
     })
 }
@@ -54,7 +55,7 @@ fn container(args: &SpecArgs) -> Result<v1::ContainerSpec, CliError> {
     let (process, network, security) = (&args.process, &args.network, &args.security);
     let mounts = [&args.files.volume, &args.files.mount, &args.files.tmpfs];
     let (entrypoint, command) = entrypoint(image, process.entrypoint.as_deref(), command);
-    Ok(v1::ContainerSpec {
+    let mut spec = v1::ContainerSpec {
         image: image.to_owned(),
         args: command,
         entrypoint,
@@ -71,12 +72,8 @@ fn container(args: &SpecArgs) -> Result<v1::ContainerSpec, CliError> {
         stop_grace_period: process
             .stop_timeout
             .map(|seconds| duration(std::time::Duration::from_secs(seconds.into()))),
-        limits: Some(v1::Limits {
-            memory_bytes: process.memory.unwrap_or(0),
-            nano_cpus: process.cpus.unwrap_or(0),
-            // Docker also accepts -1 for unlimited.
-            pids: process.pids_limit.map_or(0, |most| u64::try_from(most).unwrap_or(0)),
-        }),
+        limits: Some(args.resources.limits()),
+        cgroup: args.resources.cgroup(),
         workdir: process.workdir.clone().unwrap_or_default(),
         user: process.user.clone().unwrap_or_default(),
         stop_signal: process.stop_signal.unwrap_or(0),
@@ -89,25 +86,36 @@ fn container(args: &SpecArgs) -> Result<v1::ContainerSpec, CliError> {
         read_only: args.files.read_only,
         init: process.init,
         health: health::apply(None, &args.health)?,
-        no_new_privileges: last(&security.security_opt, |option| match option {
-            SecurityOpt::NoNewPrivileges(set) => Some(*set),
-            _ => None,
-        }),
-        seccomp_unconfined: last(&security.security_opt, |option| match option {
-            SecurityOpt::SeccompUnconfined(set) => Some(*set),
-            _ => None,
-        }),
         shm_size: args.files.shm_size.unwrap_or(0),
         ulimits: process.ulimit.clone(),
         devices: args.files.device.clone(),
         groups: process.group_add.clone(),
-        image_id: String::new(),
-    })
+        ..Default::default()
+    };
+    args.log.apply(&mut spec);
+    args.sharing.apply(&mut spec);
+    security.security_opt.iter().try_for_each(|option| secure(&mut spec, option))?;
+    Ok(spec)
 }
 
-/// Returns the last value of an option; `false` if it is not set.
-fn last(options: &[SecurityOpt], value: impl Fn(&SecurityOpt) -> Option<bool>) -> bool {
-    options.iter().rev().find_map(value).unwrap_or(false)
+fn secure(spec: &mut v1::ContainerSpec, option: &SecurityOpt) -> Result<(), CliError> {
+    match option {
+        SecurityOpt::NoNewPrivileges(set) => spec.no_new_privileges = *set,
+        SecurityOpt::SeccompUnconfined(set) => {
+            (spec.seccomp_unconfined, spec.seccomp_profile) = (*set, String::new())
+        }
+        SecurityOpt::SeccompProfile(file) => {
+            let what = format!("--security-opt seccomp={}", shown(file));
+            let text = text_file::read(Path::new(file))
+                .map_err(|source| CliError::Io { what: what.clone(), source })?;
+            let profile: serde_json::Value =
+                text.parse().map_err(|why| CliError::usage(what, why))?;
+            (spec.seccomp_unconfined, spec.seccomp_profile) = (false, profile.to_string());
+        }
+        SecurityOpt::SystemPathsUnconfined => spec.system_paths_unconfined = true,
+        SecurityOpt::Given => {}
+    }
+    Ok(())
 }
 
 /// Returns the entrypoint and the arguments. An empty program removes the image's entrypoint.

@@ -10,6 +10,7 @@ use crate::{
         values::ModeArg,
     },
     error::CliError,
+    options::resources,
     protobuf::duration,
 };
 
@@ -129,6 +130,10 @@ fn settings(spec: &mut v1::ServiceSpec, given: &Settings) -> Result<(), CliError
 }
 
 fn container_settings(container: &mut v1::ContainerSpec, given: &Settings) {
+    given.log.apply(container);
+    container.tty = given.tty.unwrap_or(container.tty);
+    container.oom_score_adj = given.oom_score_adj.unwrap_or(container.oom_score_adj);
+    let swap = given.memory_swap.or(resources::swap_alone(container));
     let texts = [
         (&given.hostname, &mut container.hostname),
         (&given.workdir, &mut container.workdir),
@@ -144,6 +149,9 @@ fn container_settings(container: &mut v1::ContainerSpec, given: &Settings) {
     }
     if let Some(bytes) = given.limit_memory {
         container.limits.get_or_insert_default().memory_bytes = bytes;
+    }
+    if let Some(swap) = swap {
+        resources::set_swap_alone(container, swap);
     }
     if let Some(nano) = given.limit_nano_cpus {
         container.limits.get_or_insert_default().nano_cpus = nano;

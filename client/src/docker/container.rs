@@ -81,10 +81,11 @@ fn command(args: &[String], trunc: Trunc) -> String {
 fn status(container: &v1::Container, now: Timestamp) -> String {
     let exit = container.exit_code.unwrap_or(0);
     match container.status.as_str() {
-        "running" => {
+        "running" | "paused" => {
             let since = container.started_at.as_ref().and_then(timestamp);
             let seconds = since.map_or(0, |since| now.as_second() - since.as_second());
             let health = match container.health.as_ref().map(|health| health.status.as_str()) {
+                _ if container.status == "paused" => " (Paused)".to_owned(),
                 None | Some("" | "none") => String::new(),
                 Some("starting") => " (health: starting)".to_owned(),
                 Some(status) => format!(" ({status})"),
@@ -113,7 +114,7 @@ pub fn host_address(port: &v1::PortBinding) -> String {
 /// Formats published and exposed ports like Docker; consecutive ports are merged into ranges.
 fn ports(container: &v1::Container) -> String {
     // Stopped containers have no open ports.
-    if container.status != "running" {
+    if !matches!(container.status.as_str(), "running" | "paused") {
         return String::new();
     }
     let published: BTreeSet<(u32, &str)> =
@@ -211,6 +212,11 @@ pub fn inspect(container: &v1::Container) -> Value {
         "RestartCount": container.restart_count,
         "Driver": "overlayfs",
         "Platform": "linux",
+        "MountLabel": "",
+        "ProcessLabel": "",
+        "AppArmorProfile": "",
+        "ExecIDs": null,
+        "GraphDriver": {"Name": "overlayfs", "Data": null},
         "HostConfig": host::host_config(container),
         "Mounts": host::mount_points(container),
         "Config": config(container),
@@ -227,8 +233,8 @@ fn state(container: &v1::Container) -> Value {
     let status = container.status.as_str();
     let mut state = json!({
         "Status": status,
-        "Running": matches!(status, "running" | "restarting"),
-        "Paused": false,
+        "Running": matches!(status, "running" | "paused" | "restarting"),
+        "Paused": status == "paused",
         "Restarting": status == "restarting",
         "OOMKilled": container.oom_killed,
         "Dead": status == "dead",
@@ -256,10 +262,10 @@ fn state(container: &v1::Container) -> Value {
     state
 }
 
-/// Returns the specs given to `run`; empty for a task's container.
+/// Returns the specs; the first is empty for a task's container. 0.1.0 only reports the first.
 fn run_specs(container: &v1::Container) -> (v1::RunSpec, v1::ContainerSpec) {
     let run = container.run.clone().unwrap_or_default();
-    let spec = run.container.clone().unwrap_or_default();
+    let spec = container.spec.as_ref().or(run.container.as_ref()).cloned().unwrap_or_default();
     (run, spec)
 }
 
@@ -273,6 +279,13 @@ fn config(container: &v1::Container) -> Value {
         "Hostname": container.hostname,
         "User": container.user,
         "AttachStdin": spec.open_stdin,
+        "AttachStdout": true,
+        "AttachStderr": true,
+        "StdinOnce": spec.open_stdin,
+        "Domainname": "",
+        "Volumes": host::anonymous_volumes(container),
+        "OnBuild": null,
+        "StopTimeout": spec.stop_grace_period.map(|grace| grace.seconds),
         "Tty": spec.tty,
         "OpenStdin": spec.open_stdin,
         "Env": container.env,

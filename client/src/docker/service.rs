@@ -194,6 +194,12 @@ fn spec_value(spec: &v1::ServiceSpec) -> Value {
         value["TaskTemplate"]["Resources"]["Reservations"] =
             json!({"NanoCPUs": reserved.nano_cpus, "MemoryBytes": reserved.memory_bytes});
     }
+    if let Some(log) = &container.log {
+        value["TaskTemplate"]["LogDriver"] = json!({"Name": log.driver, "Options": log.options});
+    }
+    if let Some(swap) = crate::options::resources::swap_alone(&container) {
+        value["TaskTemplate"]["Resources"]["SwapBytes"] = swap.into();
+    }
     if let Some(restart) = &spec.restart {
         value["TaskTemplate"]["RestartPolicy"] = json!({
             "Condition": condition(restart.condition()),
@@ -278,10 +284,15 @@ fn add_security(container: &v1::ContainerSpec, value: &mut Value) {
             value[key] = list.clone().into();
         }
     }
-    for (key, set) in [("Init", container.init), ("ReadOnly", container.read_only)] {
+    for (key, set) in
+        [("Init", container.init), ("TTY", container.tty), ("ReadOnly", container.read_only)]
+    {
         if set {
             value[key] = true.into();
         }
+    }
+    if container.oom_score_adj != 0 {
+        value["OomScoreAdj"] = container.oom_score_adj.into();
     }
     if container.stop_signal != 0 {
         value["StopSignal"] = container.stop_signal.to_string().into();

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Invalid, Mount, Ulimit, check_label_count,
+    CgroupOptions, Invalid, LogConfig, Mount, Namespace, Ulimit, check_label_count,
     image::{ROOTFS, check_image},
     mount::check_host_device,
 };
@@ -88,7 +88,7 @@ impl HealthTest {
 }
 
 /// Configuration of a container.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerSpec {
     /// `rootfs:DIR`, or an image of a container engine.
     pub image: String,
@@ -176,8 +176,27 @@ pub struct ContainerSpec {
     #[serde(default, skip_serializing_if = "is_default")]
     pub shm_size: u64,
     #[serde(default, skip_serializing_if = "is_default")]
+    pub cgroup: CgroupOptions,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub log: LogConfig,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pid: Namespace,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ipc: Namespace,
+    /// `all`, or names of GPUs in the node's CDI files.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub gpus: Vec<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub oom_score_adj: i32,
+    /// Whether nothing in /proc and /sys is hidden.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub system_paths_unconfined: bool,
+    /// System call filter in Docker's JSON format; empty: the built-in one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub seccomp_profile: String,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub ulimits: Vec<Ulimit>,
-    /// Devices of the host, `HOST[:CONTAINER[:rwm]]`.
+    /// Devices of the host, `HOST[:CONTAINER[:rwm]]`, or CDI names.
     #[serde(default, skip_serializing_if = "is_default")]
     pub devices: Vec<String>,
     /// Additional groups of the main process, names or numbers.
@@ -191,41 +210,17 @@ impl ContainerSpec {
         Self {
             image: image.to_owned(),
             args: args.iter().map(|&arg| arg.to_owned()).collect(),
-            env: Vec::new(),
-            hostname: String::new(),
-            labels: BTreeMap::new(),
-            mounts: Vec::new(),
-            secrets: Vec::new(),
-            hosts: Vec::new(),
-            dns: Vec::new(),
-            dns_search: Vec::new(),
-            dns_options: Vec::new(),
             stop_grace: STOP_GRACE,
-            limits: Limits::default(),
-            workdir: String::new(),
-            user: String::new(),
-            stop_signal: None,
-            tty: false,
-            open_stdin: false,
-            cap_add: Vec::new(),
-            cap_drop: Vec::new(),
-            privileged: false,
-            sysctls: BTreeMap::new(),
-            read_only: false,
-            init: false,
-            health: None,
-            no_new_privileges: false,
-            seccomp_unconfined: false,
-            hostname_template: String::new(),
-            host_network: false,
             by_name: !image.starts_with(ROOTFS),
-            entrypoint: Vec::new(),
-            image_id: String::new(),
-            shm_size: 0,
-            ulimits: Vec::new(),
-            devices: Vec::new(),
-            groups: Vec::new(),
+            ..Self::default()
         }
+    }
+
+    /// Returns the entrypoint followed by the arguments.
+    pub fn command(&self) -> Vec<String> {
+        // An empty word stands for no entrypoint.
+        let entrypoint = self.entrypoint.iter().filter(|word| !word.is_empty());
+        entrypoint.chain(&self.args).cloned().collect()
     }
 
     /// Validates every field.
@@ -250,6 +245,12 @@ impl ContainerSpec {
             return Err(Invalid::new("--workdir", &self.workdir, "must be an absolute path"));
         }
         self.check_security()?;
+        self.cgroup.check(self.limits)?;
+        self.log.check()?;
+        if !(-1000..=1000).contains(&self.oom_score_adj) {
+            let reason = "must be from -1000 to 1000";
+            return Err(Invalid::new("--oom-score-adj", self.oom_score_adj, reason));
+        }
         self.health.as_ref().map_or(Ok(()), Health::check)?;
         self.mounts.iter().try_for_each(Mount::check)?;
         self.ulimits.iter().try_for_each(Ulimit::check)?;
@@ -400,21 +401,37 @@ mod tests {
                 s.health = Some(Health { timeout, ..probe(HealthTest::Off) });
             }),
             ("--mount target", |s| {
-                let twice = Mount::Tmpfs { target: "/t".into(), size: None, mode: None };
+                let twice = Mount::Tmpfs {
+                    target: "/t".into(),
+                    size: None,
+                    mode: None,
+                    options: Vec::new(),
+                };
                 s.mounts = vec![twice.clone(), twice];
             }),
             ("--mount tmpfs-size", |s| {
-                s.mounts.push(Mount::Tmpfs { target: "/t".into(), size: Some(0), mode: None });
+                s.mounts.push(Mount::Tmpfs {
+                    target: "/t".into(),
+                    size: Some(0),
+                    mode: None,
+                    options: Vec::new(),
+                });
             }),
             ("--mount tmpfs-mode", |s| {
                 s.mounts.push(Mount::Tmpfs {
                     target: "/t".into(),
                     size: None,
                     mode: Some(0o10000),
+                    options: Vec::new(),
                 });
             }),
             ("--mount target", |s| {
-                s.mounts.push(Mount::Tmpfs { target: "/".into(), size: None, mode: None })
+                s.mounts.push(Mount::Tmpfs {
+                    target: "/".into(),
+                    size: None,
+                    mode: None,
+                    options: Vec::new(),
+                })
             }),
             ("--ulimit", |s| s.ulimits.push(Ulimit { name: "files".into(), soft: 1, hard: 1 })),
             ("--ulimit", |s| s.ulimits.push(Ulimit { name: "nofile".into(), soft: 2, hard: 1 })),

@@ -1,9 +1,12 @@
 //! Specs: configuration given by users, validated on input and never changed by the system.
 
+mod cgroup;
 mod container;
 mod image;
+mod log;
 mod mount;
 mod name;
+mod namespace;
 mod network;
 mod node;
 mod option;
@@ -12,10 +15,15 @@ mod security;
 mod service;
 mod update;
 
+pub use cgroup::{CgroupOptions, cpu_list};
 pub use container::{ContainerSpec, Health, HealthTest, Limits, STOP_GRACE};
 pub use image::{OCI_LAYOUT, ROOTFS};
-pub use mount::{Access, Missing, Mount, ULIMITS, Ulimit, check_volume_name};
+pub use log::{LogConfig, LogDriver, Rotation};
+pub use mount::{
+    Access, Missing, Mount, Propagation, ULIMITS, Ulimit, cdi_name, check_volume_name,
+};
 pub use name::{check_device, check_label_count, check_name, escape};
+pub use namespace::Namespace;
 pub use network::{Driver, NetworkSpec, PoolSpec, Scope};
 pub use node::{Availability, NodeSpec, Role};
 pub use option::{IpvlanMode, MacvlanMode};

@@ -43,6 +43,8 @@ pub enum Mount {
         /// What to do if the source does not exist.
         #[serde(default)]
         missing: Missing,
+        #[serde(default, skip_serializing_if = "is_default")]
+        propagation: Propagation,
     },
     /// A file system in memory.
     Tmpfs {
@@ -54,6 +56,9 @@ pub enum Mount {
         /// Permission bits; `None`: 1777.
         #[serde(default)]
         mode: Option<u32>,
+        /// Further options of mount(8).
+        #[serde(default, skip_serializing_if = "is_default")]
+        options: Vec<String>,
     },
     /// A volume of the node.
     Volume {
@@ -91,6 +96,14 @@ pub enum Missing {
     Refuse,
     /// Create a directory.
     Make,
+}
+
+/// Whether later mounts of the host below a bind mount appear in the container.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Propagation {
+    #[default]
+    Private,
+    Slave,
 }
 
 /// Access mode of a mount.
@@ -131,7 +144,8 @@ impl Mount {
             Self::Volume { name, .. } if !name.is_empty() && !name.contains("{{") => {
                 check_volume_name(name)
             }
-            Self::Bind { .. } | Self::Tmpfs { .. } | Self::Volume { .. } => Ok(()),
+            Self::Tmpfs { options, .. } => options.iter().try_for_each(|one| check_tmpfs(one)),
+            Self::Bind { .. } | Self::Volume { .. } => Ok(()),
         }
     }
 }
@@ -151,7 +165,9 @@ pub fn check_volume_name(name: &str) -> Result<(), Invalid> {
 }
 
 impl Ulimit {
-    pub(super) fn check(&self) -> Result<(), Invalid> {
+    /// # Errors
+    /// If the name is unknown, or the soft limit exceeds the hard one.
+    pub fn check(&self) -> Result<(), Invalid> {
         let shown = format!("{}={}:{}", self.name, self.soft, self.hard);
         if !ULIMITS.contains(&self.name.as_str()) {
             let reason = format!("must be one of {}", ULIMITS.join(", "));
@@ -177,8 +193,29 @@ pub(super) fn check_host_device(text: &str) -> Result<(), Invalid> {
             !rights.is_empty() && rights.bytes().all(|right| b"rwm".contains(&right))
         })
         && parts.next().is_none();
-    if good {
+    if good || cdi_name(text).is_some() {
         return Ok(());
     }
     Err(Invalid::new("--device", text, "must be HOST[:CONTAINER[:rwm]] with absolute paths"))
+}
+
+/// Splits `vendor.com/class=name` of the Container Device Interface into kind and name.
+pub fn cdi_name(text: &str) -> Option<(&str, &str)> {
+    let (kind, name) = text.split_once('=')?;
+    let (vendor, class) = kind.split_once('/')?;
+    [vendor, class, name]
+        .iter()
+        .all(|part| part.starts_with(char::is_alphanumeric))
+        .then_some((kind, name))
+}
+
+fn check_tmpfs(option: &str) -> Result<(), Invalid> {
+    match option.split_once('=') {
+        Some(("uid" | "gid" | "nr_inodes", number)) if number.parse::<u32>().is_ok() => Ok(()),
+        None if matches!(option, "exec" | "suid" | "dev" | "noatime") => Ok(()),
+        _ => {
+            let reason = "must be exec, suid, dev, noatime, uid=N, gid=N or nr_inodes=N";
+            Err(Invalid::new("tmpfs option", option, reason))
+        }
+    }
 }

@@ -8,6 +8,7 @@ use super::{ContainerSpec, Invalid, Scope, check_name};
 use crate::{
     id::{ContainerId, NetworkId},
     object::PortBinding,
+    schema::is_default,
 };
 
 /// Transport protocol of a published port.
@@ -218,6 +219,9 @@ pub struct RunSpec {
     pub restart: Restart,
     /// Whether to remove the container when it has ended.
     pub auto_remove: bool,
+    /// Containers whose mounts were copied to this one, as given by the user.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volumes_from: Vec<String>,
 }
 
 impl RunSpec {
@@ -233,6 +237,7 @@ impl RunSpec {
             expose: Vec::new(),
             restart: Restart::No,
             auto_remove: false,
+            volumes_from: Vec::new(),
         }
     }
 

@@ -67,6 +67,8 @@ const ID_MAX: u32 = i32::MAX as u32;
 const USER_MAX: usize = 32;
 /// Largest signal number of Linux.
 const SIGNAL_MAX: i32 = 64;
+/// Maximum bytes of a seccomp profile; Docker's own has about 10,000.
+const PROFILE_MAX: usize = 128 << 10;
 
 impl ContainerSpec {
     /// Rejects kernel settings of the network: in the host's network namespace, they would change
@@ -83,6 +85,15 @@ impl ContainerSpec {
 
     pub(super) fn check_security(&self) -> Result<(), Invalid> {
         check_user(&self.user)?;
+        if self.seccomp_profile.len() > PROFILE_MAX {
+            let reason = format!("at most {PROFILE_MAX} bytes");
+            return Err(Invalid::new("seccomp profile size", self.seccomp_profile.len(), reason));
+        }
+        if self.ipc.is_shared()
+            && let Some(name) = self.sysctls.keys().find(|name| !name.starts_with(NET))
+        {
+            return Err(Invalid::new("--sysctl", name, "would change a shared IPC namespace"));
+        }
         if let Some(signal) = self.stop_signal.filter(|n| !(1..=SIGNAL_MAX).contains(n)) {
             let reason = format!("must be a signal number from 1 to {SIGNAL_MAX}");
             return Err(Invalid::new("--stop-signal", signal, reason));

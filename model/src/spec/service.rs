@@ -215,6 +215,7 @@ impl ServiceSpec {
         }
         check_label_count(&self.labels)?;
         self.container.check()?;
+        self.container.check_for_any_node()?;
         if self.container.host_network {
             self.container.check_on_host()?;
         }

@@ -175,6 +175,30 @@ impl State {
         Ok(Applied::of(id))
     }
 
+    pub(super) fn rename_container(
+        &mut self,
+        id: ContainerId,
+        name: &str,
+    ) -> Result<Applied, Rejected> {
+        let same =
+            |other: &&Arc<Container>| other.id != id && other.spec.name.eq_ignore_ascii_case(name);
+        if let Some(other) = self.containers().find(same) {
+            return Err(Rejected::NameInUse { name: name.to_owned(), id: other.id.to_string() });
+        }
+
+        self.change_spec(id, |spec| name.clone_into(&mut spec.name))
+    }
+
+    pub(super) fn change_spec(
+        &mut self,
+        id: ContainerId,
+        change: impl FnOnce(&mut RunSpec),
+    ) -> Result<Applied, Rejected> {
+        self.container_to_keep(id)?;
+        self.change_container(id, |container| change(Arc::make_mut(&mut container.spec)));
+        Ok(Applied::of(id))
+    }
+
     pub(super) fn forget_container(&mut self, id: ContainerId) -> Result<Applied, Rejected> {
         let container = self.container(id).ok_or_else(|| not_found("container", id))?.clone();
         if container.wanted != Wanted::Removed {

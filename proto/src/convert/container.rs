@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use weft_model::secret::SecretKind;
 use weft_model::spec::{
-    Access, ContainerSpec, Health, HealthTest, Invalid, Limits, Missing, Mount, Ulimit,
+    Access, CgroupOptions, ContainerSpec, Health, HealthTest, Invalid, Limits, LogConfig,
+    LogDriver, Missing, Mount, Namespace, Propagation, Ulimit,
 };
 
 use super::{secret, value};
@@ -51,6 +52,14 @@ pub fn spec(spec: &ContainerSpec) -> v1::ContainerSpec {
         seccomp_unconfined: spec.seccomp_unconfined,
         entrypoint: spec.entrypoint.clone(),
         shm_size: spec.shm_size,
+        cgroup: (spec.cgroup != CgroupOptions::default()).then(|| cgroup(&spec.cgroup)),
+        log: (spec.log != LogConfig::default()).then(|| log(&spec.log)),
+        pid_mode: spec.pid.to_string(),
+        ipc_mode: spec.ipc.to_string(),
+        gpus: spec.gpus.clone(),
+        oom_score_adj: spec.oom_score_adj,
+        system_paths_unconfined: spec.system_paths_unconfined,
+        seccomp_profile: spec.seccomp_profile.clone(),
         ulimits: spec.ulimits.iter().map(ulimit).collect(),
         devices: spec.devices.clone(),
         groups: spec.groups.clone(),
@@ -95,10 +104,58 @@ pub fn spec_of(wire: &v1::ContainerSpec) -> Result<ContainerSpec, Invalid> {
     spec.seccomp_unconfined = wire.seccomp_unconfined;
     spec.entrypoint.clone_from(&wire.entrypoint);
     spec.shm_size = wire.shm_size;
+    spec.cgroup = wire.cgroup.as_ref().map(cgroup_of).unwrap_or_default();
+    spec.log = wire.log.as_ref().map(log_of).transpose()?.unwrap_or_default();
+    spec.pid = Namespace::parse("--pid", &wire.pid_mode)?;
+    spec.ipc = Namespace::parse("--ipc", &wire.ipc_mode)?;
+    spec.gpus.clone_from(&wire.gpus);
+    spec.oom_score_adj = wire.oom_score_adj;
+    spec.system_paths_unconfined = wire.system_paths_unconfined;
+    spec.seccomp_profile.clone_from(&wire.seccomp_profile);
     spec.ulimits = wire.ulimits.iter().map(ulimit_of).collect();
     spec.devices.clone_from(&wire.devices);
     spec.groups.clone_from(&wire.groups);
     Ok(spec)
+}
+
+fn cgroup(options: &CgroupOptions) -> v1::CgroupOptions {
+    v1::CgroupOptions {
+        cpu_shares: options.cpu_shares,
+        cpu_quota: options.cpu_quota,
+        cpu_period: options.cpu_period,
+        cpuset_cpus: options.cpuset_cpus.clone(),
+        memory_swap: options.memory_swap,
+        memory_reservation: options.memory_reservation,
+    }
+}
+
+fn cgroup_of(wire: &v1::CgroupOptions) -> CgroupOptions {
+    CgroupOptions {
+        cpu_shares: wire.cpu_shares,
+        cpu_quota: wire.cpu_quota,
+        cpu_period: wire.cpu_period,
+        cpuset_cpus: wire.cpuset_cpus.clone(),
+        memory_swap: wire.memory_swap,
+        memory_reservation: wire.memory_reservation,
+    }
+}
+
+fn log(log: &LogConfig) -> v1::LogConfig {
+    let driver = log.driver.map_or("", LogDriver::word).to_owned();
+    v1::LogConfig { driver, options: log.options.clone() }
+}
+
+fn log_of(wire: &v1::LogConfig) -> Result<LogConfig, Invalid> {
+    let driver = value::optional(&wire.driver, str::parse)?;
+    Ok(LogConfig { driver, options: wire.options.clone() })
+}
+
+fn propagation_of(text: &str) -> Result<Propagation, Invalid> {
+    match text {
+        "" | "private" | "rprivate" => Ok(Propagation::Private),
+        "slave" | "rslave" => Ok(Propagation::Slave),
+        _ => Err(Invalid::new("--mount bind-propagation", text, "must be rprivate or rslave")),
+    }
 }
 
 fn signal_of(number: u32) -> Result<Option<i32>, Invalid> {
@@ -140,26 +197,29 @@ fn ulimit(ulimit: &Ulimit) -> v1::Ulimit {
     v1::Ulimit { name: ulimit.name.clone(), soft: ulimit.soft, hard: ulimit.hard }
 }
 
-fn ulimit_of(wire: &v1::Ulimit) -> Ulimit {
+/// Parses a limit from its message.
+pub fn ulimit_of(wire: &v1::Ulimit) -> Ulimit {
     Ulimit { name: wire.name.to_ascii_lowercase(), soft: wire.soft, hard: wire.hard }
 }
 
 /// Converts a mount to its message.
 pub fn mount(mount: &Mount) -> v1::Mount {
     match mount {
-        Mount::Bind { source, target, access, missing } => v1::Mount {
+        Mount::Bind { source, target, access, missing, propagation } => v1::Mount {
             r#type: "bind".to_owned(),
             source: source.clone(),
             target: target.clone(),
             read_only: *access == Access::ReadOnly,
             make_source: *missing == Missing::Make,
+            propagation: if *propagation == Propagation::Slave { "rslave" } else { "" }.to_owned(),
             ..v1::Mount::default()
         },
-        Mount::Tmpfs { target, size, mode } => v1::Mount {
+        Mount::Tmpfs { target, size, mode, options } => v1::Mount {
             r#type: "tmpfs".to_owned(),
             target: target.clone(),
             tmpfs_size: size.unwrap_or_default(),
             tmpfs_mode: mode.unwrap_or_default(),
+            tmpfs_options: options.clone(),
             ..v1::Mount::default()
         },
         Mount::Volume { name, target, access, nocopy, options, labels } => v1::Mount {
@@ -181,12 +241,14 @@ fn mount_of(wire: &v1::Mount) -> Result<Mount, Invalid> {
     match wire.r#type.as_str() {
         "bind" => {
             let missing = if wire.make_source { Missing::Make } else { Missing::Refuse };
-            Ok(Mount::Bind { source: wire.source.clone(), target, access, missing })
+            let propagation = propagation_of(&wire.propagation)?;
+            Ok(Mount::Bind { source: wire.source.clone(), target, access, missing, propagation })
         }
         "tmpfs" if wire.source.is_empty() => Ok(Mount::Tmpfs {
             target,
             size: Some(wire.tmpfs_size).filter(|size| *size > 0),
             mode: Some(wire.tmpfs_mode).filter(|mode| *mode > 0),
+            options: wire.tmpfs_options.clone(),
         }),
         "tmpfs" => Err(Invalid::new("--mount source", &wire.source, "must be empty for a tmpfs")),
         "volume" => Ok(Mount::Volume {
@@ -227,10 +289,12 @@ pub(super) mod tests {
                     target,
                     access: if read_only { Access::ReadOnly } else { Access::ReadWrite },
                     missing: if make { Missing::Make } else { Missing::Refuse },
+                    propagation: Default::default(),
                 }
             }),
-            (path, prop::option::of(1..u64::MAX), prop::option::of(1..0o7777_u32))
-                .prop_map(|(target, size, mode)| Mount::Tmpfs { target, size, mode }),
+            (path, prop::option::of(1..u64::MAX), prop::option::of(1..0o7777_u32)).prop_map(
+                |(target, size, mode)| Mount::Tmpfs { target, size, mode, options: Vec::new() }
+            ),
             ("[a-z]{0,8}", path, any::<bool>(), texts_by_key(), texts_by_key()).prop_map(
                 |(name, target, nocopy, options, labels)| {
                     let access = Access::ReadOnly;
@@ -274,6 +338,22 @@ pub(super) mod tests {
                         seccomp_unconfined: rights[1],
                         entrypoint: vec!["run".into()],
                         shm_size: memory,
+                        cgroup: CgroupOptions {
+                            cpu_shares: 1,
+                            cpu_quota: 2,
+                            cpu_period: 3,
+                            cpuset_cpus: "4".into(),
+                            memory_swap: 5,
+                            memory_reservation: 6,
+                        },
+                        log: LogConfig {
+                            driver: Some(LogDriver::Local),
+                            options: [("tag".into(), "t".into())].into(),
+                        },
+                        pid: Namespace::Host,
+                        ipc: Namespace::None,
+                        gpus: vec!["all".into()],
+                        oom_score_adj: -7,
                         ulimits: vec![Ulimit { name: "nofile".into(), soft: 1, hard: -1 }],
                         devices: vec!["/dev/null".into()],
                         groups: vec!["audio".into()],

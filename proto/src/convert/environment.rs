@@ -94,6 +94,7 @@ impl Environment for v1::Container {
     fn hide_environment(&mut self) {
         names_only(&mut self.env);
         self.mounts.hide_environment();
+        self.spec.hide_environment();
         if let Some(run) = &mut self.run {
             run.container.hide_environment();
         }

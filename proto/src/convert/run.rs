@@ -82,6 +82,7 @@ pub fn spec_of<R: Resolve>(wire: &v1::RunSpec, resolve: &R) -> Result<RunSpec, R
         expose,
         restart,
         auto_remove: wire.auto_remove,
+        volumes_from: wire.volumes_from.clone(),
     })
 }
 
@@ -268,6 +269,7 @@ pub fn spec(spec: &RunSpec, names: &impl Names) -> v1::RunSpec {
         expose: spec.expose.iter().map(|(port, protocol)| format!("{port}/{protocol}")).collect(),
         restart: spec.restart.to_string(),
         auto_remove: spec.auto_remove,
+        volumes_from: spec.volumes_from.clone(),
         // Each endpoint contains its own links.
         links: Vec::new(),
     }
@@ -311,6 +313,7 @@ pub fn container_state(word: &str) -> v1::ContainerState {
     match word {
         "created" => v1::ContainerState::Created,
         "running" => v1::ContainerState::Running,
+        "paused" => v1::ContainerState::Paused,
         "restarting" => v1::ContainerState::Restarting,
         "removing" => v1::ContainerState::Removing,
         "exited" => v1::ContainerState::Exited,
@@ -433,7 +436,7 @@ mod tests {
             let name = "web".to_owned();
             let given = RunSpec {
                 name, container, network, endpoints, publish, publish_all, expose, restart,
-                auto_remove,
+                auto_remove, volumes_from: vec!["data:ro".into()],
             };
             prop_assert_eq!(spec_of(&spec(&given, &Digits), &Digits), Ok(given));
         }

@@ -4,8 +4,8 @@
 //! 1970: u64, length of the data: u32, stream 1 = stdout or 2 = stderr: u8, three zero bytes), then
 //! the data as read from the pipe. Each record is written with one `writev`; readers ignore an
 //! incomplete record at the end of the file. A record without data marks the start of another run
-//! of the container. When the next record would exceed `FILE_LIMIT`, `log` becomes `log.1`, `log.1`
-//! becomes `log.2`, and the oldest file is deleted: there are at most `FILES` files.
+//! of the container. When the next record would exceed the size limit, `log` becomes `log.1`, `log.1`
+//! becomes `log.2`, and the oldest file is deleted.
 //!
 //! Inside the shim, a position in the log is the number of bytes before it, counted across
 //! rotations from the start of the file that existed when the shim started.
@@ -15,23 +15,45 @@ use std::io::{self, IoSlice, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use crate::sys;
+use crate::{Args, sys};
 
-/// Maximum size of a log file.
-const FILE_LIMIT: u64 = 8 << 20;
-/// Maximum number of log files, including the current one.
-const FILES: usize = 3;
 /// Length of a record's header.
 pub const HEADER: usize = 16;
 
 pub type Header = [u8; HEADER];
 
+pub struct Options {
+    /// Whether output is kept only for attached clients, in the run directory.
+    transient: bool,
+    /// Maximum size of a file.
+    limit: u64,
+    /// Maximum number of files, including the current one.
+    files: usize,
+    /// Fields of each entry, if output also goes to the journal.
+    pub journal: Option<String>,
+}
+
+impl Options {
+    /// Parses `DRIVER SIZE FILES [FIELD=VALUE...]`. A shim without a container has no such arguments.
+    pub fn parse(mut words: impl Iterator<Item = String>) -> Self {
+        let driver = words.next().unwrap_or_default();
+        Self {
+            transient: driver == "none",
+            limit: words.next().and_then(|word| word.parse().ok()).unwrap_or(0),
+            files: words.next().and_then(|word| word.parse().ok()).unwrap_or(1),
+            journal: (driver == "journald").then(|| words.map(|field| field + "\n").collect()),
+        }
+    }
+}
+
 pub struct Log {
+    pub transient: bool,
+    limit: u64,
     path: PathBuf,
     file: Option<File>,
     size: u64,
     /// Start positions of the files that this shim has written to, newest first.
-    begins: [Option<u64>; FILES],
+    begins: Vec<Option<u64>>,
     /// Bytes that could not be written because of a full disk. The container continues, and the
     /// status reports the loss.
     pub lost: u64,
@@ -47,11 +69,14 @@ pub fn header(time_ns: u64, stream: u8, data: &[u8]) -> Header {
 }
 
 impl Log {
-    pub fn open(state_dir: &Path) -> Self {
-        let path = state_dir.join("log");
+    pub fn open(args: &Args) -> Self {
+        let Options { transient, limit, files, .. } = args.log;
+        let path = if transient { &args.run_dir } else { &args.state_dir }.join("log");
         let file = append(&path).ok();
         let size = file.as_ref().and_then(|f| f.metadata().ok()).map_or(0, |m| m.len());
-        let mut log = Self { path, file, size, begins: [Some(0), None, None], lost: 0 };
+        let mut begins = vec![None; files];
+        begins[0] = Some(0);
+        let mut log = Self { transient, limit, path, file, size, begins, lost: 0 };
         if size > 0 {
             log.record(&header(sys::now_ns(), 1, &[]), &[]);
         }
@@ -94,7 +119,7 @@ impl Log {
 
     fn try_record(&mut self, header: &Header, data: &[u8]) -> io::Result<()> {
         let whole = (header.len() + data.len()) as u64;
-        if self.size + whole > FILE_LIMIT && self.size > 0 {
+        if self.size + whole > self.limit && self.size > 0 {
             self.rotate();
         }
         if self.file.is_none() {
@@ -112,7 +137,11 @@ impl Log {
     }
 
     fn rotate(&mut self) {
-        for n in (1..FILES).rev() {
+        if self.begins.len() == 1 {
+            // Not truncated, so that readers can finish it.
+            let _ = std::fs::remove_file(&self.path);
+        }
+        for n in (1..self.begins.len()).rev() {
             // Fails for missing older files.
             let _ = std::fs::rename(numbered(&self.path, n - 1), numbered(&self.path, n));
         }

@@ -2,7 +2,7 @@
 //! namespace, its DNS sockets and its exit code survive the daemon. It is single-threaded: one poll
 //! loop, and no allocation that grows over time.
 //!
-//! Usage (only by the daemon): `weft-shim ID RUN-DIR STATE-DIR own|host|PATH|hold:PATH`. With
+//! Usage (only by the daemon): `weft-shim ID RUN-DIR STATE-DIR own|host|PATH|hold:PATH [LOG...]`. With
 //! `hold:` it owns no container, only the DNS sockets in an external namespace. It forks, reports
 //! `ok PID` or `error TEXT` on stdout once its socket is bound, and continues in the background in
 //! its own session. Under the name `weft-init` it is an init process (`init.rs`). `serve.rs`
@@ -13,6 +13,7 @@ mod attach;
 mod child;
 mod epoll;
 mod init;
+mod journal;
 mod log;
 mod net;
 mod pipe;
@@ -35,6 +36,7 @@ pub struct Args {
     pub run_dir: PathBuf,
     pub state_dir: PathBuf,
     pub net: String,
+    pub log: log::Options,
 }
 
 fn main() -> ExitCode {
@@ -48,7 +50,13 @@ fn main() -> ExitCode {
         eprintln!("usage: weft-shim ID RUN-DIR STATE-DIR own|host|PATH|hold:PATH");
         return ExitCode::from(2);
     };
-    let args = Args { id, run_dir: run.into(), state_dir: state.into(), net };
+    let args = Args {
+        id,
+        run_dir: run.into(),
+        state_dir: state.into(),
+        net,
+        log: log::Options::parse(words),
+    };
     match detach() {
         Ok(Side::Parent(report)) => relay(report),
         Ok(Side::Shim(report)) => match reactor::Shim::new(&args) {

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use crate::attach::Attached;
 use crate::child::{Starting, Stdio, StdioFlags};
+use crate::journal::Journal;
 use crate::log::Log;
 use crate::net::{self, Dns};
 use crate::proxy::Proxy;
@@ -36,6 +37,7 @@ pub struct Shim {
     dns: Option<Dns>,
     status: Status,
     log: Log,
+    journal: Option<Journal>,
     starting: Option<Starting>,
     oom_file: String,
     flags: StdioFlags,
@@ -68,7 +70,8 @@ impl Shim {
             signals,
             dns,
             status,
-            log: Log::open(&args.state_dir),
+            log: Log::open(args),
+            journal: args.log.journal.as_deref().map(Journal::open).transpose()?,
             starting: None,
             oom_file: String::new(),
             flags: StdioFlags::default(),

@@ -11,6 +11,7 @@ use tokio::{
     task::JoinSet,
 };
 use tonic::{Code, Status, Streaming};
+use weft_model::spec::STOP_GRACE;
 use weft_proto::v1::{self, ExecRequest, exec_request::Start};
 
 use super::{
@@ -19,7 +20,7 @@ use super::{
     own, refusal,
 };
 use crate::{
-    container::{ContainerId, DEFAULT_STOP_GRACE, Error, ExecConfig, Found, Phase},
+    container::{ContainerId, Error, ExecConfig, Found, Phase},
     desired::AssignmentIndex,
 };
 
@@ -78,7 +79,7 @@ impl Actions {
         if has_ended(found) {
             return Ok(());
         }
-        let own = found.config.as_ref().map_or(DEFAULT_STOP_GRACE, |config| config.stop_grace);
+        let own = found.config.as_ref().map_or(STOP_GRACE, |config| config.spec.stop_grace);
         self.stop_now(&found.id, grace.unwrap_or(own)).await
     }
 

@@ -6,7 +6,7 @@ use std::{net::IpAddr, path::Path};
 use weft_model::{AttachmentId, TaskId, assignments::NetworkItem};
 use weft_overlay::Mac;
 use weft_proto::{
-    convert::{container::mount, run},
+    convert::{self, container::mount, run},
     v1,
 };
 
@@ -15,9 +15,6 @@ use crate::{
     desired::{AssignmentIndex, with_prefixes},
     tasks::{attachments_label, labels},
 };
-
-/// Nanoseconds of CPU time per second for a thousandth of a CPU.
-const NANO_CPUS_PER_MILLI: u64 = 1_000_000;
 
 /// Describes a container for the API. `state_dir` is the absolute path of the runtime's state.
 pub(super) fn container(
@@ -35,7 +32,7 @@ pub(super) fn container(
     match &found.config {
         Some(config) => {
             add_config(config, &mut out);
-            out.networks = networks(&attachments_label(&config.labels), sorted);
+            out.networks = networks(&attachments_label(&config.spec.labels), sorted);
         }
         None => add_task(found, sorted, &mut out),
     }
@@ -88,7 +85,7 @@ pub(super) fn add_own_paths(
 }
 
 fn add_config(config: &ContainerConfig, out: &mut v1::Container) {
-    let label = |key: &str| config.labels.get(key).cloned().unwrap_or_default();
+    let label = |key: &str| config.spec.labels.get(key).cloned().unwrap_or_default();
     out.name.clone_from(&config.name);
     out.task_name = label(labels::TASK_NAME);
     out.service_id = label(labels::SERVICE_ID);
@@ -99,16 +96,14 @@ fn add_config(config: &ContainerConfig, out: &mut v1::Container) {
             (out.image, out.image_id) = (name.clone(), id.clone());
         }
     }
-    out.mounts = config.mounts.iter().map(mount).collect();
-    out.args.clone_from(&config.args);
+    out.mounts = config.spec.mounts.iter().map(mount).collect();
+    out.args = config.spec.command();
     out.env = config.effective_env();
-    out.labels = config.labels.clone().into_iter().collect();
+    out.labels = config.spec.labels.clone().into_iter().collect();
     config.effective_hostname().clone_into(&mut out.hostname);
-    out.limits = Some(v1::Limits {
-        memory_bytes: config.limits.memory.unwrap_or(0),
-        nano_cpus: u64::from(config.limits.cpu_millis.unwrap_or(0)) * NANO_CPUS_PER_MILLI,
-        pids: config.limits.pids.map_or(0, u64::from),
-    });
+    out.user.clone_from(&config.spec.user);
+    out.workdir.clone_from(&config.spec.workdir);
+    out.limits = out.spec.insert(convert::container::spec(&config.spec)).limits;
 }
 
 /// Adds what the managers know of the task of a container whose configuration is lost.

@@ -36,7 +36,7 @@ impl<'a> Candidate<'a> {
     pub fn of(found: &'a Found) -> Self {
         let id = found.id.as_str();
         let config = found.config.as_ref();
-        let task = config.and_then(|config| config.labels.get(labels::TASK_NAME));
+        let task = config.and_then(|config| config.spec.labels.get(labels::TASK_NAME));
         Self {
             id,
             name: config.map_or(id, |config| config.name.as_str()),

@@ -13,6 +13,7 @@ use weft_model::{
 use weft_overlay::Mac;
 use weft_proto::{
     convert::{
+        self,
         container::mount,
         run::{self, Names, Resolve},
         status::{hint_of, hinted, refused},
@@ -31,7 +32,6 @@ use crate::{
         live::{Live, Phase},
         plane, unpublished,
     },
-    tasks,
 };
 
 /// Metadata key of the exit code for the command line.
@@ -138,13 +138,14 @@ pub(super) fn container(
         image: spec.image.clone(),
         image_id: spec.image_id.clone(),
         mounts: spec.mounts.iter().map(mount).collect(),
-        args: tasks::command(spec),
+        args: spec.command(),
         env: spec.env.clone(),
         labels: spec.labels.clone().into_iter().collect(),
         hostname: match spec.hostname.as_str() {
             "" => container.id.short(),
             name => name.to_owned(),
         },
+        spec: Some(convert::container::spec(spec)),
         user: spec.user.clone(),
         workdir: spec.workdir.clone(),
         limits: Some(v1::Limits {
@@ -165,6 +166,8 @@ pub(super) fn container(
     };
     if let Some(config) = found.and_then(|found| found.config.as_ref()) {
         out.env = config.effective_env();
+        // With the node's defaults.
+        out.spec = Some(convert::container::spec(&config.spec));
     }
     describe::add_own_paths(&out.id.clone(), found, state_dir, &mut out);
     add_status(container, &live, &mut out);

@@ -14,14 +14,18 @@ pub(super) fn status(error: Error) -> Status {
     hinted(code(&error), chain(&error), hint(&error))
 }
 
-fn hint(error: &Error) -> Option<&'static str> {
+fn hint(error: &Error) -> Option<&str> {
+    if let Error::Invalid(invalid) = error {
+        return invalid.hint.as_deref();
+    }
     let image = matches!(error, Error::Rootfs { .. } | Error::RootfsNotDirectory { .. });
     image.then_some("rootfs:DIR needs a directory on this node with a root file system")
 }
 
 fn code(error: &Error) -> Code {
     match error {
-        Error::BadId { .. }
+        Error::Invalid(_)
+        | Error::BadId { .. }
         | Error::NoCommand { .. }
         | Error::Device { .. }
         | Error::BadUlimit { .. }
@@ -41,6 +45,7 @@ fn code(error: &Error) -> Code {
         Error::NotRunning { .. }
         | Error::AlreadyStarted { .. }
         | Error::NoDns { .. }
+        | Error::NoLog
         | Error::PortInUse { .. }
         | Error::PortsNotOwn { .. }
         | Error::LayerMissing { .. }

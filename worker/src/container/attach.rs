@@ -165,8 +165,8 @@ pub(super) async fn attach(
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
     let (ours, theirs) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)
         .map_err(|errno| Error::Os { what: "socket pair", source: errno.into() })?;
-    let feeding = wanted.stdin && config.open_stdin;
-    if let Some(size) = wanted.size.filter(|_| config.tty) {
+    let feeding = wanted.stdin && config.spec.open_stdin;
+    if let Some(size) = wanted.size.filter(|_| config.spec.tty) {
         shim.resize(size).await?;
     }
     shim.attach(theirs.as_fd(), feeding).await?;
@@ -177,6 +177,6 @@ pub(super) async fn attach(
     Ok(AttachSession {
         stdin: feeding.then(|| AttachInput { socket: socket.clone() }),
         output: AttachOutput { socket, wanted, buffer: vec![0; MAX_PACKET] },
-        terminal: config.tty.then(|| AttachTerminal { id: config.id.clone(), layout }),
+        terminal: config.spec.tty.then(|| AttachTerminal { id: config.id.clone(), layout }),
     })
 }

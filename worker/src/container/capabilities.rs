@@ -67,10 +67,10 @@ pub(crate) fn of(config: &ContainerConfig, guard: DeviceGuard) -> Result<BTreeSe
     // The upper bound: a daemon that runs in a container may itself have fewer.
     let all = caps::read(None, caps::CapSet::Bounding).unwrap_or_default();
     let all = all.iter().map(Capability::to_string).collect();
-    if config.privileged {
+    if config.spec.privileged {
         return Ok(all);
     }
-    effective(&config.cap_add, &config.cap_drop, &all, guard)
+    effective(&config.spec.cap_add, &config.spec.cap_drop, &all, guard)
 }
 
 /// Returns whether ALL is among the names, and the other names.

@@ -1,22 +1,17 @@
 //! Configuration of a container. It is saved in the container's state directory, so that `list`
 //! returns it after a restart.
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use weft_image::config::{DEFAULT_PATH, merge_env};
-use weft_model::secret::SecretUse;
-use weft_model::spec::{Mount, Ulimit};
+use weft_model::spec::ContainerSpec;
 
-use super::{Error, ulimits};
+use super::{Error, cdi, cgroup, seccomp, ulimits};
 
 /// Maximum length of an ID, which is used as a file name, a cgroup name and an argument.
 const MAX_ID: usize = 64;
-/// Default time between the stop signal and SIGKILL (Docker's).
-pub const DEFAULT_STOP_GRACE: Duration = Duration::from_secs(10);
 /// Smallest accepted memory limit (Docker's).
 pub const MIN_MEMORY: u64 = 6 << 20;
 
@@ -91,17 +86,6 @@ pub enum NetNamespace {
     Join(PathBuf),
 }
 
-/// Resource limits; `None` means unlimited.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Limits {
-    /// Bytes.
-    pub memory: Option<u64>,
-    /// Thousandths of a CPU.
-    pub cpu_millis: Option<u32>,
-    /// Processes and threads.
-    pub pids: Option<u32>,
-}
-
 /// A file in the container's /etc that Weft writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EtcFile {
@@ -120,129 +104,68 @@ impl EtcFile {
     }
 }
 
-/// Everything needed to create a container. `new` fills in Docker's defaults.
+/// A container's spec, and what the node has decided for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerConfig {
     pub id: ContainerId,
     pub name: String,
     pub image: Image,
-    /// Command and arguments.
-    pub args: Vec<String>,
-    /// `KEY=VALUE`, on top of the defaults PATH, HOSTNAME, HOME (and TERM with a terminal).
-    pub env: Vec<String>,
+    /// Merged with the image. All volumes have a name; those that do not exist are created.
+    pub spec: ContainerSpec,
     /// Keep the environment in the run directory only. After a reboot it is lost, and the container
     /// cannot be renewed.
     #[serde(default)]
     pub env_in_run_dir: bool,
-    /// Absolute; created if missing.
-    pub cwd: PathBuf,
-    /// UTS name. Empty: the first twelve characters of the ID, as in Docker.
-    pub hostname: String,
-    /// Contents of the files that Weft writes in /etc; `hostname` is also that of /etc/hostname.
+    /// Contents of the files that Weft writes in /etc.
     pub resolv_conf: String,
     pub hosts: String,
     pub network: NetNamespace,
-    pub limits: Limits,
-    /// Volumes have a name. Those that do not exist are created.
-    pub mounts: Vec<Mount>,
-    /// Files whose contents are given at each start.
-    #[serde(default)]
-    pub secrets: Vec<SecretUse>,
-    /// Make the root file system read-only.
-    pub read_only: bool,
-    /// Kernel settings below /proc/sys by dotted name, as in Docker's `--sysctl`.
-    pub sysctls: BTreeMap<String, String>,
-    /// Capabilities without `CAP_`, or `ALL`, added to and removed from Docker's default set. A
-    /// capability in both lists is added.
-    pub cap_add: Vec<String>,
-    pub cap_drop: Vec<String>,
-    /// Linux number of the signal that `stop` sends first.
-    pub stop_signal: i32,
-    pub stop_grace: Duration,
-    pub labels: BTreeMap<String, String>,
-    /// `USER[:GROUP]`, as names or numbers of the container's own /etc/passwd and /etc/group;
-    /// empty: root.
-    #[serde(default)]
-    pub user: String,
-    /// Give the main process a terminal. Its output goes to the log.
-    pub tty: bool,
-    /// Give the main process an input that `attach` clients write to, instead of /dev/null.
-    #[serde(default)]
-    pub open_stdin: bool,
     /// Close the input when the first client that writes to it detaches. Ignored with a terminal.
     #[serde(default)]
     pub stdin_once: bool,
-    /// Allow all capabilities, devices and system calls, and hide only Weft's own keys.
+    /// Additions for the spec's CDI devices. The runtime looks them up for each run.
     #[serde(default)]
-    pub privileged: bool,
-    /// Prevent programs such as `sudo` from gaining privileges.
-    #[serde(default)]
-    pub no_new_privileges: bool,
-    /// Disable the system call filter.
-    #[serde(default)]
-    pub seccomp_unconfined: bool,
-    /// Run an init process that forwards signals and reaps orphans.
-    #[serde(default)]
-    pub init: bool,
-    #[serde(default)]
-    pub ulimits: Vec<Ulimit>,
-    /// Size of /dev/shm in bytes; 0: 64 MiB.
-    #[serde(default)]
-    pub shm_size: u64,
-    /// Devices of the host, `HOST[:CONTAINER[:rwm]]`.
-    #[serde(default)]
-    pub devices: Vec<String>,
-    /// Additional groups, as names or numbers of the container's own /etc/group.
-    #[serde(default)]
-    pub groups: Vec<String>,
+    pub cdi: cdi::Edits,
 }
 
 impl ContainerConfig {
+    /// Returns the configuration for a command, with Docker's defaults.
     pub fn new(id: ContainerId, image: Image, args: Vec<String>) -> Self {
+        Self::of_spec(id, &ContainerSpec { args, ..ContainerSpec::new("", &[]) }, image)
+    }
+
+    /// Returns the configuration for a merged spec, without networks and files in /etc.
+    pub fn of_spec(id: ContainerId, spec: &ContainerSpec, image: Image) -> Self {
         Self {
             name: id.to_string(),
             id,
             image,
-            args,
-            env: Vec::new(),
+            spec: spec.clone(),
             env_in_run_dir: false,
-            cwd: PathBuf::from("/"),
-            hostname: String::new(),
             resolv_conf: String::new(),
             hosts: String::new(),
             network: NetNamespace::Own,
-            limits: Limits::default(),
-            mounts: Vec::new(),
-            secrets: Vec::new(),
-            read_only: false,
-            sysctls: BTreeMap::new(),
-            cap_add: Vec::new(),
-            cap_drop: Vec::new(),
-            stop_signal: libc::SIGTERM,
-            stop_grace: DEFAULT_STOP_GRACE,
-            labels: BTreeMap::new(),
-            user: String::new(),
-            tty: false,
-            open_stdin: false,
-            stdin_once: false,
-            privileged: false,
-            no_new_privileges: false,
-            seccomp_unconfined: false,
-            init: false,
-            ulimits: Vec::new(),
-            shm_size: 0,
-            devices: Vec::new(),
-            groups: Vec::new(),
+            stdin_once: spec.open_stdin,
+            cdi: cdi::Edits::default(),
         }
+    }
+
+    pub(super) fn cwd(&self) -> &Path {
+        Path::new(if self.spec.workdir.is_empty() { "/" } else { &self.spec.workdir })
+    }
+
+    /// Returns the additional groups of the container's processes.
+    pub(super) fn groups(&self) -> Vec<String> {
+        [&self.spec.groups[..], &self.cdi.groups].concat()
     }
 
     /// Returns the name that the container's kernel reports.
     pub fn effective_hostname(&self) -> &str {
-        if self.hostname.is_empty() {
+        if self.spec.hostname.is_empty() {
             let end = self.id.as_str().len().min(12);
             &self.id.as_str()[..end]
         } else {
-            &self.hostname
+            &self.spec.hostname
         }
     }
 
@@ -250,23 +173,26 @@ impl ContainerConfig {
     pub fn effective_env(&self) -> Vec<String> {
         let hostname = format!("HOSTNAME={}", self.effective_hostname());
         let defaults = [DEFAULT_PATH, &hostname, "TERM=xterm", "HOME=/root"];
-        let kept = |entry: &&str| self.tty || !entry.starts_with("TERM=");
-        merge_env(&defaults.into_iter().filter(kept).collect::<Vec<_>>(), &self.env)
+        let kept = |entry: &&str| self.spec.tty || !entry.starts_with("TERM=");
+        let defaults: Vec<_> = defaults.into_iter().filter(kept).collect();
+        merge_env(&merge_env(&defaults, &self.spec.env), &self.cdi.env)
     }
 
-    /// Checks everything that does not depend on the host.
+    /// Checks everything that does not depend on files of the host.
     pub(crate) fn check(&self) -> Result<(), Error> {
-        if self.args.first().is_none_or(String::is_empty) {
+        let command = self.spec.command();
+        if command.first().is_none_or(String::is_empty) {
             return Err(Error::NoCommand { id: self.id.clone() });
         }
-        if !self.cwd.is_absolute() {
-            return Err(Error::CwdNotAbsolute { cwd: self.cwd.clone() });
+        if !self.cwd().is_absolute() {
+            return Err(Error::CwdNotAbsolute { cwd: self.cwd().to_owned() });
         }
-        let words = self.args.iter().chain(&self.env).chain([&self.hostname, &self.user]);
+        let words =
+            command.iter().chain(&self.spec.env).chain([&self.spec.hostname, &self.spec.user]);
         if let Some(word) = words.into_iter().find(|w| w.contains('\0')) {
             return Err(Error::NulInText { text: word.escape_debug().to_string() });
         }
-        if let Some(entry) = self.env.iter().find(|e| e.find('=').is_none_or(|at| at == 0)) {
+        if let Some(entry) = self.spec.env.iter().find(|e| e.find('=').is_none_or(|at| at == 0)) {
             return Err(Error::BadEnv { entry: entry.clone() });
         }
         let plain = |name: &str| {
@@ -275,17 +201,25 @@ impl ContainerConfig {
         };
         let shared = self.network != NetNamespace::Own;
         let refused = |name: &&String| !plain(name) || (shared && name.starts_with("net."));
-        if let Some(name) = self.sysctls.keys().find(refused) {
+        if let Some(name) = self.spec.sysctls.keys().find(refused) {
             return Err(Error::BadSysctl { name: name.clone() });
         }
-        if let Some(bad) = self.ulimits.iter().find(|ulimit| ulimits::limit(ulimit).is_none()) {
+        if let Some(bad) = self.spec.ulimits.iter().find(|ulimit| ulimits::limit(ulimit).is_none())
+        {
             return Err(Error::BadUlimit { ulimit: bad.clone() });
         }
-        if let Some(memory) = self.limits.memory.filter(|m| *m < MIN_MEMORY) {
+        let memory = self.spec.limits.memory;
+        if (1..MIN_MEMORY).contains(&memory) {
             return Err(Error::MemoryTooSmall { memory, least: MIN_MEMORY });
         }
-        Ok(())
+        check_on_node(&self.spec)
     }
+}
+
+/// Checks the options that the model cannot check.
+pub(super) fn check_on_node(spec: &ContainerSpec) -> Result<(), Error> {
+    seccomp::check(&spec.seccomp_profile)?;
+    Ok(cgroup::check_cpus(&spec.cgroup.cpuset_cpus)?)
 }
 
 #[cfg(test)]

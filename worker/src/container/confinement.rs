@@ -12,8 +12,10 @@ use super::{ContainerConfig, Error};
 pub(super) struct Confinement {
     /// `CAP_X` names.
     pub capabilities: BTreeSet<String>,
-    /// Apply the default system call filter.
+    /// Apply a system call filter.
     pub filtered: bool,
+    /// The user's filter; empty: the default one.
+    pub profile: String,
     /// Prevent programs such as `sudo` or those with file capabilities from gaining privileges.
     pub no_new_privileges: bool,
 }
@@ -24,8 +26,9 @@ impl Confinement {
     pub(super) fn of(config: &ContainerConfig, guard: DeviceGuard) -> Result<Self, Error> {
         Ok(Self {
             capabilities: capabilities::of(config, guard)?,
-            filtered: !config.privileged && !config.seccomp_unconfined,
-            no_new_privileges: config.no_new_privileges,
+            filtered: !config.spec.privileged && !config.spec.seccomp_unconfined,
+            profile: config.spec.seccomp_profile.clone(),
+            no_new_privileges: config.spec.no_new_privileges,
         })
     }
 }

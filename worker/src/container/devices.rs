@@ -6,6 +6,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use weft_model::spec::cdi_name;
 
 use super::cgroup::{DeviceRule, Devices};
 use super::{ContainerConfig, Error};
@@ -32,10 +33,11 @@ pub(super) struct Device {
 /// `Device` if a path does not exist or is no device.
 pub(super) fn of(config: &ContainerConfig) -> Result<Vec<Device>, Error> {
     let mut found = Vec::new();
-    if config.privileged {
+    if config.spec.privileged {
         walk(Path::new(DEV), Path::new(DEV), RIGHTS, &mut found);
     }
-    for text in &config.devices {
+    let paths = config.spec.devices.iter().filter(|text| cdi_name(text).is_none());
+    for text in paths.chain(&config.cdi.devices) {
         let mut parts = text.splitn(3, ':');
         let host = Path::new(parts.next().unwrap_or_default());
         let path = parts.next().map_or(host, Path::new);
@@ -63,7 +65,7 @@ pub(super) fn of(config: &ContainerConfig) -> Result<Vec<Device>, Error> {
 
 /// Returns the access rules for these devices.
 pub(super) fn rules(config: &ContainerConfig, devices: &[Device]) -> Devices {
-    if config.privileged {
+    if config.spec.privileged {
         return Devices::All;
     }
     Devices::Only(devices.iter().map(|device| device.rule.clone()).collect())
@@ -127,7 +129,7 @@ mod tests {
     fn found(text: &str) -> Result<Vec<Device>, Error> {
         let id = ContainerId::new("c").unwrap();
         let mut config = ContainerConfig::new(id, Image::Rootfs("/".into()), Vec::new());
-        config.devices = vec![text.to_owned()];
+        config.spec.devices = vec![text.to_owned()];
         of(&config)
     }
 

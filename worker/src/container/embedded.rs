@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::sync::{OwnedMutexGuard, broadcast};
+use tokio::sync::{OwnedMutexGuard, broadcast, watch};
 use tokio::task::AbortHandle;
 use weft_model::secret::SecretData;
 
@@ -24,12 +24,14 @@ use super::secrets::Offer;
 use super::shim::{self, Shim};
 use super::status::ShimStatus;
 use super::{
-    AttachConfig, AttachSession, ContainerConfig, ContainerId, Created, DnsSockets, Ended, Error,
-    EtcFile, ExecConfig, ExecSession, Exit, Found, HostPort, LogQuery, LogStream, NetNamespace,
-    Phase, Runtime, Status, attach, exec, helper, logs, make, ports, program,
+    AttachConfig, AttachSession, ContainerConfig, ContainerId, Created, Defaults, DnsSockets,
+    Ended, Error, EtcFile, ExecConfig, ExecSession, Exit, Found, HostPort, LogQuery, LogStream,
+    NetNamespace, Phase, Runtime, Status, attach, cgroup, exec, helper, log_driver, logs, make,
+    ports, program,
 };
 
 mod config;
+mod options;
 
 pub use config::EmbeddedConfig;
 
@@ -53,6 +55,7 @@ struct Inner {
     helper: OwnedFd,
     helper_args: Vec<OsString>,
     cgroups: Parents,
+    defaults: watch::Sender<Defaults>,
     ended: broadcast::Sender<Ended>,
     watchers: Mutex<BTreeMap<ContainerId, AbortHandle>>,
     port_conflicts: AtomicU64,
@@ -105,6 +108,7 @@ impl Embedded {
             program: shim::program()?,
             helper: program::open_program(&config.helper)?,
             helper_args: config.helper_args,
+            defaults: watch::Sender::new(config.defaults),
             cgroups,
             ended: broadcast::Sender::new(ENDED_QUEUE),
             watchers: Mutex::default(),
@@ -305,7 +309,8 @@ impl Embedded {
 
 /// Returns the flags of the shim's `start` request for the main process's input and output.
 fn start_flags(config: &ContainerConfig) -> Vec<u8> {
-    let letters = [(config.tty, b't'), (config.open_stdin, b'i'), (config.stdin_once, b'o')];
+    let letters =
+        [(config.spec.tty, b't'), (config.spec.open_stdin, b'i'), (config.stdin_once, b'o')];
     letters.into_iter().filter_map(|(wanted, letter)| wanted.then_some(letter)).collect()
 }
 
@@ -349,12 +354,18 @@ impl Runtime for Embedded {
         self.blocking(move |inner| super::rootfs::image_dir(&dir, &inner.protected).map(drop)).await
     }
 
-    async fn create(&self, config: ContainerConfig) -> Result<Created, Error> {
+    fn embedded(&self) -> Option<&Embedded> {
+        Some(self)
+    }
+
+    async fn create(&self, mut config: ContainerConfig) -> Result<Created, Error> {
+        self.inner.defaults.borrow().apply(&mut config.spec);
         config.check()?;
         let id = config.id.clone();
         let _guard = self.lock_changes(&id).await;
         let made = self
             .make(&id, move |inner, layout| {
+                config.cdi = inner.cdi(&config.spec)?;
                 make::prepare(&config, layout, &inner.cgroups, &inner.protected)
             })
             .await;
@@ -374,7 +385,9 @@ impl Runtime for Embedded {
         let of = id.clone();
         let _guard = self.lock_changes(id).await;
         self.make(id, move |inner, layout| {
-            make::renew(&of, layout, &inner.cgroups, &inner.protected)
+            let mut kept = Kept::load(layout)?.ok_or(Error::NotFound { id: of })?;
+            kept.config.cdi = inner.cdi(&kept.config.spec)?;
+            make::renew(kept, layout, &inner.cgroups, &inner.protected)
         })
         .await
     }
@@ -452,7 +465,8 @@ impl Runtime for Embedded {
 
     async fn stop(&self, id: &ContainerId, grace: Duration) -> Result<Exit, Error> {
         let layout = self.exists(id)?;
-        let signal = Kept::load(&layout)?.map_or(libc::SIGTERM, |k| k.config.stop_signal);
+        let signal = Kept::load(&layout)?.and_then(|kept| kept.config.spec.stop_signal);
+        let signal = signal.unwrap_or(libc::SIGTERM);
         let phase = self.status(id).await?.phase;
         match phase {
             Phase::Exited(exit) => return Ok(exit),
@@ -490,6 +504,12 @@ impl Runtime for Embedded {
             crate::failpoint!("container.release.begun");
             shim.shutdown().await?;
         }
+        // Processes in a shared namespace do not end with the first one.
+        if let Some(kept) =
+            Kept::load(&self.layout(id))?.filter(|kept| kept.config.spec.pid.is_shared())
+        {
+            cgroup::kill(&kept.applied.dirs)?;
+        }
         crate::failpoint!("container.release.done");
         Ok(())
     }
@@ -501,6 +521,8 @@ impl Runtime for Embedded {
 
     async fn logs(&self, id: &ContainerId, query: LogQuery) -> Result<LogStream, Error> {
         let layout = self.exists(id)?;
+        let log = Kept::load(&layout)?.map(|kept| kept.config.spec.log).unwrap_or_default();
+        log_driver::check_readable(&log)?;
         let (me, id) = (self.clone(), id.clone());
         let ended = async move {
             // Whatever the result, nothing more will be written.

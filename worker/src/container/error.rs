@@ -11,6 +11,12 @@ use super::{ContainerId, Protocol, Ulimit};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
+    /// An option that this node cannot provide.
+    #[error(transparent)]
+    Invalid(#[from] weft_model::spec::Invalid),
+    /// Docker's text.
+    #[error("configured logging driver does not support reading")]
+    NoLog,
     #[error(
         "invalid container ID {id:?}: expected 1 to 64 of A-Z a-z 0-9 _ . -, starting with a letter or digit"
     )]

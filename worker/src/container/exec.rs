@@ -192,16 +192,16 @@ fn request(kept: &Kept, config: ExecConfig) -> Result<ExecRequest, Error> {
     }
     let has_home = |env: &[String]| env.iter().any(|entry| entry.starts_with("HOME="));
     Ok(ExecRequest {
-        home: has_home(&own.env) || has_home(&config.env),
+        home: has_home(&own.spec.env) || has_home(&config.env),
         env: merge_env(&base, &config.env),
         args: config.args,
-        cwd: config.cwd.unwrap_or_else(|| own.cwd.clone()),
+        cwd: config.cwd.unwrap_or_else(|| own.cwd().to_owned()),
         terminal: config.terminal,
         confinement: Confinement::of(own, kept.applied.guard())?,
         supervised: config.supervised,
-        user: if config.user.is_empty() { own.user.clone() } else { config.user },
-        groups: own.groups.clone(),
-        ulimits: own.ulimits.clone(),
+        user: if config.user.is_empty() { own.spec.user.clone() } else { config.user },
+        groups: own.groups(),
+        ulimits: own.spec.ulimits.clone(),
         cgroups: kept.applied.dirs.clone(),
     })
 }

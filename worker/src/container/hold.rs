@@ -90,7 +90,7 @@ impl Holders {
         }
         let mut net = OsString::from(HOLD);
         net.push(netns);
-        shim::start_in(&self.program, id, &layout, &net, &self.cgroups)
+        shim::start_in(&self.program, id, &layout, &net, &[], &self.cgroups)
     }
 
     /// Stops a holder, if there is one, and removes its files.

@@ -54,7 +54,7 @@ impl Kept {
         {
             // Lost after a reboot.
             let bytes = fs::read(layout.env()).unwrap_or_default();
-            config.env = serde_json::from_slice(&bytes).unwrap_or_default();
+            config.spec.env = serde_json::from_slice(&bytes).unwrap_or_default();
         }
         Ok(kept)
     }
@@ -80,8 +80,8 @@ impl Kept {
         let mut value = serde_json::to_value(self).map_err(encoded)?;
         value["directory"] = layout.state.to_string_lossy().into();
         if self.config.env_in_run_dir {
-            let env = value["config"]["env"].take();
-            value["config"]["env"] = serde_json::Value::Array(Vec::new());
+            let env = value["config"]["spec"]["env"].take();
+            value["config"]["spec"]["env"] = serde_json::Value::Array(Vec::new());
             // It is not needed before there is a run directory.
             if layout.run.exists() {
                 let path = layout.env();
@@ -105,7 +105,7 @@ mod tests {
         let layout = Layout::new(&dir.path().join("run"), &dir.path().join("state"), &id);
         fs::create_dir_all(&layout.state).unwrap();
         let mut config = ContainerConfig::new(id, Image::Rootfs("/srv".into()), Vec::new());
-        config.env = vec!["PASSWORD=hunter2".to_owned()];
+        config.spec.env = vec!["PASSWORD=hunter2".to_owned()];
         config.env_in_run_dir = true;
         let (applied, image) = (Applied::default(), vec![PathBuf::from("/srv")]);
         let kept = Kept { config, applied, image, layer: Layer::Memory };
@@ -119,6 +119,6 @@ mod tests {
         }
         assert_eq!(Kept::load(&layout).unwrap().unwrap().config, kept.config);
         fs::remove_dir_all(&layout.run).unwrap();
-        assert!(Kept::load(&layout).unwrap().unwrap().config.env.is_empty());
+        assert!(Kept::load(&layout).unwrap().unwrap().config.spec.env.is_empty());
     }
 }

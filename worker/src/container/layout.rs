@@ -27,6 +27,16 @@ impl Layout {
         self.state.parent().and_then(Path::parent).unwrap_or(&self.state)
     }
 
+    /// Returns the directories of another container of this node.
+    pub fn sibling(&self, id: &str) -> Self {
+        Self { run: self.run.with_file_name(id), state: self.state.with_file_name(id) }
+    }
+
+    /// Mount point of another container's /dev/shm, in the helper's namespace.
+    pub fn shm(&self) -> PathBuf {
+        self.run.join("shm")
+    }
+
     pub fn bundle(&self) -> PathBuf {
         self.run.join("bundle")
     }

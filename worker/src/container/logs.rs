@@ -13,8 +13,6 @@ use tokio::sync::mpsc;
 
 use super::lines::Lines;
 
-/// Maximum number of log files, including the current one; the same as in the shim.
-const FILES: usize = 3;
 const HEADER: usize = 16;
 /// Maximum length of a record: one read of the shim.
 const MAX_RECORD: usize = 1 << 20;
@@ -238,17 +236,26 @@ impl Reader {
     }
 
     fn oldest(&self) -> Option<File> {
-        (0..FILES).rev().find_map(|n| File::open(numbered(&self.path, n)).ok())
+        (0..=last_number(&self.path)).rev().find_map(|n| File::open(numbered(&self.path, n)).ok())
     }
 }
 
 fn newer_than(path: &Path, inode: u64) -> Option<File> {
-    let files: Vec<File> =
-        (0..FILES).rev().filter_map(|n| File::open(numbered(path, n)).ok()).collect();
-    let inodes = files.iter().map(|f| f.metadata().map_or(0, |m| m.ino()));
+    let mut newer = None;
+    for file in (0..=last_number(path)).filter_map(|n| File::open(numbered(path, n)).ok()) {
+        if file.metadata().is_ok_and(|meta| meta.ino() == inode) {
+            break;
+        }
+        newer = Some(file);
+    }
     // A file that was rotated out is older than all others.
-    let next = inodes.into_iter().position(|i| i == inode).map_or(0, |at| at + 1);
-    files.into_iter().nth(next)
+    newer
+}
+
+/// Returns the number of the oldest file. During a rotation, one number may be missing.
+fn last_number(path: &Path) -> usize {
+    let exists = |n| numbered(path, n).exists();
+    (1..).take_while(|n| exists(*n) || exists(n + 1)).count()
 }
 
 fn numbered(path: &Path, n: usize) -> PathBuf {

@@ -15,8 +15,8 @@ use super::layout::{Layout, containers};
 use super::rootfs::Layer;
 use super::status::ShimStatus;
 use super::{
-    ContainerConfig, ContainerId, Error, Missing, Mount, capabilities, devices, mounts, rootfs,
-    spec,
+    ContainerConfig, ContainerId, Error, Missing, Mount, capabilities, devices, mounts, namespaces,
+    rootfs, spec,
 };
 use crate::volumes::Volumes;
 
@@ -56,12 +56,12 @@ pub(super) fn prepare(
 /// Prepares a container that has ended for another run. Recreates everything except the state
 /// directory with its layer, its files in /etc and its log.
 pub(super) fn renew(
-    id: &ContainerId,
+    mut kept: Kept,
     layout: &Layout,
     parents: &Parents,
     protected: &[PathBuf],
 ) -> Result<Kept, Error> {
-    let mut kept = Kept::load(layout)?.ok_or_else(|| Error::NotFound { id: id.clone() })?;
+    let id = &kept.config.id;
     kept.image = rootfs::image_dirs(&kept.config.image, layout, protected)?;
     devices::of(&kept.config)?;
     check_bind_sources(&kept.config)?;
@@ -81,7 +81,7 @@ pub(super) fn renew(
 /// Creates missing volumes. The saved configuration protects them from removal.
 fn create_volumes(config: &ContainerConfig, layout: &Layout) -> Result<(), Error> {
     let volumes = Volumes::new(layout.node_state());
-    for mount in &config.mounts {
+    for mount in &config.spec.mounts {
         if let Mount::Volume { name, options, labels, .. } = mount {
             volumes.create(name, labels, options).map_err(Error::volume(name))?;
         }
@@ -105,7 +105,7 @@ fn create_run_dir(
     crate::failpoint!("container.place.directories");
     let devices = devices::of(&kept.config)?;
     let rules = devices::rules(&kept.config, &devices);
-    let applied = parents.create(id, &kept.config.limits, &rules);
+    let applied = parents.create(id, &kept.config.spec, &rules);
     crate::failpoint!("container.place.cgroups");
     save_applied(kept, applied, layout)?;
     crate::failpoint!("container.place.applied");
@@ -128,12 +128,12 @@ fn save_applied(kept: &mut Kept, applied: cgroup::Applied, layout: &Layout) -> R
 /// Restores the limits of a container that an earlier daemon started.
 pub(super) fn adopt(layout: &Layout, parents: &Parents) -> Result<(), Error> {
     let Some(mut kept) = Kept::load(layout)? else { return Ok(()) };
-    let ContainerConfig { id, limits, .. } = &kept.config;
+    let ContainerConfig { id, spec, .. } = &kept.config;
     if parents.are_misplaced(&kept.applied) {
         // A device that was unplugged meanwhile needs no rule.
         let devices = devices::of(&kept.config).unwrap_or_default();
         let rules = devices::rules(&kept.config, &devices);
-        match parents.take_over(id, limits, &rules, &kept.applied) {
+        match parents.take_over(id, spec, &rules, &kept.applied) {
             Ok(applied) => {
                 tracing::info!(container = %id, "moved the container out of the daemon's service cgroup");
                 return save_applied(&mut kept, applied, layout);
@@ -143,7 +143,7 @@ pub(super) fn adopt(layout: &Layout, parents: &Parents) -> Result<(), Error> {
             }
         }
     }
-    for missing in parents.restore_limits(&kept.applied, limits) {
+    for missing in parents.restore_limits(&kept.applied, spec) {
         tracing::warn!(container = %id, missing, "failed to restore a resource limit");
     }
     Ok(())
@@ -151,7 +151,7 @@ pub(super) fn adopt(layout: &Layout, parents: &Parents) -> Result<(), Error> {
 
 /// Checks the sources of bind mounts, and creates missing ones if requested.
 fn check_bind_sources(config: &ContainerConfig) -> Result<(), Error> {
-    for mount in &config.mounts {
+    for mount in &config.spec.mounts {
         let Mount::Bind { source, missing, .. } = mount else { continue };
         let source = Path::new(source);
         match (fs::metadata(source), missing) {
@@ -203,9 +203,11 @@ fn write_bundle(
     let hidden: Vec<PathBuf> =
         kept.image.iter().flat_map(|image| rootfs::hidden(image, protected)).collect();
     let mut spec = spec::spec(&kept.config, layout, &kept.applied, &hidden, devices);
+    spec["linux"]["namespaces"] = namespaces::entries(&kept.config.spec, layout)?;
     if mounts::library_cannot_mount() {
         mounts::take_over(&mut spec, layout)?;
     }
+    kept.config.cdi.add_hooks(&mut spec);
     let path = layout.bundle().join("config.json");
     fs::write(&path, spec.to_string()).map_err(Error::io("cannot write", path))
 }
@@ -242,6 +244,12 @@ pub(super) fn ids(run_root: &Path, state_root: &Path) -> Result<Vec<ContainerId>
 /// Returns the status that the shim has saved.
 pub(super) fn saved_status(layout: &Layout) -> Option<ShimStatus> {
     ShimStatus::parse(&fs::read_to_string(layout.status()).ok()?)
+}
+
+/// Returns the first process of a running container.
+pub(super) fn running_pid(layout: &Layout) -> Option<i32> {
+    let report = saved_status(layout).filter(|report| report.boot == boot_id())?;
+    report.status.pid.filter(|pid| start_ticks(*pid) == Some(report.pid_start))
 }
 
 /// Kills what a shim that has exited left running: the first process, if its start time still

@@ -17,9 +17,11 @@ use weft_model::secret::SecretData;
 
 mod attach;
 mod capabilities;
+mod cdi;
 mod cgroup;
 mod config;
 mod confinement;
+mod defaults;
 mod devices;
 mod embedded;
 mod error;
@@ -31,9 +33,11 @@ mod hold;
 mod kept;
 mod layout;
 mod lines;
+mod log_driver;
 mod logs;
 mod make;
 mod mounts;
+mod namespaces;
 mod ports;
 mod program;
 mod rootfs;
@@ -51,10 +55,8 @@ pub use attach::{
 };
 pub(crate) use cgroup::Parents as CgroupParents;
 pub use cgroup::{Applied, Controller};
-pub use config::{
-    ContainerConfig, ContainerId, DEFAULT_STOP_GRACE, EtcFile, Image, Limits, MIN_MEMORY,
-    NetNamespace,
-};
+pub use config::{ContainerConfig, ContainerId, EtcFile, Image, MIN_MEMORY, NetNamespace};
+pub use defaults::Defaults;
 pub use embedded::{Embedded, EmbeddedConfig};
 pub use error::{Error, chain};
 pub use exec::{ExecConfig, ExecIo, ExecSession, Pty, Terminal, WindowSize};
@@ -63,7 +65,7 @@ pub(crate) use layout::containers;
 pub use logs::{LogQuery, LogRecord, LogStream, OutputStream};
 pub use ports::{HostPort, Protocol};
 pub use status::{Exit, Phase, Status};
-pub use weft_model::spec::{Access, Missing, Mount, Ulimit};
+pub use weft_model::spec::{Access, Limits, Missing, Mount, Ulimit};
 
 /// Exit code of a command that the runtime itself could not start (Docker's).
 pub const EXIT_NOT_STARTED: i32 = 125;
@@ -130,6 +132,11 @@ pub trait Runtime: Send + Sync + 'static {
     /// `Rootfs`, `RootfsNotDirectory`, `RootfsIsOurs`.
     async fn check_image(&self, _dir: &Path) -> Result<(), Error> {
         Ok(())
+    }
+
+    /// Returns the built-in runtime, for the operations that only users call; `None` in simulations.
+    fn embedded(&self) -> Option<&Embedded> {
+        None
     }
 
     /// Creates a container without starting its command. On an error nothing is left behind.

@@ -111,8 +111,9 @@ pub(super) fn make(root: &Path, wanted: &Mount) -> io::Result<()> {
     let attributes =
         (flags - MsFlags::MS_REC - PROPAGATION) | MsFlags::MS_BIND | MsFlags::MS_REMOUNT;
     mount(nothing, &by_descriptor(&target), nothing, attributes, nothing)?;
-    let private = MsFlags::MS_PRIVATE | MsFlags::MS_REC;
-    Ok(mount(nothing, &by_descriptor(&target), nothing, private, nothing)?)
+    let slave = wanted.options().iter().flatten().any(|option| option == "rslave");
+    let propagation = MsFlags::MS_REC | if slave { MsFlags::MS_SLAVE } else { MsFlags::MS_PRIVATE };
+    Ok(mount(nothing, &by_descriptor(&target), nothing, propagation, nothing)?)
 }
 
 const PROPAGATION: MsFlags = MsFlags::MS_PRIVATE

@@ -8,10 +8,12 @@ use std::collections::BTreeSet;
 use std::io;
 
 use nix::errno::Errno;
+use weft_model::spec::Invalid;
 
-use program::Program;
+use program::{Action, Program};
 
 mod abi;
+pub(crate) mod custom;
 mod profile;
 mod program;
 
@@ -20,9 +22,20 @@ pub(crate) fn compile(capabilities: &BTreeSet<String>) -> Program {
     compile_for(&abi::native(), capabilities)
 }
 
+/// Checks a user's profile, if there is one.
+pub(crate) fn check(profile: &str) -> Result<(), Invalid> {
+    if profile.is_empty() {
+        return Ok(());
+    }
+    let compiled = custom::compile(profile, &BTreeSet::new());
+    compiled.map(drop).map_err(|why| Invalid::new("--security-opt", "seccomp", why))
+}
+
 fn compile_for(abis: &[abi::Abi], capabilities: &BTreeSet<String>) -> Program {
     let profile = profile::Profile::new(capabilities);
-    let tables = abis.iter().map(|abi| (abi.audit, abi.table(&profile)));
+    let tables = abis.iter().map(|abi| {
+        (abi.audit, abi.table(|name| profile.action(name), &Action::Errno(libc::ENOSYS)))
+    });
     program::filter(tables)
 }
 

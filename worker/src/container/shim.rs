@@ -54,7 +54,7 @@ pub(super) fn start(
         NetNamespace::Host => "host".into(),
         NetNamespace::Join(path) => path.clone().into_os_string(),
     };
-    start_in(program, &config.id, layout, &net, parents)
+    start_in(program, &config.id, layout, &net, &super::log_driver::arguments(config), parents)
 }
 
 /// Starts a shim. `net` is the shim's argument for the network namespace.
@@ -63,12 +63,14 @@ pub(super) fn start_in(
     id: &ContainerId,
     layout: &Layout,
     net: &OsStr,
+    log: &[String],
     parents: &Parents,
 ) -> Result<(), Error> {
     let output = Command::new(format!("/proc/self/fd/{}", program.as_raw_fd()))
         .arg0(NAME)
         .arg(id.as_str())
         .args([layout.run.as_os_str(), layout.state.as_os_str(), net])
+        .args(log)
         .stdin(Stdio::null())
         .env_clear()
         .output()

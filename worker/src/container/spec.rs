@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use weft_model::spec::{Namespace, Propagation};
 
 use super::cgroup::Applied;
 use super::devices::{self, Device};
@@ -46,33 +47,33 @@ pub(crate) fn spec(
     // Settings of the network are made in the shim's namespace, which the library mistakes for the
     // host's.
     let sysctls: BTreeMap<_, _> =
-        config.sysctls.iter().filter(|(name, _)| !name.starts_with("net.")).collect();
+        config.spec.sysctls.iter().filter(|(name, _)| !name.starts_with("net.")).collect();
     let hidden = hidden.iter().map(|p| p.display().to_string());
     let (masked, read_only): (&[&str], &[&str]) =
-        if config.privileged { (&[], &[]) } else { (&MASKED, &READ_ONLY) };
+        if config.spec.privileged || config.spec.system_paths_unconfined {
+            (&[], &[])
+        } else {
+            (&MASKED, &READ_ONLY)
+        };
     let masked: Vec<String> = masked.iter().map(|p| (*p).to_owned()).chain(hidden).collect();
     let devices: Vec<Value> = devices.iter().map(devices::entry).collect();
     json!({
         "ociVersion": "1.0.2",
         "hostname": config.effective_hostname(),
-        "root": { "path": layout.root(), "readonly": config.read_only },
+        "root": { "path": layout.root(), "readonly": config.spec.read_only },
         "process": {
             "terminal": false,
             // The helper itself switches to the user and drops privileges, after all mounts.
             "user": { "uid": 0, "gid": 0 },
             "cwd": "/",
-            "args": config.args,
+            "args": config.spec.command(),
             "env": config.effective_env(),
-            "rlimits": config.ulimits.iter().filter_map(rlimit).collect::<Vec<_>>(),
+            "rlimits": config.spec.ulimits.iter().filter_map(rlimit).collect::<Vec<_>>(),
             // The container must not inherit the shim's score.
-            "oomScoreAdj": 0,
+            "oomScoreAdj": config.spec.oom_score_adj,
         },
         "mounts": mounts(config, layout, applied),
         "linux": {
-            "namespaces": [
-                { "type": "pid" }, { "type": "mount" }, { "type": "ipc" }, { "type": "uts" },
-                { "type": "cgroup" },
-            ],
             "sysctl": sysctls,
             "maskedPaths": masked,
             "readonlyPaths": read_only,
@@ -98,8 +99,8 @@ fn bind(source: &Path, target: &Path, options: &[&str]) -> Value {
 /// Returns the kernel's file systems, followed by the user's mounts.
 fn mounts(config: &ContainerConfig, layout: &Layout, applied: &Applied) -> Vec<Value> {
     let at = Path::new;
-    let access = if config.privileged { "rw" } else { "ro" };
-    let shm_size = if config.shm_size == 0 { SHM_SIZE } else { config.shm_size };
+    let access = if config.spec.privileged { "rw" } else { "ro" };
+    let shm_size = if config.spec.shm_size == 0 { SHM_SIZE } else { config.spec.shm_size };
     let shm_size = format!("size={shm_size}");
     let mut out = vec![
         fs("proc", at("/proc"), &["nosuid", "noexec", "nodev"]),
@@ -111,8 +112,16 @@ fn mounts(config: &ContainerConfig, layout: &Layout, applied: &Applied) -> Vec<V
         ),
         fs("sysfs", at("/sys"), &["nosuid", "noexec", "nodev", access]),
         fs("mqueue", at("/dev/mqueue"), &["nosuid", "noexec", "nodev"]),
-        fs("tmpfs", at("/dev/shm"), &["nosuid", "noexec", "nodev", "mode=1777", &shm_size]),
     ];
+    let shm = at("/dev/shm");
+    out.extend(match config.spec.ipc {
+        Namespace::Own => {
+            Some(fs("tmpfs", shm, &["nosuid", "noexec", "nodev", "mode=1777", &shm_size]))
+        }
+        Namespace::Host => Some(bind(shm, shm, &["rbind"])),
+        Namespace::Container(_) => Some(bind(&layout.shm(), shm, &["rbind"])),
+        Namespace::None => None,
+    });
     if applied.v2.is_some() && applied.v1.is_empty() {
         out.push(fs("cgroup2", at(CGROUPS), &["nosuid", "noexec", "nodev", access]));
     }
@@ -131,37 +140,40 @@ fn mounts(config: &ContainerConfig, layout: &Layout, applied: &Applied) -> Vec<V
 
 /// Returns the files in /etc and the user's mounts. Deeper paths come later, so that an outer mount
 /// never covers an inner one.
-fn own_mounts(config: &ContainerConfig, layout: &Layout) -> Vec<Value> {
+pub(super) fn own_mounts(config: &ContainerConfig, layout: &Layout) -> Vec<Value> {
     let mut out: Vec<(PathBuf, Value)> = Vec::new();
     for file in ["resolv.conf", "hosts", "hostname"] {
         let target = Path::new("/etc").join(file);
         let mount = bind(&layout.etc(file), &target, &["bind", "nosuid", "nodev"]);
         out.push((target, mount));
     }
-    for (index, usage) in config.secrets.iter().enumerate() {
+    for (index, usage) in config.spec.secrets.iter().enumerate() {
         let target = PathBuf::from(usage.path());
         let mount =
             bind(&secrets::source(layout, index), &target, &["bind", "ro", "nosuid", "nodev"]);
         out.push((target, mount));
     }
     let volumes = Volumes::new(layout.node_state());
-    for mount in &config.mounts {
+    for mount in config.cdi.mounts.iter().chain(&config.spec.mounts) {
+        let propagation = if is_slave(mount) { "rslave" } else { "rprivate" };
         let target = PathBuf::from(mount.target());
         let bind = |source: &Path, access: &Access| {
             let access = match access {
                 Access::ReadOnly => "rro",
                 Access::ReadWrite => "rw",
             };
-            bind(source, &target, &["rbind", "rprivate", access])
+            bind(source, &target, &["rbind", propagation, access])
         };
         let value = match mount {
             Mount::Bind { source, access, .. } => bind(Path::new(source), access),
             Mount::Volume { name, access, .. } => bind(&volumes.data(name), access),
-            Mount::Tmpfs { size, mode, .. } => {
+            Mount::Tmpfs { size, mode, options: given, .. } => {
                 let mode = format!("mode={:o}", mode.unwrap_or(0o1777));
                 let size = size.map(|size| format!("size={size}"));
                 let defaults = ["nosuid", "noexec", "nodev", &mode];
-                let options: Vec<&str> = defaults.into_iter().chain(size.as_deref()).collect();
+                let given = given.iter().chain(&size).map(String::as_str);
+                // Later options override earlier ones.
+                let options: Vec<&str> = defaults.into_iter().chain(given).collect();
                 fs("tmpfs", &target, &options)
             }
         };
@@ -170,6 +182,11 @@ fn own_mounts(config: &ContainerConfig, layout: &Layout) -> Vec<Value> {
     // A stable sort: on the same path, the user's mount covers ours.
     out.sort_by_key(|(target, _)| target.components().count());
     out.into_iter().map(|(_, mount)| mount).collect()
+}
+
+/// Whether a mount receives later mounts of the host.
+pub(super) fn is_slave(mount: &Mount) -> bool {
+    matches!(mount, Mount::Bind { propagation: Propagation::Slave, .. })
 }
 
 #[cfg(test)]
@@ -186,9 +203,15 @@ mod tests {
             target: target.into(),
             access: Access::ReadWrite,
             missing: Missing::Refuse,
+            propagation: Default::default(),
         };
-        config.mounts = ["/app/data/x", "/etc", "/etc/hosts", "/app"].map(bind).into();
-        config.mounts.push(Mount::Tmpfs { target: "/app/data".into(), size: None, mode: None });
+        config.spec.mounts = ["/app/data/x", "/etc", "/etc/hosts", "/app"].map(bind).into();
+        config.spec.mounts.push(Mount::Tmpfs {
+            target: "/app/data".into(),
+            size: None,
+            mode: None,
+            options: Vec::new(),
+        });
         let layout = Layout::new(Path::new("/run"), Path::new("/state"), &id);
         let order: Vec<String> = own_mounts(&config, &layout)
             .iter()

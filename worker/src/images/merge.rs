@@ -100,7 +100,12 @@ mod tests {
         );
         let mut spec = ContainerSpec::new("web", &[]);
         spec.env = vec!["B=2".into()];
-        spec.mounts = vec![Mount::Tmpfs { target: "/own".into(), size: None, mode: None }];
+        spec.mounts = vec![Mount::Tmpfs {
+            target: "/own".into(),
+            size: None,
+            mode: None,
+            options: Vec::new(),
+        }];
         let (merged, exposed) = merge(&spec, &image).unwrap();
         assert_eq!(
             (&merged.entrypoint[..], &merged.args[..]),

@@ -9,7 +9,7 @@ use weft_model::{
 };
 use weft_proto::{convert::container::spec_of, v1};
 
-use super::{Local, calls::CallError, choose, engine::Done};
+use super::{Local, calls::CallError, choose, engine::Done, shared};
 use crate::{container::Image, images::Prepared};
 
 /// Suffix that stands for the host's own address in an entry of the hosts file, as in Docker.
@@ -36,6 +36,9 @@ impl Local {
         let is_repeated = request.as_ref().is_some_and(|n| self.state().repeated(n).is_some());
         if let Some(container) = &mut wire.container {
             resolve_host_gateway(&mut container.hosts, &self.state());
+        }
+        if !is_repeated {
+            shared::resolve(&mut wire, &self.state())?;
         }
         let prepared = if is_repeated { None } else { Some(self.prepare(&wire).await?) };
         // Reserved until the container is in the state.
@@ -86,6 +89,9 @@ impl Local {
         // Errors name the flags of `weft run`.
         RunSpec::new("new", spec.clone()).check().map_err(Rejected::from)?;
         self.secrets(&spec).await.map_err(CallError::Managers)?;
+        if let Some(runtime) = self.context.runtime.embedded() {
+            runtime.check(&spec)?;
+        }
         let prepared = self.context.images.prepare(&spec).await?;
         if let Image::Rootfs(directory) = &prepared.image {
             self.context.runtime.check_image(directory).await?;

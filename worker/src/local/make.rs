@@ -25,7 +25,6 @@ use crate::{
     desired::{AssignmentIndex, LocalSandbox, LocalSandboxes},
     failpoint,
     reconciler::SandboxConfig,
-    tasks,
     workload::{Workload, start_error},
 };
 
@@ -64,7 +63,7 @@ pub(super) fn runtime_id(id: ContainerId) -> RuntimeId {
 
 /// Whether a container in the runtime belongs to `weft run`.
 pub(crate) fn is_ours(found: &Found) -> bool {
-    found.config.as_ref().is_some_and(|config| config.labels.contains_key(LABEL))
+    found.config.as_ref().is_some_and(|config| config.spec.labels.contains_key(LABEL))
 }
 
 /// Creates or renews the container and starts its command; returns the pid.
@@ -149,10 +148,10 @@ async fn create(driver: &mut Driver, container: &Container) -> Result<Created, S
     let image = image.map_err(|error| failed(chain(&error)))?;
     let mut config = config(container, image, &texts, network);
     match container.spec.network {
-        NetworkMode::Host => config.hostname = hostname(container),
+        NetworkMode::Host => config.spec.hostname = hostname(container),
         NetworkMode::Container(owner) => {
             if let Some(owner) = local.engine.state().container(owner) {
-                config.hostname = hostname(owner);
+                config.spec.hostname = hostname(owner);
             }
         }
         NetworkMode::Networks | NetworkMode::None => {}
@@ -171,12 +170,13 @@ fn config(
     texts: &Texts,
     network: NetNamespace,
 ) -> ContainerConfig {
-    let mut config = tasks::of_spec(runtime_id(container.id), &container.spec.container, image);
+    let mut config =
+        ContainerConfig::of_spec(runtime_id(container.id), &container.spec.container, image);
     config.name.clone_from(&container.spec.name);
     config.network = network;
     config.resolv_conf.clone_from(&texts.resolv_conf);
     config.hosts.clone_from(&texts.hosts);
-    config.labels.insert(LABEL.to_owned(), "1".to_owned());
+    config.spec.labels.insert(LABEL.to_owned(), "1".to_owned());
     config
 }
 

@@ -30,6 +30,7 @@ mod pair;
 pub mod plane;
 mod predefined;
 mod secrets;
+mod shared;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

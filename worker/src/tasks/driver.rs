@@ -76,7 +76,7 @@ pub(super) async fn drive(
     found: Option<Found>,
 ) {
     let config = found.as_ref().and_then(|found| found.config.as_ref());
-    let volumes = config.map_or_else(Vec::new, |config| volumes::anonymous(&config.mounts));
+    let volumes = config.map_or_else(Vec::new, |config| volumes::anonymous(&config.spec.mounts));
     let mut driver = Driver { context, id, volumes };
     let first = wanted.borrow_and_update().clone();
     if let Some(task) = first {

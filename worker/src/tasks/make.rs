@@ -1,16 +1,12 @@
 //! Configuration of a task's container.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::collections::BTreeMap;
 
 use weft_dns::files::{HostEntry, Ipv6, Overrides, hosts};
-use weft_model::{
-    AttachmentId, Task, TaskId,
-    assignments::EndpointItem,
-    spec::{ContainerSpec, Limits as SpecLimits},
-};
+use weft_model::{AttachmentId, Task, TaskId, assignments::EndpointItem};
 
 use crate::{
-    container::{ContainerConfig, ContainerId, Error, Image, Limits, NetNamespace},
+    container::{ContainerConfig, ContainerId, Error, Image, NetNamespace},
     host_network,
     resolv_conf::HostConf,
 };
@@ -44,14 +40,14 @@ pub(super) fn config(
     endpoints: &[&EndpointItem],
     host: &HostConf,
 ) -> Result<ContainerConfig, Error> {
-    let mut config = of_spec(container_id(task.id), &task.container, image);
+    let mut config = ContainerConfig::of_spec(container_id(task.id), &task.container, image);
     config.name = task.container_name();
     // A task never runs twice, and its environment may contain passwords.
     config.env_in_run_dir = true;
     if task.container.host_network {
         config.network = NetNamespace::Host;
-        if config.hostname.is_empty() {
-            config.hostname = host_network::hostname();
+        if config.spec.hostname.is_empty() {
+            config.spec.hostname = host_network::hostname();
         }
         config.resolv_conf = host_network::resolv_conf(host, &overrides(task));
         config.hosts = host_network::hosts(&extra_hosts(task));
@@ -59,57 +55,8 @@ pub(super) fn config(
         config.resolv_conf = host.with(&overrides(task)).text();
         config.hosts = hosts_text(task, config.effective_hostname(), endpoints);
     }
-    config.labels = container_labels(task);
+    config.spec.labels = container_labels(task);
     Ok(config)
-}
-
-/// Converts a merged container spec, without name, networks and files in /etc.
-pub(crate) fn of_spec(id: ContainerId, spec: &ContainerSpec, image: Image) -> ContainerConfig {
-    let mut config = ContainerConfig::new(id, image, command(spec));
-    config.env.clone_from(&spec.env);
-    if !spec.workdir.is_empty() {
-        config.cwd = PathBuf::from(&spec.workdir);
-    }
-    config.hostname.clone_from(&spec.hostname);
-    config.stop_grace = spec.stop_grace;
-    config.stop_signal = spec.stop_signal.unwrap_or(libc::SIGTERM);
-    config.limits = limits(spec.limits);
-    config.mounts.clone_from(&spec.mounts);
-    config.secrets.clone_from(&spec.secrets);
-    config.user.clone_from(&spec.user);
-    config.tty = spec.tty;
-    // The input ends with the client that writes to it, as with `run -i`.
-    (config.open_stdin, config.stdin_once) = (spec.open_stdin, spec.open_stdin);
-    config.cap_add.clone_from(&spec.cap_add);
-    config.cap_drop.clone_from(&spec.cap_drop);
-    config.privileged = spec.privileged;
-    config.no_new_privileges = spec.no_new_privileges;
-    config.seccomp_unconfined = spec.seccomp_unconfined;
-    config.sysctls.clone_from(&spec.sysctls);
-    config.read_only = spec.read_only;
-    config.init = spec.init;
-    config.ulimits.clone_from(&spec.ulimits);
-    config.shm_size = spec.shm_size;
-    config.devices.clone_from(&spec.devices);
-    config.groups.clone_from(&spec.groups);
-    config.labels.clone_from(&spec.labels);
-    config
-}
-
-/// Returns the command of a merged spec.
-pub(crate) fn command(spec: &ContainerSpec) -> Vec<String> {
-    // An empty word stands for no entrypoint.
-    let entrypoint = spec.entrypoint.iter().filter(|word| !word.is_empty());
-    entrypoint.chain(&spec.args).cloned().collect()
-}
-
-fn limits(limits: SpecLimits) -> Limits {
-    let some = |value: u64| (value > 0).then_some(value);
-    Limits {
-        memory: some(limits.memory),
-        cpu_millis: some(limits.nano_cpus / 1_000_000).and_then(|n| u32::try_from(n).ok()),
-        pids: some(limits.pids).and_then(|n| u32::try_from(n).ok()),
-    }
 }
 
 /// Returns the user's DNS settings for a task.

@@ -76,7 +76,7 @@ fn endpoint(network: NetworkId, addresses: &[&str], mac: u8, name: &str) -> Item
 fn assignments(config: &mut ContainerConfig) -> Assignments {
     let ids: Vec<_> = (11..14).map(|n| AttachmentId::from_bytes([n; 32])).collect();
     let list: Vec<_> = ids.iter().map(ToString::to_string).collect();
-    config.labels.insert(labels::ATTACHMENTS.to_owned(), list.join(","));
+    config.spec.labels.insert(labels::ATTACHMENTS.to_owned(), list.join(","));
     let both = [("10.1.0.0/24", "10.1.0.1"), ("fd00:1::/64", "fd00:1::1")];
     let names = ServiceNames { aliases: vec!["www".to_owned()], vips: vec![address("10.1.0.2")] };
     let service = ServiceItem {
@@ -99,13 +99,13 @@ fn running_container_is_fully_described() {
     block_on(async {
         let node = TestNode::new("apiget");
         let mut config = node.task("", "web.1", &["sleep", "1000"]);
-        config.env = vec!["A=1".into()];
+        config.spec.env = vec!["A=1".into()];
         config.hosts = "10.1.0.7 here\n".into();
         config.resolv_conf = "nameserver 127.0.0.11\n".into();
-        config.limits = Limits { memory: Some(64 << 20), cpu_millis: Some(500), pids: Some(50) };
+        config.spec.limits = Limits { memory: 64 << 20, nano_cpus: 500_000_000, pids: 50 };
         let told = assignments(&mut config);
         node.assigned.send_replace((Source::Managers, Arc::new(told)));
-        let (name, labels) = (config.name.clone(), config.labels.clone());
+        let (name, labels) = (config.name.clone(), config.spec.labels.clone());
         let (id, pid) = node.lab.started(config).await;
         let got = node.get("web.1").await.expect("get");
         let rootfs = node.lab.rootfs();

@@ -88,7 +88,7 @@ impl TestNode {
         let mut config = ContainerConfig::new(ContainerId::new(&*id).expect("id"), image, args);
         config.name = format!("{task_name}.{id}");
         let service = task_name.split('.').next().unwrap_or_default();
-        config.labels = BTreeMap::from([
+        config.spec.labels = BTreeMap::from([
             (labels::TASK_NAME.to_owned(), task_name.to_owned()),
             (labels::SERVICE_NAME.to_owned(), service.to_owned()),
             (labels::SERVICE_ID.to_owned(), "5e".repeat(32)),

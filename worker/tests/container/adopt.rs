@@ -38,7 +38,7 @@ fn container_survives_its_daemon() {
         let found = lab.embedded.list().await.expect("list");
         assert_eq!(found.len(), 1);
         assert_eq!(found[0].status.phase, Phase::Running);
-        assert_eq!(found[0].config.as_ref().expect("config").args[0], "sh");
+        assert_eq!(found[0].config.as_ref().expect("config").spec.args[0], "sh");
         assert!(found[0].netns().expect("netns").exists());
         let dns = lab.embedded.dns_sockets(&id).await.expect("dns");
         assert_eq!(Some(dns.port), found[0].status.dns_port);

@@ -33,7 +33,7 @@ fn user_is_looked_up_in_the_container() {
         .enumerate()
         {
             let mut config = lab.shell(&n.to_string(), script);
-            config.user = user.into();
+            config.spec.user = user.into();
             let (_, out, err) = lab.run(config).await;
             let want = format!(
                 "{said}\n{home}\nCapPrm:\t0000000000000000\nCapEff:\t0000000000000000\nout\n"
@@ -41,7 +41,7 @@ fn user_is_looked_up_in_the_container() {
             assert_eq!(out, want, "{user}: {err}");
         }
         let mut config = lab.shell("bad", "true");
-        config.user = "nosuch".into();
+        config.spec.user = "nosuch".into();
         let id = config.id.clone();
         lab.embedded.create(config).await.expect("create");
         let error = lab.embedded.start(&id).await.expect_err("nobody");
@@ -81,8 +81,8 @@ fn exec_uses_the_containers_user_by_default() {
     with_users(&lab);
     block_on(async {
         let mut config = lab.config("a", &["sleep", "1000"]);
-        config.user = "www".into();
-        config.ulimits = vec![Ulimit { name: "nofile".into(), soft: 100, hard: 200 }];
+        config.spec.user = "www".into();
+        config.spec.ulimits = vec![Ulimit { name: "nofile".into(), soft: 100, hard: 200 }];
         lab.started(config.clone()).await;
         let script = "id -u; echo $HOME; ulimit -n; echo x >/dev/stdout";
         assert_eq!(exec(&lab, &config, "", script).await.expect("own"), "33\n/var/www\n100\nx\n");
@@ -114,7 +114,7 @@ fn privileged_container_is_unrestricted() {
                       grep -c ' /proc/sys ' /proc/self/mountinfo; grep ' /sys ' /proc/self/mountinfo; \
                       mknod /root/n c 1 3 && echo x >/root/n && echo device";
         let mut config = lab.shell("a", script);
-        config.privileged = true;
+        config.spec.privileged = true;
         let (_, out, err) = lab.run(config).await;
         let own = fs::read_to_string("/proc/self/status").expect("status");
         let own = own.lines().find(|l| l.starts_with("CapBnd")).expect("CapBnd");
@@ -133,7 +133,7 @@ fn init_reaps_orphans_and_forwards_signals() {
         let script = "cat /proc/1/comm; echo $$; trap 'exit 7' USR1; (sleep 0.01 &); echo ready; \
                       while :; do sleep 0.02; done";
         let mut config = lab.shell("a", script);
-        config.init = true;
+        config.spec.init = true;
         let (id, pid) = lab.started(config).await;
         let log = lab.state_dir().join("containers").join(id.as_str()).join("log");
         eventually("it has spoken", || {
@@ -159,7 +159,7 @@ fn init_reaps_orphans_and_forwards_signals() {
                 .enumerate()
         {
             let mut config = lab.config(&n.to_string(), args);
-            config.init = true;
+            config.spec.init = true;
             let id = config.id.clone();
             lab.embedded.create(config).await.expect("create");
             let started = lab.embedded.start(&id).await;
@@ -176,14 +176,15 @@ fn tmpfs_and_ulimits_are_applied() {
         let mut config =
             lab.shell("a", "grep ' /t ' /proc/mounts; ls -ld /t; ulimit -n; ulimit -Hn");
         let (size, mode) = (Some(64 << 10), Some(0o700));
-        config.mounts = vec![Mount::Tmpfs { target: "/t".into(), size, mode }];
-        config.ulimits = vec![Ulimit { name: "nofile".into(), soft: 100, hard: 200 }];
+        config.spec.mounts =
+            vec![Mount::Tmpfs { target: "/t".into(), size, mode, options: Vec::new() }];
+        config.spec.ulimits = vec![Ulimit { name: "nofile".into(), soft: 100, hard: 200 }];
         let (_, out, err) = lab.run(config).await;
         assert!(out.contains("size=64k,mode=700") && out.contains("nosuid"), "{out} {err}");
         assert!(out.contains("noexec") && out.contains("drwx------"), "{out} {err}");
         assert!(out.ends_with("\n100\n200\n"), "{out} {err}");
         let mut config = lab.shell("b", "true");
-        config.ulimits = vec![Ulimit { name: "nofile".into(), soft: 2, hard: 1 }];
+        config.spec.ulimits = vec![Ulimit { name: "nofile".into(), soft: 2, hard: 1 }];
         let refused = lab.embedded.create(config).await;
         assert!(matches!(refused, Err(Error::BadUlimit { .. })));
         lab.embedded.remove(&lab.id("a")).await.expect("remove");
@@ -215,10 +216,11 @@ fn bind_mounts_of_files_missing_sources_and_recursive_read_only() {
             target: target.into(),
             access,
             missing,
+            propagation: Default::default(),
         };
         let mut config =
             lab.shell("a", "cat /f; touch /ro/x /ro/inner/x; echo $?; touch /new/x; echo $?");
-        config.mounts = vec![
+        config.spec.mounts = vec![
             bind("file", "/f", Access::ReadOnly, Missing::Refuse),
             bind("outer", "/ro", Access::ReadOnly, Missing::Refuse),
             bind("made/deep", "/new", Access::ReadWrite, Missing::Make),
@@ -228,7 +230,7 @@ fn bind_mounts_of_files_missing_sources_and_recursive_read_only() {
         assert_eq!(err.matches("Read-only file system").count(), 2, "{err}");
         assert!(at("made/deep/x").exists() && !at("outer/inner/x").exists());
         let mut config = lab.shell("b", "true");
-        config.mounts = vec![bind("nowhere", "/x", Access::ReadWrite, Missing::Refuse)];
+        config.spec.mounts = vec![bind("nowhere", "/x", Access::ReadWrite, Missing::Refuse)];
         let error = lab.embedded.create(config).await.expect_err("refused");
         let words = "invalid mount config for type \"bind\": bind source path does not exist: ";
         assert_eq!(error.to_string(), format!("{words}{}", at("nowhere").display()));

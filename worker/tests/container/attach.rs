@@ -89,7 +89,7 @@ fn input_and_its_end_are_forwarded() {
     let lab = Lab::new("feed");
     block_on(async {
         let mut config = lab.shell("a", "cat; echo end");
-        (config.open_stdin, config.stdin_once) = (true, true);
+        (config.spec.open_stdin, config.stdin_once) = (true, true);
         let id = created(&lab, config).await;
         let AttachSession { output, stdin, .. } = attached(&lab, &id, ALL).await;
         let mut stdin = stdin.expect("an input");
@@ -118,7 +118,7 @@ fn shared_input_stays_open_after_a_client() {
     let lab = Lab::new("keepin");
     block_on(async {
         let mut config = lab.shell("a", "while read a; do echo got $a; done");
-        config.open_stdin = true;
+        config.spec.open_stdin = true;
         let (id, _) = lab.started(config).await;
         for name in ["one", "two"] {
             let mut client = attached(&lab, &id, ALL).await;
@@ -183,7 +183,7 @@ fn main_process_has_a_terminal() {
         let script =
             "tty; stty size; echo $TERM; read a; stty size; echo got $a; echo e >&2; exit 4";
         let mut config = lab.shell("a", script);
-        (config.tty, config.open_stdin, config.stdin_once) = (true, true, true);
+        (config.spec.tty, config.spec.open_stdin, config.stdin_once) = (true, true, true);
         let id = created(&lab, config).await;
         let size = Some(WindowSize { rows: 30, columns: 90 });
         let mut client = attached(&lab, &id, AttachConfig { size, ..ALL }).await;
@@ -212,7 +212,7 @@ fn control_c_reaches_the_main_process_with_and_without_init() {
         for (name, init) in [("a", false), ("b", true)] {
             let mut config =
                 lab.shell(name, "trap 'exit 9' INT; echo ready; while :; do sleep 0.02; done");
-            (config.tty, config.open_stdin, config.init) = (true, true, init);
+            (config.spec.tty, config.spec.open_stdin, config.spec.init) = (true, true, init);
             let id = created(&lab, config).await;
             let mut client = attached(&lab, &id, ALL).await;
             lab.embedded.start(&id).await.expect("start");
@@ -228,7 +228,7 @@ fn disconnecting_clients_do_not_affect_the_container() {
     let lab = Lab::new("goaway");
     block_on(async {
         let mut config = lab.shell("a", "until test -e /go; do echo x; sleep 0.01; done; exit 5");
-        config.open_stdin = true;
+        config.spec.open_stdin = true;
         let (id, pid) = lab.started(config).await;
         for _ in 0..100 {
             drop(attached(&lab, &id, ALL).await);

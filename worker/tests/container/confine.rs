@@ -20,7 +20,7 @@ fn container_has_its_own_namespaces() {
             "a",
             "echo $$; hostname; cat /etc/hostname; ls /proc/self/ns >/dev/null; sleep 1000",
         );
-        config.hostname = "web".into();
+        config.spec.hostname = "web".into();
         let (id, pid) = lab.started(config).await;
         let created = lab.embedded.status(&id).await.expect("status");
         let ns = |pid: i32, kind: &str| {
@@ -123,13 +123,13 @@ fn setuid_works_unless_no_new_privileges_is_set() {
         for (forbidden, wanted) in [(false, "0\na80425fb\n"), (true, "")] {
             let script = "id -u; grep CapEff /proc/self/status | tail -c 9";
             let mut config = lab.config(&forbidden.to_string(), &["su", "-c", script, "root"]);
-            config.user = "www".into();
-            config.no_new_privileges = forbidden;
+            config.spec.user = "www".into();
+            config.spec.no_new_privileges = forbidden;
             let (_, out, err) = lab.run(config).await;
             assert_eq!(out, wanted, "{err}");
         }
         let mut config = lab.shell("free", "grep -E '^(NoNewPrivs|Seccomp):' /proc/self/status");
-        config.seccomp_unconfined = true;
+        config.spec.seccomp_unconfined = true;
         assert_eq!(lab.run(config).await.1, "NoNewPrivs:\t0\nSeccomp:\t0\n");
     });
 }
@@ -233,7 +233,7 @@ fn limits_are_applied_or_reported_missing() {
     block_on(async {
         let mut config =
             lab.shell("mem", "dd if=/dev/zero of=/dev/null bs=60M count=1; echo dd $?");
-        config.limits = Limits { memory: Some(16 << 20), cpu_millis: Some(500), pids: Some(20) };
+        config.spec.limits = Limits { memory: 16 << 20, nano_cpus: 500_000_000, pids: 20 };
         let id = config.id.clone();
         let created = lab.embedded.create(config).await.expect("create");
         lab.embedded.start(&id).await.expect("start");
@@ -246,7 +246,7 @@ fn limits_are_applied_or_reported_missing() {
         }
         let mut config =
             lab.shell("pids", "for i in 1 2 3 4 5 6 7 8 9; do sleep 1000 & done; echo all");
-        config.limits.pids = Some(5);
+        config.spec.limits.pids = 5;
         let id = config.id.clone();
         let created = lab.embedded.create(config).await.expect("create");
         lab.embedded.start(&id).await.expect("start");
@@ -287,7 +287,7 @@ fn own_cgroups_are_visible_but_read_only() {
              test -e $f && grep -q '^1$' $f && echo in; echo 0 2>/dev/null >$f && echo writable; done; \
              mkdir /sys/fs/cgroup/memory/x /sys/fs/cgroup/x 2>/dev/null && echo made; echo done",
         );
-        config.limits.memory = Some(64 << 20);
+        config.spec.limits.memory = 64 << 20;
         let id = config.id.clone();
         let created = lab.embedded.create(config).await.expect("create");
         lab.embedded.start(&id).await.expect("start");

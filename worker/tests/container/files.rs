@@ -17,7 +17,7 @@ fn text(path: &std::path::Path) -> String {
 }
 
 fn tmpfs(target: &str) -> Mount {
-    Mount::Tmpfs { target: target.into(), size: None, mode: None }
+    Mount::Tmpfs { target: target.into(), size: None, mode: None, options: Vec::new() }
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn configured_files_are_in_etc() {
         );
         config.resolv_conf = "nameserver 127.0.0.11\n".into();
         config.hosts = "127.0.0.1 localhost\n".into();
-        config.hostname = "h".into();
+        config.spec.hostname = "h".into();
         let (_, out, err) = lab.run(config).await;
         assert_eq!(out, "nameserver 127.0.0.11\n127.0.0.1 localhost\nh\n0\n", "{err}");
     });
@@ -138,13 +138,14 @@ fn mounts_working_directory_and_environment() {
             target: target.into(),
             access,
             missing: Missing::Refuse,
+            propagation: Default::default(),
         };
-        config.mounts =
+        config.spec.mounts =
             vec![mount("/in", Access::ReadOnly), mount("/rw", Access::ReadWrite), tmpfs("/t")];
-        config.cwd = "/made/for/me".into();
-        config.env = vec!["A=b c".into()];
-        config.hostname = "h".into();
-        config.sysctls.insert("net.ipv4.ip_unprivileged_port_start".into(), "0".into());
+        config.spec.workdir = "/made/for/me".into();
+        config.spec.env = vec!["A=b c".into()];
+        config.spec.hostname = "h".into();
+        config.spec.sysctls.insert("net.ipv4.ip_unprivileged_port_start".into(), "0".into());
         let (_, out, err) = lab.run(config).await;
         assert_eq!(
             out, "from the host\nro 1\nrw 0\n/made/for/me\n/root h b c\nx\nroot 0\n0\n",
@@ -152,7 +153,7 @@ fn mounts_working_directory_and_environment() {
         );
         assert_eq!(fs::read_to_string(shared.join("g")).expect("read"), "y\n");
         let mut config = lab.shell("ro", "touch /x; echo $?");
-        config.read_only = true;
+        config.spec.read_only = true;
         assert_eq!(lab.run(config).await.1, "1\n");
     });
 }
@@ -174,15 +175,16 @@ fn nested_mounts_work_in_any_order() {
             target: target.into(),
             access: Access::ReadWrite,
             missing: Missing::Refuse,
+            propagation: Default::default(),
         };
-        config.mounts = vec![
+        config.spec.mounts = vec![
             mount(&uploads, "/app/uploads"),
             mount(&app, "/app"),
             mount(&etc, "/etc"),
             tmpfs("/app/cache"),
         ];
         config.resolv_conf = "ours\n".into();
-        config.cwd = "/app/work/dir".into();
+        config.spec.workdir = "/app/work/dir".into();
         let (_, out, err) = lab.run(config).await;
         let wanted =
             "/app:\napp\ncache\nuploads\nwork\n\n/app/uploads:\nuploads\nours\n/app/work/dir\n";
@@ -199,12 +201,13 @@ fn file_modes_do_not_depend_on_the_daemons_umask() {
     block_on(async {
         let script = "umask; touch /v/file; stat -c %a / /etc /etc/hosts /made /made/dir /v /v/file; sleep 1000";
         let mut config = lab.shell("a", script);
-        config.cwd = "/made/dir".into();
-        config.mounts = vec![Mount::Bind {
+        config.spec.workdir = "/made/dir".into();
+        config.spec.mounts = vec![Mount::Bind {
             source: text(&volume),
             target: "/v".into(),
             access: Access::ReadWrite,
             missing: Missing::Make,
+            propagation: Default::default(),
         }];
         fs::set_permissions(lab.rootfs(), fs::Permissions::from_mode(0o755)).expect("chmod");
         let (id, _) = lab.started(config).await;

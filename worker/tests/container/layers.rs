@@ -62,16 +62,16 @@ fn shared_memory_groups_and_devices() {
         let script = "grep ' /dev/shm ' /proc/mounts; id -G; ls /dev/log-in /dev/kmsg; \
                       (: </dev/log-in) || echo unreadable; (: >/dev/log-in) && echo writable";
         let mut config = lab.shell("a", script);
-        config.shm_size = 1 << 20;
-        config.groups = vec!["audio".into(), "77".into()];
-        config.devices = vec!["/dev/kmsg:/dev/log-in:w".into()];
+        config.spec.shm_size = 1 << 20;
+        config.spec.groups = vec!["audio".into(), "77".into()];
+        config.spec.devices = vec!["/dev/kmsg:/dev/log-in:w".into()];
         let (_, out, err) = lab.run(config).await;
         assert!(out.contains("size=1024k"), "{out} {err}");
         assert!(out.contains("\n0 63 77\n/dev/log-in\n"), "{out} {err}");
         assert!(out.ends_with("unreadable\nwritable\n"), "{out} {err}");
 
         let mut config = lab.shell("b", "true");
-        config.devices = vec!["/dev/nothing-here".into()];
+        config.spec.devices = vec!["/dev/nothing-here".into()];
         let error = lab.embedded.create(config).await.expect_err("no such device");
         assert!(matches!(error, Error::Device { .. }), "{error}");
     });

@@ -167,11 +167,11 @@ fn invalid_configurations_are_rejected_and_leave_nothing() {
         let mut ours = good();
         ours.image = Image::Rootfs(lab.state_dir());
         let mut nothing = good();
-        nothing.args.clear();
+        nothing.spec.args.clear();
         let mut cap = good();
-        cap.cap_add = vec!["NONSENSE".into()];
+        cap.spec.cap_add = vec!["NONSENSE".into()];
         let mut sysctl = good();
-        sysctl.sysctls.insert("net.../x".into(), "1".into());
+        sysctl.spec.sysctls.insert("net.../x".into(), "1".into());
         let mut netns = good();
         netns.network = weft_worker::container::NetNamespace::Join("/nowhere/net".into());
         for (config, word) in [

@@ -2,7 +2,7 @@
 
 use std::os::unix::net::UnixListener;
 
-use weft_worker::container::{Access, ContainerConfig, Missing, Mount};
+use weft_worker::container::{Access, Missing, Mount};
 
 use crate::lab::{Lab, block_on};
 
@@ -32,18 +32,17 @@ fn mounts_in(lab: &Lab, name: &str) -> Vec<String> {
         target: target.into(),
         access,
         missing: Missing::Refuse,
+        propagation: Default::default(),
     };
     std::fs::write(lab.rootfs().join("plain"), "text\n").expect("write");
-    let config = ContainerConfig {
-        mounts: vec![
-            bind("tmp", "/app", Access::ReadWrite),
-            bind("plain", "/app/file", Access::ReadOnly),
-            bind("root", "/new/place", Access::ReadOnly),
-            bind("tmp/socket", "/run/socket", Access::ReadWrite),
-            Mount::Tmpfs { target: "/data".into(), size: None, mode: None },
-        ],
-        ..lab.shell(name, script)
-    };
+    let mut config = lab.shell(name, script);
+    config.spec.mounts = vec![
+        bind("tmp", "/app", Access::ReadWrite),
+        bind("plain", "/app/file", Access::ReadOnly),
+        bind("root", "/new/place", Access::ReadOnly),
+        bind("tmp/socket", "/run/socket", Access::ReadWrite),
+        Mount::Tmpfs { target: "/data".into(), size: None, mode: None, options: Vec::new() },
+    ];
     let mut found = Vec::new();
     block_on(async {
         let (exit, out, err) = lab.run(config).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::chown;
 
-use weft_worker::container::{Access, ContainerConfig, Mount, Runtime};
+use weft_worker::container::{Access, Mount, Runtime};
 use weft_worker::volumes::Volumes;
 
 use crate::lab::{Lab, block_on};
@@ -34,9 +34,10 @@ fn lab(name: &str) -> Lab {
 #[test]
 fn volume_is_filled_once_and_outlives_its_containers() {
     let lab = lab("volume");
-    let with = |suffix: &str, script: &str, nocopy| ContainerConfig {
-        mounts: vec![volume("db", &[], nocopy)],
-        ..lab.shell(suffix, script)
+    let with = |suffix: &str, script: &str, nocopy| {
+        let mut config = lab.shell(suffix, script);
+        config.spec.mounts = vec![volume("db", &[], nocopy)];
+        config
     };
     block_on(async {
         let script = "stat -c '%u %g' /data; cat /data/*; echo mine >/data/file";
@@ -65,9 +66,10 @@ fn volume_with_options_is_mounted_for_the_container_alone() {
         let bind = [("type", "none"), ("device", device.as_str()), ("o", "bind")];
         let missing = [("type", "none"), ("device", "/nothing/here"), ("o", "bind")];
         let script = "cat /data/file; grep -c ' /data tmpfs' /proc/mounts; echo mine >/data/new";
-        let with = |suffix: &str, options| ContainerConfig {
-            mounts: vec![volume(suffix, options, false)],
-            ..lab.shell(suffix, script)
+        let with = |suffix: &str, options| {
+            let mut config = lab.shell(suffix, script);
+            config.spec.mounts = vec![volume(suffix, options, false)];
+            config
         };
         let (_, out, err) = lab.run(with("memory", &memory)).await;
         assert_eq!(out, "from the image\n1\n", "{err}");

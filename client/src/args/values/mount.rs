@@ -2,7 +2,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use weft_model::spec::check_volume_name;
+use weft_model::spec::{cdi_name, check_volume_name};
 use weft_proto::v1;
 
 use super::{boolean, bytes, label, option};
@@ -39,10 +39,11 @@ pub fn volume(text: &str) -> Result<v1::Mount, String> {
     for option in options.split(',').filter(|option| !option.is_empty()) {
         match option {
             "ro" => mount.read_only = true,
+            "slave" | "rslave" if mount.r#type == "bind" => mount.propagation = option.into(),
             "nocopy" if mount.r#type == "volume" => mount.volume_nocopy = true,
             // No effect: there is no SELinux labelling, rprivate is the default propagation, and
             // the others are for Docker on macOS.
-            "rw" | "z" | "Z" | "rprivate" | "cached" | "delegated" | "consistent" => {}
+            "rw" | "z" | "Z" | "private" | "rprivate" | "cached" | "delegated" | "consistent" => {}
             other => return Err(format!("unsupported: {}", shown(other))),
         }
     }
@@ -67,6 +68,7 @@ pub fn mount(text: &str) -> Result<v1::Mount, String> {
             "volume-label" => mount.volume_labels.extend([label(value)?]),
             "volume-opt" => mount.volume_options.extend([option(value)?]),
             "volume-driver" => drop(driver(value)?),
+            "bind-propagation" => mount.propagation = value.into(),
             "consistency" => {}
             other => return Err(format!("unsupported: {}", shown(other))),
         }
@@ -84,6 +86,8 @@ pub fn mount(text: &str) -> Result<v1::Mount, String> {
             return Err(format!("unsupported: type={} (use bind, volume or tmpfs)", shown(other)));
         }
     };
+    let misplaced = mount.r#type != "bind" && !mount.propagation.is_empty();
+    let other = other.or_else(|| misplaced.then(|| "bind-propagation".to_owned()));
     if let Some(key) = other {
         return Err(format!("{key} cannot be combined with type={}", mount.r#type));
     }
@@ -171,6 +175,10 @@ pub fn tmpfs(text: &str) -> Result<v1::Mount, String> {
             Some(("size", size)) => mount.tmpfs_size = bytes(size)?,
             Some(("mode", mode)) => mount.tmpfs_mode = self::mode(mode)?,
             None if option == "ro" => mount.read_only = true,
+            Some(("uid" | "gid" | "nr_inodes", _)) => mount.tmpfs_options.push(option.into()),
+            None if matches!(option, "exec" | "suid" | "dev" | "noatime") => {
+                mount.tmpfs_options.push(option.into())
+            }
             // These are the defaults.
             None if matches!(option, "rw" | "noexec" | "nosuid" | "nodev") => {}
             _ => return Err(format!("unsupported: {}", shown(option))),
@@ -190,6 +198,9 @@ pub fn mode(text: &str) -> Result<u32, String> {
 /// Checks `HOST[:CONTAINER][:rwm]` and returns it with all parts.
 pub fn device(text: &str) -> Result<String, String> {
     const EXPECTED: &str = "expected HOST[:CONTAINER[:rwm]] such as /dev/fuse";
+    if cdi_name(text).is_some() {
+        return Ok(text.to_owned());
+    }
     let is_access =
         |text: &str| !text.is_empty() && text.len() <= 3 && text.chars().all(|c| "rwm".contains(c));
     let parts: Vec<&str> = text.split(':').collect();

@@ -239,10 +239,13 @@ pub fn mac(text: &str) -> Result<String, String> {
 }
 
 /// A value of `--security-opt`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SecurityOpt {
     NoNewPrivileges(bool),
     SeccompUnconfined(bool),
+    /// Name of a file with a profile.
+    SeccompProfile(String),
+    SystemPathsUnconfined,
     /// Accepted without effect, because containers already behave like this.
     Given,
 }
@@ -256,6 +259,8 @@ pub fn security_opt(text: &str) -> Result<SecurityOpt, String> {
         ("no-new-privileges", other) => Err(format!("{:?}: expected true or false", shown(other))),
         ("seccomp", "unconfined") => Ok(SecurityOpt::SeccompUnconfined(true)),
         ("seccomp", "builtin") => Ok(SecurityOpt::SeccompUnconfined(false)),
+        ("seccomp", file) if !file.is_empty() => Ok(SecurityOpt::SeccompProfile(file.to_owned())),
+        ("systempaths", "unconfined") => Ok(SecurityOpt::SystemPathsUnconfined),
         // Containers have neither an AppArmor profile nor an SELinux label.
         ("apparmor", "unconfined") | ("label", "disable") => Ok(SecurityOpt::Given),
         ("seccomp" | "apparmor" | "label" | "systempaths" | "writable-cgroups", _) => {
@@ -376,7 +381,7 @@ mod tests {
         for (text, wanted) in cases {
             assert_eq!(security_opt(text), Ok(wanted), "{text}");
         }
-        for text in ["seccomp=profile.json", "apparmor=own", "label=type:own"] {
+        for text in ["writable-cgroups=true", "apparmor=own", "label=type:own"] {
             let wanted = format!("unsupported: --security-opt {text}");
             assert_eq!(security_opt(text), Err(wanted));
         }

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use weft_proto::v1;
 
 use super::{bindings, mounts, run_specs};
-use crate::docker::object;
+use crate::{docker::object, options};
 
 /// Default size of `/dev/shm` in bytes.
 const SHM_SIZE: u64 = 64 << 20;
@@ -24,9 +24,14 @@ pub(super) fn host_config(container: &v1::Container) -> Value {
         None => (run.restart.as_str(), 0),
     };
     // As in Docker, anonymous volumes are only listed in `Mounts`.
-    let is_bind = |mount: &&v1::Mount| mount.r#type != "tmpfs" && !mount.source.is_empty();
+    let is_bind = |mount: &&v1::Mount| mount.r#type != "tmpfs" && !is_anonymous(mount);
     let binds = spec.mounts.iter().filter(is_bind).map(|mount| {
-        let mode = if mount.read_only { ":ro" } else { "" };
+        let mode = match (mount.read_only, mount.propagation.is_empty()) {
+            (false, true) => "",
+            (true, true) => ":ro",
+            (false, false) => ":rslave",
+            (true, false) => ":ro,rslave",
+        };
         format!("{}:{}{mode}", mount.source, mount.target)
     });
     let tmpfs: Map<String, Value> = spec
@@ -35,7 +40,7 @@ pub(super) fn host_config(container: &v1::Container) -> Value {
         .filter(|mount| mount.r#type == "tmpfs")
         .map(|mount| (mount.target.clone(), Value::String(tmpfs_options(mount))))
         .collect();
-    json!({
+    let mut config = json!({
         "Binds": binds.collect::<Vec<_>>(),
         "NetworkMode": network_mode,
         "PortBindings": requested_ports(container, &run),
@@ -62,7 +67,43 @@ pub(super) fn host_config(container: &v1::Container) -> Value {
         "ShmSize": if spec.shm_size == 0 { SHM_SIZE } else { spec.shm_size },
         "Ulimits": spec.ulimits.iter().map(ulimit).collect::<Vec<_>>(),
         "Devices": spec.devices.iter().map(|device| self::device(device)).collect::<Vec<_>>(),
-    })
+        "VolumesFrom": run.volumes_from,
+    });
+    for (name, value) in options::host_config(&spec).into_iter().chain(fixed()) {
+        config[name] = value;
+    }
+    config
+}
+
+/// Returns the fields for Docker's options that Weft does not have: programs expect them to exist.
+fn fixed() -> impl Iterator<Item = (&'static str, Value)> {
+    let groups = [
+        (
+            "ContainerIDFile VolumeDriver Cgroup CgroupParent UTSMode Isolation CpusetMems",
+            json!(""),
+        ),
+        ("BlkioWeight CpuRealtimePeriod CpuRealtimeRuntime CpuCount CpuPercent", json!(0)),
+        ("BlkioWeightDevice BlkioDeviceReadBps BlkioDeviceWriteBps", json!([])),
+        ("BlkioDeviceReadIOps BlkioDeviceWriteIOps", json!([])),
+        ("DeviceCgroupRules MemorySwappiness OomKillDisable", Value::Null),
+        ("CgroupnsMode", json!("private")),
+    ];
+    groups
+        .into_iter()
+        .flat_map(|(names, value)| names.split(' ').map(move |name| (name, value.clone())))
+}
+
+fn is_anonymous(mount: &v1::Mount) -> bool {
+    mount.r#type == "volume"
+        && (mount.source.is_empty()
+            || mount.volume_labels.contains_key("com.docker.volume.anonymous"))
+}
+
+/// Returns the paths of anonymous volumes, which Compose carries over to a replacement.
+pub(super) fn anonymous_volumes(container: &v1::Container) -> Option<Map<String, Value>> {
+    let anonymous = mounts(container).iter().filter(|mount| is_anonymous(mount));
+    let paths: Map<_, _> = anonymous.map(|mount| (mount.target.clone(), json!({}))).collect();
+    (!paths.is_empty()).then_some(paths)
 }
 
 /// Formats a resource limit.
@@ -83,9 +124,12 @@ fn device(text: &str) -> Value {
 
 /// Formats the options like `--security-opt`; null if there are none, as in Docker.
 fn security_options(spec: &v1::ContainerSpec) -> Value {
+    let profile = format!("seccomp={}", spec.seccomp_profile);
     let options = [
         ("no-new-privileges", spec.no_new_privileges),
         ("seccomp=unconfined", spec.seccomp_unconfined),
+        (profile.as_str(), !spec.seccomp_profile.is_empty()),
+        ("systempaths=unconfined", spec.system_paths_unconfined),
     ];
     let set: Vec<_> = options.iter().filter(|(_, set)| *set).map(|(option, _)| *option).collect();
     if set.is_empty() { Value::Null } else { set.into() }
@@ -120,7 +164,7 @@ fn requested_ports(container: &v1::Container, run: &v1::RunSpec) -> Map<String, 
 fn tmpfs_options(mount: &v1::Mount) -> String {
     let size = (mount.tmpfs_size > 0).then(|| format!("size={}", mount.tmpfs_size));
     let mode = (mount.tmpfs_mode > 0).then(|| format!("mode={:o}", mount.tmpfs_mode));
-    size.into_iter().chain(mode).collect::<Vec<_>>().join(",")
+    size.into_iter().chain(mode).chain(mount.tmpfs_options.clone()).collect::<Vec<_>>().join(",")
 }
 
 /// Formats the mounts. The directories of volumes are not known here.
@@ -134,6 +178,9 @@ pub(super) fn mount_points(container: &v1::Container) -> Value {
             "RW": !mount.read_only,
             "Propagation": if mount.r#type == "bind" { "rprivate" } else { "" },
         });
+        if !mount.propagation.is_empty() {
+            value["Propagation"] = mount.propagation.clone().into();
+        }
         if mount.r#type == "volume" {
             value["Name"] = mount.source.clone().into();
             value["Driver"] = "local".into();

@@ -23,7 +23,11 @@ impl Shim {
                 let Some(fd) = slot.as_ref() else { break };
                 match sys::read_some(fd.as_raw_fd(), &mut buffer) {
                     Ok(Some(0)) | Err(_) => *slot = None,
+                    Ok(Some(_)) if self.log.transient && self.attached.is_empty() => {}
                     Ok(Some(n)) => {
+                        if let Some(journal) = &mut self.journal {
+                            journal.write(stream, &buffer[..n]);
+                        }
                         let (header, from) =
                             (log::header(sys::now_ns(), stream, &buffer[..n]), self.log.end());
                         self.log.record(&header, &buffer[..n]);
@@ -43,6 +47,9 @@ impl Shim {
         // namespace.
         for _ in 0..MAX_PIPE / (OUTPUT_BUFFER * OUTPUT_READS) {
             self.copy_output();
+        }
+        if let Some(journal) = &mut self.journal {
+            journal.finish();
         }
     }
 

@@ -3,7 +3,8 @@
 use std::io;
 use std::path::Path;
 
-use super::super::Limits;
+use weft_model::spec::ContainerSpec;
+
 use super::{Controller, DeviceRule, devices};
 
 /// Period of a CPU quota (the kernel's default).
@@ -24,47 +25,105 @@ impl Version {
     }
 }
 
-/// Writes the limits of one controller. An error carries the file's name.
+/// A failed write, with the file's name.
+type Failed = (&'static str, io::Error);
+
+/// Describes what a spec requires of a controller, if anything.
+pub(super) fn wanted(controller: Controller, spec: &ContainerSpec) -> Option<String> {
+    let (limits, options) = (spec.limits, &spec.cgroup);
+    Some(match controller {
+        Controller::Memory if limits.memory > 0 => format!("memory limit of {} B", limits.memory),
+        Controller::Memory if options.memory_reservation > 0 => "memory reservation".to_owned(),
+        Controller::Cpu if limits.nano_cpus > 0 => {
+            format!("CPU limit of {} millicores", limits.nano_cpus / 1_000_000)
+        }
+        Controller::Cpu if options.cpu_quota > 0 => "CPU quota".to_owned(),
+        Controller::Cpu if options.cpu_shares > 0 => "CPU shares".to_owned(),
+        Controller::Pids if limits.pids > 0 => format!("limit of {} processes", limits.pids),
+        Controller::Cpuset if !options.cpuset_cpus.is_empty() => {
+            format!("CPU set {}", options.cpuset_cpus)
+        }
+        Controller::Devices => "device rules (CAP_MKNOD is dropped)".to_owned(),
+        _ => return None,
+    })
+}
+
+/// Writes the limits of one controller. For devices, see [`set_devices`].
 pub(super) fn set(
     dir: &Path,
     version: Version,
     controller: Controller,
-    limits: &Limits,
-) -> Result<(), (&'static str, io::Error)> {
-    let write = |file: &'static str, text: String| {
-        std::fs::write(dir.join(file), text).map_err(|error| (file, error))
-    };
-    match (controller, version) {
-        (Controller::Memory, Version::One) => {
-            let Some(bytes) = limits.memory else { return Ok(()) };
-            write("memory.limit_in_bytes", bytes.to_string())?;
-            // Memory plus the same amount of swap, as in Docker; missing in kernels without swap
-            // accounting.
-            let _ = write("memory.memsw.limit_in_bytes", bytes.saturating_mul(2).to_string());
-            Ok(())
-        }
-        (Controller::Memory, Version::Two) => {
-            let Some(bytes) = limits.memory else { return Ok(()) };
-            write("memory.max", bytes.to_string())?;
-            // As above: missing in kernels without swap accounting.
-            let _ = write("memory.swap.max", bytes.to_string());
-            Ok(())
-        }
-        (Controller::Cpu, version) => {
-            let Some(millis) = limits.cpu_millis else { return Ok(()) };
-            let quota = (u64::from(millis) * CPU_PERIOD_US / 1000).max(1000);
-            match version {
-                Version::One => {
-                    write("cpu.cfs_period_us", CPU_PERIOD_US.to_string())?;
-                    write("cpu.cfs_quota_us", quota.to_string())
-                }
-                Version::Two => write("cpu.max", format!("{quota} {CPU_PERIOD_US}")),
-            }
-        }
-        (Controller::Pids, _) => limits.pids.map_or(Ok(()), |n| write("pids.max", n.to_string())),
-        // See `set_devices`.
-        (Controller::Devices, _) => Ok(()),
+    spec: &ContainerSpec,
+) -> Result<(), Failed> {
+    match controller {
+        Controller::Memory => set_memory(dir, version, spec),
+        Controller::Cpu => set_cpu(dir, version, spec),
+        Controller::Pids if spec.limits.pids == 0 => write(dir, "pids.max", "max"),
+        Controller::Pids => write(dir, "pids.max", spec.limits.pids),
+        Controller::Cpuset => write(dir, "cpuset.cpus", &spec.cgroup.cpuset_cpus),
+        _ => Ok(()),
     }
+}
+
+fn set_memory(dir: &Path, version: Version, spec: &ContainerSpec) -> Result<(), Failed> {
+    let (memory, reservation) = (spec.limits.memory, spec.cgroup.memory_reservation);
+    let (low, max, swap, unlimited) = match version {
+        Version::One => (
+            "memory.soft_limit_in_bytes",
+            "memory.limit_in_bytes",
+            "memory.memsw.limit_in_bytes",
+            "-1",
+        ),
+        Version::Two => ("memory.low", "memory.max", "memory.swap.max", "max"),
+    };
+    if reservation > 0 {
+        write(dir, low, reservation)?;
+    }
+    if memory == 0 {
+        return Ok(());
+    }
+    // By default as much swap as memory, as in Docker.
+    let sum = u64::try_from(spec.cgroup.memory_swap)
+        .map(|sum| if sum == 0 { memory.saturating_mul(2) } else { sum });
+    let value = match (sum, version) {
+        (Err(_), _) => unlimited.to_owned(),
+        (Ok(sum), Version::One) => sum.to_string(),
+        (Ok(sum), Version::Two) => sum.saturating_sub(memory).to_string(),
+    };
+    // In version 1 the sum may never be below the memory limit, so it comes first when both rise and
+    // last when both fall. Kernels without swap accounting lack the file.
+    let _ = write(dir, swap, &value);
+    write(dir, max, memory)?;
+    write(dir, swap, &value)
+        .or_else(|failed| if spec.cgroup.memory_swap > 0 { Err(failed) } else { Ok(()) })
+}
+
+fn set_cpu(dir: &Path, version: Version, spec: &ContainerSpec) -> Result<(), Failed> {
+    let options = &spec.cgroup;
+    let period = if options.cpu_period == 0 { CPU_PERIOD_US } else { options.cpu_period };
+    let quota = match spec.limits.nano_cpus {
+        0 => options.cpu_quota,
+        nanos => (nanos / (1_000_000_000 / CPU_PERIOD_US)).max(1000),
+    };
+    match (options.cpu_shares, version) {
+        (0, _) => {}
+        (shares, Version::One) => write(dir, "cpu.shares", shares)?,
+        // In proportion to the defaults of both versions.
+        (shares, Version::Two) => write(dir, "cpu.weight", (shares * 100 / 1024).clamp(1, 10_000))?,
+    }
+    match (quota, version) {
+        (0, Version::One) => write(dir, "cpu.cfs_quota_us", -1),
+        (_, Version::One) => {
+            write(dir, "cpu.cfs_period_us", period)?;
+            write(dir, "cpu.cfs_quota_us", quota)
+        }
+        (0, Version::Two) => write(dir, "cpu.max", "max"),
+        (_, Version::Two) => write(dir, "cpu.max", format!("{quota} {period}")),
+    }
+}
+
+fn write(dir: &Path, file: &'static str, value: impl ToString) -> Result<(), Failed> {
+    std::fs::write(dir.join(file), value.to_string()).map_err(|error| (file, error))
 }
 
 /// Denies access to all devices but Docker's list and those of `rules`.
@@ -72,15 +131,32 @@ pub(super) fn set_devices(
     dir: &Path,
     version: Version,
     rules: &[DeviceRule],
-) -> Result<(), (&'static str, io::Error)> {
+) -> Result<(), Failed> {
     match version {
         Version::One => {
-            let write = |file: &'static str, text: &str| {
-                std::fs::write(dir.join(file), text).map_err(|error| (file, error))
-            };
-            write("devices.deny", "a")?;
-            devices::lines(rules).try_for_each(|line| write("devices.allow", &line))
+            write(dir, "devices.deny", "a")?;
+            devices::lines(rules).try_for_each(|line| write(dir, "devices.allow", line))
         }
         Version::Two => devices::attach(dir, rules).map_err(|error| ("BPF device program", error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_of_version_2() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut spec = ContainerSpec::new("web", &[]);
+        (spec.limits.memory, spec.cgroup.memory_swap, spec.cgroup.memory_reservation) =
+            (30, 40, 20);
+        (spec.cgroup.cpu_shares, spec.cgroup.cpu_quota) = (512, 25_000);
+        for controller in [Controller::Memory, Controller::Cpu] {
+            set(dir.path(), Version::Two, controller, &spec).unwrap();
+        }
+        let read = |file| std::fs::read_to_string(dir.path().join(file)).unwrap();
+        let files = ["memory.max", "memory.swap.max", "memory.low", "cpu.weight", "cpu.max"];
+        assert_eq!(files.map(read), ["30", "10", "20", "50", "25000 100000"]);
     }
 }

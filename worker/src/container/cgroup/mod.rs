@@ -1,4 +1,4 @@
-//! Cgroups of a container: memory, cpu, pids and devices, on version 1, version 2 or both (hybrid).
+//! Cgroups of a container, on version 1, version 2 or both (hybrid).
 //! `parents.rs` decides where they are. A limit that cannot be set is not an error: the container
 //! runs without it, and `Applied` reports it.
 
@@ -8,15 +8,18 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use weft_model::spec::ContainerSpec;
 
+use super::Error;
 use super::capabilities::DeviceGuard;
-use super::{Error, Limits};
 
+mod cpuset;
 mod devices;
 mod limits;
 mod mounted;
 mod parents;
 
+pub(crate) use cpuset::check_cpus;
 pub(crate) use devices::DeviceRule;
 pub(crate) use parents::Parents;
 
@@ -30,10 +33,34 @@ pub enum Controller {
     Cpu,
     Pids,
     Devices,
+    Cpuset,
+    Freezer,
+    Cpuacct,
+    Blkio,
 }
 
 impl Controller {
-    const ALL: [Self; 4] = [Self::Memory, Self::Cpu, Self::Pids, Self::Devices];
+    const ALL: [Self; 8] = [
+        Self::Memory,
+        Self::Cpu,
+        Self::Pids,
+        Self::Devices,
+        Self::Cpuset,
+        Self::Freezer,
+        Self::Cpuacct,
+        Self::Blkio,
+    ];
+    /// Controllers whose settings can change while a container runs.
+    const LIMITING: [Self; 4] = [Self::Memory, Self::Cpu, Self::Pids, Self::Cpuset];
+
+    /// Returns the name in version 2; `None` for what every cgroup has there.
+    fn unified_name(self) -> Option<&'static str> {
+        match self {
+            Self::Devices | Self::Freezer | Self::Cpuacct => None,
+            Self::Blkio => Some("io"),
+            _ => Some(self.name()),
+        }
+    }
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -41,6 +68,10 @@ impl Controller {
             Self::Cpu => "cpu",
             Self::Pids => "pids",
             Self::Devices => "devices",
+            Self::Cpuset => "cpuset",
+            Self::Freezer => "freezer",
+            Self::Cpuacct => "cpuacct",
+            Self::Blkio => "blkio",
         }
     }
 }
@@ -74,17 +105,20 @@ impl Applied {
     pub(crate) fn guard(&self) -> DeviceGuard {
         if self.devices { DeviceGuard::Cgroup } else { DeviceGuard::None }
     }
-}
 
-impl Applied {
-    pub(super) fn report_missing(&mut self, controller: Controller, limits: &Limits, reason: &str) {
-        let wanted = match controller {
-            Controller::Memory => limits.memory.map(|v| format!("memory limit of {v} B")),
-            Controller::Cpu => limits.cpu_millis.map(|v| format!("CPU limit of {v} millicores")),
-            Controller::Pids => limits.pids.map(|v| format!("limit of {v} processes")),
-            Controller::Devices => Some("device rules (CAP_MKNOD is dropped)".to_owned()),
-        };
-        if let Some(what) = wanted {
+    /// Returns the container's cgroup for a controller.
+    fn dir(&self, controller: Controller) -> Option<(&Path, limits::Version)> {
+        let own = self.v1.get(&controller).map(|dir| (dir.as_path(), limits::Version::One));
+        own.or_else(|| Some((self.v2.as_deref()?, limits::Version::Two)))
+    }
+
+    pub(super) fn report_missing(
+        &mut self,
+        controller: Controller,
+        spec: &ContainerSpec,
+        reason: &str,
+    ) {
+        if let Some(what) = limits::wanted(controller, spec) {
             self.missing.push(format!("{what} not applied: {reason}"));
         }
     }

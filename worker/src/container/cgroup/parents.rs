@@ -14,11 +14,12 @@ use std::time::{Duration, Instant};
 
 use nix::unistd::{AccessFlags, access};
 use sha2::{Digest as _, Sha256};
+use weft_model::spec::ContainerSpec;
 
-use super::super::{ContainerId, Limits};
-use super::limits::{Version, set, set_devices};
+use super::super::ContainerId;
+use super::limits::{Version, set, set_devices, wanted};
 use super::mounted::{DAEMON_LEAF, Dirs, Mounted};
-use super::{Applied, Controller, Devices, REMOVE_DEADLINE, REMOVE_POLL};
+use super::{Applied, Controller, Devices, REMOVE_DEADLINE, REMOVE_POLL, cpuset};
 
 /// Cgroup at the top. A daemon with another run directory appends a hash of it.
 const NAME: &str = "weft";
@@ -69,7 +70,12 @@ impl Parents {
     }
 
     /// Creates the container's cgroups and sets its limits.
-    pub(crate) fn create(&self, id: &ContainerId, limits: &Limits, devices: &Devices) -> Applied {
+    pub(crate) fn create(
+        &self,
+        id: &ContainerId,
+        spec: &ContainerSpec,
+        devices: &Devices,
+    ) -> Applied {
         let dirs = self.dirs.below(&group(id));
         let mut applied = Applied::default();
         if let Some(dir) = dirs.systemd.filter(|dir| make(dir).is_ok()) {
@@ -81,6 +87,10 @@ impl Parents {
             applied.dirs.push(dir.clone());
         }
         for controller in Controller::ALL {
+            let is_wanted = wanted(controller, spec).is_some();
+            if controller == Controller::Cpuset && !is_wanted {
+                continue;
+            }
             let made = match (dirs.v1.get(&controller), &unified) {
                 (Some(dir), _) => make(dir).map(|()| (dir, Version::One)),
                 (None, Some(Ok(dir))) => self.enable(controller).map(|()| (dir, Version::Two)),
@@ -90,7 +100,7 @@ impl Parents {
             let (dir, version) = match made {
                 Ok(made) => made,
                 Err(error) => {
-                    applied.report_missing(controller, limits, &error.to_string());
+                    applied.report_missing(controller, spec, &error.to_string());
                     continue;
                 }
             };
@@ -100,10 +110,11 @@ impl Parents {
                 }
                 // The cgroup inherits the device access of its parent.
                 (Controller::Devices, Devices::All) => Ok(()),
-                _ => set(dir, version, controller, limits),
+                _ if is_wanted => set(dir, version, controller, spec),
+                _ => Ok(()),
             };
             if let Err((file, error)) = done {
-                applied.report_missing(controller, limits, &format!("{file}: {error}"));
+                applied.report_missing(controller, spec, &format!("{file}: {error}"));
             }
             if controller == Controller::Memory {
                 applied.oom_file = Some(dir.join(version.oom_file()));
@@ -126,22 +137,32 @@ impl Parents {
 
     /// Sets the limits of a running container again. They are lost if the controllers of its cgroup
     /// were disabled meanwhile.
-    pub(crate) fn restore_limits(&self, applied: &Applied, limits: &Limits) -> Vec<String> {
+    pub(crate) fn restore_limits(&self, applied: &Applied, spec: &ContainerSpec) -> Vec<String> {
+        self.change_limits(applied, spec, spec)
+    }
+
+    /// Replaces the limits of a running container. Returns those that could not be set.
+    pub(crate) fn change_limits(
+        &self,
+        applied: &Applied,
+        old: &ContainerSpec,
+        new: &ContainerSpec,
+    ) -> Vec<String> {
         let mut failed = Applied::default();
-        for controller in [Controller::Memory, Controller::Cpu, Controller::Pids] {
-            let (dir, version) = match (applied.v1.get(&controller), &applied.v2) {
-                (Some(dir), _) => (dir, Version::One),
-                (None, Some(dir)) => {
-                    if dir.parent() == self.dirs.v2.as_deref() {
-                        // If this fails, so does the next step.
-                        let _ = self.enable(controller);
-                    }
-                    (dir, Version::Two)
-                }
-                (None, None) => continue,
+        for controller in Controller::LIMITING {
+            if wanted(controller, old).or(wanted(controller, new)).is_none() {
+                continue;
+            }
+            let Some((dir, version)) = applied.dir(controller) else {
+                failed.report_missing(controller, new, &missing().to_string());
+                continue;
             };
-            if let Err((file, error)) = set(dir, version, controller, limits) {
-                failed.report_missing(controller, limits, &format!("{file}: {error}"));
+            if dir.parent() == self.dirs.v2.as_deref() {
+                // If this fails, so does the next step.
+                let _ = self.enable(controller);
+            }
+            if let Err((file, error)) = set(dir, version, controller, new) {
+                failed.report_missing(controller, new, &format!("{file}: {error}"));
             }
         }
         failed.missing
@@ -161,14 +182,14 @@ impl Parents {
     pub(crate) fn take_over(
         &self,
         id: &ContainerId,
-        limits: &Limits,
+        spec: &ContainerSpec,
         devices: &Devices,
         old: &Applied,
     ) -> io::Result<Applied> {
         if old.dirs.iter().any(|dir| has_children(dir)) {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());
         }
-        let new = self.create(id, limits, devices);
+        let new = self.create(id, spec, devices);
         move_all(&old.dirs, &new.dirs)?;
         old.dirs.iter().try_for_each(fs::remove_dir)?;
         Ok(new)
@@ -177,10 +198,7 @@ impl Parents {
     /// Enables a controller for the cgroups of version 2 in `self.dirs`.
     fn enable(&self, controller: Controller) -> io::Result<()> {
         let Some(parent) = &self.dirs.v2 else { return Err(missing()) };
-        if controller == Controller::Devices {
-            // Each cgroup has its own program, and nothing needs to be enabled.
-            return Ok(());
-        }
+        let Some(controller) = controller.unified_name() else { return Ok(()) };
         if self.service.is_some() {
             let top = self.top.v2.as_deref().ok_or_else(missing)?;
             enable(top, controller)?;
@@ -282,7 +300,7 @@ fn missing() -> io::Error {
 fn make(dir: &Path) -> io::Result<()> {
     let mut made = Ok(());
     for _ in 0..TRIES {
-        made = fs::create_dir_all(dir);
+        made = fs::create_dir_all(dir).and_then(|()| cpuset::inherit(dir));
         if !made.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
             break;
         }
@@ -291,10 +309,10 @@ fn make(dir: &Path) -> io::Result<()> {
 }
 
 /// Enables a controller for the children of a cgroup of version 2.
-fn enable(parent: &Path, controller: Controller) -> io::Result<()> {
+fn enable(parent: &Path, controller: &str) -> io::Result<()> {
     let has = |file: &str| -> io::Result<bool> {
         let text = fs::read_to_string(parent.join(file))?;
-        Ok(text.split_whitespace().any(|name| name == controller.name()))
+        Ok(text.split_whitespace().any(|name| name == controller))
     };
     if has("cgroup.subtree_control")? {
         return Ok(());
@@ -302,7 +320,7 @@ fn enable(parent: &Path, controller: Controller) -> io::Result<()> {
     if !has("cgroup.controllers")? {
         return Err(missing());
     }
-    fs::write(parent.join("cgroup.subtree_control"), format!("+{}", controller.name()))
+    fs::write(parent.join("cgroup.subtree_control"), format!("+{controller}"))
 }
 
 /// Returns the processes in a cgroup.
@@ -381,7 +399,8 @@ mod tests {
 
     #[test]
     fn limit_without_a_controller_is_reported_missing() {
-        let limits = Limits { memory: Some(1 << 30), ..Limits::default() };
+        let mut limits = limited();
+        limits.limits.memory = 1 << 30;
         let id = ContainerId::new("c1").expect("id");
         let applied = Parents::default().create(&id, &limits, &Devices::Only(Vec::new()));
         assert!(applied.dirs.is_empty() && !applied.devices);
@@ -444,7 +463,11 @@ mod tests {
         }
     }
 
-    const LIMITS: Limits = Limits { memory: Some(64 << 20), cpu_millis: None, pids: Some(50) };
+    fn limited() -> ContainerSpec {
+        let mut spec = ContainerSpec::new("web", &[]);
+        (spec.limits.memory, spec.limits.pids) = (64 << 20, 50);
+        spec
+    }
 
     fn pids_limit(applied: &Applied) -> PathBuf {
         let dir = applied.v1.get(&Controller::Pids).or(applied.v2.as_ref());
@@ -456,11 +479,11 @@ mod tests {
         let scratch = Scratch::new("restore");
         let parents = scratch.parents(true);
         let id = ContainerId::new("c1").expect("id");
-        let applied = parents.create(&id, &LIMITS, &Devices::Only(Vec::new()));
+        let applied = parents.create(&id, &limited(), &Devices::Only(Vec::new()));
         let file = pids_limit(&applied);
         assert_eq!(fs::read_to_string(&file).expect("a limit"), "50\n", "{applied:?}");
         fs::write(&file, "max").expect("writable");
-        assert_eq!(parents.restore_limits(&applied, &LIMITS), Vec::<String>::new());
+        assert_eq!(parents.restore_limits(&applied, &limited()), Vec::<String>::new());
         assert_eq!(fs::read_to_string(&file).expect("a limit"), "50\n");
     }
 
@@ -469,14 +492,14 @@ mod tests {
         let scratch = Scratch::new("move");
         let id = ContainerId::new("c1").expect("id");
         let (main, shim) = (Sleeper::new(), Sleeper::new());
-        let old = scratch.parents(false).create(&id, &LIMITS, &Devices::Only(Vec::new()));
+        let old = scratch.parents(false).create(&id, &limited(), &Devices::Only(Vec::new()));
         for dir in &old.dirs {
             fs::write(dir.join("cgroup.procs"), main.pid().to_string()).expect("it joins");
         }
         let parents = scratch.parents(true);
         assert!(parents.are_misplaced(&old));
         let new =
-            parents.take_over(&id, &LIMITS, &Devices::Only(Vec::new()), &old).expect("it moves");
+            parents.take_over(&id, &limited(), &Devices::Only(Vec::new()), &old).expect("it moves");
         assert!(old.dirs.iter().all(|dir| !dir.exists()));
         assert!(new.dirs.iter().all(|dir| processes(dir) == [main.pid()]), "{new:?}");
         assert_eq!(fs::read_to_string(pids_limit(&new)).expect("a limit"), "50\n");

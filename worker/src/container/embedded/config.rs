@@ -3,6 +3,8 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use crate::container::Defaults;
+
 /// Directories of the runtime, and the program that creates its containers.
 #[derive(Clone, Debug)]
 pub struct EmbeddedConfig {
@@ -16,6 +18,7 @@ pub struct EmbeddedConfig {
     /// Program that calls `helper::main`, and the arguments before the helper's own.
     pub helper: PathBuf,
     pub helper_args: Vec<OsString>,
+    pub defaults: Defaults,
 }
 
 impl EmbeddedConfig {
@@ -27,6 +30,7 @@ impl EmbeddedConfig {
             hidden: Vec::new(),
             helper: "/proc/self/exe".into(),
             helper_args: Vec::new(),
+            defaults: Defaults::default(),
         }
     }
 }

@@ -15,8 +15,11 @@ use crate::container::{EXIT_NOT_STARTED, seccomp};
 pub(super) fn confine(confinement: &Confinement, identity: &Identity) -> Result<(), Refused> {
     if confinement.filtered {
         // First, since it needs CAP_SYS_ADMIN unless `no_new_privs` is set.
-        seccomp::install(&seccomp::compile(&confinement.capabilities))
-            .map_err(|e| failed(format!("system call filter: {e}")))?;
+        let program = match confinement.profile.as_str() {
+            "" => seccomp::compile(&confinement.capabilities),
+            text => seccomp::custom::compile(text, &confinement.capabilities).map_err(failed)?,
+        };
+        seccomp::install(&program).map_err(|e| failed(format!("system call filter: {e}")))?;
     }
     let capabilities = &confinement.capabilities;
     drop_bounding(capabilities).map_err(|e| failed(format!("capabilities: {e}")))?;

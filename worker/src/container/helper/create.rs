@@ -35,7 +35,8 @@ use crate::container::kept::Kept;
 use crate::container::layout::Layout;
 use crate::container::user::{self, Identity};
 use crate::container::{
-    ContainerConfig, EXIT_NOT_STARTED, Error, cgroup, mounts, rootfs, secrets, wire,
+    ContainerConfig, EXIT_NOT_STARTED, Error, Mount, cgroup, mounts, namespaces, rootfs, secrets,
+    spec::is_slave, wire,
 };
 
 const REPORT_FD: i32 = 3;
@@ -62,17 +63,18 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
             reason: "the container's configuration is missing".into(),
         })?;
     cgroup::join(&applied.dirs).map_err(refused)?;
-    private_mounts().map_err(refused)?;
+    private_mounts(&config.spec.mounts).map_err(refused)?;
+    namespaces::share_shm(&config.spec, layout).map_err(refused)?;
     // A device cgroup restricts device files; without one, the mount must disable them.
-    let guarded = config.privileged || applied.guard() == DeviceGuard::Cgroup;
+    let guarded = config.spec.privileged || applied.guard() == DeviceGuard::Cgroup;
     let flags = if guarded { MsFlags::empty() } else { MsFlags::MS_NODEV };
     rootfs::mount_overlay(&image, layer, layout, flags).map_err(refused)?;
-    volumes::provide(&config.mounts, layout, network).map_err(refused)?;
-    let identity = user::find_in(&layout.root(), &config.user, &config.groups)
+    volumes::provide(&config.spec.mounts, layout, network).map_err(refused)?;
+    let identity = user::find_in(&layout.root(), &config.spec.user, &config.groups())
         .map_err(|e| Refused { code: NOT_EXECUTABLE, reason: e.to_string() })?;
     chown_stdio(&identity);
-    secrets::provide(&config.secrets, layout).map_err(refused)?;
-    rootfs::make_dirs_inside(&layout.root(), &config.cwd).map_err(refused)?;
+    secrets::provide(&config.spec.secrets, layout).map_err(refused)?;
+    rootfs::make_dirs_inside(&layout.root(), config.cwd()).map_err(refused)?;
     set_network(&config).map_err(refused)?;
     bind_cgroups(layout, &applied).map_err(refused)?;
     mounts::make_early(layout).map_err(refused)?;
@@ -81,17 +83,27 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
 }
 
 /// Enters a new mount namespace whose mounts do not propagate to the host.
-fn private_mounts() -> Result<(), Error> {
+pub(super) fn private_mounts(wanted: &[Mount]) -> Result<(), Error> {
     unshare(CloneFlags::CLONE_NEWNS)
         .map_err(|e| Error::Os { what: "unshare", source: e.into() })?;
-    let flags = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
+    let receives = wanted.iter().any(is_slave);
+    let flags = MsFlags::MS_REC | if receives { MsFlags::MS_SLAVE } else { MsFlags::MS_PRIVATE };
     mount(None::<&str>, "/", None::<&str>, flags, None::<&str>)
         .map_err(|e| Error::Os { what: "make mounts private", source: e.into() })
 }
 
+/// Returns the mounts that must be made private again because another one is a slave: the library
+/// ignores the propagation of single mounts.
+fn private_targets(all: &[Mount]) -> Vec<String> {
+    let slaves: Vec<_> = all.iter().filter(|one| is_slave(one)).map(Mount::target).collect();
+    let has_slave = |target: &str| slaves.iter().any(|slave| Path::new(slave).starts_with(target));
+    let targets = all.iter().map(Mount::target);
+    targets.filter(|target| !slaves.is_empty() && !has_slave(target)).map(str::to_owned).collect()
+}
+
 /// Sets the kernel settings of the network namespace, which is already the container's.
 fn set_network(config: &ContainerConfig) -> Result<(), Error> {
-    for (name, value) in config.sysctls.iter().filter(|(name, _)| name.starts_with("net.")) {
+    for (name, value) in config.spec.sysctls.iter().filter(|(name, _)| name.starts_with("net.")) {
         let path = Path::new("/proc/sys").join(name.replace('.', "/"));
         std::fs::write(&path, value).map_err(Error::io("cannot set", path))?;
     }
@@ -131,11 +143,11 @@ fn build(
 ) -> Result<i32, Refused> {
     let confinement = Confinement::of(config, applied.guard()).map_err(refused)?;
     let mut env = config.effective_env();
-    if !config.env.iter().any(|entry| entry.starts_with("HOME=")) {
+    if !config.spec.env.iter().any(|entry| entry.starts_with("HOME=")) {
         env = merge_env(&env, &[format!("HOME={}", identity.home)]);
     }
-    let mut command = Command::new(&config.args, &env)?;
-    if config.init {
+    let mut command = Command::new(&config.spec.command(), &env)?;
+    if config.spec.init {
         command = command.under(SHIM_FD);
     }
     let library = |error: libcontainer::error::LibcontainerError| Refused {
@@ -145,10 +157,11 @@ fn build(
     let container = ContainerBuilder::new(config.id.to_string(), SyscallType::default())
         .with_executor(Exec {
             command,
-            cwd: config.cwd.clone(),
+            cwd: config.cwd().to_owned(),
+            private: private_targets(&config.spec.mounts),
             confinement,
             identity,
-            terminal: config.tty,
+            terminal: config.spec.tty,
         })
         .with_root_path(layout.library())
         .and_then(ContainerBuilder::validate_id)
@@ -172,6 +185,7 @@ struct Exec {
     confinement: Confinement,
     identity: Identity,
     terminal: bool,
+    private: Vec<String>,
 }
 
 impl Executor for Exec {
@@ -212,6 +226,12 @@ impl Exec {
 
     fn become_command(&self) -> Result<Infallible, Refused> {
         die_with_parent();
+        for target in &self.private {
+            let flags = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
+            mount(None::<&str>, target.as_str(), None::<&str>, flags, None::<&str>).map_err(
+                |e| refused(Error::io("cannot set the propagation of", target)(e.into())),
+            )?;
+        }
         confine(&self.confinement, &self.identity)?;
         if self.terminal {
             take_terminal()?;

@@ -1,6 +1,7 @@
-//! Files of release 0.1.0, which had one directory as the image, and mounts in other types.
+//! Files of release 0.1.0, which had one directory as the image, and options in types of its own.
 
 use serde_json::{Value, json};
+use weft_model::spec::ContainerSpec;
 
 use super::Kept;
 
@@ -19,7 +20,28 @@ pub(super) fn parse(mut value: Value) -> Option<Kept> {
             config.insert("mounts".to_owned(), mounts.collect());
         }
     }
+    let config = value.get_mut("config").filter(|config| config.is_object())?;
+    if config.get("spec").is_none() {
+        config["spec"] = spec(config)?;
+    }
     serde_json::from_value(value).ok()
+}
+
+fn spec(old: &Value) -> Option<Value> {
+    let image = format!("rootfs:{}", old["image"]["Rootfs"].as_str().unwrap_or_default());
+    let mut spec = serde_json::to_value(ContainerSpec::new(&image, &[])).ok()?;
+    // The other fields that both have mean the same.
+    for (name, value) in old.as_object()? {
+        if !matches!(name.as_str(), "image" | "hosts") {
+            spec[name] = value.clone();
+        }
+    }
+    let limit = |name: &str| old["limits"][name].as_u64().unwrap_or(0);
+    let nano_cpus = limit("cpu_millis").saturating_mul(1_000_000);
+    spec["limits"] =
+        json!({ "memory": limit("memory"), "nano_cpus": nano_cpus, "pids": limit("pids") });
+    spec["workdir"] = old["cwd"].clone();
+    Some(spec)
 }
 
 fn bind(old: &Value) -> Value {
@@ -42,7 +64,7 @@ fn memory(old: &Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use weft_model::spec::{Access, Missing, Mount};
+    use weft_model::spec::{Access, Limits, Missing, Mount};
 
     use super::*;
     use crate::container::{ContainerConfig, ContainerId, Image, cgroup::Applied, rootfs::Layer};
@@ -59,17 +81,37 @@ mod tests {
             { "source": "/a", "target": "/b", "access": "ReadOnly", "missing": "MakeDirectory" },
         ]);
         old["config"]["tmpfs"] = json!([{ "target": "/t", "options": ["size=64", "mode=700"] }]);
-        for name in ["ulimits", "shm_size", "devices", "groups"] {
-            old["config"].as_object_mut().unwrap().remove(name);
-        }
+        old["config"].as_object_mut().unwrap().remove("spec");
+        old["config"]["cwd"] = json!("/w");
+        old["config"]["args"] = json!(["sh"]);
+        old["config"]["stop_signal"] = json!(3);
+        old["config"]["limits"] = json!({ "memory": null, "cpu_millis": 500, "pids": 7 });
         let read = parse(old).unwrap();
         assert_eq!(read.image, new.image);
         let (source, target) = ("/a".to_owned(), "/b".to_owned());
         let expected = [
-            Mount::Bind { source, target, access: Access::ReadOnly, missing: Missing::Make },
-            Mount::Tmpfs { target: "/t".into(), size: Some(64), mode: Some(0o700) },
+            Mount::Bind {
+                source,
+                target,
+                access: Access::ReadOnly,
+                missing: Missing::Make,
+                propagation: Default::default(),
+            },
+            Mount::Tmpfs {
+                target: "/t".into(),
+                size: Some(64),
+                mode: Some(0o700),
+                options: Vec::new(),
+            },
         ];
-        assert_eq!(read.config, ContainerConfig { mounts: expected.into(), ..new.config.clone() });
+        let spec = ContainerSpec {
+            mounts: expected.into(),
+            workdir: "/w".into(),
+            stop_signal: Some(3),
+            limits: Limits { memory: 0, nano_cpus: 500_000_000, pids: 7 },
+            ..ContainerSpec::new("rootfs:/srv", &["sh"])
+        };
+        assert_eq!(read.config, ContainerConfig { spec, ..new.config.clone() });
         assert_eq!(parse(serde_json::to_value(&new).unwrap()).unwrap().config, new.config);
     }
 }

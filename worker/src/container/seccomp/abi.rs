@@ -2,7 +2,6 @@
 
 use syscalls::{aarch64, arm, x86, x86_64};
 
-use super::profile::Profile;
 use super::program::{Action, Table};
 
 /// Upper bound of the numbers in all tables, except for arm's private calls.
@@ -73,18 +72,17 @@ pub(super) struct Abi {
 
 impl Abi {
     /// Returns the action for each system call number.
-    pub(super) fn table(&self, profile: &Profile) -> Table {
-        let unknown = Action::Errno(libc::ENOSYS);
-        let mut table: Table = vec![(0, unknown)];
+    pub(super) fn table(&self, action: impl Fn(&str) -> Action, unknown: &Action) -> Table {
+        let mut table: Table = vec![(0, unknown.clone())];
         let mut next = 0;
         for (number, name) in &self.calls {
             if *number != next {
-                add(&mut table, next, unknown);
+                add(&mut table, next, unknown.clone());
             }
-            add(&mut table, *number, profile.action(name));
+            add(&mut table, *number, action(name));
             next = number + 1;
         }
-        add(&mut table, next, unknown);
+        add(&mut table, next, unknown.clone());
         table
     }
 }

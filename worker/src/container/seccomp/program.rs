@@ -13,7 +13,7 @@ const ARCHITECTURE: u32 = 4;
 const FIRST_ARGUMENT: u32 = 16;
 
 /// Action for a system call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Allow,
     Errno(i32),
@@ -21,6 +21,18 @@ pub(super) enum Action {
     FirstIn(&'static [(u32, u32)]),
     /// Allow if the first argument has none of these bits; otherwise fail with EPERM.
     FirstWithout(u32),
+    /// The result of the first rule whose conditions all hold, or else the given result.
+    Rules(Vec<(Vec<Condition>, u32)>, u32),
+}
+
+/// A comparison of some bits of an argument with a value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Condition {
+    pub index: u32,
+    pub mask: u64,
+    pub value: u64,
+    /// Whether it holds if the argument is less, equal, and greater.
+    pub holds: [bool; 3],
 }
 
 /// Actions for all numbers: each applies from its number up to the next one. The first number is 0.
@@ -44,7 +56,7 @@ fn choose(table: &[(u32, Action)]) -> Program {
     let (low, high) = table.split_at(table.len() / 2);
     match (low, high) {
         (_, []) => vec![answer(errno(libc::EPERM))],
-        ([], [(_, action), ..]) => act(*action),
+        ([], [(_, action), ..]) => act(action),
         (_, [(middle, _), ..]) => {
             let low = choose(low);
             let mut program = vec![jump(BPF_JGE, *middle, 0, 1), skip(&low)];
@@ -55,8 +67,36 @@ fn choose(table: &[(u32, Action)]) -> Program {
     }
 }
 
-fn act(action: Action) -> Program {
-    match action {
+/// Puts a condition in front of a program, which is skipped unless the condition holds.
+fn guard(body: Program, condition: &Condition) -> Program {
+    let Condition { index, mask, value, holds } = *condition;
+    let at = FIRST_ARGUMENT + 8 * index;
+    let and = |bits| statement(libc::BPF_ALU | libc::BPF_AND | BPF_K, bits);
+    // Each outcome leads to the last instruction, or past it.
+    let [less, equal, greater] = holds.map(u8::from);
+    let (high, low) = ((value >> 32) as u32, value as u32);
+    let test = vec![
+        load(at + 4),
+        and((mask >> 32) as u32),
+        jump(libc::BPF_JGT, high, 5 + greater, 0),
+        jump(BPF_JEQ, high, 0, 4 + less),
+        load(at),
+        and(mask as u32),
+        jump(libc::BPF_JGT, low, 1 + greater, 0),
+        jump(BPF_JEQ, low, equal, less),
+        skip(&body),
+    ];
+    [test, body].concat()
+}
+
+fn act(action: &Action) -> Program {
+    match *action {
+        Action::Rules(ref rules, otherwise) => {
+            let rules = rules
+                .iter()
+                .flat_map(|(all, result)| all.iter().fold(vec![answer(*result)], guard));
+            rules.chain([answer(otherwise)]).collect()
+        }
         Action::Allow => vec![answer(libc::SECCOMP_RET_ALLOW)],
         Action::Errno(number) => vec![answer(errno(number))],
         Action::FirstWithout(bits) => vec![

@@ -1,0 +1,71 @@
+//! Process and IPC namespaces that a container shares.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ContainerSpec, Invalid};
+use crate::id::ContainerId;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Namespace {
+    #[default]
+    Own,
+    /// An IPC namespace of its own, without /dev/shm.
+    None,
+    Host,
+    Container(ContainerId),
+}
+
+impl Namespace {
+    /// Parses the value of `--pid` or `--ipc`, in which the node has replaced a name by the ID.
+    ///
+    /// # Errors
+    /// If the flag has no such mode.
+    pub fn parse(flag: &str, text: &str) -> Result<Self, Invalid> {
+        if let Some(id) = text.strip_prefix("container:") {
+            return id.parse().map(Self::Container).map_err(|_| not_for_services(flag, text));
+        }
+        match (flag, text.to_ascii_lowercase().as_str()) {
+            (_, "" | "private") | ("--ipc", "shareable") => Ok(Self::Own),
+            (_, "host") => Ok(Self::Host),
+            ("--ipc", "none") => Ok(Self::None),
+            ("--ipc", _) => Err(Invalid::new(
+                flag,
+                text,
+                "must be private, shareable, none, host or container:NAME",
+            )),
+            _ => Err(Invalid::new(flag, text, "must be host or container:NAME")),
+        }
+    }
+
+    pub fn is_shared(self) -> bool {
+        matches!(self, Self::Host | Self::Container(_))
+    }
+}
+
+impl fmt::Display for Namespace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Own => Ok(()),
+            Self::None => f.write_str("none"),
+            Self::Host => f.write_str("host"),
+            Self::Container(id) => write!(f, "container:{id}"),
+        }
+    }
+}
+
+impl ContainerSpec {
+    /// Rejects namespaces of other containers, which exist on one node only.
+    pub(super) fn check_for_any_node(&self) -> Result<(), Invalid> {
+        match (self.pid, self.ipc) {
+            (Namespace::Container(_), _) => Err(not_for_services("--pid", self.pid)),
+            (_, Namespace::Container(_)) => Err(not_for_services("--ipc", self.ipc)),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn not_for_services(flag: &str, value: impl ToString) -> Invalid {
+    Invalid::new(flag, value, "a service cannot share a namespace of a container")
+}

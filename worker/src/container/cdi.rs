@@ -1,0 +1,153 @@
+//! The Container Device Interface: files in which a vendor lists what a container needs for a device.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use saphyr::{LoadableYamlNode, Yaml};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use weft_model::spec::{Access, ContainerSpec, Invalid, Missing, Mount, Propagation, cdi_name};
+
+const ALL: &str = "all";
+const HINT: &str = "for NVIDIA GPUs: nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml";
+
+/// Additions to a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Edits {
+    pub(super) env: Vec<String>,
+    /// `HOST:CONTAINER:rwm`
+    pub(super) devices: Vec<String>,
+    pub(super) mounts: Vec<Mount>,
+    pub(super) groups: Vec<String>,
+    /// Hooks of the bundle, by stage.
+    hooks: BTreeMap<String, Vec<Value>>,
+}
+
+/// Devices by kind and name, each with the edits of its file and its own.
+type Known = BTreeMap<(String, String), [Value; 2]>;
+
+/// Looks up the GPUs and CDI devices of a spec.
+pub(super) fn edits(spec: &ContainerSpec, dirs: &[PathBuf]) -> Result<Edits, Invalid> {
+    let mut wanted: BTreeSet<_> = spec.devices.iter().filter_map(|text| cdi_name(text)).collect();
+    let mut edits = Edits::default();
+    if wanted.is_empty() && spec.gpus.is_empty() {
+        return Ok(edits);
+    }
+    let (known, problems) = load(dirs);
+    let unknown = |flag: &str, name: &str| {
+        Invalid::new(flag, name, format!("no CDI file in {dirs:?} has such a device{problems}"))
+    };
+    for name in &spec.gpus {
+        let found = gpus(&known, name);
+        if found.is_empty() {
+            return Err(unknown("--gpus", name).hint(HINT));
+        }
+        wanted.extend(found);
+    }
+    let mut applied = Vec::new();
+    for (kind, name) in wanted {
+        let found = known.get(&(kind.to_owned(), name.to_owned()));
+        for part in found.ok_or_else(|| unknown("--device", &format!("{kind}={name}")))? {
+            if !applied.contains(&part) {
+                applied.push(part);
+                edits.add(part);
+            }
+        }
+    }
+    Ok(edits)
+}
+
+fn gpus<'a>(known: &'a Known, wanted: &str) -> Vec<(&'a str, &'a str)> {
+    let all = known
+        .keys()
+        .map(|(kind, name)| (kind.as_str(), name.as_str()))
+        .filter(|(kind, _)| kind.ends_with("/gpu"));
+    let named: Vec<_> = all.clone().filter(|(_, name)| *name == wanted).collect();
+    // Not every vendor lists a device that stands for all.
+    if named.is_empty() && wanted == ALL { all.collect() } else { named }
+}
+
+/// Also returns the errors of unreadable files, which must not disable the devices of others.
+fn load(dirs: &[PathBuf]) -> (Known, String) {
+    let (mut known, mut problems) = (Known::new(), String::new());
+    for path in dirs.iter().flat_map(|dir| files(dir)) {
+        match read(&path) {
+            Ok(file) => {
+                for device in list(&file["devices"]) {
+                    let edits = [&file, device].map(|part| part["containerEdits"].clone());
+                    known.insert((text(&file["kind"]), text(&device["name"])), edits);
+                }
+            }
+            Err(error) => problems += &format!("; cannot read {path:?}: {error}"),
+        }
+    }
+    (known, problems)
+}
+
+fn files(dir: &Path) -> BTreeSet<PathBuf> {
+    let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    paths
+        .filter(|path| path.extension().is_some_and(|end| end == "json" || end == "yaml"))
+        .collect()
+}
+
+fn read(path: &Path) -> Result<Value, Box<dyn std::error::Error>> {
+    let text = fs::read_to_string(path)?;
+    let text = text.trim_start_matches('\u{feff}');
+    if path.extension().is_some_and(|end| end == "json") {
+        return Ok(serde_json::from_str(text)?);
+    }
+    Ok(Yaml::load_from_str(text)?.first().map(to_json).unwrap_or_default())
+}
+
+fn to_json(yaml: &Yaml<'_>) -> Value {
+    match yaml {
+        Yaml::Sequence(all) => all.iter().map(to_json).collect(),
+        Yaml::Mapping(all) => {
+            all.iter().map(|(key, value)| (text(&to_json(key)), to_json(value))).collect()
+        }
+        scalar => scalar.as_str().map_or_else(|| scalar.as_integer().into(), Value::from),
+    }
+}
+
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+impl Edits {
+    fn add(&mut self, edits: &Value) {
+        self.env.extend(list(&edits["env"]).map(text));
+        self.groups.extend(list(&edits["additionalGids"]).filter(|gid| **gid != 0).map(text));
+        self.devices.extend(list(&edits["deviceNodes"]).map(|node| {
+            let path = text(&node["path"]);
+            let host = node["hostPath"].as_str().unwrap_or(&path);
+            format!("{host}:{path}:{}", node["permissions"].as_str().unwrap_or("rwm"))
+        }));
+        self.mounts.extend(list(&edits["mounts"]).map(|mount| {
+            let read_only = list(&mount["options"]).any(|option| option == "ro");
+            Mount::Bind {
+                source: text(&mount["hostPath"]),
+                target: text(&mount["containerPath"]),
+                access: if read_only { Access::ReadOnly } else { Access::ReadWrite },
+                missing: Missing::Refuse,
+                propagation: Propagation::Private,
+            }
+        }));
+        for hook in list(&edits["hooks"]) {
+            self.hooks.entry(text(&hook["hookName"])).or_default().push(hook.clone());
+        }
+    }
+
+    /// Appends the hooks to those of a bundle.
+    pub(super) fn add_hooks(&self, bundle: &mut Value) {
+        for (stage, hooks) in &self.hooks {
+            let all = &mut bundle["hooks"][stage];
+            *all = list(all).chain(hooks).cloned().collect();
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! What a new container shares with existing ones: namespaces and volumes.
+
+use weft_model::{
+    Rejected, State,
+    spec::{Invalid, Mount},
+};
+use weft_proto::{convert::container::mount, v1};
+
+/// Replaces names of containers by IDs, and adds the mounts of `volumes_from`.
+pub(super) fn resolve(wire: &mut v1::RunSpec, state: &State) -> Result<(), Rejected> {
+    let Some(spec) = &mut wire.container else { return Ok(()) };
+    for mode in [&mut spec.pid_mode, &mut spec.ipc_mode] {
+        if let Some(name) = mode.strip_prefix("container:") {
+            *mode = format!("container:{}", state.container_named(name)?.id);
+        }
+    }
+    // On the same path, the container's own mount wins, and then the last one given.
+    for text in wire.volumes_from.iter().rev() {
+        for shared in mounts_of(text, state)? {
+            let target = std::path::Path::new(&shared.target);
+            if !spec.mounts.iter().any(|own| std::path::Path::new(&own.target) == target) {
+                spec.mounts.push(shared);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn mounts_of(text: &str, state: &State) -> Result<Vec<v1::Mount>, Rejected> {
+    let (name, read_only) = match text.split_once(':') {
+        None => (text, false),
+        Some((name, "rw")) => (name, false),
+        Some((name, "ro")) => (name, true),
+        Some(_) => {
+            return Err(Invalid::new("--volumes-from", text, "must be CONTAINER[:ro|rw]").into());
+        }
+    };
+    let all = state.container_named(name)?.spec.container.mounts.iter();
+    let shared = all.filter(|one| !matches!(one, Mount::Tmpfs { .. })).map(mount);
+    Ok(shared.map(|one| v1::Mount { read_only: one.read_only || read_only, ..one }).collect())
+}
