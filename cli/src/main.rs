@@ -40,7 +40,7 @@ fn main() -> ExitCode {
     finish(execute(cli, typed(&argv)))
 }
 
-fn execute(cli: Cli, typed: Option<String>) -> Result<(), CliError> {
+fn execute(mut cli: Cli, typed: Option<String>) -> Result<(), CliError> {
     let runtime = |threads: Option<usize>| {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         if let Some(threads) = threads {
@@ -86,6 +86,13 @@ fn execute(cli: Cli, typed: Option<String>) -> Result<(), CliError> {
         if let Command::Logout(args) = &command {
             return commands::login::logout(args, &mut context);
         }
+        if let Command::System(SystemCommand::DialStdio) = command {
+            return weft_client::ssh::dial_stdio(&cli.connection.host);
+        }
+        if let Command::Context(command) = command {
+            return commands::contexts::run(command, cli.context, &mut context).await;
+        }
+        commands::contexts::apply(cli.context, &mut cli.connection)?;
         if let Command::System(SystemCommand::Reset(args)) = &command {
             return reset::reset(&cli.connection, args, &mut context).await;
         }

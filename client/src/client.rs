@@ -16,10 +16,12 @@ use weft_proto::{
         agent_service_client::AgentServiceClient,
         attachment_service_client::AttachmentServiceClient,
         cluster_service_client::ClusterServiceClient,
-        container_service_client::ContainerServiceClient, image_service_client::ImageServiceClient,
+        container_service_client::ContainerServiceClient, event_service_client::EventServiceClient,
+        image_service_client::ImageServiceClient,
         local_network_service_client::LocalNetworkServiceClient,
         network_service_client::NetworkServiceClient, node_service_client::NodeServiceClient,
-        secret_service_client::SecretServiceClient, service_service_client::ServiceServiceClient,
+        runtime_service_client::RuntimeServiceClient, secret_service_client::SecretServiceClient,
+        service_service_client::ServiceServiceClient,
         task_container_service_client::TaskContainerServiceClient,
         task_service_client::TaskServiceClient, volume_service_client::VolumeServiceClient,
         watch_service_client::WatchServiceClient,
@@ -94,6 +96,9 @@ stubs! {
     watch -> WatchServiceClient;
     /// Containers of the connected node.
     containers -> ContainerServiceClient;
+    /// Processes, resources and files of the containers of the connected node.
+    runtime -> RuntimeServiceClient;
+    events -> EventServiceClient;
     /// Images of the connected node.
     images -> ImageServiceClient;
     /// Volumes of the connected node.
@@ -112,13 +117,22 @@ impl Client {
         let node = TargetNode(node.map_err(|error| CliError::usage("--node", error))?);
         let channel = match uri.split_once("://") {
             Some(("unix", path)) => unix(&uri, path).await?,
+            Some(("ssh", address)) => crate::ssh::connect(&uri, address).await?,
             Some(("tcp", address)) => tcp(&uri, address, connection).await?,
             _ => {
-                let why = format!("{uri:?}: expected unix:///PATH or tcp://HOST:PORT");
+                let why = format!(
+                    "{uri:?}: expected unix:///PATH or tcp://HOST:PORT, or ssh://USER@HOST"
+                );
                 return Err(CliError::usage("--host", why));
             }
         };
         Ok(Self { channel, uri, retry_for: RETRY_FOR, typed: None, node })
+    }
+
+    /// Returns a client for the node with this ID, through the same manager.
+    #[must_use]
+    pub fn on_node(&self, id: &str) -> Self {
+        Self { node: TargetNode(id.parse().ok()), ..self.clone() }
     }
 
     /// Sets how long writes are retried.

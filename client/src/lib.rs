@@ -14,4 +14,5 @@ pub mod options;
 pub mod output;
 pub mod protobuf;
 pub mod run;
+pub mod ssh;
 pub mod text_file;

@@ -52,6 +52,9 @@ pub fn read(argv: &[OsString]) -> Result<Cli, ParseError> {
     let parsed = parser.try_get_matches_from(argv).and_then(|matches| {
         let mut cli = Cli::from_arg_matches(&matches)?;
         cli.connection.refine(&matches);
+        if connection::overrides_context(&matches) {
+            cli.context = Some(crate::commands::contexts::DEFAULT.to_owned());
+        }
         Ok(cli)
     });
     parsed.map_err(|error| parse_error(argv, error))

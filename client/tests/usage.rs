@@ -401,7 +401,6 @@ fn unsupported_docker_features_have_exit_code_125() {
         ("pull -a nginx", "unsupported: -a\nhint: weft pull IMAGE:TAG"),
         ("image rm --no-prune nginx", "unsupported: --no-prune"),
         ("build -t ps .", "unsupported: build\nhint: build the image with another program"),
-        ("rename a b", "unsupported: rename\nhint: weft network connect --alias"),
         ("container rename a b", "weft container: unsupported: rename\nhint: weft network connect"),
         ("-H unix:///x volume update v", "weft volume: unsupported: update\nhint: "),
         ("system df", "weft system: unsupported: df\nhint: weft images"),
@@ -414,12 +413,10 @@ fn unsupported_docker_features_have_exit_code_125() {
         assert_eq!(code, 125, "{line}: {found}");
         assert!(found.contains(text), "{line}: {found}");
     }
-    for line in ["cluster recover", "top", "dns dump"] {
+    for line in ["cluster recover", "dns dump"] {
         let error = weft_client::commands::not_implemented(&parse(line).unwrap().command).unwrap();
         assert_eq!(error.exit_code(), 125, "{line}");
     }
-    let top = weft_client::commands::not_implemented(&parse("top web").unwrap().command).unwrap();
-    assert_eq!(top.hint().as_deref(), Some("weft exec CONTAINER ps"));
 }
 
 #[test]

@@ -235,13 +235,30 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
     let running = found.iter().filter(|found| found.status.phase == Phase::Running).count();
     let contact = node.worker().contact().borrow().clone();
     let carrier = node.worker().carrier();
+    let paused = found.iter().filter(|found| found.paused).count();
+    let reloaded = node.reloaded.load_full();
     let mut info = InfoResponse {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         hostname: node.hostname(&facts),
         state_dir: node.settings().state_dir.display().to_string(),
         run_dir: node.settings().run_dir.display().to_string(),
         containers: count(found.len()),
-        containers_running: count(running),
+        containers_running: count(running - paused),
+        containers_paused: count(paused),
+        images: count(node.worker().images().store().images().len()),
+        operating_system: operating_system(),
+        architecture: std::env::consts::ARCH.to_owned(),
+        labels: reloaded.labels.clone(),
+        log_driver: reloaded.containers.log.driver.unwrap_or_default().word().to_owned(),
+        registry_mirrors: node
+            .settings()
+            .registries
+            .mirrors
+            .iter()
+            .map(|url| without_login(url))
+            .collect(),
+        insecure_registries: node.settings().registries.insecure.clone(),
+        system_time: Some(std::time::SystemTime::now().into()),
         kernel_version: facts.kernel,
         cgroup_version: cgroup_version().to_owned(),
         cpus: u32::try_from(facts.nano_cpus / 1_000_000_000).unwrap_or(u32::MAX),
@@ -287,6 +304,16 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
         info.node_count = count(cluster.members.len());
     }
     Ok(info)
+}
+
+fn operating_system() -> String {
+    let text = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
+    let name = text.lines().find_map(|line| line.strip_prefix("PRETTY_NAME="));
+    name.unwrap_or("Linux").trim_matches(['"', '\'']).to_owned()
+}
+
+fn without_login(url: &str) -> String {
+    url.rsplit('@').next().unwrap_or(url).to_owned()
 }
 
 /// Returns the cgroup version like Docker: "2" for the unified hierarchy, otherwise "1", even if

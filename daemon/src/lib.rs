@@ -16,6 +16,7 @@ mod autolock;
 mod cluster_service;
 mod datakeys;
 mod doctor;
+mod events;
 mod health;
 mod lifecycle;
 mod listen;
@@ -26,6 +27,7 @@ mod moved;
 mod node;
 mod recovery;
 mod refusal;
+mod reload;
 mod removed;
 mod renewal;
 pub mod reset;
@@ -60,7 +62,8 @@ use weft_client::args::DaemonArgs;
 pub async fn run(args: DaemonArgs) -> anyhow::Result<()> {
     // Use a fixed umask instead of the inherited one: the files of the daemon need their modes.
     umask(Mode::from_bits_truncate(0o022));
-    let settings = Settings::new(args)?;
+    let settings = Settings::new(args.clone())?;
+    let hangup = signal(SignalKind::hangup()).context("cannot wait for SIGHUP")?;
     settings.start_log()?;
     let _only = lock::take(&settings.state_dir).await?;
     let metrics = match settings.metrics {
@@ -71,6 +74,9 @@ pub async fn run(args: DaemonArgs) -> anyhow::Result<()> {
     let node = Node::start(settings, waiting.clone()).await?;
     let mut terminate = signal(SignalKind::terminate()).context("cannot wait for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot wait for SIGINT")?;
+    let _reload =
+        AbortOnDropHandle::new(tokio::spawn(reload::run(hangup, args, Arc::clone(&node))));
+    let _events = AbortOnDropHandle::new(tokio::spawn(events::run(node.watch_managers())));
     let unix = serve::unix(&node)?;
     let shown = metrics.map(|(address, bound)| {
         let listener = async move {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use tokio::{
     net::TcpListener,
     sync::{Mutex, oneshot, watch},
@@ -42,6 +42,8 @@ const FACTS_SHARE: u32 = 100;
 
 pub struct Node {
     settings: Settings,
+    /// The settings as of the last SIGHUP, of which labels and container defaults are in effect.
+    pub(super) reloaded: ArcSwap<Settings>,
     /// See [`facts::machine`].
     machine: String,
     membership: MembershipStore,
@@ -111,6 +113,7 @@ impl Node {
         };
         let worker = Arc::new(Worker::start(&config).await.map_err(chain)?);
         let node = Arc::new(Self {
+            reloaded: ArcSwap::from_pointee(settings.clone()),
             settings,
             machine: facts::machine(),
             membership,

@@ -29,12 +29,16 @@ use weft_proto::{
         FILE_DESCRIPTOR_SET, agent_service_server::AgentServiceServer,
         attachment_service_server::AttachmentServiceServer,
         cluster_service_server::ClusterServiceServer,
-        container_service_server::ContainerServiceServer, image_service_server::ImageServiceServer,
+        container_service_server::ContainerServiceServer, event_service_server::EventServiceServer,
+        image_service_server::ImageServiceServer,
         local_network_service_server::LocalNetworkServiceServer,
-        recovery_service_server::RecoveryServiceServer, volume_service_server::VolumeServiceServer,
+        recovery_service_server::RecoveryServiceServer,
+        runtime_service_server::RuntimeServiceServer, volume_service_server::VolumeServiceServer,
     },
 };
-use weft_worker::api::{Agent, Attachments, Containers, Images, Networks, Volumes};
+use weft_worker::api::{
+    Agent, Attachments, Containers, Events, Images, Networks, RuntimeApi, Volumes,
+};
 
 use super::{cluster_service::ClusterApi, doctor, health, node::Node, recovery::Recovery};
 
@@ -148,6 +152,8 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
     let mut routes = api::add_services(Routes::default(), Arc::clone(node.slot()))
         .add_service(ClusterServiceServer::new(ClusterApi::new(Arc::downgrade(node))))
         .add_service(ContainerServiceServer::new(Containers::new(node.worker())))
+        .add_service(RuntimeServiceServer::new(RuntimeApi::new(node.worker())))
+        .add_service(EventServiceServer::new(Events))
         .add_service(LocalNetworkServiceServer::new(Networks::new(node.worker())))
         .add_service(ImageServiceServer::new(Images::new(node.worker())))
         .add_service(VolumeServiceServer::new(Volumes::new(node.worker())))

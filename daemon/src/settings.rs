@@ -46,6 +46,8 @@ struct File {
     state_dir: Option<PathBuf>,
     run_dir: Option<PathBuf>,
     node_name: Option<String>,
+    #[serde(default)]
+    label: Vec<String>,
     listen_addr: Option<SocketAddr>,
     metrics_addr: Option<SocketAddr>,
     log_level: Option<String>,
@@ -90,6 +92,7 @@ pub struct Settings {
     pub run_dir: PathBuf,
     /// Node name, if it is not the hostname.
     pub node_name: Option<String>,
+    pub labels: std::collections::BTreeMap<String, String>,
     /// Listen address for nodes and clients.
     pub listen: SocketAddr,
     /// Listen address for metrics, if enabled.
@@ -118,6 +121,10 @@ impl Settings {
             state_dir: args.state_dir.or(file.state_dir).unwrap_or_else(|| STATE_DIR.into()),
             run_dir: args.run_dir.or(file.run_dir).unwrap_or_else(|| RUN_DIR.into()),
             node_name: args.node_name.or(file.node_name),
+            labels: given(args.label, file.label)
+                .iter()
+                .map(|text| parsed("label", text, values::label))
+                .collect::<Result<_, _>>()?,
             listen: match args.listen_addr.or(file.listen_addr) {
                 Some(listen) => listen,
                 None => LISTEN.parse().context("the default listen address")?,

@@ -62,7 +62,7 @@ pub use request::NodeKey;
 pub use roots::{Signer, root_id};
 pub use seal::{Cipher, NotOpened};
 pub use token::{JoinToken, TokenFormatError, ca_digest};
-pub use unix::{UnixConnected, bind_unix, unix_channel, unix_incoming};
+pub use unix::{UnixConnected, bind_unix, stream_channel, unix_channel, unix_incoming};
 pub use verify::{IssuedError, OTHER_ROOT, issued_by};
 
 /// ALPN name of HTTP/2, the only protocol inside TLS (RFC 7301, RFC 9113 section 3.1).

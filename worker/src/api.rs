@@ -12,6 +12,7 @@ mod attach;
 mod attachments;
 mod containers;
 mod describe;
+mod events;
 mod exec;
 mod find;
 mod images;
@@ -20,6 +21,7 @@ mod networks;
 mod own;
 mod refusal;
 mod retries;
+mod runtime;
 mod volumes;
 
 use std::{path::PathBuf, sync::Arc};
@@ -32,9 +34,11 @@ use weft_proto::convert::status::{hinted, refused};
 pub use agent::{Agent, Gather, doctor_finding};
 pub use attachments::Attachments;
 pub use containers::Containers;
+pub use events::Events;
 pub use images::Images;
 pub use networks::Networks;
 pub use retries::RetryCache;
+pub use runtime::RuntimeApi;
 pub use volumes::Volumes;
 
 use crate::{

@@ -137,23 +137,29 @@ impl Checks {
         let begun = Instant::now();
         loop {
             sleep(or_default(self.spec.interval, INTERVAL)).await;
-            let probe = self.probe().await;
+            let Some(probe) = self.probe().await else { continue };
+            let before = health.state;
             let early = begun.elapsed() < self.spec.start_period;
             let retries = if self.spec.retries == 0 { RETRIES } else { self.spec.retries };
             note(&mut health, probe, early, retries);
             on_change(&health);
+            if let Some(runtime) = self.runtime.embedded().filter(|_| health.state != before) {
+                runtime.announce(&self.id, &format!("health_status: {}", health.state.word()), &[]);
+            }
         }
     }
 
-    async fn probe(&self) -> Probe {
+    /// Returns `None` while the container is paused.
+    async fn probe(&self) -> Option<Probe> {
         let started = SystemTime::now();
         let limit = or_default(self.spec.timeout, TIMEOUT);
         let (exit_code, output) = match timeout(limit, self.ask()).await {
             Ok(Ok(told)) => told,
+            Ok(Err(Error::Paused { .. })) => return None,
             Ok(Err(error)) => (NO_CODE, error.to_string()),
             Err(_) => (NO_CODE, format!("Health check exceeded timeout ({limit:?})")),
         };
-        Probe { started, finished: SystemTime::now(), exit_code, output }
+        Some(Probe { started, finished: SystemTime::now(), exit_code, output })
     }
 
     /// Runs the command and returns its exit code and output. Dropping the future kills the

@@ -19,6 +19,7 @@ pub mod cache;
 pub mod container;
 pub mod desired;
 pub mod doctor;
+pub mod events;
 pub mod facts;
 pub mod failpoint;
 #[doc(hidden)]

@@ -10,7 +10,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, parser::ValueSource};
 pub const DEFAULT_HOST: &str = "unix:///run/weft/weft.sock";
 
 /// Commands that do not connect to a daemon.
-const OFFLINE: [&str; 3] = ["daemon", "completion", "man"];
+const OFFLINE: [&str; 4] = ["daemon", "context", "completion", "man"];
 /// clap IDs of the copies.
 const HOST: &str = "connection-host";
 const CA: &str = "connection-tls-ca";
@@ -22,7 +22,7 @@ const HEADING: &str = "Connection";
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = HEADING)]
 pub struct Connection {
-    /// Daemon socket to connect to: unix:///PATH or tcp://HOST:PORT
+    /// Daemon socket to connect to: unix:///PATH, tcp://HOST:PORT or ssh://USER@HOST
     #[arg(short = 'H', long, env = "WEFT_HOST", default_value = DEFAULT_HOST, value_name = "URI")]
     pub host: String,
     /// Trust only certificates signed by this CA (PEM, for tcp://)
@@ -60,7 +60,7 @@ fn copy(mut command: Command, top: bool) -> Command {
     let host = Arg::new(HOST)
         .short('H')
         .value_name("URI")
-        .help("Daemon socket to connect to: unix:///PATH or tcp://HOST:PORT");
+        .help("Daemon socket to connect to: unix:///PATH, tcp://HOST:PORT or ssh://USER@HOST");
     let taken = command.get_arguments().any(|arg| arg.get_long() == Some("host"));
     let host = if taken { host } else { host.long("host") };
     let file = |id: &'static str, long: &'static str, help: &'static str| {
@@ -87,10 +87,7 @@ fn copy(mut command: Command, top: bool) -> Command {
 impl Connection {
     /// Applies the options given after the command.
     pub fn refine(&mut self, matches: &ArgMatches) {
-        let mut leaf = matches;
-        while let Some((_, deeper)) = leaf.subcommand() {
-            leaf = deeper;
-        }
+        let leaf = leaf(matches);
         if let Some(host) = given::<String>(leaf, HOST) {
             self.host = host;
         }
@@ -110,4 +107,16 @@ fn given<T: Clone + Send + Sync + 'static>(leaf: &ArgMatches, id: &str) -> Optio
     // Commands without the copies do not define the ID.
     let value = leaf.try_get_one::<T>(id).ok().flatten()?;
     (leaf.value_source(id) == Some(ValueSource::CommandLine)).then(|| value.clone())
+}
+
+fn leaf(matches: &ArgMatches) -> &ArgMatches {
+    matches.subcommand().map_or(matches, |(_, deeper)| leaf(deeper))
+}
+
+/// Whether a host takes precedence over the context: flags come before the environment, and at the
+/// same level the host comes first.
+pub fn overrides_context(matches: &ArgMatches) -> bool {
+    let host = matches.value_source("host").filter(|source| *source != ValueSource::DefaultValue);
+    given::<String>(leaf(matches), HOST).is_some()
+        || (host.is_some() && host >= matches.value_source("context"))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 use jiff::Timestamp;
 
-use super::{ListArgs, WithLongHelp, run, values};
+use super::{ListArgs, WithLongHelp, run, runtime, values};
 use crate::commands::escape::Keys;
 
 /// Container commands that exist both as `weft VERB` and as `weft container VERB`.
@@ -36,6 +36,8 @@ pub enum Verb {
     Exec(ExecArgs),
     /// Fetch the logs of a container
     Logs(LogsArgs),
+    #[command(flatten)]
+    Runtime(runtime::RuntimeVerb),
 }
 
 /// `weft container ...`
@@ -50,6 +52,8 @@ pub enum ContainerCommand {
     Inspect(ContainerInspectArgs),
     /// Attach local standard input, output, and error streams to a running container
     Attach(ContainerAttachArgs),
+    /// Display the running processes of a container
+    Top(runtime::TopArgs),
     /// Remove all stopped containers
     Prune(ContainerPruneArgs),
 }
@@ -86,6 +90,8 @@ pub struct AttachFlags {
 
 #[derive(Debug, Args)]
 pub struct ContainerPruneArgs {
+    #[command(flatten)]
+    pub only: super::PruneFilterArgs,
     /// Do not prompt for confirmation
     #[arg(short, long)]
     pub force: bool,
@@ -145,6 +151,9 @@ pub struct ExecArgs {
     /// Set environment variables; K alone copies the local value
     #[arg(short, long, value_name = "K[=V]", value_parser = values::env)]
     pub env: Vec<String>,
+    /// Read environment variables from a file, one K=V or K per line; quotes are kept
+    #[arg(long, value_name = "FILE")]
+    pub env_file: Vec<std::path::PathBuf>,
     /// Working directory inside the container
     #[arg(short, long, value_name = "DIR")]
     pub workdir: Option<String>,
@@ -184,17 +193,30 @@ pub enum Tail {
     Lines(u64),
 }
 
-/// Time of the first line to show.
+/// A point in time, absolute or relative.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Since {
     At(Timestamp),
     Ago(Duration),
 }
 
+impl Since {
+    pub fn at(self, now: Timestamp) -> Timestamp {
+        match self {
+            Self::At(time) => time,
+            // Durations that exceed the range start at the earliest time.
+            Self::Ago(span) => now.checked_sub(span).unwrap_or(Timestamp::MIN),
+        }
+    }
+}
+
 #[derive(Debug, Args)]
 pub struct LogsArgs {
     #[command(flatten)]
     pub flags: LogFlags,
+    /// Show logs before a timestamp or relative time, as for --since
+    #[arg(long, value_name = "TIME", value_parser = values::since)]
+    pub until: Option<Since>,
     pub container: String,
 }
 

@@ -150,6 +150,8 @@ pub struct ImageRmArgs {
 
 #[derive(Debug, Args)]
 pub struct ImagePruneArgs {
+    #[command(flatten)]
+    pub only: super::PruneFilterArgs,
     /// Remove all unused images, not just dangling ones
     #[arg(short, long)]
     pub all: bool,

@@ -6,6 +6,7 @@ pub mod boolean;
 pub mod cluster;
 pub mod connection;
 pub mod container;
+pub mod context;
 pub mod daemon;
 pub mod image;
 pub mod nearest;
@@ -13,6 +14,7 @@ pub mod network;
 pub mod node;
 pub mod rollout;
 pub mod run;
+pub mod runtime;
 pub mod secret;
 pub mod service;
 pub mod unsupported;
@@ -38,6 +40,9 @@ pub use daemon::DaemonArgs;
 pub struct Cli {
     #[command(flatten)]
     pub connection: Connection,
+    /// Saved connection to use unless a host is given [default: that of weft context use]
+    #[arg(short, long, env = "WEFT_CONTEXT", value_name = "NAME")]
+    pub context: Option<String>,
     #[command(subcommand)]
     pub command: Command,
 }
@@ -92,6 +97,13 @@ pub enum Command {
     System(run::SystemCommand),
     /// List containers
     Ps(container::PsArgs),
+    /// Display the running processes of a container
+    Top(runtime::TopArgs),
+    /// Show events as they happen
+    Events(runtime::EventsArgs),
+    /// Manage saved connections to daemons
+    #[command(subcommand)]
+    Context(context::ContextCommand),
     /// Display detailed information on objects of any type
     Inspect(container::InspectArgs),
     /// Attach to a running container, or connect an external network namespace to a network
@@ -110,10 +122,6 @@ pub enum Command {
     Man(ManArgs),
 
     // Planned commands. They are parsed, so that the error is exact, and hidden from the help.
-    #[command(hide = true, disable_help_flag = true)]
-    Events(Planned),
-    #[command(hide = true, disable_help_flag = true)]
-    Top(Planned),
     #[command(hide = true, disable_help_flag = true)]
     Trace(Planned),
     #[command(hide = true, disable_help_flag = true)]
@@ -172,4 +180,11 @@ pub struct CompletionArgs {
 pub struct ManArgs {
     /// Output directory, created if missing
     pub dir: PathBuf,
+}
+
+#[derive(Debug, Args)]
+pub struct PruneFilterArgs {
+    /// Remove only what matches: until=24h, label=K[=V] or label!=K[=V]
+    #[arg(long = "filter", value_name = "K=V", value_parser = values::key_value)]
+    pub filters: Vec<(String, String)>,
 }

@@ -14,28 +14,11 @@ const COMMANDS: &[(&str, &str, &str)] = &[
     ("", "search", "search on the registry's website, such as https://hub.docker.com"),
     ("volume", "update", "create another volume: weft volume create --opt K=V NAME"),
     ("", "compose stack", STACKS),
-    ("", "rename", "weft network connect --alias NAME NETWORK CONTAINER adds a DNS name"),
-    (
-        "",
-        "update",
-        "set limits when you create the container (weft run --help) or with weft service update",
-    ),
-    (
-        "",
-        "cp",
-        "weft exec CONTAINER cat /FILE >FILE, or weft exec -i CONTAINER sh -c 'cat >/FILE' <FILE",
-    ),
     ("", "export", "weft exec CONTAINER tar -cf - -C / . >FILE.tar"),
     ("", "diff", "weft exec CONTAINER ls -l"),
-    ("", "pause unpause checkpoint", STOP),
-    ("", "top", "weft exec CONTAINER ps"),
-    ("", "stats", "weft exec CONTAINER top"),
-    ("", "events", "weft ps -a, or weft service ps SERVICE"),
+    ("", "checkpoint", STOP),
     ("", "plugin", "network drivers are built in: weft network create --driver"),
-    ("", "context", "select a daemon with -H URI or WEFT_HOST"),
     ("system", "df", "weft images shows the size of each image"),
-    ("system", "events", "weft ps -a, or weft service ps SERVICE"),
-    ("system", "dial-stdio", "weft -H tcp://HOST:2377"),
     ("cluster", "recover", "weft cluster init --force-new-cluster"),
 ];
 
@@ -66,7 +49,6 @@ const FLAGS: &[(&str, &str, &str)] = &[
         "containers on the same network can reach the service by name; use weft run --publish for \
          a single container",
     ),
-    ("exec", "env-file", "--env K=V for each variable"),
     ("", "kernel-memory memory-swappiness", MEMORY),
     ("", "volume-driver", "--volume SOURCE:TARGET for each directory"),
     ("", "domainname", "--hostname NAME.DOMAIN"),

@@ -98,6 +98,8 @@ pub struct NetworkRmArgs {
 
 #[derive(Debug, Args)]
 pub struct NetworkPruneArgs {
+    #[command(flatten)]
+    pub only: super::PruneFilterArgs,
     /// Do not prompt for confirmation
     #[arg(short, long)]
     pub force: bool,

@@ -310,12 +310,19 @@ pub enum SystemCommand {
     Prune(SystemPruneArgs),
     /// Display system-wide information
     Info(FormatArgs),
+    /// Show events as they happen
+    Events(super::runtime::EventsArgs),
+    /// Connect standard input and output to the daemon, for ssh:// hosts
+    #[command(hide = true)]
+    DialStdio,
     /// Remove all Weft containers, networks and state from this host
     Reset(SystemResetArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct SystemPruneArgs {
+    #[command(flatten)]
+    pub only: super::PruneFilterArgs,
     /// Do not prompt for confirmation
     #[arg(short, long)]
     pub force: bool,

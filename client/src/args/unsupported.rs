@@ -10,7 +10,6 @@ const FLAGS: &[(&str, &str)] = &[
     ("cluster update", "dispatcher-heartbeat external-ca max-snapshots snapshot-interval"),
     ("daemon", "default-gateway default-gateway-v6 fixed-cidr-v6 ip-masq ip6tables iptables ipv6"),
     ("network create", "config-from config-only ipam-driver ipam-opt ipv4"),
-    ("network prune", "filter"),
     (
         "service create",
         "publish p credential-spec generic-resource health-start-interval \
@@ -37,8 +36,6 @@ const FLAGS: &[(&str, &str)] = &[
     ("start", "checkpoint checkpoint-dir"),
     ("restart", "signal s"),
     ("rm", "link l"),
-    ("system prune", "filter"),
-    ("prune", "filter"),
     ("pull", "all-tags a disable-content-trust"),
     ("push", "disable-content-trust platform"),
     ("load", "platform"),
@@ -51,8 +48,9 @@ const FLAGS: &[(&str, &str)] = &[
     ("network connect", "driver-opt gw-priority link-local-ip"),
     ("ps", "size s"),
     ("inspect", "size s"),
-    ("exec", "detach-keys env-file privileged"),
-    ("logs", "details until"),
+    ("exec", "detach-keys privileged"),
+    ("logs", "details"),
+    ("update", "blkio-weight cpu-rt-period cpu-rt-runtime cpuset-mems"),
     ("stop", "signal s"),
 ];
 
@@ -63,7 +61,6 @@ pub fn flag(command: &str, flag: &str) -> Option<CliError> {
         Some(("container", "ls")) => "ps",
         Some(("image", "ls")) => "images",
         Some(("image", "rm")) => "rmi",
-        Some(("container" | "image" | "volume", "prune")) => "prune",
         Some(("container" | "image", verb)) => verb,
         _ => command,
     };

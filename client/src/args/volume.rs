@@ -55,6 +55,8 @@ pub struct VolumeRmArgs {
 
 #[derive(Debug, Args)]
 pub struct VolumePruneArgs {
+    #[command(flatten)]
+    pub only: super::PruneFilterArgs,
     /// Remove all unused volumes, not just anonymous ones
     #[arg(short, long)]
     pub all: bool,

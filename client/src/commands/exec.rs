@@ -54,7 +54,7 @@ async fn run(client: &Client, args: &ExecArgs, context: &mut Context<'_>) -> Res
     let start = Start {
         container: args.container.clone(),
         args: args.command.clone(),
-        env: args.env.clone(),
+        env: super::run_spec::environment(&args.env_file, &args.env)?,
         tty: args.tty,
         stdin: args.interactive && !args.detach,
         workdir: args.workdir.clone().unwrap_or_default(),

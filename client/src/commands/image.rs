@@ -173,12 +173,20 @@ async fn prune(
     args: &ImagePruneArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
+    let only = super::prune::Matching::new(&args.only, context)?;
     let warning = if args.all { WARNING_ALL } else { WARNING };
     if !args.force && !terminal::confirm(context, warning)? {
         return Ok(());
     }
-    let answer = client.images().prune(v1::PruneImagesRequest { all: args.all }).await;
-    let answer = answer.map_err(|status| client.refused("image prune", &status))?.into_inner();
+    let answer = match only {
+        Some(only) => only.images(client, args.all).await,
+        None => client
+            .images()
+            .prune(v1::PruneImagesRequest { all: args.all })
+            .await
+            .map(tonic::Response::into_inner),
+    };
+    let answer = answer.map_err(|status| client.refused("image prune", &status))?;
     print_pruned(&answer, context)?;
     context.line(&format!("Total reclaimed space: {}", human(answer.reclaimed)))
 }

@@ -1,7 +1,7 @@
 //! `weft logs` and `weft service logs`. Each output stream of a container goes to the same local
 //! stream.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
 use jiff::Timestamp;
 use weft_proto::v1;
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     args::{
-        container::{LogFlags, LogsArgs, Since, Tail},
+        container::{LogFlags, LogsArgs, Tail},
         service::ServiceLogsArgs,
     },
     client::Client,
@@ -22,12 +22,11 @@ use crate::{
     protobuf::{ProtoTimestamp, timestamp},
 };
 
+/// How long after `--until` earlier lines may still arrive.
+const IN_TRANSIT: Duration = Duration::from_secs(1);
+
 fn since(flags: &LogFlags, now: Timestamp) -> Option<ProtoTimestamp> {
-    match flags.since? {
-        Since::At(time) => Some(timestamp(time)),
-        // Durations that exceed the range start at the earliest time.
-        Since::Ago(span) => Some(timestamp(now.checked_sub(span).unwrap_or(Timestamp::MIN))),
-    }
+    flags.since.map(|since| timestamp(since.at(now)))
 }
 
 fn tail(flags: &LogFlags) -> Option<u64> {
@@ -44,9 +43,12 @@ pub async fn container(
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
     let refused = |status: tonic::Status| client.refused(&what("logs", &args.container), &status);
+    let now = (context.now)();
+    let until = args.until.map(|until| until.at(now));
+    let follow = args.flags.follow && until.is_none_or(|until| until > now);
     let request = v1::ContainerLogsRequest {
         container: args.container.clone(),
-        follow: args.flags.follow,
+        follow,
         tail: tail(&args.flags),
         since: since(&args.flags, (context.now)()),
     };
@@ -57,7 +59,18 @@ pub async fn container(
     let answer = reach(client, &args.container, open).await;
     let mut stream = answer.map_err(refused)?.into_inner();
     let mut outputs = Outputs::default();
-    while let Some(record) = stream.message().await.map_err(refused)? {
+    let left = |now: Timestamp| match until {
+        Some(until) if follow => {
+            Duration::try_from(until.duration_since(now)).unwrap_or_default() + IN_TRANSIT
+        }
+        _ => Duration::MAX,
+    };
+    while let Ok(message) = tokio::time::timeout(left((context.now)()), stream.message()).await
+        && let Some(record) = message.map_err(refused)?
+    {
+        if until.is_some() && record.time.as_ref().and_then(time::timestamp) > until {
+            break;
+        }
         outputs.write(&record, "", "", args.flags.timestamps, context)?;
     }
     Ok(())

@@ -9,9 +9,12 @@ pub mod ca;
 pub mod capabilities;
 pub mod cluster;
 pub mod containers;
+pub mod contexts;
 pub mod converge;
+pub mod copy;
 pub mod doctor;
 pub mod escape;
+pub mod events;
 pub mod exec;
 pub mod filter;
 pub mod health;
@@ -28,12 +31,14 @@ pub mod reach;
 mod rollout;
 pub mod run;
 pub mod run_spec;
+pub mod runtime;
 pub mod secret;
 pub mod selection;
 pub mod service;
 mod service_plan;
 pub mod service_spec;
 pub mod shell;
+pub mod stats;
 pub mod terminal;
 pub mod volume;
 
@@ -47,7 +52,7 @@ use weft_proto::v1;
 
 use crate::{
     args::{
-        Command, ListArgs, Planned,
+        Command, ListArgs,
         cluster::{AvailabilityArg, ClusterCommand, RoleArg},
         container::{ContainerCommand, Verb},
         nearest,
@@ -165,6 +170,10 @@ pub async fn run(
         Command::P2p(args) => containers::p2p(client, &args, context).await,
         Command::System(SystemCommand::Prune(args)) => prune::system(client, &args, context).await,
         Command::System(SystemCommand::Info(args)) => info::info(client, &args, context).await,
+        Command::Top(args) => runtime::top(client, args, context).await,
+        Command::Events(args) | Command::System(SystemCommand::Events(args)) => {
+            events::events(client, args, context).await
+        }
         Command::Ps(args) => containers::ps(client, &args, context).await,
         Command::Inspect(args) => inspect::any(client, &args, context).await,
         Command::Attach(args) => match &args.container {
@@ -177,14 +186,14 @@ pub async fn run(
         Command::Version(args) => info::version(client, &args, context).await,
         Command::Completion(args) => shell::completion(args.shell),
         Command::Man(args) => shell::man(&args.dir),
-        Command::Daemon(_) | Command::System(SystemCommand::Reset(_)) => {
+        Command::Daemon(_)
+        | Command::Context(_)
+        | Command::System(SystemCommand::Reset(_) | SystemCommand::DialStdio) => {
             Err(CliError::refused("weft", "this command does not use a daemon connection"))
         }
-        Command::Events(_)
-        | Command::Top(_)
-        | Command::Trace(_)
-        | Command::Dns(_)
-        | Command::Ipam(_) => Err(CliError::unsupported("weft", "this command")),
+        Command::Trace(_) | Command::Dns(_) | Command::Ipam(_) => {
+            Err(CliError::unsupported("weft", "this command"))
+        }
     }
 }
 
@@ -205,6 +214,7 @@ async fn container_verb(
         Verb::Wait(args) => containers::wait(client, &args, context).await,
         Verb::Port(args) => containers::port(client, &args, context).await,
         Verb::Exec(args) => exec::exec(client, args, context).await,
+        Verb::Runtime(verb) => runtime::run(client, verb, context).await,
         Verb::Logs(args) => logs::container(client, &args, context).await,
     }
 }
@@ -222,6 +232,7 @@ async fn container(
         ContainerCommand::Attach(args) => {
             run::attach(client, &args.container, args.flags, context).await
         }
+        ContainerCommand::Top(args) => runtime::top(client, args, context).await,
         ContainerCommand::Prune(args) => prune::containers(client, &args, context).await,
     }
 }
@@ -230,8 +241,6 @@ async fn container(
 pub fn not_implemented(command: &Command) -> Option<CliError> {
     use ClusterCommand as C;
     let name = match command {
-        Command::Events(Planned { .. }) => "events",
-        Command::Top(_) => "top",
         Command::Trace(_) => "trace",
         Command::Dns(_) => "dns",
         Command::Ipam(_) => "ipam",
@@ -255,6 +264,9 @@ pub fn not_implemented(command: &Command) -> Option<CliError> {
         | Command::P2p(_)
         | Command::System(_)
         | Command::Ps(_)
+        | Command::Top(_)
+        | Command::Events(_)
+        | Command::Context(_)
         | Command::Inspect(_)
         | Command::Attach(_)
         | Command::Detach(_)

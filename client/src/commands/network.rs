@@ -346,6 +346,7 @@ async fn prune(
     args: &NetworkPruneArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
+    let only = super::prune::Matching::new(&args.only, context)?;
     if !args.force
         && !super::terminal::confirm(
             context,
@@ -354,7 +355,7 @@ async fn prune(
     {
         return Ok(());
     }
-    let removed = prune_all(client, "network prune", context).await?;
+    let removed = prune_all(client, "network prune", only.as_ref(), context).await?;
     super::prune::print_removed("Deleted Networks:", &removed, context)
 }
 
@@ -362,8 +363,12 @@ async fn prune(
 pub async fn prune_all(
     client: &Client,
     what: &str,
+    only: Option<&super::prune::Matching>,
     context: &mut Context<'_>,
 ) -> Result<Vec<String>, CliError> {
+    if let Some(only) = only {
+        return only.networks(client).await.map_err(|status| client.refused(what, &status));
+    }
     let request = v1::PruneNetworksRequest { request_id: request_id() };
     let own = client
         .try_call(|| {

@@ -1,7 +1,11 @@
 //! `weft system prune` and `weft container prune`.
 
+mod matching;
+
 use tonic::Status;
 use weft_proto::v1;
+
+pub use matching::Matching;
 
 use super::{Context, terminal};
 use crate::{
@@ -20,10 +24,11 @@ pub async fn containers(
     args: &ContainerPruneArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
+    let only = Matching::new(&args.only, context)?;
     if !args.force && !terminal::confirm(context, WARNING_CONTAINERS)? {
         return Ok(());
     }
-    prune_containers(client, "container prune", context).await
+    prune_containers(client, "container prune", only.as_ref(), context).await
 }
 
 /// `weft system prune`
@@ -32,20 +37,30 @@ pub async fn system(
     args: &SystemPruneArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
+    let only = Matching::new(&args.only, context)?;
     if !args.force && !terminal::confirm(context, &warning(args))? {
         return Ok(());
     }
     let refused = |status: Status| client.refused("system prune", &status);
-    prune_containers(client, "system prune", context).await?;
-    let networks = super::network::prune_all(client, "system prune", context).await?;
+    prune_containers(client, "system prune", only.as_ref(), context).await?;
+    let networks =
+        super::network::prune_all(client, "system prune", only.as_ref(), context).await?;
     print_removed("Deleted Networks:", &networks, context)?;
     let mut reclaimed = 0;
     if args.volumes {
-        let volumes = super::volume::prune_anonymous(client).await.map_err(refused)?;
+        let volumes = match &only {
+            Some(only) => only.volumes(client, false).await,
+            None => super::volume::prune_anonymous(client).await,
+        };
+        let volumes = volumes.map_err(refused)?;
         print_removed("Deleted Volumes:", &volumes.removed, context)?;
         reclaimed += volumes.reclaimed;
     }
-    let images = super::image::prune_all(client, args.all).await.map_err(refused)?;
+    let images = match &only {
+        Some(only) => only.images(client, args.all).await,
+        None => super::image::prune_all(client, args.all).await,
+    };
+    let images = images.map_err(refused)?;
     super::image::print_pruned(&images, context)?;
     reclaimed += images.reclaimed;
     context.line(&format!("Total reclaimed space: {}", human(reclaimed)))
@@ -67,8 +82,14 @@ fn warning(args: &SystemPruneArgs) -> String {
 async fn prune_containers(
     client: &Client,
     what: &str,
+    only: Option<&Matching>,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
+    if let Some(only) = only {
+        let removed =
+            only.containers(client).await.map_err(|status| client.refused(what, &status))?;
+        return print_removed("Deleted Containers:", &removed, context);
+    }
     let request = v1::PruneContainersRequest { request_id: request_id() };
     let containers = client
         .call(what, || {

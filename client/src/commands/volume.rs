@@ -128,12 +128,20 @@ async fn prune(
     args: &VolumePruneArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
+    let only = super::prune::Matching::new(&args.only, context)?;
     let warning = if args.all { WARNING_ALL } else { WARNING };
     if !args.force && !terminal::confirm(context, warning)? {
         return Ok(());
     }
-    let answer = client.volumes().prune(v1::PruneVolumesRequest { all: args.all }).await;
-    let answer = answer.map_err(|status| client.refused("volume prune", &status))?.into_inner();
+    let answer = match only {
+        Some(only) => only.volumes(client, args.all).await,
+        None => client
+            .volumes()
+            .prune(v1::PruneVolumesRequest { all: args.all })
+            .await
+            .map(tonic::Response::into_inner),
+    };
+    let answer = answer.map_err(|status| client.refused("volume prune", &status))?;
     print_removed("Deleted Volumes:", &answer.removed, context)?;
     context.line(&format!("Total reclaimed space: {}", human(answer.reclaimed)))
 }

@@ -98,12 +98,15 @@ pub fn info(info: &v1::InfoResponse) -> Value {
         "MemTotal": info.memory_bytes,
         "Containers": info.containers,
         "ContainersRunning": info.containers_running,
-        "ContainersStopped": info.containers.saturating_sub(info.containers_running),
+        "ContainersStopped": info.containers.saturating_sub(info.containers_running + info.containers_paused),
         "WireGuard": info.wireguard,
         "WeftRootDir": info.state_dir,
         "WeftRunDir": info.run_dir,
         "Warnings": info.warnings,
     });
+    if let (Some(fields), Value::Object(more)) = (value.as_object_mut(), super::host::info(info)) {
+        fields.extend(more);
+    }
     let status = json!({
         "NodeID": info.node_id,
         "NodeAddr": info.node_addr,
@@ -163,7 +166,14 @@ pub fn info_text(info: &v1::InfoResponse) -> String {
     text.line(0, "Name", &info.hostname);
     text.line(0, "Containers", info.containers);
     text.line(1, "Running", info.containers_running);
-    text.line(1, "Stopped", info.containers.saturating_sub(info.containers_running));
+    if info.containers_paused > 0 {
+        text.line(1, "Paused", info.containers_paused);
+    }
+    text.line(
+        1,
+        "Stopped",
+        info.containers.saturating_sub(info.containers_running + info.containers_paused),
+    );
     text.line(0, "Cluster", state(info));
     if info.cluster_active {
         cluster_lines(&mut text, info);
@@ -183,6 +193,22 @@ pub fn info_text(info: &v1::InfoResponse) -> String {
     }
     if !info.wireguard.is_empty() {
         text.line(0, "WireGuard", &info.wireguard);
+    }
+    // 0.1.0 reports none of these.
+    if !info.log_driver.is_empty() {
+        text.line(0, "Images", info.images);
+        text.line(0, "Logging Driver", &info.log_driver);
+        text.line(0, "Operating System", &info.operating_system);
+        text.line(0, "Architecture", &info.architecture);
+    }
+    for (name, list) in [
+        ("Labels", &super::host::labels(info)),
+        ("Registry Mirrors", &info.registry_mirrors),
+        ("Insecure Registries", &info.insecure_registries),
+    ] {
+        if !list.is_empty() {
+            text.line(0, name, list.join(", "));
+        }
     }
     text.line(0, "Kernel Version", &info.kernel_version);
     text.line(0, "Cgroup Version", &info.cgroup_version);

@@ -4,6 +4,7 @@
 pub mod attachment;
 pub mod cluster;
 pub mod container;
+mod host;
 pub mod image;
 pub mod network;
 pub mod node;

@@ -111,13 +111,21 @@ pub fn unix_incoming(listener: UnixListener) -> UnixIncoming {
 /// Returns a channel to the server on the socket `path`, which connects on first use.
 pub fn unix_channel(path: &Path) -> Channel {
     let path = path.to_owned();
+    stream_channel(move || UnixStream::connect(path.clone()))
+}
+
+/// Returns a channel over the streams of `connect`, which is called on first use.
+pub fn stream_channel<F>(mut connect: impl FnMut() -> F + Send + 'static) -> Channel
+where
+    F: Future<Output = io::Result<UnixStream>> + Send + 'static,
+{
     // The authority of the URI is not used.
     let endpoint = with_windows(Endpoint::from_static("http://localhost"));
     // No keep-alive: the kernel reports when the daemon is gone, and a busy daemon must not count
     // as gone.
     endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
-        let path = path.clone();
-        async move { UnixStream::connect(path).await.map(TokioIo::new) }
+        let stream = connect();
+        async move { stream.await.map(TokioIo::new) }
     }))
 }
 

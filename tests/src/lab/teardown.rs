@@ -30,6 +30,10 @@ pub fn end(dir: &Path, cgroups: &Cgroups) -> Vec<String> {
         for pid in &left {
             let _ = kill(Pid::from_raw(*pid), Signal::SIGKILL);
         }
+        for cgroup in cgroups.below() {
+            // Paused containers die only when they are thawed.
+            let _ = fs::write(cgroup.join("freezer.state"), "THAWED");
+        }
         if left.is_empty() || Instant::now() > until {
             break;
         }

@@ -323,6 +323,7 @@ impl Inner {
 
     pub(super) fn found(&self) -> Vec<Found> {
         let found = self.containers.iter().map(|(id, container)| Found {
+            paused: false,
             id: id.clone(),
             config: container.config.clone(),
             status: container.status(),

@@ -126,6 +126,12 @@ impl Actions {
             Ok(session) => session,
             Err(error) => return exec::not_started(error),
         };
+        if let (Some(runtime), Some(program)) =
+            (self.sources.runtime.embedded(), start.args.first())
+        {
+            // Without the arguments, which may be secret.
+            runtime.announce(&found.id, &format!("exec_start: {program}"), &[]);
+        }
         if !start.detach {
             return exec::attached(session, requests, start, permit);
         }

@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// Statuses of this node's containers that `ps` shows without `-a`.
-const IS_UP: [&str; 3] = ["running", "restarting", "removing"];
+const IS_UP: [&str; 4] = ["running", "paused", "restarting", "removing"];
 
 /// The service.
 pub struct Containers {
@@ -224,6 +224,7 @@ impl ContainerService for Containers {
         let (local, own) = self.sources.require_own(&container).await?;
         let restarted = local.restart(named(&request_id)?, own.id, grace).await;
         restarted.map_err(own::not_started)?;
+        crate::events::container("restart", own.id, &own.spec.name, &own.spec.container, &[]);
         Ok(Response::new(v1::RestartContainerResponse { container_id: own.id.to_string() }))
     }
 
@@ -301,7 +302,7 @@ impl ContainerService for Containers {
 }
 
 /// Runs `work` to its end, whether or not its caller waits.
-async fn run_detached<T: Send + 'static>(
+pub(super) async fn run_detached<T: Send + 'static>(
     work: impl Future<Output = Result<T, CallError>> + Send + 'static,
 ) -> Result<T, Status> {
     let done = tokio::spawn(work).await;

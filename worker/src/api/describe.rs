@@ -46,6 +46,7 @@ fn add_status(found: &Found, out: &mut v1::Container) {
     out.started_at = status.started.map(Into::into);
     let word = match &status.phase {
         Phase::Created | Phase::Starting => "created",
+        Phase::Running if found.paused => "paused",
         Phase::Running => "running",
         Phase::Exited(exit) => {
             out.exit_code = Some(exit.code);

@@ -109,6 +109,7 @@ impl ImageService for Images {
                 return Some((stream::iter(events), Some((pull, name))));
             };
             events.push(result.map_err(image_status).map(|pulled| {
+                announce("pull", &name);
                 PullEvent::Pulled(v1::PulledImage {
                     name,
                     id: pulled.id.to_string(),
@@ -134,6 +135,7 @@ impl ImageService for Images {
             let event = match push.next().await? {
                 PushNews::Layer(layer) => Ok(PushedEvent::Layer(push_progress(layer))),
                 PushNews::Done(result) => result.map_err(image_status).map(|pushed| {
+                    announce("push", &name);
                     PushedEvent::Pushed(v1::PushedImage {
                         name: name.clone(),
                         digest: pushed.digest.to_string(),
@@ -180,8 +182,10 @@ impl ImageService for Images {
             return Err(Status::invalid_argument(text));
         }
         let id = self.images().find(&image).await.map_err(image_status)?;
+        let tagged = name.to_string();
         let tag = move |store: &Store| Ok(store.tag(&name, &id)?);
         self.images().blocking(tag).await.map_err(image_status)?;
+        announce("tag", &tagged);
         Ok(Response::new(v1::TagImageResponse {}))
     }
 
@@ -230,6 +234,7 @@ impl ImageService for Images {
             loaded = loading => loaded.map_err(image_status)?,
             disconnected = receiving => return disconnected,
         };
+        loaded.iter().for_each(|image| announce("load", &image.id.to_string()));
         let images = loaded.into_iter().map(|image| v1::load_images_response::Loaded {
             id: image.id.to_string(),
             names: image.names.iter().map(ToString::to_string).collect(),
@@ -324,9 +329,17 @@ fn shown(image: Image, usage: &Usage) -> v1::Image {
 }
 
 fn removed(removed: Removed) -> (Vec<String>, Vec<String>, u64) {
+    removed.untagged.iter().for_each(|name| announce("untag", &name.to_string()));
+    removed.images.iter().for_each(|id| announce("delete", &id.to_string()));
     let untagged = removed.untagged.iter().map(ToString::to_string).collect();
     let deleted = removed.images.iter().chain(&removed.layers).map(ToString::to_string).collect();
     (untagged, deleted, removed.freed)
+}
+
+/// Publishes an event of the image with this name or ID.
+fn announce(action: &str, image: &str) {
+    let name = ImageName::parse(image).map_or_else(|_| image.to_owned(), |name| name.familiar());
+    crate::events::publish("image", action, &name, &[("name", &name)]);
 }
 
 fn short(digest: &Digest) -> String {

@@ -170,11 +170,11 @@ pub(super) fn container(
         out.spec = Some(convert::container::spec(&config.spec));
     }
     describe::add_own_paths(&out.id.clone(), found, state_dir, &mut out);
-    add_status(container, &live, &mut out);
+    add_status(container, &live, found.is_some_and(|found| found.paused), &mut out);
     out
 }
 
-fn add_status(container: &Container, live: &Live, out: &mut v1::Container) {
+fn add_status(container: &Container, live: &Live, paused: bool, out: &mut v1::Container) {
     if let Some(last) = &container.last {
         add_last(last, out);
     }
@@ -186,7 +186,7 @@ fn add_status(container: &Container, live: &Live, out: &mut v1::Container) {
             out.exit_code = None;
             (out.error, out.oom_killed) = (String::new(), false);
             out.ports = container.ports.iter().map(run::binding).collect();
-            "running"
+            if paused { "paused" } else { "running" }
         }
         Phase::Restarting => "restarting",
         Phase::Removing => "removing",

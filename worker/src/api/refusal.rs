@@ -18,6 +18,9 @@ fn hint(error: &Error) -> Option<&str> {
     if let Error::Invalid(invalid) = error {
         return invalid.hint.as_deref();
     }
+    if let Error::Paused { .. } = error {
+        return Some("weft unpause CONTAINER");
+    }
     let image = matches!(error, Error::Rootfs { .. } | Error::RootfsNotDirectory { .. });
     image.then_some("rootfs:DIR needs a directory on this node with a root file system")
 }
@@ -40,12 +43,16 @@ fn code(error: &Error) -> Code {
         | Error::Rootfs { .. }
         | Error::RootfsNotDirectory { .. }
         | Error::RootfsIsOurs { .. } => Code::InvalidArgument,
-        Error::NotFound { .. } => Code::NotFound,
+        Error::NotFound { .. } | Error::NoSuchFile { .. } => Code::NotFound,
         Error::Exists { .. } => Code::AlreadyExists,
         Error::NotRunning { .. }
         | Error::AlreadyStarted { .. }
         | Error::NoDns { .. }
         | Error::NoLog
+        | Error::Paused { .. }
+        | Error::NotPaused { .. }
+        | Error::NotUpdated { .. }
+        | Error::NotCopied { .. }
         | Error::PortInUse { .. }
         | Error::PortsNotOwn { .. }
         | Error::LayerMissing { .. }

@@ -1,8 +1,8 @@
 //! The built-in runtime, which needs nothing but this binary: a shim for each container, and helper
 //! processes that create them.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -31,9 +31,14 @@ use super::{
 };
 
 mod config;
+mod control;
+mod copy;
+mod events;
+mod locks;
 mod options;
 
 pub use config::EmbeddedConfig;
+pub use copy::Copying;
 
 /// Container ends that a receiver may lag behind.
 const ENDED_QUEUE: usize = 1024;
@@ -61,7 +66,11 @@ struct Inner {
     port_conflicts: AtomicU64,
     /// Locks held while a container is created or removed. During that time a shim that does not
     /// answer may be starting or stopping, so its state is checked again under the lock.
-    change_locks: Mutex<BTreeMap<ContainerId, Arc<tokio::sync::Mutex<()>>>>,
+    change_locks: locks::Locks,
+    /// Locks held by a start, and by a copy that has mounted the layer: two overlays cannot share one.
+    layer_locks: locks::Locks,
+    /// Containers whose event `die` is still due.
+    running: Mutex<BTreeSet<ContainerId>>,
 }
 
 impl Drop for Inner {
@@ -113,7 +122,9 @@ impl Embedded {
             ended: broadcast::Sender::new(ENDED_QUEUE),
             watchers: Mutex::default(),
             port_conflicts: AtomicU64::new(0),
-            change_locks: Mutex::default(),
+            change_locks: locks::Locks::default(),
+            layer_locks: locks::Locks::default(),
+            running: Mutex::default(),
         };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -177,13 +188,7 @@ impl Embedded {
     /// Waits until no other call creates or removes this container, and prevents it while the guard
     /// lives.
     async fn lock_changes(&self, id: &ContainerId) -> OwnedMutexGuard<()> {
-        let lock = {
-            let mut all = self.inner.change_locks.lock().unwrap_or_else(PoisonError::into_inner);
-            // Drops the locks that are not in use.
-            all.retain(|_, lock| Arc::strong_count(lock) > 1);
-            Arc::clone(all.entry(id.clone()).or_default())
-        };
-        lock.lock_owned().await
+        self.inner.change_locks.lock(id).await
     }
 
     /// Returns a container as it is now, and its shim, if it runs, to be watched.
@@ -231,6 +236,10 @@ impl Embedded {
         } else {
             Err(Error::NotFound { id: id.clone() })
         }
+    }
+
+    fn kept(&self, id: &ContainerId) -> Result<Kept, Error> {
+        Kept::load(&self.layout(id))?.ok_or_else(|| Error::NotFound { id: id.clone() })
     }
 
     /// Connects to the shim of an existing container.
@@ -287,10 +296,8 @@ impl Embedded {
         let _guard = self.lock_changes(id).await;
         self.unwatch(id);
         let layout = self.layout(id);
-        if let Ok(mut shim) = Shim::connect(id, &layout).await {
-            // A shim that does not answer is killed below.
-            let _ = shim.shutdown().await;
-        }
+        // A shim that does not answer is killed below.
+        let _ = self.shut_down(id).await;
         self.blocking(move |inner| make::unload(&layout, &inner.cgroups)).await
     }
 
@@ -298,10 +305,8 @@ impl Embedded {
     async fn remove_locked(&self, id: &ContainerId) -> Result<(), Error> {
         self.unwatch(id);
         let layout = self.layout(id);
-        if let Ok(mut shim) = Shim::connect(id, &layout).await {
-            // A shim that does not answer is killed below.
-            let _ = shim.shutdown().await;
-        }
+        // A shim that does not answer is killed below.
+        let _ = self.shut_down(id).await;
         crate::failpoint!("container.remove.shim");
         self.blocking(move |inner| make::clean(&layout, &inner.cgroups)).await
     }
@@ -315,8 +320,9 @@ fn start_flags(config: &ContainerConfig) -> Vec<u8> {
 }
 
 fn found(id: &ContainerId, kept: Option<Kept>, status: Status) -> Found {
+    let paused = status.pid.is_some() && kept.as_ref().is_some_and(|kept| kept.applied.is_frozen());
     let (config, missing) = kept.map(|kept| (kept.config, kept.applied.missing)).unzip();
-    Found { id: id.clone(), config, status, missing: missing.unwrap_or_default() }
+    Found { id: id.clone(), config, status, paused, missing: missing.unwrap_or_default() }
 }
 
 /// Returns the final phase that an exited shim has saved, if any.
@@ -341,6 +347,7 @@ impl Runtime for Embedded {
             {
                 if !self.is_watched(&id) {
                     self.adopt(&id).await?;
+                    self.expect_end(&id);
                 }
                 self.watch(&id, shim);
             }
@@ -372,6 +379,9 @@ impl Runtime for Embedded {
         if made.as_ref().is_err_and(|e| !needs_no_cleanup(e)) {
             self.remove_locked(&id).await?;
         }
+        if made.is_ok() {
+            self.announce_task(&id, "create");
+        }
         made
     }
 
@@ -394,14 +404,18 @@ impl Runtime for Embedded {
 
     async fn start(&self, id: &ContainerId) -> Result<i32, Error> {
         let layout = self.exists(id)?;
-        let kept = Kept::load(&layout)?.ok_or_else(|| Error::NotFound { id: id.clone() })?;
+        let kept = self.kept(id)?;
         crate::failpoint!("container.start.begun");
+        let _layer = self.inner.layer_locks.lock(id).await;
+        copy::take_staged(&layout)?;
         let oom = kept.applied.oom_file.map_or_else(Vec::new, |p| p.into_os_string().into_vec());
         let mut shim = Shim::connect(id, &layout).await?;
         let start_flags = start_flags(&kept.config);
         let pid =
             shim.start(self.inner.helper.as_fd(), &start_flags, &oom, &self.argv(&layout)).await?;
         crate::failpoint!("container.start.done");
+        events::publish(&kept.config, "start", &[]);
+        self.expect_end(id);
         Ok(pid)
     }
 
@@ -422,6 +436,7 @@ impl Runtime for Embedded {
             Ok(mut shim) => shim.wait().await.map(|report| report.status.phase),
             Err(error) => Err(error),
         };
+        self.announce_end(id);
         match waited {
             Ok(Phase::Exited(exit)) => Ok(exit),
             Ok(_) | Err(_) => match saved_exit(&layout) {
@@ -437,7 +452,7 @@ impl Runtime for Embedded {
 
     async fn attach(&self, id: &ContainerId, config: AttachConfig) -> Result<AttachSession, Error> {
         let layout = self.exists(id)?;
-        let kept = Kept::load(&layout)?.ok_or_else(|| Error::NotFound { id: id.clone() })?;
+        let kept = self.kept(id)?;
         let shim = Shim::connect(id, &layout).await?;
         attach::attach(&kept.config, layout, shim, config).await
     }
@@ -445,7 +460,7 @@ impl Runtime for Embedded {
     async fn publish(&self, id: &ContainerId, wanted: &[HostPort]) -> Result<(), Error> {
         let _guard = self.lock_changes(id).await;
         let layout = self.exists(id)?;
-        let kept = Kept::load(&layout)?.ok_or_else(|| Error::NotFound { id: id.clone() })?;
+        let kept = self.kept(id)?;
         match kept.config.network {
             NetNamespace::Own => {}
             NetNamespace::Host | NetNamespace::Join(_) => {
@@ -481,6 +496,7 @@ impl Runtime for Embedded {
                 Err(error) => return Err(error),
             }
             if let Ok(exit) = tokio::time::timeout(patience, self.wait(id)).await {
+                self.announce(id, "stop", &[]);
                 return exit;
             }
         }
@@ -489,7 +505,13 @@ impl Runtime for Embedded {
     }
 
     async fn kill(&self, id: &ContainerId, signal: i32) -> Result<(), Error> {
-        self.shim(id).await?.kill(signal).await
+        let mut shim = self.shim(id).await?;
+        // First, or the end could be announced before its cause.
+        if make::running_pid(&self.layout(id)).is_some() {
+            self.announce(id, "kill", &[("signal", &signal.to_string())]);
+        }
+        shim.kill(signal).await?;
+        self.thaw_for(id, signal)
     }
 
     async fn write_etc(&self, id: &ContainerId, file: EtcFile, text: &str) -> Result<(), Error> {
@@ -500,10 +522,8 @@ impl Runtime for Embedded {
 
     async fn release(&self, id: &ContainerId) -> Result<(), Error> {
         self.unwatch(id);
-        if let Ok(mut shim) = Shim::connect(id, &self.layout(id)).await {
-            crate::failpoint!("container.release.begun");
-            shim.shutdown().await?;
-        }
+        crate::failpoint!("container.release.begun");
+        self.shut_down(id).await?;
         // Processes in a shared namespace do not end with the first one.
         if let Some(kept) =
             Kept::load(&self.layout(id))?.filter(|kept| kept.config.spec.pid.is_shared())
@@ -516,7 +536,13 @@ impl Runtime for Embedded {
 
     async fn remove(&self, id: &ContainerId) -> Result<(), Error> {
         let _guard = self.lock_changes(id).await;
-        self.remove_locked(id).await
+        let layout = self.layout(id);
+        let task = Kept::load(&layout)?.filter(|kept| events::is_task(&kept.config));
+        self.remove_locked(id).await?;
+        if let Some(kept) = task {
+            events::publish(&kept.config, "destroy", &[]);
+        }
+        self.blocking(move |_| make::remove_tree(&layout.staged().state)).await
     }
 
     async fn logs(&self, id: &ContainerId, query: LogQuery) -> Result<LogStream, Error> {
@@ -532,12 +558,14 @@ impl Runtime for Embedded {
     }
 
     async fn exec(&self, id: &ContainerId, config: ExecConfig) -> Result<ExecSession, Error> {
-        let layout = self.exists(id)?;
-        let kept = Kept::load(&layout)?.ok_or_else(|| Error::NotFound { id: id.clone() })?;
+        let kept = self.kept(id)?;
         let pid = match self.status(id).await?.pid {
             Some(pid) => pid,
             None => return Err(Error::NotRunning { id: id.clone() }),
         };
+        if kept.applied.is_frozen() {
+            return Err(Error::Paused { name: kept.config.name });
+        }
         let program = format!("/proc/self/fd/{}", self.inner.helper.as_raw_fd());
         exec::start(&kept, pid, config, Path::new(&program), &self.inner.helper_args).await
     }

@@ -17,6 +17,16 @@ pub enum Error {
     /// Docker's text.
     #[error("configured logging driver does not support reading")]
     NoLog,
+    #[error("container {name} is paused")]
+    Paused { name: String },
+    #[error("container {name} is not paused")]
+    NotPaused { name: String },
+    #[error("{reason}")]
+    NotUpdated { reason: String },
+    #[error("{reason}")]
+    NotCopied { reason: String },
+    #[error("{reason}")]
+    NoSuchFile { reason: String },
     #[error(
         "invalid container ID {id:?}: expected 1 to 64 of A-Z a-z 0-9 _ . -, starting with a letter or digit"
     )]

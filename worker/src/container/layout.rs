@@ -32,6 +32,12 @@ impl Layout {
         Self { run: self.run.with_file_name(id), state: self.state.with_file_name(id) }
     }
 
+    /// Returns the directories for files that are copied into a container before its first start.
+    pub fn staged(&self) -> Self {
+        let id = self.state.file_name().unwrap_or_default();
+        Self { run: self.run.clone(), state: self.node_state().join("staged").join(id) }
+    }
+
     /// Mount point of another container's /dev/shm, in the helper's namespace.
     pub fn shm(&self) -> PathBuf {
         self.run.join("shm")

@@ -53,6 +53,24 @@ pub(super) fn prepare(
     Ok(kept)
 }
 
+/// Prepares the files of a container that has never run, so that they can be mounted.
+pub(super) fn stage(
+    config: ContainerConfig,
+    staged: &Layout,
+    protected: &[PathBuf],
+) -> Result<(), Error> {
+    let image = rootfs::image_dirs(&config.image, staged, protected)?;
+    check_bind_sources(&config)?;
+    create_volumes(&config, staged)?;
+    remove_tree(&staged.state)?;
+    fs::create_dir_all(&staged.state)
+        .map_err(Error::io("cannot create directory", &staged.state))?;
+    let layer = Layer::on(&staged.state)?;
+    layer.create_on_disk(staged)?;
+    write_etc(&config, staged)?;
+    Kept { config, applied: cgroup::Applied::default(), image, layer }.save(staged)
+}
+
 /// Prepares a container that has ended for another run. Recreates everything except the state
 /// directory with its layer, its files in /etc and its log.
 pub(super) fn renew(
@@ -308,7 +326,7 @@ pub(super) fn unload(layout: &Layout, parents: &Parents) -> Result<(), Error> {
 /// just starting.
 const REMOVE_ATTEMPTS: usize = 5;
 
-fn remove_tree(path: &Path) -> Result<(), Error> {
+pub(super) fn remove_tree(path: &Path) -> Result<(), Error> {
     let mut last = Ok(());
     for _ in 0..REMOVE_ATTEMPTS {
         match fs::remove_dir_all(path) {

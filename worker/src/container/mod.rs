@@ -57,9 +57,10 @@ pub(crate) use cgroup::Parents as CgroupParents;
 pub use cgroup::{Applied, Controller};
 pub use config::{ContainerConfig, ContainerId, EtcFile, Image, MIN_MEMORY, NetNamespace};
 pub use defaults::Defaults;
-pub use embedded::{Embedded, EmbeddedConfig};
+pub use embedded::{Copying, Embedded, EmbeddedConfig};
 pub use error::{Error, chain};
 pub use exec::{ExecConfig, ExecIo, ExecSession, Pty, Terminal, WindowSize};
+pub use helper::copy::CopyAction;
 pub use hold::Holders;
 pub(crate) use layout::containers;
 pub use logs::{LogQuery, LogRecord, LogStream, OutputStream};
@@ -101,6 +102,7 @@ pub struct Found {
     /// `None` if the daemon died before saving it; the container can then only be removed.
     pub config: Option<ContainerConfig>,
     pub status: Status,
+    pub paused: bool,
     pub missing: Vec<String>,
 }
 

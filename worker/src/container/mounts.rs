@@ -73,7 +73,7 @@ pub(crate) fn hook(root: &Path, mounts: &str) -> Result<(), String> {
     make_all(root, mounts).map_err(|error| chain(&error))
 }
 
-fn make_all(root: &Path, mounts: &str) -> Result<(), Error> {
+pub(super) fn make_all(root: &Path, mounts: &str) -> Result<(), Error> {
     let unreadable =
         |error: serde_json::Error| Error::io("cannot read the mounts of", root)(error.into());
     let mounts: Vec<Mount> = serde_json::from_str(mounts).map_err(unreadable)?;

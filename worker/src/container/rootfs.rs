@@ -95,7 +95,7 @@ impl Layer {
         }
     }
 
-    fn upper(self, layout: &Layout) -> PathBuf {
+    pub(crate) fn upper(self, layout: &Layout) -> PathBuf {
         self.base(layout).join("upper")
     }
 

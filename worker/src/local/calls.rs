@@ -428,7 +428,7 @@ impl Local {
     }
 }
 
-fn known(state: &State, id: ContainerId) -> Result<&Arc<Container>, Rejected> {
+pub(super) fn known(state: &State, id: ContainerId) -> Result<&Arc<Container>, Rejected> {
     state.container(id).ok_or_else(|| not_found("container", &id.short()))
 }
 

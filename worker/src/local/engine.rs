@@ -154,7 +154,11 @@ impl Inner {
         if let Some(error) = &failed {
             tracing::error!(%error, "failed to save this node's state");
         } else if !entries.is_empty() {
-            self.state.send_replace(Arc::new(state.clone()));
+            // In one step, so that whoever reacts to an event finds the new state, and publishes later.
+            self.state.send_modify(|shown| {
+                crate::events::node_changed(shown, &state);
+                *shown = Arc::new(state.clone());
+            });
         }
         for (tell, answer) in answers {
             // An answer based on unsaved state may be wrong, too.

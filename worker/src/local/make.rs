@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// Label of the containers of `weft run`.
-pub(super) const LABEL: &str = "weft.run";
+pub(crate) const LABEL: &str = "weft.run";
 
 /// A failed start.
 pub(super) struct Failed {

@@ -10,6 +10,7 @@
 
 mod backoff;
 mod calls;
+mod change;
 mod choose;
 mod create;
 pub mod defaults;
@@ -48,7 +49,7 @@ pub use defaults::Defaults;
 pub use engine::{Engine, ProposeError};
 pub use live::Live;
 pub use log::LogError;
-pub(crate) use make::is_ours;
+pub(crate) use make::{LABEL, is_ours};
 pub(crate) use named::of_container;
 pub use predefined::Pending;
 pub use weft_ipam::AddressPool;
@@ -96,6 +97,8 @@ pub struct Local {
     port_cursor: AtomicU16,
     leases: leases::Leases,
     names: name::Names,
+    /// Held while a spec is changed in both the state and the runtime.
+    changing: tokio::sync::Mutex<()>,
     /// Daemon settings that are not in effect.
     pending: watch::Sender<Vec<Pending>>,
     /// Notifies when a file in the /etc of a container was written.
@@ -184,6 +187,7 @@ impl Opened {
             port_cursor: AtomicU16::new(0),
             leases: leases::Leases::default(),
             names: name::Names::default(),
+            changing: tokio::sync::Mutex::default(),
             pending: watch::Sender::new(self.pending),
             etc_written: watch::Sender::default(),
         })

@@ -146,7 +146,9 @@ impl Volumes {
             // Another call was first.
             Err(_) if path.exists() => Ok(()),
             renamed => {
-                renamed.and_then(|()| sync(&self.directory)).map_err(failed("create", &path))
+                renamed.and_then(|()| sync(&self.directory)).map_err(failed("create", &path))?;
+                announce("create", name);
+                Ok(())
             }
         }
     }
@@ -293,6 +295,7 @@ impl Locked {
         let going = self.path.with_file_name(format!(".{}.new", random_name()));
         fs::rename(&self.path, &going).map_err(failed("remove", &self.path))?;
         drop(Removed(going));
+        announce("destroy", &self.volume.name);
         Ok(())
     }
 }
@@ -306,6 +309,10 @@ impl Drop for Removed {
             tracing::warn!(path = %self.0.display(), %error, "failed to remove a volume's files");
         }
     }
+}
+
+fn announce(action: &str, name: &str) {
+    crate::events::publish("volume", action, name, &[("driver", "local")]);
 }
 
 fn is_empty(data: &Path) -> io::Result<bool> {

@@ -9,6 +9,9 @@ use super::{Controller, DeviceRule, devices};
 
 /// Period of a CPU quota (the kernel's default).
 const CPU_PERIOD_US: u64 = 100_000;
+/// Default weights of version 1 and 2.
+const CPU_SHARES: u64 = 1024;
+const CPU_WEIGHT: u64 = 100;
 
 #[derive(Clone, Copy)]
 pub(super) enum Version {
@@ -76,11 +79,18 @@ fn set_memory(dir: &Path, version: Version, spec: &ContainerSpec) -> Result<(), 
         ),
         Version::Two => ("memory.low", "memory.max", "memory.swap.max", "max"),
     };
-    if reservation > 0 {
-        write(dir, low, reservation)?;
-    }
+    write(
+        dir,
+        low,
+        if reservation == 0 && matches!(version, Version::One) {
+            unlimited.to_owned()
+        } else {
+            reservation.to_string()
+        },
+    )?;
     if memory == 0 {
-        return Ok(());
+        let _ = write(dir, swap, unlimited);
+        return write(dir, max, unlimited);
     }
     // By default as much swap as memory, as in Docker.
     let sum = u64::try_from(spec.cgroup.memory_swap)
@@ -105,11 +115,12 @@ fn set_cpu(dir: &Path, version: Version, spec: &ContainerSpec) -> Result<(), Fai
         0 => options.cpu_quota,
         nanos => (nanos / (1_000_000_000 / CPU_PERIOD_US)).max(1000),
     };
-    match (options.cpu_shares, version) {
-        (0, _) => {}
-        (shares, Version::One) => write(dir, "cpu.shares", shares)?,
-        // In proportion to the defaults of both versions.
-        (shares, Version::Two) => write(dir, "cpu.weight", (shares * 100 / 1024).clamp(1, 10_000))?,
+    let shares = if options.cpu_shares == 0 { CPU_SHARES } else { options.cpu_shares };
+    match version {
+        Version::One => write(dir, "cpu.shares", shares)?,
+        Version::Two => {
+            write(dir, "cpu.weight", (shares * CPU_WEIGHT / CPU_SHARES).clamp(1, 10_000))?
+        }
     }
     match (quota, version) {
         (0, Version::One) => write(dir, "cpu.cfs_quota_us", -1),

@@ -13,8 +13,10 @@ use weft_model::spec::ContainerSpec;
 use super::Error;
 use super::capabilities::DeviceGuard;
 
+mod counters;
 mod cpuset;
 mod devices;
+mod freezer;
 mod limits;
 mod mounted;
 mod parents;
@@ -160,9 +162,10 @@ pub(crate) fn kill(dirs: &[PathBuf]) -> Result<(), Error> {
 }
 
 fn kill_all(dir: &Path) {
-    let text = std::fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
-    for pid in text.lines().filter_map(|l| l.parse().ok()).filter(|pid| *pid > 0) {
+    for pid in parents::processes(dir) {
         // Fails if the process has exited meanwhile.
         let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::SIGKILL);
     }
+    // In version 1, frozen processes do not die. Fails for other controllers.
+    let _ = freezer::request(dir, limits::Version::One, false);
 }

@@ -163,9 +163,28 @@ impl Parents {
             }
             if let Err((file, error)) = set(dir, version, controller, new) {
                 failed.report_missing(controller, new, &format!("{file}: {error}"));
+                // Ends a change early, so that there is less to undo.
+                if old != new {
+                    break;
+                }
             }
         }
         failed.missing
+    }
+
+    /// Moves a running container that has no cpuset of version 1 into one.
+    pub(crate) fn add_cpuset(&self, id: &ContainerId, applied: &mut Applied) -> io::Result<()> {
+        let dir = self.dirs.below(&group(id)).v1.remove(&Controller::Cpuset);
+        let Some(dir) = dir.filter(|dir| !applied.dirs.contains(dir)) else { return Ok(()) };
+        make(&dir)?;
+        // The second round finds the processes that were started during the first.
+        for pid in (0..2).flat_map(|_| applied.processes()) {
+            // Fails for a process that has exited.
+            let _ = fs::write(dir.join("cgroup.procs"), pid.to_string());
+        }
+        applied.dirs.push(dir.clone());
+        applied.v1.insert(Controller::Cpuset, dir);
+        Ok(())
     }
 
     /// Whether these cgroups are inside the daemon's service, where version 0.1.0 created them.
@@ -324,7 +343,7 @@ fn enable(parent: &Path, controller: &str) -> io::Result<()> {
 }
 
 /// Returns the processes in a cgroup.
-fn processes(dir: &Path) -> Vec<i32> {
+pub(super) fn processes(dir: &Path) -> Vec<i32> {
     let text = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
     // 0 stands for a process outside of this pid namespace.
     text.lines().filter_map(|line| line.parse().ok()).filter(|pid| *pid > 0).collect()

@@ -1,5 +1,6 @@
 //! The short-lived, single-threaded process for work that is unsafe in a process with threads: the
-//! `weft` binary run as `__container-create` (by the shim) or `__container-exec` (by the daemon).
+//! `weft` binary run as `__container-create` (by the shim), or as `__container-exec` or
+//! `__container-copy` (by the daemon).
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -11,6 +12,7 @@ use nix::sys::stat::{Mode, umask};
 use super::mounts;
 
 mod confine;
+pub(super) mod copy;
 mod create;
 mod exec;
 mod process;
@@ -41,6 +43,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
             create::main(PathBuf::from(run), PathBuf::from(state), args.next().map(PathBuf::from))
         }
         verb if verb == EXEC.as_bytes() => exec::main(),
+        verb if verb == copy::VERB.as_bytes() => copy::main(&args.next().unwrap_or_default()),
         verb if verb == MOUNT.as_bytes() => {
             let (Some(root), Some(mounts)) = (args.next(), args.next()) else {
                 return ExitCode::FAILURE;

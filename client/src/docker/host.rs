@@ -1,0 +1,44 @@
+//! Fields of `info` about the host and its container runtime.
+
+use serde_json::{Value, json};
+use weft_model::spec::LogDriver;
+use weft_proto::v1;
+
+use crate::{options::sharing::RUNTIME, output::time::rfc3339};
+
+pub(super) fn labels(info: &v1::InfoResponse) -> Vec<String> {
+    info.labels.iter().map(|(key, value)| format!("{key}={value}")).collect()
+}
+
+pub(super) fn info(info: &v1::InfoResponse) -> Value {
+    json!({
+        "ContainersPaused": info.containers_paused,
+        "Images": info.images,
+        "OperatingSystem": info.operating_system,
+        "OSType": "linux",
+        "Architecture": info.architecture,
+        "SystemTime": rfc3339(info.system_time.as_ref()),
+        "Labels": labels(info),
+        "DockerRootDir": info.state_dir,
+        "Driver": "overlayfs",
+        "DriverStatus": [],
+        "LoggingDriver": info.log_driver,
+        "CgroupDriver": "cgroupfs",
+        "Plugins": {
+            "Volume": ["local"],
+            "Network": ["bridge", "host", "ipvlan", "macvlan", "null", "overlay", "ovs"],
+            "Log": LogDriver::ALL.map(LogDriver::word),
+        },
+        "IndexServerAddress": "https://index.docker.io/v1/",
+        "RegistryConfig": {
+            "Mirrors": info.registry_mirrors,
+            "InsecureRegistryCIDRs": Vec::from_iter(info.insecure_registries.iter().filter(|one| one.contains('/'))),
+        },
+        "Runtimes": {RUNTIME: {"path": "weft"}},
+        "DefaultRuntime": RUNTIME,
+        "InitBinary": "weft-init",
+        "SecurityOptions": ["name=seccomp,profile=builtin", "name=cgroupns"],
+        "LiveRestoreEnabled": true,
+        "ExperimentalBuild": false,
+    })
+}

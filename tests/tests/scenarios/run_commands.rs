@@ -1,0 +1,185 @@
+//! `pause`, `rename`, `top`, `stats`, `cp`, `events`, `prune --filter` and `context`.
+
+use std::time::Duration;
+
+use weft_tests::{Container, Host, Lab, Output, eventually};
+
+pub const TIMEOUT: Duration = Duration::from_secs(30);
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+pub fn weft(host: &Host, line: &str) -> Output {
+    host.weft(&words(line))
+}
+
+pub fn run(lab: &Lab, flags: &str, script: &str) -> Output {
+    lab.try_run(&words(flags), &["sh", "-c", script])
+}
+
+pub fn sleeper<'a>(lab: &'a Lab, name: &str, flags: &str) -> Container<'a> {
+    lab.run(name, &words(flags), &["sleep", "1000"])
+}
+
+/// Runs a script in an empty directory, with `weft` connected to host 1.
+#[track_caller]
+fn script(lab: &Lab, text: &str) {
+    let (host, dir, image) = (lab.host(1), lab.dir().display(), lab.image());
+    let (program, uri) = (&host.weft_argv(&[])[0], host.uri());
+    host.sh(&format!(
+        "set -ex; cd $(mktemp -dp {dir}); ln -s {program} weft; IMAGE={image}
+        export PATH=$PWD:$PATH WEFT_HOST={uri} XDG_CONFIG_HOME=$PWD
+        fails() {{ text=$1; shift; if \"$@\" 2>error; then exit 1; fi; cat error; grep \"$text\" error; }}
+        {text}"
+    )).ok();
+}
+
+fn actions(host: &Host, filters: &str) -> String {
+    let line = format!("events --until 0s --format {{{{.Action}}}} {filters}");
+    words(&weft(host, &line).ok()).join(" ")
+}
+
+#[test]
+fn container_is_paused_renamed_and_measured() {
+    let lab = Lab::alone("pause", 1);
+    let host = lab.host(1);
+    weft(host, "network create shop").ok();
+    let flags = words("--network shop -m 64m -l app=web");
+    lab.run("web", &flags, &["sh", "-c", "while :; do sleep 0.01; done"]);
+    let peer = sleeper(&lab, "peer", "--network shop");
+    for line in ["top peer", "container top peer -eo pid,args"] {
+        let table = weft(host, line).ok();
+        assert!(table.lines().count() == 2 && table.contains("sleep 1000"), "{table}");
+    }
+    peer.pings("web");
+    let stats = || weft(host, "stats --no-stream --format json web").json();
+    let busy = stats();
+    assert!(
+        busy["CPUPerc"] != "0.00%" && busy["NetIO"] != "0B / 0B" && busy["PIDs"] != "0",
+        "{busy}"
+    );
+    assert!(busy["MemUsage"].as_str().unwrap().ends_with("iB / 64MiB"), "{busy}");
+
+    weft(host, "pause web peer").ok();
+    assert_eq!(actions(host, "-f container=web"), "create start pause");
+    host.restart();
+    assert_eq!(stats()["CPUPerc"], "0.00%");
+    assert!(host.status("web").unwrap().ends_with("(Paused)"));
+    weft(host, "exec web true").refused(125, &["paused", "weft unpause"]);
+    weft(host, "unpause peer").ok();
+    weft(host, "unpause peer").refused(1, &["not paused"]);
+    weft(host, "rename web peer").refused(1, &["in use"]);
+    weft(host, "rename web site").ok();
+    peer.pings("site");
+    assert!(peer.ping("web").is_err());
+    for line in ["stop site", "start site", "pause site", "rm -f site peer"] {
+        weft(host, line).ok();
+    }
+    assert_eq!(
+        actions(host, "-f label=app=web"),
+        "rename kill kill die stop start pause die destroy"
+    );
+    weft(host, "events -f kind=container").refused(1, &["--filter", "label"]);
+    host.has_nothing_left("rm -f of a paused container");
+}
+
+#[test]
+fn files_are_copied_in_every_state() {
+    let lab = Lab::alone("cp", 1);
+    script(
+        &lab,
+        r#"
+        mkdir -p tree/sub; seq 300000 >tree/sub/big; echo one >tree/file; ln -s file tree/link
+        chown 7 tree/file; ln -s $PWD/tree host
+        weft create --name web -v data:/data $IMAGE sleep 1000
+        for step in start pause kill start; do
+            weft cp tree web:/$step; weft cp tree/. web:/data; rm -rf back
+            weft cp web:/$step/sub back; diff -r tree/sub back
+            weft $step web
+        done
+        weft exec web cat /start/file /pause/file /kill/file /start/tree/file /data/link
+        weft cp -a tree/file web:/owned
+        test "$(weft exec web stat -c %u /owned /data/file | xargs)" = "7 0"
+        weft cp web:/data/link back; test -L back/link
+        weft cp -L web:/data/link back/big; cmp back/big tree/file
+        weft cp web:/data/. back; weft cp web:/data/. whole; diff -r whole tree; cmp back/file tree/file
+        weft cp web:/data/sub - | gzip | weft cp - web:/; weft exec web test -s /sub/big
+        weft cp host web:/
+        fails 'no such file' weft cp web:/host/file .
+        fails 'directory to a file' weft cp tree web:/owned
+        fails 'no such' weft cp tree/file web:/missing/
+        fails 'exactly one' weft cp web:/a web:/b
+        fails 'cp web' weft cp - web:/ <tree/sub/big
+        weft create --name fixed --read-only $IMAGE true
+        fails 'Read-only' weft cp tree fixed:/
+        printf 'A=b c\r\n' >env; test "$(weft exec --env-file env web sh -c 'echo $A')" = "b c"
+        weft rm -f web fixed
+        "#,
+    );
+    lab.host(1).has_nothing_left("rm");
+}
+
+#[test]
+fn prune_filters_and_contexts() {
+    script(
+        &Lab::alone("prune", 1),
+        r#"
+        for name in keep drop; do
+            weft create --name $name -l $name $IMAGE true
+            weft network create --label $name $name; weft volume create --label $name $name
+        done
+        left() { (weft ps -a; weft network ls; weft volume ls) | grep -c $1; }
+        fails 'until' weft system prune -f --filter until=soon
+        weft system prune -f --filter until=1h; test $(left drop) = 3
+        weft system prune -f --filter 'label!=keep'; weft volume prune -af --filter label=drop
+        test $(left drop) = 0; test $(left keep) = 3
+
+        # Stands for ssh: runs the remote command here.
+        printf '#!/bin/sh\necho "$3" >login; exec sh -c "$4"\n' >ssh; chmod +x ssh
+        weft context create far --docker host=ssh://me@far.invalid${WEFT_HOST#unix://}
+        weft context use far; weft ps; test ! -e login
+        unset WEFT_HOST
+        weft ps -a | grep keep; grep -x ssh://me@far.invalid login
+        weft context ls | grep 'far \*'
+        fails 'no such context' weft --context other ps
+        fails 'through ssh' weft -H ssh://far.invalid$PWD/missing ps
+        fails 'current' weft context rm far
+        weft context rm -f far; test $(weft context show) = default
+        "#,
+    );
+}
+
+#[test]
+fn tasks_are_reached_through_a_manager() {
+    let lab = Lab::cluster("tools", 1, 1);
+    let manager = lab.host(1);
+    script(
+        &lab,
+        r#"
+        weft events --since 1h -f service=web >events 2>&1 & trap "kill $!" EXIT
+        weft service create --name web -t --log-driver local --log-opt max-size=1m \
+            --constraint node.role==worker --stop-grace-period 1s $IMAGE sleep 1000
+        weft inspect -f '{{.HostConfig.LogConfig.Type}}' web.1 | grep local
+        weft top web.1 | grep pts/0
+        echo text >file; weft cp file web.1:/; weft exec web.1 grep text /file
+        weft pause web.1; weft stats --no-stream web.1 | grep web.1
+        fails 'managed by a service' weft rename web.1 other
+        weft service scale web=0; weft service rm web
+        until grep 'service remove' events; do sleep 0.1; done
+        grep 'replicas.new=0, replicas.old=1' events
+
+        weft network create -d overlay --attachable front
+        weft run -d --name old --network front $IMAGE sleep 1000
+        fails 'weft stop old' weft rename old new
+        weft kill old; weft rename old new; weft start new
+        "#,
+    );
+    sleeper(&lab, "peer", "--network front").pings("new");
+    assert!(actions(manager, "-f type=node").contains("create"));
+    eventually("the task is gone", TIMEOUT, || {
+        let seen =
+            actions(lab.host(2), "-f type=container -f event=create -f event=die -f event=destroy");
+        (seen == "create die destroy").then_some(()).ok_or(seen)
+    });
+}

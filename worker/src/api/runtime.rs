@@ -1,0 +1,184 @@
+//! Service for the processes, resources and files of this node's containers.
+
+mod stats;
+mod top;
+
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tonic::{Request, Response, Status, Streaming};
+use weft_proto::{
+    Message as _,
+    v1::{self, runtime_service_server::RuntimeService},
+};
+
+use super::{RetryCache, Sources, containers::run_detached, own, refusal::status};
+use crate::{
+    container::{CopyAction, Copying, Embedded},
+    worker::Worker,
+};
+
+/// Maximum size of a part of an archive: the capacity of a pipe.
+const PART: usize = 64 << 10;
+
+type Answer<T> = Result<Response<T>, Status>;
+
+/// The service.
+pub struct RuntimeApi {
+    sources: Sources,
+    retries: RetryCache,
+}
+
+impl RuntimeApi {
+    pub fn new(worker: &Worker) -> Self {
+        Self { sources: worker.into(), retries: RetryCache::default() }
+    }
+
+    fn runtime(&self) -> Result<&Embedded, Status> {
+        self.sources
+            .runtime
+            .embedded()
+            .ok_or_else(|| Status::unimplemented("not supported on a simulated node"))
+    }
+
+    async fn set_paused(
+        &self,
+        request: &v1::PauseContainerRequest,
+        paused: bool,
+    ) -> Answer<v1::PauseContainerResponse> {
+        let change = async {
+            let found = self.sources.find_container(&request.container).await?;
+            self.runtime()?.set_paused(&found.id, paused).await.map_err(status)?;
+            Ok(v1::PauseContainerResponse {})
+        };
+        self.retries.once(&request.request_id, request, change).await.map(Response::new)
+    }
+
+    async fn copy(&self, action: CopyAction, at: v1::ContainerPath) -> Result<Copying, Status> {
+        if at.path.is_empty() || at.path.len() >= libc::PATH_MAX as usize {
+            return Err(Status::invalid_argument("the path must have 1 to 4095 bytes"));
+        }
+        let config = match self.sources.own(&at.container)? {
+            Some(container) => self.sources.local()?.files_of(&container).map_err(own::status)?,
+            None => {
+                let found = self.sources.find_container(&at.container).await?;
+                found
+                    .config
+                    .ok_or_else(|| Status::failed_precondition("the container is incomplete"))?
+            }
+        };
+        self.runtime()?.copy(config, action, at.path).await.map_err(status)
+    }
+}
+
+#[tonic::async_trait]
+impl RuntimeService for RuntimeApi {
+    type CopyFromStream = BoxStream<'static, Result<v1::CopyFromResponse, Status>>;
+
+    async fn pause(
+        &self,
+        request: Request<v1::PauseContainerRequest>,
+    ) -> Answer<v1::PauseContainerResponse> {
+        self.set_paused(request.get_ref(), true).await
+    }
+
+    async fn unpause(
+        &self,
+        request: Request<v1::PauseContainerRequest>,
+    ) -> Answer<v1::PauseContainerResponse> {
+        self.set_paused(request.get_ref(), false).await
+    }
+
+    async fn rename(
+        &self,
+        request: Request<v1::RenameContainerRequest>,
+    ) -> Answer<v1::RenameContainerResponse> {
+        let request = request.get_ref();
+        let rename = async {
+            let (local, own) = self.sources.require_own(&request.container).await?;
+            let name = request.name.trim_start_matches('/').to_owned();
+            run_detached(async move { local.rename(own.id, name).await }).await?;
+            Ok(v1::RenameContainerResponse {})
+        };
+        self.retries.once(&request.request_id, request, rename).await.map(Response::new)
+    }
+
+    async fn update(
+        &self,
+        request: Request<v1::UpdateContainerRequest>,
+    ) -> Answer<v1::UpdateContainerResponse> {
+        let request = request.get_ref();
+        let update = async {
+            let (local, own) = self.sources.require_own(&request.container).await?;
+            let changes = request.clone();
+            run_detached(async move { local.update(own.id, changes).await }).await?;
+            Ok(v1::UpdateContainerResponse {})
+        };
+        self.retries.once(&request.request_id, request, update).await.map(Response::new)
+    }
+
+    async fn top(&self, request: Request<v1::TopRequest>) -> Answer<v1::TopResponse> {
+        let v1::TopRequest { container, ps_args } = request.into_inner();
+        let found = self.sources.find_container(&container).await?;
+        let pids = self.runtime()?.processes(&found.id).map_err(status)?;
+        blocking(move || top::table(&pids, &ps_args)).await?.map(Response::new)
+    }
+
+    async fn stats(&self, request: Request<v1::StatsRequest>) -> Answer<v1::StatsResponse> {
+        let chosen = stats::choose(&self.sources, &request.get_ref().containers).await?;
+        let runtime = self.runtime()?.clone();
+        let stats = blocking(move || stats::measure(&runtime, chosen)).await?;
+        Ok(Response::new(v1::StatsResponse { stats }))
+    }
+
+    async fn stat_path(&self, request: Request<v1::ContainerPath>) -> Answer<v1::PathStat> {
+        let copying = self.copy(CopyAction::Stat, request.into_inner()).await?;
+        let bytes = copying.finish().await.map_err(status)?;
+        v1::PathStat::decode(&bytes[..])
+            .map(Response::new)
+            .map_err(|error| Status::internal(error.to_string()))
+    }
+
+    async fn copy_from(&self, request: Request<v1::ContainerPath>) -> Answer<Self::CopyFromStream> {
+        let copying = self.copy(CopyAction::Pack, request.into_inner()).await?;
+        Ok(Response::new(stream::try_unfold(copying, next_part).boxed()))
+    }
+
+    async fn copy_to(
+        &self,
+        request: Request<Streaming<v1::CopyToRequest>>,
+    ) -> Answer<v1::CopyToResponse> {
+        let mut parts = request.into_inner();
+        let mut part = parts.message().await?;
+        let directory = part.as_mut().and_then(|first| first.directory.take()).unwrap_or_default();
+        let mut copying = self.copy(CopyAction::Unpack, directory).await?;
+        // A write fails if the helper has failed, and `finish` has the reason.
+        while let (Some(input), Some(now)) = (&mut copying.helper.stdin, part)
+            && input.write_all(&now.data).await.is_ok()
+        {
+            part = parts.message().await?;
+        }
+        copying.finish().await.map_err(status)?;
+        Ok(Response::new(v1::CopyToResponse {}))
+    }
+}
+
+async fn next_part(
+    mut copying: Copying,
+) -> Result<Option<(v1::CopyFromResponse, Copying)>, Status> {
+    let mut data = Vec::with_capacity(PART);
+    if let Some(output) = &mut copying.helper.stdout
+        && output.read_buf(&mut data).await? > 0
+    {
+        return Ok(Some((v1::CopyFromResponse { data }, copying)));
+    }
+    copying.finish().await.map(|_| None).map_err(status)
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| Status::internal(error.to_string()))
+}
