@@ -19,6 +19,7 @@ needs=(gcc:gcc make:make)
 [ "$what" != lab ] || needs+=(
   qemu-system-x86_64:qemu-system-x86 dpkg-deb:dpkg ovs-vsctl:openvswitch-switch mmdebstrap:mmdebstrap
   mke2fs:e2fsprogs docker-registry:docker-registry
+  dhcpcd:dhcpcd-base ctr:containerd dockerd:docker.io
 )
 # cargo-deb uses dpkg-shlibdeps to find the packages of shared libraries.
 [ "$what" = demo ] || needs+=(dpkg-shlibdeps:dpkg-dev strip:binutils)

@@ -11,7 +11,7 @@ use std::{
 };
 
 use weft_client::{
-    args::{Cli, Command, run::SystemCommand},
+    args::{Cli, Command, network::NetworkCommand, run::SystemCommand},
     client::Client,
     commands::{self, Context, Terminal},
     error::CliError,
@@ -62,6 +62,9 @@ fn execute(mut cli: Cli, typed: Option<String>) -> Result<(), CliError> {
                     None => refused,
                 }
             });
+        }
+        Command::Network(NetworkCommand::Plugin(plugin)) => {
+            return runtime(Some(1))?.block_on(weft_plugin::run(&cli.connection, &plugin));
         }
         Command::Completion(args) => return commands::shell::completion(args.shell),
         Command::Man(args) => return commands::shell::man(&args.dir),

@@ -50,9 +50,10 @@ const IN_STATE_DIR: [&str; 19] = [
     "volumes",
     "wireguard",
 ];
-const IN_RUN_DIR: [&str; 8] = [
+const IN_RUN_DIR: [&str; 9] = [
     "attachments",
     "containers",
+    "routers",
     "state.key",
     "state.key.new",
     "tunnel",

@@ -33,11 +33,20 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "weft-image",
         ],
     ),
+    ("weft-plugin", &["weft-client", "weft-proto"]),
     ("weft-shim", &[]),
     ("weft-client", &["weft-proto", "weft-model", "weft-image", "weft-template"]),
     (
         "weft",
-        &["weft-client", "weft-daemon", "weft-proto", "weft-image", "weft-overlay", "weft-worker"],
+        &[
+            "weft-client",
+            "weft-daemon",
+            "weft-plugin",
+            "weft-proto",
+            "weft-image",
+            "weft-overlay",
+            "weft-worker",
+        ],
     ),
     (
         "weft-daemon",

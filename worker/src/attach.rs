@@ -1,4 +1,4 @@
-//! External network namespaces on networks of the cluster.
+//! External network namespaces, virtual machines and the host on networks of the cluster.
 //!
 //! An attachment is saved here ([`store`]) before the managers are asked for it ([`leader`]). It
 //! returns with the assignments like any other and is served by one [`driver`]; [`manager`] handles
@@ -7,26 +7,34 @@
 
 mod backend;
 mod driver;
+mod guest;
 mod leader;
 mod manager;
+mod member;
 mod netns;
+mod resolved;
+mod router;
+mod sandbox;
 mod store;
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::path::PathBuf;
 
-use weft_dns::files::Overrides;
-use weft_model::{AttachmentId, object::Holder};
+use weft_model::AttachmentId;
 
 pub use backend::{AttachmentBackend, Held, LiveBackend};
 pub use leader::{Ask, Leader};
 pub use manager::AttachmentManager;
+pub(crate) use member::is_host_router;
 pub use netns::{Identity, NetnsError, WayOut};
 pub(crate) use netns::{check_ifname, way_out};
+pub use router::Routers;
+pub use sandbox::adopted;
 pub use store::{AttachmentStore, AttachmentStoreError, INTENTS_MAX, Intent, Phase};
+pub use weft_overlay::kernel::router::{Device, DeviceKind};
 
-use crate::{container::ContainerId, desired::LocalSandbox, reconciler::SandboxConfig};
+use crate::container::ContainerId;
 
-/// A request to attach a namespace.
+/// A request to attach a namespace or a guest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AttachmentRequest {
     /// Path of the namespace.
@@ -41,10 +49,14 @@ pub struct AttachmentRequest {
     pub service: String,
     /// Requested addresses.
     pub addresses: Vec<String>,
-    /// Name of the interface in the namespace.
+    /// Name of the interface in the namespace; `eth` and its position if empty.
     pub ifname: String,
     /// Request ID for retries; may be empty.
     pub request: String,
+    /// Device to create for a guest, instead of attaching a namespace.
+    pub device: Option<Device>,
+    /// Key by which the caller finds the attachment again; may be empty.
+    pub owner: String,
 }
 
 /// Error of an attach or detach call.
@@ -53,9 +65,18 @@ pub enum AttachError {
     /// The namespace cannot be attached.
     #[error(transparent)]
     Netns(#[from] NetnsError),
-    /// The namespace is already attached.
-    #[error("{path} is already attached as {name}")]
-    Twice { path: PathBuf, name: String },
+    /// The member is already on the network, or the interface is taken.
+    #[error("{member} is already attached as {name}")]
+    Twice { member: String, name: String },
+    /// The limit of one member is reached.
+    #[error("a namespace, machine or host can join at most {} networks", member::NETWORKS_MAX)]
+    Networks,
+    /// The host has a device of the requested name.
+    #[error("device {name} already exists")]
+    DeviceExists { name: String },
+    /// The guest's router or device cannot be created.
+    #[error("{reason}")]
+    Router { reason: String },
     /// A retry found that the first call failed.
     #[error("attachment {name} is being removed")]
     Going { name: String },
@@ -80,37 +101,6 @@ pub enum AttachError {
     /// The removal continues in the background.
     #[error("attachment {name} is not removed yet: {reason}")]
     NotGone { name: String, reason: String },
-}
-
-/// Returns the sandboxes of an earlier run, for the first reconciliation.
-pub async fn adopted(
-    store: &AttachmentStore,
-    backend: &dyn AttachmentBackend,
-) -> BTreeMap<Holder, SandboxConfig> {
-    let intents = store.read().borrow().clone();
-    let mut adopted = BTreeMap::new();
-    for intent in intents.values() {
-        let there = backend.is_there(&intent.netns, &intent.identity);
-        if !there || intent.phase == Phase::Asking {
-            continue;
-        }
-        // Without its holder it gets a new one, on another port.
-        let held = backend.find(&hold_id(intent.id)).await.ok().flatten();
-        let port = held.map(|dns| dns.port);
-        adopted.insert(Holder::Foreign(intent.id), sandbox_config(intent, port));
-    }
-    adopted
-}
-
-fn sandbox_config(intent: &Intent, dns_port: Option<u16>) -> SandboxConfig {
-    let local = LocalSandbox {
-        netns: intent.netns.clone(),
-        dns_port,
-        attachments: vec![intent.id],
-        ifname: Some(intent.ifname.clone()),
-        default_gateway: intent.way_out == WayOut::Ours,
-    };
-    SandboxConfig { local, dns: Overrides::default() }
 }
 
 /// Returns the ID of a namespace's holder for the shim.

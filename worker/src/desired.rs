@@ -33,8 +33,8 @@ pub struct LocalSandbox {
     pub dns_port: Option<u16>,
     /// Attachments, in the order of its interfaces.
     pub attachments: Vec<AttachmentId>,
-    /// Name of its first interface, if chosen by the user.
-    pub ifname: Option<String>,
+    /// Names of its interfaces, if chosen by the user.
+    pub ifnames: Vec<String>,
     /// Whether Weft sets its default routes.
     pub default_gateway: bool,
 }
@@ -210,15 +210,17 @@ impl<'a> AssignmentIndex<'a> {
         for (index, id) in local.attachments.iter().enumerate() {
             let Some(endpoint) = self.endpoints.get(id) else { continue };
             let Some(network) = self.networks.get(&endpoint.network) else { continue };
-            let chosen = local.ifname.clone().filter(|_| index == 0);
+            let chosen = local.ifnames.get(index).cloned();
+            // An external namespace keeps its default route when it joins further networks.
+            let rank = if chosen.is_some() { index as u32 } else { 0 };
             let port = Port {
                 ifname: chosen.unwrap_or_else(|| format!("eth{index}")),
                 mac: weft_overlay::Mac(endpoint.mac),
                 addresses: with_prefixes(&endpoint.addresses, network),
                 default_gateway: local.default_gateway && !network.internal,
-                // Sorted by key: whatever the order of the interfaces, the lowest VNI provides the
+                // With equal ranks, whatever the order of interfaces, the lowest VNI provides the
                 // default route, and a network without VNI only if there is no other.
-                rank: 0,
+                rank,
             };
             attachments.insert(network_key(endpoint.network, network), port);
             self.add_vips(endpoint.network, &mut vips);

@@ -6,6 +6,7 @@ use futures::future::join_all;
 use weft_overlay::{Reconciler, ReconcilerError, Report};
 
 use crate::{
+    attach::Routers,
     container::{self, Embedded, EmbeddedConfig, Error, Found, Holders, Runtime as _},
     tunnel::{Process, process::Program},
 };
@@ -47,7 +48,9 @@ pub async fn reset(
     let found = runtime.list().await?;
     let ended = found.iter().map(|found| end(&runtime, found, containers));
     let mut failures: Vec<String> = join_all(ended).await.into_iter().flatten().collect();
-    Holders::new(run_dir, state_dir)?.end_all().await;
+    let holders = Holders::new(run_dir, state_dir)?;
+    holders.end_all().await;
+    failures.extend(Routers::new(run_dir, holders).remove_all());
     Process::new(Program::default(), run_dir).stop().await;
     failures.extend(refused(&Reconciler::new(run_dir)?.clear().await?));
     Ok(failures)

@@ -57,7 +57,9 @@ impl HostConf {
     /// Returns the configuration for a container's DNS.
     pub fn resolving(&self, overrides: &Overrides) -> Resolving {
         let conf = self.with(overrides);
-        let upstreams = conf.upstreams(|name| if_nametoindex(name).ok());
+        let mut upstreams = conf.upstreams(|name| if_nametoindex(name).ok());
+        // The names of exposed networks are for the host, not for its containers.
+        upstreams.servers.retain(|server| !crate::attach::is_host_router(server.ip()));
         Resolving { upstreams, ndots: conf.ndots() }
     }
 

@@ -86,7 +86,7 @@ fn sandbox_config(found: &Found, dns: Overrides) -> Option<SandboxConfig> {
         netns: found.netns()?,
         dns_port: found.status.dns_port,
         attachments: attachments_label(&config.spec.labels),
-        ifname: None,
+        ifnames: Vec::new(),
         default_gateway: true,
     };
     Some(SandboxConfig { local, dns })

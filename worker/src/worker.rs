@@ -124,8 +124,9 @@ impl Worker {
         runtime.defaults = config.containers.clone();
         let runtime: Arc<dyn Runtime> = Arc::new(Embedded::new(runtime)?);
         let holders = Holders::new(&config.run_dir, &config.state_dir)?;
-        let backend =
-            |contact| -> Arc<dyn AttachmentBackend> { LiveBackend::new(holders, contact) };
+        let backend = |contact| -> Arc<dyn AttachmentBackend> {
+            LiveBackend::new(&config.run_dir, holders, contact)
+        };
         let own = local::Opened::open(&config.state_dir, config.defaults.clone())?;
         let choice = choose(config.wireguard, config.run_dir.clone()).await?;
         let kernel = LiveKernel::open(&config.run_dir)?;

@@ -1,15 +1,19 @@
-//! `attach`: to a container's standard streams, or of an external network namespace to a network.
+//! `attach`: to a container's standard streams, or of a namespace or virtual machine to a network.
 
 use std::{net::IpAddr, path::PathBuf};
 
-use clap::Args;
+use clap::{ArgGroup, Args, Subcommand, builder::NonEmptyStringValueParser};
 
-use super::{container::AttachFlags, values};
+use super::{ListArgs, container::AttachFlags, values};
 
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(group(ArgGroup::new("member").args(["netns", "tap", "bridge"]).requires("network")))]
 pub struct AttachArgs {
+    #[command(subcommand)]
+    pub command: Option<AttachCommand>,
     /// Running container on this node
-    #[arg(required_unless_present = "netns", conflicts_with_all = ["netns", "network", "name",
+    #[arg(required_unless_present = "member", conflicts_with_all = ["member", "network", "name",
           "aliases", "service", "ip", "ip6", "ifname"])]
     pub container: Option<String>,
     #[command(flatten)]
@@ -18,23 +22,45 @@ pub struct AttachArgs {
     pub namespace: NamespaceFlags,
 }
 
+#[derive(Debug, Subcommand)]
+pub enum AttachCommand {
+    /// List attached namespaces, virtual machines and exposed networks
+    Ls(ListArgs),
+}
+
 #[derive(Debug, Args)]
-#[command(next_help_heading = "External network namespace")]
+#[command(next_help_heading = "Network namespace or virtual machine")]
 pub struct NamespaceFlags {
     /// Network namespace to attach, such as /run/netns/NAME or /proc/PID/ns/net. Its DNS server is 127.0.0.11;
     /// resolv.conf is not changed
-    #[arg(long, value_name = "PATH", requires = "network")]
+    #[arg(long, value_name = "PATH")]
     pub netns: Option<PathBuf>,
-    /// Attachable network to connect the namespace to
-    #[arg(long, value_name = "NET", visible_alias = "net", requires = "netns")]
+    /// Create a TAP device for a virtual machine, which is configured by DHCP
+    #[arg(long, value_name = "DEVICE", value_parser = NonEmptyStringValueParser::new())]
+    pub tap: Option<String>,
+    /// Create a bridge for one virtual machine whose hypervisor creates the TAP device
+    #[arg(long, value_name = "DEVICE", value_parser = NonEmptyStringValueParser::new())]
+    pub bridge: Option<String>,
+    /// Attachable network to connect to
+    #[arg(long, value_name = "NET", visible_alias = "net", requires = "member")]
     pub network: Option<String>,
-    /// DNS name on the network [default: the short ID]
+    /// Interface name in the namespace [default: eth0, then eth1, ...]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["tap", "bridge"])]
+    pub ifname: Option<String>,
+    #[command(flatten)]
+    pub member: MemberFlags,
+}
+
+// Names and addresses of a new member of a network.
+#[derive(Debug, Args)]
+pub struct MemberFlags {
+    /// DNS name on the network [default: the name of the device or node, or the short ID]
     #[arg(long)]
     pub name: Option<String>,
     /// Add a network-scoped alias
     #[arg(long = "alias", value_name = "NAME")]
     pub aliases: Vec<String>,
-    /// Add the namespace to the endpoints of this service (managers only)
+    /// Add the member to the endpoints of this service (managers only)
     #[arg(long)]
     pub service: Option<String>,
     /// IPv4 address [default: automatic]
@@ -43,9 +69,6 @@ pub struct NamespaceFlags {
     /// IPv6 address [default: automatic]
     #[arg(long, value_name = "ADDRESS", value_parser = values::address)]
     pub ip6: Option<IpAddr>,
-    /// Interface name in the namespace
-    #[arg(long, value_name = "NAME", default_value = "eth0")]
-    pub ifname: String,
 }
 
 #[derive(Debug, Args)]
@@ -53,4 +76,19 @@ pub struct DetachArgs {
     /// Name or ID of the attachment
     #[arg(required = true, value_name = "ATTACHMENT")]
     pub attachments: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct ExposeArgs {
+    /// Attachable overlay network
+    pub network: String,
+    #[command(flatten)]
+    pub member: MemberFlags,
+}
+
+#[derive(Debug, Args)]
+pub struct UnexposeArgs {
+    /// Name or ID of an exposed network
+    #[arg(required = true, value_name = "NETWORK")]
+    pub networks: Vec<String>,
 }

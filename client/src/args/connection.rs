@@ -54,7 +54,7 @@ fn copy(mut command: Command, top: bool) -> Command {
     for name in &names {
         command = command.mut_subcommand(name, |child| copy(child, false));
     }
-    if top || !names.is_empty() {
+    if top || command.is_subcommand_required_set() {
         return command;
     }
     let host = Arg::new(HOST)

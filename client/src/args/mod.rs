@@ -12,6 +12,7 @@ pub mod image;
 pub mod nearest;
 pub mod network;
 pub mod node;
+pub mod plugin;
 pub mod rollout;
 pub mod run;
 pub mod runtime;
@@ -106,9 +107,9 @@ pub enum Command {
     Context(context::ContextCommand),
     /// Display detailed information on objects of any type
     Inspect(container::InspectArgs),
-    /// Attach to a running container, or connect an external network namespace to a network
+    /// Attach to a running container, or connect a network namespace or virtual machine to a network
     Attach(attachment::AttachArgs),
-    /// Disconnect external network namespaces
+    /// Disconnect network namespaces or virtual machines
     Detach(attachment::DetachArgs),
     /// Display system-wide information
     Info(FormatArgs),

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use clap::{Args, Subcommand, ValueEnum};
 use ipnet::IpNet;
 
-use super::{ListArgs, values};
+use super::{ListArgs, attachment, plugin::PluginCommand, values};
 
 #[derive(Debug, Subcommand)]
 pub enum NetworkCommand {
@@ -25,6 +25,13 @@ pub enum NetworkCommand {
     Connect(NetworkConnectArgs),
     /// Disconnect a container from a network
     Disconnect(NetworkDisconnectArgs),
+    /// Give this host an address and the names of an overlay network
+    Expose(attachment::ExposeArgs),
+    /// Disconnect this host from exposed networks
+    Unexpose(attachment::UnexposeArgs),
+    /// Connect containers of other runtimes to Weft's networks
+    #[command(subcommand)]
+    Plugin(PluginCommand),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -22,7 +22,6 @@ const FLAGS: &[(&str, &str)] = &[
          generic-resource-add generic-resource-rm health-start-interval \
          isolation no-resolve-image with-registry-auth",
     ),
-    ("attach", "tap"),
     ("service logs", "details"),
     (
         "run",

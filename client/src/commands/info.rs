@@ -14,7 +14,7 @@ use crate::{
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-async fn get(client: &Client, what: &str) -> Result<v1::InfoResponse, CliError> {
+pub(super) async fn get(client: &Client, what: &str) -> Result<v1::InfoResponse, CliError> {
     // Not retried: the node answers for itself, even without a leader.
     let answer = client.cluster().info(v1::InfoRequest {}).await;
     answer.map(tonic::Response::into_inner).map_err(|status| client.refused(what, &status))

@@ -176,10 +176,7 @@ pub async fn run(
         }
         Command::Ps(args) => containers::ps(client, &args, context).await,
         Command::Inspect(args) => inspect::any(client, &args, context).await,
-        Command::Attach(args) => match &args.container {
-            Some(name) => run::attach(client, name, args.flags, context).await,
-            None => attachments::attach(client, &args.namespace, context).await,
-        },
+        Command::Attach(args) => attachments::run(client, args, context).await,
         Command::Detach(args) => attachments::detach(client, &args, context).await,
         Command::Doctor(args) => doctor::doctor(client, &args, context).await,
         Command::Info(args) => info::info(client, &args, context).await,

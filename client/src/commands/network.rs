@@ -40,6 +40,13 @@ pub async fn run(
         NetworkCommand::Prune(args) => prune(client, &args, context).await,
         NetworkCommand::Connect(args) => connect(client, &args, context).await,
         NetworkCommand::Disconnect(args) => disconnect(client, &args).await,
+        NetworkCommand::Expose(args) => super::attachments::expose(client, &args, context).await,
+        NetworkCommand::Unexpose(args) => {
+            super::attachments::unexpose(client, &args, context).await
+        }
+        NetworkCommand::Plugin(_) => {
+            Err(CliError::refused("network plugin", "plugins open their own connection"))
+        }
     }
 }
 

@@ -3,7 +3,52 @@
 use serde_json::{Value, json};
 use weft_proto::v1;
 
-use super::{address, of_family, prefix};
+use super::{Trunc, address, of_family, prefix};
+use crate::output::list::{Columns, Row};
+
+/// Columns of `weft attach ls`.
+pub const COLUMNS: Columns = Columns {
+    shown: &[
+        ("ID", "ID"),
+        ("Name", "NAME"),
+        ("Network", "NETWORK"),
+        ("Type", "TYPE"),
+        ("Interface", "INTERFACE"),
+        ("Addresses", "ADDRESSES"),
+        ("State", "STATE"),
+    ],
+    more: &[("DNSServer", "DNS SERVER"), ("NetnsPath", "NAMESPACE"), ("Owner", "OWNER")],
+    id: "ID",
+};
+
+/// Returns the type of an attachment.
+pub fn kind(attachment: &v1::Attachment) -> &'static str {
+    match attachment.device() {
+        v1::AttachmentDevice::Unspecified => "netns",
+        v1::AttachmentDevice::Tap => "tap",
+        v1::AttachmentDevice::Bridge => "bridge",
+        v1::AttachmentDevice::Veth => "veth",
+        v1::AttachmentDevice::Host => "host",
+    }
+}
+
+/// Formats an attachment for a list.
+pub fn row(attachment: v1::Attachment, trunc: Trunc) -> Row {
+    let kind = kind(&attachment);
+    let network = attachment.network.unwrap_or_default();
+    Row::new([
+        ("ID", trunc.id(&attachment.id)),
+        ("Name", attachment.name),
+        ("Network", network.network_name),
+        ("Type", kind.to_owned()),
+        ("Interface", network.interface),
+        ("Addresses", network.addresses.join(", ")),
+        ("State", attachment.status),
+        ("DNSServer", attachment.dns_server),
+        ("NetnsPath", attachment.netns_path),
+        ("Owner", attachment.owner),
+    ])
+}
 
 /// Formats an attachment.
 pub fn inspect(attachment: &v1::Attachment) -> Value {
@@ -27,6 +72,8 @@ pub fn inspect(attachment: &v1::Attachment) -> Value {
         "Service": attachment.service_name,
         "NetnsPath": attachment.netns_path,
         "State": attachment.status,
+        "Type": kind(attachment),
+        "DNSServer": attachment.dns_server,
     })
 }
 

@@ -22,6 +22,7 @@ pub(crate) mod netns;
 pub(crate) mod nft;
 pub mod ovs;
 pub(crate) mod route;
+pub mod router;
 pub(crate) mod socket;
 pub(crate) mod sys;
 pub(crate) mod sysctl;

@@ -71,10 +71,10 @@ pub(crate) fn receive(
     Ok((length, nsid))
 }
 
-/// Creates a TAP device with multiple queues and virtio-net headers, in the namespace that `fd`
+/// Creates a TAP device with virtio-net headers and further `flags`, in the namespace that `fd`
 /// (/dev/net/tun) was opened in. It is removed when `fd` is closed (tuntap.rst).
-pub(crate) fn tap_create(fd: BorrowedFd<'_>, name: &str) -> io::Result<()> {
-    let flags = libc::IFF_TAP | libc::IFF_NO_PI | libc::IFF_VNET_HDR | libc::IFF_MULTI_QUEUE;
+pub(crate) fn tap_create(fd: BorrowedFd<'_>, name: &str, flags: i32) -> io::Result<()> {
+    let flags = libc::IFF_TAP | libc::IFF_NO_PI | libc::IFF_VNET_HDR | flags;
     // SAFETY: all-zero is a valid ifreq.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
     // The last byte stays zero.
@@ -85,6 +85,13 @@ pub(crate) fn tap_create(fd: BorrowedFd<'_>, name: &str) -> io::Result<()> {
     request.ifr_ifru.ifru_flags = flags as libc::c_short;
     // SAFETY: the request takes a pointer to an ifreq, which outlives the call.
     let result = unsafe { libc::ioctl(fd.as_raw_fd(), libc::TUNSETIFF as _, &raw mut request) };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
+/// Restricts the device of `fd` to root. Any user may open a device without an owner.
+pub(crate) fn tap_restrict(fd: BorrowedFd<'_>) -> io::Result<()> {
+    // SAFETY: the request takes an integer.
+    let result = unsafe { libc::ioctl(fd.as_raw_fd(), libc::TUNSETOWNER as _, 0) };
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 

@@ -14,9 +14,19 @@ pub(crate) struct NewTap {
 
 /// Creates a device of this name in the calling thread's network namespace.
 pub(crate) fn make(name: &str) -> Result<NewTap, KernelError> {
+    create(name, libc::IFF_MULTI_QUEUE)
+}
+
+/// Like [`make`], with the single queue that hypervisors expect by default.
+pub(crate) fn make_for_hypervisor(name: &str) -> Result<NewTap, KernelError> {
+    create(name, libc::IFF_TUN_EXCL)
+}
+
+fn create(name: &str, flags: i32) -> Result<NewTap, KernelError> {
     let file = OpenOptions::new().read(true).write(true).open("/dev/net/tun");
     let file = file.map_err(|error| KernelError::io("opening /dev/net/tun", &error))?;
-    let made = sys::tap_create(file.as_fd(), name);
+    let made =
+        sys::tap_create(file.as_fd(), name, flags).and_then(|()| sys::tap_restrict(file.as_fd()));
     made.map_err(|error| KernelError::io(format!("creating the TAP device {name}"), &error))?;
     Ok(NewTap { file })
 }

@@ -51,7 +51,11 @@ impl SimAttachmentBackend {
 
 #[async_trait]
 impl AttachmentBackend for SimAttachmentBackend {
-    fn inspect(&self, path: &Path, _ifname: &str) -> Result<(Identity, WayOut), NetnsError> {
+    fn inspect(
+        &self,
+        path: &Path,
+        _ifname: Option<&str>,
+    ) -> Result<(Identity, WayOut), NetnsError> {
         let found = self.machine.lock().namespaces.get(path).cloned();
         let identity = found.ok_or_else(|| NetnsError::Other { path: path.to_owned() })?;
         Ok((identity, WayOut::Ours))

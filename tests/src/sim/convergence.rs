@@ -215,7 +215,7 @@ fn differences(host: &Host, state: &State) -> Vec<String> {
             netns: intent.netns,
             dns_port: None,
             attachments: vec![intent.id],
-            ifname: Some(intent.ifname),
+            ifnames: vec![intent.ifname],
             default_gateway: intent.way_out == WayOut::Ours,
         };
         (Holder::Foreign(intent.id), local)

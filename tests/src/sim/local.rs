@@ -61,6 +61,9 @@ async fn perform(manager: &AttachmentManager, call: LocalCall) -> LocalReply {
             error @ (AttachError::Netns(_)
             | AttachError::Twice { .. }
             | AttachError::Full
+            | AttachError::Networks
+            | AttachError::DeviceExists { .. }
+            | AttachError::Router { .. }
             | AttachError::Ambiguous { .. }
             | AttachError::AttachmentStore(_)
             | AttachError::Managers(_)),

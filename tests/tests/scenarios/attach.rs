@@ -17,13 +17,13 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const MOMENTS: [u64; 12] = [0, 5, 10, 15, 20, 30, 40, 60, 80, 120, 200, 400];
 
 /// An external network namespace with its own resolv.conf.
-struct ExternalNetns<'a> {
+pub struct ExternalNetns<'a> {
     host: &'a Host,
     process: Child,
 }
 
 impl<'a> ExternalNetns<'a> {
-    fn new(host: &'a Host, name: &str) -> Self {
+    pub fn new(host: &'a Host, name: &str) -> Self {
         let conf = host.run_dir().with_file_name(format!("{name}.{}.conf", host.name()));
         std::fs::write(&conf, "nameserver 127.0.0.11\noptions ndots:0\n")
             .expect("the file can be written");
@@ -52,7 +52,7 @@ impl<'a> ExternalNetns<'a> {
         Self { host, process }
     }
 
-    fn netns(&self) -> String {
+    pub fn netns(&self) -> String {
         format!("/proc/{}/ns/net", self.process.id())
     }
 
@@ -62,24 +62,24 @@ impl<'a> ExternalNetns<'a> {
         argv.iter().chain(more).map(|word| (*word).to_owned()).collect()
     }
 
-    fn attach(&self, network: &str, name: &str, more: &[&str]) -> Output {
+    pub fn attach(&self, network: &str, name: &str, more: &[&str]) -> Output {
         let argv = self.argv(network, name, more);
         self.host.weft(&argv.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
-    fn sh(&self, script: &str) -> Output {
+    pub fn sh(&self, script: &str) -> Output {
         let pid = self.process.id().to_string();
         self.host.run(&["nsenter", "-t", &pid, "-n", "-m", "sh", "-c", script])
     }
 
     #[track_caller]
-    fn pings(&self, target: &str) {
+    pub fn pings(&self, target: &str) {
         eventually(&format!("{} pings {target}", self.netns()), PATIENCE, || {
             self.sh(&format!("busybox ping -c1 -W1 {target} 2>&1")).text()
         });
     }
 
-    fn links(&self) -> Vec<String> {
+    pub fn links(&self) -> Vec<String> {
         let list = self.sh("ip -o link show").ok();
         let names = list.lines().filter_map(|line| line.split(": ").nth(1));
         names.map(|name| name.split('@').next().unwrap_or(name).to_owned()).collect()
@@ -106,7 +106,7 @@ fn members(lab: &Lab) -> Vec<String> {
     containers.values().filter_map(|one| one["Name"].as_str().map(str::to_owned)).collect()
 }
 
-fn text(value: &Value, field: &str) -> String {
+pub fn text(value: &Value, field: &str) -> String {
     value[field].as_str().unwrap_or_else(|| panic!("no {field} in {value}")).to_owned()
 }
 
@@ -170,7 +170,7 @@ fn external_namespaces_and_a_service_reach_each_other_by_name() {
     other.attach("shop", "x", &["--ifname", "a/b"]).refused(1, &["--ifname"]);
     other.attach("shop", "x", &["--ifname", "lo"]).refused(1, &["--ifname"]);
     other.attach("shop", "x", &["--service", "web"]).refused(1, &["worker", "on a manager"]);
-    other.attach("shop", "x", &["--tap"]).refused(125, &["unsupported"]);
+    other.attach("shop", "x", &["--tap", "t"]).refused(2, &["--tap", "--netns"]);
     two.attach("shop", "x", &["--ifname", "eth9"]).refused(1, &["already attached as right"]);
     for (path, words) in [
         ("/proc/self/ns/net", "host's own"),

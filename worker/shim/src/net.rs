@@ -1,7 +1,7 @@
 //! The container's network namespace, with its two DNS sockets.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddrV4, TcpListener, UdpSocket};
 use std::os::fd::AsRawFd;
 
 use crate::sys::{check, owned};
@@ -22,6 +22,8 @@ pub struct Dns {
 
 /// Prefix of a namespace path that is held only for its DNS sockets.
 const HOLD: &str = "hold:";
+/// The same for a router, whose guest sends queries to its addresses and the standard port.
+const ROUTER: &str = "router:";
 
 /// Enters the requested namespace: `own` (a new one), `host`, the path of an existing one, or
 /// `hold:` and the path of an external one. DNS sockets are created in new and in held namespaces;
@@ -40,6 +42,11 @@ pub fn enter(net: &str) -> io::Result<Option<Dns>> {
             // Addresses of lo can be bound only while lo is up.
             loopback_up()?;
             dns().map(Some)
+        }
+        router if router.starts_with(ROUTER) => {
+            join(&router[ROUTER.len()..])?;
+            let both = guest_dns(Ipv6Addr::UNSPECIFIED.into());
+            both.or_else(|_| guest_dns(Ipv4Addr::UNSPECIFIED.into())).map(Some)
         }
         path => join(path).map(|()| None),
     }
@@ -65,6 +72,12 @@ fn loopback_up() -> io::Result<()> {
     // SAFETY: SIOCSIFFLAGS reads one ifreq, which outlives the call.
     check(unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS as _, &request) })?;
     Ok(())
+}
+
+fn guest_dns(address: IpAddr) -> io::Result<Dns> {
+    let port = 53;
+    let (udp, tcp) = (UdpSocket::bind((address, port))?, TcpListener::bind((address, port))?);
+    Ok(Dns { udp, tcp, port })
 }
 
 fn dns() -> io::Result<Dns> {

@@ -3,11 +3,12 @@
 use std::{path::PathBuf, sync::Arc};
 
 use tonic::{Code, Request, Response, Status};
+use weft_overlay::{kernel::router::GUEST_LINK, names};
 use weft_proto::{
     convert::status::{hint_of, hinted},
     v1::{
-        AttachRequest, AttachResponse, Attachment, AttachmentState, DetachRequest, DetachResponse,
-        ListAttachmentsRequest, ListAttachmentsResponse,
+        AttachRequest, AttachResponse, Attachment, AttachmentDevice, AttachmentState,
+        DetachRequest, DetachResponse, ListAttachmentsRequest, ListAttachmentsResponse,
         attachment_service_server::AttachmentService,
     },
 };
@@ -15,14 +16,22 @@ use weft_proto::{
 use super::{RetryCache, describe};
 use crate::{
     attach::{
-        AttachError, AttachmentManager, AttachmentRequest, Intent, NetnsError, Phase, WayOut,
+        AttachError, AttachmentManager, AttachmentRequest, Device, DeviceKind, Intent, NetnsError,
+        Phase, check_ifname,
     },
     desired::AssignmentIndex,
     worker::Worker,
 };
 
-/// Default name of the interface in the namespace.
-const IFNAME: &str = "eth0";
+/// Maximum length of an owner.
+const OWNER_MAX: usize = 1024;
+/// Kinds of devices in the API and in the data plane.
+const DEVICES: [(AttachmentDevice, DeviceKind); 4] = [
+    (AttachmentDevice::Tap, DeviceKind::Tap),
+    (AttachmentDevice::Bridge, DeviceKind::Bridge),
+    (AttachmentDevice::Veth, DeviceKind::Veth),
+    (AttachmentDevice::Host, DeviceKind::Host),
+];
 /// Maximum length of a request ID.
 const REQUEST_MAX: usize = 64;
 
@@ -82,17 +91,40 @@ fn attachment_request(request: AttachRequest) -> Result<AttachmentRequest, Statu
             "the request ID is longer than {REQUEST_MAX} characters"
         )));
     }
-    let ifname = Some(request.interface).filter(|name| !name.is_empty());
+    if request.owner.len() > OWNER_MAX {
+        return Err(Status::invalid_argument(format!(
+            "the owner is longer than {OWNER_MAX} bytes"
+        )));
+    }
     Ok(AttachmentRequest {
+        device: device(&request)?,
+        owner: request.owner,
         netns: PathBuf::from(request.netns_path),
         network: request.network,
         name: request.name,
         aliases: request.aliases,
         service: request.service,
         addresses: request.addresses,
-        ifname: ifname.unwrap_or_else(|| IFNAME.to_owned()),
+        ifname: request.interface,
         request: request.request_id,
     })
+}
+
+fn device(request: &AttachRequest) -> Result<Option<Device>, Status> {
+    let found = DEVICES.into_iter().find(|(device, _)| *device == request.device());
+    let Some((_, kind)) = found else { return Ok(None) };
+    if !request.netns_path.is_empty() {
+        return Err(Status::invalid_argument("specify either a namespace or a device"));
+    }
+    let name = request.interface.clone();
+    // The kernel expands `%d`, and the reconciler removes unknown links with names like its own.
+    let reserved = name.contains('%') || name == GUEST_LINK || names::is_derived(&name);
+    if reserved || !(name.is_empty() || check_ifname(&name).is_ok()) {
+        let message = format!("invalid device name {}", weft_model::spec::escape(&name, 64));
+        let hint = "use up to 15 letters, digits and dashes, such as tap-db";
+        return Err(hinted(Code::InvalidArgument, message, Some(hint)));
+    }
+    Ok(Some(Device { kind, name }))
 }
 
 fn shown(manager: &AttachmentManager, intent: &Intent) -> Attachment {
@@ -104,7 +136,12 @@ fn shown(manager: &AttachmentManager, intent: &Intent) -> Attachment {
     let service = service.and_then(|service| sorted.services.get(&service));
     let network = describe::network(0, intent.id, &sorted).map(|mut network| {
         network.interface.clone_from(&intent.ifname);
-        if intent.way_out == WayOut::Theirs {
+        if let Some(device) = &intent.device {
+            network.interface.clone_from(&device.name);
+            // A guest chooses its own.
+            network.mac_address.clear();
+        }
+        if !manager.has_default_route(intent, &sorted) {
             network.gateways.clear();
         }
         network.aliases = foreign.map(|foreign| foreign.aliases.clone()).unwrap_or_default();
@@ -118,7 +155,11 @@ fn shown(manager: &AttachmentManager, intent: &Intent) -> Attachment {
         Phase::Attached => ("attached", AttachmentState::Attached),
         Phase::Leaving => ("detaching", AttachmentState::Detaching),
     };
+    let device = DEVICES.into_iter().find(|(_, kind)| Some(*kind) == intent.kind());
     Attachment {
+        device: device.map(|(device, _)| device.into()).unwrap_or_default(),
+        owner: intent.owner.clone(),
+        dns_server: intent.dns_server().to_string(),
         id: intent.id.to_string(),
         name: intent.name.clone(),
         netns_path: intent.netns.display().to_string(),
@@ -150,10 +191,14 @@ fn status(error: AttachError) -> Status {
         ),
         AttachError::Netns(NetnsError::BadName { .. }) => (Code::InvalidArgument, ""),
         AttachError::Twice { .. } => {
-            (Code::AlreadyExists, "detach it first; a namespace can join only one network")
+            (Code::AlreadyExists, "weft attach ls shows the networks and interfaces in use")
         }
+        AttachError::DeviceExists { .. } => {
+            (Code::AlreadyExists, "choose another name; Weft creates the device")
+        }
+        AttachError::Router { .. } => (Code::FailedPrecondition, ""),
         AttachError::Going { .. } => (Code::Aborted, "attach it again"),
-        AttachError::Full => {
+        AttachError::Full | AttachError::Networks => {
             (Code::ResourceExhausted, "remove unused attachments with weft detach")
         }
         AttachError::Unknown { .. } => (Code::NotFound, ""),

@@ -12,7 +12,7 @@ use weft_proto::{
 };
 
 use super::{
-    Ask, Identity, Leader, NetnsError, WayOut,
+    Ask, Identity, Leader, NetnsError, Routers, WayOut,
     netns::{inspect, is_there},
 };
 use crate::{
@@ -26,11 +26,11 @@ pub type Held = Option<DnsSockets>;
 /// Access to the host and the managers.
 #[async_trait]
 pub trait AttachmentBackend: Send + Sync + 'static {
-    /// Checks the namespace at `path`, which is to get an interface `ifname`.
+    /// Checks the namespace at `path`, which is to get an interface `ifname`, if one is given.
     ///
     /// # Errors
     /// If it cannot be attached.
-    fn inspect(&self, path: &Path, ifname: &str) -> Result<(Identity, WayOut), NetnsError>;
+    fn inspect(&self, path: &Path, ifname: Option<&str>) -> Result<(Identity, WayOut), NetnsError>;
 
     /// Whether `path` still refers to the namespace.
     fn is_there(&self, path: &Path, identity: &Identity) -> bool;
@@ -62,24 +62,35 @@ pub trait AttachmentBackend: Send + Sync + 'static {
 
     /// Sets the certificate for the managers; `None` outside of a cluster.
     fn show(&self, identity: Option<LiveIdentity>);
+
+    /// Returns the routers, if the host can have any.
+    fn routers(&self) -> Option<&Routers> {
+        None
+    }
 }
 
 /// The backend of this host and its cluster.
 pub struct LiveBackend {
     holders: Holders,
+    routers: Routers,
     leader: Leader,
 }
 
 impl LiveBackend {
     /// Creates the backend with the host's holders.
-    pub fn new(holders: Holders, contact: watch::Receiver<SessionStatus>) -> Arc<Self> {
-        Arc::new(Self { holders, leader: Leader::new(contact) })
+    pub fn new(
+        run_dir: &Path,
+        holders: Holders,
+        contact: watch::Receiver<SessionStatus>,
+    ) -> Arc<Self> {
+        let routers = Routers::new(run_dir, holders.clone());
+        Arc::new(Self { holders, routers, leader: Leader::new(contact) })
     }
 }
 
 #[async_trait]
 impl AttachmentBackend for LiveBackend {
-    fn inspect(&self, path: &Path, ifname: &str) -> Result<(Identity, WayOut), NetnsError> {
+    fn inspect(&self, path: &Path, ifname: Option<&str>) -> Result<(Identity, WayOut), NetnsError> {
         inspect(path, ifname)
     }
 
@@ -109,5 +120,9 @@ impl AttachmentBackend for LiveBackend {
 
     fn show(&self, identity: Option<LiveIdentity>) {
         self.leader.show(identity);
+    }
+
+    fn routers(&self) -> Option<&Routers> {
+        Some(&self.routers)
     }
 }

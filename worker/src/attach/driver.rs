@@ -5,10 +5,14 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 use weft_model::{AttachmentId, object::Holder};
 
-use super::{Ask, AttachmentManager, Intent, Phase, hold_id, sandbox_config};
+use super::{
+    Ask, AttachmentManager, Intent, Phase, hold_id,
+    router::{self, Connection, RouterError},
+    sandbox::dns_key,
+};
 use crate::{
-    desired::{AssignmentIndex, key_of},
-    reconciler::{Assigned, ReconcileStatus, Source, dns_client_of},
+    desired::AssignmentIndex,
+    reconciler::{Assigned, ReconcileStatus, Source},
 };
 
 /// Interval at which namespaces are checked and failed steps repeated.
@@ -79,8 +83,8 @@ impl AttachmentManager {
         if self.is_known(id).await {
             self.serve(id).await;
         }
-        if self.store.get(id).is_some() {
-            self.leave(id).await;
+        if let Some(intent) = self.store.get(id) {
+            self.leave(&intent).await;
         }
     }
 
@@ -118,17 +122,20 @@ impl AttachmentManager {
         let mut status = self.context.reconciler.status();
         let mut store = self.store.read();
         let mut tick = tokio::time::interval(TICK);
-        let mut served = false;
+        let (mut served, mut connection) = (false, Connection::default());
         loop {
             let intent = store.borrow_and_update().get(&id).cloned();
             let Some(intent) = intent.filter(|intent| intent.phase == Phase::Attached) else {
                 return;
             };
             let (source, assignments) = assigned.borrow_and_update().clone();
-            let ready =
-                AssignmentIndex::new(&assignments).foreigners.get(&id).map(|foreign| foreign.ready);
+            let sorted = AssignmentIndex::new(&assignments);
+            let ready = sorted.foreigners.get(&id).map(|foreign| foreign.ready);
             let unknown = source == Source::Managers && ready.is_none();
-            if unknown || !self.backend.is_there(&intent.netns, &intent.identity) {
+            // A router that is missing is created again.
+            let there =
+                intent.device.is_some() || self.backend.is_there(&intent.netns, &intent.identity);
+            if unknown || !there {
                 tracing::info!(attachment = %id.short(), unknown, "removing the attachment: its namespace or assignment is gone");
                 self.store.advance(id, Phase::Attached, Some(Phase::Leaving));
                 continue;
@@ -136,11 +143,18 @@ impl AttachmentManager {
             // DNS names must be published first: a query that has waited for this daemon must not
             // be answered from an empty set.
             let published = status.borrow_and_update().seen >= assignments.revision;
-            if !served && published {
-                served = self.serve_dns(&intent, &AssignmentIndex::new(&assignments)).await;
+            if !served && published && (ready == Some(true) || !self.is_shrinking(&intent)) {
+                served = self.report(&intent, self.open_sandbox(&intent, &sorted).await);
+                if intent.sandbox.is_some() {
+                    self.reconciled(|_| true).await;
+                }
             }
-            let applied = is_applied(&status.borrow_and_update(), id, assignments.revision);
-            if served && ready == Some(false) && applied {
+            let mut works = served
+                && is_applied(&status.borrow_and_update(), intent.holder(), assignments.revision);
+            if works && intent.device.is_some() {
+                works = self.serve_guest(&intent, &mut connection, &sorted).await;
+            }
+            if works && ready == Some(false) {
                 self.confirm_ready(id).await;
             }
             tokio::select! {
@@ -152,29 +166,37 @@ impl AttachmentManager {
         }
     }
 
-    /// Passes the sandbox to the reconciler, and its sockets to the DNS server.
-    async fn serve_dns(&self, intent: &Intent, sorted: &AssignmentIndex<'_>) -> bool {
-        let dns = match self.backend.ensure(&hold_id(intent.id), &intent.netns).await {
-            Ok(dns) => dns,
-            Err(error) => {
-                tracing::warn!(attachment = %intent.id.short(), %error, "failed to start the holder of the DNS sockets");
-                return false;
+    /// Whether another attachment is leaving the sandbox, and may take its holder along.
+    fn is_shrinking(&self, intent: &Intent) -> bool {
+        let leaves =
+            |other: &Intent| other.phase == Phase::Leaving && other.holder() == intent.holder();
+        self.store.read().borrow().values().any(leaves)
+    }
+
+    /// Updates the DNS settings and the connection of a guest. Returns whether it is connected.
+    async fn serve_guest(
+        &self,
+        intent: &Intent,
+        connection: &mut Connection,
+        sorted: &AssignmentIndex<'_>,
+    ) -> bool {
+        // Cannot fail, since the sandbox is served.
+        let _ = self.context.names.update(&dns_key(intent), self.dns_client(intent, sorted));
+        let default_route = self.has_default_route(intent, sorted);
+        self.report(intent, connection.sync(intent, default_route, sorted).await)
+    }
+
+    /// Records the result of a step, and logs an error once. Returns whether it succeeded.
+    fn report(&self, intent: &Intent, result: Result<(), RouterError>) -> bool {
+        self.errors.send_if_modified(|errors| {
+            let Err(error) = &result else { return errors.remove(&intent.id).is_some() };
+            let new = errors.insert(intent.id, error.to_string()) != Some(error.to_string());
+            if new {
+                tracing::warn!(attachment = %intent.id.short(), %error, "failed to set up the attachment");
             }
-        };
-        let holder = Holder::Foreign(intent.id);
-        let sandbox_config = sandbox_config(intent, dns.as_ref().map(|dns| dns.port));
-        let resolving = self.context.host.now().resolving(&sandbox_config.dns);
-        let dns_client = dns_client_of(&sandbox_config, resolving, sorted);
-        if let Some(dns) = dns
-            && let Err(error) =
-                self.context.names.add(&key_of(holder), dns_client, dns.udp, dns.tcp)
-        {
-            tracing::warn!(attachment = %intent.id.short(), %error, "failed to serve DNS for the attachment");
-            return false;
-        }
-        self.context.reconciler.put(holder, sandbox_config);
-        self.context.reconciler.resync();
-        true
+            new
+        });
+        result.is_ok()
     }
 
     async fn confirm_ready(&self, id: AttachmentId) {
@@ -191,34 +213,49 @@ impl AttachmentManager {
 
     /// Removes the attachment from the kernel and then from the store; afterwards it is released at
     /// the managers.
-    async fn leave(&self, id: AttachmentId) {
-        let holder = Holder::Foreign(id);
-        // Fails if its names were never served.
-        let _ = self.context.names.remove(&key_of(holder));
-        self.context.reconciler.take(holder);
+    async fn leave(&self, intent: &Intent) {
+        let hold = hold_id(intent.sandbox_id());
+        let port = self.backend.find(&hold).await.ok().flatten().map(|dns| dns.port);
+        let shared = self.update_sandbox(intent, port);
+        if !shared {
+            // Fails if its names were never served.
+            let _ = self.context.names.remove(&dns_key(intent));
+        }
         // The reconciler removes nothing until the managers have sent their assignments.
         let mut assigned = self.context.assigned.clone();
         let _ = assigned.wait_for(|(source, _)| *source == Source::Managers).await;
-        self.context.reconciler.resync();
+        if !self.reconciled(|now| shared || !now.sandboxes.contains(&intent.holder())).await {
+            return;
+        }
+        if !shared {
+            self.backend.end(&hold).await;
+        }
+        if intent.device.is_some() {
+            router::remove(intent).await;
+        }
+        self.report(intent, Ok(()));
+        self.store.advance(intent.id, Phase::Leaving, None);
+    }
+
+    /// Waits for a complete new reconciliation after which `done` holds. Returns false if the
+    /// reconciler has stopped.
+    async fn reconciled(&self, done: impl Fn(&ReconcileStatus) -> bool) -> bool {
         let mut status = self.context.reconciler.status();
         let rounds = status.borrow_and_update().rounds;
         // The current round may have started before.
-        let gone =
-            |now: &ReconcileStatus| now.rounds > rounds + 1 && !now.sandboxes.contains(&holder);
-        while !gone(&status.borrow_and_update()) {
+        let done = |now: &ReconcileStatus| now.rounds > rounds + 1 && done(now);
+        while !done(&status.borrow_and_update()) {
             self.context.reconciler.resync();
             if status.changed().await.is_err() {
-                return;
+                return false;
             }
         }
-        self.backend.end(&hold_id(id)).await;
-        self.store.advance(id, Phase::Leaving, None);
+        true
     }
 }
 
 /// Whether the kernel has applied the attachment with these or later assignments.
-fn is_applied(status: &ReconcileStatus, id: AttachmentId, revision: u64) -> bool {
-    let holder = Holder::Foreign(id);
+fn is_applied(status: &ReconcileStatus, holder: Holder, revision: u64) -> bool {
     status.sandboxes.contains(&holder)
         && !status.troubled.contains_key(&holder)
         && status.seen >= revision

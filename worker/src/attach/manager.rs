@@ -1,18 +1,20 @@
 //! Attach and detach calls of administrators, and the state shared with the drivers.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use rand::RngExt as _;
 use tokio::{sync::watch, time::timeout};
-use weft_model::{AttachmentId, object::Holder};
+use weft_model::AttachmentId;
+use weft_overlay::kernel::router::UPLINK;
 use weft_proto::{tls::LiveIdentity, v1::AttachForeignRequest};
 
 use super::{
-    Ask, AttachError, AttachmentBackend, AttachmentRequest, AttachmentStore, Intent, Phase,
+    Ask, AttachError, AttachmentBackend, AttachmentRequest, AttachmentStore, DeviceKind, Identity,
+    Intent, Phase, WayOut,
     store::{INTENTS_MAX, Intents},
 };
 use crate::{desired::AssignmentIndex, local::Local, reconciler::Assigned, tasks::Context};
@@ -27,6 +29,10 @@ pub struct AttachmentManager {
     pub(super) store: AttachmentStore,
     pub(super) backend: Arc<dyn AttachmentBackend>,
     pub(super) context: Arc<Context>,
+    /// Held while a holder starts, since the attachments of a namespace share one.
+    pub(super) opening: tokio::sync::Mutex<()>,
+    /// Last errors of the drivers.
+    pub(super) errors: watch::Sender<BTreeMap<AttachmentId, String>>,
     /// Attachments with a pending call, which decides alone what becomes of them.
     calls: Mutex<BTreeSet<AttachmentId>>,
     /// The local engine, which also requests attachments.
@@ -54,7 +60,8 @@ impl AttachmentManager {
         own: Option<Arc<Local>>,
     ) -> Arc<Self> {
         let (context, calls) = (Arc::clone(context), Mutex::default());
-        Arc::new(Self { store, backend, context, calls, own })
+        let (opening, errors) = Default::default();
+        Arc::new(Self { store, backend, context, opening, errors, calls, own })
     }
 
     /// Whether an attachment belongs to this node.
@@ -70,6 +77,11 @@ impl AttachmentManager {
     /// Returns all attachments, including those in progress.
     pub fn intents(&self) -> Vec<Intent> {
         self.store.read().borrow().values().cloned().collect()
+    }
+
+    /// Whether an attachment provides the default routes of its member.
+    pub fn has_default_route(&self, intent: &Intent, sorted: &AssignmentIndex<'_>) -> bool {
+        intent.has_default_route(&self.store.read().borrow(), sorted)
     }
 
     /// Whether there are any attachments.
@@ -103,7 +115,7 @@ impl AttachmentManager {
         let _call = first.then(|| Call { manager: self, id: intent.id });
         let up = match first {
             true => self.establish(&intent, &request).await,
-            false => self.wait_ready(intent.id).await,
+            false => self.wait_ready(&intent).await,
         };
         match up {
             Ok(()) => Ok(self.store.get(intent.id).unwrap_or(intent)),
@@ -127,29 +139,15 @@ impl AttachmentManager {
         if let Some(intent) = known {
             return Ok((intent, false));
         }
-        let (identity, way_out) = self.backend.inspect(&request.netns, &request.ifname)?;
-        let id = AttachmentId::from_bytes(rand::rng().random());
-        let name = if request.name.is_empty() { id.short() } else { request.name.clone() };
-        let intent = Intent {
-            id,
-            request: request.request.clone(),
-            name,
-            netns: request.netns.clone(),
-            identity,
-            ifname: request.ifname.clone(),
-            way_out,
-            phase: Phase::Asking,
-        };
+        let mut intent = self.intent(request)?;
+        let (id, assignments) = (intent.id, Arc::clone(&self.context.assigned.borrow().1));
         self.calls().insert(id);
         let recorded = self.store.change(|intents| {
             if let Some(intent) = again(intents) {
                 return Ok((intent, false));
             }
-            let same = |other: &&Intent| other.identity == intent.identity;
-            if let Some(other) = intents.values().find(same) {
-                let (path, name) = (intent.netns.clone(), other.name.clone());
-                return Err(AttachError::Twice { path, name });
-            }
+            intent.join(intents, &AssignmentIndex::new(&assignments))?;
+            self.check_interface(&intent)?;
             if intents.len() >= INTENTS_MAX {
                 return Err(AttachError::Full);
             }
@@ -160,6 +158,50 @@ impl AttachmentManager {
             self.calls().remove(&id);
         }
         recorded
+    }
+
+    fn intent(&self, request: &AttachmentRequest) -> Result<Intent, AttachError> {
+        let id = AttachmentId::from_bytes(rand::rng().random());
+        let mut intent = Intent {
+            id,
+            request: request.request.clone(),
+            name: request.name.clone(),
+            netns: request.netns.clone(),
+            identity: Identity::default(),
+            ifname: request.ifname.clone(),
+            way_out: WayOut::Ours,
+            phase: Phase::Asking,
+            network: request.network.clone(),
+            position: 0,
+            sandbox: None,
+            device: request.device.clone(),
+            owner: request.owner.clone(),
+        };
+        let Some(device) = &mut intent.device else {
+            (intent.identity, intent.way_out) = self.backend.inspect(&request.netns, None)?;
+            return Ok(intent);
+        };
+        let missing = || AttachError::Router { reason: "this node has no routers".to_owned() };
+        intent.netns = self.backend.routers().ok_or_else(missing)?.path(id);
+        intent.ifname = UPLINK.to_owned();
+        if device.name.is_empty() {
+            device.name = format!("we{}", id.short());
+        }
+        if device.kind == DeviceKind::Host {
+            intent.way_out = WayOut::Theirs;
+        }
+        Ok(intent)
+    }
+
+    /// Checks that the name of the new interface is free.
+    fn check_interface(&self, intent: &Intent) -> Result<(), AttachError> {
+        match &intent.device {
+            Some(device) if nix::net::if_::if_nametoindex(device.name.as_str()).is_ok() => {
+                Err(AttachError::DeviceExists { name: device.name.clone() })
+            }
+            Some(_) => Ok(()),
+            None => Ok(self.backend.inspect(&intent.netns, Some(&intent.ifname)).map(drop)?),
+        }
     }
 
     async fn establish(
@@ -176,14 +218,19 @@ impl AttachmentManager {
             addresses: request.addresses.clone(),
         };
         self.backend.ask(&Ask::Attach(request)).await.map_err(AttachError::Managers)?;
-        self.wait_ready(intent.id).await
+        self.wait_ready(intent).await
     }
 
     /// Waits until the name of the attachment resolves.
-    async fn wait_ready(&self, id: AttachmentId) -> Result<(), AttachError> {
+    async fn wait_ready(&self, intent: &Intent) -> Result<(), AttachError> {
+        let (id, mut errors) = (intent.id, self.errors.subscribe());
         let (mut assigned, mut store) = (self.context.assigned.clone(), self.store.read());
         let up = async {
             loop {
+                let error = errors.borrow_and_update().get(&id).cloned();
+                if let Some(reason) = error.filter(|_| intent.device.is_some()) {
+                    return Err(AttachError::Router { reason });
+                }
                 let intent = store.borrow_and_update().get(&id).cloned();
                 if intent.is_none_or(|intent| intent.phase == Phase::Leaving) {
                     return Err(AttachError::Going { name: id.short() });
@@ -199,36 +246,40 @@ impl AttachmentManager {
                 tokio::select! {
                     changed = assigned.changed() => if changed.is_err() { return Ok(()) },
                     _ = store.changed() => {}
+                    _ = errors.changed() => {}
                 }
             }
         };
         timeout(READY_DEADLINE, up).await.unwrap_or_else(|_| {
             let status = self.context.reconciler.status();
-            let reason = status.borrow().troubled.get(&Holder::Foreign(id)).cloned();
+            let reason = status.borrow().troubled.get(&intent.holder()).cloned();
             let reason = reason.unwrap_or_else(|| "timed out waiting for the managers".to_owned());
             Err(AttachError::NotReady { reason })
         })
     }
 
-    /// Detaches a namespace and returns when its addresses are free.
+    /// Removes an attachment, or by name all of a member, and returns when the addresses are free.
     ///
     /// # Errors
     /// If there is no such attachment, or the removal takes too long; it then continues in the
     /// background.
     pub async fn detach(&self, text: &str) -> Result<Intent, AttachError> {
-        let intent = find(&self.store.read().borrow(), text)?;
+        let found = find(&self.store.read().borrow(), text)?;
+        let (intent, ids) = (found[0].clone(), || found.iter().map(|intent| intent.id));
         self.store.change::<(), AttachError>(|intents| {
-            if let Some(intent) = intents.get_mut(&intent.id) {
-                intent.phase = Phase::Leaving;
+            for id in ids() {
+                intents.entry(id).and_modify(|intent| intent.phase = Phase::Leaving);
             }
             Ok(())
         })?;
         let (mut store, mut assigned) = (self.store.read(), self.context.assigned.clone());
         let gone = async {
             // `self` keeps both senders alive.
-            let _ = store.wait_for(|intents| !intents.contains_key(&intent.id)).await;
-            let unknown =
-                |now: &Assigned| !AssignmentIndex::new(&now.1).foreigners.contains_key(&intent.id);
+            let _ = store.wait_for(|intents| ids().all(|id| !intents.contains_key(&id))).await;
+            let unknown = |now: &Assigned| {
+                let sorted = AssignmentIndex::new(&now.1);
+                ids().all(|id| !sorted.foreigners.contains_key(&id))
+            };
             let _ = assigned.wait_for(unknown).await;
         };
         match timeout(GONE_DEADLINE, gone).await {
@@ -241,8 +292,8 @@ impl AttachmentManager {
     }
 }
 
-/// Finds an attachment by ID, by name or by the beginning of an ID.
-fn find(intents: &Intents, text: &str) -> Result<Intent, AttachError> {
+/// Finds at least one attachment by ID, by name or by the beginning of an ID.
+fn find(intents: &Intents, text: &str) -> Result<Vec<Intent>, AttachError> {
     let lower = text.to_ascii_lowercase();
     let by_id = intents.values().filter(|intent| intent.id.to_string() == lower);
     let by_name = intents.values().filter(|intent| intent.name.eq_ignore_ascii_case(text));
@@ -253,7 +304,13 @@ fn find(intents: &Intents, text: &str) -> Result<Intent, AttachError> {
     let text = weft_model::spec::escape(text, 64).trim_matches('"').to_owned();
     match found[..] {
         [] => Err(AttachError::Unknown { text }),
-        [one] => Ok(one.clone()),
+        [one] => Ok(vec![one.clone()]),
+        [first, ..]
+            if first.name.eq_ignore_ascii_case(&lower)
+                && found.iter().all(|other| other.is_same_member(first)) =>
+        {
+            Ok(found.iter().copied().cloned().collect())
+        }
         ref many => {
             let names =
                 many.iter().map(|intent| format!("{} ({})", intent.name, intent.id.short()));

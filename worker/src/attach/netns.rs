@@ -16,7 +16,7 @@ const IFNAME_MAX: usize = 15;
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// Identifies a namespace on this host.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     device: u64,
     inode: u64,
@@ -65,9 +65,9 @@ pub enum WayOut {
 /// # Errors
 /// If it is not an absolute path of a network namespace other than the daemon's, or already has
 /// such an interface.
-pub fn inspect(path: &Path, ifname: &str) -> Result<(Identity, WayOut), NetnsError> {
+pub fn inspect(path: &Path, ifname: Option<&str>) -> Result<(Identity, WayOut), NetnsError> {
     let own = || path.to_owned();
-    check_ifname(ifname)?;
+    ifname.map(check_ifname).transpose()?;
     if !path.is_absolute() {
         return Err(NetnsError::Relative { path: own() });
     }
@@ -94,8 +94,8 @@ pub fn inspect(path: &Path, ifname: &str) -> Result<(Identity, WayOut), NetnsErr
         Some(libc::EINVAL) => NetnsError::Other { path: own() },
         _ => NetnsError::Look { path: own(), source },
     })?;
-    if there.iter().any(|name| name == ifname) {
-        return Err(NetnsError::Interface { path: own(), name: ifname.to_owned() });
+    if let Some(name) = there.into_iter().find(|name| Some(name.as_str()) == ifname) {
+        return Err(NetnsError::Interface { path: own(), name });
     }
     Ok((identity, way_out))
 }
@@ -157,7 +157,7 @@ mod tests {
         let path = |name: &str| directory.path().join(name);
         fs::write(path("file"), "").unwrap();
         nix::unistd::mkfifo(&path("pipe"), nix::sys::stat::Mode::S_IRWXU).unwrap();
-        let words = |path: &Path| inspect(path, "eth0").unwrap_err().to_string();
+        let words = |path: &Path| inspect(path, None).unwrap_err().to_string();
         assert!(words(&path("missing")).contains("No such file"));
         for name in ["file", "pipe"] {
             assert!(words(&path(name)).ends_with("is not a network namespace"), "{name}");
@@ -169,7 +169,7 @@ mod tests {
         assert!(words(own).ends_with("the host's own network namespace"));
         assert!(words(Path::new("ns/net")).ends_with("not an absolute path"));
         for bad in ["", "lo", ".", "a/b", "a:b", "a b", "0123456789abcdef", "ü"] {
-            assert!(matches!(inspect(own, bad), Err(NetnsError::BadName { .. })), "{bad:?}");
+            assert!(matches!(inspect(own, Some(bad)), Err(NetnsError::BadName { .. })), "{bad:?}");
         }
     }
 
@@ -195,7 +195,7 @@ mod tests {
         let path = PathBuf::from(format!("/proc/{}/ns/net", child.id()));
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(10);
         let found = loop {
-            match inspect(&path, "eth0") {
+            match inspect(&path, Some("eth0")) {
                 Ok((found, way_out)) => {
                     assert_eq!(way_out, WayOut::Ours);
                     break Ok(found);

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use weft_model::AttachmentId;
 
-use super::netns::{Identity, WayOut};
+use super::{Device, Identity, WayOut};
 use weft_proto::file;
 
 /// File with all attachments. A new version is written to a second file and renamed.
@@ -49,6 +49,21 @@ pub struct Intent {
     /// Owner of the default routes.
     pub way_out: WayOut,
     pub phase: Phase,
+    /// Name or ID of the network, as requested.
+    #[serde(default)]
+    pub network: String,
+    /// Position among the attachments of the same member.
+    #[serde(default)]
+    pub position: u8,
+    /// ID of the sandbox, if an earlier attachment of the namespace has created it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sandbox: Option<AttachmentId>,
+    /// Device of a guest. The namespace is then that of its router.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device: Option<Device>,
+    /// Key by which the caller finds the attachment again.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub owner: String,
 }
 
 /// Attachments by ID.
@@ -160,6 +175,11 @@ mod tests {
             ifname: "eth0".into(),
             way_out: WayOut::Ours,
             phase: Phase::Asking,
+            network: "blue".into(),
+            position: 0,
+            sandbox: None,
+            device: None,
+            owner: String::new(),
         }
     }
 

@@ -25,6 +25,8 @@ use super::{
 
 /// Prefix of a namespace path that tells the shim to only hold the namespace.
 const HOLD: &str = "hold:";
+/// The same for the namespace of a router.
+const ROUTER: &str = "router:";
 /// Directory of all holders, below the run directory and the state directory.
 const DIRECTORY: &str = "attachments";
 
@@ -68,11 +70,29 @@ impl Holders {
     /// # Errors
     /// If a holder cannot be started there.
     pub async fn ensure(&self, id: &ContainerId, netns: &Path) -> Result<DnsSockets, Error> {
+        self.ensure_as(HOLD, id, netns).await
+    }
+
+    /// Like [`Self::ensure`], with sockets on port 53 of all addresses.
+    pub async fn ensure_in_router(
+        &self,
+        id: &ContainerId,
+        netns: &Path,
+    ) -> Result<DnsSockets, Error> {
+        self.ensure_as(ROUTER, id, netns).await
+    }
+
+    async fn ensure_as(
+        &self,
+        mode: &'static str,
+        id: &ContainerId,
+        netns: &Path,
+    ) -> Result<DnsSockets, Error> {
         if let Ok(found) = self.find(id).await {
             return Ok(found);
         }
         let (own, id_of, netns) = (self.clone(), id.clone(), netns.to_owned());
-        let started = tokio::task::spawn_blocking(move || own.start(&id_of, &netns)).await;
+        let started = tokio::task::spawn_blocking(move || own.start(mode, &id_of, &netns)).await;
         started.map_err(|error| Error::Os {
             what: "blocking task failed",
             source: std::io::Error::other(error),
@@ -80,7 +100,7 @@ impl Holders {
         self.find(id).await
     }
 
-    fn start(&self, id: &ContainerId, netns: &Path) -> Result<(), Error> {
+    fn start(&self, mode: &str, id: &ContainerId, netns: &Path) -> Result<(), Error> {
         // A holder whose daemon died during the start would keep the namespace alive.
         self.clear(id);
         let layout = self.layout(id);
@@ -88,7 +108,7 @@ impl Holders {
             let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
             made.map_err(Error::io("cannot create directory", directory))?;
         }
-        let mut net = OsString::from(HOLD);
+        let mut net = OsString::from(mode);
         net.push(netns);
         shim::start_in(&self.program, id, &layout, &net, &[], &self.cgroups)
     }

@@ -265,7 +265,13 @@ async fn connect_networks(
 
 fn sandbox(netns: PathBuf, dns_port: Option<u16>) -> LocalSandbox {
     // Its networks are in the node's own state.
-    LocalSandbox { netns, dns_port, attachments: Vec::new(), ifname: None, default_gateway: true }
+    LocalSandbox {
+        netns,
+        dns_port,
+        attachments: Vec::new(),
+        ifnames: Vec::new(),
+        default_gateway: true,
+    }
 }
 
 /// Confirms to the managers that the kernel has applied the attachments on cluster networks.

@@ -44,7 +44,7 @@ async fn kernel_events_do_not_delay_other_changes() {
         netns: "/run/netns/busy".into(),
         dns_port: None,
         attachments: Vec::new(),
-        ifname: None,
+        ifnames: Vec::new(),
         default_gateway: false,
     };
     reconciler.put(holder, SandboxConfig { local, dns: Overrides::default() });

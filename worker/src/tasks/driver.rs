@@ -276,7 +276,7 @@ impl Driver {
             netns: created.netns,
             dns_port: created.dns.as_ref().map(|dns| dns.port),
             attachments: task.attachments.clone(),
-            ifname: None,
+            ifnames: Vec::new(),
             default_gateway: true,
         };
         let dns = make::overrides(task);

@@ -31,6 +31,7 @@ pub(crate) struct RawLink {
     pub(crate) index: u32,
     pub(crate) name: String,
     pub(crate) mtu: u32,
+    pub(crate) group: u32,
     up: bool,
     pub(crate) loopback: bool,
     pub(crate) alias: String,
@@ -102,6 +103,7 @@ fn parse(body: &[u8]) -> Option<RawLink> {
         index: get_u32(body, 4)?,
         name: String::new(),
         mtu: 0,
+        group: 0,
         up: flags & UP != 0,
         loopback: flags & libc::IFF_LOOPBACK as u32 != 0,
         alias: String::new(),
@@ -117,13 +119,12 @@ fn parse(body: &[u8]) -> Option<RawLink> {
         port: None,
         losses: Losses::default(),
     };
-    let mut grouped = false;
     for (kind, value) in attributes(body, FIXED) {
         match kind {
             IFLA_IFNAME => link.name = get_text(value),
             IFLA_MTU => link.mtu = get_u32(value, 0)?,
             IFLA_IFALIAS => link.alias = get_text(value),
-            IFLA_GROUP => grouped = get_u32(value, 0) == Some(LINK_GROUP),
+            IFLA_GROUP => link.group = get_u32(value, 0)?,
             IFLA_ADDRESS => link.mac = value.try_into().ok().map(Mac),
             IFLA_LINK => link.peer = get_u32(value, 0),
             IFLA_MASTER => link.master = get_u32(value, 0),
@@ -133,7 +134,7 @@ fn parse(body: &[u8]) -> Option<RawLink> {
             _ => {}
         }
     }
-    if grouped && !link.alias.starts_with(ALIAS_PREFIX) {
+    if link.group == LINK_GROUP && !link.alias.starts_with(ALIAS_PREFIX) {
         link.alias = ALIAS_PREFIX.to_owned();
     }
     Some(link)

@@ -90,7 +90,7 @@ pub(crate) fn defaults(
     Ok(())
 }
 
-fn route(net: IpNet, kind: RouteType, table: u32) -> RouteMessage {
+pub(crate) fn route(net: IpNet, kind: RouteType, table: u32) -> RouteMessage {
     let mut message = RouteMessage::default();
     message.header.address_family = net.addr().into();
     message.header.destination_prefix_length = net.prefix_len();

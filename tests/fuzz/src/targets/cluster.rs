@@ -143,7 +143,7 @@ fn apply_assignments(assignments: &Assignments) {
             netns: PathBuf::from("/proc/1/ns/net"),
             dns_port: Some(40_000),
             attachments: attachments.clone(),
-            ifname: None,
+            ifnames: Vec::new(),
             default_gateway: true,
         };
         sandboxes.insert(holder, local);

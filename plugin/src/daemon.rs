@@ -1,0 +1,64 @@
+//! Attachments by their owner, the key that a plugin derives from its runtime's IDs.
+
+use weft_client::{
+    args::Connection,
+    client::Client,
+    commands::{attachments, network},
+    error::{CliError, what},
+};
+use weft_proto::v1::{AttachRequest, Attachment};
+
+/// Connection to the daemon of this host.
+pub struct Daemon(Client);
+
+impl Daemon {
+    pub async fn connect(connection: &Connection) -> Result<Self, CliError> {
+        Client::connect(connection).await.map(Self)
+    }
+
+    /// Checks that containers can join a network.
+    pub async fn check_network(&self, name: &str) -> Result<(), CliError> {
+        let what = what("network", name);
+        let found = network::find(&self.0, name).await;
+        let (scope, found) = found.map_err(|status| self.0.refused(&what, &status))?;
+        if scope == network::NetworkScope::Cluster && found.spec.is_some_and(|spec| spec.attachable)
+        {
+            return Ok(());
+        }
+        let error = CliError::refused(what, "not an attachable network of the cluster");
+        Err(error.or_hint("weft network create -d overlay --attachable NAME"))
+    }
+
+    pub async fn attach(&self, mut request: AttachRequest) -> Result<Attachment, CliError> {
+        for name in request.aliases.iter_mut().chain([&mut request.name]) {
+            *name = attachments::label(name);
+        }
+        request.aliases.retain(|alias| *alias != request.name);
+        attachments::create(&self.0, &what("attach to", &request.network), request).await
+    }
+
+    pub async fn find(&self, owner: &str) -> Result<Attachment, CliError> {
+        let found = attachments::all(&self.0).await?.into_iter().find(|one| one.owner == owner);
+        found.ok_or_else(|| CliError::refused(owner, "not attached"))
+    }
+
+    /// Removes the attachments whose owner matches. Continues after errors and returns the first.
+    pub async fn detach(&self, matches: impl Fn(&str) -> bool) -> Result<(), CliError> {
+        let mut result = Ok(());
+        for one in attachments::all(&self.0).await? {
+            if matches(&one.owner)
+                && let Err(status) = attachments::remove(&self.0, &one.id).await
+                // The daemon removes an attachment by itself when its namespace is gone.
+                && status.code() != tonic::Code::NotFound
+            {
+                result = result.and(Err(self.0.refused(&what("detach", &one.name), &status)));
+            }
+        }
+        result
+    }
+}
+
+/// Returns the gateway in the family of `address`, if there is one.
+pub fn gateway<'a>(gateways: &'a [String], address: &str) -> Option<&'a String> {
+    gateways.iter().find(|gateway| gateway.contains(':') == address.contains(':'))
+}

@@ -1,0 +1,183 @@
+//! Methods of Docker's remote network driver. Docker moves and configures an interface itself, so a
+//! container gets one end of a veth pair that leads to a router.
+
+use std::{fs, io, path::PathBuf};
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use weft_client::{
+    args::{Connection, plugin::DockerArgs},
+    docker::{address, of_family},
+    error::CliError,
+};
+use weft_proto::v1::{AttachRequest, Attachment, AttachmentDevice};
+
+use super::names;
+use crate::{daemon::Daemon, no_ports};
+
+/// Pool of Docker's address manager `null`.
+const NO_POOL: &str = "0.0.0.0/0";
+/// IPv6 address of a router, the only neighbour of its container.
+const ROUTER: &str = "fe80::1";
+/// Type of a route without a next hop.
+const CONNECTED: u8 = 1;
+
+/// Arguments of any method.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Call {
+    #[serde(rename = "NetworkID")]
+    network: String,
+    #[serde(rename = "EndpointID")]
+    endpoint: String,
+    #[serde(rename = "Options")]
+    options: Value,
+    #[serde(rename = "IPv4Data")]
+    pools: Value,
+}
+
+impl Call {
+    fn owner(&self) -> String {
+        format!("docker/{}", self.endpoint)
+    }
+}
+
+pub struct Driver {
+    connection: Connection,
+    docker_socket: PathBuf,
+    state_dir: PathBuf,
+}
+
+impl Driver {
+    pub fn new(connection: &Connection, args: &DockerArgs) -> Self {
+        let (docker_socket, state_dir) = (args.docker_socket.clone(), args.state_dir.clone());
+        Self { connection: connection.clone(), docker_socket, state_dir }
+    }
+
+    /// Returns the reply, or `None` for an unknown method. Docker may repeat any call.
+    pub async fn handle(&self, path: &str, call: &Call) -> Result<Option<Value>, CliError> {
+        // The ID becomes part of a file name and of a URL.
+        if !call.network.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+            return Err(CliError::usage("NetworkID", "must consist of letters and digits"));
+        }
+        let has_ports = !call.options["com.docker.network.portmap"][0].is_null();
+        let empty = |()| json!({});
+        Ok(Some(match path.strip_prefix("/NetworkDriver.").unwrap_or(path) {
+            "/Plugin.Activate" => json!({ "Implements": ["NetworkDriver"] }),
+            "GetCapabilities" => json!({ "Scope": "local", "ConnectivityScope": "global" }),
+            "CreateNetwork" => self.create_network(call).await.map(empty)?,
+            "DeleteNetwork" => self.delete_network(call).map(empty)?,
+            "CreateEndpoint" => self.create_endpoint(call).await?,
+            "DeleteEndpoint" => self.delete_endpoint(call).await.map(empty)?,
+            "Join" => joined(self.join(call).await?),
+            "EndpointOperInfo" => json!({ "Value": {} }),
+            "ProgramExternalConnectivity" if has_ports => return Err(no_ports()),
+            "Leave" | "DiscoverNew" | "DiscoverDelete" => json!({}),
+            _ => return Ok(None),
+        }))
+    }
+
+    async fn daemon(&self) -> Result<Daemon, CliError> {
+        Daemon::connect(&self.connection).await
+    }
+
+    /// Returns the file with the name of Weft's network, which Docker tells only once.
+    fn file(&self, call: &Call) -> PathBuf {
+        self.state_dir.join(format!("{}.network", call.network))
+    }
+
+    fn file_error(&self, call: &Call, error: &io::Error) -> CliError {
+        CliError::refused(self.file(call).display().to_string(), error)
+    }
+
+    async fn create_network(&self, call: &Call) -> Result<(), CliError> {
+        let hint = "docker network create -d weft --ipam-driver null -o network=NETWORK NAME";
+        let refused = |why| Err(CliError::refused("weft", why).or_hint(hint));
+        let Some(name) = call.options["com.docker.network.generic"]["network"].as_str() else {
+            return refused("the option network is required");
+        };
+        if call.pools[0]["Pool"].as_str().is_some_and(|pool| pool != NO_POOL) {
+            return refused("addresses must be left to Weft");
+        }
+        if call.options["com.docker.network.internal"] == true {
+            return refused("--internal is a setting of Weft's network");
+        }
+        self.daemon().await?.check_network(name).await?;
+        fs::create_dir_all(&self.state_dir)
+            .and_then(|()| weft_proto::file::replace(&self.file(call), name.as_bytes()))
+            .map_err(|error| self.file_error(call, &error))
+    }
+
+    fn delete_network(&self, call: &Call) -> Result<(), CliError> {
+        match fs::remove_file(self.file(call)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(self.file_error(call, &error))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn create_endpoint(&self, call: &Call) -> Result<Value, CliError> {
+        let option = |key: &str| call.options[key].as_str().map(str::to_owned);
+        let addresses = ["ip", "ip6"].into_iter().filter_map(option).collect();
+        let attachment = self.attach(call, option("name").unwrap_or_default(), addresses).await?;
+        let addresses = attachment.network.unwrap_or_default().addresses;
+        let ipv6 = addresses.iter().find(|net| net.contains(':'));
+        let ipv6 = ipv6.map(|net| format!("{}/128", address(net))).unwrap_or_default();
+        Ok(json!({ "Interface": { "Address": of_family(&addresses, false), "AddressIPv6": ipv6 } }))
+    }
+
+    async fn delete_endpoint(&self, call: &Call) -> Result<(), CliError> {
+        self.daemon().await?.detach(|owner| owner == call.owner()).await
+    }
+
+    /// Creates or replaces the attachment of an endpoint.
+    async fn attach(
+        &self,
+        call: &Call,
+        name: String,
+        addresses: Vec<String>,
+    ) -> Result<Attachment, CliError> {
+        let network = fs::read_to_string(self.file(call));
+        let network = network.map_err(|error| self.file_error(call, &error))?;
+        let (owner, device) = (call.owner(), AttachmentDevice::Veth.into());
+        self.delete_endpoint(call).await?;
+        let request =
+            AttachRequest { network, name, addresses, owner, device, ..AttachRequest::default() };
+        self.daemon().await?.attach(request).await
+    }
+
+    /// Gives an attachment without a name that of its container, which Docker shows only now. The
+    /// addresses stay available in between, because released ones are reused last.
+    async fn join(&self, call: &Call) -> Result<Attachment, CliError> {
+        let attachment = self.daemon().await?.find(&call.owner()).await?;
+        if attachment.name != weft_client::docker::Trunc::Yes.id(&attachment.id) {
+            return Ok(attachment);
+        }
+        let name = match names::of_endpoint(&self.docker_socket, &call.network, &call.endpoint)
+            .await
+        {
+            Ok(name) => name,
+            Err(error) => {
+                eprintln!("warning: no container name for attachment {}: {error}", attachment.name);
+                return Ok(attachment);
+            }
+        };
+        let addresses = attachment.network.unwrap_or_default().addresses;
+        let addresses = addresses.iter().map(|net| address(net).to_owned()).collect();
+        self.attach(call, name, addresses).await
+    }
+}
+
+fn joined(attachment: Attachment) -> Value {
+    let on = attachment.network.unwrap_or_default();
+    let dns = format!("{}/32", attachment.dns_server);
+    json!({
+        "InterfaceName": { "SrcName": on.interface, "DstPrefix": "eth" },
+        "Gateway": of_family(&on.gateways, false),
+        "GatewayIPv6": if of_family(&on.gateways, true).is_empty() { "" } else { ROUTER },
+        "StaticRoutes": [{ "Destination": dns, "RouteType": CONNECTED }],
+        // Docker would add a way out to a container on an internal network.
+        "DisableGatewayService": true,
+    })
+}

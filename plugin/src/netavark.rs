@@ -1,0 +1,124 @@
+//! Plugin for netavark, Podman's network stack, API 1.0.0.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use weft_client::{
+    args::{Connection, plugin::NetavarkArgs},
+    error::CliError,
+};
+use weft_proto::v1::AttachRequest;
+
+use crate::{
+    daemon::{Daemon, gateway},
+    message, no_ports, program,
+};
+
+#[derive(Deserialize)]
+struct Network {
+    id: String,
+    name: String,
+    options: Option<BTreeMap<String, String>>,
+    subnets: Option<Vec<Value>>,
+    #[serde(default)]
+    internal: bool,
+}
+
+impl Network {
+    /// Returns the name of Weft's network.
+    fn target(&self) -> &str {
+        self.options.as_ref().and_then(|options| options.get("network")).unwrap_or(&self.name)
+    }
+}
+
+#[derive(Deserialize)]
+struct Request {
+    container_id: String,
+    container_name: String,
+    port_mappings: Option<Vec<Value>>,
+    network: Network,
+    network_options: Options,
+}
+
+#[derive(Deserialize)]
+struct Options {
+    interface_name: String,
+    aliases: Option<Vec<String>>,
+    static_ips: Option<Vec<String>>,
+    static_mac: Option<String>,
+}
+
+impl Request {
+    fn owner(&self) -> String {
+        format!("netavark/{}/{}", self.network.id, self.container_id)
+    }
+}
+
+/// Handles one request, and returns the result or the error to print.
+pub async fn run(connection: &Connection, args: &NetavarkArgs) -> Result<Value, Value> {
+    handle(connection, args).await.map_err(|error| json!({ "error": message(&error) }))
+}
+
+async fn handle(connection: &Connection, args: &NetavarkArgs) -> Result<Value, CliError> {
+    let daemon = Daemon::connect(connection);
+    match (args.operation.as_str(), &args.netns) {
+        ("info", _) => Ok(json!({ "version": env!("CARGO_PKG_VERSION"), "api_version": "1.0.0" })),
+        ("create", _) => create(program::read()?, &daemon.await?).await,
+        ("setup", Some(netns)) => setup(program::read()?, netns, &daemon.await?).await,
+        ("teardown", _) => {
+            let own = program::read::<Request>()?.owner();
+            daemon.await?.detach(|owner| owner == own).await.map(|()| Value::Null)
+        }
+        (other, _) => Err(CliError::usage(other, "expected info, create, setup NETNS or teardown")),
+    }
+}
+
+async fn create(mut config: Value, daemon: &Daemon) -> Result<Value, CliError> {
+    let network = Network::deserialize(&config);
+    let network = network.map_err(|error| CliError::usage("invalid network", error))?;
+    let option = network.options.iter().flat_map(BTreeMap::keys).find(|key| *key != "network");
+    let subnet = network.subnets.iter().flatten().next().map(|_| "--subnet");
+    if let Some(flag) =
+        option.map(String::as_str).or(subnet).or(network.internal.then_some("--internal"))
+    {
+        return Err(CliError::unsupported("weft", flag).or_hint("set it with weft network create"));
+    }
+    daemon.check_network(network.target()).await?;
+    if let Some(fields) = config.as_object_mut() {
+        fields.insert("ipam_options".to_owned(), json!({ "driver": "none" }));
+    }
+    Ok(config)
+}
+
+async fn setup(request: Request, netns: &str, daemon: &Daemon) -> Result<Value, CliError> {
+    let (owner, options) = (request.owner(), request.network_options);
+    if options.static_mac.is_some() {
+        return Err(CliError::unsupported("weft", "--mac-address"));
+    }
+    // Every network of a container is told its ports, and an earlier one may publish them.
+    if request.port_mappings.is_some_and(|ports| !ports.is_empty())
+        && options.interface_name == "eth0"
+    {
+        return Err(no_ports());
+    }
+    let request = AttachRequest {
+        netns_path: netns.to_owned(),
+        network: request.network.target().to_owned(),
+        name: request.container_name,
+        aliases: options.aliases.unwrap_or_default(),
+        addresses: options.static_ips.unwrap_or_default(),
+        interface: options.interface_name,
+        owner,
+        ..AttachRequest::default()
+    };
+    let attachment = daemon.attach(request).await?;
+    let on = attachment.network.unwrap_or_default();
+    let subnet = |net: &String| json!({ "ipnet": net, "gateway": gateway(&on.gateways, net) });
+    let subnets: Vec<_> = on.addresses.iter().map(subnet).collect();
+    Ok(json!({
+        "dns_search_domains": [],
+        "dns_server_ips": [attachment.dns_server],
+        "interfaces": { on.interface: { "mac_address": on.mac_address, "subnets": subnets } },
+    }))
+}

@@ -1,0 +1,148 @@
+//! Weft as a network plugin of containerd, Podman and Docker.
+
+use serde_json::{Value, json};
+use weft_tests::{Host, Lab};
+
+use crate::{
+    attach::ExternalNetns,
+    guests::{prints, shop, weft},
+};
+
+/// Hides the sockets and files of this machine's container runtimes from a host.
+fn private_directories(host: &Host) {
+    let script = "for dir in /run /opt /var/lib /etc/cni /etc/docker; do \
+        mkdir -p $dir && mount -t tmpfs none $dir || exit; done";
+    host.sh(script).ok();
+}
+
+fn root(lab: &Lab) -> String {
+    lab.image().replace("rootfs:", "")
+}
+
+/// Runs the installed plugin, and returns its exit code and output.
+fn call(host: &Host, command: &str, input: &Value) -> (i32, Value) {
+    let output = host.sh(&format!("echo '{input}' | {command}"));
+    (output.code, serde_json::from_str(&output.stdout).unwrap_or_default())
+}
+
+#[test]
+fn containerd_connects_containers_by_cni() {
+    let lab = shop("plugin-cni");
+    let host = lab.host(2);
+    private_directories(host);
+    weft(host, "network plugin cni --install /opt/cni/bin").ok();
+    let list = json!({ "cniVersion": "1.0.0", "name": "shop", "plugins": [{ "type": "weft" }] });
+    host.sh(&format!(
+        "mkdir /etc/cni/net.d; echo '{list}' >/etc/cni/net.d/shop.conflist; cp -a {} /opt/root; \
+         echo nameserver 127.0.0.11 >/opt/resolv.conf; containerd >/run/log 2>&1 &",
+        root(&lab)
+    ))
+    .ok();
+    prints("Server", || host.sh("ctr version"));
+    let run = "ctr run --rm --cni --cgroup '' \
+        --mount type=bind,src=/opt/resolv.conf,dst=/etc/resolv.conf,options=bind \
+        --rootfs /opt/root job /bin/sh -c 'nc web 80 </dev/null && ping -c 1 default-job'";
+    host.sh(run).ok();
+    host.eventually("the container is detached", 20, |host| {
+        let left = weft(host, "attach ls -q").text()?;
+        if left.is_empty() { Ok(()) } else { Err(left) }
+    });
+
+    // Operations that containerd does not use.
+    let external = ExternalNetns::new(host, "one");
+    let variables = format!("CNI_CONTAINERID=c1 CNI_IFNAME=net0 CNI_NETNS={}", external.netns());
+    let cni = |verb: &str, more: Value| {
+        let mut config = json!({ "cniVersion": "1.1.0", "name": "shop", "type": "weft" });
+        config.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        call(host, &format!("CNI_COMMAND={verb} {variables} /opt/cni/bin/weft"), &config)
+    };
+    let wishes = json!({ "runtimeConfig": { "ips": ["10.20.0.77/24"], "aliases": ["cache"] } });
+    let (_, result) = cni("ADD", wishes);
+    assert_eq!(result["ips"][0]["address"], "10.20.0.77/24", "{result}");
+    lab.host(1).container("web").pings("cache");
+    for (verb, more, code) in [
+        ("ADD", json!({}), 100),
+        ("ADD", json!({ "cniVersion": "9.0.0" }), 1),
+        ("ADD", json!({ "ipam": { "type": "host-local" } }), 2),
+        ("ADD", json!({ "name": 5 }), 6),
+        ("STATUS", json!({ "network": "nowhere" }), 50),
+        ("STATUS", json!({}), 0),
+        (
+            "GC",
+            json!({ "cni.dev/valid-attachments": [{ "containerID": "c1", "ifname": "net0" }] }),
+            0,
+        ),
+        ("GC", json!({ "name": "back" }), 0),
+        ("CHECK", json!({ "prevResult": result }), 0),
+        ("GC", json!({ "cni.dev/valid-attachments": [] }), 0),
+        ("CHECK", json!({ "prevResult": result }), 100),
+        ("DEL", json!({}), 0),
+    ] {
+        let (exit, output) = cni(verb, more);
+        assert_eq!(
+            (exit != 0, output["code"].as_i64().unwrap_or(0)),
+            (code != 0, code),
+            "{verb}: {output}"
+        );
+    }
+    assert_eq!(external.links(), ["lo"]);
+}
+
+/// The netavark of Debian 12 is too old for plugins, so the test sends its requests.
+#[test]
+fn netavark_requests_connect_a_namespace() {
+    let lab = shop("plugin-netavark");
+    let host = lab.host(2);
+    let program =
+        weft(host, &format!("network plugin netavark --install {}/bin", lab.dir().display())).ok();
+    let plugin = |args: &str, input: &Value| call(host, &format!("{program} {args}"), input);
+    let (code, error) = plugin("create", &json!({ "id": "1", "name": "nowhere" }));
+    assert!(code == 1 && error["error"].to_string().contains("no such network"), "{error}");
+    let (_, network) = plugin("create", &json!({ "id": "1", "name": "shop", "driver": "weft" }));
+    let request = json!({
+        "container_id": "c1", "container_name": "my.app", "port_mappings": null,
+        "network": network, "network_options": { "interface_name": "eth0" },
+    });
+    let external = ExternalNetns::new(host, "one");
+    let (_, status) = plugin(&format!("setup {}", external.netns()), &request);
+    assert_eq!(status["interfaces"]["eth0"]["subnets"][0]["gateway"], "10.20.0.1", "{status}");
+    external.pings("web");
+    lab.host(1).container("web").pings("my-app");
+    assert_eq!(plugin(&format!("teardown {}", external.netns()), &request), (0, Value::Null));
+    assert_eq!(external.links(), ["lo"]);
+}
+
+#[test]
+fn docker_connects_containers_by_the_network_driver() {
+    let lab = shop("plugin-docker");
+    let host = lab.host(2);
+    private_directories(host);
+    let plugin = host.weft_argv(&["network", "plugin", "docker"]).join(" ");
+    // With a relative parent, containers stay in the cgroups of the lab.
+    let engine = "dockerd --storage-driver vfs --cgroup-parent docker";
+    host.sh(&format!("{plugin} >/run/plugin.log 2>&1 & {engine} >/run/log 2>&1 &")).ok();
+    let docker =
+        |line: &str| host.sh(&format!("/usr/bin/docker -H unix:///run/docker.sock {line}"));
+    prints("Server Version", || docker("info"));
+    host.sh(&format!("tar -C {} -cf /opt/root.tar .", root(&lab))).ok();
+    docker("import /opt/root.tar lab").ok();
+    let refused = docker("network create -d weft -o network=shop shop");
+    assert!(refused.stderr.contains("--ipam-driver null"), "{refused}");
+    for name in ["shop", "back"] {
+        docker(&format!("network create -d weft --ipam-driver null -o network={name} {name}")).ok();
+    }
+    docker("run -d --pull never --name app --network shop --dns 169.254.53.1 lab peer serve 80")
+        .ok();
+    docker("network connect back app").ok();
+    for target in ["-4 web", "-6 web", "db", "10.99.0.254"] {
+        prints("1 packets received", || docker(&format!("exec app ping -c 1 -W 1 {target}")));
+    }
+    lab.host(1)
+        .container("web")
+        .eventually("the container answers", 20, |task| task.tcp("app", 80));
+    docker("rm -f app").ok();
+    let refused = docker("run --rm --pull never -p 80:80 --network shop lab true");
+    assert!(refused.stderr.contains("unsupported: published ports"), "{refused}");
+    docker("network rm shop back").ok();
+    assert_eq!(weft(host, "attach ls -q").ok(), "");
+}

@@ -1,0 +1,178 @@
+//! Routers of the attachments that have a device in the host instead of a namespace of their own.
+
+use std::{
+    fs, io,
+    net::IpAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use ipnet::IpNet;
+use tokio::{task::JoinSet, time::Instant};
+use weft_model::{AttachmentId, assignments::NetworkItem};
+use weft_overlay::{
+    NetworkKey,
+    kernel::{
+        KernelError,
+        router::{Guest, GuestLink, Router},
+    },
+    names,
+};
+
+use super::{
+    DeviceKind, Intent,
+    guest::{self, Lease},
+    hold_id, resolved,
+};
+use crate::{
+    container::{self, DnsSockets, Holders},
+    desired::{AssignmentIndex, with_prefixes},
+};
+
+/// Directory with the routers' namespaces, below the run directory.
+const DIRECTORY: &str = "routers";
+/// Interval at which a connection is checked and repaired.
+const RESYNC: Duration = Duration::from_secs(5);
+
+/// Reason why a router does not work.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RouterError {
+    #[error(transparent)]
+    Kernel(#[from] KernelError),
+    #[error(transparent)]
+    Holder(#[from] container::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("network {0} is not an overlay network")]
+    NoOverlay(String),
+}
+
+/// The routers of this node.
+pub struct Routers {
+    directory: PathBuf,
+    holders: Holders,
+}
+
+impl Routers {
+    /// Keeps the namespaces below `run_dir`.
+    pub fn new(run_dir: &Path, holders: Holders) -> Self {
+        Self { directory: run_dir.join(DIRECTORY), holders }
+    }
+
+    pub(super) fn path(&self, id: AttachmentId) -> PathBuf {
+        self.directory.join(id.to_string())
+    }
+
+    /// Returns the DNS sockets of a router, which is created if it is missing, as after a reboot.
+    pub(super) async fn ensure(&self, intent: &Intent) -> Result<DnsSockets, RouterError> {
+        let (router, holder) = (Router::at(&intent.netns), hold_id(intent.id));
+        if !router.exists() {
+            // Its sockets would be those of a lost namespace.
+            self.holders.end(&holder).await;
+            fs::create_dir_all(&self.directory)?;
+            blocking(move || router.create()).await?;
+        }
+        Ok(self.holders.ensure_in_router(&holder, &intent.netns).await?)
+    }
+
+    /// Removes all routers, and returns the errors. Blocks.
+    pub fn remove_all(&self) -> Vec<String> {
+        let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
+        let errors = entries.filter_map(|entry| Router::at(&entry.path()).remove().err());
+        errors.map(|error| error.to_string()).collect()
+    }
+}
+
+/// Removes the router of an attachment.
+pub(super) async fn remove(intent: &Intent) {
+    let router = Router::at(&intent.netns);
+    if let Err(error) = blocking(move || router.remove()).await {
+        tracing::warn!(attachment = %intent.id.short(), %error, "failed to remove the router");
+    }
+}
+
+/// Connection between a router and its guest.
+#[derive(Default)]
+pub(super) struct Connection {
+    checked: Option<Instant>,
+    announced: Option<(Lease, GuestLink)>,
+    servers: JoinSet<()>,
+}
+
+impl Connection {
+    /// Creates or repairs the connection, and tells the guest its configuration.
+    pub(super) async fn sync(
+        &mut self,
+        intent: &Intent,
+        default_route: bool,
+        sorted: &AssignmentIndex<'_>,
+    ) -> Result<(), RouterError> {
+        let endpoint = sorted.endpoints.get(&intent.id);
+        let network = endpoint.and_then(|endpoint| sorted.networks.get(&endpoint.network));
+        let due = self.checked.is_none_or(|at| at.elapsed() >= RESYNC);
+        let (Some(device), Some(endpoint), Some(network), true) =
+            (&intent.device, endpoint, network, due)
+        else {
+            return Ok(());
+        };
+        let vni = network.vni.ok_or_else(|| RouterError::NoOverlay(network.name.clone()))?;
+        let guest = Guest {
+            device: device.clone(),
+            addresses: with_prefixes(&endpoint.addresses, network),
+            router: intent.dns_server(),
+            bridge: names::bridge(NetworkKey::Vni(vni)),
+        };
+        let lease = lease(intent, &guest.addresses, network, default_route);
+        let router = Router::at(&intent.netns);
+        let link = blocking(move || router.connect(&guest)).await?;
+        let wanted = Some((lease.clone(), link));
+        if self.announced != wanted {
+            self.announce(intent, &device.name, lease, link).await?;
+            self.announced = wanted;
+        }
+        self.checked = Some(Instant::now());
+        Ok(())
+    }
+
+    async fn announce(
+        &mut self,
+        intent: &Intent,
+        device: &str,
+        lease: Lease,
+        link: GuestLink,
+    ) -> Result<(), RouterError> {
+        self.announced = None;
+        self.servers.shutdown().await;
+        if intent.kind() == Some(DeviceKind::Host) {
+            resolved::register(device, lease.server, &lease.domain).await;
+        } else {
+            let router = Router::at(&intent.netns);
+            self.servers = blocking(move || router.enter(|| guest::serve(&lease, link))).await??;
+        }
+        Ok(())
+    }
+}
+
+fn lease(
+    intent: &Intent,
+    addresses: &[IpNet],
+    network: &NetworkItem,
+    default_route: bool,
+) -> Lease {
+    let (mut ipv4, mut ipv6) = (None, None);
+    for address in addresses {
+        match (address, network.subnets.iter().find(|(subnet, _)| subnet.contains(address))) {
+            (IpNet::V4(net), Some((_, IpAddr::V4(gateway)))) => ipv4 = Some((*net, *gateway)),
+            (IpNet::V4(_), _) => {}
+            (IpNet::V6(net), _) => ipv6 = Some(*net),
+        }
+    }
+    let (name, domain) = (intent.name.clone(), network.name.clone());
+    Lease { name, domain, ipv4, ipv6, server: intent.dns_server(), default_route }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, KernelError> + Send + 'static,
+) -> Result<T, RouterError> {
+    Ok(tokio::task::spawn_blocking(work).await.map_err(io::Error::other)??)
+}
