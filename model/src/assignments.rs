@@ -171,7 +171,12 @@ impl Segment {
         match spec.driver {
             Driver::Macvlan => Some(Self::Macvlan { parent, mode: spec.macvlan_mode() }),
             Driver::Ipvlan => Some(Self::Ipvlan { parent, mode: spec.ipvlan_mode() }),
-            Driver::Overlay | Driver::Bridge | Driver::Host | Driver::Null | Driver::Ovs => None,
+            Driver::Overlay
+            | Driver::Bridge
+            | Driver::Host
+            | Driver::Null
+            | Driver::Ovs
+            | Driver::Plugin => None,
         }
     }
 

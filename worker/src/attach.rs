@@ -26,7 +26,7 @@ pub use leader::{Ask, Leader};
 pub use manager::AttachmentManager;
 pub(crate) use member::is_host_router;
 pub use netns::{Identity, NetnsError, WayOut};
-pub(crate) use netns::{check_ifname, way_out};
+pub(crate) use netns::{check_ifname, is_there, way_out};
 pub use router::Routers;
 pub use sandbox::adopted;
 pub use store::{AttachmentStore, AttachmentStoreError, INTENTS_MAX, Intent, Phase};

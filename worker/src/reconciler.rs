@@ -157,6 +157,11 @@ impl DataplaneReconciler {
         });
     }
 
+    /// Returns the path of a sandbox's namespace.
+    pub fn netns_of(&self, holder: Holder) -> Option<std::path::PathBuf> {
+        self.sandboxes.borrow().get(&holder).map(|config| config.local.netns.clone())
+    }
+
     /// Removes a sandbox.
     pub fn take(&self, holder: Holder) {
         self.sandboxes.send_if_modified(|all| all.remove(&holder).is_some());

@@ -17,7 +17,7 @@ const COMMANDS: &[(&str, &str, &str)] = &[
     ("", "export", "weft exec CONTAINER tar -cf - -C / . >FILE.tar"),
     ("", "diff", "weft exec CONTAINER ls -l"),
     ("", "checkpoint", STOP),
-    ("", "plugin", "network drivers are built in: weft network create --driver"),
+    ("", "plugin", "start a network plugin yourself, then: weft network create --driver"),
     ("system", "df", "weft images shows the size of each image"),
     ("cluster", "recover", "weft cluster init --force-new-cluster"),
 ];

@@ -43,7 +43,7 @@ pub enum ScopeArg {
 
 #[derive(Debug, Args)]
 pub struct NetworkCreateArgs {
-    /// Network driver: bridge (this node only), overlay (all nodes), macvlan, ipvlan or ovs
+    /// Network driver: bridge (this node only), overlay (all nodes), macvlan, ipvlan, ovs, or a Docker network plugin
     #[arg(short, long, default_value = "bridge")]
     pub driver: String,
     /// Subnet in CIDR format, at most one IPv4 and one IPv6

@@ -55,6 +55,8 @@ pub enum Driver {
     Ipvlan,
     /// Ports of an Open vSwitch bridge.
     Ovs,
+    /// A Docker network plugin, named by [`NetworkSpec::plugin`].
+    Plugin,
 }
 
 /// Scope of a network.
@@ -93,6 +95,7 @@ impl Driver {
             Self::Macvlan => "macvlan",
             Self::Ipvlan => "ipvlan",
             Self::Ovs => "ovs",
+            Self::Plugin => "plugin",
         }
     }
 
@@ -100,9 +103,13 @@ impl Driver {
     pub fn scope(self) -> Scope {
         match self {
             Self::Overlay => Scope::Cluster,
-            Self::Bridge | Self::Host | Self::Null | Self::Macvlan | Self::Ipvlan | Self::Ovs => {
-                Scope::Local
-            }
+            Self::Bridge
+            | Self::Host
+            | Self::Null
+            | Self::Macvlan
+            | Self::Ipvlan
+            | Self::Ovs
+            | Self::Plugin => Scope::Local,
         }
     }
 
@@ -157,6 +164,9 @@ pub struct NetworkSpec {
     /// Scope, if it is not the default of the driver.
     #[serde(default)]
     pub scope: Option<Scope>,
+    /// Name of the plugin, with [`Driver::Plugin`].
+    #[serde(default, skip_serializing_if = "crate::schema::is_default")]
+    pub plugin: Option<String>,
 }
 
 impl NetworkSpec {
@@ -177,6 +187,7 @@ impl NetworkSpec {
             ipv6: false,
             pools: Vec::new(),
             scope: None,
+            plugin: None,
         }
     }
 
@@ -230,7 +241,11 @@ impl NetworkSpec {
     fn check_body(&self) -> Result<(), Invalid> {
         check_label_count(&self.labels)?;
         self.driver.check_scope(self.scope())?;
-        self.check_options()?;
+        match &self.plugin {
+            // The plugin checks its options.
+            Some(plugin) => check_name("--driver", plugin)?,
+            None => self.check_options()?,
+        }
         self.pools.iter().try_for_each(PoolSpec::check)?;
         for (index, pool) in self.pools.iter().enumerate() {
             let Some(subnet) = pool.subnet else { continue };

@@ -93,7 +93,7 @@ fn known(driver: Driver) -> &'static [(&'static [&'static str], Kind)] {
             &[(PARENT, Kind::Parent), (IPVLAN_MODE, Kind::IpvlanMode), (MTU, Kind::Mtu)]
         }
         Driver::Ovs => &[(BRIDGE, Kind::Device), (MTU, Kind::Mtu)],
-        Driver::Host | Driver::Null => &[],
+        Driver::Host | Driver::Null | Driver::Plugin => &[],
     }
 }
 

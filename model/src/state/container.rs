@@ -453,7 +453,12 @@ fn check_endpoint_request(
             return Err(refused("it is the host's network", "use --network host alone"));
         }
         Driver::Null => return Err(refused("it connects to nothing", "use --network none alone")),
-        Driver::Bridge | Driver::Macvlan | Driver::Ipvlan | Driver::Ovs | Driver::Overlay => {}
+        Driver::Bridge
+        | Driver::Macvlan
+        | Driver::Ipvlan
+        | Driver::Ovs
+        | Driver::Overlay
+        | Driver::Plugin => {}
     }
     if is_default_bridge(network) && !asked.addresses.is_empty() {
         let why = "addresses can be requested on user-defined networks only";

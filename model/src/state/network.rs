@@ -129,7 +129,8 @@ impl State {
                 | Driver::Null
                 | Driver::Macvlan
                 | Driver::Ipvlan
-                | Driver::Ovs => Ok(()),
+                | Driver::Ovs
+                | Driver::Plugin => Ok(()),
             };
         };
         if spec.driver != Driver::Overlay {

@@ -18,6 +18,8 @@ pub mod engine;
 pub mod fuzzing;
 pub mod links;
 pub mod linux;
+pub mod moved;
+mod netlink;
 pub(crate) mod netns;
 pub(crate) mod nft;
 pub mod ovs;

@@ -10,14 +10,13 @@ use std::path::{Path, PathBuf};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use super::netlink::Netlink;
 use super::netns::{self, NetnsHandle};
 use super::{KernelError, sysctl};
 use crate::kernel_state::Setting;
 use crate::names::stable_hash;
-use netlink::Netlink;
 
 mod device;
-mod netlink;
 mod routes;
 
 /// A router's interface on the network.
@@ -114,7 +113,7 @@ impl Router {
     /// Removes the namespace, and the guest's device and rules in the host.
     pub fn remove(&self) -> Result<(), KernelError> {
         let mut host = Netlink::open()?;
-        host.delete_rules_of(self.mark())?;
+        host.delete_rules_of(routes::HOST_PRIORITY, self.mark())?;
         host.delete_links_of(self.mark())?;
         if self.path.exists() { netns::unmount(&self.path) } else { Ok(()) }
     }

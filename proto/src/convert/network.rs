@@ -16,7 +16,7 @@ use crate::v1;
 pub fn spec(spec: &NetworkSpec) -> v1::NetworkSpec {
     v1::NetworkSpec {
         name: spec.name.clone(),
-        driver: spec.driver.word().to_owned(),
+        driver: spec.plugin.as_deref().unwrap_or(spec.driver.word()).to_owned(),
         labels: value::map(spec.labels.clone()),
         options: value::map(spec.options.clone()),
         internal: spec.internal,
@@ -62,10 +62,7 @@ pub fn local_spec_of(wire: &v1::NetworkSpec) -> Result<NetworkSpec, Invalid> {
             let hint = "create or join a cluster first: weft cluster init, or weft cluster join";
             return Err(Invalid::new("--driver", "overlay", reason).hint(hint));
         }
-        other => {
-            let reason = "must be bridge, macvlan, ipvlan, ovs or overlay";
-            return Err(Invalid::new("--driver", other, reason));
-        }
+        _ => Driver::Plugin,
     };
     spec_with(wire, driver, Scope::Local)
 }
@@ -91,6 +88,7 @@ fn spec_with(wire: &v1::NetworkSpec, driver: Driver, place: Scope) -> Result<Net
     Ok(NetworkSpec {
         name: wire.name.clone(),
         driver,
+        plugin: (driver == Driver::Plugin).then(|| wire.driver.clone()),
         labels: value::map(wire.labels.clone()),
         options: value::map(wire.options.clone()),
         internal: wire.internal,
@@ -159,7 +157,12 @@ fn unattached<'a>(
     let mode = match network.spec.driver {
         Driver::Host => Some(NetworkMode::Host),
         Driver::Null => Some(NetworkMode::None),
-        Driver::Bridge | Driver::Macvlan | Driver::Ipvlan | Driver::Ovs | Driver::Overlay => None,
+        Driver::Bridge
+        | Driver::Macvlan
+        | Driver::Ipvlan
+        | Driver::Ovs
+        | Driver::Overlay
+        | Driver::Plugin => None,
     };
     let on = move |container: &&Arc<Container>| {
         container.wanted == Wanted::Running && Some(container.spec.network) == mode
@@ -308,6 +311,7 @@ mod tests {
             let scope = (shared && !overlay).then_some(Scope::Cluster);
             let given = NetworkSpec {
                 name, driver, labels, options, internal, attachable, ipv6, pools, scope,
+                plugin: None,
             };
             let (here, other) = match given.scope() {
                 Scope::Cluster => (spec_of(&spec(&given)), local_spec_of(&spec(&given))),

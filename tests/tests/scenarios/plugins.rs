@@ -1,4 +1,4 @@
-//! Weft as a network plugin of containerd, Podman and Docker.
+//! Weft as a network plugin of containerd, Podman and Docker, and Docker's plugins as drivers.
 
 use serde_json::{Value, json};
 use weft_tests::{Host, Lab};
@@ -145,4 +145,37 @@ fn docker_connects_containers_by_the_network_driver() {
     assert!(refused.stderr.contains("unsupported: published ports"), "{refused}");
     docker("network rm shop back").ok();
     assert_eq!(weft(host, "attach ls -q").ok(), "");
+}
+
+#[test]
+fn docker_plugin_is_the_driver_of_a_network() {
+    let lab = Lab::alone("plugin-remote", 1);
+    let host = lab.host(1);
+    private_directories(host);
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenarios/plugins/driver.py");
+    host.sh("mkdir -p /run/docker/plugins").ok();
+    host.sh(&format!("python3 {script} /run/docker/plugins/toy.sock >/run/log 2>&1 &")).ok();
+    prints("", || weft(host, "network create -d toy --subnet 10.30.0.0/24 blue"));
+    weft(host, "network create -d toy -o refuse=CreateNetwork red")
+        .refused(1, &["refused on request"]);
+    weft(host, "network create -d ../toy red").refused(1, &["--driver", "must match"]);
+    weft(host, "network create -d toy -o refuse=Join red").ok();
+    assert_eq!(weft(host, "network ls -f driver=toy --format {{.Name}}").ok(), "blue\nred");
+
+    let one = lab.run("one", &["--network", "blue"], &["sleep", "1000"]);
+    let two = lab.run("two", &[], &["sleep", "1000"]);
+    weft(host, "network connect red two").refused(1, &["plugin toy", "refused on request"]);
+    weft(host, "network rm red").ok();
+    weft(host, "network connect blue two").ok();
+    one.pings("two");
+    one.pings("10.99.0.1");
+    assert!(one.sh("ip route").ok().contains("192.0.2.0/24 dev eth0"));
+    host.restart();
+    weft(host, "restart -t 0 one").ok();
+    two.pings("one");
+    weft(host, "network disconnect blue two").ok();
+    assert!(!two.sh("ip link").ok().contains("eth1"));
+    weft(host, "rm -f one two").ok();
+    weft(host, "network rm blue").ok();
+    assert_eq!(host.sh("ip -o link | grep ': t[bv]'; cat /run/log").ok(), "");
 }

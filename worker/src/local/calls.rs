@@ -358,6 +358,10 @@ impl Local {
         let network = told.await.ok().or_else(newest);
         let network = network.ok_or_else(|| not_found("network", ""))?;
         self.wait_applied(id, state.revision()).await?;
+        if let Err(error) = self.sync_plugins(id).await {
+            self.disconnect(None, id, network).await?;
+            return Err(error.into());
+        }
         let foreign = container.endpoint_on(network).filter(|endpoint| endpoint.foreign());
         if let Some(endpoint) = foreign.filter(|_| self.has_sandbox(id)) {
             let ready = Ask::Ready(endpoint.attachment);
@@ -380,6 +384,7 @@ impl Local {
         let leave = vec![Command::Disconnect { container: id, network }];
         let done = self.engine.propose(request, move |_| Ok(leave)).await?;
         self.wait_applied(id, done.state.revision()).await?;
+        self.sync_plugins(id).await?;
         let foreign = before.endpoint_on(network).filter(|endpoint| endpoint.foreign());
         if let Some(endpoint) = foreign {
             let detach = Ask::Detach(endpoint.attachment);

@@ -111,7 +111,7 @@ fn check(spec: &NetworkSpec, links: &BTreeMap<String, HostLink>) -> Result<(), I
             }
             Some(_) | None => Ok(()),
         },
-        Driver::Bridge | Driver::Overlay | Driver::Host | Driver::Null => Ok(()),
+        Driver::Bridge | Driver::Overlay | Driver::Host | Driver::Null | Driver::Plugin => Ok(()),
     }
 }
 

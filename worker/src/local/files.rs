@@ -149,7 +149,7 @@ pub(super) fn has_names(state: &State, endpoint: &Endpoint) -> bool {
 pub(super) fn network_has_names(state: &State, network: NetworkId) -> bool {
     state.network(network).is_some_and(|network| match network.spec.driver {
         Driver::Bridge => !network.spec.is_predefined(),
-        Driver::Overlay | Driver::Macvlan | Driver::Ipvlan | Driver::Ovs => true,
+        Driver::Overlay | Driver::Macvlan | Driver::Ipvlan | Driver::Ovs | Driver::Plugin => true,
         Driver::Host | Driver::Null => false,
     })
 }

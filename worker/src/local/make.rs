@@ -260,6 +260,7 @@ async fn connect_networks(
             }
         }
     }
+    local.sync_plugins(container.id).await.map_err(|error| failed(error.to_string()))?;
     confirm_ready(&local, container).await
 }
 
@@ -316,6 +317,7 @@ pub(super) fn adopted(
 pub(super) async fn tear_down(driver: &mut Driver) {
     let local = Arc::clone(&driver.local);
     local.workload(driver.id).disconnect().await;
+    local.leave_plugins(driver.id).await;
     if !driver.made {
         return;
     }
@@ -401,8 +403,9 @@ pub(super) fn forget_files(driver: &Driver) {
     let _ = fs::remove_file(driver.local.directory.join("netns").join(driver.id.to_string()));
 }
 
-/// Releases the addresses on cluster networks.
+/// Releases the addresses on networks of the cluster and of plugins.
 pub(super) async fn release_addresses(driver: &Driver, container: &Container) {
+    driver.local.leave_plugins(driver.id).await;
     for endpoint in container.endpoints.iter().filter(|endpoint| endpoint.foreign()) {
         if let Err(status) = driver.local.backend.ask(&Ask::Detach(endpoint.attachment)).await {
             // The attachment manager releases it later.

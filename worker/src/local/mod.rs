@@ -29,6 +29,7 @@ mod named;
 mod networks;
 mod pair;
 pub mod plane;
+mod plugins;
 mod predefined;
 mod secrets;
 mod shared;
@@ -99,6 +100,8 @@ pub struct Local {
     names: name::Names,
     /// Held while a spec is changed in both the state and the runtime.
     changing: tokio::sync::Mutex<()>,
+    /// Held while the endpoints of network plugins change.
+    plugin_lock: tokio::sync::Mutex<()>,
     /// Daemon settings that are not in effect.
     pending: watch::Sender<Vec<Pending>>,
     /// Notifies when a file in the /etc of a container was written.
@@ -188,6 +191,7 @@ impl Opened {
             leases: leases::Leases::default(),
             names: name::Names::default(),
             changing: tokio::sync::Mutex::default(),
+            plugin_lock: tokio::sync::Mutex::default(),
             pending: watch::Sender::new(self.pending),
             etc_written: watch::Sender::default(),
         })

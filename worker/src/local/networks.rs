@@ -12,7 +12,7 @@ use weft_model::{
     state::Surroundings,
 };
 
-use super::{Defaults, Local, ProposeError, calls::CallError, devices};
+use super::{Defaults, Local, ProposeError, calls::CallError, devices, plugins};
 use crate::{
     desired::AssignmentIndex,
     facts::{self, FactError, Used},
@@ -76,6 +76,7 @@ impl Local {
         let repeated = request.as_ref().is_some_and(|n| self.state().repeated(n).is_some());
         if !repeated {
             devices::check_new(&spec)?;
+            plugins::check_new(&spec).await?;
             if spec.wants_ipv6() && !facts::has_ipv6() {
                 return Err(spec.refuse_ipv6("the kernel of this host has none").into());
             }
@@ -94,6 +95,12 @@ impl Local {
         });
         let made = made.await?;
         let id = made.applied.id.parse().unwrap_or(id);
+        if let Some(network) = made.state.network(id).filter(|_| !repeated)
+            && let Err(error) = plugins::create_network(network).await
+        {
+            self.engine.propose(None, move |_| Ok(vec![Command::RemoveNetwork { id }])).await?;
+            return Err(error.into());
+        }
         self.wait_reconciled(made.state.revision()).await;
         Ok(id)
     }
@@ -103,8 +110,14 @@ impl Local {
     fn used(&self, spec: &NetworkSpec) -> Result<Taken, CallError> {
         match spec.driver {
             Driver::Macvlan | Driver::Ipvlan => return Ok(Taken::default()),
+            Driver::Plugin if !spec.pools.is_empty() => return Ok(Taken::default()),
             Driver::Ovs if spec.ovs_bridge().is_some() => return Ok(Taken::default()),
-            Driver::Bridge | Driver::Ovs | Driver::Overlay | Driver::Host | Driver::Null => {}
+            Driver::Bridge
+            | Driver::Ovs
+            | Driver::Overlay
+            | Driver::Host
+            | Driver::Null
+            | Driver::Plugin => {}
         }
         let mut used = Taken::by_host()?;
         used.by.extend(self.cluster_subnets());
@@ -140,11 +153,15 @@ impl Local {
         request: Option<Named>,
         text: String,
     ) -> Result<String, CallError> {
+        let before = self.state();
         let removed = self.engine.propose(request, move |state| {
             let id = state.network_named(&text)?.id;
             Ok(vec![Command::RemoveNetwork { id }])
         });
         let removed = removed.await?;
+        if let Some(network) = removed.applied.id.parse().ok().and_then(|id| before.network(id)) {
+            plugins::delete_network(network).await;
+        }
         self.wait_reconciled(removed.state.revision()).await;
         Ok(removed.applied.id)
     }

@@ -100,7 +100,7 @@ impl Own<'_> {
                 let bridge = theirs.unwrap_or_else(|| names::bridge(key(network.id)));
                 Kind::Ovs(Ovs { bridge, owned })
             }
-            Driver::Overlay | Driver::Host | Driver::Null => return None,
+            Driver::Overlay | Driver::Host | Driver::Null | Driver::Plugin => return None,
         })
     }
 

@@ -5,9 +5,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleFlags};
 
-use super::netlink::{Netlink, rule};
 use super::{GUEST_LINK, Guest, UPLINK, set};
 use crate::kernel::KernelError;
+use crate::kernel::netlink::{Netlink, rule};
 
 /// Table of a router with the routes to its guest.
 const GUEST_TABLE: u32 = 100;

@@ -17,6 +17,8 @@ use crate::kernel::uapi::{NLM_F_CREATE, NLM_F_EXCL};
 use crate::kernel::{KernelError, socket::Socket, wire::Message};
 
 const NEW: u16 = NLM_F_CREATE | NLM_F_EXCL;
+/// Above the kernel's default metrics of both families.
+const DEFAULT_METRIC: u32 = 2048;
 
 /// A socket in the namespace of the thread that opened it.
 pub(super) struct Netlink(Socket);
@@ -90,6 +92,10 @@ impl Netlink {
         // The reconciler removes unknown routes that have its own protocol number.
         route.header.protocol = RouteProtocol::Static;
         route.attributes.push(RouteAttribute::Oif(link));
+        // Default routes coexist with those of other links, and yield to the reconciler's.
+        route.attributes.extend(
+            (to.prefix_len() == 0).then_some(RouteAttribute::Priority(DEFAULT_METRIC + link)),
+        );
         match via {
             Some(via) => route.attributes.push(RouteAttribute::Gateway(via.into())),
             None => route.header.scope = RouteScope::Link,
@@ -119,9 +125,9 @@ impl Netlink {
         self.send("removing a rule", request, &[libc::ENOENT, libc::EAFNOSUPPORT])
     }
 
-    pub(super) fn delete_rules_of(&mut self, table: u32) -> Result<(), KernelError> {
+    pub(super) fn delete_rules_of(&mut self, priority: u32, table: u32) -> Result<(), KernelError> {
         for family in [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()] {
-            while self.delete_rule(rule(family, super::routes::HOST_PRIORITY, table))? {}
+            while self.delete_rule(rule(family, priority, table))? {}
         }
         Ok(())
     }
