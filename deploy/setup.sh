@@ -12,13 +12,13 @@ what=${1:-demo}
 needs=(gcc:gcc make:make)
 [ "$what" = deb ] || needs+=(
   nft:nftables ip:iproute2 bridge:iproute2 busybox:busybox-static conntrack:conntrack
-  python3:python3 nsenter:util-linux setsid:util-linux
+  python3:python3 nsenter:util-linux setsid:util-linux docker-registry:docker-registry
   faketime:faketime iptables:iptables ping:iputils-ping pgrep:procps wireguard-go:wireguard-go wg:wireguard-tools
 )
 # qemu and tools to unpack kernels and distributions, and Open vSwitch for tests in network namespaces.
 [ "$what" != lab ] || needs+=(
   qemu-system-x86_64:qemu-system-x86 dpkg-deb:dpkg ovs-vsctl:openvswitch-switch mmdebstrap:mmdebstrap
-  mke2fs:e2fsprogs docker-registry:docker-registry
+  mke2fs:e2fsprogs
   dhcpcd:dhcpcd-base ctr:containerd dockerd:docker.io
 )
 # cargo-deb uses dpkg-shlibdeps to find the packages of shared libraries.

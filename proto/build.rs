@@ -9,6 +9,7 @@ const FILES: &[&str] = &[
     "weft/v1/api.proto",
     "weft/v1/container.proto",
     "weft/v1/image.proto",
+    "weft/v1/service_image.proto",
     "weft/v1/internal.proto",
     "weft/v1/secret.proto",
 ];

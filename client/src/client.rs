@@ -21,6 +21,7 @@ use weft_proto::{
         local_network_service_client::LocalNetworkServiceClient,
         network_service_client::NetworkServiceClient, node_service_client::NodeServiceClient,
         runtime_service_client::RuntimeServiceClient, secret_service_client::SecretServiceClient,
+        service_image_service_client::ServiceImageServiceClient,
         service_service_client::ServiceServiceClient,
         task_container_service_client::TaskContainerServiceClient,
         task_service_client::TaskServiceClient, volume_service_client::VolumeServiceClient,
@@ -101,6 +102,7 @@ stubs! {
     events -> EventServiceClient;
     /// Images of the connected node.
     images -> ImageServiceClient;
+    service_images -> ServiceImageServiceClient;
     /// Volumes of the connected node.
     volumes -> VolumeServiceClient;
     /// Attached external namespaces of the connected node.

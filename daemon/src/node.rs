@@ -108,6 +108,7 @@ impl Node {
             containers: settings.containers.clone(),
             wireguard: settings.wireguard,
             registries: settings.registries.clone(),
+            image_gc_threshold: settings.image_gc_threshold,
             encrypt: matches!(found, Some(StoredMember::Locked(_)))
                 || membership.data_keys().unlock().is_some(),
         };

@@ -80,6 +80,7 @@ struct File {
     wireguard: Option<String>,
     #[serde(default)]
     insecure_registry: Vec<String>,
+    image_gc_threshold: Option<u8>,
     #[serde(default)]
     registry_mirror: Vec<String>,
 }
@@ -104,6 +105,8 @@ pub struct Settings {
     pub wireguard: WireguardConfig,
     /// How image registries are reached.
     pub registries: images::Settings,
+    /// Use of the disk, in percent, above which unused images are removed.
+    pub image_gc_threshold: u8,
     log_level: String,
     log_json: bool,
 }
@@ -137,6 +140,7 @@ impl Settings {
                 mirrors: given(args.registry_mirror, file.registry_mirror),
                 ..images::Settings::default()
             },
+            image_gc_threshold: gc_threshold(args.image_gc_threshold.or(file.image_gc_threshold))?,
             log_level: args.log_level.or(file.log_level).unwrap_or_else(|| "info".to_owned()),
             log_json: match (args.log_format, file.log_format.as_deref()) {
                 (Some(LogFormat::Json), _) | (None, Some("json")) => true,
@@ -210,6 +214,15 @@ impl Settings {
         let started = if self.log_json { log.json().try_init() } else { log.try_init() };
         started.map_err(|error| anyhow::anyhow!("cannot start the log: {error}"))
     }
+}
+
+fn gc_threshold(given: Option<u8>) -> anyhow::Result<u8> {
+    let percent = given.unwrap_or(images::GC_THRESHOLD);
+    anyhow::ensure!(
+        (1..=100).contains(&percent),
+        "image-gc-threshold {percent}: must be 1 to 100; with 100 no image is removed"
+    );
+    Ok(percent)
 }
 
 /// Returns the values of a flag, or else those of the file.

@@ -16,6 +16,7 @@ weft=${WEFT:-$root/target/debug/weft}
 tag=weft-demo-${WEFT_DEMO:-$(printf %s "$root" | cksum | cut -d" " -f1)}
 dir=/run/$tag
 hosts=(n1 n2 n3)
+registry=10.99.0.254:5000
 export NO_COLOR=1
 
 # Use colours only on a terminal.
@@ -111,7 +112,8 @@ start_daemons() {
   local host
   for host in "${hosts[@]}"; do
     enter "$host" setsid "$weft" daemon --state-dir "$dir/$host/s" --run-dir "$dir/$host/r" \
-      --node-name "$host" --listen-addr 0.0.0.0:2377 --log-level info \
+      --node-name "$host" --listen-addr 0.0.0.0:2377 --log-level info --registry-mirror "http://$registry" \
+      --insecure-registry "$registry" \
       </dev/null >"$dir/$host/log" 2>&1 &
   done
   for host in "${hosts[@]}"; do
@@ -119,7 +121,7 @@ start_daemons() {
   done
 }
 
-# Creates a root file system with busybox.
+# Creates the archive of an image with busybox, as `docker save` would write it.
 make_image() {
   mkdir -p "$dir"/rootfs/{bin,etc,tmp,proc,sys,dev,root,www}
   cp /bin/busybox "$dir/rootfs/bin/busybox"
@@ -135,6 +137,27 @@ echo "answered by $(hostname)" >/www/index.html
 exec httpd -f -p 80 -h /www
 WEB
   chmod 0755 "$dir/rootfs/bin/web"
+  tar -C "$dir/rootfs" -cf "$dir/layer.tar" .
+  cat >"$dir/config.json" <<END
+{"os": "linux", "architecture": "$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')", "created": "$(date -u +%FT%TZ)",
+ "config": {"Cmd": ["web"], "ExposedPorts": {"80/tcp": {}}},
+ "rootfs": {"type": "layers", "diff_ids": ["sha256:$(sha256sum "$dir/layer.tar" | cut -d" " -f1)"]}}
+END
+  cat >"$dir/manifest.json" <<END
+[{"Config": "config.json", "RepoTags": ["$registry/demo/web:1"], "Layers": ["layer.tar"]}]
+END
+  tar -C "$dir" -cf "$dir/image.tar" manifest.json config.json layer.tar
+}
+
+# Serves the image on the switch. The daemons use this registry in place of Docker Hub, which they cannot reach.
+start_registry() {
+  cat >"$dir/registry.yml" <<END
+{version: 0.1, storage: {filesystem: {rootdirectory: "$dir/registry"}}, http: {addr: "$registry"}}
+END
+  enter switch setsid docker-registry serve "$dir/registry.yml" </dev/null >"$dir/registry.log" 2>&1 &
+  quiet n1 weft load -i "$dir/image.tar" >/dev/null
+  until_ok 30 "pushing the image" quiet n1 weft push "$registry/demo/web:1"
+  quiet n1 weft rmi "$registry/demo/web:1" >/dev/null
 }
 
 up() {
@@ -150,6 +173,12 @@ up() {
   say "Three hosts (network namespaces n1, n2, n3) with a weft daemon each"
   make_hosts
   start_daemons
+  start_registry
+
+  say "A container from an image"
+  on n1 weft run -d --name site -p 8080:80 demo/web:1
+  until_ok 30 "waiting for the container" quiet n2 busybox wget -Y off -qO- http://10.99.0.1:8080
+  on n2 busybox wget -Y off -qO- http://10.99.0.1:8080
 
   say "A cluster"
   on n1 weft cluster init --advertise-addr 10.99.0.1
@@ -159,10 +188,10 @@ up() {
   until_ok 30 "waiting for all nodes to be ready" quiet n1 '[ "$(weft node ls --format {{.Status}} | grep -ci ready)" = 3 ]'
   on n1 weft node ls
 
-  say "An overlay network, and services on it"
+  say "An overlay network, and services on it; n2 and n3 get the image from their neighbours"
   on n1 weft network create -d overlay --subnet 10.20.0.0/24 shop
-  on n1 weft service create --name web --replicas 3 --network shop "rootfs:$dir/rootfs" web
-  on n1 weft service create --name client --mode global --network shop "rootfs:$dir/rootfs" sleep 1000000
+  on n1 weft service create --name web --replicas 3 --network shop demo/web:1
+  on n1 weft service create --name client --mode global --network shop demo/web:1 sleep 1000000
   show
   cat <<END
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::digest::Digest;
+use crate::{digest::Digest, platform::Platform};
 
 pub use merge::{DEFAULT_PATH, NoCommand, Options, merge_env};
 pub use signal::signal_number;
@@ -31,6 +31,17 @@ pub struct ImageConfig {
     pub rootfs: Layers,
     #[serde(default, deserialize_with = "or_default")]
     pub history: Vec<History>,
+}
+
+impl ImageConfig {
+    /// Returns the image's platform. An image that names none is taken to be for this machine.
+    pub fn platform(&self) -> Platform {
+        if self.os.is_empty() || self.architecture.is_empty() {
+            return Platform { variant: None, ..Platform::host() };
+        }
+        let variant = self.variant.clone().filter(|variant| !variant.is_empty());
+        Platform { os: self.os.clone(), architecture: self.architecture.clone(), variant }
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,6 +2,7 @@
 
 mod pipe;
 mod progress;
+mod resolve;
 
 use std::{
     collections::HashSet,
@@ -10,9 +11,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 
-pub use self::progress::{LayerEvent, LayerState};
+pub use self::{
+    progress::{LayerEvent, LayerState},
+    resolve::{Resolved, resolve},
+};
 use crate::{
     config::ImageConfig,
     digest::Digest,
@@ -24,7 +28,7 @@ use crate::{
 };
 
 /// Layers downloaded in parallel. More of them would only use more memory.
-const PARALLEL_LAYERS: usize = 2;
+pub const PARALLEL_LAYERS: usize = 2;
 /// Minimum time between two progress reports of a layer.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -109,7 +113,7 @@ pub async fn pull(
 }
 
 /// Returns the digest that the name refers to, and the manifest for the platform.
-async fn find(
+pub async fn find(
     repository: &Repository,
     platform: &Platform,
 ) -> Result<(Digest, Bytes, Manifest), Error> {
@@ -118,10 +122,18 @@ async fn find(
         Document::Manifest(manifest) => return Ok((top.digest, top.bytes, manifest)),
         Document::Index(index) => index,
     };
-    let chosen = platform.select(&index)?;
-    let raw = repository.manifest(&chosen.digest.to_string()).await?;
+    let (bytes, manifest) = manifest_of(repository, platform.select(&index)?).await?;
+    Ok((top.digest, bytes, manifest))
+}
+
+/// Reads the manifest of an entry of an index.
+async fn manifest_of(
+    repository: &Repository,
+    entry: &Descriptor,
+) -> Result<(Bytes, Manifest), Error> {
+    let raw = repository.manifest(&entry.digest.to_string()).await?;
     match Document::parse(&raw.bytes)? {
-        Document::Manifest(manifest) => Ok((top.digest, raw.bytes, manifest)),
+        Document::Manifest(manifest) => Ok((raw.bytes, manifest)),
         Document::Index(_) => Err(Error::Nested),
     }
 }
@@ -133,19 +145,19 @@ async fn commit(
     names: Vec<ImageName>,
 ) -> Result<(), Error> {
     let commit = move || {
-        store.commit(&NewImage { config: &config, manifest: Some(&manifest), names: &names })
+        store.commit_pulled(&NewImage { config: &config, manifest: Some(&manifest), names: &names })
     };
     tokio::task::spawn_blocking(commit).await.map_err(|_| Error::Panicked)??;
     Ok(())
 }
 
-/// Download of one layer.
-struct Fetch<'a> {
-    repository: &'a Repository,
-    store: &'a Arc<Store>,
-    progress: &'a (dyn Fn(LayerEvent) + Send + Sync),
-    layer: &'a Descriptor,
-    diff_id: Digest,
+/// Download of one layer from a registry.
+pub struct Fetch<'a> {
+    pub repository: &'a Repository,
+    pub store: &'a Arc<Store>,
+    pub progress: &'a (dyn Fn(LayerEvent) + Send + Sync),
+    pub layer: &'a Descriptor,
+    pub diff_id: Digest,
 }
 
 impl Fetch<'_> {
@@ -153,36 +165,53 @@ impl Fetch<'_> {
         (self.progress)(LayerEvent { layer: self.layer.digest, state });
     }
 
-    async fn run(self) -> Result<(), Error> {
-        let (to, from) = pipe::pipe();
-        let (store, diff_id) = (self.store.clone(), self.diff_id);
-        let unpacking = tokio::task::spawn_blocking(move || store.unpack(&diff_id, from));
-        let downloaded = self.download(to).await;
-        // Wait also after a failed download, so that no partial layer is left on return.
-        let unpacked = unpacking.await.map_err(|_| Error::Panicked)?;
-        downloaded?;
-        unpacked?;
-        self.report(LayerState::PullComplete);
-        Ok(())
-    }
-
-    /// Downloads the layer. Stops early, without an error, if the layer cannot be unpacked.
-    async fn download(&self, to: pipe::Sender) -> Result<(), registry::Error> {
+    /// Downloads the layer into the store.
+    pub async fn run(self) -> Result<(), Error> {
         let (mut current, total) = (0, self.layer.size);
         let mut reported: Option<Instant> = None;
-        let mut blob = self.repository.blob(self.layer);
-        while let Some(piece) = blob.next().await? {
+        let pieces = stream::try_unfold(self.repository.blob(self.layer), |mut blob| async {
+            let piece = blob.next().await?;
+            if piece.is_none() {
+                self.report(LayerState::DownloadComplete);
+            }
+            Ok::<_, Error>(piece.map(|piece| (piece, blob)))
+        });
+        let pieces = pieces.map_ok(|piece: Bytes| {
             current += piece.len() as u64;
             if reported.is_none_or(|last| last.elapsed() >= REPORT_INTERVAL) {
                 reported = Some(Instant::now());
                 self.report(LayerState::Downloading { current, total });
             }
-            if !to.send(piece).await {
+            piece
+        });
+        unpack(self.store, self.diff_id, pieces.boxed()).await?;
+        self.report(LayerState::PullComplete);
+        Ok(())
+    }
+}
+
+/// Unpacks a layer into the store while its archive arrives.
+pub async fn unpack<E: From<Error>>(
+    store: &Arc<Store>,
+    diff_id: Digest,
+    mut pieces: impl Stream<Item = Result<Bytes, E>> + Unpin,
+) -> Result<(), E> {
+    let (store, (to, from)) = (store.clone(), pipe::pipe());
+    let unpacking = tokio::task::spawn_blocking(move || store.unpack(&diff_id, from));
+    let download = async move {
+        while let Some(piece) = pieces.next().await {
+            if !to.send(piece?).await {
+                // The layer cannot be unpacked.
                 return Ok(());
             }
         }
-        self.report(LayerState::DownloadComplete);
         to.finish().await;
-        Ok(())
-    }
+        Ok::<(), E>(())
+    };
+    let downloaded = download.await;
+    // Wait also after a failed download, so that no partial layer is left on return.
+    let unpacked = unpacking.await.map_err(|_| Error::Panicked)?;
+    downloaded?;
+    unpacked.map_err(Error::from)?;
+    Ok(())
 }

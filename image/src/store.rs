@@ -12,10 +12,12 @@
 //! names.json                  name → ID
 //! ```
 //!
-//! Layers and images are created in a directory `.*.new` and renamed when they are complete. An
-//! image is renamed after one `syncfs`, so that a crash leaves no image with empty files.
+//! Layers and images are created in a directory `.*.new` and renamed when they are complete. They
+//! can be used before they are on the disk: see [`Store::sync`].
 
 mod attributes;
+mod durable;
+mod evict;
 mod layers;
 mod names;
 mod remove;
@@ -100,11 +102,17 @@ pub struct Image {
 }
 
 /// Contents of `image.json`.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Record {
     created: Option<String>,
     size: u64,
     layers: Vec<Digest>,
+    /// Whether the image was only pulled, and can therefore be pulled again.
+    #[serde(default)]
+    pulled: bool,
+    /// Boot ID of the machine, until the image is synced to the disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unsynced: Option<String>,
 }
 
 /// The images of one machine. Only one process may have a store open.
@@ -137,31 +145,40 @@ impl Store {
         let store = Store { dir, disk, limits: Limits::LAYER, state };
         store.remove_leftovers("layers")?;
         store.remove_leftovers("images")?;
-        let mut state = State::default();
-        for (id, path) in store.entries("images")? {
-            // Directories without a record are incomplete images.
-            let Ok(record) = fs::read(path.join("image.json")) else { continue };
-            if let Ok(record) = serde_json::from_slice(&record) {
-                state.images.insert(id, record);
-            }
-        }
-        state.names = store.read_names()?;
-        state.names.retain(|_, id| state.images.contains_key(id));
-        *store.state() = state;
-        store.remove_abandoned_layers()?;
+        store.recover()?;
+        let mut names = store.read_names()?;
+        names.retain(|_, id| store.state().images.contains_key(id));
+        store.state().names = names;
+        store.remove_abandoned_layers(remove::ABANDONED_AFTER)?;
         Ok(store)
     }
 
-    /// Adds an image after it was written to the disk, and returns its ID.
+    /// Adds an image, and returns its ID. A power cut before the next [`Store::sync`] removes it.
     ///
     /// # Errors
     /// `MissingLayer` if a layer was not unpacked or has been removed: see [`Store::hold`].
     pub fn commit(&self, image: &NewImage<'_>) -> Result<Digest, Error> {
+        let id = self.add(image, false)?;
+        self.keep(&id)?;
+        Ok(id)
+    }
+
+    /// Like [`Store::commit`], for an image that [`Store::evict`] may remove.
+    pub fn commit_pulled(&self, image: &NewImage<'_>) -> Result<Digest, Error> {
+        self.add(image, true)
+    }
+
+    fn add(&self, image: &NewImage<'_>, pulled: bool) -> Result<Digest, Error> {
         let id = Digest::of(image.config);
         let config: ImageConfig = serde_json::from_slice(image.config).map_err(Error::Config)?;
         let _hold = self.hold(&config.rootfs.diff_ids);
-        let mut record =
-            Record { created: config.created, size: 0, layers: config.rootfs.diff_ids };
+        let mut record = Record {
+            created: config.created,
+            size: 0,
+            layers: config.rootfs.diff_ids,
+            pulled,
+            unsynced: Some(layers::boot_id()),
+        };
         for layer in record.layers.iter().collect::<BTreeSet<_>>() {
             record.size += self.layer(layer)?.size;
         }
@@ -172,8 +189,6 @@ impl Store {
             attributes::make(self, &record.layers, &new.0.join("attributes"))?;
             let json = serde_json::to_vec_pretty(&record).map_err(Error::Config)?;
             write(&new.0.join("image.json"), &json)?;
-            nix::unistd::syncfs(&self.disk)
-                .map_err(|errno| Error::io("sync", &self.dir)(errno.into()))?;
             let mut state = self.state();
             let path = self.image_dir(&id);
             match fs::rename(&new.0, &path) {
@@ -181,8 +196,7 @@ impl Store {
                 Err(_) if state.images.contains_key(&id) => {}
                 renamed => renamed.map_err(Error::io("create image", &path))?,
             }
-            sync_dir(&self.dir.join("images"))?;
-            state.images.insert(id, record);
+            state.images.entry(id).or_insert(record);
         } else if let Some(bytes) = image.manifest
             && self.manifest_bytes(&id)?.is_none()
         {
@@ -190,7 +204,22 @@ impl Store {
             replace(&self.image_dir(&id).join("manifest"), bytes)?;
         }
         self.add_names(image.names, &id)?;
+        self.touch(&id);
         Ok(id)
+    }
+
+    /// Changes the record of an image, if it exists: on the disk, then in memory.
+    fn change_record(&self, id: &Digest, change: impl FnOnce(&mut Record)) -> Result<(), Error> {
+        let mut state = self.state();
+        let Some(record) = state.images.get_mut(id) else { return Ok(()) };
+        let mut next = record.clone();
+        change(&mut next);
+        if next != *record {
+            let json = serde_json::to_vec_pretty(&next).map_err(Error::Config)?;
+            replace(&self.image_dir(id).join("image.json"), &json)?;
+            *record = next;
+        }
+        Ok(())
     }
 
     /// Returns all images, newest first.
@@ -238,12 +267,16 @@ impl Store {
     /// Creates a temporary directory, which is removed when the result is dropped, unless it was
     /// renamed.
     fn new_dir(&self, kind: &str) -> Result<NewDir, Error> {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let path = self.dir.join(kind).join(format!(".{}-{number}.new", std::process::id()));
+        let path = self.new_path(kind);
         let made = DirBuilder::new().mode(0o700).create(&path);
         made.map_err(Error::io("create directory", &path))?;
         Ok(NewDir(path))
+    }
+
+    fn new_path(&self, kind: &str) -> PathBuf {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        self.dir.join(kind).join(format!(".{}-{number}.new", std::process::id()))
     }
 
     fn remove_leftovers(&self, kind: &str) -> Result<(), Error> {
@@ -274,7 +307,7 @@ impl Store {
 
 impl State {
     fn image(&self, id: &Digest) -> Option<Image> {
-        let Record { created, size, layers } = self.images.get(id)?.clone();
+        let Record { created, size, layers, .. } = self.images.get(id)?.clone();
         let names = self.names.iter().filter(|(_, named)| *named == id);
         let (tags, digests) = names.map(|(name, _)| name.clone()).partition(|n| n.tag.is_some());
         Some(Image { id: *id, tags, digests, created, size, layers })

@@ -9,6 +9,8 @@ mod choose;
 pub mod cluster;
 pub(crate) mod foreign;
 pub(crate) mod history;
+mod image_directory;
+mod image_pins;
 mod logs;
 mod networks;
 mod nodes;
@@ -26,6 +28,8 @@ mod watch;
 pub(crate) mod worker_view;
 
 use tonic::{Request, Status, service::Routes};
+use weft_proto::v1::image_directory_service_server::ImageDirectoryServiceServer;
+use weft_proto::v1::service_image_service_server::ServiceImageServiceServer;
 use weft_proto::v1::{
     dispatcher_service_server::DispatcherServiceServer, join_service_server::JoinServiceServer,
     network_service_server::NetworkServiceServer, node_service_server::NodeServiceServer,
@@ -58,6 +62,8 @@ pub fn add_services(routes: Routes, slot: ManagerSlot) -> Routes {
         .add_service(TaskServiceServer::new(api.clone()))
         .add_service(TaskContainerServiceServer::new(api.clone()))
         .add_service(WatchServiceServer::new(api.clone()))
+        .add_service(ServiceImageServiceServer::new(api.clone()))
+        .add_service(ImageDirectoryServiceServer::new(api.clone()))
         .add_service(JoinServiceServer::new(api.clone()))
         .add_service(RaftServiceServer::new(api.clone()))
         .add_service(DispatcherServiceServer::new(api))

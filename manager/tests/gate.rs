@@ -95,6 +95,9 @@ fn allowed(path: &str) -> &'static str {
         ("weft.v1.JoinService", "RenewCertificate") | ("weft.v1.DispatcherService", _) => "MW",
         ("weft.v1.JoinService", _) => "LMWCA",
         ("weft.v1.RaftService" | "weft.v1.AgentService" | "weft.v1.RecoveryService", _) => "M",
+        ("weft.v1.ImageDirectoryService", _) | ("weft.v1.ImagePeerService", "ReadBlob") => "MW",
+        ("weft.v1.ImagePeerService", _) => "M",
+        ("weft.v1.ContainerLayerService", "DiskUsage") => "LMCV",
         ("grpc.health.v1.Health", _) => "LMWCV",
         _ => "LMC",
     }

@@ -13,6 +13,7 @@ mod field;
 pub mod mask;
 pub mod network;
 pub mod node;
+pub mod pin;
 pub mod run;
 pub mod secret;
 pub mod service;

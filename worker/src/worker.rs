@@ -54,6 +54,8 @@ pub struct Config {
     pub wireguard: WireguardConfig,
     /// How image registries are reached.
     pub registries: images::Settings,
+    /// Use of the disk, in percent, above which unused images are removed.
+    pub image_gc_threshold: u8,
     /// Whether the node is a manager with autolock, see [`Worker::encrypt`].
     pub encrypt: bool,
 }
@@ -134,8 +136,17 @@ impl Worker {
         let carrier = Carrier { choice, kernel: Some(kernel.reconciler()), run_key };
         Volumes::new(&config.state_dir).remove_leftovers();
         let images = Images::open(&config.state_dir, config.registries.clone())?;
-        Self::start_with(&config.state_dir, runtime, kernel, backend, Some(own), carrier, images)
-            .await
+        let state_dir = &config.state_dir;
+        let mut worker =
+            Self::start_with(state_dir, runtime, kernel, backend, Some(own), carrier, images)
+                .await?;
+        let housekeeping = images::Housekeeping {
+            context: Arc::clone(&worker.context),
+            local: worker.local(),
+            gc_threshold: config.image_gc_threshold,
+        };
+        worker.running.get_mut().spawn(housekeeping.run());
+        Ok(worker)
     }
 
     /// Starts with the given runtime and kernel, and adopts the containers of an earlier run.
@@ -282,6 +293,8 @@ impl Worker {
     pub async fn join(&self, membership: Membership) {
         let dial = GrpcDial::new(membership.identity.clone());
         self.keeper.show(Some(membership.identity.clone()));
+        let cluster = images::Cluster::new(membership.identity.clone(), self.contact());
+        self.context.images.set_cluster(Some(cluster));
         self.join_by(dial, membership).await;
     }
 
@@ -320,6 +333,7 @@ impl Worker {
         self.assigned.send_replace((Source::Alone, Arc::new(Assignments::default())));
         self.contact.send_replace(SessionStatus::default());
         self.keeper.show(None);
+        self.context.images.set_cluster(None);
     }
 
     /// Enables or disables encryption of the files for the daemon's next start. A manager with
@@ -504,6 +518,7 @@ impl Worker {
     pub async fn shutdown(&self) {
         self.session.lock().await.shutdown().await;
         self.running.lock().await.shutdown().await;
+        self.context.images.sync().await;
     }
 }
 

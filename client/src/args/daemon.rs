@@ -44,6 +44,9 @@ pub struct DaemonArgs {
     /// WireGuard implementation for encrypted overlay networks [default: kernel if available]
     #[arg(long, value_enum)]
     pub wireguard: Option<WireguardKind>,
+    /// Use of the disk above which unused images are removed; 100: never [default: 85]
+    #[arg(long, value_name = "PERCENT")]
+    pub image_gc_threshold: Option<u8>,
     /// Registries to use without a trusted certificate, or without TLS
     #[arg(long, value_name = "HOST[:PORT]|CIDR")]
     pub insecure_registry: Vec<String>,

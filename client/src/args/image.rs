@@ -48,6 +48,17 @@ pub enum PullPolicy {
     Never,
 }
 
+/// How the nodes get the image of a service.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Args)]
+pub struct PinArgs {
+    /// Do not pin the image to its digest; each node looks up the name by itself
+    #[arg(long)]
+    pub no_resolve_image: bool,
+    /// Give your registry credentials to the nodes that run the tasks
+    #[arg(long)]
+    pub with_registry_auth: bool,
+}
+
 #[derive(Debug, Args)]
 pub struct PullArgs {
     /// Only display the complete name

@@ -2,7 +2,6 @@
 
 const BUILD: &str =
     "build the image with another program, then load it: docker save IMAGE | weft load";
-const AUTH: &str = "pull the image on the nodes first: weft --node NODE pull IMAGE";
 const STACKS: &str = "create each part with weft network create and weft service create";
 const STOP: &str = "use weft stop CONTAINER and weft start CONTAINER";
 
@@ -55,7 +54,6 @@ const FLAGS: &[(&str, &str, &str)] = &[
     ("", "annotation", "--label K=V"),
     ("", "attach a", "the output is shown unless --detach is given"),
     ("", "health-start-interval", "--health-interval DURATION"),
-    ("", "with-registry-auth", AUTH),
     ("rmi", "no-prune", "weft rmi removes no parents: images have none"),
     ("secret create", "driver d", "pipe the content in: PROGRAM | weft secret create NAME -"),
     ("stop", "signal s", SIGNAL),

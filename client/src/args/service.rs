@@ -56,6 +56,8 @@ pub enum RestartArg {
 /// Settings shared by `create` and `update`.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 pub struct Settings {
+    #[command(flatten)]
+    pub pin: super::image::PinArgs,
     /// Number of tasks
     #[arg(long, value_name = "N", value_parser = values::replicas)]
     pub replicas: Option<u32>,

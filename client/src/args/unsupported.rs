@@ -13,14 +13,13 @@ const FLAGS: &[(&str, &str)] = &[
     (
         "service create",
         "publish p credential-spec generic-resource health-start-interval \
-         isolation no-resolve-image \
-         with-registry-auth runtime",
+         isolation runtime",
     ),
     (
         "service update",
         "publish-add publish-rm credential-spec \
          generic-resource-add generic-resource-rm health-start-interval \
-         isolation no-resolve-image with-registry-auth",
+         isolation",
     ),
     ("service logs", "details"),
     (

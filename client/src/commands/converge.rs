@@ -30,6 +30,8 @@ pub const STABLE_FOR: Duration = Duration::from_millis(500);
 /// How long to wait for the first task of a global service before checking the service again: there
 /// may be no eligible node.
 const SETTLE: Duration = Duration::from_secs(1);
+/// Time without progress during a pull, whose steps can be whole layers.
+const PULL_STEP: Duration = Duration::from_secs(15 * 60);
 /// Pause before reopening a broken stream.
 const REOPEN_PAUSE: Duration = Duration::from_millis(200);
 
@@ -79,7 +81,8 @@ struct Waiter<'a> {
 impl Waiter<'_> {
     /// Returns how long to wait without any change.
     fn time_limit(&self) -> Duration {
-        self.tracker.time_limit()
+        let pulling = if self.tracker.is_pulling() { PULL_STEP } else { Duration::ZERO };
+        self.tracker.time_limit().max(pulling)
     }
 
     /// Follows the stream, reopening it when it breaks, until there is a verdict. `Waiting` means

@@ -4,6 +4,7 @@ mod archive;
 pub mod credentials;
 mod list;
 mod missing;
+pub mod pin;
 mod progress;
 mod transfer;
 

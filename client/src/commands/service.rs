@@ -7,6 +7,7 @@ use super::{
     Context,
     converge::{self, Goal},
     filter::Filters,
+    image::{credentials, pin},
     inspect, logs, network, service_plan, service_spec, style,
 };
 use crate::{
@@ -69,8 +70,10 @@ async fn create(
     args: &ServiceCreateArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    let spec = service_spec::create(args, &random_name())?;
+    let mut spec = service_spec::create(args, &random_name())?;
     let what = what("service create", &spec.name);
+    let image = pin::image_of(&spec);
+    pin::resolve(client, &what, image, args.settings.pin, context).await?.apply(&mut spec);
     let request = v1::CreateServiceRequest { spec: Some(spec), request_id: request_id() };
     let answer = client
         .call(&what, || {
@@ -311,19 +314,41 @@ async fn update(
     };
     let id_of =
         |name: &str| names.iter().find(|(_, known)| *known == name).map(|(id, _)| id.clone());
+    let pinned = pin_update(client, args, context).await?;
     if args.plan {
         let before = get(client, "service update", &args.service).await?;
         let mut spec = before.spec.clone().unwrap_or_default();
+        pinned.apply(&mut spec);
         service_spec::update(&mut spec, changes, id_of)?;
         let request = update_request(&before, spec, changes.force);
         return service_plan::print(client, &args.service, request, context).await;
     }
     let (before, after) = change(client, "service update", &args.service, changes.force, |spec| {
+        pinned.apply(spec);
         service_spec::update(spec, changes, id_of)
     })
     .await?;
     context.line(&args.service)?;
     wait_converged(client, after, Some(&before), Goal::Converge, args.wait, context).await
+}
+
+/// Only `--image` pins anew, so that no other change moves a service to a new version.
+async fn pin_update(
+    client: &Client,
+    args: &ServiceUpdateArgs,
+    context: &mut Context<'_>,
+) -> Result<pin::Pinned, CliError> {
+    let (flags, mut pinned) = (args.changes.settings.pin, pin::Pinned::default());
+    if let Some(image) = &args.changes.image {
+        let what = what("service update", &args.service);
+        return pin::resolve(client, &what, image, flags, context).await;
+    }
+    if flags.with_registry_auth {
+        let spec = get(client, "service update", &args.service).await?.spec.unwrap_or_default();
+        let own = credentials::of_image(pin::image_of(&spec), context);
+        pinned.credentials = Some(own.unwrap_or_default());
+    }
+    Ok(pinned)
 }
 
 async fn scale(

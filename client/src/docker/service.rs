@@ -89,6 +89,16 @@ fn replicas_text(service: &v1::Service, spec: &v1::ServiceSpec) -> String {
     }
 }
 
+/// Returns the name of the image with its digest, as Docker stores it.
+pub fn pinned_image(container: &v1::ContainerSpec) -> String {
+    match &container.image_pin {
+        Some(pin) if !pin.digest.is_empty() && !container.image.contains('@') => {
+            format!("{}@{}", container.image, pin.digest)
+        }
+        _ => container.image.clone(),
+    }
+}
+
 fn image(spec: &v1::ServiceSpec) -> &str {
     spec.container.as_ref().map_or("", |container| &container.image)
 }
@@ -229,7 +239,7 @@ fn spec_value(spec: &v1::ServiceSpec) -> Value {
 
 /// Formats a container spec like Docker's `ContainerSpec`.
 pub fn container_spec(container: &v1::ContainerSpec) -> Value {
-    let mut value = json!({"Image": container.image});
+    let mut value = json!({"Image": pinned_image(container)});
     let lists = [
         // As in Docker's API, `Command` is the entrypoint.
         ("Command", &container.entrypoint),
@@ -359,7 +369,7 @@ pub fn pretty(service: &v1::Service) -> String {
     }
     lines.extend(rollout::lines(&spec));
     lines.push("ContainerSpec:".to_owned());
-    lines.push(format!(" Image:\t\t{}", container.image));
+    lines.push(format!(" Image:\t\t{}", pinned_image(&container)));
     if !container.entrypoint.is_empty() {
         lines.push(format!(" Entrypoint:\t{}", container.entrypoint.join(" ")));
     }

@@ -58,6 +58,13 @@ pub fn state_of(task: &v1::Task) -> v1::TaskState {
     task.status.as_ref().map_or(v1::TaskState::Unspecified, v1::TaskStatus::state)
 }
 
+/// Returns a text such as `pulling 40 %` while the task's node gets the image.
+pub fn pull_progress(task: &v1::Task) -> Option<&str> {
+    let message = task.status.as_ref()?.message.as_str();
+    (state_of(task) == v1::TaskState::Preparing && message.starts_with("pulling"))
+        .then_some(message)
+}
+
 /// Returns the error of a task or what it is waiting for; empty if there is no problem.
 pub fn reason(task: &v1::Task) -> String {
     let error = task.status.as_ref().map_or("", |status| &status.error);
@@ -121,8 +128,9 @@ fn name(task: &v1::Task, resolve: Resolve) -> String {
 
 fn row(task: &v1::Task, now: Timestamp, trunc: Trunc, resolve: Resolve) -> Row {
     let since = task.status.as_ref().and_then(|status| status.since.as_ref());
-    let current =
+    let mut current =
         format!("{} {}", capitalize(state(state_of(task))), lower_first(&ago(since, now)));
+    current.extend(pull_progress(task).map(|progress| format!(" ({progress})")));
     let error = reason(task);
     let node = match resolve {
         Resolve::Names if !task.node_hostname.is_empty() => task.node_hostname.clone(),

@@ -61,6 +61,11 @@ impl Store {
         self.layer_dir(diff_id).exists()
     }
 
+    /// Returns the diff IDs of all layers, including those of images that are not complete.
+    pub fn layers(&self) -> Result<Vec<Digest>, Error> {
+        Ok(self.entries("layers")?.into_iter().map(|(diff_id, _)| diff_id).collect())
+    }
+
     pub fn layer(&self, diff_id: &Digest) -> Result<Layer, Error> {
         let path = self.layer_dir(diff_id).join("layer.json");
         match fs::read(&path) {

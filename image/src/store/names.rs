@@ -11,6 +11,7 @@ impl Store {
     /// Adds a name to an image, and takes it from the image that had it.
     pub fn tag(&self, name: &ImageName, id: &Digest) -> Result<(), Error> {
         self.image(id)?;
+        self.keep(id)?;
         self.add_names(std::slice::from_ref(name), id)
     }
 
@@ -37,11 +38,15 @@ impl Store {
         let mut names = state.names.clone();
         let result = change(&mut names);
         if names != state.names {
-            let json = serde_json::to_vec_pretty(&names).map_err(Error::Config)?;
-            replace(&self.dir.join("names.json"), &json)?;
+            self.write_names(&names)?;
             state.names = names;
         }
         Ok(result)
+    }
+
+    pub(super) fn write_names(&self, names: &BTreeMap<ImageName, Digest>) -> Result<(), Error> {
+        let json = serde_json::to_vec_pretty(names).map_err(Error::Config)?;
+        replace(&self.dir.join("names.json"), &json)
     }
 
     pub(super) fn read_names(&self) -> Result<BTreeMap<ImageName, Digest>, Error> {

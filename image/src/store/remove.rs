@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
+use super::evict::age;
 use super::names::key;
-use super::{Error, State, Store};
+use super::{Error, Image, State, Store};
 use crate::digest::Digest;
 use crate::name::ImageName;
 
 /// Time for which layers of a failed pull are kept for the next attempt.
-const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
+pub(super) const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Result of a removal.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -53,46 +54,47 @@ impl Store {
         if used && !force {
             return Err(Error::InUse(short));
         }
-        let untagged = [image.tags, image.digests].concat();
-        self.change_names(|names| names.retain(|name, _| !untagged.contains(name)))?;
-        let gone = if used { Vec::new() } else { vec![id] };
-        Ok(Removed { untagged, ..self.delete(&gone)? })
+        let untagged = [&image.tags[..], &image.digests].concat();
+        if used {
+            self.change_names(|names| names.retain(|name, _| !untagged.contains(name)))?;
+            return Ok(Removed { untagged, ..Removed::default() });
+        }
+        self.delete(&[image])
     }
 
     /// Removes the images without a tag, or all images with `all`, except those that containers use
     /// (`in_use`, by ID). Also removes old layers of failed pulls.
     pub fn prune(&self, all: bool, in_use: &BTreeSet<Digest>) -> Result<Removed, Error> {
-        let gone = self.images().into_iter();
-        let gone = gone.filter(|i| (all || i.tags.is_empty()) && !in_use.contains(&i.id));
-        let gone: Vec<Digest> = gone.map(|image| image.id).collect();
-        let untagged = self.change_names(|names| {
-            let untagged = names.iter().filter(|(_, id)| gone.contains(id));
-            let untagged: Vec<ImageName> = untagged.map(|(name, _)| name.clone()).collect();
-            names.retain(|_, id| !gone.contains(id));
-            untagged
-        })?;
-        let removed = Removed { untagged, ..self.delete(&gone)? };
-        self.remove_abandoned_layers()?;
+        let mut gone = self.images();
+        gone.retain(|image| (all || image.tags.is_empty()) && !in_use.contains(&image.id));
+        let removed = self.delete(&gone)?;
+        self.remove_abandoned_layers(ABANDONED_AFTER)?;
         Ok(removed)
     }
 
-    fn delete(&self, images: &[Digest]) -> Result<Removed, Error> {
+    /// Removes images with their names. The names are written last, because a full disk has room
+    /// for them only then; [`Store::open`] drops names without an image.
+    pub(super) fn delete(&self, images: &[Image]) -> Result<Removed, Error> {
         let mut removed = Removed::default();
         let mut candidates = BTreeSet::new();
-        for id in images {
+        for image in images {
             let mut state = self.state();
             // The image may have got a new name in the meantime.
-            if state.names.values().any(|named| named == id) {
+            if state.image(&image.id).as_ref() != Some(image) {
                 continue;
             }
-            let Some(record) = state.images.get(id) else { continue };
-            candidates.extend(record.layers.iter().copied());
-            self.discard("images", id)?;
-            state.images.remove(id);
-            removed.images.push(*id);
+            candidates.extend(image.layers.iter().copied());
+            self.discard("images", &image.id)?;
+            state.images.remove(&image.id);
+            state.names.retain(|_, id| *id != image.id);
+            removed.untagged.extend(image.tags.iter().chain(&image.digests).cloned());
+            removed.images.push(image.id);
         }
         let candidates: Vec<Digest> = candidates.into_iter().collect();
         (removed.layers, removed.freed) = self.remove_unused(&candidates)?;
+        if !removed.untagged.is_empty() {
+            self.write_names(&self.state().names)?;
+        }
         Ok(removed)
     }
 
@@ -114,33 +116,25 @@ impl Store {
         Ok((removed, freed))
     }
 
-    /// Removes layers without an image that are old, or that may not have been synced before the
-    /// last boot.
-    pub(super) fn remove_abandoned_layers(&self) -> Result<(), Error> {
-        let boot = super::layers::boot_id();
-        let mut abandoned = Vec::new();
-        for (id, path) in self.entries("layers")? {
-            let age = fs::metadata(&path).and_then(|meta| meta.modified()).ok();
-            let recent =
-                age.and_then(|time| time.elapsed().ok()).is_none_or(|age| age < ABANDONED_AFTER);
-            if !recent || self.layer(&id).map_or(true, |layer| layer.boot != boot) {
-                abandoned.push(id);
-            }
-        }
-        self.remove_unused(&abandoned).map(drop)
+    /// Removes layers without an image that are at least as old as `min_age`.
+    pub(super) fn remove_abandoned_layers(&self, min_age: Duration) -> Result<(), Error> {
+        let mut layers = self.layers()?;
+        layers.retain(|layer| age(&self.layer_dir(layer)) >= min_age);
+        self.remove_unused(&layers).map(drop)
     }
 
     /// Renames a directory, which is removed when the returned value is dropped.
-    fn discard(&self, kind: &str, id: &Digest) -> Result<super::NewDir, Error> {
+    pub(super) fn discard(&self, kind: &str, id: &Digest) -> Result<super::NewDir, Error> {
         let path = self.dir.join(kind).join(id.hex());
-        let new = self.new_dir(kind)?;
-        fs::rename(&path, new.0.join("removed")).map_err(Error::io("remove", &path))?;
-        Ok(new)
+        // A full disk has no room for another directory.
+        let new = self.new_path(kind);
+        fs::rename(&path, &new).map_err(Error::io("remove", &path))?;
+        Ok(super::NewDir(new))
     }
 }
 
 impl State {
-    fn needs(&self, layer: &Digest) -> bool {
+    pub(super) fn needs(&self, layer: &Digest) -> bool {
         self.held.contains_key(layer) || self.images.values().any(|i| i.layers.contains(layer))
     }
 }

@@ -120,6 +120,24 @@ fn layers_without_image_are_kept_until_the_next_boot() {
 }
 
 #[test]
+fn unsynced_images_are_kept_only_if_they_are_intact() {
+    let (_dir, store) = store();
+    let synced = commit(&store, &[layer("a")], &["a"]);
+    store.sync().unwrap();
+    let [intact, _, earlier, torn] =
+        ["b", "c", "d", "e"].map(|name| commit(&store, &[layer("a"), layer(name)], &[name]));
+    fs::write(store.layer_dir(&Digest::of(&layer("c"))).join("files/c"), "").unwrap();
+    store.change_record(&earlier, |record| record.unsynced = Some("earlier".into())).unwrap();
+    fs::write(store.image_dir(&torn).join("image.json"), "").unwrap();
+
+    let store = Store::open(&store.dir).unwrap();
+    let left: BTreeSet<Digest> = store.images().iter().map(|image| image.id).collect();
+    assert_eq!(left, [synced, intact].into());
+    assert!(store.resolve("c:latest").is_err() && !store.has_layer(&Digest::of(&layer("c"))));
+    assert_eq!(commit(&store, &[layer("a"), layer("e")], &["e"]), torn);
+}
+
+#[test]
 fn image_with_a_missing_layer_is_refused() {
     let (_dir, store) = store();
     let config = config(&[Digest::of(b"x")]);

@@ -51,6 +51,7 @@ fn with_unknown(mut new: v1::ServiceSpec, present: &v1::ServiceSpec) -> v1::Serv
         if container.secrets.is_empty() && container.configs.is_empty() {
             (container.secrets, container.configs) = (had.secrets.clone(), had.configs.clone());
         }
+        container.image_pin = container.image_pin.take().or_else(|| had.image_pin.clone());
         container.no_new_privileges |= had.no_new_privileges;
         container.seccomp_unconfined |= had.seccomp_unconfined;
     }

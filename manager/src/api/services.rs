@@ -159,6 +159,9 @@ fn requested_update(
 ) -> Result<Command, Status> {
     let wire = changes::service(&service.spec, request).map_err(|error| invalid(&error))?;
     let mut spec = parse_spec(state, &wire)?;
+    if wire.registry_credentials.is_none() {
+        spec.registry_auth.clone_from(&service.spec.registry_auth);
+    }
     spec.force_update = service.spec.force_update + u64::from(request.force);
     // New contents are not rolled out to a job; its next run takes them.
     if spec.mode.is_job() && !spec.makes_same_tasks(&service.spec) {

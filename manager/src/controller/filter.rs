@@ -18,6 +18,8 @@ pub(super) enum FilterReason {
     Unavailable(&'static str),
     /// The constraint as written by the user.
     Constraint(String),
+    /// The image is for other platforms.
+    Platform,
     /// The node's kernel has no IPv6, but a network of the service needs it.
     NoIpv6,
     /// The maximum number of replicas per node is reached.
@@ -33,6 +35,11 @@ pub(super) fn carries_networks(state: &State, service: &Service, node: &Node) ->
     let mut networks =
         service.spec.networks.iter().filter_map(|usage| state.network(usage.network));
     !node.description.no_ipv6 || !networks.any(|network| network.has_ipv6())
+}
+
+/// Returns whether the service's image exists for the node's platform.
+pub(super) fn runs_image(service: &Service, node: &Node) -> bool {
+    service.spec.container.image_pin.as_ref().is_none_or(|pin| pin.runs_on(&node.description))
 }
 
 /// Checks one node for one task. `held` is the number of the service's tasks on the node.
@@ -62,6 +69,9 @@ pub(super) fn check(
     let placement = &service.spec.placement;
     if let Some(broken) = placement.constraints.iter().find(|c| !c.allows(node)) {
         return Err(FilterReason::Constraint(broken.to_string()));
+    }
+    if !runs_image(service, node) {
+        return Err(FilterReason::Platform);
     }
     if !carries_networks(state, service, node) {
         return Err(FilterReason::NoIpv6);
@@ -111,6 +121,7 @@ pub(super) fn explain(reasons: &BTreeMap<FilterReason, usize>) -> String {
                 FilterReason::Constraint(constraint) => {
                     format!("scheduling constraint {constraint} not satisfied on {nodes}")
                 }
+                FilterReason::Platform => format!("unsupported platform on {nodes}"),
                 FilterReason::NoIpv6 => format!("no IPv6 in the kernel of {nodes}"),
                 FilterReason::Replicas(most) => {
                     format!("max replicas per node ({most}) reached on {nodes}")
@@ -137,6 +148,7 @@ pub(super) fn hint(reasons: &BTreeMap<FilterReason, usize>) -> &'static str {
         Some(FilterReason::OutOfTouch) => "weft node ls: start the daemon on nodes that are down",
         Some(FilterReason::Unavailable(_)) => "weft node update --availability active NODE",
         Some(FilterReason::Constraint(_)) => "weft node update --label-add KEY=VALUE NODE",
+        Some(FilterReason::Platform) => "use an image for the architecture of the nodes",
         Some(FilterReason::NoIpv6) => {
             "boot the node without ipv6.disable=1, or use a network without IPv6"
         }

@@ -10,7 +10,7 @@ use weft_model::{
 
 use super::{
     draft::Draft,
-    filter::carries_networks,
+    filter::{carries_networks, runs_image},
     jobs,
     slots::{self, ended_by_itself, fills, is_ending, runs},
 };
@@ -45,7 +45,9 @@ pub(super) fn wanted_slots(state: &State, service: &Service) -> Vec<Slot> {
         return (1..=replicas).map(Slot::Replica).collect();
     }
     let eligible = |node: &&Arc<Node>| {
-        is_suitable(state, service, node) && node.spec.availability == Availability::Active
+        is_suitable(state, service, node)
+            && runs_image(service, node)
+            && node.spec.availability == Availability::Active
     };
     state.nodes().filter(eligible).map(|node| Slot::Node(node.id)).collect()
 }

@@ -184,7 +184,7 @@ async fn leave(manager: &Manager, id: NodeId) -> Result<(), Status> {
     Ok(manager.core.write(vec![Command::NodeCleared { id }]).await?)
 }
 
-fn calling_node<T>(request: &Request<T>) -> Result<NodeId, Status> {
+pub(crate) fn calling_node<T>(request: &Request<T>) -> Result<NodeId, Status> {
     caller_of(request)?
         .node()
         .ok_or_else(|| Status::permission_denied("only nodes can call this method"))

@@ -405,6 +405,7 @@ fn cut(report: TaskReport) -> TaskReport {
 fn is_new(state: &State, report: &TaskReport) -> bool {
     state.task(report.task).is_some_and(|task| {
         report.state > task.status.state
+            || report.is_pull_progress(task)
             || (report.released && !task.released)
             || (report.unhealthy && !task.status.unhealthy && !task.status.state.is_final())
     })

@@ -92,6 +92,9 @@ impl HealthTest {
 pub struct ContainerSpec {
     /// `rootfs:DIR`, or an image of a container engine.
     pub image: String,
+    /// The image that the name stands for, for services only.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub image_pin: Option<super::ImagePin>,
     /// Command and its arguments.
     pub args: Vec<String>,
     /// Environment variables as `K=V`.
@@ -209,6 +212,7 @@ impl ContainerSpec {
     pub fn new(image: &str, args: &[&str]) -> Self {
         Self {
             image: image.to_owned(),
+            image_pin: None,
             args: args.iter().map(|&arg| arg.to_owned()).collect(),
             stop_grace: STOP_GRACE,
             by_name: !image.starts_with(ROOTFS),
@@ -229,6 +233,7 @@ impl ContainerSpec {
     /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
         check_image(&self.image)?;
+        self.image_pin.iter().try_for_each(|pin| pin.check())?;
         self.check_arguments()?;
         self.check_names()?;
         self.check_secrets()?;

@@ -10,6 +10,7 @@ mod namespace;
 mod network;
 mod node;
 mod option;
+mod pin;
 mod run;
 mod security;
 mod service;
@@ -27,6 +28,7 @@ pub use namespace::Namespace;
 pub use network::{Driver, NetworkSpec, PoolSpec, Scope};
 pub use node::{Availability, NodeSpec, Role};
 pub use option::{IpvlanMode, MacvlanMode};
+pub use pin::{ImagePin, RegistryAuth};
 pub use run::{
     EndpointSpec, InvalidWord, Link, NetworkMode, Protocol, PublishSpec, Restart, RunSpec,
 };

@@ -159,6 +159,9 @@ pub struct ServiceSpec {
     pub labels: BTreeMap<String, String>,
     /// Configuration of the tasks' containers.
     pub container: ContainerSpec,
+    /// Credentials for the image. They are not copied to tasks: a node asks for them when it pulls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub registry_auth: Option<super::RegistryAuth>,
     pub mode: Mode,
     /// Networks of the tasks.
     pub networks: Vec<NetworkUse>,
@@ -182,6 +185,7 @@ impl ServiceSpec {
             name: name.to_owned(),
             labels: BTreeMap::new(),
             container,
+            registry_auth: None,
             mode: Mode::Replicated { replicas },
             networks: Vec::new(),
             endpoint_mode: EndpointMode::Vip,
@@ -216,6 +220,7 @@ impl ServiceSpec {
         check_label_count(&self.labels)?;
         self.container.check()?;
         self.container.check_for_any_node()?;
+        self.registry_auth.iter().try_for_each(|auth| auth.check())?;
         if self.container.host_network {
             self.container.check_on_host()?;
         }

@@ -178,6 +178,9 @@ impl State {
                         unhealthy: report.unhealthy,
                     };
                 });
+            } else if report.is_pull_progress(task) {
+                let message = report.message.chars().take(MESSAGE_MAX).collect();
+                self.change_task(report.task, |task| task.status.message = message);
             } else if report.unhealthy && !task.status.unhealthy && !task.status.state.is_final() {
                 self.change_task(report.task, |task| task.status.unhealthy = true);
             }
@@ -230,6 +233,16 @@ impl State {
             task.meta.touch(self.now);
             self.tasks.insert_mut(id, Arc::new(task));
         }
+    }
+}
+
+impl TaskReport {
+    /// Returns whether the report has news about the pull of the task's image. Release 0.1.0
+    /// ignores such reports, but cannot be in a cluster that has images by name.
+    pub fn is_pull_progress(&self, task: &Task) -> bool {
+        task.container.by_name
+            && [self.state, task.status.state] == [TaskState::Preparing; 2]
+            && self.message != task.status.message
     }
 }
 

@@ -15,6 +15,7 @@ use crate::v1;
 pub fn spec(spec: &ContainerSpec) -> v1::ContainerSpec {
     v1::ContainerSpec {
         image: spec.image.clone(),
+        image_pin: super::pin::pin(spec),
         args: spec.args.clone(),
         env: spec.env.clone(),
         hostname: match spec.hostname_template.is_empty() {

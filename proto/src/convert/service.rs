@@ -28,6 +28,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         name: spec.name.clone(),
         labels: value::map(spec.labels.clone()),
         container: Some(container::spec(&spec.container)),
+        registry_credentials: None,
         mode: Some(mode(spec.mode)),
         networks: match spec.container.host_network {
             true => vec![host],
@@ -68,6 +69,7 @@ pub fn spec_of<E: From<Invalid>>(
     let container = wire.container.as_ref();
     let container = container.ok_or_else(|| Invalid::new("image", "", "an image is required"))?;
     let mut container = container::spec_of(container)?;
+    container.image_pin = super::pin::pin_of(wire).filter(|_| container.by_name);
     if container.hostname.contains("{{") {
         container.hostname_template = std::mem::take(&mut container.hostname);
     }
@@ -80,6 +82,7 @@ pub fn spec_of<E: From<Invalid>>(
     Ok(ServiceSpec {
         name: wire.name.clone(),
         labels: value::map(wire.labels.clone()),
+        registry_auth: super::pin::auth_of(wire),
         container,
         mode: mode_of(wire.mode.as_ref()),
         networks,

@@ -17,6 +17,7 @@ mod engine;
 mod figure;
 mod flow;
 mod image;
+mod images;
 mod local;
 mod manual_overlay;
 mod memory;
@@ -32,13 +33,14 @@ mod swarm;
 use std::process::ExitCode;
 
 /// All figures by name, in the order of the page.
-const FIGURES: [(&str, fn(&figure::Bench)); 12] = [
+const FIGURES: [(&str, fn(&figure::Bench)); 13] = [
     ("flow", flow::run),
     ("create", create::run),
     ("names", names::run),
     ("memory", memory::run),
     ("outage", outage::run),
     ("run", run::run),
+    ("images", images::run),
     ("bridge", bridge::bridge),
     ("publish", bridge::publish),
     ("connections", connections::run),

@@ -4,6 +4,7 @@ mod alone;
 pub mod cgroup;
 pub mod command;
 pub mod container;
+pub mod docker;
 mod faults;
 mod guardian;
 pub mod host;

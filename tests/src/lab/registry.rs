@@ -8,26 +8,54 @@ use super::{Lab, TIMEOUT, rootfs, upstream::ExternalProcess, wait::eventually};
 
 /// Debian's registry, which `make test` installs.
 const PROGRAM: &str = "docker-registry";
+/// The user `tester` with the password `secret`.
+const USERS: &str = "tester:$2a$04$weftweftweftweftweftweAJyLECmsc7kMv4nYz4Lbi9fyJyCWFEq\n";
+/// Architecture of this machine, as images name it.
+pub const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 
 /// A registry that runs until it is dropped. It speaks HTTP.
 pub struct Registry {
     /// `HOST:PORT`
     pub address: String,
+    log: PathBuf,
     _process: ExternalProcess,
+}
+
+impl Registry {
+    /// Returns the bytes of layers and configs that the registry has sent so far.
+    pub fn bytes_sent(&self) -> u64 {
+        let log = fs::read_to_string(&self.log).expect("the registry has a log");
+        let reads = log.lines().filter(|line| line.contains("\"GET ") && line.contains("/blobs/"));
+        // The size is the tenth word of the common log format.
+        reads.filter_map(|line| line.split(' ').nth(9)?.parse::<u64>().ok()).sum()
+    }
 }
 
 impl Lab {
     /// Starts a registry at 10.99.0.254.
     pub fn registry(&self, port: u16) -> Registry {
+        self.start_registry(port, None)
+    }
+
+    /// Starts a registry that requires the user `tester` with the password `secret`.
+    pub fn private_registry(&self, port: u16) -> Registry {
+        self.start_registry(port, Some(USERS))
+    }
+
+    fn start_registry(&self, port: u16, users: Option<&str>) -> Registry {
         let dir = self.dir().join(format!("registry-{port}"));
         fs::create_dir(&dir).expect("the lab's directory can be written");
         let address = format!("10.99.0.254:{port}");
-        let settings = json!({
+        let mut settings = json!({
             "version": 0.1,
             "log": { "level": "warn" },
             "storage": { "filesystem": { "rootdirectory": dir.join("data") } },
             "http": { "addr": address },
         });
+        if let Some(users) = users {
+            fs::write(dir.join("users"), users).expect("the lab's directory can be written");
+            settings["auth"] = json!({ "htpasswd": { "realm": "lab", "path": dir.join("users") } });
+        }
         let config = dir.join("config.json");
         // JSON is YAML, too.
         fs::write(&config, settings.to_string()).expect("the lab's directory can be written");
@@ -39,27 +67,42 @@ impl Lab {
         eventually("the registry listens", TIMEOUT, || {
             self.outside(&format!("ss -ltnH | grep -q :{port}")).text()
         });
-        Registry { address, _process: process }
+        Registry { address, log: dir.join("log"), _process: process }
     }
 
     /// Writes an archive of `docker save` with two layers: the lab's root directory, and the file
     /// /data/seed. The image runs `sleep` and declares the volume /data.
     pub fn image_archive(&self, name: &str) -> PathBuf {
         let root = rootfs::make(self.dir());
+        let data = "mkdir data; echo seed >data/seed; tar -cf 1.tar data";
+        self.build_image(
+            name,
+            ARCHITECTURE,
+            &format!("tar -C {} -cf 0.tar .; {data}", root.display()),
+        )
+    }
+
+    /// Writes the archive of an image with busybox, and `count` more layers of 1 MiB of random data
+    /// each, in the files /1, /2 and so on.
+    pub fn random_image(&self, name: &str, architecture: &str, count: usize) -> PathBuf {
+        let script = format!(
+            "mkdir bin; cp /bin/busybox bin; bin/busybox --install bin; tar --mtime @1 --sort name -cf 0.tar bin
+             for n in $(seq {count}); do head -c 1M /dev/urandom >$n; tar -cf $n.tar $n; done"
+        );
+        self.build_image(name, architecture, &script)
+    }
+
+    /// Writes the archive of an image whose layers are the files `NUMBER.tar` that a script creates.
+    pub fn build_image(&self, name: &str, architecture: &str, script: &str) -> PathBuf {
         let dir = tempfile::tempdir_in(self.dir()).expect("the lab's directory can be written");
         let path = dir.keep();
-        let script = format!(
-            "set -e; cd {}; tar -C {} -cf 0.tar .; mkdir data; echo seed >data/seed; tar -cf 1.tar data
-             sha256sum *.tar",
-            path.display(),
-            root.display(),
-        );
+        let script = format!("set -e; cd {}; {script}; sha256sum *.tar", path.display());
         let sums = self.outside(&script).ok();
         let sums = sums.lines().filter_map(|line| line.split_once("  "));
         let (ids, layers): (Vec<_>, Vec<_>) =
             sums.map(|(sum, file)| (format!("sha256:{sum}"), file.to_owned())).unzip();
         let config = json!({
-            "architecture": if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" },
+            "architecture": architecture,
             "os": "linux",
             "config": {
                 "Cmd": ["sleep", "1000000"],

@@ -59,6 +59,7 @@ fn demo_starts_twice_and_stops() {
             "shop",
             "web",
             "answered by",
+            "demo/web:1",
             "make demo-shell",
             "make demo-down",
         ] {

@@ -1,8 +1,11 @@
 //! Images by name and volumes, with a registry outside of the hosts.
 
+mod disk;
+mod services;
+
 use std::time::Duration;
 
-use weft_tests::{Host, Lab, eventually};
+use weft_tests::{ARCHITECTURE, Docker, Host, Lab, eventually};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Settings of daemons that may use the lab's registry, which speaks HTTP.
@@ -11,11 +14,42 @@ const REGISTRY: [&str; 2] = ["--insecure-registry", "10.99.0.0/24"];
 /// Creates hosts whose daemons run.
 fn hosts(name: &str, count: usize) -> Lab {
     let lab = Lab::new(name, count);
-    for host in lab.hosts() {
-        host.start_with(&REGISTRY);
-        eventually("the daemon answers", TIMEOUT, || host.weft(&["info"]).text());
-    }
+    lab.hosts().for_each(start);
     lab
+}
+
+fn start(host: &Host) {
+    host.start_with(&REGISTRY);
+    eventually("the daemon answers", TIMEOUT, || host.weft(&["info"]).text());
+}
+
+/// Loads a new image with `count` layers of 1 MiB besides busybox. Returns its ID.
+fn load(lab: &Lab, host: &Host, name: &str, count: usize) -> String {
+    let archive = lab.random_image(name, ARCHITECTURE, count);
+    host.weft(&["load", "-i", &archive.display().to_string()]).ok();
+    host.weft(&["image", "inspect", "-f", "{{.Id}}", name]).ok()
+}
+
+/// Waits until the output of a command contains a text.
+#[track_caller]
+fn shows(host: &Host, args: &[&str], text: &str) {
+    eventually(&format!("{args:?} shows {text:?}"), TIMEOUT, || {
+        let shown = host.weft(args).text()?;
+        if shown.contains(text) { Ok(()) } else { Err(shown) }
+    });
+}
+
+/// Drops the packets of the registry after some KiB, until [`resume`].
+fn stall(lab: &Lab, kib: usize) {
+    lab.outside(&format!(
+        "nft 'add table inet stall; add chain inet stall out {{ type filter hook output priority 0; }}
+         add rule inet stall out tcp sport 5000 quota over {kib} kbytes drop'"
+    ))
+    .ok();
+}
+
+fn resume(lab: &Lab) {
+    lab.outside("nft delete table inet stall").ok();
 }
 
 /// Loads an image from an archive and pushes it. Returns its name.
@@ -50,8 +84,7 @@ fn container_runs_from_a_registry_and_keeps_its_image() {
     drop(registry);
     exec("echo kept >/kept; echo more >/data/more");
     host.stop();
-    host.start_with(&REGISTRY);
-    eventually("the daemon answers", TIMEOUT, || host.weft(&["info"]).text());
+    start(host);
     host.weft(&["restart", "-t", "0", "web"]).ok();
     assert_eq!(exec("cat /kept /data/more"), "kept\nmore");
     host.weft(&["pull", &name]).refused(1, &["10.99.0.254:5000"]);
@@ -101,4 +134,23 @@ fn service_pulls_its_image_on_each_node() {
         let list = host.weft(&["service", "ps", "--no-trunc", "none"]).text()?;
         if list.contains("team/none") && list.contains("not found") { Ok(()) } else { Err(list) }
     });
+}
+
+#[test]
+fn archive_goes_to_docker_and_back() {
+    let lab = hosts("image-docker", 1);
+    let (host, docker) = (lab.host(1), Docker::start(lab.host(1)));
+    let [there, back] = ["there", "back"].map(|name| lab.dir().join(name).display().to_string());
+    let id = load(&lab, host, "web:1", 2);
+    let sums =
+        || host.weft(&["run", "--rm", "--pull", "never", "web:1", "md5sum", "/1", "/2"]).ok();
+    let before = sums();
+    host.weft(&["save", "-o", &there, "web:1"]).ok();
+    host.weft(&["rmi", "web:1"]).ok();
+    docker.run(&["load", "-i", &there]).ok();
+    assert_eq!(docker.run(&["images", "-q", "--no-trunc", "web:1"]).ok(), id);
+    docker.run(&["save", "-o", &back, "web:1"]).ok();
+    host.weft(&["load", "-i", &back]).ok();
+    assert_eq!(host.weft(&["images", "-q", "--no-trunc", "web:1"]).ok(), id);
+    assert_eq!(sums(), before);
 }

@@ -1,8 +1,8 @@
 //! Service for the images of this node.
 
-use std::{io, pin::Pin, sync::Arc};
+use std::{io, sync::Arc};
 
-use futures::{Stream, StreamExt as _, stream};
+use futures::{StreamExt as _, stream};
 use serde_json::Value;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
@@ -24,21 +24,19 @@ use weft_proto::{
     },
 };
 
-use super::{Sources, refusal::image_status};
+use super::{
+    Sources,
+    parts::{self, Answers, QUEUE},
+    refusal::image_status,
+};
 use crate::{
-    images::{Error, Images as ImageStore, PushNews},
+    images::{Error, Images as ImageStore, PushNews, credentials_of},
     usage::Usage,
     worker::Worker,
 };
 
-/// Parts of an archive that may wait.
-const QUEUE: usize = 8;
-/// Maximum size of a part of an archive.
-const PART: usize = 1 << 18;
 /// Digits of a layer's digest in progress messages (Docker's).
 const SHORT: usize = 12;
-
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// The service.
 pub struct Images {
@@ -219,7 +217,7 @@ impl ImageService for Images {
         let (to, from) = mpsc::channel(QUEUE);
         let archive = Archive { from, now: io::Cursor::default(), ended: false };
         let load = move |store: &Store| Ok(store.load(archive, &Platform::host())?);
-        let loading = self.images().blocking(load);
+        let loading = self.images().adding(load);
         let receiving = async {
             while let Some(part) = parts.message().await? {
                 if !part.data.is_empty() && to.send(part.data).await.is_err() {
@@ -253,16 +251,8 @@ impl ImageService for Images {
         for name in &names {
             self.images().find(name).await.map_err(image_status)?;
         }
-        let (to, mut from) = mpsc::channel(QUEUE);
-        let (images, parts) = (Arc::clone(self.images()), Parts(to.clone()));
-        tokio::spawn(async move {
-            let save = move |store: &Store| Ok(store.save(&names, parts)?);
-            if let Err(error) = images.blocking(save).await {
-                // Fails if the client has disconnected.
-                let _ = to.send(Err(image_status(error))).await;
-            }
-        });
-        Ok(Response::new(stream::poll_fn(move |context| from.poll_recv(context)).boxed()))
+        let save = move |store: &Store, output: &mut dyn io::Write| Ok(store.save(&names, output)?);
+        Ok(Response::new(parts::archive(self.images(), save)))
     }
 
     async fn login(
@@ -301,18 +291,6 @@ fn without_environment(config: &[u8]) -> Vec<u8> {
 
 fn parse(name: &str) -> Result<ImageName, Status> {
     ImageName::parse(name).map_err(|error| image_status(Error::Name(error)))
-}
-
-/// Returns `None` if all fields are empty.
-fn credentials_of(wire: v1::RegistryCredentials) -> Option<Credentials> {
-    let v1::RegistryCredentials { username, password, identity_token, registry_token } = wire;
-    if !identity_token.is_empty() {
-        return Some(Credentials::IdentityToken(identity_token));
-    }
-    if !registry_token.is_empty() {
-        return Some(Credentials::RegistryToken(registry_token));
-    }
-    (!username.is_empty()).then_some(Credentials::Password { user: username, password })
 }
 
 fn shown(image: Image, usage: &Usage) -> v1::Image {
@@ -378,22 +356,5 @@ impl io::Read for Archive {
             self.now = io::Cursor::new(next);
         }
         self.now.read(buffer)
-    }
-}
-
-/// The parts of an archive for a client.
-struct Parts(mpsc::Sender<Result<v1::SaveImagesResponse, Status>>);
-
-impl io::Write for Parts {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let data = bytes[..bytes.len().min(PART)].to_vec();
-        let count = data.len();
-        let sent = self.0.blocking_send(Ok(v1::SaveImagesResponse { data }));
-        sent.map_err(|_| io::Error::other("the client has disconnected"))?;
-        Ok(count)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }

@@ -76,6 +76,14 @@ impl Leader {
     where
         F: Future<Output = Result<T, Status>>,
     {
+        self.call_any(|channel| send(Client::new(channel))).await
+    }
+
+    /// Like [`Self::ask`], for a call of any service.
+    pub(crate) async fn call_any<T, F>(&self, send: impl Fn(Channel) -> F) -> Result<T, Status>
+    where
+        F: Future<Output = Result<T, Status>>,
+    {
         let identity = self.identity.borrow().clone();
         let Some(identity) = identity else {
             if self.contact.borrow().locked {
@@ -115,12 +123,12 @@ impl Leader {
     }
 }
 
-fn connect(identity: &LiveIdentity, manager: SocketAddr) -> Result<Client, Status> {
+fn connect(identity: &LiveIdentity, manager: SocketAddr) -> Result<Channel, Status> {
     let address: HostPort = manager
         .to_string()
         .parse()
         .map_err(|error| Status::unavailable(format!("address {manager}: {error}")))?;
-    Ok(Client::new(channel(identity, &address)))
+    Ok(channel(identity, &address))
 }
 
 async fn send(mut client: Client, ask: &Ask) -> Result<(), Status> {

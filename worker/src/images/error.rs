@@ -34,6 +34,13 @@ pub enum Error {
     Registry(Arc<registry::Error>),
     #[error(transparent)]
     Credentials(Arc<AuthError>),
+    #[error("image {0} is in no registry and on no reachable node; load it again: weft load")]
+    NoSource(String),
+    #[error("an ID cannot be looked up in a registry")]
+    IdInRegistry,
+    /// Another node or a manager failed.
+    #[error("{}", .0.message())]
+    Cluster(Arc<tonic::Status>),
     #[error("failed to start a thread for images")]
     Threads(#[source] Arc<io::Error>),
     #[error("the image store failed unexpectedly")]
@@ -57,5 +64,6 @@ shared!(
     Push(push::Error),
     Registry(registry::Error),
     Credentials(AuthError),
+    Cluster(tonic::Status),
     Threads(io::Error)
 );

@@ -5,18 +5,24 @@
 //! with a low priority ([`background`]), because DNS and health checks share the processors.
 
 mod background;
+mod cluster;
+mod credentials;
 mod error;
+mod housekeeping;
 mod merge;
+mod pin;
 mod pull;
 mod push;
+mod service;
+mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::{RwLock, RwLockWriteGuard};
+use tokio::sync::{Notify, RwLock, RwLockWriteGuard};
 use weft_image::archive::LayoutPath;
-use weft_image::auth::{ConfigFile, Credentials};
+use weft_image::auth::Credentials;
 use weft_image::digest::Digest;
 use weft_image::name::{DOCKER_HUB, ImageName};
 use weft_image::platform::Platform;
@@ -24,7 +30,11 @@ use weft_image::registry::Client;
 use weft_image::store::Store;
 use weft_model::spec::{ContainerSpec, OCI_LAYOUT, Protocol, ROOTFS};
 
+pub(crate) use cluster::{Cluster, blob_key};
+pub(crate) use credentials::credentials_of;
 pub use error::Error;
+pub use housekeeping::GC_THRESHOLD;
+pub(crate) use housekeeping::Housekeeping;
 pub use pull::{Progress, PullHandle};
 pub use push::{PushHandle, PushNews};
 pub use weft_image::registry::Settings;
@@ -33,8 +43,6 @@ use crate::{container::Image, volumes};
 use background::Background;
 
 const DIRECTORY: &str = "images";
-/// Credentials of the node, for the images of services.
-const CREDENTIALS: &str = "/root/.docker/config.json";
 
 /// The images.
 pub struct Images {
@@ -43,6 +51,9 @@ pub struct Images {
     client: Client,
     background: Background,
     pulls: pull::Pulls,
+    cluster: Mutex<Option<Arc<Cluster>>>,
+    /// Wakes the housekeeping after layers were written.
+    written: Arc<Notify>,
     /// Written to while images are removed, read while a container reserves one.
     removal: RwLock<()>,
     /// Images of containers that are being created, and how many.
@@ -89,6 +100,8 @@ impl Images {
             client: Client::new(settings),
             background: Background::default(),
             pulls: pull::Pulls::default(),
+            cluster: Mutex::default(),
+            written: Arc::default(),
             removal: RwLock::default(),
             reserved: Arc::default(),
         })
@@ -113,9 +126,10 @@ impl Images {
 
     async fn prepare_by_name(&self, spec: &ContainerSpec) -> Result<Prepared, Error> {
         let _no_removal = self.removal.read().await;
-        let id = match spec.image_id.parse() {
-            Ok(id) => id,
-            Err(_) => self.find(&spec.image).await?,
+        let id = match (spec.image_id.parse(), &spec.image_pin) {
+            (Ok(id), _) => id,
+            (Err(_), Some(pinned)) => pin::own_id(pinned)?,
+            (Err(_), None) => self.find(&spec.image).await?,
         };
         let reserved = Some(self.reserve(id));
         let spec = spec.clone();
@@ -125,6 +139,7 @@ impl Images {
                 move |store| {
                     let missing = |_| Error::NotFound(familiar(&name));
                     store.image(&id).map_err(missing)?;
+                    store.touch(&id);
                     Ok((store.config(&id)?, layers(store, &name, &id, &state_dir)?))
                 }
             })
@@ -176,7 +191,7 @@ impl Images {
             return Err(Error::RelativeLayout(path.dir));
         }
         let load = move |store: &Store| Ok(store.load_layout(&path, &Platform::host())?.id);
-        self.blocking(load).await
+        self.adding(load).await
     }
 
     fn reserve(&self, id: Digest) -> Reserved {
@@ -202,6 +217,28 @@ impl Images {
         done.map_err(|_| Error::Panicked)?
     }
 
+    /// Like [`Self::blocking`], for work that adds images. They are synced to the disk soon after.
+    ///
+    /// # Errors
+    /// Those of `work`.
+    pub async fn adding<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Store) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let result = self.blocking(work).await;
+        self.written.notify_one();
+        result
+    }
+
+    /// Sets the cluster whose nodes share images; `None` when the node has left.
+    pub(crate) fn set_cluster(&self, cluster: Option<Cluster>) {
+        *lock(&self.cluster) = cluster.map(Arc::new);
+    }
+
+    fn cluster(&self) -> Option<Arc<Cluster>> {
+        lock(&self.cluster).clone()
+    }
+
     pub fn store(&self) -> &Arc<Store> {
         &self.store
     }
@@ -222,13 +259,6 @@ impl Images {
             host => host,
         };
         Ok(self.client.login(host, credentials).await?)
-    }
-
-    /// Returns the node's own credentials for an image.
-    async fn own_credentials(&self, name: &ImageName) -> Result<Option<Credentials>, Error> {
-        let host = name.host.clone();
-        // May run a credential helper.
-        self.blocking(move |_| Ok(ConfigFile::new(CREDENTIALS).credentials(&host)?)).await
     }
 }
 

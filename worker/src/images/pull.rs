@@ -2,12 +2,14 @@
 
 use std::sync::{Arc, Mutex};
 
+use bytes::Bytes;
 use tokio::sync::watch;
 use weft_image::{
     auth::Credentials,
+    digest::Digest,
     name::ImageName,
     platform::Platform,
-    pull::{self, LayerEvent, Pulled},
+    pull::{self, LayerEvent, LayerState, Pulled},
 };
 
 use super::{Error, Images, lock};
@@ -17,10 +19,29 @@ use super::{Error, Images, lock};
 pub(super) struct Pulls(Arc<Mutex<Vec<Running>>>);
 
 struct Running {
-    name: ImageName,
-    platform: Platform,
-    credentials: Option<Credentials>,
+    subject: Subject,
     progress: Arc<watch::Sender<Progress>>,
+}
+
+/// The image of a pull.
+#[derive(PartialEq)]
+pub(super) enum Subject {
+    Name(ImageName, Platform, Option<Credentials>),
+    /// The pinned image of a service.
+    Id(Digest),
+}
+
+/// Publishes the progress of a pull.
+pub(super) struct Reporter(Arc<watch::Sender<Progress>>);
+
+impl Reporter {
+    pub(super) fn layer(&self, event: LayerEvent) {
+        self.0.send_modify(|progress| progress.note(event));
+    }
+
+    pub(super) fn config(&self, config: Bytes) {
+        self.0.send_modify(|progress| progress.config = Some(config));
+    }
 }
 
 /// Progress of a pull.
@@ -28,6 +49,8 @@ struct Running {
 pub struct Progress {
     /// The newest state of each layer, in the image's order.
     pub layers: Vec<LayerEvent>,
+    /// Config of a pinned image, which other nodes read before the pull has ended.
+    pub config: Option<Bytes>,
     /// Result, once the pull has ended.
     pub result: Option<Result<Pulled, Error>>,
 }
@@ -67,16 +90,18 @@ impl PullHandle {
         (changed, progress.result)
     }
 
-    /// Waits for the end.
-    ///
-    /// # Errors
-    /// If the pull failed.
-    pub async fn finish(mut self) -> Result<Pulled, Error> {
-        loop {
-            if let (_, Some(result)) = self.next().await {
-                return result;
+    /// Returns the progress at the last call of [`Self::next`]. All missing layers count the same,
+    /// because the size of a layer on another node is not known in advance.
+    pub(super) fn percent(&self) -> u64 {
+        let each = self.seen.iter().filter_map(|layer| match layer.state {
+            LayerState::AlreadyExists => None,
+            LayerState::PullingFsLayer | LayerState::Waiting => Some(0),
+            LayerState::Downloading { current, total } => {
+                Some((current.saturating_mul(100) / total.max(1)).min(100))
             }
-        }
+            LayerState::DownloadComplete | LayerState::PullComplete => Some(100),
+        });
+        each.clone().sum::<u64>() / each.count().max(1) as u64
     }
 }
 
@@ -91,27 +116,34 @@ impl Images {
         platform: Platform,
         credentials: Option<Credentials>,
     ) -> Result<PullHandle, Error> {
+        let repository = self.client.repository(name, credentials.clone())?;
+        let subject = Subject::Name(name.clone(), platform.clone(), credentials);
+        let store = Arc::clone(&self.store);
+        self.share(subject, |reporter| async move {
+            Ok(pull::pull(&repository, &store, &platform, &|event| reporter.layer(event)).await?)
+        })
+    }
+
+    /// Starts `work`, unless a pull of the subject is running.
+    pub(super) fn share<F>(
+        &self,
+        subject: Subject,
+        work: impl FnOnce(Reporter) -> F,
+    ) -> Result<PullHandle, Error>
+    where
+        F: Future<Output = Result<Pulled, Error>> + Send + 'static,
+    {
+        let background = self.background.handle()?;
         let mut running = lock(&self.pulls.0);
-        let same = |pull: &&Running| {
-            (&pull.name, &pull.platform, &pull.credentials) == (name, &platform, &credentials)
-        };
-        if let Some(pull) = running.iter().find(same) {
+        if let Some(pull) = running.iter().find(|pull| pull.subject == subject) {
             return Ok(PullHandle { progress: pull.progress.subscribe(), seen: Vec::new() });
         }
-        let repository = self.client.repository(name, credentials.clone())?;
         let (sender, progress) = watch::channel(Progress::default());
         let sender = Arc::new(sender);
-        running.push(Running {
-            name: name.clone(),
-            platform: platform.clone(),
-            credentials,
-            progress: Arc::clone(&sender),
-        });
-        let (store, pulls) = (Arc::clone(&self.store), self.pulls.clone());
-        self.background.handle()?.spawn(async move {
-            let report = |event| sender.send_modify(|progress| progress.note(event));
-            let pulling = pull::pull(&repository, &store, &platform, &report);
-            tokio::pin!(pulling);
+        running.push(Running { subject, progress: Arc::clone(&sender) });
+        let (pulls, written) = (self.pulls.clone(), Arc::clone(&self.written));
+        let mut pulling = Box::pin(work(Reporter(Arc::clone(&sender))));
+        background.spawn(async move {
             let result = loop {
                 tokio::select! {
                     result = &mut pulling => break result,
@@ -121,20 +153,17 @@ impl Images {
                 }
             };
             pulls.forget(&sender);
-            let result = result.map_err(Error::from);
+            written.notify_one();
             sender.send_modify(|progress| progress.result = Some(result));
         });
         Ok(PullHandle { progress, seen: Vec::new() })
     }
 
-    /// Pulls an image for a service, with the node's own credentials.
-    ///
-    /// # Errors
-    /// If the name is invalid, or the pull failed.
-    pub async fn pull_for_service(&self, name: &str) -> Result<Pulled, Error> {
-        let name = ImageName::parse(name)?;
-        let credentials = self.own_credentials(&name).await?;
-        self.pull(&name, Platform::host(), credentials)?.finish().await
+    /// Returns the progress of a pinned image while it is pulled.
+    pub(crate) fn progress(&self, id: Digest) -> Option<Progress> {
+        let running = lock(&self.pulls.0);
+        let pull = running.iter().find(|pull| pull.subject == Subject::Id(id))?;
+        Some(pull.progress.borrow().clone())
     }
 }
 

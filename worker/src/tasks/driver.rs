@@ -175,17 +175,14 @@ impl Driver {
         wanted: &mut Wanted,
     ) -> Result<Option<Prepared>, images::Error> {
         let images = &self.context.images;
-        let missing = match images.prepare(&task.container).await {
-            Err(images::Error::NotFound(name)) => name,
-            prepared => {
-                self.report(task_report(self.id, TaskState::Preparing, "preparing"));
-                return prepared.map(Some);
-            }
-        };
-        // The managers keep the first message of each state, so progress is not reported.
-        let message = format!("pulling {missing}");
-        self.report(task_report(self.id, TaskState::Preparing, &message));
-        let pulling = images.pull_for_service(&task.container.image);
+        let report =
+            |message: &str| self.report(task_report(self.id, TaskState::Preparing, message));
+        let prepared = images.prepare(&task.container).await;
+        if !matches!(prepared, Err(images::Error::NotFound(_))) {
+            report("preparing");
+            return prepared.map(Some);
+        }
+        let pulling = images.pull_for_task(task, report);
         tokio::pin!(pulling);
         loop {
             tokio::select! {

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::docker::{
     service::{is_job, replicas},
-    task::{reason, state, state_of},
+    task::{pull_progress, reason, state, state_of},
 };
 
 /// Number of finished tasks in a slot after which the wait fails.
@@ -188,6 +188,11 @@ impl Tracker {
         self.service().spec.as_ref().is_some_and(is_job)
     }
 
+    /// Returns whether a node pulls the image. A pull that stalls fails by itself.
+    pub fn is_pulling(&self) -> bool {
+        self.current().any(|task| pull_progress(task).is_some())
+    }
+
     fn service(&self) -> &v1::Service {
         self.service.as_ref().unwrap_or(&self.target.service)
     }
@@ -324,7 +329,7 @@ impl Tracker {
     }
 
     fn line(&self, task: &v1::Task) -> Line {
-        let mut why = reason(task);
+        let mut why = pull_progress(task).map_or_else(|| reason(task), str::to_owned);
         let done = matches!(state_of(task), TaskState::Running | TaskState::Complete);
         if why.is_empty() && !done {
             let before = self.failures().filter(|other| slot(other) == slot(task));

@@ -1,0 +1,65 @@
+//! Pins the images of services, and passes on the user's registry credentials.
+
+use tonic::Code;
+use weft_model::spec::ROOTFS;
+use weft_proto::v1;
+
+use super::credentials;
+use crate::{
+    args::image::PinArgs, client::Client, commands::Context, error::CliError,
+    output::escape::one_line,
+};
+
+/// Additions to the spec of a service. Absent ones leave the spec as it is.
+#[derive(Debug, Clone, Default)]
+pub struct Pinned {
+    pub pin: Option<v1::ImagePin>,
+    pub credentials: Option<v1::RegistryCredentials>,
+}
+
+impl Pinned {
+    pub fn apply(&self, spec: &mut v1::ServiceSpec) {
+        if self.pin.is_some() {
+            spec.container.get_or_insert_default().image_pin.clone_from(&self.pin);
+        }
+        spec.registry_credentials.clone_from(&self.credentials);
+    }
+}
+
+/// Returns the name of a service's image.
+pub fn image_of(spec: &v1::ServiceSpec) -> &str {
+    spec.container.as_ref().map_or("", |container| &container.image)
+}
+
+/// Looks up an image, and prints a warning if its registry does not have it.
+pub async fn resolve(
+    client: &Client,
+    what: &str,
+    image: &str,
+    args: PinArgs,
+    context: &mut Context<'_>,
+) -> Result<Pinned, CliError> {
+    if image.starts_with(ROOTFS) {
+        return Ok(Pinned::default());
+    }
+    let own = credentials::of_image(image, context);
+    // Empty messages remove what the service has.
+    let credentials = args.with_registry_auth.then(|| own.clone().unwrap_or_default());
+    if args.no_resolve_image {
+        return Ok(Pinned { pin: Some(v1::ImagePin::default()), credentials });
+    }
+    let request = v1::ResolveImageRequest { image: image.to_owned(), credentials: own };
+    let answer = client.try_call(|| {
+        let (mut stub, request) = (client.service_images(), request.clone());
+        async move { stub.resolve(request).await }
+    });
+    let answer = match answer.await {
+        // Release 0.1.0 says why it refuses the image when it gets the spec.
+        Err(status) if status.code() == Code::Unimplemented => v1::ResolveImageResponse::default(),
+        answer => answer.map_err(|status| client.refused(what, &status))?,
+    };
+    if !answer.warning.is_empty() {
+        writeln!(context.err, "warning: {}", one_line(&answer.warning))?;
+    }
+    Ok(Pinned { pin: answer.pin, credentials })
+}

@@ -1,0 +1,158 @@
+//! Tells nodes where to get the images of their tasks.
+//!
+//! The nodes that run one image form a binary tree, in the order of their oldest tasks. Each reads
+//! from its ancestors, so only the root needs the registry, and no node serves more than two others
+//! unless one fails.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, stream};
+use tonic::{Request, Response, Status, transport::Channel};
+use weft_model::{Node, State, Task};
+use weft_proto::{
+    convert::pin,
+    v1::{
+        self, image_directory_service_server::ImageDirectoryService,
+        image_peer_service_client::ImagePeerServiceClient,
+    },
+};
+
+use super::Api;
+use crate::{dispatcher::grpc::calling_node, manager::Manager};
+
+/// Time for one node to answer from its store.
+const ANSWER: Duration = Duration::from_secs(3);
+/// Maximum number of nodes that are asked at once.
+const PARALLEL: usize = 64;
+/// Maximum number of blobs in a search: the layers of an image.
+const KEYS_MAX: usize = 500;
+/// Maximum number of nodes per blob in the result of a search.
+const HOLDERS_MAX: usize = 4;
+
+#[tonic::async_trait]
+impl ImageDirectoryService for Api {
+    async fn sources(
+        &self,
+        request: Request<v1::ImageSourcesRequest>,
+    ) -> Result<Response<v1::ImageSourcesResponse>, Status> {
+        let caller = calling_node(&request)?;
+        let state = self.manager()?.current().await?;
+        let task = request.get_ref().task_id.parse().ok().and_then(|id| state.task(id));
+        let task = task.filter(|task| task.node == Some(caller) && task.is_live());
+        let Some((task, node)) = task.zip(state.node(caller)) else {
+            return Err(Status::not_found("the calling node has no such task"));
+        };
+        let auth = state.service(task.service).and_then(|found| found.spec.registry_auth.clone());
+        let older = older_nodes(&state, task, node);
+        Ok(Response::new(v1::ImageSourcesResponse {
+            peers: ancestors(older.len()).map(|index| peer(older[index], Vec::new())).collect(),
+            credentials_image: auth.as_ref().map(|auth| auth.image.clone()).unwrap_or_default(),
+            credentials: auth.map(pin::credentials),
+        }))
+    }
+
+    async fn search(
+        &self,
+        request: Request<v1::SearchBlobsRequest>,
+    ) -> Result<Response<v1::SearchBlobsResponse>, Status> {
+        let (caller, request) = (calling_node(&request)?, request.into_inner());
+        if request.keys.len() > KEYS_MAX {
+            return Err(Status::invalid_argument(format!("at most {KEYS_MAX} keys")));
+        }
+        let list = |mut client: Client| {
+            let request = request.clone();
+            async move { client.list_blobs(request).await }
+        };
+        let mut peers: Vec<v1::ImagePeer> = Vec::new();
+        for (node, mut found) in ask_nodes(&self.manager()?, |node| node.id != caller, list).await {
+            let holders = |blob: &String| peers.iter().filter(|p| p.blobs.contains(blob)).count();
+            found.blobs.truncate(KEYS_MAX);
+            found.blobs.retain(|blob| holders(blob) < HOLDERS_MAX);
+            if !found.blobs.is_empty() {
+                peers.push(peer(&node, found.blobs));
+            }
+        }
+        Ok(Response::new(v1::SearchBlobsResponse { peers }))
+    }
+
+    async fn pinned(
+        &self,
+        request: Request<v1::PinnedImagesRequest>,
+    ) -> Result<Response<v1::PinnedImagesResponse>, Status> {
+        let state = self.manager()?.current().await?;
+        let specs = state.services().flat_map(|found| found.previous.iter().chain([&found.spec]));
+        let pins = specs.filter_map(|spec| spec.container.image_pin.as_ref());
+        let pinned: BTreeSet<_> = pins.flat_map(|pin| pin.platforms.values()).collect();
+        let mut ids = request.into_inner().ids;
+        ids.retain(|id| pinned.contains(id));
+        Ok(Response::new(v1::PinnedImagesResponse { ids }))
+    }
+}
+
+/// Returns the nodes that got a task with the same image before `own` did, the earliest first.
+fn older_nodes<'a>(state: &'a State, task: &Task, own: &Node) -> Vec<&'a Arc<Node>> {
+    let pin = &task.container.image_pin;
+    let same = |other: &&Arc<Task>| pin.is_some() && other.container.image_pin == *pin;
+    let tasks = state.tasks().filter(same).filter(|other| other.is_live());
+    let by_age: BTreeSet<_> =
+        tasks.filter_map(|other| Some((other.meta.created, other.node?))).collect();
+    let mut seen = BTreeSet::new();
+    by_age
+        .into_iter()
+        .map(|(_, node)| node)
+        .take_while(|node| *node != own.id)
+        .filter(|node| seen.insert(*node))
+        .filter_map(|node| state.node(node))
+        .filter(|node| node.in_touch())
+        .filter(|node| node.description.architecture == own.description.architecture)
+        .collect()
+}
+
+/// Returns the ancestors of a position in a binary heap, the parent first.
+fn ancestors(position: usize) -> impl Iterator<Item = usize> {
+    std::iter::successors(Some(position), |child| Some(child.checked_sub(1)? / 2)).skip(1)
+}
+
+fn peer(node: &Node, blobs: Vec<String>) -> v1::ImagePeer {
+    let addr = node.description.address.to_string();
+    v1::ImagePeer { node_id: node.id.to_string(), addr, blobs }
+}
+
+pub(super) type Client = ImagePeerServiceClient<Channel>;
+
+pub(super) fn client(manager: &Manager, node: &Node) -> Option<Client> {
+    let channel = manager.core.channels.node(&node.description.address.to_string(), node.id);
+    channel.ok().map(Client::new)
+}
+
+/// Calls the selected nodes, and returns the answers that arrive in time.
+pub(super) async fn ask_nodes<T, F>(
+    manager: &Manager,
+    selected: impl Fn(&Node) -> bool,
+    call: impl Fn(Client) -> F,
+) -> Vec<(Arc<Node>, T)>
+where
+    F: Future<Output = Result<Response<T>, Status>>,
+{
+    let mut calls = Vec::new();
+    for node in manager.view().nodes().filter(|node| node.in_touch() && selected(node)) {
+        let (node, answer) = (Arc::clone(node), client(manager, node).map(&call));
+        calls.push(async move {
+            let answer = tokio::time::timeout(ANSWER, answer?).await.ok()?.ok()?;
+            Some((node, answer.into_inner()))
+        });
+    }
+    let answers: Vec<_> = stream::iter(calls).buffer_unordered(PARALLEL).collect().await;
+    answers.into_iter().flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ancestors_lead_to_the_root() {
+        let all = [0, 1, 2, 3, 12].map(|position| ancestors(position).collect::<Vec<_>>());
+        assert_eq!(all, [vec![], vec![0], vec![0], vec![1, 0], vec![5, 2, 0]]);
+    }
+}

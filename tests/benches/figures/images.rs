@@ -1,0 +1,152 @@
+//! Pull and load of an image with 30 layers, the bytes that a cluster reads from the registry, and
+//! the start of containers from the image.
+
+use std::{fs, thread, time::Duration, time::Instant};
+
+use weft_tests::{ARCHITECTURE, Docker, Host, Lab, Output, eventually};
+
+use crate::{
+    cluster::PATIENCE,
+    figure::Bench,
+    image,
+    report::{Goal, Row},
+    stats::Sample,
+};
+
+const ROUNDS: usize = 3;
+const STARTS: usize = 15;
+const NODES: usize = 4;
+const NAME: &str = "10.99.0.254:5000/bench:1";
+/// Unit of the processor times in /proc, per second.
+const TICKS: f64 = 100.0;
+/// Time after which Weft has begun to sync a new image.
+const SYNC_BEGUN: Duration = Duration::from_millis(1500);
+/// Packs busybox, and 29 layers with a fixed sample of this machine's files: 393 MB in all.
+const LAYERS: &str = r#"
+    mkdir bin; cp /bin/busybox bin; bin/busybox --install bin; tar -cf 0.tar bin
+    find /usr/bin /usr/lib /usr/share -type f -size -8M -printf '%s\t%p\n' | sort |
+      shuf --random-source /bin/busybox |
+      awk -F '\t' '(sum += $1) < 391e6 { print substr($2, 2) > ("list" (1 + int(sum * 29 / 391e6))) }'
+    for list in list*; do sort $list | tar -C / --verbatim-files-from -T - -cf ${list#list}.tar; done"#;
+
+/// Weft or Docker, with its times in seconds.
+struct Engine<'a> {
+    cli: Box<dyn Fn(&[&str]) -> Output + 'a>,
+    pid: u32,
+    times: Times,
+}
+
+#[derive(Clone, Default)]
+struct Times {
+    pull: Sample,
+    cpu: Sample,
+    load: Sample,
+}
+
+pub fn run(bench: &Bench) {
+    let lab = Lab::new("bench-images", NODES);
+    for host in lab.hosts() {
+        host.runs(&image::release());
+        host.start_with(&["--insecure-registry", "10.99.0.0/24"]);
+        eventually("the daemon responds", PATIENCE, || host.weft(&["info"]).text());
+    }
+    let (host, registry) = (lab.host(1), lab.registry(5000));
+    let archive = lab.build_image(NAME, ARCHITECTURE, LAYERS).display().to_string();
+    host.weft(&["load", "-i", &archive]).ok();
+    host.weft(&["push", NAME]).ok();
+    let size = host.weft(&["images", "--format", "{{.Size}}"]).ok();
+    settle(&lab);
+    let (mut named, mut directory) = (Sample::default(), Sample::default());
+    for _ in 0..STARTS {
+        named.add(start(host, NAME));
+        directory.add(start(host, &lab.image()));
+    }
+    host.weft(&["rmi", NAME]).ok();
+
+    let (first, later) = starts_after_pull(&lab);
+    let once = registry.bytes_sent() / ROUNDS as u64;
+    let (ours, peer) = transfers(bench, &lab, &archive);
+    let before = registry.bytes_sent();
+    lab.found(1, NODES - 1);
+    host.weft(&["service", "create", "--name", "all", "--mode", "global", NAME]).ok();
+    let [all, once] =
+        [registry.bytes_sent() - before, once].map(|bytes| Sample::from_iter([bytes as f64 / 1e6]));
+
+    let row = |what, unit, ours, peer, most| Row::ratio(what, unit, ours, peer, Goal::AtMost(most));
+    let rows = [
+        row("`pull`", "s", &ours.pull, &peer.pull, 0.3),
+        row("`pull`, processor time of the daemon", "s", &ours.cpu, &peer.cpu, 0.3),
+        row("`load`", "s", &ours.load, &peer.load, 0.2),
+        row("sent by the registry to four nodes, against one pull", "MB", &all, &once, 1.1),
+        row("`run --rm IMAGE true`, against `rootfs:`", "ms", &named, &directory, 1.0),
+        Row::ratio("the same right after a pull, against later", "ms", &first, &later, Goal::None),
+    ];
+    let note = format!(
+        "{ROUNDS} pulls and loads and {STARTS} starts, in turns. The image has 30 layers with {size} of this machine's \
+         files. Both engines return before the image is synced to the disk; the processor time includes Weft's sync."
+    );
+    bench.page.put("images", &rows, &[note]);
+}
+
+/// Returns the times of Weft and of Docker.
+fn transfers(bench: &Bench, lab: &Lab, archive: &str) -> (Times, Times) {
+    let host = lab.host(1);
+    let docker = bench.with_peer().then(|| Docker::start(host));
+    let engine = |cli, pid| Engine { cli, pid, times: Times::default() };
+    let mut engines = vec![engine(Box::new(|args: &[&str]| host.weft(args)), host.pid())];
+    if let Some(docker) = &docker {
+        engines.push(engine(Box::new(|args: &[&str]| docker.run(args)), docker.pid()));
+    }
+    for _ in 0..ROUNDS {
+        for Engine { cli, pid, times } in &mut engines {
+            let before = cpu_time(*pid);
+            times.pull.add(seconds(|| cli(&["pull", "-q", NAME])));
+            settle(lab);
+            times.cpu.add(cpu_time(*pid) - before);
+            cli(&["rmi", NAME]).ok();
+            times.load.add(seconds(|| cli(&["load", "-q", "-i", archive])));
+            cli(&["rmi", NAME]).ok();
+        }
+    }
+    let times = |index: usize| engines.get(index).map(|one| one.times.clone()).unwrap_or_default();
+    (times(0), times(1))
+}
+
+/// Returns the times of the first container after a pull, and of one after the sync.
+fn starts_after_pull(lab: &Lab) -> (Sample, Sample) {
+    let (host, mut first, mut later) = (lab.host(1), Sample::default(), Sample::default());
+    for _ in 0..ROUNDS {
+        host.weft(&["pull", "-q", NAME]).ok();
+        first.add(start(host, NAME));
+        settle(lab);
+        later.add(start(host, NAME));
+        host.weft(&["rmi", NAME]).ok();
+    }
+    (first, later)
+}
+
+/// Waits until the disk has written everything.
+fn settle(lab: &Lab) {
+    thread::sleep(SYNC_BEGUN);
+    lab.outside(&format!("sync -f {}", lab.dir().display())).ok();
+}
+
+/// Returns the milliseconds of a container that does nothing. The tmpfs replaces the image's volume,
+/// which a directory does not have.
+fn start(host: &Host, image: &str) -> f64 {
+    1e3 * seconds(|| host.weft(&["run", "--rm", "--tmpfs", "/data", image, "true"]))
+}
+
+fn seconds(command: impl FnOnce() -> Output) -> f64 {
+    let start = Instant::now();
+    command().ok();
+    start.elapsed().as_secs_f64()
+}
+
+/// Returns the processor time of a process and of its ended children, in seconds.
+fn cpu_time(pid: u32) -> f64 {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("the daemon runs");
+    // Fields 14 to 17 of proc_pid_stat(5).
+    let ticks = stat.split(' ').skip(13).take(4).filter_map(|field| field.parse::<f64>().ok());
+    ticks.sum::<f64>() / TICKS
+}

@@ -1,0 +1,114 @@
+//! Images on a disk that fills up or loses its power, and a daemon that is killed during a pull.
+
+use std::process::Stdio;
+
+use weft_tests::{Host, Lab, eventually};
+
+use super::{TIMEOUT, load, resume, shows, stall, start};
+
+/// Runs a script in which `$D` is the directory of the host's images.
+#[track_caller]
+fn in_store(host: &Host, script: &str) -> String {
+    host.sh(&format!("D={}/images; {script}", host.state_dir().display())).ok()
+}
+
+/// Leaves a new image in the registry only. Returns its name and ID.
+fn publish(lab: &Lab, name: &str, layers: usize) -> (String, String) {
+    let (host, name) = (lab.host(1), format!("10.99.0.254:5000/{name}:1"));
+    let id = load(lab, host, &name, layers);
+    host.weft(&["push", &name]).ok();
+    host.weft(&["rmi", &name]).ok();
+    (name, id)
+}
+
+fn ids(host: &Host) -> String {
+    host.weft(&["images", "-q", "--no-trunc"]).ok()
+}
+
+#[test]
+fn unused_images_go_when_the_disk_fills_and_a_full_disk_leaves_no_half_image() {
+    let lab = Lab::new("image-gc", 1);
+    let (host, _registry) = (lab.host(1), lab.registry(5000));
+    in_store(host, "mkdir -p $D; mount -t tmpfs -o size=20m weft $D");
+    start(host);
+    lab.found(1, 0);
+    let [used, previous, recent] =
+        ["used", "previous", "recent"].map(|name| publish(&lab, name, 1));
+    let stale = publish(&lab, "stale", 4);
+    for (name, _) in [&used, &previous, &recent, &stale] {
+        host.weft(&["pull", name]).ok();
+    }
+    let loaded = load(&lab, host, "loaded:1", 1);
+    host.weft(&["create", &used.0]).ok();
+    host.weft(&["service", "create", "-d", "--name", "web", "--replicas", "0", &previous.0]).ok();
+    host.weft(&["service", "update", "-d", "--image", &used.0, "web"]).ok();
+
+    // The images that must stay are the oldest. Removing one more than those is enough.
+    host.stop();
+    for (id, days) in [(&used.1, 9), (&previous.1, 9), (&loaded, 9), (&stale.1, 5), (&recent.1, 1)]
+    {
+        in_store(host, &format!("touch -d '-{days} days' $D/images/{}", &id["sha256:".len()..]));
+    }
+    in_store(host, "fallocate -l $(($(df -k --output=avail $D | tail -1) - 2048))k $D/fill");
+    start(host);
+    eventually("the stale image is removed", TIMEOUT, || {
+        // A pull starts a collection.
+        host.weft(&["pull", &used.0]).text()?;
+        if ids(host).contains(&stale.1) { Err(ids(host)) } else { Ok(()) }
+    });
+    host.stop();
+    in_store(host, "touch $D/images/*; cat /dev/zero >$D/rest || true");
+    start(host);
+    assert_eq!(ids(host).lines().count(), 4);
+
+    host.weft(&["pull", &stale.0]).refused(1, &["left"]);
+    host.weft(&["service", "create", "-d", "--name", "full", &stale.0]).ok();
+    shows(host, &["service", "ps", "--no-trunc", "full"], "left");
+    host.weft(&["service", "rm", "full"]).ok();
+    assert!(!ids(host).contains(&stale.1));
+    host.weft(&["rmi", "loaded:1"]).ok();
+    in_store(host, "rm $D/fill $D/rest");
+    host.weft(&["run", "--rm", &stale.0, "test", "-s", "/4"]).ok();
+}
+
+#[test]
+fn killed_daemon_and_power_cut_leave_only_complete_images() {
+    let lab = Lab::new("image-crash", 1);
+    let (host, _registry) = (lab.host(1), lab.registry(5000));
+    in_store(
+        host,
+        "mkdir -p $D; truncate -s 48m $D.img; mkfs.ext4 -q $D.img; mount -o loop $D.img $D",
+    );
+    start(host);
+    let [(early, early_id), (late, _)] = ["early", "late"].map(|name| publish(&lab, name, 3));
+    let unfinished = || in_store(host, "find $D -name '*.new'");
+
+    stall(&lab, 2500);
+    let argv = host.weft_argv(&["pull", "-q", &early]);
+    let argv: Vec<&str> = argv.iter().map(String::as_str).collect();
+    let mut pull = host.command(&argv).stderr(Stdio::null()).spawn().expect("weft runs");
+    eventually("a layer is unpacked in part", TIMEOUT, || {
+        host.sh(&format!("ls -d {}/images/layers/.*.new", host.state_dir().display())).text()
+    });
+    host.kill9();
+    assert!(!pull.wait().expect("weft has run").success());
+    resume(&lab);
+    start(host);
+    assert_eq!((ids(host), unfinished()), (String::new(), String::new()));
+
+    host.weft(&["pull", &early]).ok();
+    eventually("the image is synced", TIMEOUT, || {
+        let record = in_store(host, "cat $D/images/*/image.json");
+        if record.contains("unsynced") { Err(record) } else { Ok(()) }
+    });
+    host.weft(&["pull", &late]).ok();
+    host.kill9();
+    // The copy has what the disk had received, without the page cache of its file system.
+    in_store(host, "cp $D.img $D.cut; umount $D; mount -o loop $D.cut $D");
+    start(host);
+    assert!(ids(host).contains(&early_id));
+    host.weft(&["run", "--rm", &late, "test", "-s", "/3"]).ok();
+    // Saving compares every file with the digest of its layer.
+    host.weft(&["save", "-o", &lab.dir().join("all.tar").display().to_string(), &early, &late])
+        .ok();
+}

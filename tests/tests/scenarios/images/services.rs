@@ -1,0 +1,123 @@
+//! Images of services: pins, platforms, credentials, and copies between nodes.
+
+use weft_tests::{Host, Output, eventually};
+
+use super::{TIMEOUT, hosts, load, resume, shows, stall};
+
+/// Creates a global service.
+fn create(host: &Host, name: &str, more: &[&str]) -> Output {
+    let flags = ["--mode", "global", "--stop-grace-period", "10ms", "--update-parallelism", "0"];
+    host.weft(&[&["service", "create", "--name", name], &flags[..], more].concat())
+}
+
+/// Waits until the host runs a task of the service with this image.
+#[track_caller]
+fn runs(host: &Host, service: &str, id: &str) {
+    eventually(&format!("{} runs {id}", host.name()), TIMEOUT, || {
+        let task = host.weft(&["ps", "-q", "--filter", &format!("service={service}")]).text()?;
+        let image = host.weft(&["container", "inspect", "-f", "{{.Image}}", &task]).text()?;
+        if image == id { Ok(()) } else { Err(image) }
+    });
+}
+
+#[test]
+fn one_download_serves_the_cluster_and_outlasts_tag_and_registry() {
+    let lab = hosts("image-share", 4);
+    lab.found(1, 2);
+    let (manager, late, registry) = (lab.host(1), lab.host(4), lab.registry(5000));
+    let name = format!("{}/web:1", registry.address);
+    let publish = || {
+        let id = load(&lab, late, &name, 4);
+        late.weft(&["push", &name]).ok();
+        late.weft(&["rmi", &name]).ok();
+        id
+    };
+    let first = publish();
+
+    stall(&lab, 3500);
+    assert_eq!(create(manager, "web", &["-d", &name]).stderr, "");
+    eventually("all nodes show their progress", TIMEOUT, || {
+        let list = manager.weft(&["service", "ps", "web"]).text()?;
+        let all = list.matches("(pulling ").count() == 3 && !list.contains("pulling 0 %");
+        if all { Ok(()) } else { Err(list) }
+    });
+    resume(&lab);
+    (1..=3).for_each(|n| runs(lab.host(n), "web", &first));
+    // Busybox has about 1 MiB. Any layer that is sent twice exceeds the limit.
+    let sent = registry.bytes_sent() >> 10;
+    assert!((4096..5800).contains(&sent), "{sent} KiB");
+    shows(manager, &["service", "inspect", "web"], &format!("{name}@sha256:"));
+
+    // The service follows a moved tag with --image only.
+    let second = publish();
+    manager.weft(&["service", "update", "--env-add", "A=1", "web"]).ok();
+    runs(manager, "web", &first);
+    manager.weft(&["service", "update", "--image", &name, "web"]).ok();
+    runs(manager, "web", &second);
+
+    drop(registry);
+    lab.join(4, "worker");
+    runs(late, "web", &second);
+    manager.weft(&["service", "rollback", "web"]).ok();
+    runs(late, "web", &first);
+    let again = create(manager, "again", &[&name]);
+    assert!(again.code == 0 && again.stderr.contains("using the image of service web"), "{again}");
+}
+
+#[test]
+fn image_that_is_loaded_on_one_node_runs_on_all_of_its_platform() {
+    let lab = hosts("image-loaded", 3);
+    lab.found(1, 2);
+    // Nothing listens on the lab's switch.
+    let (manager, name) = (lab.host(1), "10.99.0.254:5000/app:1");
+    let id = load(&lab, lab.host(3), name, 1);
+    let created = create(manager, "app", &[name]);
+    assert!(created.code == 0 && created.stderr.contains("the image of node n3"), "{created}");
+    lab.hosts().for_each(|host| runs(host, "app", &id));
+
+    load(&lab, lab.host(2), name, 1);
+    create(manager, "which", &[name]).refused(1, &["different images", "n2", "n3"]);
+    let newer = load(&lab, manager, name, 1);
+    manager.weft(&["service", "update", "--image", name, "app"]).ok();
+    lab.hosts().for_each(|host| runs(host, "app", &newer));
+
+    let foreign = "10.99.0.254:5000/foreign:1";
+    manager
+        .weft(&["load", "-i", &lab.random_image(foreign, "s390x", 0).display().to_string()])
+        .ok();
+    manager.weft(&["service", "create", "-d", "--name", "foreign", foreign]).ok();
+    shows(manager, &["service", "ps", "--no-trunc", "foreign"], "unsupported platform on 3 nodes");
+}
+
+#[test]
+fn credentials_reach_the_nodes_only_on_request_and_only_for_their_registry() {
+    let lab = hosts("image-login", 2);
+    lab.found(1, 1);
+    let (manager, worker) = (lab.host(1), lab.host(2));
+    let user = |args: &str| {
+        let (config, weft) = (lab.dir().join("docker"), manager.weft_argv(&[args]).join(" "));
+        manager.sh(&format!("DOCKER_CONFIG={} {weft}", config.display())).ok()
+    };
+    let registries = [5000, 5001].map(|port| lab.private_registry(port));
+    let [(name, id), (other, _)] = registries.each_ref().map(|registry| {
+        let name = format!("{}/web:1", registry.address);
+        let id = load(&lab, manager, &name, 1);
+        user(&format!("login -u tester -p secret {}", registry.address));
+        user(&format!("push {name}"));
+        user(&format!("rmi {name}"));
+        (name, id)
+    });
+    let tasks = ["service", "ps", "--no-trunc", "web"];
+    let flags = "--constraint node.role==worker --restart-delay 200ms --stop-grace-period 10ms";
+    user(&format!("service create -d --name web {flags} {name}"));
+    shows(manager, &tasks, "access to 10.99.0.254:5000/web");
+
+    user("service update -d --with-registry-auth web");
+    runs(worker, "web", &id);
+    assert!(!user("service inspect web").contains("tester"));
+    assert_eq!(worker.sh(&format!("grep -rlw tester {}", worker.state_dir().display())).code, 1);
+
+    // The other registry would accept the same password.
+    user(&format!("service update -d --image {other} web"));
+    shows(manager, &tasks, "access to 10.99.0.254:5001/web");
+}

@@ -1,0 +1,74 @@
+//! Syncs new images to the disk, and removes unused ones when the disk fills up.
+
+use std::{error::Error, sync::Arc, time::Duration};
+
+use tokio::time::{sleep, timeout};
+
+use crate::{container::chain, local::Local, reconciler::Source, tasks::Context, usage::Usage};
+
+/// Default use of the disk, in percent, above which images are removed.
+pub const GC_THRESHOLD: u8 = 85;
+/// Removal ends this many points below the threshold, so that it does not follow every pull.
+const GC_MARGIN: u8 = 10;
+const INTERVAL: Duration = Duration::from_secs(60);
+/// Delay from a pull to the sync. The first container starts in it: its own small writes would
+/// otherwise queue behind the image.
+const SYNC_DELAY: Duration = Duration::from_secs(1);
+
+pub(crate) struct Housekeeping {
+    pub context: Arc<Context>,
+    pub local: Option<Arc<Local>>,
+    pub gc_threshold: u8,
+}
+
+impl Housekeeping {
+    pub(crate) async fn run(self) {
+        let images = &self.context.images;
+        loop {
+            sleep(SYNC_DELAY).await;
+            images.sync().await;
+            if let Err(error) = self.collect().await {
+                tracing::warn!(error = chain(&*error), "failed to remove unused images");
+            }
+            // Other programs fill the disk, too.
+            let _ = timeout(INTERVAL, images.written.notified()).await;
+        }
+    }
+
+    async fn collect(&self) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let images = &self.context.images;
+        let store = &images.store;
+        if store.disk_used()? <= self.gc_threshold.into() || store.layers()?.is_empty() {
+            return Ok(());
+        }
+        let ids = store.images().iter().map(|image| image.id.to_string()).collect();
+        let alone = self.context.assigned.borrow().0 == Source::Alone;
+        let pinned = match images.cluster() {
+            Some(cluster) => cluster.pinned(ids).await?,
+            None if alone => Vec::new(),
+            // The daemon is starting or locked, and cannot ask which images services need.
+            None => return Ok(()),
+        };
+        let removal = images.remove().await;
+        let state = self.local.as_ref().map(|local| local.state());
+        let mut needed = Usage::collect(&*self.context.runtime, state.as_deref()).await?.images();
+        needed.extend(pinned);
+        let target = self.gc_threshold.saturating_sub(GC_MARGIN).into();
+        for id in removal.run(needed, move |store, needed| Ok(store.evict(target, needed)?)).await?
+        {
+            tracing::info!(image = %id, "removed an unused image to free disk space");
+        }
+        Ok(())
+    }
+}
+
+impl super::Images {
+    /// Syncs new images to the disk.
+    pub(crate) async fn sync(&self) {
+        if !self.store.unsynced().is_empty()
+            && let Err(error) = self.blocking(|store| Ok(store.sync()?)).await
+        {
+            tracing::error!(error = chain(&error), "failed to sync new images to the disk");
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Pins: the images that a name refers to at one time.
+
+use weft_image::{
+    auth::Credentials,
+    digest::Digest,
+    manifest::{Descriptor, Index},
+    name::ImageName,
+    platform::Platform,
+    pull::{self, Resolved},
+};
+use weft_model::{id::SHORT, spec::ImagePin};
+use weft_proto::v1;
+
+use super::{Error, Images, is_digits};
+
+/// Returns the ID of the pin's image for this node.
+pub(super) fn own_id(pin: &ImagePin) -> Result<Digest, Error> {
+    let entries = pin.platforms.iter().filter_map(|(platform, id)| {
+        let platform = Some(platform.parse().ok()?);
+        Some(Descriptor { platform, ..Descriptor::new("", id.parse().ok()?, 0) })
+    });
+    let index = Index { manifests: entries.collect(), ..Index::default() };
+    Ok(Platform::host().select(&index)?.digest)
+}
+
+impl Images {
+    /// Looks up a name in its registry.
+    pub(crate) async fn pin_remote(
+        &self,
+        image: String,
+        credentials: Option<Credentials>,
+    ) -> Result<v1::ImagePin, Error> {
+        if is_id(&image) {
+            return Err(Error::IdInRegistry);
+        }
+        let name = &ImageName::parse(&image)?;
+        let resolve = |credentials| async move {
+            Ok(pull::resolve(&self.client.repository(name, credentials)?).await?)
+        };
+        let Resolved { digest, ids } = self.with_credentials(name, credentials, resolve).await?;
+        let platforms = ids.iter().map(|(platform, id)| (platform.to_string(), id.to_string()));
+        Ok(v1::ImagePin { image, digest: digest.to_string(), platforms: platforms.collect() })
+    }
+
+    /// Looks up a name or an ID in the store.
+    pub(crate) fn pin_local(&self, image: String) -> Result<v1::ImagePin, Error> {
+        // The complete name, because `db` is also the beginning of some IDs.
+        let name = ImageName::parse(&image).ok().filter(|_| !is_id(&image));
+        let id = self.resolve(&name.as_ref().map_or_else(|| image.clone(), ToString::to_string))?;
+        let known = self.store.image(&id)?.digests;
+        let digest = name.and_then(|name| {
+            let mut digests = known.iter().filter_map(|known| known.digest);
+            name.digest
+                .or_else(|| digests.find(|digest| known.contains(&name.with_digest(*digest))))
+        });
+        let digest = digest.map(String::from).unwrap_or_default();
+        let platforms = [(self.store.config(&id)?.platform().to_string(), id.to_string())].into();
+        Ok(v1::ImagePin { image, digest, platforms })
+    }
+}
+
+fn is_id(text: &str) -> bool {
+    is_digits(text) && text.len() >= SHORT
+}
