@@ -16,6 +16,7 @@ use weft_proto::{
         agent_service_client::AgentServiceClient,
         attachment_service_client::AttachmentServiceClient,
         cluster_service_client::ClusterServiceClient,
+        container_layer_service_client::ContainerLayerServiceClient,
         container_service_client::ContainerServiceClient, event_service_client::EventServiceClient,
         image_service_client::ImageServiceClient,
         local_network_service_client::LocalNetworkServiceClient,
@@ -103,6 +104,8 @@ stubs! {
     /// Images of the connected node.
     images -> ImageServiceClient;
     service_images -> ServiceImageServiceClient;
+    /// Writable layers of the containers of the connected node.
+    layers -> ContainerLayerServiceClient;
     /// Volumes of the connected node.
     volumes -> VolumeServiceClient;
     /// Attached external namespaces of the connected node.

@@ -404,7 +404,7 @@ fn unsupported_docker_features_have_exit_code_125() {
         ("build -t ps .", "unsupported: build\nhint: build the image with another program"),
         ("container rename a b", "weft container: unsupported: rename\nhint: weft network connect"),
         ("-H unix:///x volume update v", "weft volume: unsupported: update\nhint: "),
-        ("system df", "weft system: unsupported: df\nhint: weft images"),
+        ("image build", "weft image: unsupported: build\nhint: build the image"),
         ("run --kernel-memory 5 rootfs:/ sh", "unsupported: --kernel-memory\nhint: --memory SIZE"),
         ("ps -s", "hint: weft ps --help"),
         ("stop -s INT web", "hint: weft kill --signal"),

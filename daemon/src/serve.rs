@@ -19,6 +19,7 @@ use weft_manager::{
     gate::{AuthorizationLayer, Outlook},
 };
 use weft_model::assignments::{Item, Key};
+use weft_proto::v1::container_layer_service_server::ContainerLayerServiceServer;
 use weft_proto::v1::image_peer_service_server::ImagePeerServiceServer;
 use weft_proto::{
     tls::{
@@ -38,7 +39,8 @@ use weft_proto::{
     },
 };
 use weft_worker::api::{
-    Agent, Attachments, Containers, Events, ImagePeer, Images, Networks, RuntimeApi, Volumes,
+    Agent, Attachments, Containers, Events, ImagePeer, Images, Layers, Networks, RuntimeApi,
+    Volumes,
 };
 
 use super::{cluster_service::ClusterApi, doctor, health, node::Node, recovery::Recovery};
@@ -157,6 +159,7 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
         .add_service(EventServiceServer::new(Events))
         .add_service(LocalNetworkServiceServer::new(Networks::new(node.worker())))
         .add_service(ImageServiceServer::new(Images::new(node.worker())))
+        .add_service(ContainerLayerServiceServer::new(Layers::new(node.worker())))
         .add_service(ImagePeerServiceServer::new(ImagePeer::new(node.worker())))
         .add_service(VolumeServiceServer::new(Volumes::new(node.worker())))
         .add_service(AttachmentServiceServer::new(Attachments::new(node.worker())))

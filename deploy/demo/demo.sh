@@ -6,6 +6,7 @@
 #   demo.sh show               show the cluster again
 #   demo.sh shell [n1|n2|n3]   open a shell on a host
 #   demo.sh down               remove everything
+# shellcheck disable=SC2016 # scripts in single quotes are expanded by the shell of a host
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -20,7 +21,7 @@ registry=10.99.0.254:5000
 export NO_COLOR=1
 
 # Use colours only on a terminal.
-bold= blue= plain=
+bold='' blue='' plain=''
 if [ -t 1 ]; then bold=$'\033[1m' blue=$'\033[36m' plain=$'\033[0m'; fi
 
 say() { printf '\n%s== %s%s\n' "$bold" "$*" "$plain"; }
@@ -164,7 +165,7 @@ up() {
   [ "$(id -u)" = 0 ] || fail "the demo creates network namespaces and needs root"
   [ -x "$weft" ] || fail "$weft not found: run \`make build\`"
   down quietly
-  mkdir -p -m 0700 "$dir/bin"
+  install -d -m 0700 "$dir/bin"
   ln -s "$weft" "$dir/bin/weft"
   trap 'echo "the demo failed; \`make demo-down\` removes what is left" >&2' ERR
   make_cgroups
@@ -243,8 +244,8 @@ processes() {
 
 down() {
   [ -e "$dir" ] || { [ "${1:-}" = quietly ] || echo "no demo is running"; return 0; }
-  local pids cgroup below round
-  for round in $(seq 200); do
+  local pids cgroup
+  for _ in $(seq 200); do
     pids=$(processes)
     [ -n "$pids" ] || break
     # shellcheck disable=SC2086 # one argument for each process
@@ -253,7 +254,7 @@ down() {
   done
   [ -z "$(processes)" ] || fail "cannot stop processes: $(processes | tr '\n' ' ')"
   while read -r cgroup; do
-    for round in $(seq 100); do
+    for _ in $(seq 100); do
       find "$cgroup" -depth -type d -exec rmdir {} + 2>/dev/null || true
       [ -e "$cgroup" ] || break
       sleep 0.05

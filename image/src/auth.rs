@@ -3,7 +3,7 @@
 //! [`ConfigFile`] is for the process of the user. A daemon receives [`Credentials`] as a value.
 
 mod error;
-mod file;
+pub(crate) mod file;
 mod helper;
 
 use std::fmt;

@@ -1,5 +1,6 @@
 //! Image configs, and how a user's options change them.
 
+mod instruction;
 mod merge;
 mod signal;
 
@@ -9,6 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{digest::Digest, platform::Platform};
 
+pub use instruction::InstructionError;
 pub use merge::{DEFAULT_PATH, NoCommand, Options, merge_env};
 pub use signal::signal_number;
 

@@ -4,9 +4,12 @@
 
 pub mod archive;
 pub mod auth;
+pub mod changes;
 pub mod config;
 pub mod copy;
 pub mod digest;
+#[doc(hidden)]
+pub mod fuzzing;
 pub mod manifest;
 pub mod name;
 pub mod platform;

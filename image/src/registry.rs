@@ -4,12 +4,12 @@
 //! caller's credentials, the tokens got with them and the open connections.
 
 mod blob;
-mod challenge;
+pub(crate) mod challenge;
 mod connect;
 mod endpoint;
 mod error;
 mod host;
-mod rate_limit;
+pub(crate) mod rate_limit;
 mod read;
 mod text;
 mod tls;

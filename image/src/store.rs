@@ -121,7 +121,7 @@ pub struct Store {
     dir: PathBuf,
     /// The store's directory. It stays open, so that `syncfs` reports every failed write.
     disk: File,
-    limits: Limits,
+    pub(crate) limits: Limits,
     state: Mutex<State>,
 }
 

@@ -17,6 +17,7 @@ mod exec;
 mod find;
 mod image_peer;
 mod images;
+mod layers;
 mod logs;
 mod networks;
 mod own;
@@ -39,13 +40,14 @@ pub use containers::Containers;
 pub use events::Events;
 pub use image_peer::ImagePeer;
 pub use images::Images;
+pub use layers::Layers;
 pub use networks::Networks;
 pub use retries::RetryCache;
 pub use runtime::RuntimeApi;
 pub use volumes::Volumes;
 
 use crate::{
-    container::{Found, Runtime},
+    container::{ContainerConfig, Embedded, Found, Runtime},
     health::HealthBook,
     local::Local,
     reconciler::{Assigned, ReconcileStatus},
@@ -125,6 +127,20 @@ impl Sources {
         let name = found.config.map_or_else(|| found.id.to_string(), |config| config.name);
         let text = format!("container {name} is managed by a service");
         Err(hinted(Code::FailedPrecondition, text, Some("weft service update, weft service rm")))
+    }
+
+    fn embedded(&self) -> Result<&Embedded, Status> {
+        let missing = || Status::unimplemented("not supported on a simulated node");
+        self.runtime.embedded().ok_or_else(missing)
+    }
+
+    /// Returns the configuration of any container, also of one that was never started.
+    async fn config(&self, text: &str) -> Result<ContainerConfig, Status> {
+        if let Some(container) = self.own(text)? {
+            return self.local()?.files_of(&container).map_err(own::status);
+        }
+        let config = self.find_container(text).await?.config;
+        config.ok_or_else(|| Status::failed_precondition("the container is incomplete"))
     }
 
     /// Finds any container that the runtime has.

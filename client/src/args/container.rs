@@ -37,6 +37,8 @@ pub enum Verb {
     /// Fetch the logs of a container
     Logs(LogsArgs),
     #[command(flatten)]
+    Layer(super::layer::LayerVerb),
+    #[command(flatten)]
     Runtime(runtime::RuntimeVerb),
 }
 

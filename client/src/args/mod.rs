@@ -9,6 +9,7 @@ pub mod container;
 pub mod context;
 pub mod daemon;
 pub mod image;
+pub mod layer;
 pub mod nearest;
 pub mod network;
 pub mod node;

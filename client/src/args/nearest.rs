@@ -7,17 +7,14 @@ const STOP: &str = "use weft stop CONTAINER and weft start CONTAINER";
 
 /// Group, commands, hint. Commands without a group are also those of `container`.
 const COMMANDS: &[(&str, &str, &str)] = &[
-    ("", "bake build builder buildx commit import", BUILD),
+    ("", "bake build builder buildx import", BUILD),
     ("image", "build import", BUILD),
     ("", "manifest scout trust", "weft pull IMAGE, then weft image inspect IMAGE"),
     ("", "search", "search on the registry's website, such as https://hub.docker.com"),
     ("volume", "update", "create another volume: weft volume create --opt K=V NAME"),
     ("", "compose stack", STACKS),
-    ("", "export", "weft exec CONTAINER tar -cf - -C / . >FILE.tar"),
-    ("", "diff", "weft exec CONTAINER ls -l"),
     ("", "checkpoint", STOP),
     ("", "plugin", "start a network plugin yourself, then: weft network create --driver"),
-    ("system", "df", "weft images shows the size of each image"),
     ("cluster", "recover", "weft cluster init --force-new-cluster"),
 ];
 

@@ -306,6 +306,8 @@ pub struct P2pArgs {
 
 #[derive(Debug, clap::Subcommand)]
 pub enum SystemCommand {
+    /// Show the disk space that images, containers and volumes use
+    Df(super::layer::DiskUsageArgs),
     /// Remove unused data: stopped containers, unused networks and dangling images
     Prune(SystemPruneArgs),
     /// Display system-wide information

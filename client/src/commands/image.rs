@@ -2,11 +2,13 @@
 
 mod archive;
 pub mod credentials;
+pub mod layer;
 mod list;
 mod missing;
 pub mod pin;
 mod progress;
 mod transfer;
+pub mod usage;
 
 use tonic::{Code, Status};
 use weft_image::config::ImageConfig;
@@ -88,14 +90,22 @@ async fn all(client: &Client, what: &str) -> Result<Vec<v1::Image>, CliError> {
 
 /// Returns an image with its config in JSON.
 async fn get(client: &Client, what: &str, name: &str) -> Result<(v1::Image, String), CliError> {
-    let answer = client
+    let answer = details(client, what, name).await?;
+    Ok((answer.image.unwrap_or_default(), answer.config))
+}
+
+async fn details(
+    client: &Client,
+    what: &str,
+    name: &str,
+) -> Result<v1::GetImageResponse, CliError> {
+    client
         .call(what, || {
             let request = v1::GetImageRequest { image: name.to_owned() };
             let mut stub = client.images();
             async move { stub.get(request).await }
         })
-        .await?;
-    Ok((answer.image.unwrap_or_default(), answer.config))
+        .await
 }
 
 fn parse_config(what: &str, config: &str) -> Result<ImageConfig, CliError> {
@@ -121,10 +131,10 @@ async fn history(
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
     let what = what("history", &args.image);
-    let (image, config) = get(client, &what, &args.image).await?;
-    let config = parse_config(&what, &config)?;
+    let found = details(client, &what, &args.image).await?;
+    let (image, config) = (found.image.unwrap_or_default(), parse_config(&what, &found.config)?);
     let trunc = Trunc::unless(args.no_trunc);
-    let rows = docker::image::history(&image, &config, (context.now)(), trunc);
+    let rows = docker::image::history(&image, &found.layer_sizes, &config, (context.now)(), trunc);
     let style = Style { format: args.format.as_deref(), quiet: args.quiet };
     print(docker::image::HISTORY, &rows, style, context.out)
 }

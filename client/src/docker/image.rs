@@ -184,15 +184,19 @@ fn run_config(config: Option<&Value>) -> Value {
 }
 
 /// Formats the steps that built an image, the newest first.
-pub fn history(image: &v1::Image, config: &ImageConfig, now: Timestamp, trunc: Trunc) -> Vec<Row> {
-    // The size is only known for all layers together.
-    let only_layer = image.layers.len() == 1;
+pub fn history(
+    image: &v1::Image,
+    layer_sizes: &[u64],
+    config: &ImageConfig,
+    now: Timestamp,
+    trunc: Trunc,
+) -> Vec<Row> {
+    let mut sizes = layer_sizes.iter().rev();
     let steps = config.history.iter().rev().enumerate();
     let row = |(index, step): (usize, &History)| {
         let size = match step.empty_layer {
             true => human(0),
-            false if only_layer => human(image.size),
-            false => UNKNOWN.to_owned(),
+            false => sizes.next().map_or_else(|| UNKNOWN.to_owned(), |size| human(*size)),
         };
         let created = step.created.as_deref().and_then(proto_time);
         Row::new([

@@ -59,7 +59,11 @@ impl ImageService for Fake {
     async fn get(&self, request: Request<GetImageRequest>) -> Answer<GetImageResponse> {
         let state = self.state();
         let (image, config) = find(&state, &request.into_inner().image)?.clone();
-        Ok(Response::new(GetImageResponse { image: Some(image), config }))
+        Ok(Response::new(GetImageResponse {
+            layer_sizes: vec![image.size],
+            image: Some(image),
+            config,
+        }))
     }
     async fn tag(&self, request: Request<TagImageRequest>) -> Answer<TagImageResponse> {
         let request = request.into_inner();

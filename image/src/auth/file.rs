@@ -187,10 +187,10 @@ fn to_entry(credentials: &Credentials) -> Value {
     }
 }
 
-struct Malformed;
+pub(crate) struct Malformed;
 
 /// Parses an entry. Returns `None` if it only says that a helper has the credentials.
-fn from_entry(entry: &Value) -> Result<Option<Credentials>, Malformed> {
+pub(crate) fn from_entry(entry: &Value) -> Result<Option<Credentials>, Malformed> {
     let text = |name: &str| {
         entry.get(name).and_then(Value::as_str).filter(|text| !text.is_empty()).map(str::to_owned)
     };

@@ -4,13 +4,13 @@ use http::{HeaderMap, header};
 
 /// An authentication scheme that a registry offers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Challenge {
+pub(crate) enum Challenge {
     Basic,
     Bearer { realm: String, service: Option<String> },
 }
 
 /// Returns the preferred challenge: `Bearer` before `Basic`.
-pub(super) fn best(headers: &HeaderMap) -> Option<Challenge> {
+pub(crate) fn best(headers: &HeaderMap) -> Option<Challenge> {
     let mut basic = false;
     for value in headers.get_all(header::WWW_AUTHENTICATE) {
         for (scheme, parameters) in parse(&String::from_utf8_lossy(value.as_bytes())) {

@@ -1,6 +1,7 @@
 //! Images by name and volumes, with a registry outside of the hosts.
 
 mod disk;
+mod layers;
 mod services;
 
 use std::time::Duration;

@@ -162,11 +162,13 @@ impl ImageService for Images {
         let id = self.images().find(&request.get_ref().image).await.map_err(image_status)?;
         let read = move |store: &Store| Ok((store.image(&id)?, store.config_bytes(&id)?));
         let (image, config) = self.images().blocking(read).await.map_err(image_status)?;
+        let size = |layer| self.images().store().layer(layer).map_or(0, |layer| layer.size);
+        let layer_sizes = image.layers.iter().map(size).collect();
         let image = self.describe(vec![image]).await?.pop();
         let hide = request.extensions().get::<HideEnvironment>().is_some();
         let config = if hide { without_environment(&config) } else { config };
         let config = String::from_utf8_lossy(&config).into_owned();
-        Ok(Response::new(v1::GetImageResponse { image, config }))
+        Ok(Response::new(v1::GetImageResponse { image, config, layer_sizes }))
     }
 
     async fn tag(
@@ -174,11 +176,7 @@ impl ImageService for Images {
         request: Request<v1::TagImageRequest>,
     ) -> Result<Response<v1::TagImageResponse>, Status> {
         let v1::TagImageRequest { image, name } = request.into_inner();
-        let name = parse(&name)?;
-        if name.digest.is_some() {
-            let text = "refusing to create a tag with a digest reference";
-            return Err(Status::invalid_argument(text));
-        }
+        let name = parse_tag(&name)?;
         let id = self.images().find(&image).await.map_err(image_status)?;
         let tagged = name.to_string();
         let tag = move |store: &Store| Ok(store.tag(&name, &id)?);
@@ -291,6 +289,12 @@ fn without_environment(config: &[u8]) -> Vec<u8> {
 
 fn parse(name: &str) -> Result<ImageName, Status> {
     ImageName::parse(name).map_err(|error| image_status(Error::Name(error)))
+}
+
+/// Parses a new name for an image.
+pub(super) fn parse_tag(name: &str) -> Result<ImageName, Status> {
+    let refused = || Status::invalid_argument("refusing to create a tag with a digest reference");
+    Some(parse(name)?).filter(|name| name.digest.is_none()).ok_or_else(refused)
 }
 
 fn shown(image: Image, usage: &Usage) -> v1::Image {

@@ -79,6 +79,7 @@ fn image_code(error: &ImageError) -> Code {
         ImageError::Name(_)
         | ImageError::Platform(_)
         | ImageError::NoCommand(_)
+        | ImageError::Instruction(_)
         | ImageError::RelativeLayout(_) => Code::InvalidArgument,
         ImageError::Store(error) => store_code(error),
         ImageError::Archive(error) => match &**error {

@@ -14,9 +14,9 @@ use weft_proto::{
     v1::{self, runtime_service_server::RuntimeService},
 };
 
-use super::{RetryCache, Sources, containers::run_detached, own, refusal::status};
+use super::{RetryCache, Sources, containers::run_detached, refusal::status};
 use crate::{
-    container::{CopyAction, Copying, Embedded},
+    container::{CopyAction, Copying},
     worker::Worker,
 };
 
@@ -36,13 +36,6 @@ impl RuntimeApi {
         Self { sources: worker.into(), retries: RetryCache::default() }
     }
 
-    fn runtime(&self) -> Result<&Embedded, Status> {
-        self.sources
-            .runtime
-            .embedded()
-            .ok_or_else(|| Status::unimplemented("not supported on a simulated node"))
-    }
-
     async fn set_paused(
         &self,
         request: &v1::PauseContainerRequest,
@@ -50,7 +43,7 @@ impl RuntimeApi {
     ) -> Answer<v1::PauseContainerResponse> {
         let change = async {
             let found = self.sources.find_container(&request.container).await?;
-            self.runtime()?.set_paused(&found.id, paused).await.map_err(status)?;
+            self.sources.embedded()?.set_paused(&found.id, paused).await.map_err(status)?;
             Ok(v1::PauseContainerResponse {})
         };
         self.retries.once(&request.request_id, request, change).await.map(Response::new)
@@ -60,16 +53,8 @@ impl RuntimeApi {
         if at.path.is_empty() || at.path.len() >= libc::PATH_MAX as usize {
             return Err(Status::invalid_argument("the path must have 1 to 4095 bytes"));
         }
-        let config = match self.sources.own(&at.container)? {
-            Some(container) => self.sources.local()?.files_of(&container).map_err(own::status)?,
-            None => {
-                let found = self.sources.find_container(&at.container).await?;
-                found
-                    .config
-                    .ok_or_else(|| Status::failed_precondition("the container is incomplete"))?
-            }
-        };
-        self.runtime()?.copy(config, action, at.path).await.map_err(status)
+        let config = self.sources.config(&at.container).await?;
+        self.sources.embedded()?.copy(config, action, at.path).await.map_err(status)
     }
 }
 
@@ -122,13 +107,13 @@ impl RuntimeService for RuntimeApi {
     async fn top(&self, request: Request<v1::TopRequest>) -> Answer<v1::TopResponse> {
         let v1::TopRequest { container, ps_args } = request.into_inner();
         let found = self.sources.find_container(&container).await?;
-        let pids = self.runtime()?.processes(&found.id).map_err(status)?;
+        let pids = self.sources.embedded()?.processes(&found.id).map_err(status)?;
         blocking(move || top::table(&pids, &ps_args)).await?.map(Response::new)
     }
 
     async fn stats(&self, request: Request<v1::StatsRequest>) -> Answer<v1::StatsResponse> {
         let chosen = stats::choose(&self.sources, &request.get_ref().containers).await?;
-        let runtime = self.runtime()?.clone();
+        let runtime = self.sources.embedded()?.clone();
         let stats = blocking(move || stats::measure(&runtime, chosen)).await?;
         Ok(Response::new(v1::StatsResponse { stats }))
     }

@@ -36,6 +36,7 @@ mod copy;
 mod events;
 mod locks;
 mod options;
+mod trees;
 
 pub use config::EmbeddedConfig;
 pub use copy::Copying;

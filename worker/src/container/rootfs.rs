@@ -20,12 +20,12 @@ use super::{Error, Image};
 
 /// Mount points in the image. They are created as plain directories in the container's own layer,
 /// so that anything in their place in the image (a symlink, a FIFO) is covered and never followed.
-const DIRS: [&str; 4] = ["etc", "proc", "sys", "dev"];
+pub(super) const DIRS: [&str; 4] = ["etc", "proc", "sys", "dev"];
 /// File system that cannot hold the upper layer of an overlay.
 const OVERLAY: FsType = FsType(libc::OVERLAYFS_SUPER_MAGIC);
 /// Maximum size of a layer in memory; it also counts towards the container's memory limit.
 const MEMORY_LAYER: &str = "size=512m";
-const FILES: [&str; 3] = ["etc/resolv.conf", "etc/hosts", "etc/hostname"];
+pub(super) const FILES: [&str; 3] = ["etc/resolv.conf", "etc/hosts", "etc/hostname"];
 
 /// Returns the directories of an image, the top one first.
 ///

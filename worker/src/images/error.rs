@@ -38,6 +38,10 @@ pub enum Error {
     NoSource(String),
     #[error("an ID cannot be looked up in a registry")]
     IdInRegistry,
+    #[error(transparent)]
+    Instruction(#[from] weft_image::config::InstructionError),
+    #[error("cannot read the container's files")]
+    Files(#[source] Arc<io::Error>),
     /// Another node or a manager failed.
     #[error("{}", .0.message())]
     Cluster(Arc<tonic::Status>),

@@ -59,7 +59,7 @@ fn exposed(port: &str) -> Option<(u16, Protocol)> {
     Some((port.parse().ok().filter(|port| *port > 0)?, protocol.parse().ok()?))
 }
 
-fn healthcheck(health: &Health) -> Healthcheck {
+pub(super) fn healthcheck(health: &Health) -> Healthcheck {
     let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
     Healthcheck {
         test: health.test.words(),

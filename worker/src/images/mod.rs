@@ -6,6 +6,7 @@
 
 mod background;
 mod cluster;
+mod commit;
 mod credentials;
 mod error;
 mod housekeeping;

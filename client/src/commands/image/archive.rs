@@ -10,7 +10,7 @@ use std::{
 
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::{Response, Status, Streaming};
 use weft_proto::v1;
 
 use crate::{
@@ -99,21 +99,34 @@ pub(super) async fn save(
     args: SaveArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    if args.output.is_none() && context.terminal.out {
-        let why = "cowardly refusing to save to a terminal";
-        return Err(CliError::refused("save", why)
-            .or_hint("write to a file: weft save -o FILE IMAGE, or redirect the output"));
-    }
-    let refused = |status: Status| client.refused("save", &status);
     let request = v1::SaveImagesRequest { images: args.images };
-    let mut parts = client.images().save(request).await.map_err(refused)?.into_inner();
+    let mut stub = client.images();
+    receive(client, ("save", "IMAGE"), stub.save(request), args.output, context).await
+}
+
+/// Writes the archive that `call` returns to a file, or else to standard output.
+pub(super) async fn receive(
+    client: &Client,
+    (command, operand): (&str, &str),
+    call: impl Future<Output = Result<Response<Streaming<v1::SaveImagesResponse>>, Status>>,
+    output: Option<PathBuf>,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    if output.is_none() && context.terminal.out {
+        let why = "cowardly refusing to save to a terminal";
+        let hint =
+            format!("write to a file: weft {command} -o FILE {operand}, or redirect the output");
+        return Err(CliError::refused(command, why).or_hint(hint));
+    }
+    let refused = |status: Status| client.refused(command, &status);
+    let mut parts = call.await.map_err(refused)?.into_inner();
     // If an image is missing, no file is created.
     let first = parts.message().await.map_err(refused)?;
-    let archive = Archive { client, first, parts };
-    let Some(path) = &args.output else {
+    let archive = Archive { client, command, first, parts };
+    let Some(path) = &output else {
         return archive.write("output", context.out).await;
     };
-    let what = format!("save {}", path.display());
+    let what = format!("{command} {}", path.display());
     let failed = |source| CliError::Io { what: what.clone(), source };
     // Devices and pipes are written to, regular files are replaced.
     if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
@@ -128,6 +141,7 @@ pub(super) async fn save(
 /// An archive that the daemon sends.
 struct Archive<'a> {
     client: &'a Client,
+    command: &'a str,
     first: Option<v1::SaveImagesResponse>,
     parts: Streaming<v1::SaveImagesResponse>,
 }
@@ -139,7 +153,7 @@ impl Archive<'_> {
         while let Some(part) = next {
             out.write_all(&part.data).map_err(failed)?;
             let received = self.parts.message().await;
-            next = received.map_err(|status| self.client.refused("save", &status))?;
+            next = received.map_err(|status| self.client.refused(self.command, &status))?;
         }
         out.flush().map_err(failed)
     }

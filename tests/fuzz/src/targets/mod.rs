@@ -8,6 +8,7 @@
 mod cluster;
 mod command_line;
 mod dns;
+mod image;
 mod kernel;
 mod node;
 pub mod state;
@@ -26,6 +27,10 @@ pub const ALL: &[(&str, Target)] = &[
     ("wire_merge", wire::merge),
     ("wire_receive", wire::receive),
     ("wire_messages", wire::messages),
+    ("image_layer", image::layer),
+    ("image_archive", image::archive),
+    ("image_recipe", image::recipe),
+    ("image_texts", image::texts),
     ("netlink", kernel::netlink),
     ("ovs", kernel::switches),
     ("proc", kernel::proc),
