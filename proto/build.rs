@@ -12,6 +12,7 @@ const FILES: &[&str] = &[
     "weft/v1/service_image.proto",
     "weft/v1/internal.proto",
     "weft/v1/secret.proto",
+    "weft/v1/policy.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -21,7 +21,8 @@ use weft_proto::{
         image_service_client::ImageServiceClient,
         local_network_service_client::LocalNetworkServiceClient,
         network_service_client::NetworkServiceClient, node_service_client::NodeServiceClient,
-        runtime_service_client::RuntimeServiceClient, secret_service_client::SecretServiceClient,
+        policy_service_client::PolicyServiceClient, runtime_service_client::RuntimeServiceClient,
+        secret_service_client::SecretServiceClient,
         service_image_service_client::ServiceImageServiceClient,
         service_service_client::ServiceServiceClient,
         task_container_service_client::TaskContainerServiceClient,
@@ -91,6 +92,7 @@ stubs! {
     /// Secrets and configs.
     secrets -> SecretServiceClient;
     services -> ServiceServiceClient;
+    policies -> PolicyServiceClient;
     tasks -> TaskServiceClient;
     /// Containers of tasks, on any node.
     task_containers -> TaskContainerServiceClient;

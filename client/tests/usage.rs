@@ -377,11 +377,8 @@ fn unsupported_docker_features_have_exit_code_125() {
     let table = [
         ("service create --isolation x nginx", "unsupported: --isolation"),
         ("service create --isolation=x nginx", "unsupported: --isolation"),
-        ("service create -p 80:80 nginx", "unsupported: -p"),
-        ("service create --publish 80:80 nginx", "unsupported: --publish"),
         ("service create --health-start-interval 1s nginx", "unsupported: --health-start-interval"),
         ("secret create --driver vault x -", "unsupported: --driver"),
-        ("service update --publish-add 80:80 web", "unsupported: --publish-add"),
         ("service create --mount type=npipe,target=/x x", "unsupported: type=npipe"),
         ("run --security-opt apparmor=own x", "unsupported: --security-opt apparmor=own"),
         ("network create --ipam-driver x n", "unsupported: --ipam-driver"),

@@ -5,7 +5,7 @@
 //! handled them and has put the caller in the request's extensions.
 
 mod changes;
-mod choose;
+pub(crate) mod choose;
 pub mod cluster;
 pub(crate) mod foreign;
 pub(crate) mod history;
@@ -16,6 +16,7 @@ mod networks;
 mod nodes;
 mod pages;
 mod plan;
+mod policies;
 pub mod probe;
 mod raft;
 pub(crate) mod resolve;
@@ -33,8 +34,8 @@ use weft_proto::v1::service_image_service_server::ServiceImageServiceServer;
 use weft_proto::v1::{
     dispatcher_service_server::DispatcherServiceServer, join_service_server::JoinServiceServer,
     network_service_server::NetworkServiceServer, node_service_server::NodeServiceServer,
-    raft_service_server::RaftServiceServer, secret_service_server::SecretServiceServer,
-    service_service_server::ServiceServiceServer,
+    policy_service_server::PolicyServiceServer, raft_service_server::RaftServiceServer,
+    secret_service_server::SecretServiceServer, service_service_server::ServiceServiceServer,
     task_container_service_server::TaskContainerServiceServer,
     task_service_server::TaskServiceServer, watch_service_server::WatchServiceServer,
 };
@@ -57,6 +58,7 @@ pub fn add_services(routes: Routes, slot: ManagerSlot) -> Routes {
     routes
         .add_service(NodeServiceServer::new(api.clone()))
         .add_service(NetworkServiceServer::new(api.clone()))
+        .add_service(PolicyServiceServer::new(api.clone()))
         .add_service(ServiceServiceServer::new(api.clone()))
         .add_service(SecretServiceServer::new(api.clone()))
         .add_service(TaskServiceServer::new(api.clone()))

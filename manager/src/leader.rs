@@ -2,6 +2,7 @@
 //! and dropped when it loses leadership.
 
 mod control;
+mod drain;
 mod heartbeat;
 mod keys;
 mod members;
@@ -50,6 +51,7 @@ async fn lead(core: &Arc<Core>, term: u64) {
     core.in_flight.caught_up(term);
     let mut scope = JoinSet::new();
     scope.spawn(control::run(Arc::clone(core)));
+    scope.spawn(drain::run(Arc::clone(core)));
     scope.spawn(keys::run(Arc::clone(core)));
     scope.spawn(heartbeat::run(Arc::clone(core)));
     scope.spawn(members::run(Arc::clone(core)));

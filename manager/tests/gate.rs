@@ -81,6 +81,7 @@ fn allowed(path: &str) -> &'static str {
         ("weft.v1.ClusterService", "Info" | "Inspect" | "ListClientCertificates")
         | ("weft.v1.NodeService", "List" | "Get" | "Links")
         | ("weft.v1.NetworkService" | "weft.v1.LocalNetworkService", "List" | "Get")
+        | ("weft.v1.PolicyService", "List")
         | ("weft.v1.ServiceService", "List" | "Get" | "Logs")
         | ("weft.v1.SecretService", "List" | "Get")
         | ("weft.v1.TaskService", "List" | "Get")

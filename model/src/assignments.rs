@@ -4,6 +4,9 @@
 //! A node only learns about the networks it is part of. Names used elsewhere in the cluster are
 //! sent as keyed hashes, so that the node can tell that a name exists without learning it.
 
+mod ingress;
+mod policy;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -14,13 +17,14 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
+pub use self::{ingress::GatewayItem, policy::PolicyItem};
 use crate::{
     id::{AttachmentId, ClusterId, NetworkId, NodeId, ServiceId, TaskId},
     object::{Foreign, Holder, Node, Task},
     root::RootsItem,
     schema::is_default,
     secret::{SecretData, SecretVersion},
-    spec::{Driver, EndpointMode, IpvlanMode, MacvlanMode, NetworkSpec, Role, Scope},
+    spec::{Driver, EndpointMode, IpvlanMode, MacvlanMode, NetworkSpec, Role, Scope, ServicePort},
     state::State,
     task_state::Desired,
     tunnel::NodeKey,
@@ -143,6 +147,11 @@ pub struct NetworkItem {
     /// Whether traffic between nodes is encrypted.
     #[serde(default)]
     pub encrypted: bool,
+    /// The nodes, on an ingress network.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ingress: Option<BTreeMap<NodeId, GatewayItem>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub policies: Vec<PolicyItem>,
 }
 
 /// A physical segment, reached through a device that every node has.
@@ -231,6 +240,9 @@ pub struct EndpointItem {
     pub names: Vec<String>,
     /// Whether DNS and VIPs include the endpoint.
     pub visible: Visibility,
+    /// Published ports that lead to the endpoint from the receiving node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ports: Vec<ServicePort>,
 }
 
 /// Whether DNS and VIPs include an endpoint.
@@ -240,6 +252,8 @@ pub enum Visibility {
     Hidden,
     /// Running.
     Shown,
+    /// Gets no new connections, but keeps those that it has.
+    Draining,
 }
 
 /// Everything that one node needs to know at a revision of the state.
@@ -330,6 +344,7 @@ impl State {
             };
             items.insert(Key::Node, Item::Node(item));
             self.add_networks(node, &mut items);
+            self.add_ingress(own, &mut items);
             // A task stays assigned until it is deleted from the state, so that its logs can be
             // read.
             for task in self.tasks_on(node) {
@@ -364,8 +379,9 @@ impl State {
     }
 
     fn add_networks(&self, node: NodeId, items: &mut BTreeMap<Key, Item>) {
-        let here: BTreeSet<NetworkId> =
-            self.attachments_on(node).map(|attachment| attachment.network).collect();
+        let attached = self.attachments_on(node).map(|attachment| attachment.network);
+        let ingress = self.active_ingress_networks().map(|network| network.id);
+        let here: BTreeSet<NetworkId> = attached.chain(ingress).collect();
         for network in here.iter().filter_map(|id| self.network(*id)) {
             // Node-local networks are not managed by the cluster.
             if network.spec.scope() == Scope::Local {
@@ -379,6 +395,8 @@ impl State {
                 mtu: network.spec.mtu(),
                 segment: Segment::of(&network.spec),
                 encrypted: network.encrypted,
+                ingress: None,
+                policies: self.policy_items(network),
             };
             items.insert(Key::Network(network.id), Item::Network(item));
         }
@@ -439,6 +457,7 @@ impl State {
         };
         let visible = match self.is_visible(attachment.holder) {
             true if wanted => Visibility::Shown,
+            _ if self.keeps_connections(attachment.holder, node) => Visibility::Draining,
             true | false => Visibility::Hidden,
         };
         Some(EndpointItem {
@@ -450,6 +469,7 @@ impl State {
             service,
             names,
             visible,
+            ports: Vec::new(),
         })
     }
 }

@@ -20,7 +20,7 @@ use crate::{
     schema::{Level, is_default},
     secret::{SecretData, SecretSpec},
     spec::{
-        CgroupOptions, EndpointSpec, Invalid, Limits, NetworkSpec, NodeSpec, Restart, Role,
+        CgroupOptions, EndpointSpec, Invalid, Limits, NetworkSpec, NodeSpec, Policy, Restart, Role,
         RunSpec, ServiceSpec, check_name,
     },
     task_state::{Desired, TaskState},
@@ -247,6 +247,17 @@ pub enum Command {
     },
     /// Removes an unused network.
     RemoveNetwork { id: NetworkId },
+    /// Gives a node its addresses on an ingress network, or frees them.
+    SetGateway {
+        network: NetworkId,
+        node: NodeId,
+        /// One address per IP family of the network; empty to free them.
+        addresses: Vec<IpAddr>,
+    },
+    /// Adds a policy to a network.
+    CreatePolicy { network: NetworkId, policy: Arc<Policy> },
+    /// Removes a policy.
+    RemovePolicy { name: String },
     /// Creates a service.
     CreateService {
         id: ServiceId,
@@ -321,6 +332,8 @@ pub enum Command {
         /// Shutdown or remove.
         desired: Desired,
     },
+    /// Stores that no node sends new connections to a draining task.
+    Withdrawn { task: TaskId },
     /// Stores task states reported by a worker.
     Report {
         node: NodeId,
@@ -433,6 +446,7 @@ impl Command {
             }
             Self::CreateSecret { spec, data, .. } => spec.check(Some(data)),
             Self::CreateNetwork { spec, .. } => spec.check(),
+            Self::CreatePolicy { policy, .. } => policy.check(),
             Self::CreateService { spec, .. } | Self::UpdateService { spec, .. } => spec.check(),
             Self::CreateContainer { spec, .. } => spec.check(),
             Self::Connect { spec, .. } => spec.check(),

@@ -9,6 +9,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
     sync::Arc,
+    time::Duration,
 };
 
 use ipnet::IpNet;
@@ -22,7 +23,8 @@ use crate::{
     id::{AttachmentId, ContainerId, NetworkId, NodeId, ServiceId, TaskId},
     schema::is_default,
     spec::{
-        ContainerSpec, NetworkSpec, NetworkUse, NodeSpec, Reservations, ServiceSpec, UpdateConfig,
+        ContainerSpec, NetworkSpec, NetworkUse, NodeSpec, Policy, Reservations, ServicePort,
+        ServiceSpec, UpdateConfig,
     },
     task_state::{Desired, TaskState},
     time::Time,
@@ -220,6 +222,8 @@ pub struct Network {
     /// Whether traffic between nodes is encrypted, for overlays only.
     #[serde(default)]
     pub encrypted: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub policies: Vec<Arc<Policy>>,
 }
 
 /// Owner of an attachment.
@@ -375,6 +379,17 @@ pub struct TaskStatus {
     pub unhealthy: bool,
 }
 
+/// Progress of a task that keeps its connections for a while before it stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Drain {
+    /// Longest wait for the connections to end.
+    pub timeout: Duration,
+    /// Revision of the state that took the task out of names, VIPs and published ports.
+    pub revision: u64,
+    /// Whether the nodes have applied that revision, so that no new connections arrive.
+    pub withdrawn: bool,
+}
+
 /// A task: one container of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Task {
@@ -388,6 +403,12 @@ pub struct Task {
     /// Container configuration, from the service's spec.
     pub container: Arc<ContainerSpec>,
     pub networks: Arc<Vec<NetworkUse>>,
+    /// Published ports, from the service's spec.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ports: Arc<Vec<ServicePort>>,
+    /// Set when a running task of a service with a drain timeout is told to stop.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub drain: Option<Drain>,
     /// `Service::spec_version` at the creation of the task.
     pub spec_version: u64,
     pub node: Option<NodeId>,

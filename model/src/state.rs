@@ -11,11 +11,13 @@ mod container;
 mod difference;
 mod foreign;
 mod indexed;
+mod ingress;
 mod journal;
 mod level;
 mod local;
 mod network;
 mod node;
+mod policy;
 mod predefined;
 mod root;
 mod secret;
@@ -158,6 +160,11 @@ impl State {
                 self.create_network(*id, spec, *vni, subnets)
             }
             Command::RemoveNetwork { id } => self.remove_network(*id),
+            Command::SetGateway { network, node, addresses } => {
+                self.set_gateway(*network, *node, addresses)
+            }
+            Command::CreatePolicy { network, policy } => self.create_policy(*network, policy),
+            Command::RemovePolicy { name } => self.remove_policy(name),
             Command::CreateService { id, spec, vips } => self.create_service(*id, spec, vips),
             Command::UpdateService { id, expect, spec, vips, kind } => {
                 self.update_service(*id, *expect, spec, vips, *kind)
@@ -178,6 +185,7 @@ impl State {
             Command::Assign { task, node } => self.assign(*task, *node),
             Command::Explain { task, stuck } => self.explain(*task, stuck.as_ref()),
             Command::Stop { task, desired } => self.stop(*task, *desired),
+            Command::Withdrawn { task } => self.withdrawn(*task),
             Command::Report { node, reports } => self.report(*node, reports),
             Command::Forget { task } => self.forget(*task),
             Command::AttachForeign { foreign } => self.attach_foreign(foreign),

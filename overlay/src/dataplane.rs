@@ -17,10 +17,12 @@ pub use kind::{
     Bridge, Ipvlan, IpvlanMode, Kind, Macvlan, MacvlanMode, Opening, Overlay, Ovs, Plain, Protocol,
     Remote,
 };
+pub use service::{Allowed, BalancedPort, Ingress, IngressNetwork};
 pub use tunnel::{Engine, Tunnel};
 
 mod host;
 mod kind;
+mod service;
 mod tunnel;
 
 /// Desired networks of one node, and the sandboxes attached to them.
@@ -38,10 +40,31 @@ pub struct Dataplane {
     pub sandboxes: BTreeMap<String, Sandbox>,
     /// Published host ports.
     pub publish: BTreeSet<Publish>,
+    /// Measured MTU of the path from each of the other nodes, by its endpoint.
+    pub path_mtus: BTreeMap<IpAddr, u32>,
+    /// Published ports of services.
+    pub ingress: Ingress,
+    /// Backends that get no new connections but keep those that they have, by VIP.
+    pub draining: BTreeMap<IpAddr, Vec<IpAddr>>,
+    /// Addresses of sandboxes on overlays that accept only these connections from other members.
+    pub protected: BTreeMap<IpAddr, BTreeSet<Allowed>>,
     /// Point-to-point links between sandboxes, by their own key.
     pub cables: BTreeMap<String, PointToPointLink>,
     /// Limits on changes to the host.
     pub host: HostPolicy,
+}
+
+impl Dataplane {
+    /// Returns the members of an overlay on other nodes, with the endpoints of these nodes.
+    pub fn remote_members(&self, overlay: &Overlay) -> Vec<(Mac, IpAddr)> {
+        let endpoint = |node| Some(self.tunnel.as_ref()?.nodes.get(&node)?.endpoint);
+        match overlay {
+            Overlay::Plain(plain) => plain.remotes.iter().map(|it| (it.mac, it.vtep)).collect(),
+            Overlay::Encrypted(members) => {
+                members.iter().filter_map(|(mac, it)| Some((*mac, endpoint(it.node)?))).collect()
+            }
+        }
+    }
 }
 
 /// Identifies a network; the names of its devices are derived from it.

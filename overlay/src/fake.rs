@@ -238,7 +238,7 @@ impl FakeKernel {
 
     fn remove(&mut self, netns: &Netns, object: &Object) -> Result<(), KernelError> {
         match object {
-            Object::Flows { vip, backend } => self.forgotten.push((*vip, *backend)),
+            Object::Flows { vip, backend, .. } => self.forgotten.push((*vip, *backend)),
             Object::Datagrams { host, port } => self.forgotten_ports.push((*host, *port)),
             Object::Wire(_) => self.engine.configure(&Config::default())?,
             Object::Namespace => {

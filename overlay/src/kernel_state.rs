@@ -73,8 +73,8 @@ pub enum Key {
     Fdb(String, Mac, Option<IpAddr>),
     /// A neighbour on a link.
     Neighbour(String, IpAddr),
-    /// A route through a gateway.
-    Route(IpNet),
+    /// A route through a gateway, by table and destination.
+    Route(u32, IpNet),
     /// The configuration of the userspace WireGuard engine; after its devices.
     Wire,
     /// Tracked connections to be removed; last, when their rules have already changed.
@@ -147,6 +147,8 @@ pub enum Object {
     Neighbour { link: String, address: IpAddr, mac: Mac },
     /// A route through a gateway.
     Route {
+        /// Routing table.
+        table: u32,
         /// Destination.
         net: IpNet,
         /// Gateway. `None`: the destination is directly reachable on the device.
@@ -159,7 +161,13 @@ pub enum Object {
     /// Configuration of the userspace WireGuard engine.
     Wire(Config),
     /// Connections translated from a VIP to a backend that has left. Only ever removed.
-    Flows { vip: IpAddr, backend: IpAddr },
+    Flows {
+        /// The unspecified address stands for all published ports.
+        vip: IpAddr,
+        backend: IpAddr,
+        /// Whether other protocols keep their connections, because the backend drains.
+        udp_only: bool,
+    },
     /// Tracked UDP flows to a port of the host whose binding has changed. Only ever removed.
     Datagrams {
         /// Address of the host, or the unspecified one for all of its family.
@@ -224,6 +232,8 @@ pub enum RuleMatch {
     Iif(String),
     /// Packets with all bits of this mark.
     Mark(u32),
+    /// Packets with this mark and no other bits.
+    ExactMark(u32),
     /// All packets.
     All,
 }
@@ -311,9 +321,9 @@ impl Object {
             }
             Object::Fdb(Fdb::Behind { bridge, mac, .. }) => Key::Fdb(bridge.clone(), *mac, None),
             Object::Neighbour { link, address, .. } => Key::Neighbour(link.clone(), *address),
-            Object::Route { net, .. } => Key::Route(*net),
+            Object::Route { table, net, .. } => Key::Route(*table, *net),
             Object::Wire(_) => Key::Wire,
-            Object::Flows { vip, backend } => Key::Flows(*vip, *backend),
+            Object::Flows { vip, backend, .. } => Key::Flows(*vip, *backend),
             Object::Datagrams { host, port } => Key::Datagrams(*host, *port),
         }
     }

@@ -24,9 +24,10 @@ pub mod plan;
 pub mod reconcile;
 
 pub use dataplane::{
-    Bridge, Dataplane, Engine, HostPolicy, Ipvlan, IpvlanMode, Kind, Macvlan, MacvlanMode,
-    NetnsRef, Network, NetworkKey, Opening, Overlay, Ovs, Plain, PointToPointEnd, PointToPointLink,
-    Port, Protocol, Publish, Remote, Sandbox, Subnet, Tunnel, Underlay,
+    Allowed, BalancedPort, Bridge, Dataplane, Engine, HostPolicy, Ingress, IngressNetwork, Ipvlan,
+    IpvlanMode, Kind, Macvlan, MacvlanMode, NetnsRef, Network, NetworkKey, Opening, Overlay, Ovs,
+    Plain, PointToPointEnd, PointToPointLink, Port, Protocol, Publish, Remote, Sandbox, Subnet,
+    Tunnel, Underlay,
 };
 pub use kernel::{Kernel, linux::LinuxKernel};
 pub use kernel_state::{KernelState, Netns, Object};

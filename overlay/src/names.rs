@@ -42,6 +42,16 @@ pub const PUBLISHED_PRIORITY: u32 = 932;
 /// Priority of the rule, of no effect, at which they continue.
 pub const REJOIN_PRIORITY: u32 = 935;
 
+/// The routing table that `ip route` shows.
+pub const MAIN_TABLE: u32 = 254;
+
+/// Highest byte of the marks and routing tables that return replies to another node, inside a
+/// sandbox; also in `sandbox.nft`. The other bytes are those of the node's ingress address.
+pub const ENTRY_MARK: u32 = 0x5700_0000;
+
+/// Priority of the rules that look up these tables.
+pub const ENTRY_PRIORITY: u32 = 931;
+
 /// Prefix of all our aliases, followed by the network's ID.
 pub const ALIAS_PREFIX: &str = "weft:";
 

@@ -75,6 +75,7 @@ impl fmt::Display for Op {
                 write!(f, "ip{six} rule {verb}")?;
                 match &rule.on {
                     RuleMatch::Iif(iif) => write!(f, " iif {iif}")?,
+                    RuleMatch::ExactMark(mark) => write!(f, " fwmark {mark:#x}")?,
                     RuleMatch::Mark(mark) => write!(f, " fwmark {mark:#x}/{mark:#x}")?,
                     RuleMatch::All => {}
                 }
@@ -134,14 +135,23 @@ impl fmt::Display for Op {
             Object::Neighbour { link, address, mac } => {
                 write!(f, "ip neigh {verb} {address} lladdr {mac} dev {link} nud permanent")
             }
-            Object::Route { net, via, link, source } => {
+            Object::Route { table, net, via, link, source } => {
                 write!(f, "ip route {verb} {net}")?;
                 via.map_or(Ok(()), |via| write!(f, " via {via}"))?;
                 write!(f, " dev {link} protocol {PROTOCOL}")?;
+                if *table != crate::names::MAIN_TABLE {
+                    write!(f, " table {table}")?;
+                }
                 source.map_or(Ok(()), |source| write!(f, " src {source}"))
             }
-            Object::Flows { vip, backend } => {
-                write!(f, "conntrack -D --orig-dst {vip} --reply-src {backend}")
+            Object::Flows { vip, backend, udp_only } => {
+                let protocol = if *udp_only { " -p udp" } else { "" };
+                let to = if vip.is_unspecified() {
+                    "--dst-nat".to_owned()
+                } else {
+                    format!("--orig-dst {vip}")
+                };
+                write!(f, "conntrack -D{protocol} {to} --reply-src {backend}")
             }
             Object::Datagrams { host, port } => {
                 write!(f, "conntrack -D -p udp --orig-dst {host} --orig-port-dst {port}")

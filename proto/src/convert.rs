@@ -14,6 +14,7 @@ pub mod mask;
 pub mod network;
 pub mod node;
 pub mod pin;
+pub mod port;
 pub mod run;
 pub mod secret;
 pub mod service;

@@ -9,7 +9,7 @@ mod lab;
 pub mod sim;
 
 pub use lab::{
-    Lab,
+    Lab, TIMEOUT,
     cgroup::Cgroups,
     command::{Output, weft_binary},
     container::Container,

@@ -22,6 +22,8 @@ use weft_overlay::{
     Remote, Report, Sandbox, Subnet, Underlay, kernel::KernelError,
 };
 
+mod ingress;
+mod policy;
 mod tunnel;
 
 /// Local properties of a sandbox, which the managers do not know.
@@ -152,7 +154,16 @@ impl<'a> AssignmentIndex<'a> {
             .filter(|(holder, _)| !matches!(holder, Holder::Container(_)))
             .map(|(holder, sandbox)| (key_of(*holder), self.sandbox(sandbox)))
             .collect();
-        Dataplane { underlay: Some(underlay), networks, sandboxes, ..Dataplane::default() }
+        let mut plane = Dataplane {
+            underlay: Some(underlay),
+            networks,
+            sandboxes,
+            draining: self.draining(),
+            protected: self.protected(node.id),
+            ..Dataplane::default()
+        };
+        self.add_ingress(node.id, &mut plane);
+        plane
     }
 
     fn network(&self, node: &NodeItem, id: NetworkId, item: &NetworkItem) -> Network {

@@ -56,6 +56,8 @@ pub struct Reading {
     pub names: Totals,
     /// Host ports that were not available.
     pub port_conflicts: u64,
+    /// Packets that policies have dropped.
+    pub policy_drops: u64,
     /// Disk space of directories, by purpose.
     pub rooms: Vec<(&'static str, DiskSpace)>,
 }
@@ -104,6 +106,7 @@ pub async fn read(worker: &Worker, run_dir: &Path) -> Reading {
         local: worker.local().map(|local| local.state()),
         names: worker.names().totals(),
         port_conflicts: runtime.port_conflicts(),
+        policy_drops: weft_overlay::kernel::checkup::policy_drops().unwrap_or(0),
         rooms: rooms.collect(),
     }
 }
@@ -114,6 +117,7 @@ pub fn families(reading: &Reading) -> Vec<Family> {
     let sorted = AssignmentIndex::new(assignments);
     let mut all = session(&reading.contact, assignments, &reading.reconcile_status);
     all.extend(data_plane(&reading.reconcile_status));
+    all.push(counter("policy_drops", "Packets that policies have dropped", reading.policy_drops));
     all.extend(members(reading, &sorted));
     all.extend(names(&reading.names));
     all.extend(links(reading));

@@ -24,9 +24,12 @@ use crate::{
 };
 
 mod kernel;
+mod paths;
+mod ports;
 mod repairs;
 
 pub use kernel::{Gone, HostKernel, LiveKernel};
+pub use ports::UnavailablePorts;
 use repairs::Repairs;
 
 /// Delay in which changes are collected, so that a burst of tasks costs one reconciliation.
@@ -79,6 +82,8 @@ pub struct ReconcileStatus {
     pub underlay_mtu: Option<u32>,
     /// A change that another program keeps undoing.
     pub contested: Option<String>,
+    /// Ports of services that are not published on this node.
+    pub unavailable_ports: UnavailablePorts,
 }
 
 /// Handle of the loop. Dropping it ends the loop without any change to the kernel.
@@ -258,9 +263,13 @@ impl<K: HostKernel> Loop<K> {
             let sorted = AssignmentIndex::new(&seen.assignments);
             let own = seen.own(&sorted, &local);
             let mut desired = sorted.dataplane(&local);
+            desired.path_mtus = self.kernel.path_mtus();
             desired.tunnel = sorted.tunnel(&seen.end);
             if let Some(own) = &own {
                 own.add_to(&mut desired);
+            }
+            if seen.source != Source::None {
+                self.reserve_ports(&mut desired, &scope).await;
             }
             let desired = Arc::new(desired);
             let same = settled.as_ref().is_some_and(|settled| *settled == desired);
@@ -298,7 +307,11 @@ impl<K: HostKernel> Loop<K> {
             let wait = if report.is_settled() {
                 settled = Some(desired);
                 retry = RETRY;
-                RESYNC
+                if self.status_sender.borrow().unavailable_ports.is_empty() {
+                    RESYNC
+                } else {
+                    RETRY_MAX
+                }
             } else {
                 settled = None;
                 retry = (retry * 2).min(RETRY_MAX);
@@ -306,6 +319,17 @@ impl<K: HostKernel> Loop<K> {
             };
             scope = self.next_scope(wait).await;
         }
+    }
+
+    /// Binds the ports of services, and leaves those of other programs alone.
+    async fn reserve_ports(&mut self, desired: &mut Dataplane, scope: &Scope) {
+        let unavailable = self.kernel.reserve(&desired.ingress, scope).await;
+        desired.ingress.ports.retain(|port, _| !unavailable.contains_key(port));
+        // Subscribers are woken at the end of the round.
+        self.status_sender.send_if_modified(|status| {
+            status.unavailable_ports = unavailable;
+            false
+        });
     }
 
     /// Records restored objects, and warns when another program keeps changing the same one.

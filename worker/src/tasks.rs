@@ -7,6 +7,8 @@
 mod driver;
 mod make;
 mod secrets;
+mod sockets;
+mod traffic;
 mod unhealthy;
 
 use std::{collections::BTreeMap, sync::Arc};

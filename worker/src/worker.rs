@@ -126,12 +126,13 @@ impl Worker {
         runtime.defaults = config.containers.clone();
         let runtime: Arc<dyn Runtime> = Arc::new(Embedded::new(runtime)?);
         let holders = Holders::new(&config.run_dir, &config.state_dir)?;
+        let port_holders = holders.clone();
         let backend = |contact| -> Arc<dyn AttachmentBackend> {
             LiveBackend::new(&config.run_dir, holders, contact)
         };
         let own = local::Opened::open(&config.state_dir, config.defaults.clone())?;
         let choice = choose(config.wireguard, config.run_dir.clone()).await?;
-        let kernel = LiveKernel::open(&config.run_dir)?;
+        let kernel = LiveKernel::open(&config.run_dir, port_holders)?;
         let run_key = RunKey::open(&config.run_dir, config.encrypt).map_err(StartError::RunKey)?;
         let carrier = Carrier { choice, kernel: Some(kernel.reconciler()), run_key };
         Volumes::new(&config.state_dir).remove_leftovers();

@@ -14,6 +14,7 @@ pub mod nearest;
 pub mod network;
 pub mod node;
 pub mod plugin;
+pub mod policy;
 pub mod rollout;
 pub mod run;
 pub mod runtime;
@@ -62,6 +63,9 @@ pub enum Command {
     /// Manage networks
     #[command(subcommand)]
     Network(network::NetworkCommand),
+    /// Manage the allowed connections inside networks
+    #[command(subcommand)]
+    Policy(policy::PolicyCommand),
     /// Manage volumes
     #[command(subcommand)]
     Volume(volume::VolumeCommand),

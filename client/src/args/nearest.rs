@@ -33,18 +33,6 @@ const SIGNAL: &str = "weft kill --signal SIGNAL CONTAINER";
 /// Command (empty for all commands), flags, hint.
 const FLAGS: &[(&str, &str, &str)] = &[
     ("pull", "all-tags a", "weft pull IMAGE:TAG for each tag"),
-    (
-        "service create",
-        "publish p",
-        "containers on the same network can reach the service by name; use weft run --publish for \
-         a single container",
-    ),
-    (
-        "service update",
-        "publish-add publish-rm",
-        "containers on the same network can reach the service by name; use weft run --publish for \
-         a single container",
-    ),
     ("", "kernel-memory memory-swappiness", MEMORY),
     ("", "volume-driver", "--volume SOURCE:TARGET for each directory"),
     ("", "domainname", "--hostname NAME.DOMAIN"),

@@ -67,7 +67,7 @@ pub struct NetworkCreateArgs {
     /// Allow standalone containers to join
     #[arg(long)]
     pub attachable: bool,
-    /// Create the routing-mesh network (not available yet)
+    /// Create the network that carries the published ports of services
     #[arg(long)]
     pub ingress: bool,
     /// Set metadata on the network

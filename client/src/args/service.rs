@@ -70,6 +70,10 @@ pub struct Settings {
     /// Endpoint mode: vip (one virtual IP for the service) or dnsrr (DNS round robin over the task IPs)
     #[arg(long, value_enum)]
     pub endpoint_mode: Option<EndpointModeArg>,
+    /// Time for open connections to end before a task is stopped [default: 10s with published
+    /// ports, otherwise 0s]
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    pub drain_timeout: Option<Duration>,
     /// Container hostname
     #[arg(long)]
     pub hostname: Option<String>,
@@ -152,6 +156,10 @@ pub struct ServiceCreateArgs {
     /// Network attachments: NAME[,alias=ALIAS] or name=NAME,alias=ALIAS
     #[arg(long, visible_alias = "net", value_name = "NETWORK", value_parser = values::network)]
     pub network: Vec<v1::NetworkAttachmentSpec>,
+    /// Publish a port on every node: [IP:][PORT:]TARGET[/PROTOCOL], or
+    /// published=PORT,target=PORT[,protocol=udp][,mode=host][,local=true][,affinity=client]
+    #[arg(short, long, value_name = "PORT", value_parser = values::port::publish)]
+    pub publish: Vec<values::port::Ports>,
     /// Placement constraints, such as node.labels.zone==a
     #[arg(long, value_name = "EXPR", value_parser = values::constraint)]
     pub constraint: Vec<String>,
@@ -266,6 +274,12 @@ pub struct ServiceChanges {
     /// Remove a network
     #[arg(long, value_name = "NETWORK")]
     pub network_rm: Vec<String>,
+    /// Add or update a published port
+    #[arg(long, value_name = "PORT", value_parser = values::port::publish)]
+    pub publish_add: Vec<values::port::Ports>,
+    /// Remove a published port by its target port, or by PORT:TARGET
+    #[arg(long, value_name = "PORT", value_parser = values::port::publish)]
+    pub publish_rm: Vec<values::port::Ports>,
     /// Add or update a placement constraint
     #[arg(long, value_name = "EXPR", value_parser = values::constraint)]
     pub constraint_add: Vec<String>,

@@ -12,12 +12,12 @@ const FLAGS: &[(&str, &str)] = &[
     ("network create", "config-from config-only ipam-driver ipam-opt ipv4"),
     (
         "service create",
-        "publish p credential-spec generic-resource health-start-interval \
+        "credential-spec generic-resource health-start-interval \
          isolation runtime",
     ),
     (
         "service update",
-        "publish-add publish-rm credential-spec \
+        "credential-spec \
          generic-resource-add generic-resource-rm health-start-interval \
          isolation",
     ),

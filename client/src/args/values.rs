@@ -1,6 +1,7 @@
 //! Parsers for single values. Errors say what is wrong with the value.
 
 pub mod mount;
+pub mod port;
 mod quantity;
 pub mod run;
 #[cfg(test)]

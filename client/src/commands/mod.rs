@@ -26,7 +26,9 @@ pub mod login;
 pub mod logs;
 pub mod network;
 pub mod node;
+pub mod policy;
 pub mod prune;
+pub mod publish;
 pub mod reach;
 mod rollout;
 pub mod run;
@@ -155,6 +157,7 @@ pub async fn run(
         Command::Cluster(command) => cluster::run(client, command, context).await,
         Command::Node(command) => node::run(client, command, context).await,
         Command::Network(command) => network::run(client, command, context).await,
+        Command::Policy(command) => policy::run(client, command, context).await,
         Command::Volume(command) => volume::run(client, command, context).await,
         Command::Secret(command) => secret::run(client, SecretKind::Secret, command, context).await,
         Command::Config(command) => secret::run(client, SecretKind::Config, command, context).await,
@@ -248,6 +251,7 @@ pub fn not_implemented(command: &Command) -> Option<CliError> {
         | Command::Cluster(_)
         | Command::Node(_)
         | Command::Network(_)
+        | Command::Policy(_)
         | Command::Volume(_)
         | Command::Secret(_)
         | Command::Config(_)

@@ -3,7 +3,7 @@
 use weft_model::spec::RESTART_DELAY;
 use weft_proto::v1::{self, service_mode::Mode};
 
-use super::{capabilities, health, rollout, run_spec, secret};
+use super::{capabilities, health, publish, rollout, run_spec, secret};
 use crate::{
     args::{
         service::{EndpointModeArg, RestartArg, ServiceChanges, ServiceCreateArgs, Settings},
@@ -64,6 +64,7 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec, C
         }),
         mode: Some(v1::ServiceMode { mode: Some(mode) }),
         networks: args.network.clone(),
+        ports: publish::all(&args.publish),
         ..Default::default()
     };
     if !(args.constraint.is_empty() && args.placement_pref.is_empty()) {
@@ -117,6 +118,9 @@ fn settings(spec: &mut v1::ServiceSpec, given: &Settings) -> Result<(), CliError
     }
     if let Some(most) = given.replicas_max_per_node {
         spec.placement.get_or_insert_default().max_replicas_per_node = most;
+    }
+    if let Some(timeout) = given.drain_timeout {
+        spec.drain_timeout = Some(duration(timeout));
     }
     if let Some(mode) = given.endpoint_mode {
         spec.set_endpoint_mode(match mode {
@@ -226,6 +230,7 @@ pub fn update(
         list(&mut placement.constraints, &args.constraint_add, &args.constraint_rm);
         list(&mut placement.preferences, &args.placement_pref_add, &args.placement_pref_rm);
     }
+    publish::change(&mut spec.ports, &args.publish_add, &args.publish_rm)?;
     labels(&mut spec.labels, &args.label_add, &args.label_rm);
     let container = spec.container.get_or_insert_default();
     update_container(container, args)?;

@@ -8,6 +8,7 @@ mod host;
 pub mod image;
 pub mod network;
 pub mod node;
+pub mod port;
 mod rollout;
 pub mod secret;
 pub mod service;

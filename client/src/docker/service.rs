@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use weft_proto::v1::{self, service_mode::Mode};
 
-use super::{Trunc, label_text, meta, object, rollout, secret};
+use super::{Trunc, label_text, meta, object, port, rollout, secret};
 use crate::{
     output::{
         list::{Columns, Row},
@@ -112,7 +112,7 @@ pub fn row(service: &v1::Service, trunc: Trunc) -> Row {
         ("Labels", label_text(&spec.labels)),
         ("Mode", mode(&spec).to_owned()),
         ("Name", spec.name.clone()),
-        ("Ports", String::new()),
+        ("Ports", port::text(&service.ports)),
         ("Replicas", replicas_text(service, &spec)),
     ]);
     row.labels = spec.labels.clone();
@@ -143,7 +143,7 @@ pub fn inspect(service: &v1::Service) -> Value {
     if let Some(previous) = &service.previous_spec {
         value["PreviousSpec"] = spec_value(previous);
     }
-    let mut endpoint = json!({"Spec": {"Mode": endpoint_mode(&spec)}});
+    let mut endpoint = port::with_ports(json!({"Spec": endpoint_spec(&spec)}), &service.ports);
     if !vips.is_empty() {
         endpoint["VirtualIPs"] = vips.into();
     }
@@ -166,6 +166,14 @@ pub fn inspect(service: &v1::Service) -> Value {
     }
     if let Some(stuck) = &service.stuck {
         value["Stuck"] = json!({"Reason": stuck.reason, "Hint": stuck.hint});
+    }
+    value
+}
+
+fn endpoint_spec(spec: &v1::ServiceSpec) -> Value {
+    let mut value = port::with_ports(json!({"Mode": endpoint_mode(spec)}), &spec.ports);
+    if spec.drain_timeout.is_some() {
+        value["DrainTimeout"] = nanos_value(spec.drain_timeout.as_ref());
     }
     value
 }
@@ -198,7 +206,7 @@ fn spec_value(spec: &v1::ServiceSpec) -> Value {
             "Networks": networks,
         },
         "Mode": mode_value(spec),
-        "EndpointSpec": {"Mode": endpoint_mode(spec)},
+        "EndpointSpec": endpoint_spec(spec),
     });
     if let Some(reserved) = spec.reservations {
         value["TaskTemplate"]["Resources"]["Reservations"] =
@@ -388,6 +396,9 @@ pub fn pretty(service: &v1::Service) -> String {
         lines.push(format!("Networks:\t{}", names.join(" ")));
     }
     lines.push(format!("Endpoint Mode:\t{}", endpoint_mode(&spec)));
+    if !service.ports.is_empty() {
+        lines.push(format!("Ports:\t\t{}", port::text(&service.ports)));
+    }
     if let Some(stuck) = &service.stuck {
         lines.push(format!("Stuck:\t\t{}", stuck.reason));
     }

@@ -144,7 +144,7 @@ fn row(task: &v1::Task, now: Timestamp, trunc: Trunc, resolve: Resolve) -> Row {
         ("Image", task.container.as_ref().map_or_else(String::new, |c| c.image.clone())),
         ("Name", name(task, resolve)),
         ("Node", node),
-        ("Ports", String::new()),
+        ("Ports", super::port::text(&task.ports)),
     ])
 }
 
@@ -180,6 +180,7 @@ pub fn inspect(task: &v1::Task) -> Value {
             "State": state(status.state()),
             "Message": status.message,
             "Err": reason(task),
+            "PortStatus": super::port::with_ports(json!({}), &task.ports),
             "ContainerStatus": {
                 "ContainerID": task.id,
                 "PID": status.pid,

@@ -11,7 +11,7 @@ use weft_model::{
 };
 
 /// Returns a free VNI.
-pub(super) fn vni(state: &State, cluster: &Cluster) -> Result<u32, Rejected> {
+pub(crate) fn vni(state: &State, cluster: &Cluster) -> Result<u32, Rejected> {
     let used: BTreeSet<u32> = state.networks().filter_map(|network| network.vni).collect();
     choose_vni(&used, cluster.last_vni).map_err(|full| Rejected::Exhausted {
         pool: "VNIs".to_owned(),
@@ -22,7 +22,7 @@ pub(super) fn vni(state: &State, cluster: &Cluster) -> Result<u32, Rejected> {
 
 /// Returns the subnets of a new network. The given subnets determine its address families; `ipv6`
 /// adds a unique local subnet if none was given; without any it gets one from the cluster's pools.
-pub(super) fn subnets(
+pub(crate) fn subnets(
     state: &State,
     cluster: &Cluster,
     spec: &NetworkSpec,
@@ -89,7 +89,7 @@ fn used_by_nodes(state: &State) -> impl Iterator<Item = (IpNet, &str)> {
 }
 
 /// Returns all prefixes that a new subnet must not overlap.
-fn in_use(state: &State, chosen: &[Subnet]) -> Vec<IpNet> {
+pub(crate) fn in_use(state: &State, chosen: &[Subnet]) -> Vec<IpNet> {
     let networks = state.networks().flat_map(|network| network.subnets.iter());
     let nodes = used_by_nodes(state).map(|(prefix, _)| prefix);
     networks.chain(chosen).map(|subnet| subnet.cidr).chain(nodes).collect()

@@ -9,7 +9,7 @@ use tonic::{Code, Request, Response, Status};
 use weft_model::{
     Command, Service, ServiceId, State,
     command::UpdateKind,
-    spec::{Invalid, ServiceSpec},
+    spec::{Invalid, ServicePort, ServiceSpec},
 };
 use weft_proto::{
     convert::{
@@ -26,7 +26,12 @@ use weft_proto::{
 };
 
 use super::{Api, changes, logs, pages, plan, resolve, secrets};
-use crate::{ids::IdSource, manager::named, templates};
+use crate::{
+    controller::ingress,
+    ids::{IdSource, SeededIds},
+    manager::named,
+    templates,
+};
 
 #[tonic::async_trait]
 impl ServiceService for Api {
@@ -41,7 +46,9 @@ impl ServiceService for Api {
         let CreateServiceRequest { spec, .. } = request.into_inner();
         let wire = spec.unwrap_or_default();
         let choice = |state: &State, ids: &mut dyn IdSource| {
-            let spec = Arc::new(parse_spec(state, &wire)?);
+            let mut spec = parse_spec(state, &wire)?;
+            prepare_ports(state, &mut spec, &[])?;
+            let spec = Arc::new(spec);
             let vips = state.choose_vips(&spec, &BTreeMap::new());
             let vips = vips.map_err(|error| refused(&error))?;
             let id = ServiceId::from_bytes(ids.bytes());
@@ -162,6 +169,7 @@ fn requested_update(
     if wire.registry_credentials.is_none() {
         spec.registry_auth.clone_from(&service.spec.registry_auth);
     }
+    prepare_ports(state, &mut spec, &service.spec.ports)?;
     spec.force_update = service.spec.force_update + u64::from(request.force);
     // New contents are not rolled out to a job; its next run takes them.
     if spec.mode.is_job() && !spec.makes_same_tasks(&service.spec) {
@@ -192,6 +200,18 @@ fn parse_spec(state: &State, wire: &v1::ServiceSpec) -> Result<ServiceSpec, Stat
     refuse_duplicate_networks(state, &spec).map_err(|error| invalid(&error))?;
     spec.check().and_then(|()| templates::check(&spec)).map_err(|error| invalid(&error))?;
     Ok(spec)
+}
+
+/// Chooses the automatic ports, and checks that the controllers can provide an ingress network.
+fn prepare_ports(
+    state: &State,
+    spec: &mut ServiceSpec,
+    present: &[ServicePort],
+) -> Result<(), Status> {
+    state.choose_ports(spec, present).map_err(|error| refused(&error))?;
+    ingress::missing_network(state, spec, &mut SeededIds::random())
+        .map(drop)
+        .map_err(|error| refused(&error))
 }
 
 /// Refuses duplicate networks by name; the check of the spec itself would name them by ID.

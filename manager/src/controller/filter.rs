@@ -22,6 +22,8 @@ pub(super) enum FilterReason {
     Platform,
     /// The node's kernel has no IPv6, but a network of the service needs it.
     NoIpv6,
+    /// Another task has this port in host mode.
+    HostPort(String),
     /// The maximum number of replicas per node is reached.
     Replicas(u32),
     /// The named resource is reserved by other tasks, or the node has too little of it.
@@ -76,6 +78,9 @@ pub(super) fn check(
     if !carries_networks(state, service, node) {
         return Err(FilterReason::NoIpv6);
     }
+    if let Some(port) = super::ingress::occupied_port(state, task, node.id) {
+        return Err(FilterReason::HostPort(port.to_string()));
+    }
     let most = placement.max_replicas_per_node;
     if most > 0 && held >= most as usize {
         return Err(FilterReason::Replicas(most));
@@ -122,6 +127,9 @@ pub(super) fn explain(reasons: &BTreeMap<FilterReason, usize>) -> String {
                     format!("scheduling constraint {constraint} not satisfied on {nodes}")
                 }
                 FilterReason::Platform => format!("unsupported platform on {nodes}"),
+                FilterReason::HostPort(port) => {
+                    format!("host-mode port {port} already in use on {nodes}")
+                }
                 FilterReason::NoIpv6 => format!("no IPv6 in the kernel of {nodes}"),
                 FilterReason::Replicas(most) => {
                     format!("max replicas per node ({most}) reached on {nodes}")
@@ -149,6 +157,7 @@ pub(super) fn hint(reasons: &BTreeMap<FilterReason, usize>) -> &'static str {
         Some(FilterReason::Unavailable(_)) => "weft node update --availability active NODE",
         Some(FilterReason::Constraint(_)) => "weft node update --label-add KEY=VALUE NODE",
         Some(FilterReason::Platform) => "use an image for the architecture of the nodes",
+        Some(FilterReason::HostPort(_)) => "scale down, add nodes, or publish with mode=ingress",
         Some(FilterReason::NoIpv6) => {
             "boot the node without ipv6.disable=1, or use a network without IPv6"
         }

@@ -9,6 +9,7 @@ mod allocator;
 mod draft;
 mod filter;
 pub(crate) mod forecast;
+pub(crate) mod ingress;
 mod jobs;
 pub(crate) mod keys;
 mod orchestrator;
@@ -49,6 +50,7 @@ fn run_rounds(draft: &mut Draft, ids: &mut dyn IdSource) {
     for _ in 0..ROUNDS {
         let decided = draft.decisions();
         draft.forget_wakes();
+        ingress::run(draft, ids);
         orchestrator::run(draft, ids);
         update::run(draft, ids);
         allocator::run(draft, ids);

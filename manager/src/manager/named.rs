@@ -6,11 +6,12 @@ use tonic::Status;
 use weft_model::{Digest, Named};
 use weft_proto::Message;
 use weft_proto::v1::{
-    ClientCertificateRequest, CreateNetworkRequest, CreateSecretRequest, CreateServiceRequest,
-    JoinTokenRequest, PruneNetworksRequest, PruneSecretsRequest, RemoveNetworkRequest,
-    RemoveNodeRequest, RemoveSecretRequest, RemoveServiceRequest, RevokeClientCertificateRequest,
-    RollbackServiceRequest, RotateKeyRequest, RotateRootRequest, UnlockKeyRequest,
-    UpdateClusterRequest, UpdateNodeRequest, UpdateSecretRequest, UpdateServiceRequest,
+    ClientCertificateRequest, CreateNetworkRequest, CreatePolicyRequest, CreateSecretRequest,
+    CreateServiceRequest, JoinTokenRequest, PruneNetworksRequest, PruneSecretsRequest,
+    RemoveNetworkRequest, RemoveNodeRequest, RemovePolicyRequest, RemoveSecretRequest,
+    RemoveServiceRequest, RevokeClientCertificateRequest, RollbackServiceRequest, RotateKeyRequest,
+    RotateRootRequest, UnlockKeyRequest, UpdateClusterRequest, UpdateNodeRequest,
+    UpdateSecretRequest, UpdateServiceRequest,
 };
 
 use super::parse_request_id;
@@ -40,6 +41,7 @@ requests!(
     ClientCertificateRequest,
     CreateNetworkRequest,
     CreateSecretRequest,
+    CreatePolicyRequest,
     CreateServiceRequest,
     JoinTokenRequest,
     PruneNetworksRequest,
@@ -47,6 +49,7 @@ requests!(
     RemoveNetworkRequest,
     RemoveNodeRequest,
     RemoveSecretRequest,
+    RemovePolicyRequest,
     RemoveServiceRequest,
     RevokeClientCertificateRequest,
     RollbackServiceRequest,

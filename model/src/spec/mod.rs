@@ -11,6 +11,8 @@ mod network;
 mod node;
 mod option;
 mod pin;
+mod policy;
+mod port;
 mod run;
 mod security;
 mod service;
@@ -29,6 +31,8 @@ pub use network::{Driver, NetworkSpec, PoolSpec, Scope};
 pub use node::{Availability, NodeSpec, Role};
 pub use option::{IpvlanMode, MacvlanMode};
 pub use pin::{ImagePin, RegistryAuth};
+pub use policy::{POLICY_PORTS_MAX, Policy};
+pub use port::{PublishMode, SERVICE_PORTS_MAX, ServicePort};
 pub use run::{
     EndpointSpec, InvalidWord, Link, NetworkMode, Protocol, PublishSpec, Restart, RunSpec,
 };

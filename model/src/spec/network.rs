@@ -157,6 +157,9 @@ pub struct NetworkSpec {
     pub internal: bool,
     /// Whether containers outside of services may join.
     pub attachable: bool,
+    /// Whether the network carries the published ports of services.
+    #[serde(default, skip_serializing_if = "crate::schema::is_default")]
+    pub ingress: bool,
     /// Whether members get IPv6 addresses, from an automatic subnet if none is given.
     pub ipv6: bool,
     /// Requested subnets.
@@ -184,6 +187,7 @@ impl NetworkSpec {
             options: BTreeMap::new(),
             internal: false,
             attachable: false,
+            ingress: false,
             ipv6: false,
             pools: Vec::new(),
             scope: None,
@@ -213,7 +217,12 @@ impl NetworkSpec {
     /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
         check_name("network name", &self.name)?;
-        if PREDEFINED.iter().any(|name| name.eq_ignore_ascii_case(&self.name)) {
+        if self.ingress && (self.driver != Driver::Overlay || self.internal || self.attachable) {
+            let reason = "needs an overlay that is neither internal nor attachable";
+            return Err(Invalid::new("--ingress", "true", reason));
+        }
+        let allowed = self.ingress && self.name == "ingress";
+        if !allowed && PREDEFINED.iter().any(|name| name.eq_ignore_ascii_case(&self.name)) {
             return Err(Invalid::new("network name", &self.name, "the name is predefined"));
         }
         if matches!(self.driver, Driver::Host | Driver::Null) {

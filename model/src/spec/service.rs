@@ -4,7 +4,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{ContainerSpec, FailureAction, Invalid, UpdateConfig, check_label_count, check_name};
+use super::{
+    ContainerSpec, FailureAction, Invalid, ServicePort, UpdateConfig, check_label_count, check_name,
+};
 use crate::{constraint::Constraint, id::NetworkId, schema::is_default};
 
 /// Maximum number of replicas of a service: a mistyped number must not fill the log.
@@ -166,6 +168,11 @@ pub struct ServiceSpec {
     /// Networks of the tasks.
     pub networks: Vec<NetworkUse>,
     pub endpoint_mode: EndpointMode,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ports: Vec<ServicePort>,
+    /// See [`Self::drains_for`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub drain_timeout: Option<Duration>,
     pub restart: RestartPolicy,
     pub placement: Placement,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -189,6 +196,8 @@ impl ServiceSpec {
             mode: Mode::Replicated { replicas },
             networks: Vec::new(),
             endpoint_mode: EndpointMode::Vip,
+            ports: Vec::new(),
+            drain_timeout: None,
             restart: RestartPolicy::default(),
             placement: Placement::default(),
             reservations: Reservations::default(),
@@ -202,6 +211,7 @@ impl ServiceSpec {
     pub fn makes_same_tasks(&self, other: &Self) -> bool {
         self.container == other.container
             && self.networks == other.networks
+            && self.ports == other.ports
             && self.placement == other.placement
             && self.reservations == other.reservations
             && self.force_update == other.force_update
@@ -229,6 +239,7 @@ impl ServiceSpec {
         }
         self.restart.check()?;
         self.check_updates()?;
+        self.check_ports()?;
         self.check_networks()
     }
 

@@ -60,6 +60,9 @@ impl State {
         for service in services.iter().flat_map(Pair::any) {
             touched.networks.extend(service.spec.networks.iter().map(|usage| usage.network));
             touched.nodes.extend(next.tasks_of(service.id).filter_map(|task| task.node));
+            // Older tasks may be on networks that the service has left.
+            let used = next.tasks_of(service.id).flat_map(|task| task.networks.iter());
+            touched.networks.extend(used.map(|usage| usage.network));
         }
         for attachment in self.attachments.differences(&next.attachments) {
             touched.nodes.extend(attachment.any().filter_map(|attachment| attachment.node));
@@ -75,6 +78,12 @@ impl State {
         for foreign in foreigners.iter().flat_map(Pair::any) {
             touched.nodes.insert(foreign.node);
             touched.networks.insert(foreign.network);
+        }
+        // Every node is part of the ingress networks.
+        let publishes = services.iter().flat_map(Pair::any).any(|it| it.spec.needs_ingress());
+        let mut ingress = self.ingress_networks().chain(next.ingress_networks());
+        if ingress.any(|it| publishes || !nodes.is_empty() || touched.networks.contains(&it.id)) {
+            return Concerned::Everybody;
         }
         for network in &touched.networks {
             let members = [self, next].into_iter().flat_map(|state| state.attachments_to(*network));

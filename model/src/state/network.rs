@@ -15,7 +15,7 @@ use crate::{
     id::NetworkId,
     object::{Holder, Meta, Network, Subnet},
     rejected::Rejected,
-    spec::{Driver, Invalid, NetworkSpec, Scope},
+    spec::{Driver, Invalid, NetworkSpec, Scope, ServiceSpec},
 };
 
 /// Time for which a released address is avoided: longer than the TTL of names and than the timeout
@@ -70,8 +70,18 @@ impl State {
         self.check_subnets(id, subnets)?;
         let meta = Meta::new(self.now);
         let encrypted = self.is_encrypted(spec);
-        let network =
-            Network { id, meta, spec: spec.clone(), vni, subnets: subnets.to_vec(), encrypted };
+        let network = Network {
+            id,
+            meta,
+            spec: spec.clone(),
+            vni,
+            subnets: subnets.to_vec(),
+            encrypted,
+            policies: Vec::new(),
+        };
+        if spec.ingress {
+            self.check_ingress(&network)?;
+        }
         self.networks.insert_mut(id, Arc::new(network));
         if vni.is_some() {
             self.change_cluster(|cluster| cluster.last_vni = vni)?;
@@ -225,17 +235,20 @@ impl State {
         Ok(Applied::of(id))
     }
 
-    /// Returns the users of a network: services, tasks of removed services, external namespaces and
-    /// containers.
+    /// Returns the users of a network: services, tasks whose service no longer uses it, external
+    /// namespaces and containers.
     pub fn network_users(&self, id: NetworkId) -> Vec<String> {
+        let uses = |spec: &ServiceSpec| {
+            spec.networks.iter().any(|usage| usage.network == id) || self.enters_by(spec, id)
+        };
         let services = self
             .services()
-            .filter(|service| service.spec.networks.iter().any(|usage| usage.network == id))
+            .filter(|service| uses(&service.spec))
             .map(|service| format!("service {}", service.spec.name));
         let tasks = self.attachments_to(id).filter_map(|attachment| match attachment.holder {
             Holder::Task(task) => {
                 let task = self.task(task)?;
-                let orphan = self.service(task.service).is_none();
+                let orphan = self.service(task.service).is_none_or(|it| !uses(&it.spec));
                 orphan.then(|| format!("task {}", task.name()))
             }
             Holder::Foreign(id) => {

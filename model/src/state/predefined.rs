@@ -41,7 +41,15 @@ impl State {
                 return Err(Rejected::Exists { kind, name, id: id.short() });
             }
             let (meta, spec, subnets) = (Meta::new(self.now), spec.clone(), subnets.to_vec());
-            let network = Network { id, meta, spec, vni: None, subnets, encrypted: false };
+            let network = Network {
+                id,
+                meta,
+                spec,
+                vni: None,
+                subnets,
+                encrypted: false,
+                policies: Vec::new(),
+            };
             self.networks.insert_mut(id, Arc::new(network));
             return Ok(Applied::of(id));
         };

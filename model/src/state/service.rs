@@ -92,10 +92,11 @@ impl State {
     pub(super) fn remove_service(&mut self, id: ServiceId) -> Result<Applied, Rejected> {
         let service = self.service(id).ok_or_else(|| not_found("service", id))?.clone();
         let tasks: Vec<_> = self.tasks_of(id).map(|task| task.id).collect();
+        // Removed first, so that its tasks do not drain.
+        self.services.remove_mut(&id);
         for task in tasks {
             self.stop(task, Desired::Remove)?;
         }
-        self.services.remove_mut(&id);
         self.clear_service_of_foreigners(id);
         self.drop_unused_contents();
         self.release_vips(&service.vips, &Vips::new());
@@ -123,6 +124,7 @@ impl State {
                 return Err(Invalid::new("--mode", "", reason).into());
             }
         }
+        self.check_published(own, spec)?;
         for usage in &spec.networks {
             self.network(usage.network)
                 .ok_or_else(|| not_found("network", usage.network.short()))?;

@@ -7,7 +7,7 @@ use crate::{
     command::{Applied, NewAttachment, TaskReport},
     id::{NodeId, ServiceId, TaskId},
     mac,
-    object::{Attachment, Holder, Meta, PendingReason, Slot, Task, TaskStatus},
+    object::{Attachment, Drain, Holder, Meta, PendingReason, Slot, Task, TaskStatus},
     rejected::Rejected,
     task_state::{Desired, TaskState},
     time::Time,
@@ -46,7 +46,9 @@ impl State {
             service_name: service.spec.name.clone(),
             slot,
             container: Arc::new(service.spec.container.clone()),
-            networks: Arc::new(service.spec.networks.clone()),
+            networks: Arc::new(self.task_networks(&service.spec)?),
+            ports: Arc::new(service.spec.ports.clone()),
+            drain: None,
             spec_version: service.spec_version,
             node: None,
             desired: Desired::Running,
@@ -138,9 +140,11 @@ impl State {
     pub(super) fn stop(&mut self, id: TaskId, desired: Desired) -> Result<Applied, Rejected> {
         let task = self.task(id).ok_or_else(|| not_found("task", id))?;
         let unborn = task.node.is_none() && !task.status.state.is_final();
+        let drain = self.drain_of(task);
         if desired > task.desired {
             self.change_task(id, |task| {
                 task.desired = desired;
+                task.drain = drain;
                 task.stuck = None;
             });
         }
@@ -148,6 +152,24 @@ impl State {
             self.set_task_state(id, TaskState::Shutdown, "ended before it had a node");
             self.release(id);
         }
+        Ok(Applied::of(id))
+    }
+
+    /// Returns how a task drains if it is told to stop now.
+    fn drain_of(&self, task: &Task) -> Option<Drain> {
+        let timeout = self.service(task.service)?.spec.drains_for()?;
+        let serves = task.is_live() && task.status.state == TaskState::Running;
+        task.drain.or(serves.then_some(Drain {
+            timeout,
+            revision: self.revision,
+            withdrawn: false,
+        }))
+    }
+
+    pub(super) fn withdrawn(&mut self, id: TaskId) -> Result<Applied, Rejected> {
+        let task = self.task(id).ok_or_else(|| not_found("task", id))?;
+        let drain = task.drain.map(|drain| Drain { withdrawn: true, ..drain });
+        self.change_task(id, |task| task.drain = drain);
         Ok(Applied::of(id))
     }
 

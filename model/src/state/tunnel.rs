@@ -89,6 +89,9 @@ impl State {
     /// Returns the nodes that share an encrypted network with this node, whether they have reported
     /// a key or not.
     pub fn peers(&self, node: NodeId) -> BTreeSet<NodeId> {
+        if self.active_ingress_networks().any(|network| network.encrypted) {
+            return self.nodes().map(|other| other.id).filter(|other| *other != node).collect();
+        }
         let on = |a: &Attachment| self.network(a.network).is_some_and(|network| network.encrypted);
         let own = self.attachments_on(node).filter(|a| on(a));
         let shared: BTreeSet<NetworkId> = own.map(|attachment| attachment.network).collect();

@@ -1,13 +1,9 @@
 //! Objects that a node has once, whatever its networks: nftables tables, the filter of the VXLAN
 //! port, and kernel parameters.
 
-use std::net::IpAddr;
-
-use super::Facts;
+use super::{Facts, by_family, element};
 use crate::dataplane::{Dataplane, Kind, Overlay, Underlay};
-use crate::kernel_state::{
-    Element, Family, Field, Integrity, Object, Objects, Set, Setting, Table, put,
-};
+use crate::kernel_state::{Family, Field, Integrity, Object, Objects, Set, Setting, Table, put};
 
 /// Neighbour table limits never go below the kernel's own defaults (128, 512, 1024).
 const GC_THRESH: [u64; 3] = [128, 512, 1024];
@@ -39,11 +35,12 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) {
 /// Accepts VXLAN frames from cluster members only, because a VXLAN socket listens on every address.
 fn guard(host: &mut Objects, underlay: &Underlay) {
     put(host, element(Set::Vxlan, vec![Field::Port(underlay.port)]));
+    put(
+        host,
+        element(by_family(underlay.vtep, Set::Vtep4, Set::Vtep6), vec![underlay.vtep.into()]),
+    );
     for member in &underlay.members {
-        let set = match member {
-            IpAddr::V4(_) => Set::Members4,
-            IpAddr::V6(_) => Set::Members6,
-        };
+        let set = by_family(*member, Set::Members4, Set::Members6);
         put(host, element(set, vec![(*member).into()]));
     }
 }
@@ -84,8 +81,4 @@ fn neighbour_limits(host: &mut Objects, dataplane: &Dataplane) {
 
 fn setting(path: &str, value: &str) -> Object {
     Object::Sysctl(path.to_owned(), Setting::Is(value.to_owned()))
-}
-
-fn element(set: Set, key: Vec<Field>) -> Object {
-    Object::Element(Element { set, key, value: vec![] })
 }

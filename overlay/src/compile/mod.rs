@@ -1,17 +1,22 @@
 //! Compiles networks and sandboxes into the kernel objects that implement them. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use crate::dataplane::{
-    Dataplane, Kind, Network, NetworkKey, Overlay, PointToPointLink, Sandbox, Subnet,
+    Dataplane, IngressNetwork, Kind, Network, NetworkKey, Overlay, PointToPointLink, Sandbox,
+    Subnet,
 };
-use crate::kernel_state::{KernelState, Netns, Object, Objects, put};
+use crate::kernel_state::{Element, Field, KernelState, Netns, Object, Objects, Set, put};
 use crate::mtu;
 
 mod host;
+mod ingress;
+mod narrow;
 mod network;
 mod parent;
 mod point_to_point;
+mod policy;
 mod publish;
 mod sandbox;
 mod tunnel;
@@ -89,6 +94,7 @@ pub(crate) fn outside(dataplane: &Dataplane, facts: Facts) -> Wanted {
     }
     for (key, network) in &dataplane.networks {
         network::compile(&mut host, *key, network, dataplane, facts);
+        narrow::compile(&mut host, *key, network, dataplane, facts);
         wanted.borrowed.extend(network::borrowed(network));
         parent::compile(&mut host, &mut wanted, *key, network, dataplane);
     }
@@ -98,6 +104,7 @@ pub(crate) fn outside(dataplane: &Dataplane, facts: Facts) -> Wanted {
         sandbox::outside(&mut host, &mut wanted, key, sandbox, &context);
     }
     publish::compile(&mut host, dataplane, facts);
+    ingress::compile(&mut host, dataplane);
     let tunnel = tunnel::compile(&mut host, dataplane, facts);
     wanted.state.namespaces.extend(tunnel.map(|objects| (Netns::Tunnel, objects)));
     wanted.cables = point_to_point::pairs(dataplane);
@@ -127,6 +134,8 @@ fn is_filter(object: &Object) -> bool {
 pub(crate) struct SandboxInputs {
     sandbox: Sandbox,
     networks: Vec<Option<(String, Vec<Subnet>, bool, u32, Option<Kind>)>>,
+    ingress: Vec<Option<IngressNetwork>>,
+    draining: Vec<(IpAddr, IpAddr)>,
     cables: Vec<(String, PointToPointLink)>,
 }
 
@@ -148,6 +157,12 @@ pub(crate) fn sandbox_inputs(
     Some(SandboxInputs {
         sandbox: sandbox.clone(),
         networks: sandbox.attachments.keys().map(network).collect(),
+        ingress: sandbox
+            .attachments
+            .keys()
+            .map(|on| dataplane.ingress.networks.get(on).cloned())
+            .collect(),
+        draining: vip::draining(sandbox, dataplane).collect(),
         cables: cables.collect(),
     })
 }
@@ -213,6 +228,7 @@ pub(crate) fn host_parameters(dataplane: &Dataplane) -> BTreeSet<String> {
             network::bridge(*key, network).map(|bridge| network::enable_ipv6(&bridge)),
         );
     }
+    put_all(&mut host, publish::source_checks(dataplane));
     crate::kernel_state::parameters(&host)
 }
 
@@ -241,4 +257,14 @@ fn put_all(objects: &mut Objects, new: impl IntoIterator<Item = Object>) {
     for object in new {
         put(objects, object);
     }
+}
+
+/// Returns an element of a plain set.
+fn element(set: Set, key: Vec<Field>) -> Object {
+    Object::Element(Element { set, key, value: vec![] })
+}
+
+/// Returns the set for the family of an address.
+fn by_family(address: IpAddr, v4: Set, v6: Set) -> Set {
+    if address.is_ipv4() { v4 } else { v6 }
 }

@@ -9,11 +9,11 @@ use std::net::IpAddr;
 
 use weft_wire::Member;
 
-use super::{Facts, network_mtu, put_all, tunnel};
+use super::{Facts, element, network_mtu, put_all, tunnel};
 use crate::dataplane::{Bridge, Dataplane, Kind, Network, NetworkKey, Overlay, Ovs, Plain, Remote};
 use crate::kernel_state::{
-    Element, Family, Fdb, Field, Link, LinkKind, Object, Objects, PortFlags, Rule, RuleAction,
-    RuleMatch, Set, Setting, put,
+    Family, Fdb, Field, Link, LinkKind, Object, Objects, PortFlags, Rule, RuleAction, RuleMatch,
+    Set, Setting, put,
 };
 use crate::names::{self, INTERNAL_PRIORITY, ISOLATION_PRIORITY, ISOLATION_TABLE, Mac};
 
@@ -188,11 +188,9 @@ fn rows(bridge: &str, device: &str, remote: &Remote) -> Vec<Object> {
 fn bridge_entries(bridge: &str, device: &str, mac: Mac, addresses: &[IpAddr]) -> Vec<Object> {
     let row =
         Fdb::Behind { bridge: bridge.to_owned(), port: device.to_owned(), mac, learned: false };
-    let neighbours = addresses.iter().map(|address| Object::Neighbour {
-        link: bridge.to_owned(),
-        address: *address,
-        mac,
-    });
+    let own = addresses.iter().filter(|address| **address != Member::ANY_SOURCE);
+    let neighbours =
+        own.map(|address| Object::Neighbour { link: bridge.to_owned(), address: *address, mac });
     std::iter::once(Object::Fdb(row)).chain(neighbours).collect()
 }
 
@@ -270,8 +268,4 @@ fn masquerade(bridge: &str) -> Object {
 
 fn name(link: &str) -> Field {
     Field::Name(link.to_owned())
-}
-
-fn element(set: Set, key: Vec<Field>) -> Object {
-    Object::Element(Element { set, key, value: vec![] })
 }

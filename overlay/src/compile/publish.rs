@@ -6,12 +6,12 @@ use std::net::IpAddr;
 use super::{Facts, network, put_all};
 use crate::dataplane::{Dataplane, Protocol, Publish};
 use crate::kernel_state::{
-    Element, Family, Field, Object, Objects, Rule, RuleAction, RuleMatch, Set, put,
+    Element, Family, Field, Object, Objects, Rule, RuleAction, RuleMatch, Set, Setting, put,
 };
 use crate::names::{PUBLISHED_MARK, PUBLISHED_PRIORITY, REJOIN_PRIORITY};
 
 pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) {
-    let mut translates = false;
+    let mut translates = !dataplane.ingress.networks.is_empty();
     for publish in &dataplane.publish {
         if is_translated(publish, dataplane) {
             put(host, translated(publish));
@@ -21,13 +21,25 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) {
     if translates && dataplane.host.nftables {
         let families = if facts.no_ipv6 { &[Family::V4][..] } else { &[Family::V4, Family::V6] };
         families.iter().for_each(|family| put_all(host, isolation_bypass(*family)));
+        put_all(host, source_checks(dataplane));
     }
+}
+
+/// Lets `rp_filter` see the mark of translated packets. Otherwise it finds the way back to another
+/// of our bridges prohibited, and drops the packets of containers to published ports.
+pub(super) fn source_checks(dataplane: &Dataplane) -> impl Iterator<Item = Object> {
+    let own = dataplane.networks.iter().filter(|(_, it)| network::borrowed(it).is_none());
+    own.filter_map(|(key, it)| network::bridge(*key, it)).map(|bridge| {
+        let path = format!("net/ipv4/conf/{bridge}/src_valid_mark");
+        Object::Sysctl(path, Setting::Is("1".to_owned()))
+    })
 }
 
 /// Returns the addresses that published ports are translated to.
 pub(super) fn targets(dataplane: &Dataplane) -> BTreeSet<IpAddr> {
     let publish = dataplane.publish.iter().filter(|publish| is_translated(publish, dataplane));
-    publish.map(|publish| publish.target).collect()
+    let tasks = dataplane.ingress.ports.values().flat_map(|port| &port.backends);
+    publish.map(|publish| publish.target).chain(tasks.map(|task| task.ip())).collect()
 }
 
 /// Returns whether the kernel translates a published port. All others are served by the proxy.

@@ -5,7 +5,10 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::{Facts, InnerEnd, TUNNEL_USERS, Wanted, network, network_mtu, parent, tunnel, vip};
+use super::{
+    Facts, InnerEnd, TUNNEL_USERS, Wanted, by_family, element, ingress, network, network_mtu,
+    parent, policy, tunnel, vip,
+};
 use crate::dataplane::{Bridge, Dataplane, IpvlanMode, Kind, Network, NetworkKey, Port, Sandbox};
 use crate::kernel_state::{
     Element, Family, Fdb, Field, Integrity, Link, LinkKind, Object, Objects, PortFlags, Set,
@@ -64,6 +67,7 @@ pub(super) fn outside(
         if network::borrowed(network).is_none() {
             neighbours(host, &bridge, port);
         }
+        policy::compile(host, dataplane, *on, &outer, port);
         let end = InnerEnd { sandbox: key.to_owned(), ifname: port.ifname.clone() };
         wanted.pairs.insert(outer, end);
     }
@@ -94,11 +98,18 @@ pub(super) fn inside(key: &str, sandbox: &Sandbox, dataplane: &Dataplane, facts:
             put(&mut inside, setting("net/ipv4/tcp_mtu_probing".to_owned(), "1"));
         }
         default_routes(&mut inside, &mut routed, network, port);
+        if let Some(ingress) = dataplane.ingress.networks.get(&on) {
+            ingress::return_paths(&mut inside, network, ingress, port);
+        }
         if port.addresses.iter().any(|net| net.addr().is_ipv6()) {
             put(&mut inside, setting("net/ipv6/conf/lo/disable_ipv6".to_owned(), "0"));
         }
     }
     vip::compile(&mut inside, key, &sandbox.vips);
+    for (vip, backend) in vip::draining(sandbox, dataplane) {
+        let set = by_family(vip, Set::DrainingBackends4, Set::DrainingBackends6);
+        put(&mut inside, element(set, vec![vip.into(), backend.into()]));
+    }
     inside
 }
 
@@ -111,7 +122,11 @@ fn by_rank<'a>(
         dataplane.networks.get(on).map(|network| (*on, network, port))
     };
     let mut ports: Vec<_> = sandbox.attachments.iter().filter_map(known).collect();
-    ports.sort_by_key(|(on, _, port)| (port.rank, *on));
+    // An ingress network comes first: a UDP server takes the source address of its replies from the
+    // default route, and it must be the one that the request was sent to.
+    ports.sort_by_key(|(on, _, port)| {
+        (!dataplane.ingress.networks.contains_key(on), port.rank, *on)
+    });
     ports
 }
 
@@ -158,6 +173,7 @@ fn outer_end(
     };
     put(host, Object::Link(name.to_owned(), link));
     if isolated_bridge(network).is_some() {
+        put(host, element(Set::Filtered, vec![Field::Name(name.to_owned())]));
         put(host, element(Set::Closed, vec![Field::Name(name.to_owned())]));
     }
     let behind = Fdb::Behind {
@@ -294,15 +310,14 @@ fn default_routes(
             let flat =
                 matches!(&network.kind, Kind::Ipvlan(ipvlan) if ipvlan.mode != IpvlanMode::L2);
             let via = (!flat).then_some(subnet.gateway);
-            put(inside, Object::Route { net: any, via, link, source: None });
+            put(
+                inside,
+                Object::Route { table: names::MAIN_TABLE, net: any, via, link, source: None },
+            );
         }
     }
 }
 
 fn setting(path: String, value: &str) -> Object {
     Object::Sysctl(path, Setting::Is(value.to_owned()))
-}
-
-fn element(set: Set, key: Vec<Field>) -> Object {
-    Object::Element(Element { set, key, value: vec![] })
 }

@@ -10,10 +10,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use ipnet::{IpNet, Ipv4Net};
 use weft_wire::{Config, Identity, Member};
 
-use super::{Facts, put_all};
+use super::{Facts, element, put_all};
 use crate::dataplane::{Dataplane, Engine, Network, NetworkKey, Overlay, Tunnel};
 use crate::kernel_state::{
-    Element, Fdb, Field, Integrity, Link, LinkKind, Object, Objects, Peer, Set, Setting, Table, put,
+    Fdb, Field, Integrity, Link, LinkKind, Object, Objects, Peer, Set, Setting, Table, put,
 };
 use crate::mtu;
 use crate::names::{self, Mac, TUNNEL_ID, VXLAN_PORT};
@@ -156,6 +156,7 @@ fn device(inside: &mut Objects, identity: &Identity, tunnel: &Tunnel, mtu: u32) 
 /// address.
 fn route(to: Ipv4Addr, source: &Identity) -> Object {
     Object::Route {
+        table: names::MAIN_TABLE,
         net: single_address(to),
         via: None,
         link: names::wireguard(source.address),
@@ -194,8 +195,4 @@ fn link(kind: LinkKind, alias: String, mtu: u32) -> Link {
 
 fn setting(path: String, value: &str) -> Object {
     Object::Sysctl(path, Setting::Is(value.to_owned()))
-}
-
-fn element(set: Set, key: Vec<Field>) -> Object {
-    Object::Element(Element { set, key, value: vec![] })
 }

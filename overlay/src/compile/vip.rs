@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use crate::dataplane::{Dataplane, Sandbox};
 use crate::kernel_state::{Element, Field, Object, Objects, Set, put};
 use crate::names::{SLOTS, stable_hash};
 
@@ -32,13 +33,22 @@ pub(super) fn compile(inside: &mut Objects, key: &str, vips: &BTreeMap<IpAddr, V
     }
 }
 
+/// Returns the VIPs of a sandbox with each of their draining backends.
+pub(super) fn draining(
+    sandbox: &Sandbox,
+    dataplane: &Dataplane,
+) -> impl Iterator<Item = (IpAddr, IpAddr)> {
+    let own = dataplane.draining.iter().filter(|(vip, _)| sandbox.vips.contains_key(vip));
+    own.flat_map(|(vip, backends)| backends.iter().map(|backend| (*vip, *backend)))
+}
+
 /// Fills the slots round-robin. If there are more backends than slots, each sandbox starts at a
 /// different backend, so that together they use all of them.
-fn slots<'a>(
+pub(super) fn slots<'a, T: Copy>(
     key: &str,
     vip: IpAddr,
-    backends: &'a [IpAddr],
-) -> impl Iterator<Item = (u32, IpAddr)> + use<'a> {
+    backends: &'a [T],
+) -> impl Iterator<Item = (u32, T)> + use<'a, T> {
     let start = if backends.len() > SLOTS as usize {
         stable_hash(format!("{key}/{vip}").as_bytes()) as usize % backends.len()
     } else {
@@ -61,7 +71,7 @@ mod tests {
             *count.entry(backend).or_insert(0) += 1;
         }
         assert_eq!(count.values().copied().collect::<Vec<_>>(), [22, 21, 21]);
-        assert_eq!(slots("a", vip, &[]).count(), 0);
+        assert_eq!(slots::<IpAddr>("a", vip, &[]).count(), 0);
         let many: Vec<IpAddr> = (0..200).map(|n| IpAddr::from([10, 0, 1, n])).collect();
         let first = |key: &str| slots(key, vip, &many).next();
         assert!((0..20).map(|n| format!("s{n}")).any(|key| first(&key) != first("a")));

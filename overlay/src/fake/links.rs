@@ -231,8 +231,10 @@ fn half_made(link: &Link) -> Link {
 
 /// Adds the kernel parameters of a link.
 fn add_parameters(objects: &mut Objects, name: &str) {
-    let path = format!("net/ipv4/conf/{name}/rp_filter");
-    put(objects, Object::Sysctl(path, Setting::Is("2".to_owned())));
+    for (parameter, value) in [("rp_filter", "2"), ("src_valid_mark", "0")] {
+        let path = format!("net/ipv4/conf/{name}/{parameter}");
+        put(objects, Object::Sysctl(path, Setting::Is(value.to_owned())));
+    }
     for (parameter, value) in [("disable_ipv6", "0"), ("accept_ra", "1")] {
         let path = format!("net/ipv6/conf/{name}/{parameter}");
         put(objects, Object::Sysctl(path, Setting::Is(value.to_owned())));

@@ -58,6 +58,16 @@ pub fn input_filters() -> Result<Vec<String>, KernelError> {
     inbound::chains(&mut Socket::open(libc::NETLINK_NETFILTER)?)
 }
 
+/// Returns the number of packets that policies have dropped on this host.
+///
+/// # Errors
+/// Fails without permission to open netlink sockets.
+pub fn policy_drops() -> Result<u64, KernelError> {
+    let mut socket = Socket::open(libc::NETLINK_NETFILTER)?;
+    let counters = ruleset::counters(&mut socket, family(Table::Bridge))?;
+    Ok(counters.get("policy-denied").copied().unwrap_or(0))
+}
+
 /// Checks the calling thread's network namespace. Blocks for a few hundred milliseconds.
 ///
 /// # Errors

@@ -15,8 +15,8 @@ const FIXED: usize = 4;
 /// Selects the connections to delete.
 #[derive(Debug, Default)]
 pub(crate) struct Departed {
-    /// Connections to a VIP that are answered by this backend, whatever their protocol.
-    pub(crate) backends: Vec<(IpAddr, IpAddr)>,
+    /// VIP, backend, and whether only UDP is meant, as in `Object::Flows`.
+    pub(crate) backends: Vec<(IpAddr, IpAddr, bool)>,
     /// UDP flows to this port of the host at this address, or at any address in `own` if it is the
     /// unspecified one.
     pub(crate) bindings: Vec<(IpAddr, u16)>,
@@ -31,7 +31,11 @@ impl Departed {
                 || host.is_unspecified() && host.is_ipv4() == destination.is_ipv4();
             address && self.own.contains(&destination) && udp_port(original) == Some(*port)
         };
-        self.backends.contains(&(destination, answers)) || self.bindings.iter().any(bound)
+        let balanced = |(vip, backend, udp_only): &(IpAddr, IpAddr, bool)| {
+            let translated = *vip == destination || vip.is_unspecified() && destination != answers;
+            *backend == answers && translated && (!udp_only || udp_port(original).is_some())
+        };
+        self.backends.iter().any(balanced) || self.bindings.iter().any(bound)
     }
 }
 

@@ -90,7 +90,8 @@ pub fn ask(question: Question, answers: &[Vec<u8>]) -> Result<usize, KernelError
         Question::Conntrack => {
             let own = Ipv4Addr::new(192, 0, 2, 1).into();
             let bindings = vec![(Ipv4Addr::UNSPECIFIED.into(), 53)];
-            let departed = Departed { backends: vec![(own, own)], bindings, own: [own].into() };
+            let departed =
+                Departed { backends: vec![(own, own, false)], bindings, own: [own].into() };
             conntrack::forget(socket, &departed)?;
         }
         Question::WireGuard => {

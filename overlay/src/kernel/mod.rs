@@ -23,6 +23,7 @@ mod netlink;
 pub(crate) mod netns;
 pub(crate) mod nft;
 pub mod ovs;
+pub mod probe;
 pub(crate) mod route;
 pub mod router;
 pub(crate) mod socket;

@@ -48,7 +48,6 @@ pub const RTA_TABLE: u16 = 15;
 pub const RTAX_MTU: u16 = 2;
 pub const RTN_UNICAST: u8 = 1;
 pub const RTN_PROHIBIT: u8 = 8;
-pub const RT_TABLE_MAIN: u8 = 254;
 
 // if_link.h
 pub const IFLA_ADDRESS: u16 = 1;
@@ -138,6 +137,7 @@ pub const FRA_GOTO: u16 = 4;
 pub const FRA_PRIORITY: u16 = 6;
 pub const FRA_FWMARK: u16 = 10;
 pub const FRA_TABLE: u16 = 15;
+pub const FRA_FWMASK: u16 = 16;
 pub const FRA_PROTOCOL: u16 = 21;
 pub const FR_ACT_TO_TBL: u8 = 1;
 pub const FR_ACT_GOTO: u8 = 2;

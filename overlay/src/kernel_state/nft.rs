@@ -162,6 +162,48 @@ sets! {
     EverywhereUdp6 = Host "everywhere_udp6" [Port] => [V6 Port];
     /// The same for SCTP and IPv6.
     EverywhereSctp6 = Host "everywhere_sctp6" [Port] => [V6 Port];
+    /// VXLAN endpoint of this node.
+    Vtep4 = Host "vtep4" [V4] => [];
+    /// The same, IPv6.
+    Vtep6 = Host "vtep6" [V6] => [];
+    /// Sender and size of the path probes that have arrived recently.
+    Probes4 = Host "probes4" [V4 Number] => [];
+    /// The same, IPv6.
+    Probes6 = Host "probes6" [V6 Number] => [];
+    /// Bridges of ingress networks.
+    IngressBridges = Host "ingress_bridges" [Name] => [];
+    /// Ports of services on one address of the host.
+    Balanced4 = Host "balanced4" [V4 Protocol Port] => [];
+    /// The same, IPv6.
+    Balanced6 = Host "balanced6" [V6 Protocol Port] => [];
+    /// Ports of services on all addresses of the host.
+    BalancedEverywhere4 = Host "balanced_everywhere4" [Protocol Port] => [];
+    /// The same, IPv6.
+    BalancedEverywhere6 = Host "balanced_everywhere6" [Protocol Port] => [];
+    /// Address at which the proxy reaches the ports of services.
+    Proxied = Host "proxied" [V4] => [];
+    /// Ports whose slot depends on the address of the client.
+    Sticky = Host "sticky" [Protocol Port] => [];
+    /// Ports with one task, which use slot 0 only.
+    OneSlot = Host "one_slot" [Protocol Port] => [];
+    /// Ports without tasks.
+    Unserved = Host "unserved" [Protocol Port] => [];
+    /// TCP port and slot to the address and port of a task.
+    SlotsTcp4 = Host "slots_tcp4" [Port Number] => [V4 Port];
+    /// The same, IPv6.
+    SlotsTcp6 = Host "slots_tcp6" [Port Number] => [V6 Port];
+    /// UDP port and slot to the address and port of a task.
+    SlotsUdp4 = Host "slots_udp4" [Port Number] => [V4 Port];
+    /// The same, IPv6.
+    SlotsUdp6 = Host "slots_udp6" [Port Number] => [V6 Port];
+    /// Tasks that get new connections from published ports.
+    Serving4 = Host "serving4" [V4] => [];
+    /// The same, IPv6.
+    Serving6 = Host "serving6" [V6] => [];
+    /// Tasks that only keep their connections from published ports.
+    Draining4 = Host "draining4" [V4] => [];
+    /// The same, IPv6.
+    Draining6 = Host "draining6" [V6] => [];
     /// Ports that lead to sandboxes.
     Ports = Bridge "ports" [Name] => [];
     /// MACs a port may send from.
@@ -184,6 +226,20 @@ sets! {
     Openings4 = Bridge "openings4" [V4 V4 Protocol Port] => [];
     /// The same, IPv6.
     Openings6 = Bridge "openings6" [V6 V6 Protocol Port] => [];
+    /// Ports that are closed, protected or on an ingress network.
+    Filtered = Bridge "filtered" [Name] => [];
+    /// MAC of a member behind a narrow path to the step of its MSS.
+    Narrow = Bridge "narrow" [Mac] => [Number];
+    /// Ports of tasks on ingress networks.
+    IngressPorts = Bridge "ingress_ports" [Name] => [];
+    /// MACs of the other nodes on ingress networks.
+    GatewayMacs = Bridge "gateways" [Mac] => [];
+    /// Ports that accept only the connections that policies allow.
+    Protected = Bridge "protected" [Name] => [];
+    /// Client and server between which everything is allowed.
+    Trusted4 = Bridge "trusted4" [V4 V4] => [];
+    /// The same, IPv6.
+    Trusted6 = Bridge "trusted6" [V6 V6] => [];
     /// Virtual addresses.
     Vips4 = Sandbox "vips4" [V4] => [];
     /// The same, IPv6.
@@ -196,6 +252,12 @@ sets! {
     Backends4 = Sandbox "backends4" [V4 Number] => [V4];
     /// The same, IPv6.
     Backends6 = Sandbox "backends6" [V6 Number] => [V6];
+    /// Virtual address and a backend that only keeps its connections.
+    DrainingBackends4 = Sandbox "draining4" [V4 V4] => [];
+    /// The same, IPv6.
+    DrainingBackends6 = Sandbox "draining6" [V6 V6] => [];
+    /// MAC of a node to the mark of the connections that entered there.
+    Entries = Sandbox "entries" [Mac] => [Number];
     /// Port of DNS queries to the port that the resolver listens on.
     Asked = Sandbox "asked" [Port] => [Port];
     /// The reverse mapping, for the resolver's answers.
@@ -217,9 +279,11 @@ impl Table {
         }
     }
 
-    /// Returns the sets of the table.
+    /// Returns the sets of the table, except those that the kernel fills.
     pub fn sets(self) -> impl Iterator<Item = Set> {
-        Set::ALL.iter().copied().filter(move |set| set.table() == self)
+        let ours =
+            Set::ALL.iter().copied().filter(|set| !matches!(set, Set::Probes4 | Set::Probes6));
+        ours.filter(move |set| set.table() == self)
     }
 }
 

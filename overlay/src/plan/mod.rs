@@ -4,17 +4,16 @@
 //! order. The consequences of removing a link are known here (its FDB entries and addresses are
 //! removed too), so one plan is enough to repair anything.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::collections::BTreeSet;
 
 use crate::compile::{InnerEnd, Wanted};
 use crate::kernel_state::{
-    self, Element, Field, KernelState, Key, Link, LinkKind, LinkOrder, Netns, Object, Objects,
-    Peer, Set, Table,
+    self, KernelState, Key, Link, LinkKind, LinkOrder, Netns, Object, Objects, Peer, Table,
 };
 use crate::names::ALIAS_PREFIX;
 use crate::op::{Op, Verb, satisfies};
 
+mod flows;
 mod wire;
 
 #[cfg(test)]
@@ -37,8 +36,8 @@ pub fn plan(wanted: &Wanted, observed: KernelState, completeness: Completeness) 
     let mut changes = Vec::new();
     for (netns, seen) in &observed.namespaces {
         let want = wanted.state.namespaces.get(netns).unwrap_or(&nothing);
-        changes.extend(stale_connections(netns, want, seen, completeness));
-        changes.extend(stale_bindings(netns, want, seen, completeness));
+        changes.extend(flows::stale_connections(netns, want, seen, completeness));
+        changes.extend(flows::stale_bindings(netns, want, seen, completeness));
     }
     let mut world = observed;
     forget_tunnel_contents(&mut world, wanted, completeness);
@@ -481,87 +480,4 @@ fn new_point_to_point(
     let verb =
         Verb::AddPair { sandbox: second.sandbox.clone(), name: second.ifname.clone(), inner };
     Some(Op { netns: netns.clone(), verb, object })
-}
-
-/// Returns the connections to backends that had a slot of a VIP and are no longer desired in any.
-fn stale_connections(
-    netns: &Netns,
-    want: &Objects,
-    seen: &Objects,
-    completeness: Completeness,
-) -> Vec<Op> {
-    let left: BTreeSet<(IpAddr, IpAddr)> = pairs(seen).difference(&pairs(want)).copied().collect();
-    let vips: BTreeMap<IpAddr, ()> = pairs(want).into_iter().map(|(vip, _)| (vip, ())).collect();
-    left.into_iter()
-        .filter(|(vip, _)| completeness == Completeness::Complete || vips.contains_key(vip))
-        .map(|(vip, backend)| Op::remove(netns.clone(), Object::Flows { vip, backend }))
-        .collect()
-}
-
-/// Returns every (VIP, backend) that has a slot.
-fn pairs(objects: &Objects) -> BTreeSet<(IpAddr, IpAddr)> {
-    let backends = objects.values().filter_map(|object| match object {
-        Object::Element(element) if is_backend(element.set) => {
-            Some((address(element.key.first()?)?, address(element.value.first()?)?))
-        }
-        _ => None,
-    });
-    backends.collect()
-}
-
-fn is_backend(set: Set) -> bool {
-    matches!(set, Set::Only4 | Set::Only6 | Set::Backends4 | Set::Backends6)
-}
-
-fn address(field: &Field) -> Option<IpAddr> {
-    match field {
-        Field::V4(v4) => Some(IpAddr::V4(*v4)),
-        Field::V6(v6) => Some(IpAddr::V6(*v6)),
-        Field::Name(_)
-        | Field::Mac(_)
-        | Field::Port(_)
-        | Field::Protocol(_)
-        | Field::Number(_)
-        | Field::Word(_)
-        | Field::Vni(_) => None,
-    }
-}
-
-/// Returns the published UDP ports that were added, changed or removed. The kernel would keep
-/// translating their flows as before, for as long as the client keeps sending.
-fn stale_bindings(
-    netns: &Netns,
-    want: &Objects,
-    seen: &Objects,
-    completeness: Completeness,
-) -> Vec<Op> {
-    let (want, seen) = (bindings(want), bindings(seen));
-    let keys: BTreeSet<&(IpAddr, u16)> = want.keys().chain(seen.keys()).collect();
-    let changed = |key: &&&(IpAddr, u16)| {
-        want.get(**key) != seen.get(**key)
-            && (completeness == Completeness::Complete || want.contains_key(**key))
-    };
-    let forget = |(host, port): &(IpAddr, u16)| Object::Datagrams { host: *host, port: *port };
-    keys.iter().filter(changed).map(|key| Op::remove(netns.clone(), forget(key))).collect()
-}
-
-/// Returns the published UDP ports, with their targets.
-fn bindings(objects: &Objects) -> BTreeMap<(IpAddr, u16), &[Field]> {
-    let binding = |element: &'_ Element| {
-        let host = match element.set {
-            Set::PublishedUdp4 | Set::PublishedUdp6 => address(element.key.first()?)?,
-            Set::EverywhereUdp4 => Ipv4Addr::UNSPECIFIED.into(),
-            Set::EverywhereUdp6 => Ipv6Addr::UNSPECIFIED.into(),
-            _ => return None,
-        };
-        match element.key.last()? {
-            Field::Port(port) => Some((host, *port)),
-            _ => None,
-        }
-    };
-    let elements = objects.values().filter_map(|object| match object {
-        Object::Element(element) => Some((binding(element)?, element.value.as_slice())),
-        _ => None,
-    });
-    elements.collect()
 }

@@ -1,6 +1,7 @@
 //! Plans, as printed commands.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
 
 use super::*;
 use crate::compile::{Facts, compile};

@@ -106,3 +106,8 @@ pub struct Member {
     /// The only addresses that its IP packets and neighbour advertisements may use.
     pub addresses: Vec<IpAddr>,
 }
+
+impl Member {
+    /// Entry of `addresses` for a router, which forwards packets from any address.
+    pub const ANY_SOURCE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+}

@@ -24,7 +24,7 @@ pub fn spec(spec: &NetworkSpec) -> v1::NetworkSpec {
         ipv6: spec.ipv6,
         ipam: spec.pools.iter().map(pool).collect(),
         scope: spec.scope().word().to_owned(),
-        ingress: false,
+        ingress: spec.ingress,
     }
 }
 
@@ -69,9 +69,6 @@ pub fn local_spec_of(wire: &v1::NetworkSpec) -> Result<NetworkSpec, Invalid> {
 
 /// Parses a spec. `place` is the scope of the networks that the receiver manages.
 fn spec_with(wire: &v1::NetworkSpec, driver: Driver, place: Scope) -> Result<NetworkSpec, Invalid> {
-    if wire.ingress {
-        return Err(Invalid::new("--ingress", "true", "not available in this version"));
-    }
     let scope = match wire.scope.as_str() {
         "" => driver.scope(),
         "local" => Scope::Local,
@@ -93,6 +90,7 @@ fn spec_with(wire: &v1::NetworkSpec, driver: Driver, place: Scope) -> Result<Net
         options: value::map(wire.options.clone()),
         internal: wire.internal,
         attachable: wire.attachable,
+        ingress: wire.ingress,
         ipv6: wire.ipv6,
         pools: wire.ipam.iter().map(pool_of).collect::<Result<_, _>>()?,
         scope: Some(scope).filter(|scope| *scope != driver.scope()),
@@ -312,6 +310,7 @@ mod tests {
             let given = NetworkSpec {
                 name, driver, labels, options, internal, attachable, ipv6, pools, scope,
                 plugin: None,
+                ingress: overlay && shared,
             };
             let (here, other) = match given.scope() {
                 Scope::Cluster => (spec_of(&spec(&given)), local_spec_of(&spec(&given))),
@@ -325,10 +324,9 @@ mod tests {
 
     #[test]
     fn parse_error_names_the_field() {
-        let cases: [(&str, fn(&mut v1::NetworkSpec)); 6] = [
+        let cases: [(&str, fn(&mut v1::NetworkSpec)); 5] = [
             ("--driver", |s| s.driver = "bridge".into()),
             ("--scope", |s| s.scope = "local".into()),
-            ("--ingress", |s| s.ingress = true),
             ("--subnet", |s| s.ipam[0].subnet = "10.0.0.0/33".into()),
             ("--gateway", |s| s.ipam[0].gateway = "x".into()),
             ("--ip-range", |s| s.ipam[0].ip_range = "010.0.0.0/8".into()),

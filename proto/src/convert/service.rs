@@ -13,7 +13,7 @@ use weft_model::{
 
 pub use super::update::parallelism;
 use super::update::{update, update_of, update_status};
-use super::{container, network, value};
+use super::{container, network, port, value};
 use crate::v1;
 
 /// Name of the node's own network.
@@ -35,6 +35,8 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
             false => spec.networks.iter().map(usage).collect(),
         },
         endpoint_mode: endpoint_mode(spec.endpoint_mode).into(),
+        ports: spec.ports.iter().map(port::spec).collect(),
+        drain_timeout: spec.drain_timeout.map(value::duration),
         restart: Some(restart(&spec.restart)),
         placement: Some(placement(&spec.placement)),
         reservations: reservations(spec.reservations),
@@ -87,6 +89,8 @@ pub fn spec_of<E: From<Invalid>>(
         mode: mode_of(wire.mode.as_ref()),
         networks,
         endpoint_mode: endpoint_mode_of(wire.endpoint_mode)?,
+        ports: wire.ports.iter().map(port::spec_of).collect::<Result<_, _>>()?,
+        drain_timeout: value::span("--drain-timeout", wire.drain_timeout.as_ref())?,
         restart: restart_of(wire.restart.as_ref())?,
         placement: placement_of(wire.placement.as_ref())?,
         reservations: reservations_of(wire.reservations.unwrap_or_default()),
@@ -251,6 +255,7 @@ pub fn service(state: &State, service: &Service) -> v1::Service {
         spec: Some(spec(&service.spec)),
         previous_spec: service.previous.as_deref().map(spec),
         virtual_ips: vips.collect(),
+        ports: service.spec.ports.iter().map(port::port).collect(),
         update_status: service.update.as_ref().map(update_status),
         running_tasks: u32::try_from(running).unwrap_or(u32::MAX),
         desired_tasks: u32::try_from(desired).unwrap_or(u32::MAX),

@@ -6,7 +6,7 @@ use weft_model::{
     task_state::Desired,
 };
 
-use super::{container, network, value};
+use super::{container, network, port, value};
 use crate::v1;
 
 /// Converts a task to its message, with the names of its node and networks.
@@ -31,6 +31,7 @@ pub fn task(state: &State, task: &Task) -> v1::Task {
         desired_state: desired(task.desired).into(),
         status: Some(status(&task.status)),
         attachments: attachments(state, task),
+        ports: port::of_task(state, task),
         stuck: task.stuck.as_ref().map(|stuck| value::stuck(stuck, retry)),
         spec_version: task.spec_version,
         container_name: task.container_name(),

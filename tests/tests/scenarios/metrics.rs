@@ -14,7 +14,7 @@ use weft_tests::{Host, Lab, eventually};
 /// Timeout on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Address of the metrics of each daemon, in its own namespace.
-const ADDRESS: &str = "127.0.0.1:9323";
+pub const ADDRESS: &str = "127.0.0.1:9323";
 /// Package from PyPI. The version is fixed so that runs are reproducible.
 const PACKAGE: &str = "prometheus-client==0.23.*";
 
@@ -47,7 +47,7 @@ fn run(command: &mut Command) -> Option<()> {
 }
 
 /// Sends a plain HTTP/1.1 request and returns the response with its headers.
-fn get(host: &Host, path: &str) -> Result<String, String> {
+pub fn get(host: &Host, path: &str) -> Result<String, String> {
     let script = format!(
         "import socket\ns = socket.create_connection(('127.0.0.1', 9323), 5)\n\
          s.sendall(b'GET {path} HTTP/1.1\\r\\nHost: x\\r\\nConnection: close\\r\\n\\r\\n')\n\

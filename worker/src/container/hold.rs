@@ -1,9 +1,9 @@
 //! Processes that hold DNS sockets in external network namespaces: shims without a container.
-//! Queries wait in the sockets while no daemon runs.
+//! Queries wait in the sockets while no daemon runs. One more holds the published ports of services.
 
 use std::{
     collections::BTreeSet,
-    ffi::OsString,
+    ffi::{OsStr, OsString},
     fs,
     os::{fd::OwnedFd, unix::fs::DirBuilderExt as _},
     path::{Path, PathBuf},
@@ -16,10 +16,10 @@ use nix::{
 };
 
 use super::{
-    ContainerId, DnsSockets, Error,
+    ContainerId, DnsSockets, Error, HostPort,
     cgroup::Parents,
     layout::Layout,
-    make,
+    make, ports,
     shim::{self, Shim},
 };
 
@@ -91,16 +91,43 @@ impl Holders {
         if let Ok(found) = self.find(id).await {
             return Ok(found);
         }
-        let (own, id_of, netns) = (self.clone(), id.clone(), netns.to_owned());
-        let started = tokio::task::spawn_blocking(move || own.start(mode, &id_of, &netns)).await;
-        started.map_err(|error| Error::Os {
-            what: "blocking task failed",
-            source: std::io::Error::other(error),
-        })??;
+        let mut net = OsString::from(mode);
+        net.push(netns);
+        self.spawn(id, net).await?;
         self.find(id).await
     }
 
-    fn start(&self, mode: &str, id: &ContainerId, netns: &Path) -> Result<(), Error> {
+    /// Lets a holder in the host's namespace own these ports, and returns those that are in use.
+    ///
+    /// # Errors
+    /// If the holder cannot be started, or does not answer.
+    pub async fn publish(
+        &self,
+        id: &ContainerId,
+        wanted: &[HostPort],
+    ) -> Result<Vec<HostPort>, Error> {
+        let layout = self.layout(id);
+        if Shim::connect(id, &layout).await.is_err() {
+            self.spawn(id, "host".into()).await?;
+        }
+        ports::publish_available(&mut Shim::connect(id, &layout).await?, wanted).await
+    }
+
+    /// Returns whether a holder has been started and not ended.
+    pub fn exists(&self, id: &ContainerId) -> bool {
+        self.layout(id).state.exists()
+    }
+
+    async fn spawn(&self, id: &ContainerId, net: OsString) -> Result<(), Error> {
+        let (own, id) = (self.clone(), id.clone());
+        let started = tokio::task::spawn_blocking(move || own.start(&id, &net)).await;
+        started.map_err(|error| Error::Os {
+            what: "blocking task failed",
+            source: std::io::Error::other(error),
+        })?
+    }
+
+    fn start(&self, id: &ContainerId, net: &OsStr) -> Result<(), Error> {
         // A holder whose daemon died during the start would keep the namespace alive.
         self.clear(id);
         let layout = self.layout(id);
@@ -108,9 +135,7 @@ impl Holders {
             let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
             made.map_err(Error::io("cannot create directory", directory))?;
         }
-        let mut net = OsString::from(mode);
-        net.push(netns);
-        shim::start_in(&self.program, id, &layout, &net, &[], &self.cgroups)
+        shim::start_in(&self.program, id, &layout, net, &[], &self.cgroups)
     }
 
     /// Stops a holder, if there is one, and removes its files.

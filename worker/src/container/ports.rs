@@ -108,6 +108,34 @@ pub(super) async fn publish(shim: &mut Shim, wanted: &[HostPort]) -> Result<(), 
     Ok(())
 }
 
+/// Publishes those of the ports that are available, and returns the ones that are in use. Ports on
+/// addresses that this host lacks are skipped.
+pub(super) async fn publish_available(
+    shim: &mut Shim,
+    wanted: &[HostPort],
+) -> Result<Vec<HostPort>, Error> {
+    let plan = Plan::new(&shim.ports().await?, wanted);
+    close(shim, &plan.close).await?;
+    for batch in plan.retarget.chunks(BATCH) {
+        shim.publish(batch, &[]).await?;
+    }
+    let mut in_use: Vec<HostPort> = Vec::new();
+    for port in plan.open {
+        match open(shim, &[port]).await {
+            Err(Error::PortInUse { source, .. }) => {
+                in_use.extend((source.kind() == io::ErrorKind::AddrInUse).then_some(port));
+            }
+            other => other?,
+        }
+    }
+    // Its other addresses would keep the owner of a port from binding it again after a restart.
+    let number = |port: &HostPort| (port.protocol, port.listen.port());
+    let lost = wanted.iter().filter(|port| in_use.iter().any(|used| number(used) == number(port)));
+    let lost: Vec<_> = lost.copied().collect();
+    close(shim, &lost).await?;
+    Ok(in_use)
+}
+
 async fn open(shim: &mut Shim, ports: &[HostPort]) -> Result<(), Error> {
     for batch in ports.chunks(BATCH) {
         let bound: Vec<(HostPort, OwnedFd)> = batch

@@ -127,6 +127,8 @@ mod tests {
             internal: false,
             mtu: None,
             segment: None,
+            ingress: None,
+            policies: vec![],
             encrypted,
         })
     }
@@ -141,6 +143,7 @@ mod tests {
             service: None,
             names: vec![],
             visible: Visibility::Shown,
+            ports: vec![],
         };
         (On::Endpoint(AttachmentId::from_bytes([number; 32])), Item::Endpoint(item))
     }

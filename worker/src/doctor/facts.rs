@@ -97,6 +97,8 @@ pub struct Daemon {
     pub errors: Vec<String>,
     /// A change that another program keeps undoing.
     pub contested: Option<String>,
+    /// Reasons why ports of services are not published on this node.
+    pub unavailable_ports: Vec<String>,
     /// Containers whose network is not configured, with the errors.
     pub troubled: Vec<(String, String)>,
     /// Tasks and containers that failed recently.

@@ -228,6 +228,7 @@ pub fn daemon(worker: &Worker) -> facts::Daemon {
     facts::Daemon {
         errors: reconcile_status.errors.clone(),
         contested: reconcile_status.contested.clone(),
+        unavailable_ports: reconcile_status.unavailable_ports.values().cloned().collect(),
         troubled: reconcile_status
             .troubled
             .iter()

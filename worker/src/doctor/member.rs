@@ -79,7 +79,15 @@ fn data_plane(daemon: &Daemon) -> Vec<Finding> {
             "find the program: ip monitor; nft monitor; journalctl -u weft -n 50",
         )
     });
-    let findings: Vec<_> = refused.chain(troubled).chain(contested).collect();
+    let ports = daemon.unavailable_ports.iter().map(|why| {
+        Finding::problem(
+            "data-plane",
+            "a port of a service is not published on this node",
+            why,
+            "stop the program that ss -lntup shows, or publish another port",
+        )
+    });
+    let findings: Vec<_> = refused.chain(troubled).chain(ports).chain(contested).collect();
     if findings.is_empty() {
         return vec![Finding::ok("data-plane", "the kernel is up to date")];
     }

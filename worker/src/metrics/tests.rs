@@ -19,6 +19,7 @@ fn reading() -> Reading {
         local: None,
         names: Totals::default(),
         port_conflicts: 0,
+        policy_drops: 0,
         rooms: vec![],
     }
 }

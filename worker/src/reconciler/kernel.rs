@@ -3,10 +3,18 @@
 use std::{future::Future, path::Path, sync::Arc, time::Duration};
 
 use weft_overlay::{
-    Changes, Completeness, Dataplane, Engine, Reconciler, ReconcilerError, Report, Scope,
+    Changes, Completeness, Dataplane, Engine, Ingress, Reconciler, ReconcilerError, Report, Scope,
+    kernel::probe::PathMtus,
 };
 
-use crate::tunnel::{Process, process::Program};
+use super::{
+    paths::PathMonitor,
+    ports::{PortHolder, UnavailablePorts},
+};
+use crate::{
+    container::Holders,
+    tunnel::{Process, process::Program},
+};
 
 /// Duration after which a reconciliation may be waiting for a userspace WireGuard process that
 /// hangs.
@@ -31,17 +39,29 @@ pub trait HostKernel: Send + 'static {
         scope: Scope,
     ) -> impl Future<Output = Result<Report, Gone>> + Send;
 
+    /// Binds the published ports of services, and returns those that are not available. A kernel in
+    /// memory has no other programs that could use them.
+    fn reserve(&mut self, _: &Ingress, _: &Scope) -> impl Future<Output = UnavailablePorts> + Send {
+        std::future::ready(UnavailablePorts::new())
+    }
+
+    /// Returns the measured MTU of the path from each of the other nodes.
+    fn path_mtus(&self) -> PathMtus {
+        PathMtus::new()
+    }
+
     /// Waits until one of Weft's objects may have changed since the last call.
     fn changed(&mut self) -> impl Future<Output = ()> + Send;
 }
 
 /// The kernel of the network namespace in which it was opened, and the userspace WireGuard process
 /// if the kernel has no WireGuard.
-#[derive(Debug)]
 pub struct LiveKernel {
     reconciler: Arc<Reconciler>,
     changes: Changes,
     process: Process,
+    ports: PortHolder,
+    paths: PathMonitor,
 }
 
 impl LiveKernel {
@@ -50,11 +70,12 @@ impl LiveKernel {
     ///
     /// # Errors
     /// If the kernel cannot be opened.
-    pub fn open(run_dir: &Path) -> Result<Self, ReconcilerError> {
+    pub fn open(run_dir: &Path, holders: Holders) -> Result<Self, ReconcilerError> {
         let reconciler = Arc::new(Reconciler::new(run_dir)?);
         let changes = reconciler.changed();
         let process = Process::new(Program::default(), run_dir);
-        Ok(Self { reconciler, changes, process })
+        let paths = PathMonitor::open().map_err(ReconcilerError::Open)?;
+        Ok(Self { reconciler, changes, process, paths, ports: PortHolder::new(holders) })
     }
 
     /// Returns the reconciler, which can report the status of the encrypted links.
@@ -75,7 +96,7 @@ impl HostKernel for LiveKernel {
         if needed && let Err(error) = self.process.ensure().await {
             tracing::error!(%error, source = ?std::error::Error::source(&error), "failed to run the userspace WireGuard process");
         }
-        let looking = self.reconciler.reconcile(desired, completeness, scope);
+        let looking = self.reconciler.reconcile(Arc::clone(&desired), completeness, scope);
         tokio::pin!(looking);
         let report = tokio::select! {
             report = &mut looking => report,
@@ -85,10 +106,19 @@ impl HostKernel for LiveKernel {
             }
         };
         let report = report.map_err(Gone)?;
+        self.paths.follow(&desired, report.underlay_mtu);
         if !needed && completeness == Completeness::Complete {
             self.process.stop().await;
         }
         Ok(report)
+    }
+
+    async fn reserve(&mut self, ingress: &Ingress, scope: &Scope) -> UnavailablePorts {
+        self.ports.reserve(ingress, scope).await
+    }
+
+    fn path_mtus(&self) -> PathMtus {
+        self.paths.known()
     }
 
     async fn changed(&mut self) {
@@ -96,6 +126,7 @@ impl HostKernel for LiveKernel {
             // If the thread has ended, the next reconciliation reports it.
             _ = self.changes.next() => {}
             () = self.process.ended() => {}
+            () = self.paths.changed() => {}
         }
     }
 }

@@ -7,10 +7,10 @@ use weft_model::{
     Desired, Task, TaskId, TaskState,
     command::TaskReport,
     object::{HealthState, Holder},
-    spec::ContainerSpec,
+    spec::{ContainerSpec, PublishMode},
 };
 
-use super::{Context, make, sandbox_config, secrets, unhealthy};
+use super::{Context, make, sandbox_config, secrets, traffic, unhealthy};
 use crate::{
     container::{Created, Exit, Found, Image, Phase, chain},
     desired::{AssignmentIndex, LocalSandbox},
@@ -240,6 +240,11 @@ impl Driver {
                 return Ok(None);
             }
         }
+        if let Some(why) =
+            traffic::unavailable_port(&self.context.reconciler, task, PublishMode::Host)
+        {
+            return Err(End::failed(why));
+        }
         self.report(task_report(self.id, TaskState::Starting, "starting"));
         match self.context.runtime.start_with(&make::container_id(self.id), &secrets).await {
             Ok(pid) => Ok(Some(pid)),
@@ -310,6 +315,10 @@ impl Driver {
     async fn running(&self, task: &Task, pid: i32, wanted: &mut Wanted) -> End {
         let mut report = task_report(self.id, TaskState::Running, "started");
         report.pid = u32::try_from(pid).unwrap_or(0);
+        report.error =
+            traffic::unavailable_port(&self.context.reconciler, task, PublishMode::Ingress)
+                .unwrap_or_default();
+        traffic::wait_listening(task, pid).await;
         let (mut health, _watching) = self.check(task);
         let container = make::container_id(self.id);
         let exit = self.context.runtime.wait(&container);
@@ -317,6 +326,7 @@ impl Driver {
         let mut is_reported = false;
         loop {
             if !is_wanted(wanted) {
+                traffic::drain(wanted, pid).await;
                 return self.stop(task, None).await;
             }
             let seen = health.borrow_and_update().clone();

@@ -76,8 +76,10 @@ fn extra_hosts(task: &Task) -> Vec<HostEntry> {
 }
 
 fn hosts_text(task: &Task, hostname: &str, endpoints: &[&EndpointItem]) -> String {
+    // Other tasks cannot reach an address on the ingress network, which has no names.
     let own: Vec<_> = endpoints
         .iter()
+        .filter(|endpoint| !endpoint.names.is_empty() || endpoints.len() == 1)
         .flat_map(|endpoint| endpoint.addresses.iter())
         .map(|address| HostEntry { address: *address, names: vec![hostname.to_owned()] })
         .collect();

@@ -54,6 +54,8 @@ fn network(name: &str, subnets: &[(&str, &str)], internal: bool) -> Item {
         internal,
         mtu: None,
         segment: None,
+        ingress: None,
+        policies: vec![],
         encrypted: false,
     })
 }
@@ -68,6 +70,7 @@ fn endpoint(network: NetworkId, addresses: &[&str], mac: u8, name: &str) -> Item
         service: Some(SERVICE),
         names: vec![name.to_owned(), "web.1".to_owned()],
         visible: Visibility::Shown,
+        ports: vec![],
     })
 }
 

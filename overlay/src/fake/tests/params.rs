@@ -163,6 +163,7 @@ pub(super) fn dataplane(params: &Params) -> Dataplane {
         publish: publish(params),
         cables,
         host,
+        ..Dataplane::default()
     }
 }
 

@@ -264,7 +264,9 @@ fn flows(kernel: &mut LinuxKernel, ops: &[Op], run: std::ops::Range<usize>, resu
         let mut departed = conntrack::Departed::default();
         for index in &group {
             match ops[*index].object {
-                Object::Flows { vip, backend } => departed.backends.push((vip, backend)),
+                Object::Flows { vip, backend, udp_only } => {
+                    departed.backends.push((vip, backend, udp_only))
+                }
                 Object::Datagrams { host, port } => departed.bindings.push((host, port)),
                 _ => {}
             }
@@ -588,11 +590,11 @@ fn request(op: &Op, sockets: &Sockets) -> Result<Message, KernelError> {
         Object::Neighbour { link, address, mac } => {
             neighbour::add(indexes.need(link)?, *address, *mac)
         }
-        Object::Route { net, via, link, .. } if remove => {
-            policy::delete_route(*net, *via, indexes.need(link)?)
+        Object::Route { table, net, via, link, .. } if remove => {
+            policy::delete_route(*table, *net, *via, indexes.need(link)?)
         }
-        Object::Route { net, via, link, source } => {
-            policy::add_route(*net, *via, indexes.need(link)?, *source)
+        Object::Route { table, net, via, link, source } => {
+            policy::add_route(*table, *net, *via, indexes.need(link)?, *source)
         }
         Object::Table(..)
         | Object::Element(_)

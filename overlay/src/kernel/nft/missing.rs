@@ -56,6 +56,7 @@ fn expression(name: &str) -> (&'static str, &'static str) {
         "fib" => ("nftables route lookup", "CONFIG_NFT_FIB_INET"),
         "reject" => ("nftables reject", "CONFIG_NFT_REJECT"),
         "numgen" => ("nftables number generator", "CONFIG_NFT_NUMGEN"),
+        "hash" => ("nftables hashing", "CONFIG_NFT_HASH"),
         "objref" | "counter" => ("nftables counters", "CONFIG_NFT_OBJREF, CONFIG_NFT_COUNTER"),
         _ => ("nftables expression of our rules", "CONFIG_NF_TABLES"),
     }

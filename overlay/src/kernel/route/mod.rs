@@ -6,7 +6,8 @@ use std::net::IpAddr;
 
 use super::{HostLook, KernelError};
 use crate::kernel::socket::Socket;
-use crate::kernel_state::{Objects, put};
+use crate::kernel_state::{Key, Objects, put};
+use crate::names::ENTRY_PRIORITY;
 
 pub(crate) mod address;
 pub(crate) mod child;
@@ -135,5 +136,7 @@ pub(crate) fn observe_sandbox(
         }
     }
     policy::defaults(socket, &ours, &mut objects)?;
+    policy::rules(socket, &mut objects)?;
+    objects.retain(|key, _| !matches!(key, Key::Rule(rule) if rule.priority != ENTRY_PRIORITY));
     Ok((objects, link::indexes(&dump)))
 }

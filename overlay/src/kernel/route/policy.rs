@@ -16,7 +16,7 @@ use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{Message, attribute, get_ip, get_text, get_u32};
 use crate::kernel_state::{Family, Object, Objects, Rule, RuleAction, RuleMatch, put};
-use crate::names::PROTOCOL;
+use crate::names::{ENTRY_MARK, MAIN_TABLE, PROTOCOL};
 
 /// Length of `struct rtmsg` and `struct fib_rule_hdr`.
 const FIXED: usize = 12;
@@ -81,10 +81,12 @@ pub(crate) fn defaults(
     objects: &mut Objects,
 ) -> Result<(), KernelError> {
     for route in dump(socket)? {
-        let unicast = route.kind == RTN_UNICAST && route.table == u32::from(RT_TABLE_MAIN);
+        // The router of a virtual machine manages its other tables itself.
+        let planned = route.table == MAIN_TABLE || route.table >> 24 == ENTRY_MARK >> 24;
+        let unicast = route.kind == RTN_UNICAST && planned;
         if let Some(link) = route.oif.and_then(|oif| ours.name(oif)).filter(|_| unicast) {
-            let RawRoute { net, via, source, .. } = route;
-            put(objects, Object::Route { net, via, link: link.to_owned(), source });
+            let RawRoute { table, net, via, source, .. } = route;
+            put(objects, Object::Route { table, net, via, link: link.to_owned(), source });
         }
     }
     Ok(())
@@ -109,8 +111,8 @@ pub(crate) fn delete_prohibit(table: u32, net: IpNet) -> Message {
     Message::request(&DelRoute(route(net, RouteType::Prohibit, table)), 0)
 }
 
-fn unicast(net: IpNet, via: Option<IpAddr>, index: u32) -> RouteMessage {
-    let mut message = route(net, RouteType::Unicast, RT_TABLE_MAIN.into());
+fn unicast(table: u32, net: IpNet, via: Option<IpAddr>, index: u32) -> RouteMessage {
+    let mut message = route(net, RouteType::Unicast, table);
     match via {
         Some(via) => message.attributes.push(RouteAttribute::Gateway(via.into())),
         None => message.header.scope = RouteScope::Link,
@@ -120,18 +122,19 @@ fn unicast(net: IpNet, via: Option<IpAddr>, index: u32) -> RouteMessage {
 }
 
 pub(crate) fn add_route(
+    table: u32,
     net: IpNet,
     via: Option<IpAddr>,
     index: u32,
     source: Option<IpAddr>,
 ) -> Message {
-    let mut message = unicast(net, via, index);
+    let mut message = unicast(table, net, via, index);
     message.attributes.extend(source.map(|source| RouteAttribute::PrefSource(source.into())));
     Message::request(&NewRoute(message), REPLACE)
 }
 
-pub(crate) fn delete_route(net: IpNet, via: Option<IpAddr>, index: u32) -> Message {
-    Message::request(&DelRoute(unicast(net, via, index)), 0)
+pub(crate) fn delete_route(table: u32, net: IpNet, via: Option<IpAddr>, index: u32) -> Message {
+    Message::request(&DelRoute(unicast(table, net, via, index)), 0)
 }
 
 /// Adds our policy rules to `objects`.
@@ -166,6 +169,7 @@ fn parse_rule(body: &[u8]) -> Option<Rule> {
     };
     let on = match (get(FRA_IIFNAME), number(FRA_FWMARK)) {
         (Some(iif), _) => RuleMatch::Iif(get_text(iif)),
+        (None, Some(mark)) if number(FRA_FWMASK) == Some(u32::MAX) => RuleMatch::ExactMark(mark),
         (None, Some(mark)) => RuleMatch::Mark(mark),
         (None, None) => RuleMatch::All,
     };
@@ -188,6 +192,7 @@ fn rule(rule: &Rule) -> RuleMessage {
     message.attributes = match &rule.on {
         RuleMatch::Iif(iif) => vec![RuleAttribute::Iifname(iif.clone())],
         RuleMatch::Mark(mark) => vec![RuleAttribute::FwMark(*mark), RuleAttribute::FwMask(*mark)],
+        RuleMatch::ExactMark(mark) => vec![RuleAttribute::FwMark(*mark)],
         RuleMatch::All => Vec::new(),
     };
     message.attributes.push(RuleAttribute::Priority(rule.priority));

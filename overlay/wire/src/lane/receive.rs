@@ -246,7 +246,8 @@ fn session(datagram: &[u8], at: usize) -> Option<u32> {
 }
 
 fn owns(member: &Member, claims: &Claims) -> bool {
-    [claims.address, claims.advertised].into_iter().flatten().all(|address| {
+    let source = claims.address.filter(|_| !member.addresses.contains(&Member::ANY_SOURCE));
+    [source, claims.advertised].into_iter().flatten().all(|address| {
         member.addresses.contains(&address) || is_link_local_of(claims.source, address)
     })
 }

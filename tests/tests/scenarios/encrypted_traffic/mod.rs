@@ -1,7 +1,7 @@
 //! Security of encrypted networks: whatever happens to the hosts, no data of containers is sent
 //! unencrypted, and packets that no member has sent are rejected.
 
-mod capture;
+pub mod capture;
 mod forge;
 
 use std::{collections::BTreeMap, fs, net::Ipv4Addr, time::Duration};

@@ -1,0 +1,83 @@
+//! Creates an ingress network when a service first needs it, and gives every node addresses on it.
+
+use std::{collections::BTreeSet, net::Ipv4Addr};
+
+use ipnet::{IpNet, Ipv4Net};
+use weft_ipam::choose_subnet;
+use weft_model::{
+    Command, NetworkId, NodeId, Rejected, State, Task,
+    spec::{NetworkSpec, PoolSpec, PublishMode, ServicePort, ServiceSpec},
+};
+
+use super::draft::Draft;
+use crate::{api::choose, ids::IdSource};
+
+/// Pool of automatic ingress networks. Their subnets hide clients with the same addresses, so they
+/// come from a range that is neither routed nor used for private networks (RFC 2544).
+const POOL: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(198, 19, 0, 0), 16));
+/// Prefix length of an automatic ingress network: 16,381 nodes and tasks.
+const PREFIX: u8 = 18;
+
+pub(super) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
+    let publishing = draft.state().services().filter(|service| service.spec.needs_ingress());
+    for service in publishing.cloned().collect::<Vec<_>>() {
+        if let Ok(Some(command)) = missing_network(draft.state(), &service.spec, ids) {
+            draft.decide(command);
+        }
+    }
+    for ingress in draft.state().ingress_networks().cloned().collect::<Vec<_>>() {
+        let nodes: BTreeSet<NodeId> = draft.state().nodes().map(|node| node.id).collect();
+        let (network, present) = (ingress.id, ingress.gateway_nodes());
+        for &node in present.difference(&nodes) {
+            draft.decide(Command::SetGateway { network, node, addresses: Vec::new() });
+        }
+        for &node in nodes.difference(&present) {
+            if let Ok(addresses) = draft.state().choose_addresses(network) {
+                draft.decide(Command::SetGateway { network, node, addresses });
+            }
+        }
+    }
+}
+
+/// Returns the command that creates the ingress network of a service, if it lacks one.
+///
+/// # Errors
+/// [`Rejected`] when no name, subnet or VNI is free.
+pub(crate) fn missing_network(
+    state: &State,
+    service: &ServiceSpec,
+    ids: &mut dyn IdSource,
+) -> Result<Option<Command>, Rejected> {
+    let missing = service.needs_ingress() && state.ingress_for(service).is_none();
+    let Some(cluster) = state.cluster().filter(|_| missing) else { return Ok(None) };
+    let mut spec = NetworkSpec { ingress: true, ..NetworkSpec::overlay("ingress") };
+    if state.needs_encrypted_ingress(service) {
+        spec.name.push_str("-encrypted");
+        spec.options.insert("encrypted".to_owned(), "true".to_owned());
+    }
+    spec.ipv6 = state.nodes().any(|node| !node.description.no_ipv6);
+    // If the nodes have routes into our pool, the cluster's pools provide the subnet.
+    let subnet = choose_subnet(&[POOL], PREFIX, &choose::in_use(state, &[])).ok();
+    spec.pools.push(PoolSpec { subnet, ..PoolSpec::default() });
+    let id = NetworkId::from_bytes(ids.bytes());
+    state.refuse_taken(id, &spec)?;
+    let vni = Some(choose::vni(state, cluster)?);
+    let subnets = choose::subnets(state, cluster, &spec)?;
+    Ok(Some(Command::CreateNetwork { id, spec, vni, subnets }))
+}
+
+/// Returns a port in host mode of `task` that another task occupies on `node`. A task shares its
+/// ports with the one that it replaces, and automatic ones with all tasks of its service.
+pub(super) fn occupied_port<'a>(
+    state: &State,
+    task: &'a Task,
+    node: NodeId,
+) -> Option<&'a ServicePort> {
+    task.ports.iter().filter(|port| port.mode == PublishMode::Host).find(|port| {
+        state.tasks_on(node).filter(|other| other.is_live()).any(|other| {
+            let shared =
+                other.service == task.service && (other.slot == task.slot || port.automatic);
+            !shared && other.ports.iter().any(|its| its.key() == port.key())
+        })
+    })
+}

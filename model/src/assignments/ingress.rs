@@ -1,0 +1,80 @@
+//! Assignments for published ports and draining tasks.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Item, Key};
+use crate::{
+    id::NodeId,
+    object::{Holder, Network, Node, NodeState, Task},
+    spec::{PublishMode, ServicePort},
+    state::State,
+    task_state::TaskState,
+};
+
+/// A node as a member of an ingress network.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GatewayItem {
+    /// One address per IP family.
+    pub addresses: Vec<IpAddr>,
+    pub vtep: IpAddr,
+}
+
+impl State {
+    /// Completes the items of the ingress networks. Their members have no names, and IPv6 is used
+    /// only between nodes that both have it.
+    pub(super) fn add_ingress(&self, own: &Node, items: &mut BTreeMap<Key, Item>) {
+        for network in self.active_ingress_networks() {
+            if let Some(Item::Network(item)) = items.get_mut(&Key::Network(network.id)) {
+                item.subnets.retain(|(_, gateway)| supports(own, gateway));
+                item.ingress = Some(self.gateways(own, network));
+            }
+            for attachment in self.attachments_to(network.id) {
+                if let Some(Item::Endpoint(item)) = items.get_mut(&Key::Endpoint(attachment.id))
+                    && let Holder::Task(task) = attachment.holder
+                    && let Some((task, node)) = self.task(task).zip(self.node(item.node))
+                {
+                    item.names.clear();
+                    item.addresses.retain(|it| supports(own, it) && supports(node, it));
+                    item.ports = self.ports_of(task, own.id);
+                }
+            }
+        }
+    }
+
+    fn gateways(&self, own: &Node, network: &Network) -> BTreeMap<NodeId, GatewayItem> {
+        let gateways = self.nodes().filter_map(|node| {
+            let mut addresses = network.gateway_of(node.id);
+            addresses.retain(|address| supports(own, address));
+            let vtep = node.description.data_path;
+            (!addresses.is_empty()).then_some((node.id, GatewayItem { addresses, vtep }))
+        });
+        gateways.collect()
+    }
+
+    /// Returns the ports of `node` that lead to a task. The service says which ports exist; the
+    /// task has the target, which an update may change together with the program.
+    pub fn ports_of(&self, task: &Task, node: NodeId) -> Vec<ServicePort> {
+        let Some(service) = self.service(task.service) else { return Vec::new() };
+        let targets: BTreeMap<_, _> = task.ports.iter().map(|it| (it.key(), it.target)).collect();
+        let here = task.node == Some(node) && task.is_live();
+        let open = service.spec.ports.iter().filter(|it| it.mode == PublishMode::Ingress || here);
+        open.filter_map(|it| Some(ServicePort { target: *targets.get(&it.key())?, ..it.clone() }))
+            .collect()
+    }
+
+    /// Returns whether a hidden member keeps its connections: it is draining, or its node has been
+    /// silent for so short a time that its daemon may only be restarting.
+    pub(super) fn keeps_connections(&self, holder: Holder, node: &Node) -> bool {
+        let Holder::Task(task) = holder else { return false };
+        let Some(task) = self.task(task) else { return false };
+        let drains = self.service(task.service).is_some_and(|it| it.spec.drains_for().is_some());
+        let runs = task.status.state == TaskState::Running && node.state != NodeState::Down;
+        runs && (drains || task.drain.is_some())
+    }
+}
+
+fn supports(node: &Node, address: &IpAddr) -> bool {
+    address.is_ipv4() || !node.description.no_ipv6
+}

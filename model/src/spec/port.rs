@@ -1,0 +1,129 @@
+//! Published ports of a service.
+
+use std::{fmt, net::IpAddr, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Invalid, Protocol, ServiceSpec};
+
+/// Maximum number of published ports of a service. Each takes up to 128 map elements on every node.
+pub const SERVICE_PORTS_MAX: usize = 1_024;
+/// Maximum length of a port's name.
+const NAME_MAX: usize = 64;
+/// Default drain timeout of a service with published ports.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum drain timeout.
+const DRAIN_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// The nodes that answer on a published port.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PublishMode {
+    /// All nodes.
+    #[default]
+    Ingress,
+    /// The nodes of the tasks.
+    Host,
+}
+
+/// A published port of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServicePort {
+    pub protocol: Protocol,
+    /// Port of the tasks.
+    pub target: u16,
+    /// Port of the nodes. An automatic one is 0 until [`crate::State::choose_ports`].
+    pub published: u16,
+    /// Whether the leader chooses `published`.
+    pub automatic: bool,
+    pub mode: PublishMode,
+    /// Address of the nodes; `None`: all addresses of both families.
+    pub address: Option<IpAddr>,
+    /// Whether a node uses only its own tasks.
+    pub local: bool,
+    /// Whether all connections from one client address go to the same task.
+    pub affinity: bool,
+    /// Description for users.
+    pub name: String,
+}
+
+impl ServicePort {
+    /// Returns the protocol and number that the port occupies on a node.
+    pub fn key(&self) -> (Protocol, u16) {
+        (self.protocol, self.published)
+    }
+
+    /// Returns whether both are one port, published on two addresses that do not overlap.
+    fn is_other_address_of(&self, other: &Self) -> bool {
+        let settings = |port: &Self| (port.target, port.mode, port.local, port.affinity);
+        let apart = self.address.zip(other.address).is_some_and(|(a, b)| {
+            a.is_ipv4() != b.is_ipv4() || (a != b && !a.is_unspecified() && !b.is_unspecified())
+        });
+        apart && settings(self) == settings(other)
+    }
+
+    fn check(&self, host_network: bool) -> Result<(), Invalid> {
+        let invalid = |reason: &str| Invalid::new("published port", self, reason);
+        if self.target == 0 {
+            return Err(invalid("the target port must be from 1 to 65535"));
+        }
+        if self.protocol == Protocol::Sctp {
+            return Err(invalid("services publish tcp and udp").hint("use --network host for sctp"));
+        }
+        if self.address.is_some_and(|address| address.is_multicast()) {
+            return Err(invalid("a multicast address cannot be published"));
+        }
+        if self.name.len() > NAME_MAX {
+            return Err(invalid(&format!("its name may have at most {NAME_MAX} bytes")));
+        }
+        let direct = self.mode == PublishMode::Host
+            && self.published == self.target
+            && self.address.is_none();
+        if host_network && !direct {
+            let reason = "tasks on the host's network listen on the node's ports themselves";
+            return Err(invalid(reason).hint("remove --publish or --network host"));
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for ServicePort {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let number = if self.published == 0 { self.target } else { self.published };
+        write!(f, "{number}/{}", self.protocol)
+    }
+}
+
+impl ServiceSpec {
+    /// Returns whether the tasks are on an ingress network.
+    pub fn needs_ingress(&self) -> bool {
+        !self.ports.is_empty() && !self.container.host_network
+    }
+
+    /// Returns the time for the connections of a stopping task to end; `None` if it stops at once.
+    pub fn drains_for(&self) -> Option<Duration> {
+        let timeout = self.drain_timeout.or(self.needs_ingress().then_some(DRAIN_TIMEOUT));
+        timeout.filter(|timeout| !timeout.is_zero() && !self.container.host_network)
+    }
+
+    pub(super) fn check_ports(&self) -> Result<(), Invalid> {
+        if let Some(timeout) = self.drain_timeout.filter(|timeout| *timeout > DRAIN_MAX) {
+            let shown = format!("{} s", timeout.as_secs());
+            return Err(Invalid::new("--drain-timeout", shown, "at most 24h"));
+        }
+        if self.ports.len() > SERVICE_PORTS_MAX {
+            let reason = format!("at most {SERVICE_PORTS_MAX}");
+            let invalid = Invalid::new("number of published ports", self.ports.len(), reason);
+            return Err(invalid.hint("use --network host for large ranges"));
+        }
+        for (index, port) in self.ports.iter().enumerate() {
+            port.check(self.container.host_network)?;
+            let collides =
+                |other: &ServicePort| other.key() == port.key() && !port.is_other_address_of(other);
+            if port.published != 0 && self.ports[..index].iter().any(collides) {
+                let hint = "repeat a port only with another address and the same target";
+                return Err(Invalid::new("published port", port, "is given twice").hint(hint));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,49 @@
+//! Published ports and policies of services.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+use serde::{Deserialize, Serialize};
+
+use super::{NetworkKey, Protocol};
+
+/// Published ports of services, balanced over tasks on all nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ingress {
+    /// Overlays that carry the connections. Their gateway addresses differ on every node.
+    pub networks: BTreeMap<NetworkKey, IngressNetwork>,
+    /// Ports by protocol and number.
+    pub ports: BTreeMap<(Protocol, u16), BalancedPort>,
+    /// Tasks that get no new connections but keep those that they have.
+    pub draining: BTreeSet<IpAddr>,
+    /// Unused IPv4 address of one of the networks, at which the host itself reaches all ports. The
+    /// proxy for loopback clients connects to it.
+    pub proxied: Option<IpAddr>,
+}
+
+/// An overlay whose members talk to the nodes, and not to each other.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IngressNetwork {
+    /// Addresses of each of the other nodes.
+    pub gateways: Vec<Vec<IpAddr>>,
+}
+
+/// A published port of a service on this node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BalancedPort {
+    /// Host addresses; `0.0.0.0` or `::` for all addresses of the family.
+    pub addresses: BTreeSet<IpAddr>,
+    /// Whether all connections from one client address go to the same backend.
+    pub affinity: bool,
+    /// Tasks, with an entry for each family. Without any, connections are refused.
+    pub backends: BTreeSet<SocketAddr>,
+}
+
+/// Connections that a policy allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Allowed {
+    /// Address of the client.
+    pub from: IpAddr,
+    /// `None`: all ports and protocols.
+    pub port: Option<(Protocol, u16)>,
+}

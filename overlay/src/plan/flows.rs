@@ -1,0 +1,114 @@
+//! Tracked connections that a change of backends or published ports makes stale.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use super::Completeness;
+use crate::dataplane::Protocol;
+use crate::kernel_state::{Element, Field, Netns, Object, Objects, Set};
+use crate::op::Op;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Backend {
+    Serving,
+    Draining,
+}
+
+/// Returns the connections to backends that have left. A backend that begins to drain loses only
+/// its UDP flows, which have no end to wait for.
+pub(super) fn stale_connections(
+    netns: &Netns,
+    want: &Objects,
+    seen: &Objects,
+    completeness: Completeness,
+) -> Vec<Op> {
+    let want = backends(want);
+    let vips: BTreeSet<IpAddr> = want.keys().map(|(vip, _)| *vip).collect();
+    let stale = backends(seen).into_iter().filter_map(|((vip, backend), before)| {
+        let udp_only = match want.get(&(vip, backend)) {
+            None => false,
+            Some(Backend::Draining) if before == Backend::Serving => true,
+            Some(_) => return None,
+        };
+        let known = completeness == Completeness::Complete || vips.contains(&vip);
+        known.then(|| Op::remove(netns.clone(), Object::Flows { vip, backend, udp_only }))
+    });
+    stale.collect()
+}
+
+/// Returns the backends by VIP and address. Those of published ports have the unspecified VIP.
+fn backends(objects: &Objects) -> BTreeMap<(IpAddr, IpAddr), Backend> {
+    let backends = objects.values().filter_map(|object| {
+        let Object::Element(Element { set, key, value }) = object else { return None };
+        let (first, any) = (address(key.first()?)?, Ipv4Addr::UNSPECIFIED.into());
+        Some(match set {
+            Set::Only4 | Set::Only6 | Set::Backends4 | Set::Backends6 => {
+                ((first, address(value.first()?)?), Backend::Serving)
+            }
+            Set::DrainingBackends4 | Set::DrainingBackends6 => {
+                ((first, address(key.last()?)?), Backend::Draining)
+            }
+            Set::Serving4 | Set::Serving6 => ((any, first), Backend::Serving),
+            Set::Draining4 | Set::Draining6 => ((any, first), Backend::Draining),
+            _ => return None,
+        })
+    });
+    backends.collect()
+}
+
+fn address(field: &Field) -> Option<IpAddr> {
+    match field {
+        Field::V4(v4) => Some(IpAddr::V4(*v4)),
+        Field::V6(v6) => Some(IpAddr::V6(*v6)),
+        Field::Name(_)
+        | Field::Mac(_)
+        | Field::Port(_)
+        | Field::Protocol(_)
+        | Field::Number(_)
+        | Field::Word(_)
+        | Field::Vni(_) => None,
+    }
+}
+
+/// Returns the published UDP ports that were added, changed or removed. The kernel would keep
+/// translating their flows as before, for as long as the client keeps sending.
+pub(super) fn stale_bindings(
+    netns: &Netns,
+    want: &Objects,
+    seen: &Objects,
+    completeness: Completeness,
+) -> Vec<Op> {
+    let (want, seen) = (bindings(want), bindings(seen));
+    let keys: BTreeSet<&(IpAddr, u16)> = want.keys().chain(seen.keys()).collect();
+    let changed = |key: &&&(IpAddr, u16)| {
+        want.get(**key) != seen.get(**key)
+            && (completeness == Completeness::Complete || want.contains_key(**key))
+    };
+    let forget = |(host, port): &(IpAddr, u16)| Object::Datagrams { host: *host, port: *port };
+    keys.iter().filter(changed).map(|key| Op::remove(netns.clone(), forget(key))).collect()
+}
+
+/// Returns the published UDP ports, with their targets.
+fn bindings(objects: &Objects) -> BTreeMap<(IpAddr, u16), &[Field]> {
+    let binding = |element: &'_ Element| {
+        let udp = element.key.contains(&Field::Protocol(Protocol::Udp.number()));
+        let host = match element.set {
+            Set::PublishedUdp4 | Set::PublishedUdp6 => address(element.key.first()?)?,
+            Set::Balanced4 | Set::Balanced6 if udp => address(element.key.first()?)?,
+            Set::BalancedEverywhere4 if udp => Ipv4Addr::UNSPECIFIED.into(),
+            Set::BalancedEverywhere6 if udp => Ipv6Addr::UNSPECIFIED.into(),
+            Set::EverywhereUdp4 => Ipv4Addr::UNSPECIFIED.into(),
+            Set::EverywhereUdp6 => Ipv6Addr::UNSPECIFIED.into(),
+            _ => return None,
+        };
+        match element.key.last()? {
+            Field::Port(port) => Some((host, *port)),
+            _ => None,
+        }
+    };
+    let elements = objects.values().filter_map(|object| match object {
+        Object::Element(element) => Some((binding(element)?, element.value.as_slice())),
+        _ => None,
+    });
+    elements.collect()
+}

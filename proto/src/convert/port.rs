@@ -1,0 +1,77 @@
+//! Conversion of the published ports of services.
+
+use std::net::IpAddr;
+
+use weft_model::{
+    State, Task, TaskState,
+    spec::{Invalid, InvalidWord, Protocol, PublishMode, ServicePort},
+};
+
+use crate::v1;
+
+const FIELD: &str = "published port";
+
+/// Converts a port to its message, with the number that was chosen.
+pub fn port(port: &ServicePort) -> v1::ServicePort {
+    let mode = match port.mode {
+        PublishMode::Ingress => v1::PublishMode::Ingress,
+        PublishMode::Host => v1::PublishMode::Host,
+    };
+    v1::ServicePort {
+        protocol: port.protocol.to_string(),
+        target_port: port.target.into(),
+        published_port: port.published.into(),
+        mode: mode.into(),
+        host_ip: port.address.map(|address| address.to_string()).unwrap_or_default(),
+        local: port.local,
+        affinity: port.affinity,
+        name: port.name.clone(),
+    }
+}
+
+/// Converts a port to its message, as the user gave it.
+pub fn spec(given: &ServicePort) -> v1::ServicePort {
+    let published_port = if given.automatic { 0 } else { given.published.into() };
+    v1::ServicePort { published_port, ..port(given) }
+}
+
+/// Returns the ports in host mode of a running task.
+pub fn of_task(state: &State, task: &Task) -> Vec<v1::ServicePort> {
+    let node = task.node.filter(|_| task.status.state == TaskState::Running);
+    let ports = node.map(|node| state.ports_of(task, node)).unwrap_or_default();
+    ports.iter().filter(|it| it.mode == PublishMode::Host).map(port).collect()
+}
+
+/// Parses a port from its message.
+///
+/// # Errors
+/// The first field that cannot be parsed.
+pub fn spec_of(wire: &v1::ServicePort) -> Result<ServicePort, Invalid> {
+    let number = |number: u32| {
+        u16::try_from(number).map_err(|_| Invalid::new(FIELD, number, "must be from 1 to 65535"))
+    };
+    let protocol = match wire.protocol.as_str() {
+        "" => Protocol::Tcp,
+        word => word
+            .parse()
+            .map_err(|_: InvalidWord| Invalid::new(FIELD, word, "must be tcp or udp"))?,
+    };
+    let mode = match v1::PublishMode::try_from(wire.mode) {
+        Ok(v1::PublishMode::Unspecified | v1::PublishMode::Ingress) => PublishMode::Ingress,
+        Ok(v1::PublishMode::Host) => PublishMode::Host,
+        Err(_) => return Err(Invalid::new(FIELD, wire.mode, "the mode must be ingress or host")),
+    };
+    let address = (!wire.host_ip.is_empty()).then(|| wire.host_ip.parse::<IpAddr>()).transpose();
+    let address = address.map_err(|_| Invalid::new(FIELD, &wire.host_ip, "not an IP address"))?;
+    Ok(ServicePort {
+        protocol,
+        target: number(wire.target_port)?,
+        published: number(wire.published_port)?,
+        automatic: wire.published_port == 0,
+        mode,
+        address: address.map(|address| address.to_canonical()),
+        local: wire.local,
+        affinity: wire.affinity,
+        name: wire.name.clone(),
+    })
+}

@@ -1,0 +1,55 @@
+//! Paths between nodes that silently drop large packets.
+
+use std::time::Duration;
+
+use weft_tests::{Lab, eventually};
+
+use crate::publish::{connect, weft, words};
+
+/// Three intervals of probes on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// Path MTU of hosts 2 to 6.
+const PATHS: [u32; 5] = [9000, 1500, 1400, 1296, 1280];
+
+/// Limits the packets from and to a host. The switch sends no ICMP.
+fn narrow(lab: &Lab, n: usize, mtu: u32) {
+    lab.outside(&format!("ip link set v{n} mtu {mtu}")).ok();
+}
+
+/// Waits until new connections from host 1 use most of the path and no more, and sends a megabyte.
+fn transfers(lab: &Lab, service: &str, n: usize, room: u32) {
+    let client = lab.host(1).container(service).pid().expect("a process") as u32;
+    let to = lab.host(n).container(service).address(service).expect("an address");
+    let mut connection = eventually("the MSS fits the path", PATIENCE, || {
+        let connection = connect(client, &format!("{to}:80"));
+        // IPv4, TCP and its timestamps.
+        let packet = connection.mss() + 52;
+        let fits = (room - 100..=room).contains(&packet);
+        if fits { Ok(connection) } else { Err(format!("{service} on n{n}: {packet} of {room}")) }
+    });
+    connection.echo(&"x".repeat(1 << 20)).expect("a megabyte comes back");
+}
+
+#[test]
+fn tcp_follows_the_mtu_of_each_path() {
+    let lab = Lab::new("mtu", 1 + PATHS.len());
+    for (n, mtu) in (1..).zip([9000].into_iter().chain(PATHS)) {
+        lab.host(n).sh("ip link set eth0 mtu 9000").ok();
+        narrow(&lab, n, mtu);
+        lab.host(n).start();
+    }
+    // The control connections do not use the overlay.
+    let clamp = "add table bridge control; add chain bridge control clamp { type filter hook forward priority 0; }; \
+                 add rule bridge control clamp tcp flags syn tcp option maxseg size set 1200";
+    lab.outside(&format!("nft '{clamp}'")).ok();
+    lab.found(1, PATHS.len());
+    for (name, options, overhead) in [("plain", "", 50), ("sealed", "-o encrypted", 110)] {
+        weft(&lab, &format!("network create -d overlay {options} {name}")).ok();
+        lab.serve(name, &words(&format!("--mode global --network {name}")));
+        (2..).zip(PATHS).for_each(|(n, mtu)| transfers(&lab, name, n, mtu - overhead));
+    }
+    narrow(&lab, 2, 1400);
+    narrow(&lab, 6, 9000);
+    transfers(&lab, "plain", 6, 8950);
+    transfers(&lab, "plain", 2, 1350);
+}

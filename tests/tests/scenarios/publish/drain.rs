@@ -1,0 +1,153 @@
+//! Connections while tasks come and go.
+
+use std::{
+    io,
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicUsize, Ordering},
+    },
+    thread::{sleep, spawn},
+    time::{Duration, Instant},
+};
+
+use weft_tests::{Lab, TIMEOUT, eventually};
+
+use super::{
+    client::{Connection, Datagrams},
+    connect, tasks_behind, weft, words,
+};
+use crate::encrypted_traffic::capture::enter;
+
+/// Pause of each of the three clients with short connections: together 200 a second.
+const PAUSE: Duration = Duration::from_millis(15);
+/// Long connections to each of the three addresses.
+const LONG: usize = 17;
+/// Lines of a long connection, which outlasts the stop timeout of the tasks.
+const LINES: usize = 5;
+const LINE_PAUSE: Duration = Duration::from_millis(200);
+
+/// Clients that run until this is dropped.
+#[derive(Default)]
+struct Load {
+    long_done: AtomicUsize,
+    failures: Mutex<Vec<String>>,
+}
+
+impl Load {
+    fn start(targets: [(u32, String); 3]) -> Arc<Self> {
+        let load = Arc::default();
+        for (pid, to) in targets {
+            tasks_behind(pid, &to, 4);
+            for lines in [0].into_iter().chain([LINES; LONG]) {
+                let (load, to) = (Arc::downgrade(&load), to.clone());
+                spawn(move || Self::run(&load, pid, &to, lines));
+            }
+        }
+        load
+    }
+
+    fn run(load: &Weak<Self>, pid: u32, to: &str, lines: usize) {
+        enter(pid);
+        loop {
+            let result = request(to, lines);
+            let Some(load) = load.upgrade() else { return };
+            load.long_done.fetch_add(usize::from(lines > 0), Ordering::Relaxed);
+            let failure = result.err().map(|error| format!("{to}, {lines} lines: {error}"));
+            load.failures.lock().expect("no client has panicked").extend(failure);
+            drop(load);
+            sleep(PAUSE);
+        }
+    }
+
+    /// Lets the open connections end, and checks that none has failed.
+    #[track_caller]
+    fn assert_no_failure(&self, during: &str) {
+        let enough = self.long_done.load(Ordering::Relaxed) + 3 * LONG;
+        eventually("the clients make progress", TIMEOUT, || {
+            let done = self.long_done.load(Ordering::Relaxed);
+            if done >= enough { Ok(()) } else { Err(format!("{done} of {enough}")) }
+        });
+        let failures = self.failures.lock().expect("no client has panicked").clone();
+        assert!(failures.is_empty(), "{during}: {failures:#?}");
+    }
+}
+
+fn request(to: &str, lines: usize) -> io::Result<()> {
+    let mut connection = Connection::open(to)?;
+    for _ in 0..lines {
+        sleep(LINE_PAUSE);
+        connection.echo("line")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn no_request_is_lost() {
+    let lab = Lab::cluster("drain", 3, 0);
+    lab.network("shop", "10.20.0.0/24");
+    // The server starts late and ignores SIGTERM, so only the product can prevent failures.
+    let command = ["sh", "-c", "sleep 0.3; exec peer serve 80"];
+    lab.service("web", &words("--network shop --replicas 4 -p 8080:80"), &command);
+    let client = &lab.clients("shop")[1];
+    let vip = client.lookup("web").expect("the VIP").remove(0);
+    let load = Load::start([
+        (client.pid().expect("a process") as u32, format!("{vip}:80")),
+        (lab.outside_pid(), "10.99.0.1:8080".to_owned()),
+        (lab.outside_pid(), "[fd99::3]:8080".to_owned()),
+    ]);
+    for change in [
+        "service update --force --update-parallelism 2 --update-order stop-first web",
+        "service update --force --update-parallelism 0 --update-order start-first web",
+        "service scale web=1",
+        "service scale web=4",
+        "node update --availability drain n3",
+    ] {
+        weft(&lab, change).ok();
+        load.assert_no_failure(change);
+    }
+    eventually("the drained node is empty", TIMEOUT, || {
+        match lab.host(3).containers("web").len() {
+            0 => Ok(()),
+            count => Err(format!("{count} tasks")),
+        }
+    });
+    lab.host(2).restart();
+    load.assert_no_failure("restart of a daemon");
+    let leader = eventually("there is a leader", TIMEOUT, || lab.leader(1));
+    lab.host(leader).kill9();
+    eventually("another manager leads", TIMEOUT, || lab.leader(leader % 3 + 1));
+    lab.host(leader).start();
+    lab.nodes_ready(3);
+    load.assert_no_failure("loss of the leader");
+}
+
+#[test]
+fn flows_of_a_dead_node_end_and_draining_has_a_limit() {
+    let lab = Lab::cluster("drain-dead", 1, 1);
+    let (outside, to) = (lab.outside_pid(), "10.99.0.1:8080");
+    lab.serve("web", &words("--mode global -p 8080:80 -p 8080:80/udp --drain-timeout 2s"));
+    tasks_behind(outside, to, 2);
+    let doomed = lab.host(2).container("web");
+    let is_doomed = |task: &str| doomed.id().starts_with(task);
+    let mut connections = [connect(outside, to), connect(outside, to)];
+    connections.sort_by_key(|connection| is_doomed(&connection.greeting.task));
+    let [mut kept, mut lost] = connections;
+    let datagrams = eventually("a UDP flow ends on host 2", TIMEOUT, || {
+        let datagrams = Datagrams::new(outside);
+        let task = datagrams.ask(to)?.task;
+        if is_doomed(&task) { Ok(datagrams) } else { Err(task) }
+    });
+
+    lab.cut(2);
+    eventually("UDP moves on", TIMEOUT, || datagrams.ask(to));
+    eventually("the connection is reset", TIMEOUT, || match lost.echo("line") {
+        Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    kept.echo("line").expect("other connections are not affected");
+
+    let start = Instant::now();
+    weft(&lab, "node update --availability drain n1").ok();
+    eventually("the task stops", TIMEOUT, || kept.echo("line").err().ok_or("it runs".to_owned()));
+    assert!(start.elapsed() >= Duration::from_secs(2), "the task did not drain");
+}

@@ -1,0 +1,91 @@
+//! Published ports of services, and draining tasks.
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+};
+
+use weft_model::{
+    NodeId,
+    assignments::{EndpointItem, GatewayItem, Visibility},
+};
+use weft_overlay::{Dataplane, Ingress, IngressNetwork, Overlay, Remote, mac_for, wire::Member};
+
+use super::{AssignmentIndex, network_key};
+
+impl AssignmentIndex<'_> {
+    /// Makes the nodes members of the ingress networks, and adds the published ports.
+    pub(super) fn add_ingress(&self, here: NodeId, plane: &mut Dataplane) {
+        for (id, item) in &self.networks {
+            let key = network_key(*id, item);
+            let (Some(gateways), Some(network)) = (&item.ingress, plane.networks.get_mut(&key))
+            else {
+                continue;
+            };
+            let others = || gateways.iter().filter(|(node, _)| **node != here);
+            let addresses = others().map(|(_, gateway)| gateway.addresses.clone()).collect();
+            plane.ingress.networks.insert(key, IngressNetwork { gateways: addresses });
+            if let Some(overlay) = network.kind.overlay_mut() {
+                others().for_each(|(node, gateway)| self.add_gateway(overlay, *node, gateway));
+            }
+            let Some(own) = gateways.get(&here) else { continue };
+            for subnet in &mut network.subnets {
+                // No node has the network's own gateway address.
+                if subnet.gateway.is_ipv4() {
+                    plane.ingress.proxied.get_or_insert(subnet.gateway);
+                }
+                let address = own.addresses.iter().find(|address| subnet.cidr.contains(*address));
+                subnet.gateway = address.copied().unwrap_or(subnet.gateway);
+            }
+            for task in self.endpoints.values().filter(|member| member.network == *id) {
+                add_task(&mut plane.ingress, task, here);
+            }
+        }
+    }
+
+    fn add_gateway(&self, overlay: &mut Overlay, node: NodeId, gateway: &GatewayItem) {
+        let mut addresses = gateway.addresses.clone();
+        let mac = mac_for(addresses.iter().copied());
+        match overlay {
+            Overlay::Plain(plain) => {
+                plain.remotes.extend([Remote { addresses, mac, vtep: gateway.vtep }]);
+            }
+            Overlay::Encrypted(members) => {
+                addresses.push(Member::ANY_SOURCE);
+                let peer = self.peers.get(&node);
+                members.extend(peer.map(|peer| (mac, Member { node: peer.number, addresses })));
+            }
+        }
+    }
+
+    /// Returns the addresses of draining tasks by VIP.
+    pub(super) fn draining(&self) -> BTreeMap<IpAddr, Vec<IpAddr>> {
+        let mut draining: BTreeMap<IpAddr, Vec<IpAddr>> = BTreeMap::new();
+        for task in self.endpoints.values().filter(|task| task.visible == Visibility::Draining) {
+            let service = task.service.and_then(|id| self.services.get(&id));
+            let names = service.and_then(|service| service.networks.get(&task.network));
+            for vip in names.into_iter().flat_map(|names| &names.vips) {
+                let same_family = task.addresses.iter().filter(|it| it.is_ipv4() == vip.is_ipv4());
+                draining.entry(*vip).or_default().extend(same_family);
+            }
+        }
+        draining
+    }
+}
+
+/// Adds the ports of a task. They are reserved before it is ready.
+fn add_task(ingress: &mut Ingress, task: &EndpointItem, here: NodeId) {
+    const EVERYWHERE: [IpAddr; 2] =
+        [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)];
+    if task.visible == Visibility::Draining {
+        ingress.draining.extend(&task.addresses);
+    }
+    for spec in &task.ports {
+        let port = ingress.ports.entry(spec.key()).or_default();
+        port.affinity = spec.affinity;
+        port.addresses.extend(spec.address.as_ref().map_or(&EVERYWHERE[..], std::slice::from_ref));
+        if task.visible == Visibility::Shown && (!spec.local || task.node == here) {
+            port.backends.extend(task.addresses.iter().map(|ip| SocketAddr::new(*ip, spec.target)));
+        }
+    }
+}
