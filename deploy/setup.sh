@@ -18,7 +18,7 @@ needs=(gcc:gcc make:make)
 # qemu and tools to unpack kernels and distributions, and Open vSwitch for tests in network namespaces.
 [ "$what" != lab ] || needs+=(
   qemu-system-x86_64:qemu-system-x86 dpkg-deb:dpkg ovs-vsctl:openvswitch-switch mmdebstrap:mmdebstrap
-  mke2fs:e2fsprogs
+  mke2fs:e2fsprogs docker-compose:docker-compose
   dhcpcd:dhcpcd-base ctr:containerd dockerd:docker.io
 )
 # cargo-deb uses dpkg-shlibdeps to find the packages of shared libraries.
@@ -32,15 +32,26 @@ if [ "$what" != deb ] && [ -e /bin/busybox ] && ldd /bin/busybox >/dev/null 2>&1
 # Rust needs the C library's development files for linking.
 [ -e /usr/include/stdio.h ] || missing+=(libc6-dev)
 [ "$what" = deb ] || python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv)
+[ "$what" != lab ] || /usr/bin/python3 -c 'from docker import from_env' 2>/dev/null || missing+=(python3-docker)
 [ -e /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)
 
+root=(env DEBIAN_FRONTEND=noninteractive)
+[ "$(id -u)" = 0 ] || root=(sudo "${root[@]}")
 if [ ${#missing[@]} -gt 0 ]; then
   mapfile -t missing < <(printf '%s\n' "${missing[@]}" | sort -u)
   echo "installing: ${missing[*]}"
-  root=(env DEBIAN_FRONTEND=noninteractive)
-  [ "$(id -u)" = 0 ] || root=(sudo "${root[@]}")
   "${root[@]}" apt-get update -qq
   "${root[@]}" apt-get install -y -qq --no-install-recommends "${missing[@]}" </dev/null >/dev/null
+fi
+# Clients for the tests of the Docker API are only unpacked, because their packages would start daemons.
+clients=/usr/local/lib/weft-tests
+if [ "$what" = lab ] && [ ! -x $clients/usr/bin/prometheus ]; then
+  downloads=$(mktemp -d)
+  trap 'rm -r "$downloads"' EXIT
+  "${root[@]}" apt-get update -qq
+  # Debian 13 has the docker command in a package of its own.
+  (cd "$downloads" && { apt-get download -qq docker-cli prometheus 2>/dev/null || apt-get download -qq docker.io prometheus; })
+  for package in "$downloads"/*.deb; do "${root[@]}" dpkg-deb -x "$package" $clients; done
 fi
 command -v cargo >/dev/null || {
   echo "error: cargo is missing: install Rust 1.90 or newer" >&2

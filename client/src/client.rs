@@ -142,6 +142,12 @@ impl Client {
         Self { node: TargetNode(id.parse().ok()), ..self.clone() }
     }
 
+    /// Returns a client of the daemon on this socket, which connects on first use.
+    pub fn local(socket: &Path) -> Self {
+        let (channel, uri) = (tls::unix_channel(socket), format!("unix://{}", socket.display()));
+        Self { channel, uri, retry_for: RETRY_FOR, typed: None, node: TargetNode::default() }
+    }
+
     /// Sets how long writes are retried.
     #[must_use]
     pub fn with_retry_time(mut self, span: Duration) -> Self {

@@ -15,6 +15,7 @@ mod addresses;
 mod autolock;
 mod cluster_service;
 mod datakeys;
+mod docker_api;
 mod doctor;
 mod events;
 mod health;
@@ -70,6 +71,7 @@ pub async fn run(args: DaemonArgs) -> anyhow::Result<()> {
         Some(address) => Some((address, metrics::bind(address).await?)),
         None => None,
     };
+    let docker = docker_api::Sockets::bind(&settings)?;
     let waiting = PendingAddresses::default();
     let node = Node::start(settings, waiting.clone()).await?;
     let mut terminate = signal(SignalKind::terminate()).context("cannot wait for SIGTERM")?;
@@ -78,6 +80,7 @@ pub async fn run(args: DaemonArgs) -> anyhow::Result<()> {
         AbortOnDropHandle::new(tokio::spawn(reload::run(hangup, args, Arc::clone(&node))));
     let _events = AbortOnDropHandle::new(tokio::spawn(events::run(node.watch_managers())));
     let unix = serve::unix(&node)?;
+    let docker = docker.serve();
     let shown = metrics.map(|(address, bound)| {
         let listener = async move {
             match bound {
@@ -99,7 +102,7 @@ pub async fn run(args: DaemonArgs) -> anyhow::Result<()> {
         ended = unix.run() => Ended::Failed(ended.err().map(|error| error.to_string())),
         fatal = node.fatal() => Ended::Fatal(fatal),
     };
-    drop(shown);
+    drop((shown, docker));
     node.shutdown().await;
     match reason {
         Ended::Told => Ok(()),

@@ -23,7 +23,7 @@ use weft_worker::{
 use weft_client::{
     args::{
         DaemonArgs,
-        daemon::{DEFAULT_CONFIG, LogFormat, NetworkDefaults, WireguardKind},
+        daemon::{DEFAULT_CONFIG, DockerApi, LogFormat, NetworkDefaults, WireguardKind},
         values,
     },
     text_file,
@@ -50,6 +50,10 @@ struct File {
     label: Vec<String>,
     listen_addr: Option<SocketAddr>,
     metrics_addr: Option<SocketAddr>,
+    docker_socket: Option<String>,
+    docker_group: Option<String>,
+    docker_read_socket: Option<String>,
+    docker_read_group: Option<String>,
     log_level: Option<String>,
     log_format: Option<String>,
     log_driver: Option<String>,
@@ -98,6 +102,8 @@ pub struct Settings {
     pub listen: SocketAddr,
     /// Listen address for metrics, if enabled.
     pub metrics: Option<SocketAddr>,
+    /// Sockets for Docker's clients.
+    pub docker: DockerApi,
     /// Defaults for new networks and containers of this node.
     pub network: NetworkDefaults,
     pub containers: weft_worker::container::Defaults,
@@ -133,6 +139,12 @@ impl Settings {
                 None => LISTEN.parse().context("the default listen address")?,
             },
             metrics: args.metrics_addr.or(file.metrics_addr),
+            docker: DockerApi {
+                docker_socket: args.docker.docker_socket.or(file.docker_socket),
+                docker_group: args.docker.docker_group.or(file.docker_group),
+                docker_read_socket: args.docker.docker_read_socket.or(file.docker_read_socket),
+                docker_read_group: args.docker.docker_read_group.or(file.docker_read_group),
+            },
             network,
             wireguard: wireguard(args.wireguard, file.wireguard.as_deref())?,
             registries: images::Settings {

@@ -19,6 +19,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("weft-wire", &[]),
     ("weft-overlay", &["weft-model", "weft-wire"]),
     ("weft-dns", &[]),
+    ("weft-engine", &["weft-client", "weft-proto", "weft-image"]),
     ("weft-image", &[]),
     ("weft-manager", &["weft-proto", "weft-model", "weft-ipam", "weft-template"]),
     (
@@ -52,6 +53,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         "weft-daemon",
         &[
             "weft-client",
+            "weft-engine",
             "weft-proto",
             "weft-model",
             "weft-ipam",

@@ -57,6 +57,25 @@ pub struct DaemonArgs {
     pub containers: ContainerDefaults,
     #[command(flatten)]
     pub network: NetworkDefaults,
+    #[command(flatten)]
+    pub docker: DockerApi,
+}
+
+#[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = "Docker API")]
+pub struct DockerApi {
+    /// Serve Docker's Engine API on this socket [default: disabled]
+    #[arg(long, value_name = "PATH")]
+    pub docker_socket: Option<String>,
+    /// Group that may use --docker-socket, which gives it the power of root
+    #[arg(long, value_name = "NAME|GID")]
+    pub docker_group: Option<String>,
+    /// Serve the read-only part of Docker's Engine API on this socket [default: disabled]
+    #[arg(long, value_name = "PATH")]
+    pub docker_read_socket: Option<String>,
+    /// Group that may use --docker-read-socket
+    #[arg(long, value_name = "NAME|GID")]
+    pub docker_read_group: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, Args)]

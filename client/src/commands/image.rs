@@ -14,7 +14,8 @@ use tonic::{Code, Status};
 use weft_image::config::ImageConfig;
 use weft_proto::v1;
 
-pub use missing::create_container;
+pub use list::selected;
+pub use missing::{create_container, is_missing, other_platform};
 
 use super::{Context, inspect, network::is_forbidden, prune::print_removed, terminal};
 use crate::{

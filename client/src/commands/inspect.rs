@@ -233,7 +233,7 @@ async fn get(client: &Client, name: &str, kind: ObjectKind) -> Result<Value, Sta
 }
 
 /// Formats a container, with the directories of its volumes.
-async fn container_value(client: &Client, container: &v1::Container) -> Value {
+pub async fn container_value(client: &Client, container: &v1::Container) -> Value {
     let mut value = docker::container::inspect(container);
     // The volumes of another node are not available here.
     if !container.node_id.is_empty() {

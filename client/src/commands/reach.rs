@@ -120,7 +120,7 @@ fn is_absent(status: &Status) -> bool {
     status.code() == Code::NotFound || is_forbidden(status)
 }
 
-fn is_not_manager(status: &Status) -> bool {
+pub fn is_not_manager(status: &Status) -> bool {
     status.message().starts_with("this node is not a manager")
 }
 

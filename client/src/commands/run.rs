@@ -187,7 +187,7 @@ async fn start_one(client: &Client, id: &str, name: &str) -> Result<(), Failure>
     }
 }
 
-fn exit_code(status: &Status) -> Option<u8> {
+pub fn exit_code(status: &Status) -> Option<u8> {
     status.metadata().get(EXIT_KEY)?.to_str().ok()?.parse().ok()
 }
 

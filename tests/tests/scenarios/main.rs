@@ -11,6 +11,7 @@ mod cluster;
 mod containers;
 mod demo;
 mod disk;
+mod docker_api;
 mod doctor;
 mod encrypted;
 mod encrypted_traffic;

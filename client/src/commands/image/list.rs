@@ -25,7 +25,25 @@ pub(super) async fn images(
 ) -> Result<(), CliError> {
     let mut given = args.list.filters.clone();
     given.extend(args.name.iter().map(|name| ("reference".to_owned(), name.clone())));
-    let filters = Filters::new(&given, &KEYS)?;
+    let images = selected(client, &given).await?;
+    let format = args.list.format.as_deref().unwrap_or_default();
+    let digests = args.digests || format.contains(".Digest");
+    let (now, trunc) = ((context.now)(), Trunc::unless(args.list.no_trunc));
+    let rows: Vec<_> =
+        images.iter().flat_map(|image| docker::image::rows(image, now, trunc, digests)).collect();
+    let columns = match args.digests {
+        true => docker::image::COLUMNS_WITH_DIGESTS,
+        false => docker::image::COLUMNS,
+    };
+    list::print(columns, &rows, style(&args.list), context.out)
+}
+
+/// Returns the images that match the filters.
+pub async fn selected(
+    client: &Client,
+    given: &[(String, String)],
+) -> Result<Vec<v1::Image>, CliError> {
+    let filters = Filters::new(given, &KEYS)?;
     filters.check("dangling", boolean)?;
     filters.check("reference", pattern)?;
     let before = created_of(client, filters.last("before")).await?;
@@ -52,16 +70,7 @@ pub(super) async fn images(
     }
     // Newest first.
     images.sort_by_key(|image| std::cmp::Reverse(time(image.created.as_ref())));
-    let format = args.list.format.as_deref().unwrap_or_default();
-    let digests = args.digests || format.contains(".Digest");
-    let (now, trunc) = ((context.now)(), Trunc::unless(args.list.no_trunc));
-    let rows: Vec<_> =
-        images.iter().flat_map(|image| docker::image::rows(image, now, trunc, digests)).collect();
-    let columns = match args.digests {
-        true => docker::image::COLUMNS_WITH_DIGESTS,
-        false => docker::image::COLUMNS,
-    };
-    list::print(columns, &rows, style(&args.list), context.out)
+    Ok(images)
 }
 
 fn time(time: Option<&ProtoTimestamp>) -> (i64, i32) {

@@ -62,7 +62,7 @@ pub async fn create_container(
     create(client, &spec).await.map_err(refused)
 }
 
-fn is_missing(status: &Status) -> bool {
+pub fn is_missing(status: &Status) -> bool {
     status.code() == Code::NotFound && status.message().starts_with(NO_SUCH_IMAGE)
 }
 
@@ -98,7 +98,7 @@ async fn pull(
 }
 
 /// Returns the platform of the node's image if it is not the wanted one.
-async fn other_platform(client: &Client, image: &str, wanted: &str) -> Option<Platform> {
+pub async fn other_platform(client: &Client, image: &str, wanted: &str) -> Option<Platform> {
     let wanted: Platform = wanted.parse().ok()?;
     let request = v1::GetImageRequest { image: image.to_owned() };
     // Without an answer, creating the container gives the reason.

@@ -1,0 +1,104 @@
+//! `/events`, and waiting for a container.
+
+use std::time::Duration;
+
+use futures::{TryStreamExt as _, stream};
+use serde_json::json;
+use tonic::{Status, Streaming};
+use weft_client::{commands::events::message, protobuf::timestamp};
+use weft_proto::v1;
+
+use super::containers::{get, is_stopped};
+use crate::{
+    call::Call,
+    error::Error,
+    query,
+    reply::{self, Reply},
+};
+
+/// Maximum time between the event of an exit and its effect on the state of the container.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+
+pub async fn events(call: &Call) -> Reply {
+    let since = call.query.parsed("since", query::time)?.map(timestamp);
+    let until = call.query.parsed("until", query::time)?.map(timestamp);
+    let filters =
+        call.query.filters()?.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let events = rpc!(call, events.events(EventsRequest { since, until, filters })).await?;
+    reply::lines(events.map_ok(|event| message(&event)))
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Condition {
+    NotRunning,
+    NextExit,
+    Removed,
+}
+
+/// Sends the headers as soon as no exit can be missed: `docker run` starts the container only then.
+pub async fn wait(call: &Call, name: &str) -> Reply {
+    let condition = match call.query.text("condition") {
+        "" | "not-running" => Condition::NotRunning,
+        "next-exit" => Condition::NextExit,
+        "removed" => Condition::Removed,
+        _ => return Err(Error::invalid("condition: expected not-running, next-exit or removed")),
+    };
+    let asked = timestamp(jiff::Timestamp::now());
+    let container = get(call, name).await?;
+    // The state lags behind the events, so a container that seems to run may have ended before.
+    let since =
+        Some(container.started_at.filter(|_| container.status == "running").unwrap_or(asked));
+    let filters = vec!["type=container".to_owned(), format!("container={}", container.id)];
+    let events = rpc!(call, events.events(EventsRequest { since, filters })).await?;
+    let call = call.clone();
+    reply::lines(stream::once(async move {
+        Ok(match until(&call, container, condition, events).await {
+            Ok(code) => json!({"StatusCode": code}),
+            Err(status) => json!({"StatusCode": -1, "Error": {"Message": status.message()}}),
+        })
+    }))
+}
+
+async fn until(
+    call: &Call,
+    container: v1::Container,
+    condition: Condition,
+    events: Streaming<v1::Event>,
+) -> Result<i32, Status> {
+    let last = container.exit_code.unwrap_or(0);
+    let stopped =
+        rpc!(call, containers.wait(WaitContainerRequest { container: container.id.clone() }));
+    match condition {
+        Condition::Removed => exit_code(events, "destroy", last).await,
+        Condition::NotRunning if is_stopped(&container) => Ok(last),
+        Condition::NotRunning => match stopped.await {
+            Ok(end) => Ok(end.exit_code),
+            // The container belongs to a task, or has been removed.
+            Err(_) => exit_code(events, "die", last).await,
+        },
+        Condition::NextExit => {
+            let code = exit_code(events, "die", last).await?;
+            // The client's next request must find it stopped, unless it is restarted.
+            let _ = tokio::time::timeout(SETTLE_TIME, stopped).await;
+            Ok(code)
+        }
+    }
+}
+
+/// Waits for an action or the container's removal, and returns the exit code at that time.
+async fn exit_code(
+    mut events: Streaming<v1::Event>,
+    action: &str,
+    mut code: i32,
+) -> Result<i32, Status> {
+    while let Some(event) = events.message().await? {
+        if event.action == "die" {
+            code =
+                event.attributes.get("exitCode").and_then(|code| code.parse().ok()).unwrap_or(code);
+        }
+        if event.action == action || event.action == "destroy" {
+            return Ok(code);
+        }
+    }
+    Err(Status::unavailable("the daemon is shutting down"))
+}

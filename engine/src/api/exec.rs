@@ -1,0 +1,278 @@
+//! `/exec`. Docker creates, starts and inspects a command in three requests; gRPC has one call.
+
+use std::{
+    collections::HashMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use http::StatusCode;
+use serde_json::json;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Status, Streaming};
+use weft_client::{client::request_id, commands::escape::Keys};
+use weft_proto::v1::{
+    ExecRequest, ExecResponse,
+    exec_request::{Request, Start, WindowSize},
+    exec_response::Response,
+};
+
+use super::{attach::window_size, containers};
+use crate::{
+    call::Call,
+    error::{Error, Result},
+    fields::Fields,
+    hijack::{self, Input, QUEUE},
+    reply::{self, Output, Reply},
+};
+
+/// Time for which a command that does not run is remembered.
+const KEEP: Duration = Duration::from_secs(300);
+const MAX_EXECS: usize = 4096;
+/// Docker's exit code for a command that could not be started.
+const NOT_STARTED: i32 = 126;
+
+#[derive(Clone)]
+struct Exec {
+    start: Start,
+    output: Output,
+    detach_keys: Keys,
+    state: State,
+    changed: Instant,
+}
+
+#[derive(Clone)]
+enum State {
+    Created,
+    Running(mpsc::Sender<ExecRequest>),
+    /// The exit code of a detached command is not known.
+    Ended(Option<i32>),
+}
+
+/// The commands of a socket, by ID.
+#[derive(Default)]
+pub struct Execs(Mutex<HashMap<String, Exec>>);
+
+impl Execs {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, Exec>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn insert(&self, exec: Exec) -> Result<String> {
+        let mut all = self.lock();
+        let is_idle = |exec: &Exec| !matches!(exec.state, State::Running(_));
+        all.retain(|_, exec| !is_idle(exec) || exec.changed.elapsed() < KEEP);
+        if all.len() >= MAX_EXECS {
+            let idle = all.iter().filter(|(_, exec)| is_idle(exec));
+            let oldest = idle.min_by_key(|(_, exec)| exec.changed).map(|(id, _)| id.clone());
+            let message = format!("{MAX_EXECS} exec commands are running already");
+            all.remove(&oldest.ok_or(Error::new(StatusCode::TOO_MANY_REQUESTS, message))?);
+        }
+        let id = request_id() + &request_id();
+        all.insert(id.clone(), exec);
+        Ok(id)
+    }
+
+    fn with<T>(&self, id: &str, change: impl FnOnce(&mut Exec) -> Result<T>) -> Result<T> {
+        change(self.lock().get_mut(id).ok_or_else(|| Error::no_such("exec instance", id))?)
+    }
+}
+
+/// A started command. Dropping it records its end, whatever the reason.
+struct Run {
+    call: Call,
+    id: String,
+    exit_code: Option<i32>,
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        if let Some(exec) = self.call.connection.execs.lock().get_mut(&self.id) {
+            (exec.state, exec.changed) = (State::Ended(self.exit_code), Instant::now());
+        }
+    }
+}
+
+type Frames = mpsc::Sender<std::result::Result<Bytes, Status>>;
+
+impl Run {
+    async fn open(
+        &self,
+        requests: mpsc::Receiver<ExecRequest>,
+    ) -> std::result::Result<Streaming<ExecResponse>, Status> {
+        let mut stub = self.call.client().containers();
+        Ok(stub.exec(ReceiverStream::new(requests)).await?.into_inner())
+    }
+
+    /// Runs the command to its end, also after the client has left.
+    async fn attached(
+        mut self,
+        requests: mpsc::Receiver<ExecRequest>,
+        output: Output,
+        frames: Frames,
+    ) {
+        let forward = async {
+            let mut answers = self.open(requests).await?;
+            while let Some(answer) = answers.message().await? {
+                let frame = match answer.response {
+                    Some(Response::Stdout(data)) => output.stdout(&data),
+                    Some(Response::Stderr(data)) => output.stderr(&data),
+                    Some(Response::ExitCode(code)) => return Ok(code),
+                    Some(Response::Started(_)) | None => continue,
+                };
+                let _ = frames.send(Ok(frame)).await;
+            }
+            Err(Status::unavailable("the daemon ended the session"))
+        };
+        let ended = forward.await;
+        self.exit_code = Some(*ended.as_ref().unwrap_or(&NOT_STARTED));
+        // Clients ask for the exit code as soon as the output ends.
+        drop(self);
+        if let Err(status) = ended {
+            let _ = frames.send(Err(status)).await;
+        }
+    }
+
+    async fn detached(mut self, requests: mpsc::Receiver<ExecRequest>) -> Reply {
+        let mut answers = self.open(requests).await?;
+        match answers.message().await?.and_then(|answer| answer.response) {
+            Some(Response::Started(_)) => {
+                self.exit_code = None;
+                reply::ok()
+            }
+            Some(Response::Stderr(text)) => {
+                Err(Error::invalid(String::from_utf8_lossy(&text).trim()))
+            }
+            _ => Err(Error::invalid("the command could not be started")),
+        }
+    }
+}
+
+fn console_size(body: &mut Fields<'_>) -> Option<WindowSize> {
+    let [rows, columns] = body.get::<[u32; 2]>("ConsoleSize");
+    (rows > 0).then_some(WindowSize { rows, columns })
+}
+
+fn read(body: &mut Fields<'_>, container: String) -> Exec {
+    // The path names the container, and the request to start decides about detaching.
+    body.skip(&["Container", "Detach"]);
+    let mut env = body.words("Env");
+    // The client sends the bare name of a variable that it does not have.
+    env.retain(|variable| variable.contains('='));
+    let start = Start {
+        container,
+        args: body.words("Cmd"),
+        env,
+        tty: body.get("Tty"),
+        stdin: body.get("AttachStdin"),
+        workdir: body.text("WorkingDir"),
+        user: body.text("User"),
+        size: console_size(body),
+        request_id: request_id(),
+        ..Default::default()
+    };
+    if start.args.is_empty() {
+        body.refuse("Cmd", "no command is given");
+    }
+    let output = Output {
+        stdout: body.get("AttachStdout"),
+        stderr: body.get("AttachStderr"),
+        tty: start.tty,
+    };
+    let detach_keys = body.parsed("DetachKeys", str::parse).unwrap_or_default();
+    Exec { start, output, detach_keys, state: State::Created, changed: Instant::now() }
+}
+
+pub async fn create(call: &Call, name: &str) -> Reply {
+    let container = containers::running(call, name).await?;
+    let exec = call.read(|body| read(body, container.id)).await?;
+    reply::created(json!({"Id": call.connection.execs.insert(exec)?}))
+}
+
+fn message(request: Request) -> ExecRequest {
+    ExecRequest { request: Some(request) }
+}
+
+pub async fn start(call: &Call, id: &str) -> Reply {
+    let read = |body: &mut Fields<'_>| {
+        // Some clients repeat the body of the creation, or send their own options.
+        let options = (body.get("Detach"), body.get("Tty"), console_size(body));
+        body.skip(&[
+            "AttachStdin",
+            "AttachStdout",
+            "AttachStderr",
+            "Cmd",
+            "Env",
+            "User",
+            "WorkingDir",
+        ]);
+        body.skip(&["hijack", "stdin", "stream", "stdout", "stderr"]);
+        options
+    };
+    let (detach, tty, size): (bool, bool, _) = call.read(read).await?;
+    let (requests, queue) = mpsc::channel(QUEUE);
+    let exec = call.connection.execs.with(id, |exec| {
+        let State::Created = exec.state else {
+            return Err(Error::conflict(format!("exec command {id} has already been started")));
+        };
+        exec.start.stdin &= !detach;
+        let start = Start { detach, size: size.or(exec.start.size), ..exec.start.clone() };
+        // Cannot fail: the queue is new.
+        let _ = requests.try_send(message(Request::Start(start)));
+        exec.state = State::Running(requests.clone());
+        Ok(exec.clone())
+    })?;
+    let run = Run { call: call.clone(), id: id.to_owned(), exit_code: Some(NOT_STARTED) };
+    if detach {
+        return run.detached(queue).await;
+    }
+    let output = Output { tty, ..exec.output };
+    // The command starts after the response: docker-py loses output that comes with the headers.
+    let frames = stream::once(async move {
+        let (frames, received) = mpsc::channel(QUEUE);
+        tokio::spawn(run.attached(queue, output, frames));
+        ReceiverStream::new(received)
+    });
+    let input = Input {
+        requests,
+        message: |data| message(data.map_or(Request::StdinClosed(true), Request::Stdin)),
+        detach_keys: exec.detach_keys,
+    };
+    hijack::serve(call, output, frames.flatten().boxed(), exec.start.stdin.then_some(input))
+}
+
+pub async fn resize(call: &Call, id: &str) -> Reply {
+    let size = window_size(call)?;
+    let state = call.connection.execs.with(id, |exec| {
+        exec.start.size = Some(size);
+        Ok(exec.state.clone())
+    })?;
+    if let State::Running(requests) = state {
+        // Fails if the command has just ended.
+        let _ = requests.send(message(Request::Resize(size))).await;
+    }
+    reply::ok()
+}
+
+pub fn inspect(call: &Call, id: &str) -> Reply {
+    let Exec { start, output, state, .. } =
+        call.connection.execs.with(id, |exec| Ok(exec.clone()))?;
+    reply::json(json!({
+        "ID": id,
+        "ContainerID": start.container,
+        "Running": matches!(state, State::Running(_)),
+        "ExitCode": if let State::Ended(code) = state { code } else { None },
+        "OpenStdin": start.stdin,
+        "OpenStdout": output.stdout,
+        "OpenStderr": output.stderr,
+        "ProcessConfig": {
+            "entrypoint": start.args.first(),
+            "arguments": start.args.get(1..),
+            "tty": start.tty,
+            "user": start.user,
+        },
+    }))
+}

@@ -1,0 +1,154 @@
+//! Containers from `create` to their removal.
+
+use std::time::Duration;
+
+use http::StatusCode;
+use serde_json::json;
+use tonic::{Code, Status};
+use weft_client::{
+    args::values,
+    client::request_id,
+    commands::{
+        image::{is_missing, other_platform},
+        volume,
+    },
+    docker,
+    protobuf::{ProtoDuration, duration},
+};
+use weft_proto::v1;
+
+use super::containers::{self, get, is_stopped};
+use crate::{
+    call::Call,
+    error::{Error, Result},
+    fields,
+    filter::{self, text},
+    reply::{self, Reply},
+    spec,
+};
+
+pub async fn create(call: &Call) -> Reply {
+    let (mut spec, mut warnings) = fields::read(call.json().await?, spec::container::create)?;
+    call.query.text("name").trim_start_matches('/').clone_into(&mut spec.name);
+    let image = spec.container.as_ref().map_or("", |container| &container.image);
+    if let Some(platform) = call.query.parsed("platform", values::platform)?
+        && let Some(other) = other_platform(call.client(), image, &platform).await
+    {
+        return Err(Error::no_such("image", &format!("{image} for {platform}, only for {other}")));
+    }
+    let (spec, request_id) = (Some(spec), request_id());
+    let answer = rpc!(call, containers.create(CreateContainerRequest { spec, request_id })).await;
+    let answer = answer.map_err(|status| match status.code() {
+        // Clients take 404 for a missing image, and pull it.
+        Code::NotFound if !is_missing(&status) => Error::invalid(Error::from(status).message),
+        _ => status.into(),
+    })?;
+    warnings.extend(answer.warnings);
+    reply::created(json!({"Id": answer.container_id, "Warnings": warnings}))
+}
+
+pub async fn start(call: &Call, name: &str) -> Reply {
+    // Before version 1.24, this request had settings.
+    call.read(|_| ()).await?;
+    let v1::Container { id, status, run, .. } = get(call, name).await?;
+    if status == "running" {
+        return reply::empty(StatusCode::NOT_MODIFIED);
+    }
+    let start = rpc!(
+        call,
+        containers.start(StartContainerRequest { container: id.clone(), request_id: request_id() })
+    );
+    let Err(failure) = start.await else { return reply::no_content() };
+    if run.is_some_and(|run| run.auto_remove) {
+        // The client waits for the removal. The daemon may have been faster.
+        let _ = remove_one(call, &id, false).await;
+    }
+    Err(not_started(failure))
+}
+
+/// Adds the words from which the docker command derives its exit code.
+fn not_started(status: Status) -> Error {
+    let words = match weft_client::commands::run::exit_code(&status) {
+        Some(126) => "permission denied",
+        Some(127) => "executable file not found",
+        _ => return status.into(),
+    };
+    match status.message() {
+        message if message.contains(words) => Error::invalid(message),
+        message => Error::invalid(format!("{words}: {message}")),
+    }
+}
+
+/// Returns the time between the stop signal and KILL, if the request has one.
+fn grace(call: &Call) -> Result<Option<ProtoDuration>> {
+    if !call.query.text("signal").is_empty() {
+        return Err(Error::unsupported("another signal than the container's StopSignal"));
+    }
+    let seconds = call.query.parsed("t", values::seconds)?;
+    Ok(seconds.map(|seconds| duration(Duration::from_secs(seconds.into()))))
+}
+
+pub async fn stop(call: &Call, name: &str) -> Reply {
+    let (grace, request_id) = (grace(call)?, request_id());
+    let found = get(call, name).await?;
+    let status = if is_stopped(&found) { StatusCode::NOT_MODIFIED } else { StatusCode::NO_CONTENT };
+    // A container that looks stopped may be starting.
+    rpc!(call, containers.stop(StopContainerRequest { container: found.id, grace, request_id }))
+        .await?;
+    reply::empty(status)
+}
+
+pub async fn restart(call: &Call, name: &str) -> Reply {
+    let (grace, container, request_id) = (grace(call)?, get(call, name).await?.id, request_id());
+    rpc!(call, containers.restart(RestartContainerRequest { container, grace, request_id }))
+        .await?;
+    reply::no_content()
+}
+
+pub async fn kill(call: &Call, name: &str) -> Reply {
+    let signal = call.query.parsed("signal", values::signal)?.unwrap_or(0);
+    let (container, request_id) = (get(call, name).await?.id, request_id());
+    rpc!(call, containers.kill(KillContainerRequest { container, signal, request_id })).await?;
+    reply::no_content()
+}
+
+async fn remove_one(call: &Call, id: &str, force: bool) -> std::result::Result<(), Status> {
+    let (container, request_id) = (id.to_owned(), request_id());
+    rpc!(call, containers.remove(RemoveContainerRequest { container, force, request_id }))
+        .await
+        .map(drop)
+}
+
+pub async fn remove(call: &Call, name: &str) -> Reply {
+    if call.query.flag("link") {
+        return Err(Error::unsupported("the removal of a link"));
+    }
+    let container = get(call, name).await?;
+    let volumes = match call.query.flag("v") {
+        true => volume::anonymous_of(call.client(), &container.id).await?,
+        false => Vec::new(),
+    };
+    remove_one(call, &container.id, call.query.flag("force")).await?;
+    for name in volumes {
+        filter::pruned(volume::remove(call.client(), name).await)?;
+    }
+    reply::no_content()
+}
+
+pub async fn prune(call: &Call) -> Reply {
+    let mut stopped = containers::all(call, true).await?;
+    stopped.retain(|container| is_stopped(container) && container.service_id.is_empty());
+    let stopped = stopped.iter().map(docker::container::inspect).collect();
+    let mut selected =
+        filter::select(call, &filter::prune_rules("/Config/Labels", "/Created"), stopped)?;
+    super::layers::Sizes::measure(call).await?.add_to(&mut selected);
+    let (mut removed, mut reclaimed) = (Vec::new(), 0);
+    for container in &selected {
+        let id = text(container, "/Id");
+        if filter::pruned(remove_one(call, id, false).await)?.is_some() {
+            removed.push(id);
+            reclaimed += container["SizeRw"].as_u64().unwrap_or(0);
+        }
+    }
+    reply::json(json!({"ContainersDeleted": removed, "SpaceReclaimed": reclaimed}))
+}

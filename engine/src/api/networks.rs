@@ -1,0 +1,183 @@
+//! `/networks`, of this node and of the cluster.
+
+use std::time::Duration;
+
+use http::StatusCode;
+use serde_json::{Value, json};
+use tonic::{Code, Status};
+use weft_client::{
+    client::request_id,
+    commands::network::{NetworkScope, find},
+    docker,
+};
+use weft_proto::v1;
+
+use crate::{
+    call::Call,
+    error::{Error, Result, needs_manager},
+    fields::{self, Fields},
+    filter::{self, Rule, text},
+    reply::{self, Reply},
+    spec,
+};
+
+/// Maximum time that the removal of a network waits for tasks to stop.
+const STOP_TIME: Duration = Duration::from_secs(45);
+const STOP_POLL: Duration = Duration::from_millis(200);
+
+const RULES: [(&str, Rule); 7] = [
+    ("dangling", Rule::Is(is_unused)),
+    ("driver", Rule::Word("/Driver")),
+    ("id", Rule::Prefix("/Id")),
+    ("label", Rule::Labels("/Labels")),
+    ("name", Rule::Pattern("/Name")),
+    ("scope", Rule::Word("/Scope")),
+    (
+        "type",
+        Rule::Test(|network, kind| kind == if is_builtin(network) { "builtin" } else { "custom" }),
+    ),
+];
+
+fn is_builtin(network: &Value) -> bool {
+    matches!(text(network, "/Name"), "bridge" | "host" | "none") || network["Ingress"] == true
+}
+
+fn is_unused(network: &Value) -> bool {
+    !is_builtin(network) && network["Containers"] == json!({}) && network["Services"].is_null()
+}
+
+fn format(network: &v1::Network, verbose: bool) -> Value {
+    let mut value = docker::network::inspect(network, &[], verbose);
+    if value["Scope"] == "cluster" {
+        value["Scope"] = "swarm".into();
+    }
+    value
+}
+
+async fn all(call: &Call) -> Result<Vec<Value>> {
+    let mut networks = rpc!(call, local_networks.list(ListNetworksRequest {})).await?.networks;
+    match rpc!(call, networks.list(ListNetworksRequest {})).await {
+        Ok(answer) => networks.extend(answer.networks),
+        // As in Docker, the networks of this node do not depend on the managers.
+        Err(status) if needs_manager(&status) || status.code() == Code::Unavailable => {}
+        Err(status) => return Err(status.into()),
+    }
+    Ok(networks.iter().map(|network| format(network, false)).collect())
+}
+
+pub async fn list(call: &Call) -> Reply {
+    reply::json(filter::select(call, &RULES, all(call).await?)?)
+}
+
+pub async fn inspect(call: &Call, name: &str) -> Reply {
+    let network = format(&find(call.client(), name).await?.1, call.query.flag("verbose"));
+    match call.query.text("scope") {
+        // The docker command looks up `host` in the swarm before it gives it to a service.
+        scope if scope.is_empty() || network["Scope"] == scope || name == "host" => {
+            reply::json(network)
+        }
+        scope => Err(Error::new(
+            StatusCode::NOT_FOUND,
+            format!("network {name} not found in scope {scope}"),
+        )),
+    }
+}
+
+pub async fn create(call: &Call) -> Reply {
+    let (spec, warnings) = fields::read(call.json().await?, spec::network::network)?;
+    let of_cluster = docker::network::scope(&spec) != "local";
+    let (spec, request_id) = (Some(spec), request_id());
+    let answer = match of_cluster {
+        true => rpc!(call, networks.create(CreateNetworkRequest { spec, request_id })).await?,
+        false => {
+            rpc!(call, local_networks.create(CreateNetworkRequest { spec, request_id })).await?
+        }
+    };
+    reply::created(
+        json!({"Id": answer.network.unwrap_or_default().id, "Warning": warnings.join("; ")}),
+    )
+}
+
+async fn remove_one(
+    call: &Call,
+    name: &str,
+) -> std::result::Result<v1::RemoveNetworkResponse, Status> {
+    let (scope, v1::Network { id: network, .. }) = find(call.client(), name).await?;
+    let request_id = request_id();
+    match scope {
+        NetworkScope::Cluster => {
+            rpc!(call, networks.remove(RemoveNetworkRequest { network, request_id })).await
+        }
+        NetworkScope::Node => {
+            rpc!(call, local_networks.remove(RemoveNetworkRequest { network, request_id })).await
+        }
+    }
+}
+
+/// Waits while a network has tasks of removed services and no other members. `docker stack rm`
+/// removes the networks right after the services.
+async fn tasks_stopped(call: &Call, name: &str) -> Result<()> {
+    loop {
+        let members = find(call.client(), name).await?.1.endpoints;
+        if members.is_empty() || members.iter().any(|member| member.task_id.is_empty()) {
+            return Ok(());
+        }
+        let services = super::services::all(call).await?;
+        if services
+            .iter()
+            .any(|service| members.iter().any(|member| member.service_id == service.id))
+        {
+            return Ok(());
+        }
+        tokio::time::sleep(STOP_POLL).await;
+    }
+}
+
+pub async fn remove(call: &Call, name: &str) -> Reply {
+    // After an error or the timeout, the removal gives the reason.
+    let _ = tokio::time::timeout(STOP_TIME, tasks_stopped(call, name)).await;
+    remove_one(call, name).await?;
+    reply::no_content()
+}
+
+pub async fn prune(call: &Call) -> Reply {
+    let unused = all(call).await?.into_iter().filter(is_unused).collect();
+    let mut removed = Vec::new();
+    for network in filter::select(call, &filter::prune_rules("/Labels", "/Created"), unused)? {
+        if filter::pruned(remove_one(call, text(&network, "/Id")).await)?.is_some() {
+            removed.push(network["Name"].clone());
+        }
+    }
+    reply::json(json!({"NetworksDeleted": removed}))
+}
+
+pub async fn connect(call: &Call, name: &str) -> Reply {
+    let read = |body: &mut Fields<'_>| {
+        let endpoint =
+            body.within("EndpointConfig", |config| spec::network::endpoint(config, name));
+        (body.text("Container"), Some(endpoint))
+    };
+    let ((container, endpoint), request_id) = (call.read(read).await?, request_id());
+    rpc!(
+        call,
+        local_networks.connect_container(ConnectNetworkRequest { container, endpoint, request_id })
+    )
+    .await?;
+    reply::ok()
+}
+
+pub async fn disconnect(call: &Call, name: &str) -> Reply {
+    let (container, force) = call.read(|body| (body.text("Container"), body.get("Force"))).await?;
+    let (network, request_id) = (name.to_owned(), request_id());
+    rpc!(
+        call,
+        local_networks.disconnect_container(DisconnectNetworkRequest {
+            container,
+            network,
+            force,
+            request_id
+        })
+    )
+    .await?;
+    reply::ok()
+}

@@ -1,0 +1,94 @@
+//! `/secrets` and `/configs`.
+
+use serde_json::json;
+use weft_client::{client::request_id, docker};
+use weft_proto::v1::{self, SecretKind};
+
+use super::registry::base64;
+use crate::{
+    call::Call,
+    error::{Error, Result},
+    fields::Fields,
+    filter::{self, Rule},
+    reply::{self, Reply},
+};
+
+const RULES: [(&str, Rule); 4] = [
+    ("id", Rule::Prefix("/ID")),
+    ("label", Rule::Labels("/Spec/Labels")),
+    ("name", Rule::Prefix("/Spec/Name")),
+    ("names", Rule::Word("/Spec/Name")),
+];
+
+fn kind(call: &Call) -> i32 {
+    let is_config = call.path.trim_start_matches('/').starts_with("configs");
+    if is_config { SecretKind::Config } else { SecretKind::Secret }.into()
+}
+
+async fn spec(call: &Call) -> Result<v1::SecretSpec> {
+    let read = |body: &mut Fields<'_>| v1::SecretSpec {
+        kind: kind(call),
+        name: body.text("Name"),
+        labels: body.get("Labels"),
+        data: body.parsed("Data", base64).unwrap_or_default(),
+        template: body.within("Templating", |driver| driver.choice("Name", &[("golang", 1)]) == 1),
+    };
+    call.read(read).await
+}
+
+async fn get(call: &Call, name: &str) -> Result<v1::Secret> {
+    let (kind, secret) = (kind(call), name.to_owned());
+    Ok(rpc!(call, secrets.get(GetSecretRequest { kind, secret })).await?.secret.unwrap_or_default())
+}
+
+pub async fn list(call: &Call) -> Reply {
+    let secrets = rpc!(call, secrets.list(ListSecretsRequest { kind: kind(call) })).await?.secrets;
+    reply::json(filter::select(
+        call,
+        &RULES,
+        secrets.iter().map(docker::secret::inspect).collect(),
+    )?)
+}
+
+pub async fn inspect(call: &Call, name: &str) -> Reply {
+    let mut secret = get(call, name).await?;
+    if call.is_read_only() {
+        secret.spec.get_or_insert_default().data.clear();
+    }
+    reply::json(docker::secret::inspect(&secret))
+}
+
+pub async fn create(call: &Call) -> Reply {
+    let (spec, request_id) = (Some(spec(call).await?), request_id());
+    let answer = rpc!(call, secrets.create(CreateSecretRequest { spec, request_id })).await?;
+    reply::created(json!({"ID": answer.secret.unwrap_or_default().id}))
+}
+
+/// Unlike Docker, accepts new content, so that `docker stack deploy` rolls out a changed file.
+pub async fn update(call: &Call, name: &str) -> Reply {
+    let (new, secret) = (spec(call).await?, get(call, name).await?);
+    let old = secret.spec.unwrap_or_default();
+    if new.name != old.name || new.template != old.template {
+        return Err(Error::invalid("only Labels and Data can be updated"));
+    }
+    rpc!(
+        call,
+        secrets.update(UpdateSecretRequest {
+            kind: new.kind,
+            secret: secret.id,
+            version: call.query.object_version()?,
+            data: Some(new.data).filter(|data| !data.is_empty()),
+            label_rm: old.labels.into_keys().filter(|key| !new.labels.contains_key(key)).collect(),
+            label_add: new.labels,
+            request_id: request_id(),
+        })
+    )
+    .await?;
+    reply::ok()
+}
+
+pub async fn remove(call: &Call, name: &str) -> Reply {
+    let (kind, secret, request_id) = (kind(call), name.to_owned(), request_id());
+    rpc!(call, secrets.remove(RemoveSecretRequest { kind, secret, request_id })).await?;
+    reply::no_content()
+}

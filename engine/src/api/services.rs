@@ -1,0 +1,126 @@
+//! `/services`
+
+use serde_json::{Value, json};
+use weft_client::{client::request_id, docker};
+use weft_proto::{v1, well_known::FieldMask};
+
+use crate::{
+    call::Call,
+    error::{Error, Result},
+    fields,
+    filter::{self, Rule},
+    reply::{self, Reply},
+    spec, swarm_json,
+};
+
+const RULES: [(&str, Rule); 5] = [
+    ("id", Rule::Prefix("/ID")),
+    ("label", Rule::Labels("/Spec/Labels")),
+    ("mode", Rule::Test(has_mode)),
+    ("name", Rule::Prefix("/Spec/Name")),
+    ("runtime", Rule::Word("/Spec/TaskTemplate/Runtime")),
+];
+
+fn has_mode(service: &Value, mode: &str) -> bool {
+    let mut modes = service["Spec"]["Mode"].as_object().into_iter().flatten();
+    modes.any(|(name, _)| name.eq_ignore_ascii_case(&mode.replace('-', "")))
+}
+
+pub async fn get(call: &Call, name: &str) -> Result<v1::Service> {
+    let answer = rpc!(call, services.get(GetServiceRequest { service: name.into() })).await?;
+    Ok(call.visible(answer.service).unwrap_or_default())
+}
+
+pub async fn all(call: &Call) -> Result<Vec<v1::Service>> {
+    Ok(call.visible(rpc!(call, services.list(ListServicesRequest {})).await?.services))
+}
+
+pub async fn networks(call: &Call) -> Result<Vec<v1::Network>> {
+    Ok(rpc!(call, networks.list(ListNetworksRequest {})).await?.networks)
+}
+
+pub async fn list(call: &Call) -> Reply {
+    let (services, networks) = (all(call).await?, networks(call).await?);
+    let services = services.iter().map(|service| swarm_json::service(service, &networks));
+    let mut services = filter::select(call, &RULES, services.collect())?;
+    if !call.query.flag("status") {
+        services.iter_mut().for_each(|service| swarm_json::hide(service, &["ServiceStatus"]));
+    }
+    reply::json(services)
+}
+
+pub async fn inspect(call: &Call, name: &str) -> Reply {
+    reply::json(swarm_json::service(&get(call, name).await?, &networks(call).await?))
+}
+
+/// Applies the request to a spec. Returns whether the update is forced, and the warnings.
+async fn apply(call: &Call, spec: &mut v1::ServiceSpec) -> Result<(bool, Vec<String>)> {
+    let before = spec.container.as_ref().map(|container| container.image.clone());
+    let (force, mut warnings) =
+        fields::read(call.json().await?, |body| spec::service::read(body, spec))?;
+    // The docker command sends the ID that the network `host` has on this node.
+    let host = rpc!(call, local_networks.get(GetNetworkRequest { network: "host".into() })).await?;
+    let host = host.network.unwrap_or_default().id;
+    for attachment in spec.networks.iter_mut().filter(|attachment| attachment.network == host) {
+        attachment.network = "host".into();
+    }
+    spec.registry_credentials = super::registry::credentials(call)?;
+    let container = spec.container.get_or_insert_default();
+    if before.as_ref() != Some(&container.image) || (force && !container.image.contains('@')) {
+        let (image, credentials) = (container.image.clone(), spec.registry_credentials.clone());
+        let answer =
+            rpc!(call, service_images.resolve(ResolveImageRequest { image, credentials })).await?;
+        container.image_pin = answer.pin;
+        warnings.extend(Some(answer.warning).filter(|warning| !warning.is_empty()));
+    }
+    Ok((force, warnings))
+}
+
+pub async fn create(call: &Call) -> Reply {
+    let request_id = request_id();
+    let name = format!("service-{}", docker::Trunc::Yes.id(&request_id));
+    let mut spec = v1::ServiceSpec { name, ..Default::default() };
+    let (_, warnings) = apply(call, &mut spec).await?;
+    let answer =
+        rpc!(call, services.create(CreateServiceRequest { spec: Some(spec), request_id })).await?;
+    reply::created(json!({"ID": answer.service.unwrap_or_default().id, "Warnings": warnings}))
+}
+
+pub async fn update(call: &Call, name: &str) -> Reply {
+    let (version, request_id) = (call.query.object_version()?, request_id());
+    let v1::Service { id: service, spec, meta, .. } = get(call, name).await?;
+    let current = meta.unwrap_or_default().version;
+    if version != current {
+        return Err(tonic::Status::aborted(format!("the service has version {current}")).into());
+    }
+    match call.query.text("rollback") {
+        "" | "none" => {}
+        "previous" => {
+            rpc!(call, services.rollback(RollbackServiceRequest { service, request_id })).await?;
+            return reply::json(json!({"Warnings": []}));
+        }
+        _ => return Err(Error::invalid("invalid rollback: expected previous or none")),
+    }
+    let mut spec = spec.unwrap_or_default();
+    let (force, warnings) = apply(call, &mut spec).await?;
+    let (spec, update_mask) = (Some(spec), Some(FieldMask { paths: vec!["*".into()] }));
+    rpc!(
+        call,
+        services.update(UpdateServiceRequest {
+            service,
+            version,
+            spec,
+            force,
+            update_mask,
+            request_id
+        })
+    )
+    .await?;
+    reply::json(json!({"Warnings": warnings}))
+}
+
+pub async fn remove(call: &Call, name: &str) -> Reply {
+    let (service, request_id) = (name.to_owned(), request_id());
+    rpc!(call, services.remove(RemoveServiceRequest { service, request_id })).await?;
+    reply::ok()
+}

@@ -1,0 +1,115 @@
+//! A request, as handlers see it.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::Stream;
+use http::{HeaderMap, Method, Request, StatusCode};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use hyper::{body::Incoming, upgrade::OnUpgrade};
+use serde_json::Value;
+use tokio::sync::Mutex;
+use weft_client::client::Client;
+use weft_proto::convert::environment::Environment;
+
+use crate::{
+    error::{Error, Result},
+    fields::{self, Fields},
+    query::{self, Query},
+    server::{Access, Connection},
+};
+
+/// Maximum size of a JSON body; the largest config fits, in base64.
+const MAX_BODY: usize = 4 << 20;
+/// Maximum time spent on a body that no handler wants.
+const DRAIN_TIME: Duration = Duration::from_secs(5);
+
+#[derive(Clone)]
+pub struct Call {
+    pub connection: Arc<Connection>,
+    pub method: Method,
+    /// The client's API version, as the number after `1.`.
+    pub version: u32,
+    /// Decoded path without the version.
+    pub path: String,
+    pub query: Query,
+    pub headers: HeaderMap,
+    /// Present if the client has asked for a raw connection.
+    pub upgrade: Option<OnUpgrade>,
+    body: Arc<Mutex<Incoming>>,
+}
+
+impl Call {
+    pub fn new(connection: Arc<Connection>, request: Request<Incoming>) -> Self {
+        let (mut head, body) = request.into_parts();
+        let (version, path) = query::split_version(head.uri.path());
+        Self {
+            connection,
+            method: head.method,
+            version,
+            path: query::decode(path),
+            query: Query::new(head.uri.query().unwrap_or_default()),
+            headers: head.headers,
+            upgrade: head.extensions.remove(),
+            body: Arc::new(Mutex::new(body)),
+        }
+    }
+
+    pub fn client(&self) -> &Client {
+        &self.connection.client
+    }
+
+    pub fn is_read_only(&self) -> bool {
+        self.connection.access == Access::Read
+    }
+
+    /// Removes the values that the caller may not see.
+    pub fn visible<T: Environment>(&self, mut object: T) -> T {
+        if self.is_read_only() {
+            object.hide_environment();
+        }
+        object
+    }
+
+    /// Returns the body; an empty one is `null`.
+    pub async fn json(&self) -> Result<Value> {
+        let mut body = self.body.lock().await;
+        let bytes = match Limited::new(&mut *body, MAX_BODY).collect().await {
+            Ok(collected) => collected.to_bytes(),
+            Err(error) if error.is::<LengthLimitError>() => {
+                let message = format!("the request body is larger than {} MiB", MAX_BODY >> 20);
+                return Err(Error::new(StatusCode::PAYLOAD_TOO_LARGE, message));
+            }
+            Err(error) => return Err(Error::invalid(format!("cannot read the body: {error}"))),
+        };
+        match bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii() {
+            [] => Ok(Value::Null),
+            text => serde_json::from_slice(text)
+                .map_err(|error| Error::invalid(format!("invalid JSON: {error}"))),
+        }
+    }
+
+    /// Converts the body of a request whose response has no place for warnings.
+    pub async fn read<T>(&self, read: impl FnOnce(&mut Fields<'_>) -> T) -> Result<T> {
+        let (value, warnings) = fields::read(self.json().await?, read)?;
+        if warnings.is_empty() { Ok(value) } else { Err(Error::invalid(warnings.join("; "))) }
+    }
+
+    /// Returns the parts of a body of any size. They end early if the client disconnects.
+    pub fn upload(&self) -> impl Stream<Item = Vec<u8>> + Send + use<> {
+        futures::stream::unfold(Arc::clone(&self.body), |body| async move {
+            let frame = body.lock().await.frame().await?.ok()?;
+            Some((frame.into_data().ok()?.into(), body))
+        })
+    }
+
+    /// Discards the rest of the body. A client that is still sending would otherwise report a
+    /// broken pipe instead of the response.
+    pub async fn drain(&self) {
+        let drain = async {
+            let mut body = self.body.lock().await;
+            while let Some(Ok(_)) = body.frame().await {}
+        };
+        // After the timeout, the connection is closed with the response.
+        let _ = tokio::time::timeout(DRAIN_TIME, drain).await;
+    }
+}

@@ -1,0 +1,217 @@
+//! Reads request bodies as Go does: keys in any letter case, and `null` for anything.
+//!
+//! Reading a field removes it. A field that is left over with a value is an error, so no setting
+//! is ever dropped in silence. Its presence alone means nothing: clients send every field they know.
+
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+use weft_client::{
+    output::escape::shown,
+    protobuf::{ProtoDuration, duration},
+};
+
+use crate::error::Error;
+
+/// Maximum number of problems in an error message.
+const MAX_ERRORS: usize = 10;
+
+#[derive(Default)]
+struct Report {
+    errors: Vec<String>,
+    warnings: Vec<String>,
+}
+
+/// The unread fields of an object. A wrong field is reported at the end and reads as missing.
+pub struct Fields<'a> {
+    /// Path of the object, with a final dot unless it is the body itself.
+    path: String,
+    unread: Map<String, Value>,
+    report: &'a mut Report,
+}
+
+/// Converts a body, and returns the result with the warnings.
+pub fn read<T>(
+    body: Value,
+    read: impl FnOnce(&mut Fields<'_>) -> T,
+) -> Result<(T, Vec<String>), Error> {
+    let unread = match body {
+        Value::Object(fields) => fields,
+        Value::Null => Map::new(),
+        _ => return Err(Error::invalid("the request body must be a JSON object")),
+    };
+    let mut report = Report::default();
+    let value = Fields { path: String::new(), unread, report: &mut report }.read_all(read);
+    match report.errors.is_empty() {
+        true => Ok((value, report.warnings)),
+        false => Err(Error::invalid(report.errors.join("; "))),
+    }
+}
+
+/// Returns whether a value is Go's zero value, which asks for nothing.
+pub fn is_zero(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(set) => !set,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.values().all(is_zero),
+    }
+}
+
+impl Fields<'_> {
+    fn read_all<T>(mut self, read: impl FnOnce(&mut Fields<'_>) -> T) -> T {
+        let result = read(&mut self);
+        for (key, value) in std::mem::take(&mut self.unread) {
+            if !is_zero(&value) {
+                self.refuse(&key, "not supported by Weft");
+            }
+        }
+        result
+    }
+
+    fn take(&mut self, key: &str) -> Option<Value> {
+        let value = self.unread.remove(key).or_else(|| {
+            let key = self.unread.keys().find(|given| given.eq_ignore_ascii_case(key))?.clone();
+            self.unread.remove(&key)
+        });
+        value.filter(|value| !value.is_null())
+    }
+
+    fn child(&mut self, key: &str, unread: Map<String, Value>) -> Fields<'_> {
+        Fields { path: format!("{}{}.", self.path, shown(key)), unread, report: self.report }
+    }
+
+    pub fn refuse(&mut self, key: &str, reason: &str) {
+        if self.report.errors.len() < MAX_ERRORS {
+            self.report.errors.push(format!("{}{}: {reason}", self.path, shown(key)));
+        }
+    }
+
+    pub fn warn(&mut self, key: &str, reason: &str) {
+        self.report.warnings.push(format!("{}{key} has no effect: {reason}", self.path));
+    }
+
+    /// Accepts a setting with a warning.
+    pub fn ignore(&mut self, key: &str, reason: &str) {
+        if self.take(key).is_some_and(|value| !is_zero(&value)) {
+            self.warn(key, reason);
+        }
+    }
+
+    /// Accepts fields that ask nothing of the daemon: the client's own notes, and results of an
+    /// earlier inspection.
+    pub fn skip(&mut self, keys: &[&str]) {
+        for key in keys {
+            self.take(key);
+        }
+    }
+
+    /// Accepts a setting if it names what Weft does anyway.
+    pub fn only(&mut self, key: &str, supported: impl Into<Value>) {
+        let supported = supported.into();
+        if self.take(key).is_some_and(|value| !is_zero(&value) && value != supported) {
+            self.refuse(key, &format!("only {supported} is supported by Weft"));
+        }
+    }
+
+    /// Returns the keys of the unread fields, for objects that are maps.
+    pub fn keys(&self) -> Vec<String> {
+        self.unread.keys().cloned().collect()
+    }
+
+    pub fn check<T>(&mut self, key: &str, result: Result<T, String>) -> Option<T> {
+        result.map_err(|reason| self.refuse(key, &reason)).ok()
+    }
+
+    pub fn optional<T: DeserializeOwned>(&mut self, key: &str) -> Option<T> {
+        let value = serde_json::from_value(self.take(key)?);
+        self.check(key, value.map_err(|error| error.to_string()))
+    }
+
+    pub fn get<T: DeserializeOwned + Default>(&mut self, key: &str) -> T {
+        self.optional(key).unwrap_or_default()
+    }
+
+    pub fn text(&mut self, key: &str) -> String {
+        self.get(key)
+    }
+
+    /// Reads a list of strings, or a single string instead.
+    pub fn optional_words(&mut self, key: &str) -> Option<Vec<String>> {
+        let words = match self.take(key)? {
+            Value::String(word) => Ok(vec![word]),
+            list => serde_json::from_value(list).map_err(|error| error.to_string()),
+        };
+        self.check(key, words)
+    }
+
+    pub fn words(&mut self, key: &str) -> Vec<String> {
+        self.optional_words(key).unwrap_or_default()
+    }
+
+    /// Reads a set, which Go writes as `{"a": {}}`.
+    pub fn set(&mut self, key: &str) -> Vec<String> {
+        self.get::<Map<String, Value>>(key).keys().cloned().collect()
+    }
+
+    /// Reads a limit. Negative numbers mean unlimited, like 0.
+    pub fn limit(&mut self, key: &str) -> u64 {
+        self.get::<i64>(key).try_into().unwrap_or(0)
+    }
+
+    /// Reads a duration in nanoseconds.
+    pub fn duration(&mut self, key: &str) -> Option<ProtoDuration> {
+        self.optional(key).map(|nanos| duration(Duration::from_nanos(nanos)))
+    }
+
+    /// Reads a duration whose zero means the default.
+    pub fn nonzero_duration(&mut self, key: &str) -> Option<ProtoDuration> {
+        self.duration(key).filter(|span| *span != ProtoDuration::default())
+    }
+
+    /// Parses a string, unless it is empty.
+    pub fn parsed<T>(&mut self, key: &str, parse: impl Fn(&str) -> Result<T, String>) -> Option<T> {
+        let text = Some(self.text(key)).filter(|text| !text.is_empty())?;
+        self.check(key, parse(&text))
+    }
+
+    /// Parses each string of a list.
+    pub fn each<T>(&mut self, key: &str, parse: impl Fn(&str) -> Result<T, String>) -> Vec<T> {
+        self.words(key).iter().filter_map(|text| self.check(key, parse(text))).collect()
+    }
+
+    /// Reads one of some words as the number of a protobuf enum; 0 if it is missing.
+    pub fn choice<T: Copy + Into<i32>>(&mut self, key: &str, choices: &[(&str, T)]) -> i32 {
+        let parse = |text: &str| {
+            let found = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
+            found.map(|(_, value)| (*value).into()).ok_or_else(|| {
+                let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
+                format!("{:?}: expected {}", shown(text), words.join(", "))
+            })
+        };
+        self.parsed(key, parse).unwrap_or(0)
+    }
+
+    /// Reads an object, if it is present.
+    pub fn object<T>(&mut self, key: &str, read: impl FnOnce(&mut Fields<'_>) -> T) -> Option<T> {
+        let fields = self.optional(key)?;
+        Some(self.child(key, fields).read_all(read))
+    }
+
+    /// Reads an object; a missing one is empty.
+    pub fn within<T>(&mut self, key: &str, read: impl FnOnce(&mut Fields<'_>) -> T) -> T {
+        let fields = self.get(key);
+        self.child(key, fields).read_all(read)
+    }
+
+    /// Reads a list of objects.
+    pub fn list<T>(&mut self, key: &str, mut read: impl FnMut(&mut Fields<'_>) -> T) -> Vec<T> {
+        let items = self.get::<Vec<Map<String, Value>>>(key).into_iter().enumerate();
+        items
+            .map(|(at, item)| self.child(&format!("{key}[{at}]"), item).read_all(&mut read))
+            .collect()
+    }
+}

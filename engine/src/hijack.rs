@@ -1,0 +1,110 @@
+//! Raw connections for the input and output of `attach` and `exec`.
+
+use std::{io, time::Duration};
+
+use bytes::Bytes;
+use futures::{StreamExt as _, stream::BoxStream};
+use http::{HeaderValue, StatusCode, header};
+use hyper_util::rt::TokioIo;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
+    sync::mpsc,
+};
+use tonic::Status;
+use weft_client::commands::escape::{Escape, Keys, Typed};
+
+use crate::{
+    call::Call,
+    error::Error,
+    reply::{self, Output, Reply},
+};
+
+/// Messages that may wait in each direction.
+pub const QUEUE: usize = 16;
+const READ_SIZE: usize = 32 << 10;
+/// Interval at which a silent session checks whether its client is still there.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The way to the standard input of a process.
+pub struct Input<T> {
+    pub requests: mpsc::Sender<T>,
+    /// Returns the message for some input, or for its end.
+    pub message: fn(Option<Vec<u8>>) -> T,
+    pub detach_keys: Keys,
+}
+
+/// Connects the client with a process. `frames` is first polled after the response was sent.
+pub fn serve<T: Send + 'static>(
+    call: &Call,
+    output: Output,
+    frames: BoxStream<'static, Result<Bytes, Status>>,
+    input: Option<Input<T>>,
+) -> Reply {
+    let content_type = output.content_type(call.version);
+    let Some(upgrade) = call.upgrade.clone() else {
+        return match input {
+            Some(_) => Err(Error::invalid("standard input needs the header Upgrade: tcp")),
+            None => reply::stream(content_type, frames),
+        };
+    };
+    let connection = call.connection.clone();
+    tokio::spawn(async move {
+        // The session still counts as a connection.
+        let _connection = connection;
+        let Ok(socket) = upgrade.await else { return };
+        let (reader, writer) = tokio::io::split(TokioIo::new(socket));
+        tokio::select! {
+            () = receive(reader, input, output.tty) => {}
+            // An error means that the client has disconnected.
+            _ = send(writer, frames, output) => {}
+        }
+    });
+    let mut response = reply::complete(StatusCode::SWITCHING_PROTOCOLS, content_type, Bytes::new());
+    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
+    response.headers_mut().insert(header::UPGRADE, HeaderValue::from_static("tcp"));
+    Ok(response)
+}
+
+async fn send(
+    mut writer: impl AsyncWrite + Unpin,
+    mut frames: BoxStream<'static, Result<Bytes, Status>>,
+    output: Output,
+) -> io::Result<()> {
+    loop {
+        match tokio::time::timeout(PROBE_INTERVAL, frames.next()).await {
+            Ok(Some(Ok(frame))) => writer.write_all(&frame).await?,
+            Ok(Some(Err(status))) => {
+                let message = format!("{}\n", status.message());
+                return writer.write_all(&output.stderr(message.as_bytes())).await;
+            }
+            Ok(None) => return writer.shutdown().await,
+            // Only a write tells a closed connection from the end of the input.
+            Err(_) => writer.write(&[]).await.map(drop)?,
+        }
+    }
+}
+
+/// Forwards the input, and returns when the client detaches.
+async fn receive<T>(mut reader: impl AsyncRead + Unpin, input: Option<Input<T>>, tty: bool) {
+    let Some(Input { requests, message, detach_keys }) = input else {
+        return std::future::pending().await;
+    };
+    let mut escape = Escape::new(detach_keys);
+    let mut buffer = vec![0; READ_SIZE];
+    while let Ok(length @ 1..) = reader.read(&mut buffer).await {
+        let data = &buffer[..length];
+        let typed = if tty { escape.take(data) } else { Typed::Bytes(data.to_vec()) };
+        let detached = matches!(typed, Typed::Detached(_));
+        let (Typed::Bytes(data) | Typed::Detached(data)) = typed;
+        // Input for a process that has ended is discarded.
+        let _ = requests.send(message(Some(data))).await;
+        if detached {
+            return;
+        }
+    }
+    // A terminal has no end of input: the client has left. Otherwise the output continues.
+    if !tty {
+        let _ = requests.send(message(None)).await;
+        std::future::pending().await
+    }
+}

@@ -1,0 +1,36 @@
+//! Docker's Engine API, as a client of the gRPC API. Its only state is the list of `exec` commands.
+//!
+//! Reading order: `server` accepts connections, `routes` finds the handler in `api` for a `call`,
+//! `spec` converts request bodies with the help of `fields`, and `reply` builds responses from the
+//! JSON of [`weft_client::docker`].
+
+#![forbid(unsafe_code)]
+
+/// Calls a gRPC method, with retries while the cluster has no leader. Omitted fields of the request
+/// have their defaults.
+macro_rules! rpc {
+    ($call:expr, $stub:ident.$method:ident($request:ident { $($field:ident $(: $value:expr)?),* $(,)? })) => {{
+        #[allow(clippy::needless_update)]
+        let request = weft_proto::v1::$request { $($field $(: $value)?,)* ..Default::default() };
+        let client = $call.client();
+        client.try_call(move || {
+            let (mut stub, request) = (client.$stub(), Clone::clone(&request));
+            async move { stub.$method(request).await }
+        })
+    }};
+}
+
+mod api;
+mod call;
+mod error;
+mod fields;
+mod filter;
+mod hijack;
+mod query;
+mod reply;
+mod routes;
+mod server;
+mod spec;
+mod swarm_json;
+
+pub use server::{Access, serve};

@@ -1,0 +1,62 @@
+use serde_json::{Value, json};
+use weft_proto::v1::{self, service_mode::Mode};
+
+use super::{container, service};
+use crate::{fields::read, swarm_json};
+
+fn updated(mut spec: v1::ServiceSpec, body: Value) -> v1::ServiceSpec {
+    read(body, |body| service::read(body, &mut spec)).unwrap();
+    spec
+}
+
+#[test]
+fn unknown_fields_are_refused_by_value() {
+    let zero = json!({"HostConfig": {"BlkioWeight": 0, "MemorySwappiness": -1, "New": {"A": []}}});
+    assert!(read(zero, container::create).is_ok());
+    for (host, message) in [
+        (json!({"New": {"A": [0]}}), "HostConfig.New: not supported by Weft"),
+        (json!({"Runtime": "kata"}), "HostConfig.Runtime: only \"runc\""),
+        (json!({"Memory": "1g"}), "HostConfig.Memory: invalid type"),
+        (json!({"Binds": ["./a:/a"]}), "HostConfig.Binds: the source must be"),
+        (json!({"SecurityOpt": ["seccomp=/profile.json"]}), "HostConfig.SecurityOpt: "),
+        (
+            json!({"PortBindings": {"80/tcp": [{"HostPort": "x"}]}}),
+            "HostConfig.PortBindings.80/tcp[0]",
+        ),
+        (
+            json!({"Mounts": [{"Type": "volume", "VolumeOptions": {"Subpath": "a"}}]}),
+            "HostConfig.Mounts[0].VolumeOptions.Subpath: not supported",
+        ),
+    ] {
+        let error = read(json!({"HostConfig": host}), container::create).unwrap_err();
+        assert!(error.message.starts_with(message), "{error:?}");
+    }
+}
+
+#[test]
+fn ports_on_the_host_network_cause_a_warning() {
+    let body = json!({"HostConfig": {"NetworkMode": "host", "PortBindings": {"80/tcp": [{}]}}});
+    let (spec, warnings) = read(body, container::create).unwrap();
+    assert!(spec.publish.is_empty());
+    assert_eq!(warnings, ["HostConfig.PortBindings has no effect: the network mode is host"]);
+}
+
+#[test]
+fn keys_have_any_case_but_labels_keep_theirs() {
+    let body = json!({"mode": {"replicated": {"REPLICAS": 2}}, "labels": {"a": "1", "A": "2"}});
+    let spec = updated(Default::default(), body);
+    assert!(matches!(spec.mode.unwrap().mode, Some(Mode::Replicated(mode)) if mode.replicas == 2));
+    assert_eq!(spec.labels.len(), 2);
+}
+
+#[test]
+fn service_that_is_sent_back_is_unchanged() {
+    let mut spec =
+        updated(Default::default(), serde_json::from_str(include_str!("service.json")).unwrap());
+    // Settings that Docker does not have.
+    spec.ports[0].host_ip = "127.0.0.1".into();
+    spec.container.as_mut().unwrap().shm_size = 1 << 20;
+    let service = v1::Service { spec: Some(spec.clone()), ..Default::default() };
+    let shown = swarm_json::service(&service, &[])["Spec"].take();
+    assert_eq!(updated(spec.clone(), shown), spec);
+}

@@ -1,0 +1,111 @@
+//! Services and tasks as Docker's clients need them, where that differs from `weft inspect`.
+//!
+//! Clients update a service by sending back the spec that they have read, so it must show every
+//! setting that [`crate::spec::service`] replaces.
+
+use serde_json::{Value, json};
+use weft_client::docker;
+use weft_proto::v1;
+
+use crate::{fields::is_zero, reply::extend};
+
+fn items<'a>(object: &'a mut Value, key: &str) -> impl Iterator<Item = &'a mut Value> + use<'a> {
+    object.get_mut(key).and_then(Value::as_array_mut).into_iter().flatten()
+}
+
+/// Removes settings that this API cannot change, because clients would send them back.
+pub fn hide(object: &mut Value, keys: &[&str]) {
+    if let Some(fields) = object.as_object_mut() {
+        fields.retain(|key, _| !keys.contains(&key.as_str()));
+    }
+}
+
+pub fn service(service: &v1::Service, networks: &[v1::Network]) -> Value {
+    let mut value = docker::service::inspect(service);
+    for (key, spec) in [("Spec", &service.spec), ("PreviousSpec", &service.previous_spec)] {
+        let Some(spec) = spec else { continue };
+        let endpoint = &mut value[key]["EndpointSpec"];
+        hide(endpoint, &["DrainTimeout"]);
+        items(endpoint, "Ports").for_each(|port| hide(port, &["HostIP", "Local", "Affinity"]));
+        let template = &mut value[key]["TaskTemplate"];
+        complete_template(template, spec.container.as_ref());
+        for attachment in items(template, "Networks") {
+            let is_target = |spec: &v1::NetworkSpec| attachment["Target"] == spec.name;
+            if let Some(network) =
+                networks.iter().find(|one| one.spec.as_ref().is_some_and(is_target))
+            {
+                attachment["Target"] = network.id.clone().into();
+            }
+        }
+    }
+
+    value
+}
+
+fn is_job(service: &v1::Service) -> bool {
+    service.spec.as_ref().is_some_and(docker::service::is_job)
+}
+
+fn complete_template(template: &mut Value, spec: Option<&v1::ContainerSpec>) {
+    extend(template, json!({"ForceUpdate": 0, "Runtime": "container"}));
+    if let Some(Value::Object(placement)) = template.get_mut("Placement") {
+        placement.retain(|_, value| !is_zero(value));
+    }
+    let Some(spec) = spec else { return };
+    hide(&mut template["Resources"], &["SwapBytes"]);
+    let container = &mut template["ContainerSpec"];
+    // Without the digest of the pin: sent back, that would be another image name.
+    extend(container, json!({"Image": spec.image, "OpenStdin": spec.open_stdin}));
+    for key in ["Secrets", "Configs"] {
+        items(container, key).for_each(|file| hide(file, &["ContentVersion"]));
+    }
+    if spec.no_new_privileges || spec.seccomp_unconfined {
+        let mode = if spec.seccomp_unconfined { "unconfined" } else { "default" };
+        container["Privileges"] =
+            json!({"NoNewPrivileges": spec.no_new_privileges, "Seccomp": {"Mode": mode}});
+    }
+    for (line, host) in items(container, "Hosts").zip(&spec.hosts) {
+        let (name, address) = host.split_once(':').unwrap_or_default();
+        *line = format!("{address} {name}").into();
+    }
+    for (value, mount) in items(container, "Mounts").zip(&spec.mounts) {
+        complete_mount(value, mount);
+    }
+}
+
+fn complete_mount(value: &mut Value, mount: &v1::Mount) {
+    if mount.make_source {
+        value["BindOptions"]["CreateMountpoint"] = true.into();
+    }
+    if !mount.propagation.is_empty() {
+        value["BindOptions"]["Propagation"] = mount.propagation.clone().into();
+    }
+    if mount.r#type == "tmpfs" {
+        value["TmpfsOptions"] = json!({"SizeBytes": mount.tmpfs_size, "Mode": mount.tmpfs_mode});
+        let options =
+            mount.tmpfs_options.iter().map(|option| option.splitn(2, '=').collect::<Value>());
+        value["TmpfsOptions"]["Options"] = options.collect();
+    }
+}
+
+pub fn task(task: &v1::Task, service: Option<&v1::Service>, networks: &[v1::Network]) -> Value {
+    let mut value = docker::task::inspect(task);
+    complete_template(&mut value["Spec"], task.container.as_ref());
+    if service.is_some_and(is_job) {
+        value["JobIteration"] = json!({"Index": task.spec_version});
+    }
+    for attachment in items(&mut value, "NetworksAttachments") {
+        let network = networks.iter().find(|network| attachment["Network"]["ID"] == network.id);
+        if let Some(spec) = network.and_then(|network| network.spec.as_ref()) {
+            extend(
+                &mut attachment["Network"]["Spec"],
+                json!({
+                    "Labels": spec.labels,
+                    "DriverConfiguration": {"Name": spec.driver},
+                    "Scope": "swarm",
+                }),
+            );
+        }
+    }
+    value
+}

@@ -1,0 +1,75 @@
+//! Docker's own clients on the Engine API. Each test runs a script of `docker_api/` on host 1.
+
+use weft_tests::{Host, Lab};
+
+/// Debian's docker and prometheus, as `make test` unpacks them.
+const CLIENTS: &str = "/usr/local/lib/weft-tests/usr/bin";
+/// Environment variable with a directory of other releases of the clients.
+const OTHER_CLIENTS: &str = "WEFT_TEST_CLIENTS";
+
+fn socket(host: &Host, name: &str) -> String {
+    format!("unix://{}/{name}.sock", host.run_dir().display())
+}
+
+fn run_script(name: &str, hosts: usize) {
+    let lab = Lab::new(&format!("docker-{name}"), hosts);
+    for host in lab.hosts() {
+        host.start_with(&[
+            &format!("--docker-socket={}", socket(host, "docker")),
+            &format!("--docker-read-socket={}", socket(host, "read")),
+            "--docker-read-group=4242",
+            "--insecure-registry=10.99.0.0/24",
+        ]);
+        host.eventually("the daemon answers", 60, |host| host.weft(&["info"]).text());
+    }
+    let (host, registry) = (lab.host(1), lab.registry(5000));
+    let image = format!("{}/team/web:1", registry.address);
+    let clients = std::env::var(OTHER_CLIENTS).unwrap_or_else(|_| CLIENTS.to_owned());
+    let script = host.run(&[
+        "env",
+        "--ignore-environment",
+        &format!("PATH={clients}:{CLIENTS}:/usr/sbin:/usr/bin:/sbin:/bin"),
+        &format!("HOME={}", lab.dir().display()),
+        &format!("DOCKER_HOST={}", socket(host, "docker")),
+        &format!("READ_HOST={}", socket(host, "read")),
+        &format!("LAST_HOST={}", socket(lab.host(hosts), "docker")),
+        &format!("IMAGE={image}"),
+        &format!("ARCHIVE={}", lab.image_archive(&image).display()),
+        "bash",
+        &format!("{}/tests/scenarios/docker_api/{name}.sh", env!("CARGO_MANIFEST_DIR")),
+    ]);
+    script.ok();
+}
+
+#[test]
+fn docker_command_runs_containers() {
+    run_script("containers", 1);
+}
+
+#[test]
+fn compose_and_docker_py() {
+    run_script("tools", 1);
+}
+
+#[test]
+fn stack_is_deployed_and_discovered_by_prometheus() {
+    run_script("swarm", 2);
+}
+
+#[test]
+fn wrong_socket_settings_stop_the_daemon() {
+    let lab = Lab::new("docker-settings", 1);
+    let (host, dir) = (lab.host(1), lab.dir().display().to_string());
+    let file = format!("{dir}/notes");
+    std::fs::write(&file, "kept").unwrap();
+    for (flags, error) in [
+        (["--docker-socket", &file, "--docker-group=0"], "not a socket"),
+        (["--docker-socket", "docker.sock", "--docker-group=0"], "absolute path"),
+        (["--docker-socket", &format!("{dir}/s"), "--docker-group=no-such"], "groupadd"),
+    ] {
+        let status = host.spawn_daemon(&host.state_dir(), &host.run_dir(), &flags).wait().unwrap();
+        let log = std::fs::read_to_string(host.log()).unwrap();
+        assert!(!status.success() && log.contains(error), "{flags:?}: {log}");
+    }
+    assert_eq!(std::fs::read_to_string(file).unwrap(), "kept");
+}
