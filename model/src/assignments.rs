@@ -4,6 +4,7 @@
 //! A node only learns about the networks it is part of. Names used elsewhere in the cluster are
 //! sent as keyed hashes, so that the node can tell that a name exists without learning it.
 
+mod group;
 mod ingress;
 mod policy;
 
@@ -17,7 +18,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
-pub use self::{ingress::GatewayItem, policy::PolicyItem};
+pub use self::{group::Group, ingress::GatewayItem, policy::PolicyItem};
 use crate::{
     id::{AttachmentId, ClusterId, NetworkId, NodeId, ServiceId, TaskId},
     object::{Foreign, Holder, Node, Task},
@@ -329,11 +330,10 @@ fn peer_item(node: &Node) -> Option<PeerItem> {
 }
 
 impl State {
-    /// Returns everything that `node` needs to know; empty if it is not a member.
-    pub fn assignments(&self, node: NodeId) -> Assignments {
+    /// Returns the assignments of `node` without those of its [groups](Self::groups).
+    pub fn own_assignments(&self, node: NodeId) -> Assignments {
         let mut items = BTreeMap::new();
-        if let (Some(cluster), Some(own)) = (self.cluster(), self.node(node)) {
-            items.insert(Key::Cluster, Item::Cluster(self.cluster_item(cluster)));
+        if let Some(own) = self.node(node) {
             let tunnel = own.tunnel.as_ref();
             let item = NodeItem {
                 id: node,
@@ -401,10 +401,8 @@ impl State {
             items.insert(Key::Network(network.id), Item::Network(item));
         }
         self.add_peers(node, items);
-        for attachment in here.iter().flat_map(|network| self.attachments_to(*network)) {
-            if let Some(item) = self.endpoint_item(attachment) {
-                items.insert(Key::Endpoint(attachment.id), Item::Endpoint(item));
-            }
+        for network in self.active_ingress_networks() {
+            items.extend(self.group_items(Group::Members(network.id)));
         }
         for service in self.services() {
             let networks: BTreeMap<_, _> = service

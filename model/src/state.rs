@@ -31,7 +31,7 @@ use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 pub use concerned::Concerned;
-pub use difference::Pair;
+pub use difference::{Pair, differences};
 pub use local::Surroundings;
 pub use network::AddressUse;
 
@@ -358,6 +358,11 @@ impl State {
     /// Returns the tasks of a service.
     pub fn tasks_of(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> {
         self.tasks.of(Referent::Service(service))
+    }
+
+    /// Returns the tasks without a node.
+    pub fn unassigned_tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
+        self.tasks.of(Referent::NoNode)
     }
 
     /// Returns the tasks on a node.

@@ -18,14 +18,15 @@ const SEED: &str = "WEFT_SEED";
 const ONE: &str = "one_seed";
 
 /// Events that must occur in at least one run, so that their handling is tested.
-const MUST_HAPPEN: [&str; 28] = [
+const MUST_HAPPEN: [&str; 29] = [
     "dies: Killed",
     "dies: PowerCut",
     "is paused",
     "is resumed",
     "cut off",
     "cut from",
-    "Impairment",
+    "distant: false",
+    "distant: true",
     "disk sync takes",
     "kernel operations fail at random",
     "removed manually: ",

@@ -14,7 +14,7 @@ use crate::ids::IdSource;
 pub(super) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
     let waiting: Vec<_> = draft
         .state()
-        .tasks()
+        .unassigned_tasks()
         .filter(|task| task.status.state == TaskState::New && task.desired == Desired::Running)
         .cloned()
         .collect();

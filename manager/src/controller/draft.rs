@@ -1,6 +1,8 @@
 //! A working copy of the state, to which decisions are applied immediately.
 
-use weft_model::{Command, Proposal, State, Time};
+use std::{collections::BTreeSet, sync::Arc};
+
+use weft_model::{Command, Proposal, Service, ServiceId, State, Task, Time};
 
 use super::Step;
 
@@ -14,16 +16,34 @@ pub(super) struct Draft {
     now: Time,
     commands: Vec<Command>,
     wake_at: Option<Time>,
+    /// The services that may need a decision; `None`: all.
+    pub(super) scope: Option<BTreeSet<ServiceId>>,
 }
 
 impl Draft {
     pub(super) fn new(state: &State, now: Time) -> Self {
-        Self { state: state.clone(), now, commands: Vec::new(), wake_at: None }
+        Self { state: state.clone(), now, commands: Vec::new(), wake_at: None, scope: None }
     }
 
     /// Returns the state with all decisions applied.
     pub(super) fn state(&self) -> &State {
         &self.state
+    }
+
+    /// Returns the services in scope.
+    pub(super) fn services(&self) -> Vec<Arc<Service>> {
+        match &self.scope {
+            Some(ids) => ids.iter().filter_map(|id| self.state.service(*id)).cloned().collect(),
+            None => self.state.services().cloned().collect(),
+        }
+    }
+
+    /// Returns the tasks of the services in scope, including removed services.
+    pub(super) fn tasks(&self) -> Vec<&Arc<Task>> {
+        match &self.scope {
+            Some(ids) => ids.iter().flat_map(|id| self.state.tasks_of(*id)).collect(),
+            None => self.state.tasks().collect(),
+        }
     }
 
     /// Returns the leader's time.

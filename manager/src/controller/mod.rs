@@ -21,7 +21,7 @@ mod slots;
 mod tests;
 mod update;
 
-use weft_model::{Command, State, Time};
+use weft_model::{Command, State, Time, state::Pair};
 
 use crate::ids::IdSource;
 use draft::Draft;
@@ -42,6 +42,25 @@ pub struct Step {
 /// Runs all controllers on the state.
 pub fn step(state: &State, now: Time, ids: &mut dyn IdSource) -> Step {
     let mut draft = Draft::new(state, now);
+    run_rounds(&mut draft, ids);
+    draft.finish()
+}
+
+/// Like [`step`], but skips the services that are the same as in `settled`, a state that needed no
+/// commands. The caller must keep the wake-up time of that earlier step.
+pub(crate) fn step_since(
+    settled: &State,
+    state: &State,
+    now: Time,
+    ids: &mut dyn IdSource,
+) -> Step {
+    let mut draft = Draft::new(state, now);
+    if settled.cluster() == state.cluster() && settled.changed_nodes(state).is_empty() {
+        let (services, tasks) = (settled.changed_services(state), settled.changed_tasks(state));
+        let services = services.iter().flat_map(Pair::any).map(|service| service.id);
+        let owners = tasks.iter().flat_map(Pair::any).map(|task| task.service);
+        draft.scope = Some(services.chain(owners).collect());
+    }
     run_rounds(&mut draft, ids);
     draft.finish()
 }

@@ -23,8 +23,7 @@ const HEALTHY: Duration = Duration::from_secs(60);
 
 /// Reconciles the tasks of every service.
 pub(super) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
-    let services: Vec<_> = draft.state().services().cloned().collect();
-    for service in services {
+    for service in draft.services() {
         leave_unsuitable_nodes(draft, &service);
         if service.spec.mode.is_job() {
             jobs::run(draft, &service, ids);

@@ -12,7 +12,7 @@ pub(super) fn run(draft: &mut Draft) {
     let limit = draft.state().cluster().map_or(0, |cluster| cluster.spec.task_history_limit);
     let mut slots: BTreeMap<(ServiceId, Slot), Vec<Arc<Task>>> = BTreeMap::new();
     let mut gone: Vec<TaskId> = Vec::new();
-    for task in draft.state().tasks() {
+    for task in draft.tasks() {
         if task.desired == Desired::Remove {
             gone.push(task.id);
         } else {

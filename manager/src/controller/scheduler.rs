@@ -47,7 +47,7 @@ type Reasons = BTreeMap<FilterReason, usize>;
 pub(super) fn run(draft: &mut Draft) {
     let waiting: Vec<_> = draft
         .state()
-        .tasks()
+        .unassigned_tasks()
         .filter(|task| task.status.state == TaskState::Pending && task.desired == Desired::Running)
         .cloned()
         .collect();

@@ -21,8 +21,7 @@ const ROLLING_BACK: &str = "rollback in progress";
 
 /// Advances every update.
 pub(super) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
-    let services: Vec<_> = draft.state().services().cloned().collect();
-    for service in services {
+    for service in draft.services() {
         let Some(update) = &service.update else { continue };
         match update.state {
             UpdateState::Updating | UpdateState::RollbackStarted => {

@@ -1,11 +1,23 @@
-//! Cache of the nodes that each change of the state affects, shared by all sessions.
+//! What all sessions share: the nodes that each change of the state affects, and the parts of the
+//! assignments that are the same for many nodes.
 
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},
 };
 
-use weft_model::{Concerned, NodeId, State};
+use weft_model::{
+    Change, NodeId, State,
+    assignments::{Group, Item, Key},
+    state::differences,
+};
+
+/// The items of a group. Unchanged items keep their allocation, so pointers can be compared.
+type Items = Arc<BTreeMap<Key, Arc<(Key, Item)>>>;
+
+/// The shared items of one node.
+#[derive(Debug, Default)]
+pub(super) struct Groups(BTreeMap<Group, Items>);
 
 #[derive(Debug, Default)]
 pub(super) struct Changes(Mutex<Seen>);
@@ -17,27 +29,82 @@ struct Seen {
     all_nodes: u64,
     /// Revision of the last change since then that affected a node.
     by_node: BTreeMap<NodeId, u64>,
+    groups: BTreeMap<Group, Cached>,
+}
+
+#[derive(Debug, Default)]
+struct Cached {
+    items: Items,
+    is_current: bool,
 }
 
 impl Changes {
-    /// Returns whether the assignments of `node` may have changed between revision `since` and
-    /// `state`.
-    pub(super) fn concern(&self, node: NodeId, since: u64, state: &Arc<State>) -> bool {
+    /// Returns `state` or a newer one, and the groups of `node` in it. There are no groups if the
+    /// node's assignments are the same as at revision `since`.
+    pub(super) fn latest(
+        &self,
+        node: NodeId,
+        since: Option<u64>,
+        state: Arc<State>,
+    ) -> (Arc<State>, Option<Groups>) {
         // Every update is complete before anything can panic.
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let revision = state.revision();
-        if revision > seen.state.revision() {
-            match seen.state.concerned(state) {
-                Concerned::Everybody => {
-                    seen.all_nodes = revision;
-                    seen.by_node.clear();
-                }
-                Concerned::Nodes(nodes) => {
-                    seen.by_node.extend(nodes.into_iter().map(|node| (node, revision)));
-                }
-            }
-            seen.state = Arc::clone(state);
+        if state.revision() > seen.state.revision() {
+            seen.advance(state);
         }
-        seen.all_nodes > since || seen.by_node.get(&node).is_some_and(|last| *last > since)
+        let state = Arc::clone(&seen.state);
+        let changed = seen.by_node.get(&node).copied().unwrap_or(seen.all_nodes);
+        let groups = since.is_none_or(|since| changed > since).then(|| {
+            Groups(state.groups(node).into_iter().map(|group| (group, seen.items(group))).collect())
+        });
+        (state, groups)
+    }
+}
+
+impl Seen {
+    fn advance(&mut self, state: Arc<State>) {
+        let concerned = self.state.concerned(&state);
+        if concerned.all_nodes {
+            self.all_nodes = state.revision();
+            self.by_node.clear();
+            self.groups.entry(Group::Cluster).or_default().is_current = false;
+        }
+        self.by_node.extend(concerned.nodes.into_iter().map(|node| (node, state.revision())));
+        for network in concerned.networks {
+            if state.network(network).is_none() {
+                self.groups.remove(&Group::Members(network));
+            } else if let Some(cached) = self.groups.get_mut(&Group::Members(network)) {
+                cached.is_current = false;
+            }
+        }
+        self.state = state;
+    }
+
+    fn items(&mut self, group: Group) -> Items {
+        let cached = self.groups.entry(group).or_default();
+        if !cached.is_current {
+            let items = self.state.group_items(group).into_iter().map(|new| {
+                let same = cached.items.get(&new.0).filter(|old| ***old == new).cloned();
+                (new.0, same.unwrap_or_else(|| Arc::new(new)))
+            });
+            *cached = Cached { items: Arc::new(items.collect()), is_current: true };
+        }
+        Arc::clone(&cached.items)
+    }
+}
+
+impl Groups {
+    /// Returns the changes that turn these items into those of `next`.
+    pub(super) fn changes_to(&self, next: &Self) -> Vec<Change> {
+        let items = differences(self.0.iter(), next.0.iter()).into_iter().flat_map(|group| {
+            let [old, new] =
+                [group.old, group.new].map(|it| it.into_iter().flat_map(|items| items.iter()));
+            differences(old, new)
+        });
+        let changes = items.filter_map(|pair| match pair.new {
+            Some(new) => Some(Change::Set(new.0, new.1.clone())),
+            None => pair.old.map(|old| Change::Drop(old.0)),
+        });
+        changes.collect()
     }
 }

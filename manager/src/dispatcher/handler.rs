@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 use weft_model::{
-    Assignments, Command, Node, NodeId, Proposal, State, TunnelReport,
+    Assignments, Change, Command, Node, NodeId, Proposal, State, TunnelReport,
     command::TaskReport,
     object::{NodeDescription, NodeState},
     spec::Role,
@@ -19,7 +19,8 @@ use weft_model::{
 use weft_proto::convert::session::{AssignmentsUpdate, Reports};
 
 use super::{
-    FromWorker, Hello, SessionEnd, Sessions, Start, ToWorker, Welcome, sessions::Registered,
+    FromWorker, Hello, SessionEnd, Sessions, Start, ToWorker, Welcome, changes::Groups,
+    sessions::Registered,
 };
 use crate::{
     clock::Clock,
@@ -111,7 +112,7 @@ struct Session<'a, L> {
     node: NodeId,
     registered: Registered,
     /// Assignments sent last.
-    sent: Option<Assignments>,
+    sent: Option<(Assignments, Groups)>,
     /// Revision up to which the state was compared with them.
     compared: u64,
     /// Number of reports that are in the log but not acknowledged yet.
@@ -266,37 +267,36 @@ impl<L: StateStore> Session<'_, L> {
 
     /// Returns the changes to send to the worker, if any.
     fn update(&mut self) -> Result<Option<AssignmentsUpdate>, SessionEnd> {
-        self.handler.member(self.node)?;
         let state = self.handler.state_store.view();
-        let since = std::mem::replace(&mut self.compared, state.revision());
-        if self.sent.is_some() && !self.handler.sessions.changes().concern(self.node, since, &state)
-        {
+        let since = self.sent.as_ref().map(|_| self.compared);
+        let (state, groups) = self.handler.sessions.changes().latest(self.node, since, state);
+        state.node(self.node).ok_or(SessionEnd::NotMember { node: self.node })?;
+        self.compared = state.revision();
+        let Some(groups) = groups else {
             self.registered.level(state.revision());
             return Ok(None);
-        }
-        let mut next = state.assignments(self.node);
+        };
+        let mut next = state.own_assignments(self.node);
         templates::expand_all(&mut next, &state);
         crate::secrets::add_contents(&mut next, &state);
-        let update = match &self.sent {
-            None => AssignmentsUpdate {
-                complete: true,
-                applies_to: 0,
-                results_in: next.revision,
-                changes: Assignments::default().changes_to(&next),
-            },
-            Some(sent) => AssignmentsUpdate {
-                complete: false,
-                applies_to: sent.revision,
-                results_in: next.revision,
-                changes: sent.changes_to(&next),
-            },
+        let nothing = Default::default();
+        let (sent, sent_groups) = self.sent.as_ref().unwrap_or(&nothing);
+        let mut changes = sent.changes_to(&next);
+        changes.extend(sent_groups.changes_to(&groups));
+        // An item that has moved to another group is dropped and then set.
+        changes.sort_by_key(|change| matches!(change, Change::Set(..)));
+        let update = AssignmentsUpdate {
+            complete: self.sent.is_none(),
+            applies_to: sent.revision,
+            results_in: next.revision,
+            changes,
         };
         if !update.complete && update.changes.is_empty() {
             self.registered.level(next.revision);
             return Ok(None);
         }
         self.registered.sent(next.revision);
-        self.sent = Some(next);
+        self.sent = Some((next, groups));
         Ok(Some(update))
     }
 }

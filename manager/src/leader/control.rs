@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tracing::warn;
-use weft_model::{Command, Proposal, Time};
+use weft_model::{Command, Proposal, State, Time};
 
 use super::RETRY;
 use crate::{controller, manager::Core, store::ProposeError};
@@ -13,19 +13,22 @@ pub(super) const RESYNC: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(core: Arc<Core>) {
     let mut changes = core.store.watch();
+    let mut planner = Planner::default();
     loop {
         changes.mark_unchanged();
-        // API calls allocate addresses, too.
-        let deciding = core.deciding.write().await;
-        let state = core.store.view();
-        let now = core.clock.now().max(state.now());
-        let step = core.with_ids(|ids| controller::step(&state, now, ids));
-        let written = step.commands.is_empty() || write(&core, now, step.commands).await;
+        // API calls allocate addresses, too. They are held up only if there is something to write.
+        let mut deciding = core.deciding.try_write().ok();
+        let (mut now, mut commands) = planner.plan(&core);
+        if deciding.is_none() && !commands.is_empty() {
+            deciding = Some(core.deciding.write().await);
+            (now, commands) = planner.plan(&core);
+        }
+        let written = commands.is_empty() || write(&core, now, commands).await;
         drop(deciding);
         if !written {
             super::flush_proposals(&core).await;
         }
-        let wait = step.wake_at.map_or(RESYNC, |at| at.since(core.clock.now()).min(RESYNC));
+        let wait = planner.due.since(core.clock.now()).min(RESYNC);
         tokio::select! {
             changed = changes.changed() => if changed.is_err() {
                 return;
@@ -34,6 +37,33 @@ pub(super) async fn run(core: Arc<Core>) {
         }
         // Changes often come in groups; handle them together.
         tokio::time::sleep(core.timings.debounce).await;
+    }
+}
+
+/// Runs the controllers on what has changed, and on everything when a timer is due.
+#[derive(Default)]
+struct Planner {
+    /// The last state that needed no commands.
+    settled: Option<Arc<State>>,
+    due: Time,
+}
+
+impl Planner {
+    fn plan(&mut self, core: &Core) -> (Time, Vec<Command>) {
+        let state = core.store.view();
+        let now = core.clock.now().max(state.now());
+        if now >= self.due {
+            *self = Self { settled: None, due: now + RESYNC };
+        }
+        let step = core.with_ids(|ids| match &self.settled {
+            Some(settled) => controller::step_since(settled, &state, now, ids),
+            None => controller::step(&state, now, ids),
+        });
+        self.due = step.wake_at.map_or(self.due, |at| at.min(self.due));
+        if step.commands.is_empty() {
+            self.settled = Some(state);
+        }
+        (now, step.commands)
     }
 }
 

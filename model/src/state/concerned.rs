@@ -13,21 +13,18 @@ use crate::{
 };
 
 /// The nodes whose [assignments](crate::Assignments) may differ between two states.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Concerned {
-    /// All nodes.
-    Everybody,
-    /// These nodes.
-    Nodes(BTreeSet<NodeId>),
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Concerned {
+    pub all_nodes: bool,
+    pub nodes: BTreeSet<NodeId>,
+    /// Networks whose members may differ.
+    pub networks: BTreeSet<NetworkId>,
 }
 
 impl Concerned {
     /// Returns whether the assignments of `node` may differ.
     pub fn includes(&self, node: NodeId) -> bool {
-        match self {
-            Self::Everybody => true,
-            Self::Nodes(nodes) => nodes.contains(&node),
-        }
+        self.all_nodes || self.nodes.contains(&node)
     }
 }
 
@@ -39,15 +36,12 @@ impl State {
         let services = self.changed_services(next);
         let foreigners = differences(self.foreigners.iter(), next.foreigners.iter());
         // Every node knows the members, the names in use, and the revoked clients.
-        if cluster(self) != cluster(next)
+        let all_nodes = cluster(self) != cluster(next)
             || self.revoked_clients().ne(next.revoked_clients())
             || nodes.iter().any(moved)
             || services.iter().any(renamed)
-            || foreigners.iter().any(|foreign| foreign.both().is_none())
-        {
-            return Concerned::Everybody;
-        }
-        let mut touched = Touched::default();
+            || foreigners.iter().any(|foreign| foreign.both().is_none());
+        let mut touched = Concerned { all_nodes, ..Concerned::default() };
         for node in nodes.iter().flat_map(Pair::any) {
             touched.nodes.insert(node.id);
             let attachments =
@@ -83,20 +77,14 @@ impl State {
         let publishes = services.iter().flat_map(Pair::any).any(|it| it.spec.needs_ingress());
         let mut ingress = self.ingress_networks().chain(next.ingress_networks());
         if ingress.any(|it| publishes || !nodes.is_empty() || touched.networks.contains(&it.id)) {
-            return Concerned::Everybody;
+            touched.all_nodes = true;
         }
         for network in &touched.networks {
             let members = [self, next].into_iter().flat_map(|state| state.attachments_to(*network));
             touched.nodes.extend(members.filter_map(|attachment| attachment.node));
         }
-        Concerned::Nodes(touched.nodes)
+        touched
     }
-}
-
-#[derive(Default)]
-struct Touched {
-    nodes: BTreeSet<NodeId>,
-    networks: BTreeSet<NetworkId>,
 }
 
 /// Returns whether a node was added, removed, or changed in something that all nodes know.

@@ -48,7 +48,7 @@ fn of_maps<'a, K: Ord, T>(old: &'a Map<K, T>, new: &'a Map<K, T>) -> Vec<Pair<'a
 }
 
 /// Returns the objects that differ between two iterators, which are ordered by key.
-pub(super) fn differences<'a, K: Ord + 'a, T: 'a>(
+pub fn differences<'a, K: Ord + 'a, T: 'a>(
     old: impl Iterator<Item = (&'a K, &'a Arc<T>)>,
     new: impl Iterator<Item = (&'a K, &'a Arc<T>)>,
 ) -> Vec<Pair<'a, T>> {

@@ -19,6 +19,8 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Referent {
     Node(NodeId),
+    /// In place of the node of a task that has none.
+    NoNode,
     Network(NetworkId),
     Service(ServiceId),
     Address(NetworkId, IpAddr),
@@ -35,8 +37,7 @@ impl Refers for Task {
     type Id = TaskId;
 
     fn referents(&self) -> Vec<Referent> {
-        let node = self.node.map(Referent::Node);
-        node.into_iter().chain([Referent::Service(self.service)]).collect()
+        vec![self.node.map_or(Referent::NoNode, Referent::Node), Referent::Service(self.service)]
     }
 }
 

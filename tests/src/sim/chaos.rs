@@ -73,6 +73,10 @@ pub(super) fn targeted(random: &mut StdRng, span: u64) -> Vec<(u64, Fault)> {
             (1..=CONTAINER_ENDS.0).map(|turn| (at + turn * CONTAINER_ENDS.1, Fault::EndContainers)),
         );
     }
+    if random.random_ratio(1, 3) {
+        faults
+            .push((span / 2, Fault::Impairment(Impairment { distant: true, ..Impairment::NONE })));
+    }
     faults
 }
 
@@ -125,5 +129,6 @@ fn impairment(random: &mut StdRng) -> Impairment {
         loss: random.random_range(3..100),
         duplicated: random.random_range(3..100),
         jitter: Duration::from_millis(random.random_range(0..200)),
+        distant: false,
     }
 }

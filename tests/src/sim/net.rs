@@ -23,6 +23,11 @@ use super::{
     request::{Call, Reply},
 };
 
+/// One-way delay between regions, in milliseconds.
+const DISTANT_DELAY: u64 = 75;
+/// Bytes per millisecond between regions: 20 Mbit/s.
+const DISTANT_RATE: u64 = 2_500;
+
 /// Number of a host, from 1. Clients have number 0.
 pub(super) type HostId = u8;
 
@@ -70,10 +75,13 @@ pub(super) struct Impairment {
     pub(super) duplicated: u32,
     /// Maximum delay in addition to one step.
     pub(super) jitter: Duration,
+    /// Whether hosts are in different regions, with [`DISTANT_DELAY`] and [`DISTANT_RATE`].
+    pub(super) distant: bool,
 }
 
 impl Impairment {
-    pub(super) const NONE: Self = Self { loss: 0, duplicated: 0, jitter: Duration::ZERO };
+    pub(super) const NONE: Self =
+        Self { loss: 0, duplicated: 0, jitter: Duration::ZERO, distant: false };
 }
 
 /// The network. Clones are the same one.
@@ -203,7 +211,8 @@ impl NetState {
     /// Returns a random latency. Most are short.
     fn delay(&mut self) -> u64 {
         let late = self.random.random::<f64>().powi(4);
-        millis(TICK + self.impairment.jitter.mul_f64(late))
+        let distance = if self.impairment.distant { DISTANT_DELAY } else { 0 };
+        distance + millis(TICK + self.impairment.jitter.mul_f64(late))
     }
 
     fn stream_delay(&mut self) -> u64 {
@@ -217,12 +226,18 @@ impl NetState {
     }
 
     fn send(&mut self, from: HostId, to: HostId, message: Message) {
+        let transmission = match &message {
+            Message::Raft { bytes, .. } if self.impairment.distant => {
+                bytes.len() as u64 / DISTANT_RATE
+            }
+            _ => 0,
+        };
         let copies = 1 + u8::from(self.one_in(self.impairment.duplicated));
         for _ in 0..copies {
             if self.one_in(self.impairment.loss) {
                 continue;
             }
-            let key = (self.clock.now() + self.delay(), self.number());
+            let key = (self.clock.now() + transmission + self.delay(), self.number());
             self.in_transit.insert(key, Arrival { from, to, message: message.clone() });
         }
     }

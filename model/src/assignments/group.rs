@@ -1,0 +1,56 @@
+//! Parts of the assignments that are the same for many nodes, so that a manager can compute and
+//! store them once.
+
+use std::collections::BTreeSet;
+
+use super::{Assignments, Item, Key};
+use crate::{
+    id::{NetworkId, NodeId},
+    state::State,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Group {
+    /// The settings for all nodes.
+    Cluster,
+    /// The endpoints of a network.
+    Members(NetworkId),
+}
+
+impl State {
+    /// Returns everything that `node` needs to know; empty if it is not a member.
+    pub fn assignments(&self, node: NodeId) -> Assignments {
+        let mut all = self.own_assignments(node);
+        all.items.extend(self.groups(node).into_iter().flat_map(|group| self.group_items(group)));
+        all
+    }
+
+    /// Returns the groups whose items `node` gets.
+    pub fn groups(&self, node: NodeId) -> BTreeSet<Group> {
+        if self.node(node).is_none() {
+            return BTreeSet::new();
+        }
+        let networks = self.attachments_on(node).map(|it| Group::Members(it.network));
+        let mut groups: BTreeSet<_> = networks.chain([Group::Cluster]).collect();
+        // Their endpoints have different ports for each node.
+        for network in self.active_ingress_networks() {
+            groups.remove(&Group::Members(network.id));
+        }
+        groups
+    }
+
+    pub fn group_items(&self, group: Group) -> Vec<(Key, Item)> {
+        match group {
+            Group::Cluster => {
+                let item = self.cluster().map(|cluster| Item::Cluster(self.cluster_item(cluster)));
+                item.map(|item| (Key::Cluster, item)).into_iter().collect()
+            }
+            Group::Members(network) => self
+                .attachments_to(network)
+                .filter_map(|it| {
+                    Some((Key::Endpoint(it.id), Item::Endpoint(self.endpoint_item(it)?)))
+                })
+                .collect(),
+        }
+    }
+}
