@@ -2,7 +2,7 @@
 # Runs the benchmarks and writes the results to docs/benchmarks.md.
 #
 #   FIGURES="flow names"   only these, of: flow create names memory outage run bridge publish connections crowd
-#                          encrypted engine images
+#                          encrypted engine writes workers images
 #   PEER=0                 without Docker and the other programs for comparison; does not change the page
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -15,6 +15,7 @@ needs=(iperf3:iperf3 dnsperf:dnsperf)
 if wanted encrypted || wanted engine; then needs+=(ethtool:ethtool ping:iputils-ping); fi
 if [ "${PEER:-1}" != 0 ]; then
   needs+=(/usr/sbin/dockerd:docker.io /usr/bin/docker:docker.io iptables:iptables)
+  if wanted writes; then needs+=(etcd:etcd-server); fi
   if wanted encrypted; then
     needs+=(wireguard-go:wireguard-go wg:wireguard-tools nebula:nebula nebula-cert:nebula)
   fi
@@ -36,6 +37,6 @@ if [ "${PEER:-1}" != 0 ] && wanted encrypted && [ ! -x target/peers/bin/boringtu
   cargo install --quiet --locked --version 0.7.1 --root target/peers boringtun-cli || true
 fi
 
-cargo build --release -p weft
+cargo build --release -p weft --bins --examples
 # The benchmark program itself does not need optimisation; the debug profile shares its build with the tests.
 cargo bench --profile dev -p weft-tests --bench figures -- "${figures[@]}" </dev/null

@@ -19,6 +19,7 @@ mod flow;
 mod image;
 mod images;
 mod local;
+mod managers;
 mod manual_overlay;
 mod memory;
 mod names;
@@ -33,12 +34,14 @@ mod swarm;
 use std::process::ExitCode;
 
 /// All figures by name, in the order of the page.
-const FIGURES: [(&str, fn(&figure::Bench)); 13] = [
+const FIGURES: [(&str, fn(&figure::Bench)); 15] = [
     ("flow", flow::run),
     ("create", create::run),
     ("names", names::run),
     ("memory", memory::run),
     ("outage", outage::run),
+    ("writes", managers::writes),
+    ("workers", managers::workers),
     ("run", run::run),
     ("images", images::run),
     ("bridge", bridge::bridge),
