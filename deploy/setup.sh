@@ -21,6 +21,8 @@ needs=(gcc:gcc make:make)
   mke2fs:e2fsprogs docker-compose:docker-compose
   dhcpcd:dhcpcd-base ctr:containerd dockerd:docker.io
 )
+# Ubuntu has Chromium only as a snap, which cannot run in the lab.
+if [ "$what" = lab ] && grep -qx ID=debian /etc/os-release; then needs+=(chromium:chromium); fi
 # cargo-deb uses dpkg-shlibdeps to find the packages of shared libraries.
 [ "$what" = demo ] || needs+=(dpkg-shlibdeps:dpkg-dev strip:binutils)
 missing=()

@@ -6,6 +6,7 @@ use prost::Message;
 
 const FILES: &[&str] = &[
     "weft/v1/types.proto",
+    "weft/v1/trace.proto",
     "weft/v1/api.proto",
     "weft/v1/container.proto",
     "weft/v1/image.proto",

@@ -26,8 +26,8 @@ use weft_proto::{
         service_image_service_client::ServiceImageServiceClient,
         service_service_client::ServiceServiceClient,
         task_container_service_client::TaskContainerServiceClient,
-        task_service_client::TaskServiceClient, volume_service_client::VolumeServiceClient,
-        watch_service_client::WatchServiceClient,
+        task_service_client::TaskServiceClient, trace_service_client::TraceServiceClient,
+        volume_service_client::VolumeServiceClient, watch_service_client::WatchServiceClient,
     },
 };
 
@@ -102,6 +102,7 @@ stubs! {
     containers -> ContainerServiceClient;
     /// Processes, resources and files of the containers of the connected node.
     runtime -> RuntimeServiceClient;
+    traces -> TraceServiceClient;
     events -> EventServiceClient;
     /// Images of the connected node.
     images -> ImageServiceClient;

@@ -12,6 +12,7 @@ pub mod docker;
 pub mod error;
 pub mod options;
 pub mod output;
+pub mod overview;
 pub mod protobuf;
 pub mod run;
 pub mod ssh;

@@ -425,7 +425,7 @@ fn help_hides_planned_commands() {
     for word in ["service", "network", "exec", "attach", "doctor"] {
         assert!(help.contains(word), "{word}");
     }
-    for word in ["trace", "ipam"] {
+    for word in ["dns", "ipam"] {
         assert!(!help.contains(word), "{word}");
     }
     command.debug_assert();

@@ -26,6 +26,7 @@ mod membership;
 mod metrics;
 mod moved;
 mod node;
+mod pages;
 mod recovery;
 mod refusal;
 mod reload;
@@ -38,6 +39,7 @@ mod serve;
 #[doc(hidden)]
 pub mod settings;
 mod socket;
+mod web;
 
 use std::{ffi::CString, sync::Arc};
 
@@ -48,12 +50,12 @@ use tokio::signal::unix::{SignalKind, signal};
 
 pub use settings::Settings;
 
-use tokio_util::task::AbortOnDropHandle;
 use weft_worker::worker::StartError;
 
 use listen::PendingAddresses;
 use node::Node;
-use weft_client::args::DaemonArgs;
+use pages::Server;
+use weft_client::{args::DaemonArgs, client::Client};
 
 /// Runs the daemon until it is stopped. Stopping does not change the kernel state or the
 /// containers.
@@ -67,10 +69,8 @@ pub async fn run(args: DaemonArgs) -> anyhow::Result<()> {
     let hangup = signal(SignalKind::hangup()).context("cannot wait for SIGHUP")?;
     settings.start_log()?;
     let _only = lock::take(&settings.state_dir).await?;
-    let metrics = match settings.metrics {
-        Some(address) => Some((address, metrics::bind(address).await?)),
-        None => None,
-    };
+    let metrics = Server::bind("metrics", "--metrics-addr", settings.metrics).await?;
+    let web = Server::bind("the web page", "--web-addr", settings.web).await?;
     let docker = docker_api::Sockets::bind(&settings)?;
     let waiting = PendingAddresses::default();
     let node = Node::start(settings, waiting.clone()).await?;
@@ -81,16 +81,12 @@ pub async fn run(args: DaemonArgs) -> anyhow::Result<()> {
     let _events = AbortOnDropHandle::new(tokio::spawn(events::run(node.watch_managers())));
     let unix = serve::unix(&node)?;
     let docker = docker.serve();
-    let shown = metrics.map(|(address, bound)| {
-        let listener = async move {
-            match bound {
-                Some(listener) => listener,
-                None => waiting.bind("--metrics-addr", address).await,
-            }
-        };
-        metrics::serve(listener, Arc::downgrade(&node))
+    let metrics =
+        metrics.map(|server| server.spawn(&waiting, metrics::Scraper::new(Arc::downgrade(&node))));
+    let web = web.map(|server| {
+        let site = web::Web::new(Client::local(&node.settings().socket()), server.address);
+        server.spawn(&waiting, site)
     });
-    let shown = shown.map(|shown| AbortOnDropHandle::new(tokio::spawn(shown)));
     tracing::info!(version = env!("CARGO_PKG_VERSION"), "the daemon is ready");
     // No effect unless started by a service manager.
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
@@ -102,7 +98,7 @@ pub async fn run(args: DaemonArgs) -> anyhow::Result<()> {
         ended = unix.run() => Ended::Failed(ended.err().map(|error| error.to_string())),
         fatal = node.fatal() => Ended::Fatal(fatal),
     };
-    drop((shown, docker));
+    drop((metrics, web, docker));
     node.shutdown().await;
     match reason {
         Ended::Told => Ok(()),

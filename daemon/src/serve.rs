@@ -35,12 +35,13 @@ use weft_proto::{
         image_service_server::ImageServiceServer,
         local_network_service_server::LocalNetworkServiceServer,
         recovery_service_server::RecoveryServiceServer,
-        runtime_service_server::RuntimeServiceServer, volume_service_server::VolumeServiceServer,
+        runtime_service_server::RuntimeServiceServer, trace_service_server::TraceServiceServer,
+        volume_service_server::VolumeServiceServer,
     },
 };
 use weft_worker::api::{
     Agent, Attachments, Containers, Events, ImagePeer, Images, Layers, Networks, RuntimeApi,
-    Volumes,
+    Sources, Volumes,
 };
 
 use super::{cluster_service::ClusterApi, doctor, health, node::Node, recovery::Recovery};
@@ -156,6 +157,7 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
         .add_service(ClusterServiceServer::new(ClusterApi::new(Arc::downgrade(node))))
         .add_service(ContainerServiceServer::new(Containers::new(node.worker())))
         .add_service(RuntimeServiceServer::new(RuntimeApi::new(node.worker())))
+        .add_service(TraceServiceServer::new(Sources::from(&**node.worker())))
         .add_service(EventServiceServer::new(Events))
         .add_service(LocalNetworkServiceServer::new(Networks::new(node.worker())))
         .add_service(ImageServiceServer::new(Images::new(node.worker())))

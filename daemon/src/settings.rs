@@ -54,6 +54,7 @@ struct File {
     docker_group: Option<String>,
     docker_read_socket: Option<String>,
     docker_read_group: Option<String>,
+    web_addr: Option<SocketAddr>,
     log_level: Option<String>,
     log_format: Option<String>,
     log_driver: Option<String>,
@@ -100,6 +101,8 @@ pub struct Settings {
     pub labels: std::collections::BTreeMap<String, String>,
     /// Listen address for nodes and clients.
     pub listen: SocketAddr,
+    /// Listen address for the web page, if enabled.
+    pub web: Option<SocketAddr>,
     /// Listen address for metrics, if enabled.
     pub metrics: Option<SocketAddr>,
     /// Sockets for Docker's clients.
@@ -138,6 +141,7 @@ impl Settings {
                 Some(listen) => listen,
                 None => LISTEN.parse().context("the default listen address")?,
             },
+            web: args.web_addr.or(file.web_addr),
             metrics: args.metrics_addr.or(file.metrics_addr),
             docker: DockerApi {
                 docker_socket: args.docker.docker_socket.or(file.docker_socket),

@@ -77,7 +77,7 @@ fn allowed(path: &str) -> &'static str {
         | ("weft.v1.AttachmentService", _)
         | ("weft.v1.AgentService", "Doctor") => "L",
         ("weft.v1.RuntimeService", "Stats") | ("weft.v1.EventService", _) => "LMCV",
-        ("weft.v1.RuntimeService", _) => "LMC",
+        ("weft.v1.RuntimeService" | "weft.v1.TraceService", _) => "LMC",
         ("weft.v1.ClusterService", "Info" | "Inspect" | "ListClientCertificates")
         | ("weft.v1.NodeService", "List" | "Get" | "Links")
         | ("weft.v1.NetworkService" | "weft.v1.LocalNetworkService", "List" | "Get")

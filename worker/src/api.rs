@@ -25,6 +25,7 @@ mod parts;
 mod refusal;
 mod retries;
 mod runtime;
+mod trace;
 mod volumes;
 
 use std::{path::PathBuf, sync::Arc};

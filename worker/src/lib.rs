@@ -37,6 +37,7 @@ pub mod resolv_conf;
 pub mod run_key;
 pub mod session;
 pub mod tasks;
+mod trace;
 pub mod tunnel;
 pub mod usage;
 pub mod volumes;

@@ -35,6 +35,9 @@ pub struct DaemonArgs {
     /// Serve Prometheus metrics at this address, under /metrics [default: disabled]
     #[arg(long, value_name = "ADDR:PORT")]
     pub metrics_addr: Option<SocketAddr>,
+    /// Serve a read-only web page of the cluster at this address, on a manager [default: disabled]
+    #[arg(long, value_name = "ADDR:PORT")]
+    pub web_addr: Option<SocketAddr>,
     /// Log level: error, warn, info, debug, trace, or a filter such as weft_worker=debug [default: info]
     #[arg(long, value_name = "LEVEL")]
     pub log_level: Option<String>,

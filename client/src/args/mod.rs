@@ -20,6 +20,7 @@ pub mod run;
 pub mod runtime;
 pub mod secret;
 pub mod service;
+pub mod trace;
 pub mod unsupported;
 pub mod values;
 pub mod volume;
@@ -103,7 +104,9 @@ pub enum Command {
     System(run::SystemCommand),
     /// List containers
     Ps(container::PsArgs),
-    /// Display the running processes of a container
+    /// Show each hop of a connection from a container, and where it stops
+    Trace(trace::TraceArgs),
+    /// Display a live view of the cluster, or the processes of a container
     Top(runtime::TopArgs),
     /// Show events as they happen
     Events(runtime::EventsArgs),
@@ -128,8 +131,6 @@ pub enum Command {
     Man(ManArgs),
 
     // Planned commands. They are parsed, so that the error is exact, and hidden from the help.
-    #[command(hide = true, disable_help_flag = true)]
-    Trace(Planned),
     #[command(hide = true, disable_help_flag = true)]
     Dns(Planned),
     #[command(hide = true, disable_help_flag = true)]

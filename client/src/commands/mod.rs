@@ -26,6 +26,7 @@ pub mod login;
 pub mod logs;
 pub mod network;
 pub mod node;
+pub mod overview;
 pub mod policy;
 pub mod prune;
 pub mod publish;
@@ -42,6 +43,7 @@ pub mod service_spec;
 pub mod shell;
 pub mod stats;
 pub mod terminal;
+pub mod trace;
 pub mod volume;
 
 use std::{future::Future, io::Write};
@@ -174,6 +176,8 @@ pub async fn run(
         Command::System(SystemCommand::Df(args)) => image::usage::df(client, &args, context).await,
         Command::System(SystemCommand::Prune(args)) => prune::system(client, &args, context).await,
         Command::System(SystemCommand::Info(args)) => info::info(client, &args, context).await,
+        Command::Trace(args) => trace::trace(client, &args, context).await,
+        Command::Top(args) if args.container.is_none() => overview::top(client, context).await,
         Command::Top(args) => runtime::top(client, args, context).await,
         Command::Events(args) | Command::System(SystemCommand::Events(args)) => {
             events::events(client, args, context).await
@@ -192,9 +196,7 @@ pub async fn run(
         | Command::System(SystemCommand::Reset(_) | SystemCommand::DialStdio) => {
             Err(CliError::refused("weft", "this command does not use a daemon connection"))
         }
-        Command::Trace(_) | Command::Dns(_) | Command::Ipam(_) => {
-            Err(CliError::unsupported("weft", "this command"))
-        }
+        Command::Dns(_) | Command::Ipam(_) => Err(CliError::unsupported("weft", "this command")),
     }
 }
 
@@ -243,7 +245,6 @@ async fn container(
 pub fn not_implemented(command: &Command) -> Option<CliError> {
     use ClusterCommand as C;
     let name = match command {
-        Command::Trace(_) => "trace",
         Command::Dns(_) => "dns",
         Command::Ipam(_) => "ipam",
         Command::Cluster(C::Recover(_)) => "cluster recover",
@@ -268,6 +269,7 @@ pub fn not_implemented(command: &Command) -> Option<CliError> {
         | Command::System(_)
         | Command::Ps(_)
         | Command::Top(_)
+        | Command::Trace(_)
         | Command::Events(_)
         | Command::Context(_)
         | Command::Inspect(_)

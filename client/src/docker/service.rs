@@ -74,7 +74,7 @@ fn mode_value(spec: &v1::ServiceSpec) -> Value {
     }
 }
 
-fn replicas_text(service: &v1::Service, spec: &v1::ServiceSpec) -> String {
+pub fn replicas_text(service: &v1::Service, spec: &v1::ServiceSpec) -> String {
     let wanted = replicas(spec).unwrap_or(service.desired_tasks);
     let most = spec.placement.as_ref().map_or(0, |placement| placement.max_replicas_per_node);
     let running = service.running_tasks;

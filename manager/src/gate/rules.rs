@@ -169,6 +169,7 @@ pub const RULES: &[Rule] = &[
     stream("/weft.v1.ContainerService/Attach", Callers::API, Named),
     call("/weft.v1.ContainerService/Prune", Callers::API, Named),
     call("/weft.v1.ContainerService/ConnectPair", Callers::API, Named),
+    call("/weft.v1.TraceService/Trace", Callers::API, Named),
     call("/weft.v1.RuntimeService/Pause", Callers::API, Named),
     call("/weft.v1.RuntimeService/Unpause", Callers::API, Named),
     call("/weft.v1.RuntimeService/Rename", Callers::API, Named),

@@ -29,6 +29,7 @@ mod metrics;
 mod mtu;
 mod names;
 mod networks;
+mod observe;
 mod overlay;
 mod partitions;
 mod plugins;

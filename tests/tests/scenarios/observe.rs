@@ -1,0 +1,84 @@
+//! `weft trace`, `weft top` and the web page.
+
+use weft_tests::{Host, Lab, eventually};
+
+const PAGE: &str = "http://127.0.0.1:9324/";
+
+fn shop(name: &str) -> Lab {
+    let lab = Lab::cluster(name, 1, 1);
+    lab.network("shop", "10.20.0.0/24");
+    lab.serve("db", &["--network", "shop", "--constraint", "node.hostname==n1"]);
+    lab.serve("web", &["--network", "shop", "--constraint", "node.hostname==n2"]);
+    lab
+}
+
+/// Waits until `output` has all the words, and returns it.
+fn shows(words: &[&str], output: impl Fn() -> String) -> String {
+    eventually(&format!("the output has {words:?}"), std::time::Duration::from_secs(60), || {
+        let text = output();
+        if words.iter().all(|word| text.contains(word)) { Ok(text) } else { Err(text) }
+    })
+}
+
+#[test]
+fn trace_names_the_hop_at_which_a_connection_stops() {
+    let lab = shop("trace");
+    let manager = lab.host(1);
+    let trace = |to: &str| manager.weft(&["trace", "web.1", to]);
+    let stops = |to: &str, words: &[&str]| shows(words, || trace(to).to_string());
+    for to in ["db:80", "db"] {
+        let hops = ["db is 10.20.0.", "on network shop", "ready tasks: 1", "VXLAN", "db.1 at"];
+        shows(&hops, || trace(to).text().unwrap_or_default());
+    }
+    trace("db:81").refused(1, &["db.1", "refuses the connection", "listens on port 81"]);
+    trace("nobody:80").refused(1, &["nobody", "share a network"]);
+    manager.weft(&["trace", "nobody", "db"]).refused(1, &["no such container"]);
+
+    manager.sh("nft 'add table inet wall; add chain inet wall in { type filter hook input priority 0; }; \
+                add rule inet wall in udp dport 4789 drop'").ok();
+    trace("db:80").refused(1, &["UDP port 4789", "firewall"]);
+    manager.sh("nft delete table inet wall").ok();
+
+    let policy = "policy create --network shop --from service=web --to service=db --port 5432/tcp";
+    manager.weft(&policy.split(' ').collect::<Vec<_>>()).ok();
+    stops("db:80", &["STOPS", "no policy allows"]);
+    manager.weft(&["service", "scale", "-d", "db=0"]).ok();
+    stops("db:80", &["STOPS", "ready tasks: 0"]);
+}
+
+/// Returns the page after its script has run. Chromium needs `--no-sandbox` as root.
+fn rendered(lab: &Lab, host: &Host) -> String {
+    let profile = format!("--user-data-dir={}", lab.dir().join("browser").display());
+    let command = "chromium --headless --no-sandbox --disable-gpu --no-first-run --no-proxy-server \
+                   --disable-background-networking --disable-component-update --virtual-time-budget=1000 --dump-dom";
+    host.run(&command.split(' ').chain([profile.as_str(), PAGE]).collect::<Vec<_>>()).ok()
+}
+
+#[test]
+fn top_and_the_web_page_show_traffic_and_problems() {
+    let lab = shop("overview");
+    let manager = lab.host(1);
+    let fetch = |options: &str, path: &str| {
+        manager.sh(&format!("busybox wget -Y off -qO- {options} {PAGE}{path}"))
+    };
+    assert!(fetch("", "").text().is_err(), "the page is off by default");
+    manager.stop();
+    manager.start_with(&["--web-addr", "127.0.0.1:9324"]);
+    manager.weft(&["exec", "-d", "web.1", "ping", "-i", "0.1", "-s", "1000", "db"]).ok();
+    let top = || manager.weft(&["top"]).to_string();
+    shows(&["are healthy", "leader", "1/1", "kB/s", "10.20.0.0/24"], top);
+
+    let create = "service create -d --name stuck -e PASSWORD=tulip --constraint node.labels.disk==<b>ssd</b>";
+    manager.weft(&create.split(' ').chain([lab.image().as_str(), "true"]).collect::<Vec<_>>()).ok();
+    shows(&["problem: service stuck", "node.labels.disk"], top);
+    let json = shows(&["service stuck"], || fetch("", "overview.json").ok());
+    assert!(!json.contains("tulip"), "{json}");
+    assert!(fetch("--header 'Host: example.org'", "").to_string().contains("403"));
+    assert!(fetch("--post-data x", "").to_string().contains("405"));
+    // Ubuntu has Chromium only as a snap, which cannot run in the lab.
+    if manager.sh("test -d /usr/lib/chromium").text().is_ok() {
+        shows(&["1 problem", "&lt;b&gt;ssd", "<td>n2</td>", "<path"], || rendered(&lab, manager));
+    }
+    lab.host(2).kill9();
+    shows(&["problem: node n2"], top);
+}

@@ -1,0 +1,39 @@
+//! `TraceService`.
+
+use std::fs;
+
+use tonic::{Code, Request, Response, Status};
+use weft_model::spec::Invalid;
+use weft_proto::{
+    convert::status::{hinted, invalid},
+    v1::{TraceRequest, TraceResponse, trace_service_server::TraceService},
+};
+
+use super::Sources;
+use crate::{container::Phase, desired::AssignmentIndex, trace::Trace};
+
+#[tonic::async_trait]
+impl TraceService for Sources {
+    async fn trace(
+        &self,
+        request: Request<TraceRequest>,
+    ) -> Result<Response<TraceResponse>, Status> {
+        let TraceRequest { container, destination, port } = request.into_inner();
+        let port = u16::try_from(port)
+            .map_err(|_| invalid(&Invalid::new("port", port, "at most 65535")))?;
+        let found = self.find_container(&container).await?;
+        let Some(pid) = found.status.pid.filter(|_| found.status.phase == Phase::Running) else {
+            let text = format!("container {container} is not running");
+            return Err(hinted(Code::FailedPrecondition, text, Some("weft ps -a")));
+        };
+        let netns = fs::File::open(format!("/proc/{pid}/ns/net"))?;
+        let etc = self.state_dir.join("containers").join(found.id.as_str()).join("etc");
+        let assignments = self.assigned.borrow().1.clone();
+        let hops = tokio::task::spawn_blocking(move || {
+            let assigned = AssignmentIndex::new(&assignments);
+            Trace { netns, etc, assigned, port }.run(&destination)
+        });
+        let hops = hops.await.map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Response::new(TraceResponse { hops }))
+    }
+}
