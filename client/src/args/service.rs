@@ -157,7 +157,8 @@ pub struct ServiceCreateArgs {
     #[arg(long, visible_alias = "net", value_name = "NETWORK", value_parser = values::network)]
     pub network: Vec<v1::NetworkAttachmentSpec>,
     /// Publish a port on every node: [IP:][PORT:]TARGET[/PROTOCOL], or
-    /// published=PORT,target=PORT[,protocol=udp][,mode=host][,local=true][,affinity=client]
+    /// published=PORT,target=PORT with any of protocol=udp, mode=host, local=true, affinity=client
+    /// and proxy-protocol=v2
     #[arg(short, long, value_name = "PORT", value_parser = values::port::publish)]
     pub publish: Vec<values::port::Ports>,
     /// Placement constraints, such as node.labels.zone==a

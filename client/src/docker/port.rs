@@ -47,6 +47,7 @@ fn inspect(port: &v1::ServicePort) -> Value {
         ("PublishedPort", port.published_port != 0, json!(port.published_port)),
         ("Name", !port.name.is_empty(), json!(port.name)),
         ("HostIP", !port.host_ip.is_empty(), json!(port.host_ip)),
+        ("ProxyProtocol", port.proxy_protocol, json!("v2")),
         ("Local", port.local, json!(true)),
         ("Affinity", port.affinity, json!("client")),
     ];

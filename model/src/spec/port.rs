@@ -42,6 +42,8 @@ pub struct ServicePort {
     pub local: bool,
     /// Whether all connections from one client address go to the same task.
     pub affinity: bool,
+    /// Whether each connection begins with a header of the PROXY protocol, version 2.
+    pub proxy_protocol: bool,
     /// Description for users.
     pub name: String,
 }
@@ -54,7 +56,8 @@ impl ServicePort {
 
     /// Returns whether both are one port, published on two addresses that do not overlap.
     fn is_other_address_of(&self, other: &Self) -> bool {
-        let settings = |port: &Self| (port.target, port.mode, port.local, port.affinity);
+        let settings =
+            |port: &Self| (port.target, port.mode, port.local, port.affinity, port.proxy_protocol);
         let apart = self.address.zip(other.address).is_some_and(|(a, b)| {
             a.is_ipv4() != b.is_ipv4() || (a != b && !a.is_unspecified() && !b.is_unspecified())
         });
@@ -72,12 +75,16 @@ impl ServicePort {
         if self.address.is_some_and(|address| address.is_multicast()) {
             return Err(invalid("a multicast address cannot be published"));
         }
+        if self.proxy_protocol && (self.protocol != Protocol::Tcp || self.affinity) {
+            return Err(invalid("the PROXY protocol needs tcp, and excludes affinity"));
+        }
         if self.name.len() > NAME_MAX {
             return Err(invalid(&format!("its name may have at most {NAME_MAX} bytes")));
         }
         let direct = self.mode == PublishMode::Host
             && self.published == self.target
-            && self.address.is_none();
+            && self.address.is_none()
+            && !self.proxy_protocol;
         if host_network && !direct {
             let reason = "tasks on the host's network listen on the node's ports themselves";
             return Err(invalid(reason).hint("remove --publish or --network host"));

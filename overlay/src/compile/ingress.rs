@@ -31,7 +31,7 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane) {
     let node = dataplane.underlay.as_ref().map(|underlay| underlay.vtep);
     for (&(protocol, number), port) in &ingress.ports {
         let key = [Field::Protocol(protocol.number()), Field::Port(number)];
-        if !dataplane.host.respects_firewall {
+        if !dataplane.host.respects_firewall && !port.proxy_protocol {
             put_all(host, port.addresses.iter().map(|address| listener(*address, &key)));
         }
         put_all(host, slot_choice(port).map(|set| element(set, key.to_vec())));

@@ -35,6 +35,8 @@ pub struct BalancedPort {
     pub addresses: BTreeSet<IpAddr>,
     /// Whether all connections from one client address go to the same backend.
     pub affinity: bool,
+    /// Whether all clients are left to the proxy, which sends a PROXY protocol header.
+    pub proxy_protocol: bool,
     /// Tasks, with an entry for each family. Without any, connections are refused.
     pub backends: BTreeSet<SocketAddr>,
 }

@@ -25,6 +25,7 @@ pub fn port(port: &ServicePort) -> v1::ServicePort {
         host_ip: port.address.map(|address| address.to_string()).unwrap_or_default(),
         local: port.local,
         affinity: port.affinity,
+        proxy_protocol: port.proxy_protocol,
         name: port.name.clone(),
     }
 }
@@ -72,6 +73,7 @@ pub fn spec_of(wire: &v1::ServicePort) -> Result<ServicePort, Invalid> {
         address: address.map(|address| address.to_canonical()),
         local: wire.local,
         affinity: wire.affinity,
+        proxy_protocol: wire.proxy_protocol,
         name: wire.name.clone(),
     })
 }

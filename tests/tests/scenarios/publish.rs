@@ -4,7 +4,11 @@ mod bad_input;
 pub mod client;
 mod drain;
 
-use std::{collections::BTreeSet, net::TcpListener};
+use std::{
+    collections::BTreeSet,
+    io::{Read as _, Write as _},
+    net::{Ipv6Addr, TcpListener, TcpStream},
+};
 
 use client::{Connection, Datagrams, inside, tcp};
 use weft_tests::{Lab, Output, TIMEOUT, eventually};
@@ -161,6 +165,7 @@ fn addresses_modes_and_options_of_ports() {
         weft(&lab, "service ps web --format {{.Ports}}").ok(),
         "*:7004->80/tcp\n*:7004->80/tcp"
     );
+    assert_eq!(weft(&lab, "ps --format {{.Ports}}").ok(), "0.0.0.0:7004->80/tcp");
     let sticky = |n| tasks_behind(outside, &format!("10.99.0.{n}:7006"), 1);
     assert_eq!(sticky(1), sticky(3));
 
@@ -201,11 +206,41 @@ fn port_of_another_program_is_named_and_left_alone() {
     weft(&lab, "service rm h").ok();
     weft(&lab, &format!("run --rm -p 8082:80 {image} true")).refused(125, &["8082"]);
 
-    let _client = inside(lab.outside_pid(), || std::net::TcpStream::connect("10.99.0.1:8080"));
+    let _client = inside(lab.outside_pid(), || TcpStream::connect("10.99.0.1:8080"));
     program.set_nonblocking(true).expect("a socket");
     eventually("the program keeps its port", TIMEOUT, || {
         program.accept().map_err(|it| it.to_string())
     });
     drop(program);
     connect(lab.outside_pid(), "10.99.0.1:8080");
+}
+
+#[test]
+fn proxy_protocol_header_names_the_client() {
+    let lab = Lab::cluster("publish-header", 1, 0);
+    let flags = words("-p published=8080,target=80,proxy-protocol=v2");
+    lab.service("echo", &flags, &words("nc -ll -p 80 -e cat"));
+    let v6 = |last| Ipv6Addr::new(0xfd99, 0, 0, 0, 0, 0, 0, last).octets().to_vec();
+    let table: [(&str, Vec<u8>); 2] = [
+        ("10.99.0.1:8080", vec![0x11, 0, 12, 10, 99, 0, 254, 10, 99, 0, 1]),
+        ("[fd99::1]:8080", [vec![0x21, 0, 36], v6(0xfe), v6(1)].concat()),
+    ];
+    for (to, addresses) in table {
+        let exchange = || -> std::io::Result<(Vec<u8>, Vec<u8>)> {
+            let mut stream = inside(lab.outside_pid(), || TcpStream::connect(to))?;
+            stream.set_read_timeout(Some(TIMEOUT))?;
+            stream.write_all(b"!")?;
+            let mut expected = b"\r\n\r\n\0\r\nQUIT\n\x21".to_vec();
+            expected.extend(&addresses);
+            expected.extend(stream.local_addr()?.port().to_be_bytes());
+            expected.extend(8080_u16.to_be_bytes());
+            expected.push(b'!');
+            let mut received = vec![0; expected.len()];
+            stream.read_exact(&mut received)?;
+            Ok((received, expected))
+        };
+        let (received, expected) =
+            eventually("the task echoes", TIMEOUT, || exchange().map_err(|it| it.to_string()));
+        assert_eq!(received, expected, "{to}");
+    }
 }

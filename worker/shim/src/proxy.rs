@@ -24,6 +24,9 @@ const ACCEPTS: usize = 16;
 /// Ports in one response, which must fit into a socket's buffer.
 const PAGE: usize = 128;
 
+/// Last word of a port whose connections begin with a PROXY protocol header.
+const HEADER: &str = " header";
+
 /// `tcp`, `udp` or `sctp`, and the address on the host.
 type Key = (String, SocketAddr);
 
@@ -37,6 +40,7 @@ enum Socket {
 struct Port {
     token: u64,
     target: SocketAddr,
+    header: bool,
     socket: Socket,
 }
 
@@ -81,9 +85,11 @@ impl Proxy {
     /// port without one.
     pub fn publish(&mut self, words: &str, socket: Option<OwnedFd>) -> io::Result<()> {
         let (key, target) = parse(words).ok_or(io::ErrorKind::InvalidInput)?;
+        let header = words.ends_with(HEADER);
         let Some(socket) = socket else {
             let port = self.ports.get_mut(&key).ok_or(io::ErrorKind::NotFound)?;
             port.target = target;
+            port.header = header;
             return Ok(());
         };
         self.close(&key);
@@ -101,7 +107,7 @@ impl Proxy {
             _ => Socket::Kept(socket),
         };
         self.keys.insert(token, key.clone());
-        self.ports.insert(key, Port { token, target, socket });
+        self.ports.insert(key, Port { token, target, header, socket });
         Ok(())
     }
 
@@ -122,7 +128,10 @@ impl Proxy {
     /// Returns some ports from this index on, in the format of `publish`.
     pub fn page(&self, from: usize) -> Vec<String> {
         let ports = self.ports.iter().skip(from).take(PAGE);
-        ports.map(|((kind, listen), port)| format!("{kind} {listen} {}", port.target)).collect()
+        let words = |((kind, listen), port): (&Key, &Port)| {
+            format!("{kind} {listen} {}{}", port.target, if port.header { HEADER } else { "" })
+        };
+        ports.map(words).collect()
     }
 
     /// Accepts connections.
@@ -138,7 +147,7 @@ impl Proxy {
                 }
                 let Ok((client, _)) = listener.accept() else { break };
                 // The client is closed if the target cannot be reached.
-                let Ok(pair) = Pair::new(client, port.target) else { continue };
+                let Ok(pair) = Pair::new(client, port.target, port.header) else { continue };
                 let token = new_token(&mut self.next);
                 self.pairs.insert(token, pair);
                 forward(&mut self.pairs, &mut self.pipes, &self.moving, token);

@@ -1,7 +1,7 @@
 //! A connection to a published port, and its counterpart in the container.
 
-use std::io;
-use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::io::{self, Write as _};
+use std::net::{IpAddr, Shutdown, SocketAddr, TcpStream};
 use std::os::fd::{AsRawFd, OwnedFd};
 
 use crate::epoll::{Epoll, READ, WRITE};
@@ -70,13 +70,19 @@ impl End {
 pub struct Pair {
     ends: [End; 2],
     connected: bool,
+    /// Bytes to send before those of the client.
+    header: Vec<u8>,
 }
 
 impl Pair {
-    /// Starts a connection to `target`.
-    pub fn new(client: TcpStream, target: SocketAddr) -> io::Result<Self> {
+    /// Starts a connection to `target`, with a PROXY protocol header if `announce` is set.
+    pub fn new(client: TcpStream, target: SocketAddr, announce: bool) -> io::Result<Self> {
+        let header = match announce {
+            true => proxy_header(client.peer_addr()?, client.local_addr()?),
+            false => Vec::new(),
+        };
         let server = connect(target)?;
-        Ok(Self { ends: [End::new(client)?, End::new(server)?], connected: false })
+        Ok(Self { ends: [End::new(client)?, End::new(server)?], connected: false, header })
     }
 
     /// Forwards available data. Returns `false` when both directions are closed.
@@ -89,6 +95,8 @@ impl Pair {
                 true => self.connected = true,
                 false => return Ok(true),
             }
+            // The buffer of a new connection has room for it.
+            self.ends[1].socket.write_all(&self.header)?;
         }
         let [a, b] = &mut self.ends;
         carry(a, b, pipes)?;
@@ -106,6 +114,25 @@ impl Pair {
         }
         Ok(())
     }
+}
+
+/// Returns the header of the PROXY protocol, version 2, for a TCP connection (section 2.2 of its
+/// specification).
+fn proxy_header(client: SocketAddr, server: SocketAddr) -> Vec<u8> {
+    /// The signature, version 2, and the command PROXY.
+    const START: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x21";
+    let mut header = START.to_vec();
+    // Family and protocol, and the length of the rest.
+    header.extend_from_slice(if client.is_ipv4() { &[0x11, 0, 12] } else { &[0x21, 0, 36] });
+    for address in [client.ip(), server.ip()] {
+        match address {
+            IpAddr::V4(address) => header.extend(address.octets()),
+            IpAddr::V6(address) => header.extend(address.octets()),
+        }
+    }
+    header.extend(client.port().to_be_bytes());
+    header.extend(server.port().to_be_bytes());
+    header
 }
 
 /// Returns the events that a socket needs to wait for. A closed socket is always ready, so it waits

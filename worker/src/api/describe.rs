@@ -3,7 +3,7 @@
 
 use std::{net::IpAddr, path::Path};
 
-use weft_model::{AttachmentId, TaskId, assignments::NetworkItem};
+use weft_model::{AttachmentId, TaskId, assignments::NetworkItem, spec::PublishMode};
 use weft_overlay::Mac;
 use weft_proto::{
     convert::{self, container::mount, run},
@@ -32,11 +32,26 @@ pub(super) fn container(
     match &found.config {
         Some(config) => {
             add_config(config, &mut out);
-            out.networks = networks(&attachments_label(&config.spec.labels), sorted);
+            let attachments = attachments_label(&config.spec.labels);
+            out.networks = networks(&attachments, sorted);
+            out.ports = host_ports(&attachments, sorted);
         }
         None => add_task(found, sorted, &mut out),
     }
     out
+}
+
+/// Returns the ports of a task in host mode. Those in ingress mode belong to its service.
+fn host_ports(attachments: &[AttachmentId], sorted: &AssignmentIndex<'_>) -> Vec<v1::PortBinding> {
+    let endpoints = attachments.iter().filter_map(|id| sorted.endpoints.get(id));
+    let ports = endpoints.flat_map(|it| &it.ports).filter(|port| port.mode == PublishMode::Host);
+    let bindings = ports.map(|port| v1::PortBinding {
+        host_ip: port.address.unwrap_or(IpAddr::from([0_u8; 4])).to_string(),
+        host_port: port.published.into(),
+        container_port: port.target.into(),
+        protocol: port.protocol.to_string(),
+    });
+    bindings.collect()
 }
 
 fn add_status(found: &Found, out: &mut v1::Container) {

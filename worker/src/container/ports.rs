@@ -30,6 +30,8 @@ pub struct HostPort {
     pub listen: SocketAddr,
     /// Address of the container.
     pub target: SocketAddr,
+    /// Whether forwarded TCP connections begin with a PROXY protocol header.
+    pub proxy_protocol: bool,
 }
 
 impl HostPort {
@@ -37,9 +39,10 @@ impl HostPort {
         (self.protocol, self.listen)
     }
 
-    /// Formats the port for the shim: `tcp LISTEN TARGET`.
+    /// Formats the port for the shim: `tcp LISTEN TARGET [header]`.
     pub(super) fn words(&self) -> String {
-        format!("{} {} {}", self.protocol, self.listen, self.target)
+        let header = if self.proxy_protocol { " header" } else { "" };
+        format!("{} {} {}{header}", self.protocol, self.listen, self.target)
     }
 
     pub(super) fn parse(words: &str) -> Option<Self> {
@@ -47,7 +50,8 @@ impl HostPort {
         let name = words.next()?;
         let protocol = Protocol::ALL.into_iter().find(|protocol| protocol.word() == name)?;
         let listen = words.next()?.parse().ok()?;
-        Some(Self { protocol, listen, target: words.next()?.parse().ok()? })
+        let target = words.next()?.parse().ok()?;
+        Some(Self { protocol, listen, target, proxy_protocol: words.next() == Some("header") })
     }
 }
 
@@ -201,7 +205,11 @@ mod tests {
 
     #[test]
     fn ports_survive_formatting_and_parsing() {
-        for words in ["tcp 0.0.0.0:80 10.0.0.2:8080", "sctp [::1]:1 [fd00::2]:2"] {
+        for words in [
+            "tcp 0.0.0.0:80 10.0.0.2:8080",
+            "tcp [::]:1 10.0.0.2:1 header",
+            "sctp [::1]:1 [fd00::2]:2",
+        ] {
             assert_eq!(HostPort::parse(words).expect("words").words(), words);
         }
         assert_eq!(HostPort::parse("icmp 0.0.0.0:80 10.0.0.2:8080"), None);

@@ -83,6 +83,7 @@ fn add_task(ingress: &mut Ingress, task: &EndpointItem, here: NodeId) {
     for spec in &task.ports {
         let port = ingress.ports.entry(spec.key()).or_default();
         port.affinity = spec.affinity;
+        port.proxy_protocol = spec.proxy_protocol;
         port.addresses.extend(spec.address.as_ref().map_or(&EVERYWHERE[..], std::slice::from_ref));
         if task.visible == Visibility::Shown && (!spec.local || task.node == here) {
             port.backends.extend(task.addresses.iter().map(|ip| SocketAddr::new(*ip, spec.target)));

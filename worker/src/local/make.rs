@@ -219,6 +219,7 @@ fn host_ports(local: &Local, container: &Container) -> Vec<HostPort> {
         let same = targets.iter().find(|t| t.is_ipv4() == binding.host_ip.is_ipv4());
         let target = same.or_else(|| targets.first())?;
         Some(HostPort {
+            proxy_protocol: false,
             protocol: binding.protocol,
             listen: (binding.host_ip, binding.host_port).into(),
             target: (*target, binding.port).into(),

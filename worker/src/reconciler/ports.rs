@@ -78,6 +78,7 @@ fn sockets(ingress: &Ingress) -> Vec<HostPort> {
             protocol,
             listen: SocketAddr::new(*address, number),
             target: SocketAddr::new(proxied, number),
+            proxy_protocol: port.proxy_protocol,
         })
     });
     sockets.collect()

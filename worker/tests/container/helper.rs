@@ -31,6 +31,7 @@ fn main() -> ExitCode {
         let config = ContainerConfig::new(id.clone(), image, command.to_vec());
         embedded.create(config).await.expect("create");
         let port = HostPort {
+            proxy_protocol: false,
             protocol: Protocol::Tcp,
             listen: ([0, 0, 0, 0], 8080).into(),
             target: ([127, 0, 0, 1], 80).into(),

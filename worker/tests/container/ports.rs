@@ -24,7 +24,7 @@ fn port(protocol: Protocol, listen: &str, target: u16) -> HostPort {
     } else {
         SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, target))
     };
-    HostPort { protocol, listen, target }
+    HostPort { protocol, listen, target, proxy_protocol: false }
 }
 
 fn tcp(listen: &str, target: u16) -> HostPort {

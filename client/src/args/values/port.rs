@@ -24,6 +24,8 @@ pub fn publish(text: &str) -> Result<Ports, String> {
                 settings.affinity = value == "client"
             }
             Some(("affinity", _)) => return Err(format!("{:?}: use client or none", shown(part))),
+            Some(("proxy-protocol", "v2")) => settings.proxy_protocol = true,
+            Some(("proxy-protocol", _)) => return Err(format!("{:?}: use v2", shown(part))),
             Some(("local", value)) => settings.local = boolean(value)?,
             Some(("name", _)) => settings.name = part["name=".len()..].to_owned(),
             Some(("published", "0")) => {}

@@ -16,6 +16,7 @@ const FLAGS: &[(&str, i32, &[&str])] = &[
     ("-p 1-1000:80 -p 1001-2000:80", 1, &["1024"]),
     ("--network ingress", 1, &["--publish"]),
     ("--drain-timeout 25h", 1, &["24h"]),
+    ("-p target=80,protocol=udp,proxy-protocol=v2", 1, &["needs tcp"]),
     ("-p 70000:80", 2, &["65535"]),
     ("-p 1-65535:80", 2, &["1024"]),
     ("-p 81-83:80-81", 2, &["cannot map"]),
