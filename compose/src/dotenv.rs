@@ -1,0 +1,80 @@
+//! Parses files of environment variables.
+
+use crate::node::{Node, Result, Value};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Syntax {
+    /// As in `docker stack`: everything after `=` is the value.
+    Raw,
+    /// As in `docker compose`: with quotes and comments. The values still contain their variables.
+    Compose,
+}
+
+/// Returns the entries in their order; the value of a name alone is null.
+pub(crate) fn parse(file: &str, text: &str, syntax: Syntax) -> Result<Vec<(String, Node)>> {
+    let mut entries = Vec::new();
+    let mut lines = text.lines().zip(1..);
+    while let Some((text, line)) = lines.next() {
+        let text = text.trim_start();
+        if text.is_empty() || text.starts_with('#') {
+            continue;
+        }
+        let text = text.strip_prefix("export ").unwrap_or(text);
+        let separators: &[char] = if syntax == Syntax::Raw { &['='] } else { &['=', ':'] };
+        let (name, value) = text.split_once(separators).unzip();
+        let name = name.unwrap_or(text).trim();
+        let mut node = Node { file: file.into(), line, ..Node::default() };
+        if name.is_empty() || name.contains(|c: char| c.is_whitespace() || c.is_control()) {
+            // The line is not shown, because it may be part of a password.
+            return Err(node.diagnostic("expected NAME=VALUE, without spaces in the name"));
+        }
+        node.set_paths(name);
+        if let Some(value) = value {
+            node.value = Value::Text(match syntax {
+                Syntax::Raw => value.to_owned(),
+                Syntax::Compose => unquote(value, lines.by_ref().map(|(text, _)| text))
+                    .map_err(|message| node.diagnostic(message))?,
+            });
+        }
+        entries.push((name.to_owned(), node));
+    }
+    Ok(entries)
+}
+
+/// Removes quotes and comments, and doubles each literal `$`. A value in quotes may continue in
+/// `more` lines.
+fn unquote<'a>(
+    text: &'a str,
+    mut more: impl Iterator<Item = &'a str>,
+) -> std::result::Result<String, &'static str> {
+    let mut chars = text.trim_start().chars().peekable();
+    let Some(quote) = chars.next_if(|c| matches!(c, '"' | '\'')) else {
+        let comment = [" #", "\t#"].iter().filter_map(|start| text.find(start)).min();
+        return Ok(text[..comment.unwrap_or(text.len())].trim().to_owned());
+    };
+    let mut value = String::new();
+    loop {
+        match chars.next() {
+            None => {
+                chars = more.next().ok_or("missing closing quote")?.chars().peekable();
+                value.push('\n');
+            }
+            Some(c) if c == quote => break,
+            Some('\\') => {
+                match chars.next_if(|&c| c == quote || (quote == '"' && "nrt$\\".contains(c))) {
+                    Some('n') => value.push('\n'),
+                    Some('r') => value.push('\r'),
+                    Some('t') => value.push('\t'),
+                    Some('$') => value.push_str("$$"),
+                    other => value.push(other.unwrap_or('\\')),
+                }
+            }
+            Some('$') if quote == '\'' => value.push_str("$$"),
+            Some(c) => value.push(c),
+        }
+    }
+    match chars.find(|c| !c.is_whitespace()) {
+        None | Some('#') => Ok(value),
+        Some(_) => Err("text after the closing quote"),
+    }
+}

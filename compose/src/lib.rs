@@ -1,0 +1,30 @@
+//! Reads stack files: the Compose v3 format of `docker stack` and the Compose Specification.
+//!
+//! A file passes through `yaml` (a tree that knows its lines), `variables`, `schema` (checks the
+//! keys against the table in `keys`, and expands short forms) and `merge`. The result of [`load`]
+//! has one form for everything. Values stay text; the caller parses them with [`Node::parse`].
+
+#![forbid(unsafe_code)]
+
+mod dotenv;
+mod keys;
+mod load;
+mod merge;
+mod node;
+mod print;
+mod references;
+mod schema;
+mod short;
+pub mod swarm;
+#[cfg(test)]
+mod tests;
+mod variables;
+mod yaml;
+
+pub use load::{Options, Project, load};
+pub use node::{Diagnostic, Node, Result};
+
+/// Top-level key of a file whose objects belong to no stack, and keep their names.
+pub const STANDALONE: &str = "x-weft-standalone";
+/// Key for the content of a config that is not text.
+pub const BASE64: &str = "x-weft-base64";

@@ -1,0 +1,292 @@
+//! Reads the files of a stack and those that they name: `.env`, `include`, `extends`, `env_file`.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+};
+
+use crate::{
+    STANDALONE,
+    dotenv::{self, Syntax},
+    keys,
+    merge::{merge, remove_reset},
+    node::{Diagnostic, Node, Result},
+    print, references,
+    schema::Checker,
+    variables::{Interpolator, Variables},
+    yaml::{self, Budget},
+};
+
+/// Maximum length of a chain of `include` or `extends`.
+const CHAIN_MAX: usize = 16;
+
+/// The files to read, and their surroundings.
+pub struct Options<'a> {
+    /// Later files override earlier ones. Relative paths in them start at the first one.
+    pub files: &'a [PathBuf],
+    /// Files with variables; by default `.env` beside the first file.
+    pub env_files: &'a [PathBuf],
+    /// Active profiles; by default those of `COMPOSE_PROFILES`.
+    pub profiles: &'a [String],
+    pub skip_interpolation: bool,
+    pub environment: &'a BTreeMap<String, String>,
+    pub current_dir: &'a Path,
+    pub read: &'a dyn Fn(&Path) -> io::Result<String>,
+}
+
+/// The merged files of a stack.
+pub struct Project {
+    pub root: Node,
+    /// The environment, and the variables of the files.
+    pub variables: BTreeMap<String, String>,
+    interpolated: bool,
+}
+
+impl Project {
+    /// Reads a file that needs no variables and no other files.
+    pub fn from_text(name: &str, text: &str, warnings: &mut Vec<Diagnostic>) -> Result<Self> {
+        let options = Options {
+            files: &[name.into()],
+            env_files: &[],
+            profiles: &[],
+            skip_interpolation: false,
+            environment: &Variables::new(),
+            current_dir: Path::new("/"),
+            read: &|path| match path == Path::new(name) {
+                true => Ok(text.to_owned()),
+                false => Err(io::ErrorKind::NotFound.into()),
+            },
+        };
+        load(&options, warnings)
+    }
+
+    /// Returns a stack file with the same meaning.
+    pub fn to_yaml(&self) -> String {
+        let mut root = self.root.clone();
+        if self.interpolated {
+            print::escape_variables(&mut root);
+        }
+        print::yaml(&root)
+    }
+}
+
+/// Reads, checks and merges stack files. Warnings are also added if there is an error, which they
+/// may explain.
+pub fn load(options: &Options<'_>, warnings: &mut Vec<Diagnostic>) -> Result<Project> {
+    let mut loader = Loader { options, warnings, budget: Budget::default() };
+    let directory = options.current_dir.join(directory_of(options.files));
+    let variables = loader.variables(options.environment, options.env_files, &directory)?;
+    let scope = Scope { directory: &directory, variables: &variables, depth: 0 };
+    let mut root = loader.project(options.files, scope)?;
+    if !options.skip_interpolation {
+        references::check(&mut root, warnings)?;
+    }
+    Ok(Project { root, variables, interpolated: !options.skip_interpolation })
+}
+
+fn directory_of(files: &[PathBuf]) -> &Path {
+    files.first().and_then(|file| file.parent()).unwrap_or(Path::new(""))
+}
+
+/// The meaning of relative paths and variables in a file.
+#[derive(Clone, Copy)]
+struct Scope<'a> {
+    directory: &'a Path,
+    variables: &'a Variables,
+    /// Number of `include` and `extends` that led here.
+    depth: usize,
+}
+
+impl Scope<'_> {
+    fn follow(self, reference: &Node) -> Result<Self> {
+        if self.depth == CHAIN_MAX {
+            let message = format!("refers to itself, or is nested more than {CHAIN_MAX} deep");
+            return Err(reference.diagnostic(message));
+        }
+        Ok(Self { depth: self.depth + 1, ..self })
+    }
+}
+
+/// Moves an error about a whole file to the place that names the file.
+fn named_by(reference: &Node) -> impl Fn(Diagnostic) -> Diagnostic {
+    |error| if error.line == 0 { reference.diagnostic(error) } else { error }
+}
+
+struct Loader<'a> {
+    options: &'a Options<'a>,
+    warnings: &'a mut Vec<Diagnostic>,
+    budget: Budget,
+}
+
+impl Loader<'_> {
+    /// Reads a file; one that is missing and not required counts as empty.
+    fn read(&mut self, path: &Path, required: bool) -> Result<String> {
+        use io::ErrorKind::{IsADirectory, NotFound};
+        let text = match (self.options.read)(path) {
+            Ok(text) => self.budget.charge_bytes(text.len()).map(|()| text),
+            // `.env` is also a common name for a virtual environment of Python.
+            Err(error) if !required && matches!(error.kind(), NotFound | IsADirectory) => {
+                Ok(String::new())
+            }
+            Err(error) => Err(error.to_string()),
+        };
+        text.map_err(|message| Diagnostic::new(&path.to_string_lossy(), 0, message))
+    }
+
+    fn interpolate(&mut self, node: &mut Node, variables: &[&Variables]) -> Result<()> {
+        Interpolator { variables, warnings: self.warnings, budget: &mut self.budget }.apply(node)
+    }
+
+    /// Returns `outer` and those variables of the files that it lacks.
+    fn variables(&mut self, outer: &Variables, files: &[PathBuf], dir: &Path) -> Result<Variables> {
+        let (default, required) = ([dir.join(".env")], !files.is_empty());
+        let mut own = Variables::new();
+        for path in if required { files } else { &default } {
+            let text = self.read(path, required)?;
+            for (name, mut node) in dotenv::parse(&path.to_string_lossy(), &text, Syntax::Compose)?
+            {
+                self.interpolate(&mut node, &[outer, &own])?;
+                own.extend((!node.is_null()).then(|| (name, node.text().to_owned())));
+            }
+        }
+        own.extend(outer.clone());
+        Ok(own)
+    }
+
+    fn project(&mut self, files: &[PathBuf], scope: Scope<'_>) -> Result<Node> {
+        let mut root = Node::default();
+        for path in files {
+            let mut file = self.file(path, scope)?;
+            let mut services = file.remove("services").unwrap_or_default();
+            let siblings = services.clone();
+            for service in services.children_mut() {
+                self.extend(service, &siblings, scope)?;
+            }
+            if !services.is_null() {
+                file.insert("services", services);
+            }
+            for include in file.remove("include").unwrap_or_default().items() {
+                merge(&mut root, self.include(include, scope).map_err(named_by(include))?, "");
+            }
+            merge(&mut root, file, "");
+        }
+        remove_reset(&mut root);
+        if let Some(services) = root.get_mut("services").and_then(Node::map_mut)
+            && !self.options.skip_interpolation
+        {
+            services.retain(|_, service| self.take_profiles(service, scope));
+            services.values_mut().try_for_each(|service| self.environment(service, scope))?;
+        }
+        Ok(root)
+    }
+
+    /// Reads one file into the long form.
+    fn file(&mut self, path: &Path, scope: Scope<'_>) -> Result<Node> {
+        let text = self.read(path, true)?;
+        let mut root = yaml::parse(&path.to_string_lossy(), &text, &mut self.budget)?;
+        if let Some(map) = root.map_mut() {
+            map.retain(|key, _| !key.starts_with("x-") || key == STANDALONE);
+        }
+        let has_variables = self.options.skip_interpolation;
+        if !has_variables {
+            self.interpolate(&mut root, &[scope.variables])?;
+        }
+        let home = scope.variables.get("HOME").map(String::as_str);
+        Checker { directory: scope.directory, home, has_variables, warnings: self.warnings }
+            .check(&mut root, &keys::FILE)?;
+        Ok(root)
+    }
+
+    fn include(&mut self, include: &Node, scope: Scope<'_>) -> Result<Node> {
+        let paths = |list: &[Node]| list.iter().map(|path| path.text().into()).collect::<Vec<_>>();
+        let files = paths(include.require("path")?.items());
+        let directory = include.get("project_directory").map(|path| Path::new(path.text()));
+        let directory = directory.unwrap_or(directory_of(&files));
+        let env_files = paths(include.items_of("env_file"));
+        let variables = &self.variables(scope.variables, &env_files, directory)?;
+        let scope = Scope { directory, variables, ..scope.follow(include)? };
+        let mut root = self.project(&files, scope)?;
+        root.remove("name");
+        Ok(root)
+    }
+
+    /// Merges a service into the one that it extends.
+    fn extend(&mut self, service: &mut Node, siblings: &Node, scope: Scope<'_>) -> Result<()> {
+        let Some(extends) = service.remove("extends") else { return Ok(()) };
+        let mut scope = scope.follow(&extends)?;
+        let mut elsewhere = None;
+        if let Some(path) = extends.get("file").map(|file| Path::new(file.text())) {
+            scope.directory = path.parent().unwrap_or(path);
+            let mut file = self.file(path, scope).map_err(named_by(&extends))?;
+            elsewhere = Some(file.remove("services").unwrap_or_default());
+        }
+        let siblings = elsewhere.as_ref().unwrap_or(siblings);
+        let name = extends.require("service")?;
+        let missing = || name.diagnostic(format!("no such service: {}", name.text()));
+        let mut base = siblings.get(name.text()).ok_or_else(missing)?.clone();
+        self.budget.charge(&base)?;
+        self.extend(&mut base, siblings, scope)?;
+        merge(&mut base, service.clone(), "");
+        service.value = base.value;
+        Ok(())
+    }
+
+    /// Removes the profiles of a service, and returns whether it is active.
+    fn take_profiles(&mut self, service: &mut Node, scope: Scope<'_>) -> bool {
+        let profiles = service.remove("profiles").unwrap_or_default();
+        let active = match self.options.profiles {
+            [] => scope.variables.get("COMPOSE_PROFILES").cloned().unwrap_or_default(),
+            given => given.join(","),
+        };
+        let names = profiles.texts();
+        let matches = |one: &str| one == "*" || names.iter().any(|name| name == one.trim());
+        let Some(first) = names.first().filter(|_| !active.split(',').any(matches)) else {
+            return true;
+        };
+        self.warnings.push(service.ignored(format!("deployed only with --profile {first}")));
+        false
+    }
+
+    /// Moves the variables of `env_file` to `environment`, and fills in those without a value.
+    fn environment(&mut self, service: &mut Node, scope: Scope<'_>) -> Result<()> {
+        let mut all = service.with(Default::default());
+        for file in service.remove("env_file").unwrap_or_default().items() {
+            self.env_file(file, &mut all, scope)?;
+        }
+        if let Some(given) = service.remove("environment") {
+            merge(&mut all, given, "");
+        }
+        let Some(map) = all.map_mut() else { return Ok(()) };
+        for (name, node) in map.iter_mut().filter(|(_, node)| node.text().is_empty()) {
+            // `docker stack` also fills in empty values, but does not know `.env`.
+            let source = if node.is_null() { scope.variables } else { self.options.environment };
+            if let Some(value) = source.get(name) {
+                *node = node.with_text(value);
+            }
+        }
+        service.insert("environment", all);
+        Ok(())
+    }
+
+    fn env_file(&mut self, file: &Node, all: &mut Node, scope: Scope<'_>) -> Result<()> {
+        let path = file.require("path")?.text();
+        let required = file.get("required").is_none_or(Node::is_true);
+        let text = self.read(Path::new(path), required).map_err(named_by(file))?;
+        let syntax = if file.text_of("format") == "raw" { Syntax::Raw } else { Syntax::Compose };
+        let mut earlier = all.pairs();
+        for (name, mut node) in dotenv::parse(path, &text, syntax)? {
+            if syntax == Syntax::Compose {
+                self.interpolate(&mut node, &[scope.variables, &earlier])?;
+                earlier.insert(name.clone(), node.text().to_owned());
+            } else if node.text().starts_with(['"', '\'']) {
+                self.warnings.push(node.diagnostic(
+                    "the quotes are part of the value; `env_file: [{path: FILE}]` removes them",
+                ));
+            }
+            self.budget.charge(&node)?;
+            all.insert(&name, node);
+        }
+        Ok(())
+    }
+}

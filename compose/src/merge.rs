@@ -1,0 +1,48 @@
+//! Merges a later file into an earlier one. Both are in the long form.
+
+use std::collections::BTreeSet;
+
+use crate::node::{Node, Tag, Value};
+
+/// Merges `later` into `base`, which are the values of `key`.
+pub(crate) fn merge(base: &mut Node, mut later: Node, key: &str) {
+    let mergeable = later.tag == Tag::Merge && base.tag != Tag::Reset;
+    match (&mut base.value, &mut later.value) {
+        (Value::Map(known), Value::Map(new)) if mergeable => {
+            for (key, node) in std::mem::take(new) {
+                merge(known.entry(key.clone()).or_default(), node, &key);
+            }
+        }
+        (Value::List(known), Value::List(new)) if mergeable => {
+            let replaced: BTreeSet<_> = new.iter().map(|item| identity(item, key)).collect();
+            known.retain(|item| !replaced.contains(&identity(item, key)));
+            known.append(new);
+        }
+        _ => *base = later,
+    }
+}
+
+/// Returns what an item of the list `key` has in common with the one that it replaces.
+fn identity(item: &Node, key: &str) -> String {
+    let protocol = item.get("protocol").map_or("tcp", Node::text);
+    match key {
+        _ if item.is_scalar() => item.text().to_owned(),
+        "ports" => match item.get("published") {
+            Some(port) => format!("{}/{protocol}", port.text()),
+            None => format!(":{}/{protocol}", item.text_of("target")),
+        },
+        "volumes" => item.text_of("target").to_owned(),
+        "secrets" | "configs" => item.text_of("source").to_owned(),
+        _ => crate::print::yaml(item),
+    }
+}
+
+/// Removes the values that are tagged `!reset`.
+pub(crate) fn remove_reset(node: &mut Node) {
+    match &mut node.value {
+        Value::Map(map) => map.retain(|_, node| node.tag != Tag::Reset),
+        Value::List(items) => items.retain(|node| node.tag != Tag::Reset),
+        Value::Null | Value::Text(_) | Value::Literal(_) => {}
+    }
+    node.children_mut().into_iter().for_each(remove_reset);
+}

@@ -1,0 +1,166 @@
+//! Checks a tree against the table of keys, and brings it into the long form.
+
+use std::path::{Component, Path, PathBuf};
+
+use crate::node::{Diagnostic, Map, Node, Result, Tag, Value};
+
+/// Maximum edit distance between a mistyped key and the one that is suggested.
+const TYPOS_MAX: usize = 2;
+
+/// Keys, separated by spaces, with the shape of their values.
+pub(crate) type Keys = &'static [(&'static str, Shape)];
+
+pub(crate) enum Shape {
+    Text,
+    Integer,
+    Boolean,
+    /// One of these words.
+    Choice(&'static str),
+    /// A path of the caller's machine, which is made absolute.
+    File,
+    /// A list; a single scalar counts as a list of one.
+    List(&'static Shape),
+    /// A mapping with keys that the user chooses.
+    Named(&'static Shape),
+    Object(Keys),
+    /// A value with short forms, which the function expands.
+    Short(fn(&mut Node, &mut Checker<'_>) -> Result<()>, &'static Shape),
+    /// A key that only describes something, and is dropped without a warning.
+    Comment,
+    /// A key without effect, and the reason.
+    Ignored(&'static str),
+    /// A key without which the service would not do what it is meant to, and the alternative.
+    Refused(&'static str),
+}
+
+pub(crate) struct Checker<'a> {
+    /// Start of relative paths.
+    pub(crate) directory: &'a Path,
+    pub(crate) home: Option<&'a str>,
+    /// Whether values still contain their variables; these values are left as they are.
+    pub(crate) has_variables: bool,
+    pub(crate) warnings: &'a mut Vec<Diagnostic>,
+}
+
+impl Checker<'_> {
+    pub(crate) fn check(&mut self, node: &mut Node, shape: &Shape) -> Result<()> {
+        if node.tag == Tag::Reset || (self.has_variables && node.text().contains('$')) {
+            return Ok(());
+        }
+        match shape {
+            Shape::Short(expand, long) => {
+                expand(node, self)?;
+                self.check(node, long)
+            }
+            Shape::List(shape) => self.list(node, shape),
+            Shape::Named(shape) => {
+                mapping(node)?.values_mut().try_for_each(|node| self.check(node, shape))
+            }
+            Shape::Object(keys) => self.object(mapping(node)?, keys),
+            Shape::Refused(hint) => Err(node.diagnostic("not supported").hint(*hint)),
+            Shape::Text if node.is_null() => Ok(()),
+            _ => self.scalar(node, shape).map(|value| node.value = value),
+        }
+    }
+
+    fn list(&mut self, node: &mut Node, shape: &Shape) -> Result<()> {
+        if node.is_scalar() {
+            node.value = Value::List(vec![node.with_text(node.text())]);
+        }
+        let Value::List(items) = &mut node.value else { return Err(expected(node, "a list")) };
+        items.iter_mut().try_for_each(|item| match item.is_null() {
+            true => Err(expected(item, "a value")),
+            false => self.check(item, shape),
+        })
+    }
+
+    fn object(&mut self, map: &mut Map, keys: Keys) -> Result<()> {
+        for (key, mut node) in std::mem::take(map) {
+            let found = keys.iter().find(|(names, _)| names.split(' ').any(|name| name == key));
+            match found.map(|(_, shape)| shape) {
+                None if key.starts_with("x-") => {}
+                None => return Err(unknown(&key, &node, keys)),
+                Some(_) if node.is_null() && node.tag != Tag::Reset => {}
+                Some(Shape::Comment) => {}
+                Some(Shape::Ignored(why)) => self.warnings.push(node.ignored(why)),
+                Some(shape) => {
+                    self.check(&mut node, shape)?;
+                    map.insert(key, node);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn scalar(&self, node: &Node, shape: &Shape) -> Result<Value> {
+        let word = node.text().trim().to_ascii_lowercase();
+        match shape {
+            Shape::Integer => match word.parse::<i64>() {
+                Ok(number) => Ok(Value::Literal(number.to_string())),
+                Err(_) => Err(expected(node, "a whole number")),
+            },
+            Shape::Boolean => match word.as_str() {
+                "true" | "yes" | "y" | "on" | "1" => Ok(Value::Literal("true".into())),
+                "false" | "no" | "n" | "off" | "0" => Ok(Value::Literal("false".into())),
+                _ => Err(expected(node, "true or false")),
+            },
+            Shape::Choice(words) => match words.split(' ').any(|known| known == word) {
+                true => Ok(Value::Text(word)),
+                false => Err(expected(node, &format!("one of {}", words.replace(' ', ", ")))),
+            },
+            Shape::File if word.is_empty() => Err(expected(node, "a path")),
+            Shape::File => self.absolute(node).map(Value::Text),
+            _ if node.is_scalar() => Ok(node.value.clone()),
+            _ => Err(expected(node, "text")),
+        }
+    }
+
+    fn absolute(&self, node: &Node) -> Result<String> {
+        let path = match (Path::new(node.text()).strip_prefix("~"), self.home) {
+            (Ok(rest), Some(home)) => Path::new(home).join(rest),
+            (Ok(_), None) => return Err(node.diagnostic("`~` needs the variable HOME")),
+            (Err(_), _) => self.directory.join(node.text()),
+        };
+        let mut clean = PathBuf::new();
+        for part in path.components() {
+            match part {
+                Component::ParentDir => drop(clean.pop()),
+                other => clean.push(other),
+            }
+        }
+        clean.into_os_string().into_string().map_err(|_| node.diagnostic("the path is not UTF-8"))
+    }
+}
+
+fn mapping(node: &mut Node) -> Result<&mut Map> {
+    if node.is_null() {
+        node.value = Value::Map(Map::new());
+    }
+    let error = expected(node, "a mapping");
+    node.map_mut().ok_or(error)
+}
+
+pub(crate) fn expected(node: &Node, what: &str) -> Diagnostic {
+    let found = match &node.value {
+        Value::Null => "nothing".to_owned(),
+        Value::Text(text) | Value::Literal(text) => format!("{:?}", format!("{text:.60}")),
+        Value::List(_) => "a list".to_owned(),
+        Value::Map(_) => "a mapping".to_owned(),
+    };
+    node.diagnostic(format!("expected {what}, found {found}"))
+}
+
+fn unknown(key: &str, node: &Node, keys: Keys) -> Diagnostic {
+    let key = format!("{key:.60}").to_ascii_lowercase();
+    let names = |keys: Keys| keys.iter().flat_map(|(names, _)| names.split(' '));
+    let parent = keys.iter().find_map(|(parents, shape)| match shape {
+        Shape::Object(inner) if names(inner).any(|name| name == key) => parents.split(' ').next(),
+        _ => None,
+    });
+    let nearest = names(keys).map(|name| (strsim::damerau_levenshtein(name, &key), name)).min();
+    node.diagnostic("unknown key").hint(match (parent, nearest) {
+        (Some(parent), _) => format!("move it under `{parent}`"),
+        (None, Some((typos, name))) if typos <= TYPOS_MAX => format!("did you mean `{name}`?"),
+        _ => "check the indentation; keys of your own must begin with x-".to_owned(),
+    })
+}

@@ -1,0 +1,194 @@
+//! Expands short forms. Each function leaves other forms as they are, for the schema to check.
+
+use crate::{
+    node::{Map, Node, Result, Tag, Value},
+    schema::{Checker, Shape, expected},
+};
+
+/// Builds a mapping at the place of `node`, without the empty values.
+fn object(node: &Node, pairs: &[(&str, &str)]) -> Value {
+    let given = pairs.iter().filter(|(_, text)| !text.is_empty());
+    Value::Map(given.map(|(key, text)| ((*key).to_owned(), node.with_text(*text))).collect())
+}
+
+/// Makes a scalar the value of each of `keys`.
+pub(crate) fn wrap(node: &mut Node, keys: &[&str]) -> Result<()> {
+    if node.is_scalar() {
+        let pairs: Vec<_> = keys.iter().map(|key| (*key, node.text())).collect();
+        node.value = object(node, &pairs);
+    }
+    Ok(())
+}
+
+/// Converts a list of `KEY=VALUE` or `KEY` to a mapping.
+pub(crate) fn pairs(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
+    let Value::List(items) = &node.value else { return Ok(()) };
+    let mut map = Map::new();
+    for item in items {
+        let (key, value) = item.text().split_once('=').unzip();
+        let key = key.unwrap_or(item.text());
+        if key.is_empty() {
+            return Err(expected(item, "NAME or NAME=VALUE").hint("quote items that contain `: `"));
+        }
+        let value = value.map_or(Value::Null, |text| Value::Text(text.to_owned()));
+        map.insert(key.to_owned(), item.with(value));
+    }
+    node.value = Value::Map(map);
+    Ok(())
+}
+
+/// Converts a mapping of host names to a list of `NAME:ADDRESS`.
+pub(crate) fn hosts(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
+    let Value::Map(map) = &node.value else { return Ok(()) };
+    let mut items = Vec::new();
+    for (name, value) in map {
+        let all =
+            if value.items().is_empty() { std::slice::from_ref(value) } else { value.items() };
+        items.extend(all.iter().map(|ip| ip.with_text(format!("{name}:{}", ip.text()))));
+    }
+    node.value = Value::List(items);
+    Ok(())
+}
+
+/// Splits a command line. A later file replaces a command instead of appending to it.
+pub(crate) fn command(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
+    node.tag = Tag::Override;
+    if node.is_scalar() {
+        let words = split(node.text()).ok_or_else(|| node.diagnostic("missing closing quote"))?;
+        node.value = Value::List(words.into_iter().map(|word| node.with_text(word)).collect());
+    }
+    Ok(())
+}
+
+/// Splits like `docker stack`. Unlike in a shell, a backslash in double quotes escapes any
+/// character.
+fn split(text: &str) -> Option<Vec<String>> {
+    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut chars = text.chars();
+    while let Some(c) = chars.next() {
+        match (c, quote) {
+            ('\\', None | Some('"')) => word.get_or_insert_default().extend(chars.next()),
+            ('"' | '\'', None) => {
+                word.get_or_insert_default();
+                quote = Some(c);
+            }
+            _ if quote == Some(c) => quote = None,
+            ('#', None) if word.is_none() => drop(chars.find(|c| *c == '\n')),
+            (' ' | '\t' | '\r' | '\n', None) => words.extend(word.take()),
+            _ => word.get_or_insert_default().push(c),
+        }
+    }
+    words.extend(word);
+    quote.is_none().then_some(words)
+}
+
+pub(crate) fn health_test(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
+    node.tag = Tag::Override;
+    if node.is_scalar() {
+        node.value = Value::List(vec![node.with_text("CMD-SHELL"), node.with_text(node.text())]);
+    }
+    Ok(())
+}
+
+/// Expands `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]`.
+pub(crate) fn port(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
+    if node.is_scalar() {
+        let (ports, protocol) = node.text().split_once('/').unwrap_or((node.text(), "tcp"));
+        let parts = ports.rsplitn(3, ':').map(|part| part.trim_matches([' ', '[', ']']));
+        let mut pairs: Vec<_> = ["target", "published", "host_ip"].into_iter().zip(parts).collect();
+        pairs.extend([("protocol", protocol), ("mode", "ingress")]);
+        node.value = object(node, &pairs);
+    }
+    Ok(())
+}
+
+/// Marks a single port as a number; a range stays text.
+pub(crate) fn port_number(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
+    if let Ok(port) = node.text().parse::<u16>() {
+        node.value = Value::Literal(port.to_string());
+    }
+    Ok(())
+}
+
+/// Expands `[SOURCE:]TARGET[:OPTIONS]`, and makes the source of a bind mount absolute.
+pub(crate) fn mount(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
+    if node.is_scalar() {
+        node.value = short_mount(node, checker)?.value;
+    }
+    if node.text_of("type").eq_ignore_ascii_case("bind")
+        && let Some(source) = node.get_mut("source")
+        && !source.text().starts_with('/')
+    {
+        checker.check(source, &Shape::File)?;
+    }
+    Ok(())
+}
+
+fn short_mount(node: &Node, checker: &mut Checker<'_>) -> Result<Node> {
+    let (source, target, options) = match node.text().split(':').collect::<Vec<_>>()[..] {
+        [target] => ("", target, ""),
+        [source, target] if !source.is_empty() => (source, target, ""),
+        [source, target, options] if !source.is_empty() => (source, target, options),
+        _ => return Err(expected(node, "[SOURCE:]TARGET[:OPTIONS]")),
+    };
+    let kind = if source.starts_with(['/', '.', '~']) { "bind" } else { "volume" };
+    let long = |pairs: &[(&str, &str)]| node.with(object(node, pairs));
+    let mut mount = long(&[("type", kind), ("source", source), ("target", target)]);
+    for option in options.to_ascii_lowercase().split(',').map(str::trim) {
+        match option {
+            "ro" => mount.insert("read_only", node.with_text("true")),
+            "nocopy" => mount.insert("volume", long(&[("nocopy", "true")])),
+            "private" | "rprivate" | "shared" | "rshared" | "slave" | "rslave" => {
+                mount.insert("bind", long(&[("propagation", option)]));
+            }
+            "" | "rw" => {}
+            _ => checker.warnings.push(node.ignored(format!("the option `{option}`"))),
+        }
+    }
+    Ok(mount)
+}
+
+/// Converts the long form of a device to `SOURCE:TARGET:PERMISSIONS`.
+pub(crate) fn device(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
+    let keys = ["source", "target", "permissions"];
+    if node.get("source").is_some() && node.entries().all(|(key, _)| keys.contains(&key)) {
+        let parts: Vec<_> = keys.iter().filter_map(|key| node.get(key)).map(Node::text).collect();
+        node.value = Value::Text(parts.join(":"));
+    }
+    Ok(())
+}
+
+/// Converts a file mode to octal notation. Without a leading zero it is decimal, as in Docker.
+pub(crate) fn mode(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
+    let text = node.text();
+    let radix = if text.starts_with('0') { 8 } else { 10 };
+    let mode = u32::from_str_radix(text.trim_start_matches("0o"), radix).ok();
+    let mode = mode.filter(|mode| *mode <= 0o7777);
+    let mode = mode.ok_or_else(|| expected(node, "a mode such as 0440"))?;
+    if radix == 10 && mode >= 400 && !text.contains(['8', '9']) {
+        let message = format!("{text} is decimal, which is mode 0{mode:o}: did you mean 0{text}?");
+        checker.warnings.push(node.diagnostic(message));
+    }
+    node.value = Value::Literal(format!("0{mode:o}"));
+    Ok(())
+}
+
+/// Expands the path of an `env_file`. `docker stack` has only this form, and keeps quotes.
+pub(crate) fn env_file(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
+    if node.is_scalar() {
+        node.value = object(node, &[("path", node.text()), ("format", "raw")]);
+    }
+    Ok(())
+}
+
+/// Converts `external: {name: NAME}` to `external: true` and `name: NAME`.
+pub(crate) fn external(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
+    if let Some(name) = node.get("external").and_then(|external| external.get("name")).cloned() {
+        if node.get("name").is_some_and(|other| other.text() != name.text()) {
+            return Err(name.diagnostic("differs from `name`"));
+        }
+        node.insert("external", name.with_text("true"));
+        node.insert("name", name);
+    }
+    Ok(())
+}

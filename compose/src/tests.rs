@@ -1,0 +1,204 @@
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use super::*;
+use crate::schema::Shape;
+
+/// Loads the files that are called `1.yml` or `2.yml`; all files are in /app. Returns the merged
+/// file and the warnings.
+fn read(files: &[(&str, &str)]) -> Result<(Project, Vec<String>)> {
+    let names = files.iter().map(|(name, _)| *name).filter(|name| name.starts_with(['1', '2']));
+    let environment = [("SET", "set"), ("EMPTY", ""), ("HOME", "/home/me")];
+    let options = Options {
+        files: &names.map(PathBuf::from).collect::<Vec<_>>(),
+        env_files: &[],
+        profiles: &[],
+        skip_interpolation: false,
+        environment: &environment.map(|(name, value)| (name.into(), value.into())).into(),
+        current_dir: Path::new("/app"),
+        read: &|path| {
+            let path = path.strip_prefix("/app").unwrap_or(path);
+            let found = files.iter().find(|(name, _)| Path::new(name) == path);
+            found.map(|(_, text)| (*text).to_owned()).ok_or(io::ErrorKind::NotFound.into())
+        },
+    };
+    let mut warnings = Vec::new();
+    let project = load(&options, &mut warnings)?;
+    Ok((project, warnings.iter().map(ToString::to_string).collect()))
+}
+
+fn web(keys: &str) -> String {
+    format!("services:\n  web:\n    {}\n", keys.replace('\n', "\n    "))
+}
+
+/// Asserts that the files give the tree `expected`, also after they were printed and read again.
+#[track_caller]
+fn assert_reads(files: &[(&str, &str)], expected: &str) {
+    let tree = |text: &str| print::yaml(&yaml::parse("", text, &mut Default::default()).unwrap());
+    let printed = read(files).unwrap().0.to_yaml();
+    assert_eq!(tree(&printed), tree(expected));
+    assert_eq!(read(&[("1.yml", &printed)]).unwrap().0.to_yaml(), printed);
+}
+
+#[test]
+fn variables() {
+    for (written, value) in [
+        ("$SET-alpine ${SET}x $UNSET.", "set-alpine setx ."),
+        ("${EMPTY:-a} ${EMPTY-b} ${UNSET-c} ${SET:-${UNSET?}}", "a  c set"),
+        ("${SET:+a}${EMPTY:+b}${EMPTY+c}${UNSET+d}${EMPTY?}", "ac"),
+        ("${UNSET:-${SET}-{{.Task.Slot}}}", "set-{{.Task.Slot}}"),
+        ("$$SET $1 $(id) é$", "$$SET $$1 $$(id) é$$"),
+        ("$FILE", "set in file"),
+    ] {
+        let files = [
+            ("1.yml", &*web(&format!("user: '{written}'"))),
+            (".env", "SET=no\nFILE=$SET in file"),
+        ];
+        assert_reads(&files, &web(&format!("user: '{value}'")));
+    }
+}
+
+#[test]
+fn short_forms() {
+    for (short, long) in [
+        ("environment: [A=b=c, SET, UNSET]", "environment: {A: b=c, SET: set, UNSET: null}"),
+        ("labels: {a: 1.10, b: 017, c: yes}", "labels: {a: '1.10', b: '017', c: 'yes'}"),
+        ("command: |\n  a 'b c' \"d\\\"\" '' # e\n  f#g", "command: [a, b c, 'd\"', '', 'f#g']"),
+        ("command: [\n  a,\n  b\n]", "command: [a, b]"),
+        ("command: [a,\nb]", "command: [a, b]"),
+        ("command: \"a\n  b\n\"", "command: [a, b]"),
+        ("user:\tme", "user: me"),
+        ("healthcheck: {test: exit 0}", "healthcheck: {test: [CMD-SHELL, exit 0]}"),
+        ("init: Yes\ndns: 10.0.0.1", "init: true\ndns: [10.0.0.1]"),
+        ("extra_hosts: {db: '::1'}", "extra_hosts: ['db:::1']"),
+        ("ulimits: {nofile: 9}", "ulimits: {nofile: {soft: 9, hard: 9}}"),
+        (
+            "ports: ['[::1]:53-54:5-6/UDP']",
+            "ports: [{host_ip: '::1', published: 53-54, target: 5-6, protocol: udp, mode: ingress}]",
+        ),
+        (
+            "volumes: ['../a:/a:ro', '~/b:/b', /c]",
+            "volumes:\n- {type: bind, source: /a, target: /a, read_only: true}\n\
+             - {type: bind, source: /home/me/b, target: /b}\n- {type: volume, target: /c}",
+        ),
+        (
+            "x-a: &a {user: a, tty: true}\nx-b: &b {user: b, image: b}\n<<: [*a, *b]\ntty: false",
+            "user: a\nimage: b\ntty: false",
+        ),
+    ] {
+        assert_reads(&[("1.yml", &web(short))], &web(long));
+    }
+}
+
+#[test]
+fn later_files_override_earlier_ones() {
+    let first = web("command: a b\nread_only: true\nenvironment: [A=1, B=2]\nuser: me\n\
+        dns: [a, b]\ncap_add: [A]\nports: ['53:1', '53:1/udp']\nhealthcheck: {test: a, retries: 2}");
+    let second = web("command: c\nread_only: false\nenvironment: {A: ''}\nuser: !reset\n\
+        dns: [b, c]\ncap_add: !override [B]\nports: [{published: 53, target: 2}]\n\
+        healthcheck: {test: [NONE]}");
+    let merged = web("command: [c]\nread_only: false\nenvironment: {A: '', B: 2}\n\
+        dns: [a, b, c]\ncap_add: [B]\nhealthcheck: {test: [NONE], retries: 2}\nports:\n\
+        - {published: 53, target: 1, protocol: udp, mode: ingress}\n- {published: 53, target: 2}");
+    assert_reads(&[("1.yml", &first), ("2.yml", &second)], &merged);
+}
+
+#[test]
+fn included_and_extended_files_have_their_own_directories() {
+    let main = web("extends: {file: lib/base.yml, service: b}\nuser: me") + "include: [db/db.yml]";
+    let files = [
+        ("1.yml", main.as_str()),
+        ("lib/base.yml", "services: {a: {user: a, env_file: env}, b: {extends: a, image: b}}"),
+        ("lib/env", "A=1"),
+        ("db/db.yml", "name: db\nsecrets: {key: {file: $KEY}}"),
+        ("db/.env", "KEY=key.txt"),
+    ];
+    let service = web("user: me\nimage: b\nenvironment: {A: 1}");
+    assert_reads(&files, &(service + "secrets: {key: {file: /app/db/key.txt}}"));
+}
+
+#[test]
+fn both_syntaxes_of_env_files() {
+    let env = ("env", "# note\r\nexport A='$SET' # note\r\nB=$A #1\r\nC=\"a\\nb\"\r\nD=file\r\n");
+    let raw = r#"environment: {A: "'$$SET' # note", B: '$$A #1', C: '"a\nb"', D: own}"#;
+    assert_reads(&[("1.yml", &web("env_file: env\nenvironment: [D=own]")), env], &web(raw));
+    let long = web("env_file: [{path: env}, {path: none, required: false}]");
+    let parsed = r#"environment: {A: $$SET, B: $$SET, C: "a\nb", D: file}"#;
+    assert_reads(&[("1.yml", &long), env], &web(parsed));
+}
+
+#[test]
+fn warnings_name_file_line_and_key() {
+    for (keys, warning) in [
+        ("build: .", "1.yml:3: services.web.build: ignored: Weft builds no images"),
+        ("user: $UNSET", "1.yml:3: services.web.user: the variable UNSET is not set"),
+        ("depends_on:\n- db", "1.yml:4: services.web.depends_on[0]: ignored: the stack has no"),
+        ("depends_on: [web]", "depend on each other"),
+        ("profiles: [debug]", "1.yml:2: services.web: ignored: deployed only with --profile debug"),
+        ("volumes: [{type: tmpfs, tmpfs: {mode: 444}}]", "mode 0674: did you mean 0444?"),
+    ] {
+        let (_, warnings) = read(&[("1.yml", &web(keys))]).unwrap();
+        assert!(matches!(&warnings[..], [only] if only.contains(warning)), "{warnings:?}");
+    }
+}
+
+#[test]
+fn errors() {
+    let doubling = (0..40)
+        .map(|n| format!("x-{n}: &a [*a{n}, *a{n}]\n").replace("&a", &format!("&a{}", n + 1)));
+    for (text, expected) in [
+        (String::new(), "1.yml: the file is empty"),
+        ("a: 1\n---\nb: 2".into(), "1.yml:3: more than one"),
+        (web("imgae: a"), "1.yml:3: services.web.imgae: unknown key; did you mean `image`?"),
+        (web("replicas: 2"), "move it under `deploy`"),
+        (web("user: a\nuser: b"), "1.yml:4: the key `user` is already in line 3"),
+        (web("user: a: b"), "1.yml:3: invalid YAML"),
+        (web("user: a\0b"), "1.yml:3: invalid YAML"),
+        (web("hostname: {{.Node.ID}}"), "quote values that begin with `{{`"),
+        (web("user: ${EMPTY:?who}"), "user: the variable EMPTY is required: who"),
+        (web("user: ${Aé}"), "invalid variable"),
+        (web("networks: [back]"), "networks[0]: \"back\" is not defined"),
+        (web("env_file: none"), "1.yml:3: services.web.env_file: /app/none"),
+        (web("extends: web"), "refers to itself"),
+        ("include: [1.yml]".into(), "refers to itself"),
+        ("- ".repeat(1_000), "levels deep"),
+        (format!("x-a: &a0 a\n{}", doubling.collect::<String>()), "more than 64 MiB"),
+    ] {
+        let error = read(&[("1.yml", &text)]).err().expect(&text);
+        let said = format!("{error}; {}", error.hint.as_deref().unwrap_or_default());
+        assert!(said.contains(expected), "{said}");
+    }
+}
+
+/// Gives each key below `shape` a value of no valid form, and returns the number of keys.
+fn spoil_each_key(shape: &Shape, lines: &[String], path: &str) -> usize {
+    let below = |line: &str| [lines, &[format!("{}{line}", "  ".repeat(lines.len()))]].concat();
+    let keys = match shape {
+        Shape::Short(_, long) => return spoil_each_key(long, lines, path),
+        Shape::List(item) => return spoil_each_key(item, &below("-"), &format!("{path}[0]")),
+        Shape::Named(value) => return spoil_each_key(value, &below("a:"), &format!("{path}.a")),
+        Shape::Object(keys) => keys.iter().filter(|(_, shape)| !matches!(shape, Shape::Comment)),
+        _ => return 0,
+    };
+    let mut count = 0;
+    for (key, shape) in keys.flat_map(|(names, shape)| names.split(' ').map(move |n| (n, shape))) {
+        let (lines, path) = (below(&format!("{key}:")), format!("{path}.{key}"));
+        let mut root =
+            yaml::parse("f", &(lines.join("\n") + " [[a]]"), &mut Default::default()).unwrap();
+        let (directory, warnings) = (Path::new("/"), &mut Vec::new());
+        let result = schema::Checker { directory, home: None, has_variables: false, warnings }
+            .check(&mut root, &keys::FILE);
+        assert_eq!(result.is_ok(), matches!(shape, Shape::Ignored(_)), "{path}");
+        let said = result.err().or(warnings.pop()).expect(&path).to_string();
+        assert!(said.starts_with(&format!("f:{}: {}", lines.len(), &path[1..])), "{path}: {said}");
+        count += 1 + spoil_each_key(shape, &lines, &path);
+    }
+    count
+}
+
+#[test]
+fn every_wrong_key_is_named_with_file_and_line() {
+    assert!(spoil_each_key(&keys::FILE, &[], "") > 200);
+}

@@ -1,0 +1,103 @@
+//! Replaces `$NAME` and `${NAME}`, with the operators `-`, `?` and `+` of a shell.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    node::{Diagnostic, Node, Result, Value},
+    yaml::Budget,
+};
+
+pub(crate) type Variables = BTreeMap<String, String>;
+
+/// Maximum depth of variables in the defaults of others.
+const NESTING_MAX: usize = 16;
+const LITERAL_HINT: &str = "write $$ for a literal $";
+
+pub(crate) struct Interpolator<'a> {
+    /// The first set that has a name decides.
+    pub(crate) variables: &'a [&'a Variables],
+    pub(crate) warnings: &'a mut Vec<Diagnostic>,
+    pub(crate) budget: &'a mut Budget,
+}
+
+impl Interpolator<'_> {
+    /// Replaces the variables in all values of a tree.
+    pub(crate) fn apply(&mut self, node: &mut Node) -> Result<()> {
+        if node.text().contains('$') {
+            node.value = Value::Text(self.expand(node, node.text(), 0)?);
+        }
+        node.children_mut().into_iter().try_for_each(|child| self.apply(child))
+    }
+
+    fn expand(&mut self, node: &Node, mut text: &str, depth: usize) -> Result<String> {
+        if depth > NESTING_MAX {
+            return Err(node.diagnostic(format!("more than {NESTING_MAX} nested variables")));
+        }
+        let mut result = String::new();
+        while let Some((before, rest)) = text.split_once('$') {
+            result += before;
+            if let Some(rest) = rest.strip_prefix('{') {
+                let unclosed = || node.diagnostic("`${` without `}`").hint(LITERAL_HINT);
+                let end = closing_brace(rest).ok_or_else(unclosed)?;
+                result += &self.value(node, &rest[..end], depth)?;
+                text = &rest[end + 1..];
+            } else if let (name, after) = split_name(rest)
+                && !name.is_empty()
+            {
+                result += &self.value(node, name, depth)?;
+                text = after;
+            } else {
+                result.push('$');
+                text = rest.strip_prefix('$').unwrap_or(rest);
+            }
+        }
+        Ok(result + text)
+    }
+
+    /// Evaluates the text between the braces.
+    fn value(&mut self, node: &Node, expression: &str, depth: usize) -> Result<String> {
+        let (name, rest) = split_name(expression);
+        let operation = rest.strip_prefix(':').unwrap_or(rest);
+        let (operator, word) = operation.split_at_checked(1).unwrap_or_default();
+        if name.is_empty() || !(rest.is_empty() || matches!(operator, "-" | "?" | "+")) {
+            let message = "invalid variable: expected ${NAME}, ${NAME:-default} or ${NAME:?error}";
+            return Err(node.diagnostic(message).hint(LITERAL_HINT));
+        }
+        let value = self.variables.iter().find_map(|variables| variables.get(name));
+        let value = value.filter(|value| !(value.is_empty() && rest.starts_with(':')));
+        let size = value.map_or(size_of::<Diagnostic>() + node.path.len(), String::len);
+        self.budget.charge_bytes(size).map_err(|message| node.diagnostic(message))?;
+        match (operator, value) {
+            ("-", None) | ("+", Some(_)) => self.expand(node, word, depth + 1),
+            (_, Some(value)) => Ok(value.clone()),
+            ("+", None) => Ok(String::new()),
+            ("?", None) => {
+                let colon = if word.is_empty() { "" } else { ": " };
+                let message = format!("the variable {name} is required{colon}{word}");
+                Err(node.diagnostic(message).hint("set it in the environment or in .env"))
+            }
+            (_, None) => {
+                self.warnings.push(node.diagnostic(format!("the variable {name} is not set")));
+                Ok(String::new())
+            }
+        }
+    }
+}
+
+/// Splits after the name of a variable, which may be empty.
+fn split_name(text: &str) -> (&str, &str) {
+    if text.starts_with(|c: char| c.is_ascii_digit()) {
+        return ("", text);
+    }
+    let end = text.find(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
+    text.split_at(end.unwrap_or(text.len()))
+}
+
+/// Finds the end of a variable. A default may contain pairs of braces, as templates do.
+fn closing_brace(text: &str) -> Option<usize> {
+    let mut open = 1;
+    text.bytes().position(|byte| {
+        open += i32::from(byte == b'{') - i32::from(byte == b'}');
+        open == 0
+    })
+}
