@@ -8,6 +8,7 @@ const FILES: &[&str] = &[
     "weft/v1/types.proto",
     "weft/v1/trace.proto",
     "weft/v1/api.proto",
+    "weft/v1/stack.proto",
     "weft/v1/container.proto",
     "weft/v1/image.proto",
     "weft/v1/service_image.proto",

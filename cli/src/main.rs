@@ -11,7 +11,12 @@ use std::{
 };
 
 use weft_client::{
-    args::{Cli, Command, network::NetworkCommand, run::SystemCommand},
+    args::{
+        Cli, Command,
+        network::NetworkCommand,
+        run::SystemCommand,
+        stack::{ImportCommand, StackCommand},
+    },
     client::Client,
     commands::{self, Context, Terminal},
     error::CliError,
@@ -96,6 +101,14 @@ fn execute(mut cli: Cli, typed: Option<String>) -> Result<(), CliError> {
             return commands::contexts::run(command, cli.context, &mut context).await;
         }
         commands::contexts::apply(cli.context, &mut cli.connection)?;
+        if let Command::Stack(StackCommand::Config(args)) = &command {
+            return commands::stack::files::config(args, &mut context);
+        }
+        if let Command::Import(ImportCommand::Swarm(args)) = &command
+            && args.only_prints()
+        {
+            return commands::import::print(args, &mut context).await;
+        }
         if let Command::System(SystemCommand::Reset(args)) = &command {
             return reset::reset(&cli.connection, args, &mut context).await;
         }

@@ -24,7 +24,7 @@ use weft_proto::{
         policy_service_client::PolicyServiceClient, runtime_service_client::RuntimeServiceClient,
         secret_service_client::SecretServiceClient,
         service_image_service_client::ServiceImageServiceClient,
-        service_service_client::ServiceServiceClient,
+        service_service_client::ServiceServiceClient, stack_service_client::StackServiceClient,
         task_container_service_client::TaskContainerServiceClient,
         task_service_client::TaskServiceClient, trace_service_client::TraceServiceClient,
         volume_service_client::VolumeServiceClient, watch_service_client::WatchServiceClient,
@@ -92,6 +92,7 @@ stubs! {
     /// Secrets and configs.
     secrets -> SecretServiceClient;
     services -> ServiceServiceClient;
+    stacks -> StackServiceClient;
     policies -> PolicyServiceClient;
     tasks -> TaskServiceClient;
     /// Containers of tasks, on any node.

@@ -16,4 +16,5 @@ pub mod overview;
 pub mod protobuf;
 pub mod run;
 pub mod ssh;
+pub mod stack_file;
 pub mod text_file;

@@ -12,8 +12,13 @@ const MAX_SIZE: u64 = 16 << 20;
 /// # Errors
 /// If the file cannot be read, is too large, or has another encoding.
 pub fn read(path: &Path) -> io::Result<String> {
+    read_from(File::open(path)?)
+}
+
+/// Like [`read`], for an open file.
+pub fn read_from(file: impl Read) -> io::Result<String> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(MAX_SIZE + 1).read_to_end(&mut bytes)?;
+    file.take(MAX_SIZE + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > MAX_SIZE {
         return Err(io::Error::other(format!("larger than {} MiB", MAX_SIZE >> 20)));
     }

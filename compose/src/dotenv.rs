@@ -22,7 +22,8 @@ pub(crate) fn parse(file: &str, text: &str, syntax: Syntax) -> Result<Vec<(Strin
         let text = text.strip_prefix("export ").unwrap_or(text);
         let separators: &[char] = if syntax == Syntax::Raw { &['='] } else { &['=', ':'] };
         let (name, value) = text.split_once(separators).unzip();
-        let name = name.unwrap_or(text).trim();
+        let name = name.unwrap_or(text.trim_end()).trim_start();
+        let name = if syntax == Syntax::Raw { name } else { name.trim_end() };
         let mut node = Node { file: file.into(), line, ..Node::default() };
         if name.is_empty() || name.contains(|c: char| c.is_whitespace() || c.is_control()) {
             // The line is not shown, because it may be part of a password.

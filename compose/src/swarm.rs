@@ -160,6 +160,8 @@ impl Writer<'_> {
         let mut source = network.clone();
         if let Some(options) = source["Options"].as_object_mut() {
             options.remove(VNI_OPTION);
+            // Swarm encrypts whatever the value is.
+            options.entry("encrypted").and_modify(|value| *value = "true".into());
         }
         let mut entry = transfer(&mut source, NETWORK);
         let subnets = items(&network["IPAM"]["Config"]).iter();

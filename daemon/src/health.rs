@@ -6,7 +6,7 @@ use tonic_health::{ServingStatus, server::HealthReporter};
 use weft_proto::v1::{
     attachment_service_server, cluster_service_server, container_service_server,
     local_network_service_server, network_service_server, node_service_server,
-    policy_service_server, secret_service_server, service_service_server,
+    policy_service_server, secret_service_server, service_service_server, stack_service_server,
     task_container_service_server, task_service_server, watch_service_server,
 };
 
@@ -22,12 +22,13 @@ const OF_NODE: [&str; 4] = [
     local_network_service_server::SERVICE_NAME,
 ];
 /// Services that depend on a manager.
-const OF_CLUSTER: [&str; 8] = [
+const OF_CLUSTER: [&str; 9] = [
     network_service_server::SERVICE_NAME,
     node_service_server::SERVICE_NAME,
     secret_service_server::SERVICE_NAME,
     policy_service_server::SERVICE_NAME,
     service_service_server::SERVICE_NAME,
+    stack_service_server::SERVICE_NAME,
     task_container_service_server::SERVICE_NAME,
     task_service_server::SERVICE_NAME,
     watch_service_server::SERVICE_NAME,

@@ -23,6 +23,7 @@ pub(crate) mod resolve;
 pub mod root;
 pub(crate) mod secrets;
 mod services;
+mod stacks;
 mod task_containers;
 mod tasks;
 mod watch;
@@ -36,6 +37,7 @@ use weft_proto::v1::{
     network_service_server::NetworkServiceServer, node_service_server::NodeServiceServer,
     policy_service_server::PolicyServiceServer, raft_service_server::RaftServiceServer,
     secret_service_server::SecretServiceServer, service_service_server::ServiceServiceServer,
+    stack_service_server::StackServiceServer,
     task_container_service_server::TaskContainerServiceServer,
     task_service_server::TaskServiceServer, watch_service_server::WatchServiceServer,
 };
@@ -61,6 +63,7 @@ pub fn add_services(routes: Routes, slot: ManagerSlot) -> Routes {
         .add_service(PolicyServiceServer::new(api.clone()))
         .add_service(ServiceServiceServer::new(api.clone()))
         .add_service(SecretServiceServer::new(api.clone()))
+        .add_service(StackServiceServer::new(api.clone()))
         .add_service(TaskServiceServer::new(api.clone()))
         .add_service(TaskContainerServiceServer::new(api.clone()))
         .add_service(WatchServiceServer::new(api.clone()))

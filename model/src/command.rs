@@ -41,7 +41,7 @@ pub struct Proposal {
 /// Result of applying a proposal.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
-    /// One result per command, in order.
+    /// One result per command, in order; in a transaction, all have the same.
     pub results: Vec<Result<Applied, Rejected>>,
 }
 
@@ -424,6 +424,8 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "is_default")]
         certificate_expiry: Option<Duration>,
     },
+    /// As the first command of a proposal: if one of the others is rejected, none is applied.
+    Transaction,
     /// Completes the replacement of the root certificate.
     FinishRootRotation {
         /// ID of the new root certificate.

@@ -20,6 +20,7 @@ pub mod root;
 pub mod schema;
 pub mod secret;
 pub mod spec;
+pub mod stack;
 pub mod state;
 pub mod task_state;
 pub mod time;

@@ -109,8 +109,10 @@ impl State {
         if let Some(outcome) = proposal.request.as_ref().and_then(|named| self.repeated(named)) {
             return outcome;
         }
-        let results =
-            proposal.commands.iter().map(|command| self.run_atomically(command)).collect();
+        let results = match &proposal.commands[..] {
+            all @ [Command::Transaction, ..] => vec![self.run_atomically(all); all.len()],
+            all => all.chunks(1).map(|one| self.run_atomically(one)).collect(),
+        };
         let outcome = Outcome { results };
         // A rejected write has changed nothing, so a retry may be applied.
         let changed = outcome.results.iter().any(Result::is_ok);
@@ -131,10 +133,11 @@ impl State {
         Ok((next, applied))
     }
 
-    /// Applies one command to a copy, which replaces the state only if the command succeeds.
-    fn run_atomically(&mut self, command: &Command) -> Result<Applied, Rejected> {
+    /// Applies commands to a copy, which replaces the state only if all of them succeed.
+    fn run_atomically(&mut self, commands: &[Command]) -> Result<Applied, Rejected> {
         let mut next = self.clone();
-        let applied = next.run(command)?;
+        let applied =
+            commands.iter().try_fold(Applied::default(), |_, command| next.run(command))?;
         *self = next;
         Ok(applied)
     }
@@ -217,6 +220,7 @@ impl State {
             Command::NoteClient { certificate } => self.note_client(certificate),
             Command::RevokeClient { serials } => self.revoke_client(serials),
             Command::NodeCleared { id } => self.node_cleared(*id),
+            Command::Transaction => Ok(Applied::default()),
             Command::RaiseLevel { level } => self.raise_level(*level),
             Command::RotateRoot { rotation, certificate_expiry } => {
                 self.rotate_root(rotation, *certificate_expiry)

@@ -96,3 +96,16 @@ fn new_fields_in_a_node_description_require_no_level() {
     let proposal = Proposal { request: None, now: Time(2), commands: vec![describe] };
     assert_eq!(state.raise_for(&proposal), Ok(None));
 }
+
+#[test]
+fn a_transaction_needs_the_new_level_and_applies_all_or_nothing() {
+    let mut proposal = create(|_| {});
+    proposal.commands.insert(0, Command::Transaction);
+    assert!(with("0.1.0").raise_for(&proposal).is_err());
+    let (mut state, mut rejected) = (with(VERSION), proposal.clone());
+    rejected.commands.push(Command::RemoveService { id: ServiceId::from_bytes([2; 32]) });
+    assert!(state.apply(3, &rejected).results.iter().all(Result::is_err));
+    assert_eq!(state.services().count(), 0);
+    state.apply(4, &proposal).into_result().unwrap();
+    assert_eq!(state.services().count(), 1);
+}

@@ -37,7 +37,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("weft-plugin", &["weft-client", "weft-proto"]),
     ("weft-shim", &[]),
-    ("weft-client", &["weft-proto", "weft-model", "weft-image", "weft-template"]),
+    ("weft-client", &["weft-compose", "weft-proto", "weft-model", "weft-image", "weft-template"]),
     (
         "weft",
         &[

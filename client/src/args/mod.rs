@@ -20,6 +20,7 @@ pub mod run;
 pub mod runtime;
 pub mod secret;
 pub mod service;
+pub mod stack;
 pub mod trace;
 pub mod unsupported;
 pub mod values;
@@ -79,6 +80,12 @@ pub enum Command {
     /// Manage services
     #[command(subcommand)]
     Service(service::ServiceCommand),
+    /// Manage stacks
+    #[command(subcommand)]
+    Stack(stack::StackCommand),
+    /// Import the objects of another orchestrator
+    #[command(subcommand)]
+    Import(stack::ImportCommand),
     #[command(flatten)]
     Verb(container::Verb),
     /// Manage containers

@@ -2,7 +2,7 @@
 
 const BUILD: &str =
     "build the image with another program, then load it: docker save IMAGE | weft load";
-const STACKS: &str = "create each part with weft network create and weft service create";
+const STACKS: &str = "weft stack deploy -c FILE NAME";
 const STOP: &str = "use weft stop CONTAINER and weft start CONTAINER";
 
 /// Group, commands, hint. Commands without a group are also those of `container`.
@@ -12,7 +12,7 @@ const COMMANDS: &[(&str, &str, &str)] = &[
     ("", "manifest scout trust", "weft pull IMAGE, then weft image inspect IMAGE"),
     ("", "search", "search on the registry's website, such as https://hub.docker.com"),
     ("volume", "update", "create another volume: weft volume create --opt K=V NAME"),
-    ("", "compose stack", STACKS),
+    ("", "compose", STACKS),
     ("", "checkpoint", STOP),
     ("", "plugin", "start a network plugin yourself, then: weft network create --driver"),
     ("cluster", "recover", "weft cluster init --force-new-cluster"),

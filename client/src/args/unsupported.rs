@@ -72,6 +72,8 @@ pub fn flag(command: &str, flag: &str) -> Option<CliError> {
 /// Returns the error for a command that Docker has. `group` is the parent command, such as
 /// `container`.
 pub fn command(group: &str, word: &str) -> Option<CliError> {
+    // Docker's `import` takes a file where Weft's has a command.
+    let (group, word) = if group == "import" { ("", group) } else { (group, word) };
     let hint = nearest::to_command(group, word)?;
     let what = format!("weft {group}");
     Some(CliError::unsupported(what.trim_end(), word).or_hint(hint))

@@ -19,6 +19,7 @@ pub mod exec;
 pub mod filter;
 pub mod health;
 pub mod image;
+pub mod import;
 pub mod info;
 pub mod input;
 pub mod inspect;
@@ -41,6 +42,7 @@ pub mod service;
 mod service_plan;
 pub mod service_spec;
 pub mod shell;
+pub mod stack;
 pub mod stats;
 pub mod terminal;
 pub mod trace;
@@ -61,6 +63,7 @@ use crate::{
         container::{ContainerCommand, Verb},
         nearest,
         run::SystemCommand,
+        stack::ImportCommand,
     },
     client::Client,
     error::CliError,
@@ -164,6 +167,8 @@ pub async fn run(
         Command::Secret(command) => secret::run(client, SecretKind::Secret, command, context).await,
         Command::Config(command) => secret::run(client, SecretKind::Config, command, context).await,
         Command::Service(command) => service::run(client, command, context).await,
+        Command::Stack(command) => stack::run(client, command, context).await,
+        Command::Import(ImportCommand::Swarm(args)) => import::run(client, &args, context).await,
         Command::Verb(verb) => container_verb(client, verb, context).await,
         Command::Container(command) => container(client, command, context).await,
         Command::Images(args) => image::images(client, &args, context).await,
@@ -257,6 +262,8 @@ pub fn not_implemented(command: &Command) -> Option<CliError> {
         | Command::Secret(_)
         | Command::Config(_)
         | Command::Service(_)
+        | Command::Stack(_)
+        | Command::Import(_)
         | Command::Verb(_)
         | Command::Container(_)
         | Command::Images(_)

@@ -224,7 +224,7 @@ async fn inspect_networks(
 
 /// Returns the networks of the node and, if available, of the cluster. A node outside a cluster
 /// only has its own; over TCP, only cluster networks are available.
-async fn all(
+pub async fn all(
     client: &Client,
     what: &str,
     context: &mut Context<'_>,

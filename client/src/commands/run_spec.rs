@@ -98,7 +98,7 @@ fn container(args: &SpecArgs) -> Result<v1::ContainerSpec, CliError> {
     Ok(spec)
 }
 
-fn secure(spec: &mut v1::ContainerSpec, option: &SecurityOpt) -> Result<(), CliError> {
+pub fn secure(spec: &mut v1::ContainerSpec, option: &SecurityOpt) -> Result<(), CliError> {
     match option {
         SecurityOpt::NoNewPrivileges(set) => spec.no_new_privileges = *set,
         SecurityOpt::SeccompUnconfined(set) => {

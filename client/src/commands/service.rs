@@ -105,8 +105,15 @@ pub(super) async fn wait_converged(
 }
 
 async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+    print_services(all(client, "service ls").await?, args, context)
+}
+
+pub fn print_services(
+    mut services: Vec<v1::Service>,
+    args: &ListArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
     let filters = Filters::new(&args.filters, &["id", "name", "mode", "label"])?;
-    let mut services = all(client).await?;
     services.retain(|service| {
         let spec = service.spec.clone().unwrap_or_default();
         filters.prefix_of("name", &spec.name)
@@ -121,12 +128,12 @@ async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Resu
     list::print(docker::service::COLUMNS, &rows, style(args), context.out)
 }
 
-async fn all(client: &Client) -> Result<Vec<v1::Service>, CliError> {
+pub async fn all(client: &Client, what: &str) -> Result<Vec<v1::Service>, CliError> {
     let (mut services, mut page_token) = (Vec::new(), String::new());
     loop {
         let request = v1::ListServicesRequest { page_size: PAGE, page_token, ..Default::default() };
         let answer = client
-            .call("service ls", || {
+            .call(what, || {
                 let (mut stub, request) = (client.services(), request.clone());
                 async move { stub.list(request).await }
             })

@@ -30,7 +30,7 @@ pub(super) async fn print(
     lines.try_for_each(|line| context.line(&one_line(&line)))
 }
 
-fn change(change: &v1::plan_update_response::Change) -> String {
+pub fn change(change: &v1::plan_update_response::Change) -> String {
     let path = &change.path;
     match (change.before.as_str(), change.after.as_str()) {
         ("", after) => format!("+ {path}: {after}"),

@@ -28,17 +28,7 @@ impl NetworkService for Api {
         let CreateNetworkRequest { spec, .. } = request.into_inner();
         let spec = spec_of(&spec.unwrap_or_default()).map_err(|error| invalid(&error))?;
         spec.check().map_err(|error| invalid(&error))?;
-        let choice = |state: &State, ids: &mut dyn crate::ids::IdSource| {
-            let id = NetworkId::from_bytes(ids.bytes());
-            // Report a name that is taken before a subnet that overlaps.
-            state.refuse_taken(id, &spec).map_err(|error| refused(&error))?;
-            let cluster = cluster(state)?;
-            let vni = (!spec.on_segment()).then(|| choose::vni(state, &cluster)).transpose();
-            let vni = vni.map_err(|error| refused(&error))?;
-            let subnets =
-                choose::subnets(state, &cluster, &spec).map_err(|error| refused(&error))?;
-            Ok(Command::CreateNetwork { id, spec: spec.clone(), vni, subnets })
-        };
+        let choice = |state: &State, ids: &mut dyn crate::ids::IdSource| create(state, &spec, ids);
         let (id, state) = manager.decide(name, choice).await?;
         let network = resolve::network(&state, &id)?;
         Ok(Response::new(CreateNetworkResponse { network: Some(to_wire(&state, &network)) }))
@@ -100,6 +90,22 @@ impl NetworkService for Api {
         let removed = pruned(outcome)?.into_iter().map(|id| name_of(&before, id)).collect();
         Ok(Response::new(PruneNetworksResponse { removed }))
     }
+}
+
+/// Decides the creation of a network.
+pub(super) fn create(
+    state: &State,
+    spec: &weft_model::spec::NetworkSpec,
+    ids: &mut dyn crate::ids::IdSource,
+) -> Result<Command, Status> {
+    let id = NetworkId::from_bytes(ids.bytes());
+    // Report a name that is taken before a subnet that overlaps.
+    state.refuse_taken(id, spec).map_err(|error| refused(&error))?;
+    let cluster = cluster(state)?;
+    let vni = (!spec.on_segment()).then(|| choose::vni(state, &cluster)).transpose();
+    let vni = vni.map_err(|error| refused(&error))?;
+    let subnets = choose::subnets(state, &cluster, spec).map_err(|error| refused(&error))?;
+    Ok(Command::CreateNetwork { id, spec: spec.clone(), vni, subnets })
 }
 
 /// Returns the name of a network in this state, or its ID if it is not there.

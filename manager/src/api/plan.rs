@@ -1,7 +1,7 @@
 //! Preview of a service update: its changes and its cost.
 
 use tonic::Status;
-use weft_model::{Command, Proposal, Service, State};
+use weft_model::{Command, Proposal, Service, State, spec::ServiceSpec};
 use weft_proto::{
     convert::{differences, service::spec, status::refused, value},
     v1,
@@ -23,7 +23,7 @@ pub(super) fn of(
     let cost = forecast::of(&next, &after, &mut SeededIds::random());
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     Ok(v1::PlanUpdateResponse {
-        changes: differences::between(&with_names(state, before), &with_names(state, &after)),
+        changes: changes(state, &before.spec, &after.spec),
         replaced_tasks: count(cost.replaced),
         added_tasks: count(cost.added),
         removed_tasks: count(cost.removed),
@@ -34,9 +34,18 @@ pub(super) fn of(
     })
 }
 
+/// Returns the fields in which two specs differ.
+pub(super) fn changes(
+    state: &State,
+    before: &ServiceSpec,
+    after: &ServiceSpec,
+) -> Vec<v1::plan_update_response::Change> {
+    differences::between(&with_names(state, before), &with_names(state, after))
+}
+
 /// Returns the spec with the names of its networks instead of their IDs.
-fn with_names(state: &State, service: &Service) -> v1::ServiceSpec {
-    let mut wire = spec(&service.spec);
+fn with_names(state: &State, service: &ServiceSpec) -> v1::ServiceSpec {
+    let mut wire = spec(service);
     for usage in &mut wire.networks {
         if let Some(network) = usage.network.parse().ok().and_then(|id| state.network(id)) {
             usage.network.clone_from(&network.spec.name);

@@ -45,15 +45,7 @@ impl ServiceService for Api {
         let name = named(request.get_ref())?;
         let CreateServiceRequest { spec, .. } = request.into_inner();
         let wire = spec.unwrap_or_default();
-        let choice = |state: &State, ids: &mut dyn IdSource| {
-            let mut spec = parse_spec(state, &wire)?;
-            prepare_ports(state, &mut spec, &[])?;
-            let spec = Arc::new(spec);
-            let vips = state.choose_vips(&spec, &BTreeMap::new());
-            let vips = vips.map_err(|error| refused(&error))?;
-            let id = ServiceId::from_bytes(ids.bytes());
-            Ok(Command::CreateService { id, spec, vips })
-        };
+        let choice = |state: &State, ids: &mut dyn IdSource| create(state, &wire, ids);
         let (id, state) = manager.decide(name, choice).await?;
         let service = Some(shown(&state, &id)?);
         Ok(Response::new(CreateServiceResponse { service }))
@@ -158,8 +150,23 @@ impl ServiceService for Api {
     }
 }
 
+/// Decides the creation of a service.
+pub(super) fn create(
+    state: &State,
+    wire: &v1::ServiceSpec,
+    ids: &mut dyn IdSource,
+) -> Result<Command, Status> {
+    let mut spec = parse_spec(state, wire)?;
+    prepare_ports(state, &mut spec, &[])?;
+    let spec = Arc::new(spec);
+    let vips = state.choose_vips(&spec, &BTreeMap::new());
+    let vips = vips.map_err(|error| refused(&error))?;
+    let id = ServiceId::from_bytes(ids.bytes());
+    Ok(Command::CreateService { id, spec, vips })
+}
+
 /// Decides the update that a request asks for.
-fn requested_update(
+pub(super) fn requested_update(
     state: &State,
     service: &Service,
     request: &UpdateServiceRequest,

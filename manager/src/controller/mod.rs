@@ -17,6 +17,7 @@ mod reaper;
 mod root;
 mod scheduler;
 mod slots;
+mod start_order;
 #[cfg(test)]
 mod tests;
 mod update;

@@ -10,6 +10,7 @@ use weft_model::{
 use super::{
     draft::Draft,
     filter::{self, FilterReason},
+    start_order,
 };
 
 /// Number of live tasks on each node.
@@ -57,6 +58,7 @@ pub(super) fn run(draft: &mut Draft) {
     let mut load = Load::of(draft.state());
     // If no node is suitable for one replica, none is for the next of the same spec.
     let mut unplaceable: BTreeMap<(ServiceId, u64), Reasons> = BTreeMap::new();
+    let mut obstacles = BTreeMap::new();
     for task in waiting {
         if draft.is_full() {
             return;
@@ -72,6 +74,11 @@ pub(super) fn run(draft: &mut Draft) {
             continue;
         }
         let Some(service) = draft.state().service(task.service).cloned() else { continue };
+        let obstacle = || start_order::obstacle(draft.state(), &service);
+        if let Some((reason, hint)) = obstacles.entry(service.id).or_insert_with(obstacle) {
+            set_pending(draft, &task, reason.clone(), hint);
+            continue;
+        }
         match choose(draft.state(), &load, &service, &task) {
             Ok(node) => {
                 draft.decide(Command::Assign { task: task.id, node });
@@ -130,9 +137,12 @@ fn by_value<'a>(
 }
 
 fn explain(draft: &mut Draft, task: &Task, reasons: &Reasons) {
-    let reason = filter::explain(reasons);
+    set_pending(draft, task, filter::explain(reasons), filter::hint(reasons));
+}
+
+fn set_pending(draft: &mut Draft, task: &Task, reason: String, hint: &str) {
     if task.stuck.as_ref().is_none_or(|stuck| stuck.reason != reason) {
-        let hint = filter::hint(reasons).to_owned();
+        let hint = hint.to_owned();
         let stuck = Some(PendingReason { reason, hint, since: draft.now() });
         draft.decide(Command::Explain { task: task.id, stuck });
     }

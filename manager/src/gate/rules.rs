@@ -148,6 +148,8 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.ServiceService/Rollback", Callers::API, Leader),
     call("/weft.v1.ServiceService/Remove", Callers::API, Leader),
     stream("/weft.v1.ServiceService/Logs", Callers::READ, Leader),
+    call("/weft.v1.StackService/Deploy", Callers::API, Leader),
+    call("/weft.v1.StackService/Remove", Callers::API, Leader),
     call("/weft.v1.TaskService/List", Callers::READ, Leader)
         .for_workers("/weft.v1.DispatcherService/ListTasks"),
     call("/weft.v1.TaskService/Get", Callers::READ, Leader)

@@ -48,6 +48,34 @@ impl Core {
         if let Some(id) = self.decide_in_parallel(name.clone(), &mut choose).await? {
             return Ok((id, self.store.view()));
         }
+        self.decide_exclusively(name, |state, ids| Ok(vec![choose(state, ids)?])).await
+    }
+
+    /// Lets `choose` decide on commands that are applied all or not at all, and on an answer.
+    /// Returns no answer for a repeated request.
+    pub(crate) async fn decide_all<T>(
+        &self,
+        name: Option<Named>,
+        mut choose: impl FnMut(&State, &mut dyn IdSource) -> Result<(Vec<Command>, T), Status>,
+    ) -> Result<Option<T>, Status> {
+        let mut answer = None;
+        let transaction = |state: &State, ids: &mut dyn IdSource| {
+            let (mut commands, chosen) = choose(state, ids)?;
+            answer = Some(chosen);
+            if commands.len() > 1 {
+                commands.insert(0, Command::Transaction);
+            }
+            Ok(commands)
+        };
+        self.decide_exclusively(name, transaction).await?;
+        Ok(answer)
+    }
+
+    async fn decide_exclusively(
+        &self,
+        name: Option<Named>,
+        mut choose: impl FnMut(&State, &mut dyn IdSource) -> Result<Vec<Command>, Status>,
+    ) -> Result<(String, Arc<State>), Status> {
         let _deciding = self.lock_decisions().await?;
         let mut last = None;
         for _ in 0..CHOICES_MAX {
@@ -56,9 +84,12 @@ impl Core {
                 let applied = outcome.into_result().map_err(|error| refused(&error))?;
                 return Ok((applied.id, state));
             }
-            let command = self.with_ids(|ids| choose(&state, ids))?;
+            let commands = self.with_ids(|ids| choose(&state, ids))?;
+            if commands.is_empty() {
+                return Ok((String::new(), state));
+            }
             let now = self.clock.now();
-            let proposal = Proposal { request: name.clone(), now, commands: vec![command] };
+            let proposal = Proposal { request: name.clone(), now, commands };
             // Do not log what the state refuses already.
             state.attempt(&proposal).map_err(|error| refused(&error))?;
             let (_, outcome) =

@@ -7,11 +7,11 @@ use weft_model::{Digest, Named};
 use weft_proto::Message;
 use weft_proto::v1::{
     ClientCertificateRequest, CreateNetworkRequest, CreatePolicyRequest, CreateSecretRequest,
-    CreateServiceRequest, JoinTokenRequest, PruneNetworksRequest, PruneSecretsRequest,
-    RemoveNetworkRequest, RemoveNodeRequest, RemovePolicyRequest, RemoveSecretRequest,
-    RemoveServiceRequest, RevokeClientCertificateRequest, RollbackServiceRequest, RotateKeyRequest,
-    RotateRootRequest, UnlockKeyRequest, UpdateClusterRequest, UpdateNodeRequest,
-    UpdateSecretRequest, UpdateServiceRequest,
+    CreateServiceRequest, DeployStackRequest, JoinTokenRequest, PruneNetworksRequest,
+    PruneSecretsRequest, RemoveNetworkRequest, RemoveNodeRequest, RemovePolicyRequest,
+    RemoveSecretRequest, RemoveServiceRequest, RemoveStackRequest, RevokeClientCertificateRequest,
+    RollbackServiceRequest, RotateKeyRequest, RotateRootRequest, UnlockKeyRequest,
+    UpdateClusterRequest, UpdateNodeRequest, UpdateSecretRequest, UpdateServiceRequest,
 };
 
 use super::parse_request_id;
@@ -43,6 +43,7 @@ requests!(
     CreateSecretRequest,
     CreatePolicyRequest,
     CreateServiceRequest,
+    DeployStackRequest,
     JoinTokenRequest,
     PruneNetworksRequest,
     PruneSecretsRequest,
@@ -51,6 +52,7 @@ requests!(
     RemoveSecretRequest,
     RemovePolicyRequest,
     RemoveServiceRequest,
+    RemoveStackRequest,
     RevokeClientCertificateRequest,
     RollbackServiceRequest,
     RotateKeyRequest,

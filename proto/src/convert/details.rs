@@ -17,6 +17,15 @@ pub fn with_reason(status: Status, reason: &str) -> Status {
     with_info(status, reason, &[])
 }
 
+/// Replaces the message, of which the details have a copy.
+pub fn with_message(status: &Status, message: String) -> Status {
+    let renamed = Status::with_metadata(status.code(), message, status.metadata().clone());
+    match status.details() {
+        [] => renamed,
+        _ => with_details(renamed, status.get_error_details()),
+    }
+}
+
 /// Adds a reason with its metadata.
 fn with_info(status: Status, reason: &str, about: &[(&str, String)]) -> Status {
     let about = about.iter().map(|(key, value)| ((*key).to_owned(), value.clone()));

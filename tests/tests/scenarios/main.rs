@@ -48,6 +48,7 @@ mod run_options;
 mod run_ports;
 mod secrets;
 mod services;
+mod stacks;
 mod stored;
 mod updates;
 mod upgrade;

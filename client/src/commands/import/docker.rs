@@ -1,0 +1,55 @@
+//! Reads the objects of a Swarm from Docker's Engine API.
+
+use std::{error::Error, time::Duration};
+
+use http_body_util::{BodyExt as _, Limited};
+use hyper::{Request, client::conn::http1, header::HOST};
+use hyper_util::rt::TokioIo;
+use serde_json::Value;
+use tokio::net::UnixStream;
+use weft_compose::swarm::Swarm;
+
+use crate::error::CliError;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const ANSWER_MAX: usize = 256 << 20;
+const HINT: &str = "run this as root on a manager of the Swarm, or forward its socket for --from: \
+                    ssh -NL ./swarm.sock:/var/run/docker.sock MANAGER";
+
+pub(super) async fn read(uri: &str) -> Result<Swarm, CliError> {
+    let failed = |why: String| CliError::refused(format!("Docker at {uri}"), why).or_hint(HINT);
+    let socket = uri.strip_prefix("unix://").unwrap_or(uri);
+    if socket.contains("://") {
+        return Err(failed("expected unix://PATH".to_owned()));
+    }
+    let list = async |path| match tokio::time::timeout(TIMEOUT, get(socket, path)).await {
+        Ok(answer) => answer.map_err(|error| failed(error.to_string())),
+        Err(_) => Err(failed(format!("no answer within {TIMEOUT:?}"))),
+    };
+    Ok(Swarm {
+        services: list("/services").await?,
+        networks: list("/networks").await?,
+        secrets: list("/secrets").await?,
+        configs: list("/configs").await?,
+        nodes: list("/nodes").await?,
+    })
+}
+
+/// Without a version in the path, each release of Docker answers with all fields that it has.
+async fn get(socket: &str, path: &str) -> Result<Vec<Value>, Box<dyn Error + Send + Sync>> {
+    let stream = TokioIo::new(UnixStream::connect(socket).await?);
+    let (mut sender, connection) = http1::handshake(stream).await?;
+    tokio::spawn(connection);
+    let request = Request::get(path).header(HOST, "docker").body(String::new())?;
+    let (head, body) = sender.send_request(request).await?.into_parts();
+    let body = Limited::new(body, ANSWER_MAX).collect().await?.to_bytes();
+    match serde_json::from_slice(&body) {
+        Ok(Value::Array(objects)) if objects.iter().all(Value::is_object) => Ok(objects),
+        Ok(Value::Null) if head.status.is_success() => Ok(Vec::new()),
+        other => {
+            let other = other.unwrap_or_default();
+            let message = other["message"].as_str().unwrap_or("the answer is not a list");
+            Err(format!("GET {path}: {}: {message}", head.status).into())
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Converts a stack file, which `weft_compose` has read, to the specs of the API.
+
+mod container;
+mod deploy;
+mod mounts;
+mod networks;
+mod secrets;
+mod service;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, str::FromStr};
+
+use weft_compose::{Diagnostic, Node, Project, Result};
+use weft_model::{spec::Invalid, stack};
+use weft_proto::v1;
+
+use crate::{
+    args::values,
+    error::CliError,
+    protobuf::{self, ProtoDuration},
+};
+
+/// The objects of one or more stacks.
+#[derive(Default)]
+pub struct Deployment {
+    pub request: v1::DeployStackRequest,
+    /// The place in a file of each `KIND NAME`.
+    origins: BTreeMap<String, String>,
+}
+
+impl Deployment {
+    /// Returns the place of the object that an error of the API is about.
+    pub fn origin(&self, message: &str) -> Option<&str> {
+        self.origins.get(message.split_once(": ")?.0).map(String::as_str)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// Checks the values. As in Docker, images and the files of secrets may still be missing.
+    Check,
+    Deploy,
+    /// Also creates networks that no service of the file uses.
+    Import,
+}
+
+/// Adds the objects of one project to a deployment.
+pub struct Converter<'a> {
+    pub project: &'a Project,
+    /// `None`: the objects belong to no stack.
+    pub stack: Option<&'a str>,
+    pub purpose: Purpose,
+    pub deployment: &'a mut Deployment,
+    pub warnings: &'a mut Vec<Diagnostic>,
+}
+
+impl<'a> Converter<'a> {
+    pub fn convert(mut self) -> Result<()> {
+        for (key, node) in self.project.root.entries_of("services") {
+            let spec = self.service(key, node)?;
+            self.register("service", &spec.name, node)?;
+            self.deployment.request.services.push(spec);
+        }
+        self.networks()?;
+        self.secrets("secret", v1::SecretKind::Secret)?;
+        self.secrets("config", v1::SecretKind::Config)
+    }
+
+    fn register(&mut self, kind: &str, name: &str, node: &Node) -> Result<()> {
+        let place = node.diagnostic("").location();
+        match self.deployment.origins.insert(format!("{kind} {name}"), place) {
+            Some(first) => Err(node.diagnostic(format!("{name} is also the name of {first}"))),
+            None => Ok(()),
+        }
+    }
+
+    fn definition(&self, section: &str, key: &str) -> Option<&'a Node> {
+        self.project.root.get(section)?.get(key)
+    }
+
+    /// Returns the name in the cluster of an object of the file.
+    fn name(&self, section: &str, key: &str) -> String {
+        match (self.definition(section, key), self.stack) {
+            (Some(node), _) if !node.text_of("name").is_empty() => node.text_of("name").to_owned(),
+            (Some(node), _) if node.flag("external") => key.to_owned(),
+            (_, Some(stack)) => format!("{stack}_{key}"),
+            (_, None) => key.to_owned(),
+        }
+    }
+
+    /// Returns the `labels` of `node`, and that of the stack.
+    fn labels(&self, node: &Node) -> BTreeMap<String, String> {
+        let mut labels = pairs(node, "labels");
+        labels.extend(self.stack.map(|name| (stack::NAMESPACE.to_owned(), name.to_owned())));
+        labels
+    }
+
+    /// Returns whether a definition only names an existing object, and ignores its settings if so.
+    fn is_external(&mut self, node: &Node) -> bool {
+        let external = node.flag("external");
+        let settings =
+            node.entries().filter(|(key, _)| external && !["external", "name"].contains(key));
+        settings.for_each(|(_, setting)| self.ignore(setting, "the object is external"));
+        external
+    }
+
+    fn ignore(&mut self, node: &Node, why: impl std::fmt::Display) {
+        self.warnings.push(node.ignored(why));
+    }
+}
+
+type Parsed<T> = std::result::Result<T, String>;
+
+fn pairs(node: &Node, key: &str) -> BTreeMap<String, String> {
+    node.get(key).map(Node::pairs).unwrap_or_default()
+}
+
+fn number<T: FromStr>(text: &str) -> Parsed<T> {
+    text.trim()
+        .parse()
+        .map_err(|_| format!("{:?} is not a number in the allowed range", format!("{text:.60}")))
+}
+
+fn duration(text: &str) -> Parsed<ProtoDuration> {
+    values::duration(text.trim()).map(protobuf::duration)
+}
+
+/// Reports an error of the model at a key of the file instead of a flag.
+fn invalid(node: &Node, error: Invalid) -> Diagnostic {
+    let message = error.to_string().replacen("invalid --", "invalid ", 1);
+    Diagnostic { hint: error.hint, ..node.diagnostic(message) }
+}
+
+impl From<Diagnostic> for CliError {
+    fn from(error: Diagnostic) -> Self {
+        Self::Refused { what: error.location(), why: error.message, hint: error.hint }
+    }
+}

@@ -1,0 +1,52 @@
+//! The `volumes` of a service. Each node creates a volume when a task first mounts it.
+
+use weft_compose::{Node, Result};
+use weft_proto::v1;
+
+use super::{Converter, pairs};
+use crate::args::values;
+
+impl Converter<'_> {
+    pub(super) fn mount(&mut self, node: &Node) -> Result<v1::Mount> {
+        let kind = node.text_of("type");
+        let others = ["bind", "volume", "tmpfs"].into_iter().filter(|other| *other != kind);
+        for options in others.filter_map(|other| node.get(other)) {
+            self.ignore(options, format!("the type of the mount is {kind}"));
+        }
+        let none = Node::default();
+        let options = node.get(kind).unwrap_or(&none);
+        let mut mount = v1::Mount {
+            r#type: kind.to_owned(),
+            source: node.text_of("source").to_owned(),
+            target: node.require("target")?.text().to_owned(),
+            read_only: node.flag("read_only"),
+            make_source: options.flag("create_host_path"),
+            propagation: options.text_of("propagation").to_owned(),
+            tmpfs_size: options.parse_key("size", values::bytes)?.unwrap_or(0),
+            tmpfs_mode: options.parse_key("mode", values::mount::mode)?.unwrap_or(0),
+            volume_nocopy: options.flag("nocopy"),
+            volume_labels: pairs(options, "labels"),
+            ..Default::default()
+        };
+        if let Some(volume) = self.definition("volumes", &mount.source).filter(|_| kind == "volume")
+        {
+            mount.source = self.name("volumes", &mount.source);
+            if !self.is_external(volume) {
+                self.define_volume(&mut mount, volume);
+            }
+        }
+        Ok(mount)
+    }
+
+    fn define_volume(&mut self, mount: &mut v1::Mount, volume: &Node) {
+        mount.volume_labels.extend(self.labels(volume));
+        match volume.get("driver").filter(|driver| values::mount::driver(driver.text()).is_err()) {
+            None => mount.volume_options = pairs(volume, "driver_opts"),
+            Some(driver) => self.ignore(
+                driver,
+                "there are no volume plugins, so each node has its own data; to share it, use the \
+                 driver `local` with `driver_opts` for NFS",
+            ),
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The stack API. All changes of a call are decided on a draft, and become one log entry.
+
+mod deploy;
+mod remove;
+
+use tonic::{Request, Response, Status};
+use weft_model::{Command, Proposal, State};
+use weft_proto::{
+    convert::status::refused,
+    v1::{self, StackAction, stack_service_server::StackService},
+};
+
+use super::Api;
+use crate::{ids::IdSource, manager::named};
+
+#[tonic::async_trait]
+impl StackService for Api {
+    async fn deploy(
+        &self,
+        request: Request<v1::DeployStackRequest>,
+    ) -> Result<Response<v1::DeployStackResponse>, Status> {
+        let request = request.into_inner();
+        let choice = |state: &State, ids: &mut dyn IdSource| {
+            let mut draft = Draft::new(state);
+            draft.deploy(&request, ids)?;
+            let commands = if request.plan { Vec::new() } else { draft.commands };
+            Ok((commands, v1::DeployStackResponse { changes: draft.changes }))
+        };
+        let answer = self.manager()?.core.decide_all(named(&request)?, choice).await?;
+        Ok(Response::new(answer.unwrap_or_default()))
+    }
+
+    async fn remove(
+        &self,
+        request: Request<v1::RemoveStackRequest>,
+    ) -> Result<Response<v1::RemoveStackResponse>, Status> {
+        let (manager, request) = (self.manager()?, request.into_inner());
+        let v1::RemoveStackRequest { stack, only, .. } = &request;
+        let answer = |state: &State, changes| v1::RemoveStackResponse {
+            changes,
+            stopping_tasks: remove::stopping_tasks(state, stack),
+        };
+        let choice = |state: &State, _: &mut dyn IdSource| {
+            let mut draft = Draft::new(state);
+            draft.remove(stack, |object| only.is_empty() || only.contains(&object.id))?;
+            Ok((draft.commands, answer(&draft.state, draft.changes)))
+        };
+        Ok(Response::new(match manager.core.decide_all(named(&request)?, choice).await? {
+            Some(first) => first,
+            None => answer(&*manager.current().await?, Vec::new()),
+        }))
+    }
+}
+
+/// A copy of the state with the changes decided so far.
+struct Draft {
+    state: State,
+    commands: Vec<Command>,
+    changes: Vec<v1::StackChange>,
+}
+
+impl Draft {
+    fn new(state: &State) -> Self {
+        Self { state: state.clone(), commands: Vec::new(), changes: Vec::new() }
+    }
+
+    fn apply(&mut self, command: Command, change: v1::StackChange) -> Result<(), Status> {
+        let proposal = Proposal { request: None, now: self.state.now(), commands: vec![command] };
+        let (state, applied) = self.state.attempt(&proposal).map_err(|error| refused(&error))?;
+        self.state = state;
+        self.commands.extend(proposal.commands);
+        self.changes.push(v1::StackChange { id: applied.id, ..change });
+        Ok(())
+    }
+}
+
+fn change(action: StackAction, kind: &str, name: &str) -> v1::StackChange {
+    let (kind, name) = (kind.to_owned(), name.to_owned());
+    v1::StackChange { action: action.into(), kind, name, ..Default::default() }
+}

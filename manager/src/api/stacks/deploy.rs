@@ -1,0 +1,238 @@
+//! Decides a deployment: compares each object with the one of its name in the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tonic::{Code, Status};
+use weft_model::{
+    Command, Network, Service,
+    spec::{NetworkSpec, PoolSpec},
+    stack,
+};
+use weft_proto::{
+    convert::{
+        self,
+        status::{hinted, invalid},
+    },
+    v1::{
+        self,
+        StackAction::{Create, Update},
+    },
+    well_known::FieldMask,
+};
+
+use super::{Draft, change};
+use crate::{
+    api::{networks, plan, secrets, services},
+    ids::IdSource,
+    store::MAX_PROPOSAL_BYTES,
+};
+
+impl Draft {
+    pub(super) fn deploy(
+        &mut self,
+        request: &v1::DeployStackRequest,
+        ids: &mut dyn IdSource,
+    ) -> Result<(), Status> {
+        let names = names(request)?;
+        let obsolete = |object: &v1::StackChange| {
+            !request.prune.is_empty() && !names.contains(&key(&object.kind, &object.name))
+        };
+        // A renamed service needs the ports of its predecessor.
+        self.remove(&request.prune, |object| object.kind == "service" && obsolete(object))?;
+        // Given subnets come first, so that none of them is chosen for another network.
+        let mut networks: Vec<_> = request.networks.iter().collect();
+        networks.sort_by_key(|wire| wire.ipam.is_empty());
+        for wire in networks {
+            self.network(wire, ids).map_err(about("network", &wire.name))?;
+        }
+        // The services of the request get new contents together with their other changes.
+        let rolls = |user: &Service| !names.contains(&key("service", &user.spec.name));
+        for wire in &request.secrets {
+            self.secret(wire, rolls, ids).map_err(about(kind_of(wire), &wire.name))?;
+        }
+        self.check_size()?;
+        self.services(&request.services, ids)?;
+        self.remove(&request.prune, obsolete)
+    }
+
+    /// Names the usual cause of a log entry that is too large.
+    fn check_size(&self) -> Result<(), Status> {
+        let sizes = self.commands.iter().map(|command| match command {
+            Command::CreateSecret { data, .. } | Command::UpdateSecret { data: Some(data), .. } => {
+                data.bytes().len()
+            }
+            _ => 0,
+        });
+        let size: usize = sizes.sum();
+        if size < MAX_PROPOSAL_BYTES {
+            return Ok(());
+        }
+        let message = format!(
+            "the changed secrets and configs have {size} bytes, limit {MAX_PROPOSAL_BYTES}"
+        );
+        let hint = "store the largest ones first: weft config create|update STACK_NAME FILE";
+        Err(hinted(Code::InvalidArgument, message, Some(hint)))
+    }
+
+    fn network(&mut self, wire: &v1::NetworkSpec, ids: &mut dyn IdSource) -> Result<(), Status> {
+        let spec = convert::network::spec_of(wire).map_err(|error| invalid(&error))?;
+        spec.check().map_err(|error| invalid(&error))?;
+        let present = self.state.networks().find(|one| one.spec.name == spec.name).cloned();
+        let Some(present) = present else {
+            let command = networks::create(&self.state, &spec, ids)?;
+            return self.apply(command, change(Create, "network", &spec.name));
+        };
+        check_owner(&present.spec.labels, &spec.labels, EXTERNAL)?;
+        network_difference(&present, &spec).map_or(Ok(()), |key| Err(immutable(key)))
+    }
+
+    fn secret(
+        &mut self,
+        wire: &v1::SecretSpec,
+        rolls: impl Fn(&Service) -> bool,
+        ids: &mut dyn IdSource,
+    ) -> Result<(), Status> {
+        let spec = convert::secret::spec_of(wire).map_err(|error| invalid(&error))?;
+        let present = self.state.secrets(spec.kind).find(|one| one.spec.name == spec.name).cloned();
+        let Some(present) = present else {
+            return self
+                .apply(secrets::create(wire, ids)?, change(Create, kind_of(wire), &wire.name));
+        };
+        if present.spec.template != spec.template {
+            return Err(immutable("template_driver"));
+        }
+        let data = Some(&wire.data[..]).filter(|data| *data != present.data.bytes());
+        let owner = stack::name(&present.spec.labels);
+        // As in Docker, the same content may be shared with another stack, or be created by hand.
+        let shared = owner.is_some() && owner != stack::name(&spec.labels);
+        if data.is_some() {
+            check_owner(&present.spec.labels, &spec.labels, EXTERNAL)?;
+        } else if shared || present.spec.labels == spec.labels {
+            return Ok(());
+        }
+        let note = if data.is_some() { "new content" } else { "labels" }.to_owned();
+        let command = secrets::update(&self.state, &present, None, spec.labels, data, rolls)?;
+        self.apply(command, v1::StackChange { note, ..change(Update, kind_of(wire), &wire.name) })
+    }
+
+    fn services(&mut self, all: &[v1::ServiceSpec], ids: &mut dyn IdSource) -> Result<(), Status> {
+        let mut all: Vec<_> = all.iter().collect();
+        all.sort_by_key(|wire| wire.ports.iter().any(|port| port.published_port == 0));
+        // A service gets a second try, because a later one may give up the port that it needs.
+        all.retain(|wire| self.service(wire, ids).is_err());
+        all.iter()
+            .try_for_each(|wire| self.service(wire, ids).map_err(about("service", &wire.name)))
+    }
+
+    fn service(&mut self, wire: &v1::ServiceSpec, ids: &mut dyn IdSource) -> Result<(), Status> {
+        let present = self.state.services().find(|one| one.spec.name == wire.name).cloned();
+        let Some(present) = present else {
+            let command = services::create(&self.state, wire, ids)?;
+            return self.apply(command, change(Create, "service", &wire.name));
+        };
+        check_owner(&present.spec.labels, &wire.labels, "choose another name")?;
+        let request = replacement(&present, wire.clone());
+        let command = services::requested_update(&self.state, &present, &request)?;
+        let mut change = change(Update, "service", &wire.name);
+        if let Command::UpdateService { spec, .. } = &command {
+            // An update without changes would lose the previous spec, and with it the rollback.
+            if *spec == present.spec {
+                return Ok(());
+            }
+            change.fields = plan::changes(&self.state, &present.spec, spec);
+            if !spec.makes_same_tasks(&present.spec) {
+                change.note = "replaces its tasks".to_owned();
+            }
+        }
+        self.apply(command, change)
+    }
+}
+
+const EXTERNAL: &str = "choose another name, or use it as it is with `external: true`";
+
+/// Returns the update that replaces a whole spec. The pin stays unless there is a new one, so that
+/// an unreachable registry restarts nothing.
+fn replacement(present: &Service, mut spec: v1::ServiceSpec) -> v1::UpdateServiceRequest {
+    if let Some(container) = spec.container.as_mut().filter(|new| new.image_pin.is_none()) {
+        container.image_pin = convert::container::spec(&present.spec.container).image_pin;
+    }
+    let update_mask = Some(FieldMask { paths: vec!["*".to_owned()] });
+    v1::UpdateServiceRequest { spec: Some(spec), update_mask, ..Default::default() }
+}
+
+fn kind_of(secret: &v1::SecretSpec) -> &'static str {
+    if secret.kind() == v1::SecretKind::Config { "config" } else { "secret" }
+}
+
+fn key(kind: &str, name: &str) -> String {
+    format!("{kind} {name}")
+}
+
+/// Returns the keys of all objects in a request.
+fn names(request: &v1::DeployStackRequest) -> Result<BTreeSet<String>, Status> {
+    let networks = request.networks.iter().map(|wire| ("network", &wire.name));
+    let secrets = request.secrets.iter().map(|wire| (kind_of(wire), &wire.name));
+    let services = request.services.iter().map(|wire| ("service", &wire.name));
+    let mut names = BTreeSet::new();
+    match networks
+        .chain(secrets)
+        .chain(services)
+        .find(|(kind, name)| !names.insert(key(kind, name)))
+    {
+        Some((kind, name)) => Err(about(kind, name)(Status::invalid_argument("is given twice"))),
+        None => Ok(names),
+    }
+}
+
+/// Puts the object in front of the message of an error.
+fn about(kind: &str, name: &str) -> impl Fn(Status) -> Status {
+    move |status| {
+        let message = format!("{kind} {name:.100}: {}", status.message());
+        convert::details::with_message(&status, message)
+    }
+}
+
+fn check_owner(
+    present: &BTreeMap<String, String>,
+    wanted: &BTreeMap<String, String>,
+    hint: &str,
+) -> Result<(), Status> {
+    let message = match stack::name(present) {
+        owner if owner == stack::name(wanted) => return Ok(()),
+        Some(owner) => format!("already exists in the stack {owner}"),
+        None => "already exists outside of the stack".to_owned(),
+    };
+    Err(hinted(Code::AlreadyExists, message, Some(hint)))
+}
+
+fn immutable(key: &str) -> Status {
+    let hint = "give it another `name`, and deploy with --prune";
+    hinted(Code::FailedPrecondition, format!("`{key}` cannot be changed"), Some(hint))
+}
+
+/// Returns the key of the first setting in which a network does not do what is wanted.
+fn network_difference(network: &Network, wanted: &NetworkSpec) -> Option<&'static str> {
+    let has = |pool: &PoolSpec| {
+        network.subnets.iter().any(|subnet| {
+            pool.subnet.is_none_or(|cidr| cidr == subnet.cidr)
+                && pool.gateway.is_none_or(|gateway| gateway == subnet.gateway)
+                && pool.range.is_none_or(|range| range == subnet.range)
+                && pool.auxiliary == subnet.auxiliary
+        })
+    };
+    let options = |spec: &NetworkSpec| {
+        let mut others = spec.options.clone();
+        others.remove("encrypted");
+        (spec.encrypted().unwrap_or(network.encrypted), others)
+    };
+    let present = &network.spec;
+    let same = [
+        ("driver", present.driver == wanted.driver),
+        ("driver_opts", options(present) == options(wanted)),
+        ("internal", present.internal == wanted.internal),
+        ("attachable", present.attachable == wanted.attachable),
+        ("enable_ipv6", present.wants_ipv6() == wanted.wants_ipv6()),
+        ("ipam", wanted.pools.iter().all(has)),
+    ];
+    same.into_iter().find(|(_, same)| !same).map(|(key, _)| key)
+}

@@ -1,0 +1,102 @@
+//! Decides the removal of a stack's objects.
+
+use tonic::Status;
+use weft_model::{
+    Command, Desired, State, object::UpdateState, secret::SecretKind, spec::ServiceSpec, stack,
+};
+use weft_proto::v1::{StackAction, StackChange};
+
+use super::{Draft, change};
+
+impl Draft {
+    /// Removes the selected objects of a stack, except for those in use.
+    pub(super) fn remove(
+        &mut self,
+        stack: &str,
+        selected: impl Fn(&StackChange) -> bool,
+    ) -> Result<(), Status> {
+        for (command, mut object) in objects(&self.state, stack) {
+            if !selected(&object) {
+                continue;
+            }
+            let users = users(&self.state, &command);
+            if users.is_empty() {
+                self.apply(command, object)?;
+            } else {
+                object.set_action(StackAction::InUse);
+                object.note = match users.len() - 1 {
+                    0 => format!("in use by {}", users[0]),
+                    more => format!("in use by {} and {more} more", users[0]),
+                };
+                self.changes.push(object);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the removal of each object of a stack, the services first.
+fn objects(state: &State, stack: &str) -> Vec<(Command, StackChange)> {
+    let mut all = Vec::new();
+    let mut add = |kind, name: &str, id: String, labels: &_, command| {
+        if stack::name(labels) == Some(stack) {
+            all.push((command, StackChange { id, ..change(StackAction::Remove, kind, name) }));
+        }
+    };
+    for (id, spec) in state.services().map(|service| (service.id, &service.spec)) {
+        add("service", &spec.name, id.to_string(), &spec.labels, Command::RemoveService { id });
+    }
+    let secrets = state.secrets(SecretKind::Secret).chain(state.secrets(SecretKind::Config));
+    for (id, spec) in secrets.map(|secret| (secret.id, &secret.spec)) {
+        add(
+            spec.kind.word(),
+            &spec.name,
+            id.to_string(),
+            &spec.labels,
+            Command::RemoveSecret { id },
+        );
+    }
+    for (id, spec) in state.networks().map(|network| (network.id, &network.spec)) {
+        add("network", &spec.name, id.to_string(), &spec.labels, Command::RemoveNetwork { id });
+    }
+    for kind in all.chunk_by_mut(|a, b| a.1.kind == b.1.kind) {
+        kind.sort_by(|a, b| a.1.name.cmp(&b.1.name));
+    }
+    all
+}
+
+/// Returns what uses the object of a removal. A service uses those of its previous spec until its
+/// update is complete, because it may be rolled back.
+fn users(state: &State, removal: &Command) -> Vec<String> {
+    let uses = |spec: &ServiceSpec| match removal {
+        Command::RemoveNetwork { id } => spec.networks.iter().any(|usage| usage.network == *id),
+        Command::RemoveSecret { id } => spec.container.secret_versions().any(|used| used.id == *id),
+        _ => false,
+    };
+    let services = state.services().filter(|service| {
+        let updating = service.update.as_ref().is_some_and(|update| {
+            !matches!(update.state, UpdateState::Completed | UpdateState::RollbackCompleted)
+        });
+        uses(&service.spec) || (updating && service.previous.as_deref().is_some_and(uses))
+    });
+    let mut users: Vec<_> = services.map(|user| format!("service {}", user.spec.name)).collect();
+    if let Command::RemoveNetwork { id } = removal
+        && users.is_empty()
+    {
+        users = state.network_users(*id);
+        if users.is_empty() && state.attachments_to(*id).next().is_some() {
+            users.push("a task that is being replaced".to_owned());
+        }
+    }
+    users
+}
+
+pub(super) fn stopping_tasks(state: &State, stack: &str) -> u32 {
+    let stopping = state.tasks().filter(|task| {
+        task.desired != Desired::Running
+            && !task.released
+            && stack::name(&task.container.labels) == Some(stack)
+            && task.node.and_then(|id| state.node(id)).is_some_and(|node| node.in_touch())
+    });
+    u32::try_from(stopping.count()).unwrap_or(u32::MAX)
+}

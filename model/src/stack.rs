@@ -1,0 +1,33 @@
+//! The labels that make up a stack.
+
+use std::collections::BTreeMap;
+
+/// Name of an object's stack, as in Docker.
+pub const NAMESPACE: &str = "com.docker.stack.namespace";
+/// Image of a service as its stack file has it, as in Docker.
+pub const IMAGE: &str = "com.docker.stack.image";
+/// Services that start before this one: `NAME[:CONDITION],...`, with the conditions of Compose.
+pub const DEPENDS_ON: &str = "weft.depends-on";
+
+/// State of another service that a new service waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    Started,
+    Healthy,
+    Completed,
+}
+
+/// Returns the stack of the object with these labels.
+pub fn name(labels: &BTreeMap<String, String>) -> Option<&str> {
+    labels.get(NAMESPACE).map(String::as_str)
+}
+
+/// Returns the dependencies of the service with these labels.
+pub fn dependencies(labels: &BTreeMap<String, String>) -> impl Iterator<Item = (&str, Condition)> {
+    let entries = labels.get(DEPENDS_ON).into_iter().flat_map(|list| list.split(','));
+    entries.map(|entry| match entry.split_once(':').unwrap_or((entry, "")) {
+        (name, "service_healthy") => (name, Condition::Healthy),
+        (name, "service_completed_successfully") => (name, Condition::Completed),
+        (name, _) => (name, Condition::Started),
+    })
+}
