@@ -110,6 +110,9 @@ pub struct PsArgs {
     /// Show the latest created container (includes all states)
     #[arg(short, long)]
     pub latest: bool,
+    /// Display how much each container has written
+    #[arg(short, long)]
+    pub size: bool,
     #[command(flatten)]
     pub list: ListArgs,
 }

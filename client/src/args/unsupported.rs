@@ -9,6 +9,7 @@ const FLAGS: &[(&str, &str)] = &[
     ("cluster init", "dispatcher-heartbeat external-ca max-snapshots snapshot-interval"),
     ("cluster update", "dispatcher-heartbeat external-ca max-snapshots snapshot-interval"),
     ("daemon", "default-gateway default-gateway-v6 fixed-cidr-v6 ip-masq ip6tables iptables ipv6"),
+    ("daemon", "add-runtime default-runtime userns-remap"),
     ("network create", "config-from config-only ipam-driver ipam-opt ipv4"),
     (
         "service create",
@@ -44,7 +45,6 @@ const FLAGS: &[(&str, &str)] = &[
     ("volume create", "availability group limit-bytes required-bytes scope secret sharing type"),
     ("volume ls", "cluster"),
     ("network connect", "driver-opt gw-priority link-local-ip"),
-    ("ps", "size s"),
     ("inspect", "size s"),
     ("exec", "detach-keys privileged"),
     ("logs", "details"),
@@ -56,7 +56,6 @@ const FLAGS: &[(&str, &str)] = &[
 /// `container run` is treated as `run`, and `image pull` as `pull`.
 pub fn flag(command: &str, flag: &str) -> Option<CliError> {
     let short = match command.split_once(' ') {
-        Some(("container", "ls")) => "ps",
         Some(("image", "ls")) => "images",
         Some(("image", "rm")) => "rmi",
         Some(("container" | "image", verb)) => verb,
@@ -102,7 +101,7 @@ mod tests {
         assert!(!known("service create", "--isolatoin"));
         assert!(!known("service create", "--p"));
         assert!(!known("node ls", "--isolation"));
-        assert!(known("container run", "--uts") && known("container ls", "-s"));
+        assert!(known("container run", "--uts") && known("container inspect", "-s"));
         assert!(known("image pull", "--all-tags") && known("image ls", "--tree"));
     }
 }

@@ -17,7 +17,7 @@ use crate::{
     client::{Client, request_id},
     docker::{self, Trunc},
     error::{CliError, what},
-    output::list,
+    output::{list, size::human},
     protobuf::duration,
 };
 
@@ -41,9 +41,35 @@ pub async fn ps(client: &Client, args: &PsArgs, context: &mut Context<'_>) -> Re
     });
     containers.truncate(most.unwrap_or(usize::MAX));
     let (now, trunc) = ((context.now)(), Trunc::unless(args.list.no_trunc));
-    let rows: Vec<_> =
+    let mut rows: Vec<_> =
         containers.iter().map(|container| docker::container::row(container, now, trunc)).collect();
-    list::print(docker::container::COLUMNS, &rows, style(&args.list), context.out)
+    if args.size || args.list.format.as_deref().is_some_and(|format| format.contains(".Size")) {
+        match add_sizes(client, &containers, &mut rows).await {
+            // 0.1.0 accepts the field in a template, but does not measure it.
+            Err(status) if !args.size && status.code() == tonic::Code::Unimplemented => {}
+            done => done.map_err(|status| client.refused("ps", &status))?,
+        }
+    }
+    let columns =
+        if args.size { docker::container::COLUMNS_WITH_SIZE } else { docker::container::COLUMNS };
+    list::print(columns, &rows, style(&args.list), context.out)
+}
+
+async fn add_sizes(
+    client: &Client,
+    containers: &[v1::Container],
+    rows: &mut [list::Row],
+) -> Result<(), Status> {
+    let usage = client.layers().disk_usage(v1::DiskUsageRequest {}).await?.into_inner();
+    let images = client.images().list(v1::ListImagesRequest::default()).await?.into_inner().images;
+    for (container, row) in containers.iter().zip(rows) {
+        let own = usage.containers.get(&container.id).copied().unwrap_or(0);
+        let image = images.iter().find(|image| image.id == container.image_id);
+        let whole = own + image.map_or(0, |image| image.size);
+        row.fields
+            .insert("Size".into(), format!("{} (virtual {})", human(own), human(whole)).into());
+    }
+    Ok(())
 }
 
 /// Returns the stop timeout given by the flags; `None` means that of the container.

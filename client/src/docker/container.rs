@@ -21,6 +21,12 @@ const SHOWN_COMMAND: usize = 20;
 
 /// `weft ps`
 pub const COLUMNS: Columns = Columns {
+    shown: COLUMNS_WITH_SIZE.shown.split_at(COLUMNS_WITH_SIZE.shown.len() - 1).0,
+    ..COLUMNS_WITH_SIZE
+};
+
+/// `weft ps --size`
+pub const COLUMNS_WITH_SIZE: Columns = Columns {
     shown: &[
         ("ID", "CONTAINER ID"),
         ("Image", "IMAGE"),
@@ -29,6 +35,7 @@ pub const COLUMNS: Columns = Columns {
         ("Status", "STATUS"),
         ("Ports", "PORTS"),
         ("Names", "NAMES"),
+        ("Size", "SIZE"),
     ],
     more: &[
         ("CreatedAt", "CREATED AT"),

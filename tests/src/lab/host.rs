@@ -136,6 +136,12 @@ impl Host {
     #[track_caller]
     pub fn start(&self) {
         self.start_with(&[]);
+        self.wait_until_ready();
+    }
+
+    /// Waits until the daemon responds.
+    #[track_caller]
+    pub fn wait_until_ready(&self) {
         eventually(&format!("the daemon of {} responds", self.name()), TIMEOUT, || {
             if let Some(child) = self.daemon.borrow_mut().as_mut()
                 && let Ok(Some(status)) = child.try_wait()

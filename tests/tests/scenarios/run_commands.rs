@@ -29,7 +29,7 @@ fn script(lab: &Lab, text: &str) {
     let (program, uri) = (&host.weft_argv(&[])[0], host.uri());
     host.sh(&format!(
         "set -ex; cd $(mktemp -dp {dir}); ln -s {program} weft; IMAGE={image}
-        export PATH=$PWD:$PATH WEFT_HOST={uri} XDG_CONFIG_HOME=$PWD
+        export PATH=$PWD:$PATH WEFT_HOST={uri} XDG_CONFIG_HOME=$PWD/config
         fails() {{ text=$1; shift; if \"$@\" 2>error; then exit 1; fi; cat error; grep \"$text\" error; }}
         {text}"
     )).ok();
@@ -114,6 +114,7 @@ fn files_are_copied_in_every_state() {
         weft create --name fixed --read-only $IMAGE true
         fails 'Read-only' weft cp tree fixed:/
         printf 'A=b c\r\n' >env; test "$(weft exec --env-file env web sh -c 'echo $A')" = "b c"
+        weft ps -s -f name=web | grep 'MB (virtual'
         weft rm -f web fixed
         "#,
     );

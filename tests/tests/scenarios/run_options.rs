@@ -22,7 +22,9 @@ fn limits_are_set_and_updated() {
             .trim()
             .to_owned()
     };
-    assert_eq!(read("memory/memory.soft_limit_in_bytes memory.low"), "16777216");
+    assert_eq!(read("memory/memory.limit_in_bytes memory.max"), "33554432");
+    // Recent kernels ignore a reservation in version 1.
+    web.sh("cd /sys/fs/cgroup; test -d memory || grep -x 16777216 memory.low").ok();
     assert!(["512", "50"].contains(&&*read("cpu/cpu.shares cpu.weight")));
     assert_eq!(read("cpu/cpu.cfs_quota_us cpu.max"), "50000");
     assert_eq!(read("/proc/1/oom_score_adj"), "300");
@@ -109,6 +111,7 @@ fn devices_and_profiles_come_from_files() {
     let dir = lab.dir().display().to_string();
     fs::write(lab.dir().join("gpu.yaml"), CDI.replace("DIR", &dir)).unwrap();
     lab.host(1).start_with(&["--cdi-spec-dir", &dir]);
+    lab.host(1).wait_until_ready();
     let show = "test -s /opt/driver && echo /dev/gpu* $DRIVER $(id -G | grep -c 44)";
     assert_eq!(run(&lab, "--gpus all", show).ok().trim(), "/dev/gpu0 /dev/gpu1 1 1");
     assert_eq!(run(&lab, "--device example.com/gpu=1", show).ok().trim(), "/dev/gpu1 1 0");
@@ -131,6 +134,7 @@ fn log_drivers_and_reloaded_defaults() {
     host.sh("mount -t tmpfs none /run && mkdir -p /run/systemd/journal").ok();
     fs::write(&file, "log-opt = ['max-size=20k']").unwrap();
     host.start_with(&["--config", file.to_str().unwrap()]);
+    host.wait_until_ready();
     for (name, files) in [("one", 1), ("five", 5)] {
         run(&lab, &format!("-d --name {name} --log-opt max-file={files}"), "seq 100000").ok();
         weft(host, &format!("wait {name}")).ok();

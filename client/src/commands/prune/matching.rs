@@ -140,6 +140,8 @@ impl Matching {
         all: bool,
     ) -> Result<v1::PruneImagesResponse, Status> {
         let mut pruned = v1::PruneImagesResponse::default();
+        let sizes =
+            client.layers().disk_usage(v1::DiskUsageRequest {}).await?.into_inner().image_layers;
         let images =
             client.images().list(v1::ListImagesRequest::default()).await?.into_inner().images;
         for one in
@@ -161,9 +163,9 @@ impl Matching {
             {
                 pruned.untagged.extend(removed.untagged);
                 pruned.deleted.extend(removed.deleted);
-                pruned.reclaimed += one.size;
             }
         }
+        pruned.reclaimed = pruned.deleted.iter().filter_map(|layer| sizes.get(layer)).sum();
         Ok(pruned)
     }
 }

@@ -59,7 +59,10 @@ pub(super) fn set(
     spec: &ContainerSpec,
 ) -> Result<(), Failed> {
     match controller {
-        Controller::Memory => set_memory(dir, version, spec),
+        Controller::Memory => {
+            set_memory(dir, version, spec)?;
+            reserve_memory(dir, version, spec.cgroup.memory_reservation)
+        }
         Controller::Cpu => set_cpu(dir, version, spec),
         Controller::Pids if spec.limits.pids == 0 => write(dir, "pids.max", "max"),
         Controller::Pids => write(dir, "pids.max", spec.limits.pids),
@@ -69,25 +72,11 @@ pub(super) fn set(
 }
 
 fn set_memory(dir: &Path, version: Version, spec: &ContainerSpec) -> Result<(), Failed> {
-    let (memory, reservation) = (spec.limits.memory, spec.cgroup.memory_reservation);
-    let (low, max, swap, unlimited) = match version {
-        Version::One => (
-            "memory.soft_limit_in_bytes",
-            "memory.limit_in_bytes",
-            "memory.memsw.limit_in_bytes",
-            "-1",
-        ),
-        Version::Two => ("memory.low", "memory.max", "memory.swap.max", "max"),
+    let memory = spec.limits.memory;
+    let (max, swap, unlimited) = match version {
+        Version::One => ("memory.limit_in_bytes", "memory.memsw.limit_in_bytes", "-1"),
+        Version::Two => ("memory.max", "memory.swap.max", "max"),
     };
-    write(
-        dir,
-        low,
-        if reservation == 0 && matches!(version, Version::One) {
-            unlimited.to_owned()
-        } else {
-            reservation.to_string()
-        },
-    )?;
     if memory == 0 {
         let _ = write(dir, swap, unlimited);
         return write(dir, max, unlimited);
@@ -106,6 +95,15 @@ fn set_memory(dir: &Path, version: Version, spec: &ContainerSpec) -> Result<(), 
     write(dir, max, memory)?;
     write(dir, swap, &value)
         .or_else(|failed| if spec.cgroup.memory_swap > 0 { Err(failed) } else { Ok(()) })
+}
+
+fn reserve_memory(dir: &Path, version: Version, bytes: u64) -> Result<(), Failed> {
+    match version {
+        // The file is deprecated, and a plain memory limit must not depend on it.
+        Version::One if bytes == 0 => write(dir, "memory.soft_limit_in_bytes", -1).or(Ok(())),
+        Version::One => write(dir, "memory.soft_limit_in_bytes", bytes),
+        Version::Two => write(dir, "memory.low", bytes),
+    }
 }
 
 fn set_cpu(dir: &Path, version: Version, spec: &ContainerSpec) -> Result<(), Failed> {
