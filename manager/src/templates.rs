@@ -121,8 +121,12 @@ pub(crate) fn values(task: &Task, state: &State) -> Value {
 /// The first template that cannot.
 pub(crate) fn check(spec: &ServiceSpec) -> Result<(), Invalid> {
     let scope = Scope::example(spec).value();
+    // A host name cannot contain braces of its own.
+    let is_ours = |field: &str, text: &str| {
+        field == "--hostname" || SUBJECTS.iter().any(|subject| text.contains(subject))
+    };
     each_text(&mut spec.container.clone(), |field, text| match expand(text, &scope) {
-        Err(error) if SUBJECTS.iter().any(|subject| text.contains(subject)) => {
+        Err(error) if is_ours(field, text) => {
             Err(Invalid::new(field, &*text, error.to_string()).hint(HINT))
         }
         Err(_) | Ok(_) => Ok(()),
@@ -253,6 +257,7 @@ mod tests {
             ("A={{.Node.Name}}", "", "--env"),
             ("A={{.Task.Slot", "", "--env"),
             ("A=1", "{{.Service.Foo}}", "--hostname"),
+            ("A=1", "{{.Hostname}}", "--hostname"),
         ] {
             assert_eq!(check(&spec(&[env], hostname)).unwrap_err().field, field, "{env}");
         }

@@ -98,6 +98,8 @@ pub fn mount(text: &str) -> Result<v1::Mount, String> {
         "tmpfs" if !mount.source.is_empty() => return Err("a tmpfs mount has no source".into()),
         "bind" if mount.source.starts_with(['/', '.']) => absolute(&mount.source)?,
         "bind" => return Err("the source of a bind mount must be an absolute path".into()),
+        // A template is expanded for each task; the node checks the result.
+        "volume" if mount.source.contains("{{") => mount.source,
         "volume" => volume_name(&mount.source)?,
         _ => String::new(),
     };
