@@ -119,17 +119,17 @@ mod tests {
     #[test]
     fn environment_values_are_hidden() {
         let spec = || {
-            let env = vec!["PASSWORD=secret=1".to_owned(), "EMPTY=".to_owned()];
+            let env = vec!["PASSWORD=hunter2=1".to_owned(), "EMPTY=".to_owned()];
             Some(v1::ContainerSpec { env, ..Default::default() })
         };
         let service = Some(v1::ServiceSpec { container: spec(), ..Default::default() });
         let service =
             v1::Service { previous_spec: service.clone(), spec: service, ..Default::default() };
         let run = Some(v1::RunSpec { container: spec(), ..Default::default() });
-        let env = vec!["PASSWORD=secret".to_owned()];
+        let env = vec!["PASSWORD=hunter2".to_owned()];
         let container = v1::Container { run, env, ..Default::default() };
         let mut request = tonic::Extensions::new();
-        assert!(format!("{:?}", shown_to(&request, service.clone())).contains("secret"));
+        assert!(format!("{:?}", shown_to(&request, service.clone())).contains("hunter2"));
         request.insert(HideEnvironment);
         let task = v1::Task { container: spec(), ..Default::default() };
         let texts = [
@@ -138,7 +138,7 @@ mod tests {
             format!("{:?}", shown_to(&request, task)),
         ];
         for text in texts {
-            assert!(text.contains("PASSWORD") && !text.contains("secret"), "{text}");
+            assert!(text.contains("PASSWORD") && !text.contains("hunter2"), "{text}");
         }
     }
 }
