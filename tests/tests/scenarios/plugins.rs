@@ -177,5 +177,5 @@ fn docker_plugin_is_the_driver_of_a_network() {
     assert!(!two.sh("ip link").ok().contains("eth1"));
     weft(host, "rm -f one two").ok();
     weft(host, "network rm blue").ok();
-    assert_eq!(host.sh("ip -o link | grep ': t[bv]'; cat /run/log").ok(), "");
+    assert_eq!(host.sh("ip -o link | sed -n '/: t[bv]/p'; cat /run/log").ok(), "");
 }
