@@ -26,7 +26,8 @@ pub fn service(service: &v1::Service, networks: &[v1::Network]) -> Value {
         let Some(spec) = spec else { continue };
         let endpoint = &mut value[key]["EndpointSpec"];
         hide(endpoint, &["DrainTimeout"]);
-        items(endpoint, "Ports").for_each(|port| hide(port, &["HostIP", "Local", "Affinity"]));
+        items(endpoint, "Ports")
+            .for_each(|port| hide(port, &["HostIP", "Local", "Affinity", "ProxyProtocol"]));
         let template = &mut value[key]["TaskTemplate"];
         complete_template(template, spec.container.as_ref());
         for attachment in items(template, "Networks") {
