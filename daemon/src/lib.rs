@@ -50,6 +50,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 pub use settings::Settings;
 
+use tokio_util::task::AbortOnDropHandle;
 use weft_worker::worker::StartError;
 
 use listen::PendingAddresses;
