@@ -386,7 +386,7 @@ fn unsupported_docker_features_have_exit_code_125() {
         ("daemon --fixed-cidr-v6 fd00::/64", "unsupported: --fixed-cidr-v6"),
         ("cluster init --max-snapshots 3", "unsupported: --max-snapshots"),
         ("exec --privileged c ls", "unsupported: --privileged"),
-        ("ps -s", "unsupported: -s"),
+        ("inspect -s web", "unsupported: -s"),
         ("run --uts host rootfs:/ sh", "unsupported: --uts"),
         ("run --cgroupns=host rootfs:/ sh", "unsupported: --cgroupns"),
         ("run -c 5 rootfs:/ sh", "unsupported: -c"),
@@ -404,7 +404,7 @@ fn unsupported_docker_features_have_exit_code_125() {
         ("-H unix:///x volume update v", "weft volume: unsupported: update\nhint: "),
         ("image build", "weft image: unsupported: build\nhint: build the image"),
         ("run --kernel-memory 5 rootfs:/ sh", "unsupported: --kernel-memory\nhint: --memory SIZE"),
-        ("ps -s", "hint: weft ps --help"),
+        ("inspect -s web", "hint: weft inspect --help"),
         ("stop -s INT web", "hint: weft kill --signal"),
     ];
     for (line, text) in table {
