@@ -40,7 +40,8 @@ pub(super) fn of<'a>(
     let grace = container.filter(|_| stopping).and_then(|container| container.stop_grace_period);
     let health = container.and_then(|container| container.health.as_ref());
     let checking = health.filter(|_| any_is(TaskState::Starting)).map(max_health_check_time);
-    NO_PROGRESS + given(&grace) + checking.unwrap_or_default() + longest_pause(service)
+    let ending = given(&spec.drain_timeout.filter(|_| stopping)) + given(&grace);
+    NO_PROGRESS + ending + checking.unwrap_or_default() + longest_pause(service)
 }
 
 /// Returns whether tasks are pending, all for reasons that need the user's help.
