@@ -64,8 +64,9 @@ fn top_and_the_web_page_show_traffic_and_problems() {
     assert!(fetch("", "").text().is_err(), "the page is off by default");
     manager.stop();
     manager.start_with(&["--web-addr", "127.0.0.1:9324"]);
-    manager.weft(&["exec", "-d", "web.1", "ping", "-i", "0.1", "-s", "1000", "db"]).ok();
     let top = || manager.weft(&["top"]).to_string();
+    shows(&["are healthy"], top);
+    manager.weft(&["exec", "-d", "web.1", "ping", "-i", "0.1", "-s", "1000", "db"]).ok();
     shows(&["are healthy", "leader", "1/1", "kB/s", "10.20.0.0/24"], top);
 
     let create = "service create -d --name stuck -e PASSWORD=tulip --constraint node.labels.disk==<b>ssd</b>";
