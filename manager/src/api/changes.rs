@@ -4,7 +4,7 @@
 use weft_model::spec::{Invalid, NodeSpec, ServiceSpec};
 use weft_proto::{
     convert::{
-        mask::{given, merge},
+        mask::{given, merge, unset_newer_fields},
         node::{self, availability_of, role_of},
         service,
     },
@@ -19,14 +19,17 @@ pub(super) fn service(
     let present = service::spec(present);
     let mut next = match (given(request.update_mask.as_ref()), request.spec.clone()) {
         (Some(mask), new) => {
-            let mut merged = merge("ServiceSpec", &present, &new.unwrap_or_default(), mask)?;
+            let mut merged = new.unwrap_or_default();
+            if mask.paths != ["*"] {
+                merged = merge("ServiceSpec", &present, &merged, mask)?;
+            }
             // Clients that use masks can send 0 explicitly, so a missing value means the default.
             if let Some(update) = &mut merged.update {
                 update.parallelism.get_or_insert(1);
             }
             merged
         }
-        (None, Some(new)) => with_unknown(new, &present),
+        (None, Some(new)) => with_unknown(new, &present)?,
         // Replacing the tasks does not need a spec.
         (None, None) if request.force => present.clone(),
         (None, None) => v1::ServiceSpec::default(),
@@ -38,24 +41,17 @@ pub(super) fn service(
 }
 
 /// Copies the fields that clients of 0.1.0 do not know and therefore leave out.
-fn with_unknown(mut new: v1::ServiceSpec, present: &v1::ServiceSpec) -> v1::ServiceSpec {
-    new.rollback = new.rollback.or(present.rollback);
-    new.reservations = new.reservations.or(present.reservations);
+fn with_unknown(
+    mut new: v1::ServiceSpec,
+    present: &v1::ServiceSpec,
+) -> Result<v1::ServiceSpec, Invalid> {
     if let (Some(update), Some(had)) = (&mut new.update, &present.update)
         && update.monitor.is_none()
         && update.max_failure_ratio == 0.0
     {
         (update.monitor, update.max_failure_ratio) = (had.monitor, had.max_failure_ratio);
     }
-    if let (Some(container), Some(had)) = (&mut new.container, &present.container) {
-        if container.secrets.is_empty() && container.configs.is_empty() {
-            (container.secrets, container.configs) = (had.secrets.clone(), had.configs.clone());
-        }
-        container.image_pin = container.image_pin.take().or_else(|| had.image_pin.clone());
-        container.no_new_privileges |= had.no_new_privileges;
-        container.seccomp_unconfined |= had.seccomp_unconfined;
-    }
-    new
+    merge("ServiceSpec", &new, present, &unset_newer_fields(&new))
 }
 
 /// Returns the new spec of a node.
@@ -101,6 +97,7 @@ mod tests {
     fn missing_fields_keep_their_values() {
         let mut container = ContainerSpec::new("old", &[]);
         container.no_new_privileges = true;
+        container.entrypoint = vec!["init".into()];
         let present = ServiceSpec::replicated("web", 4, container);
         let container = Some(v1::ContainerSpec { image: "new".into(), ..Default::default() });
         let spec = Some(v1::ServiceSpec { name: "web".into(), container, ..Default::default() });
@@ -112,6 +109,7 @@ mod tests {
             assert_eq!(next.mode, service::spec(&present).mode);
             let container = next.container.unwrap();
             assert!(container.no_new_privileges && container.image == "new");
+            assert_eq!(container.entrypoint, ["init"]);
         }
         let force = UpdateServiceRequest { force: true, ..Default::default() };
         assert_eq!(service(&present, &force).unwrap(), service::spec(&present));

@@ -11,6 +11,9 @@ use crate::v1;
 
 /// Path that stands for all fields.
 const ALL: &str = "*";
+/// Highest field numbers of `ServiceSpec` and `ContainerSpec` in 0.1.0.
+const LAST_SERVICE_FIELD: u32 = 9;
+const LAST_CONTAINER_FIELD: u32 = 24;
 
 pub(super) static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     DescriptorPool::decode(v1::FILE_DESCRIPTOR_SET).expect("the build has compiled the schema")
@@ -53,6 +56,24 @@ pub fn merge<M: Message + Default>(
         }
     }
     merged.transcode_to().map_err(|error| unreadable(&error))
+}
+
+/// Returns the paths of the fields of `spec` that are not set and that clients of 0.1.0 do not know.
+pub fn unset_newer_fields(spec: &v1::ServiceSpec) -> FieldMask {
+    let mut paths = unset_fields("ServiceSpec", spec, LAST_SERVICE_FIELD);
+    if let Some(container) = &spec.container {
+        let names = unset_fields("ContainerSpec", container, LAST_CONTAINER_FIELD);
+        paths.extend(names.iter().map(|name| format!("container.{name}")));
+    }
+    FieldMask { paths }
+}
+
+fn unset_fields(name: &str, message: &impl Message, after: u32) -> Vec<String> {
+    let kind = POOL.get_message_by_name(&format!("weft.v1.{name}")).expect("a known message");
+    let mut dynamic = DynamicMessage::new(kind.clone());
+    dynamic.transcode_from(message).expect("the message has this type");
+    let unset = kind.fields().filter(|field| field.number() > after && !dynamic.has_field(field));
+    unset.map(|field| field.name().to_owned()).collect()
 }
 
 /// Copies the value at `path`, or clears it if `from` has none.
