@@ -94,6 +94,8 @@ pub fn task(task: &v1::Task, service: Option<&v1::Service>, networks: &[v1::Netw
     complete_template(&mut value["Spec"], task.container.as_ref());
     if service.is_some_and(is_job) {
         value["JobIteration"] = json!({"Index": task.spec_version});
+        // The docker command waits for the slots of a job from 0.
+        value["Slot"] = task.slot.saturating_sub(1).into();
     }
     for attachment in items(&mut value, "NetworksAttachments") {
         let network = networks.iter().find(|network| attachment["Network"]["ID"] == network.id);

@@ -35,6 +35,9 @@ fn run_script(name: &str, hosts: usize) {
         &format!("LAST_HOST={}", socket(lab.host(hosts), "docker")),
         &format!("IMAGE={image}"),
         &format!("ARCHIVE={}", lab.image_archive(&image).display()),
+        // The clients wait without end for a service that does not converge.
+        "timeout",
+        "600",
         "bash",
         &format!("{}/tests/scenarios/docker_api/{name}.sh", env!("CARGO_MANIFEST_DIR")),
     ]);

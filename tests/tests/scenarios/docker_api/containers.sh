@@ -73,7 +73,7 @@ docker rename web site
 docker restart site
 docker kill site
 prints 137 docker wait site
-prints '*start*die*' docker events --since 1h --until 0s -f container=site --format '{{.Action}}'
+prints '*start*die*' docker events --since 1h --until=-2s -f container=site --format '{{.Action}}'
 docker container prune -f --filter label=other
 prints site docker ps -a --format '{{.Names}}'
 docker rm site

@@ -83,7 +83,8 @@ prints '[]' docker service inspect -f '{{.Spec.TaskTemplate.ContainerSpec.Env}}'
 docker service rollback -d app_web
 prints '*PASSWORD=hidden*' docker service inspect app_web
 
-prints '*2 out of 2 complete*' docker service create --name job --mode replicated-job --replicas 2 --network host "$IMAGE" true
+docker service create --name job --mode replicated-job --replicas 2 --network host "$IMAGE" true
+prints '*2/2 completed*' docker service ls -f mode=replicated-job
 gives 1 '*GenericResources: not supported*' docker service create -d --generic-resource ssd=1 "$IMAGE"
 docker service rm job
 docker stack rm app
