@@ -46,7 +46,7 @@ lab-shell: setup-lab build ## The same, then open a shell on the first machine
 test: setup-lab ## Run all tests (as root)
 	@deploy/test.sh
 
-soak: setup-lab ## Run all tests, including the long ones
+soak: setup-lab setup-deb ## Run all tests, including the long ones
 	@WEFT_SOAK=1 deploy/test.sh
 
 check: setup ## Check formatting, lints and dependencies between the crates

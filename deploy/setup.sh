@@ -3,7 +3,7 @@
 #
 #   setup.sh        tools for the build and the demo
 #   setup.sh deb    only tools for the Debian package
-#   setup.sh lab    all of these, and tools for the VM lab and the tests
+#   setup.sh lab    tools for the demo, the VM lab and the tests
 set -euo pipefail
 
 what=${1:-demo}
@@ -61,4 +61,4 @@ command -v cargo >/dev/null || {
   exit 1
 }
 # cargo-deb only packs files, so a fast debug build is enough.
-[ "$what" = demo ] || command -v cargo-deb >/dev/null || cargo install --quiet --locked --debug cargo-deb
+[ "$what" != deb ] || command -v cargo-deb >/dev/null || cargo install --quiet --locked --debug cargo-deb
