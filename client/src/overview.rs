@@ -3,7 +3,10 @@
 
 mod traffic;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use serde::Serialize;
 use tonic::Status;
@@ -48,8 +51,8 @@ pub struct Service {
     /// Running and desired tasks, such as `2/3`.
     pub replicas: String,
     /// IDs of its networks, and of the nodes of its running tasks.
-    pub networks: Vec<String>,
-    pub nodes: Vec<String>,
+    pub networks: BTreeSet<String>,
+    pub nodes: BTreeSet<String>,
     pub traffic: Traffic,
     pub problem: Option<Problem>,
 }
@@ -117,11 +120,12 @@ impl Sampler {
 
     fn service(&self, service: &v1::Service, tasks: &[&v1::Task]) -> Service {
         let spec = service.spec.clone().unwrap_or_default();
+        let attached = tasks.iter().flat_map(|it| &it.attachments).map(|it| &it.network_id);
         Service {
             id: service.id.clone(),
             mode: docker::service::mode(&spec),
             replicas: docker::service::replicas_text(service, &spec),
-            networks: spec.networks.iter().map(|it| it.network.clone()).collect(),
+            networks: spec.networks.iter().map(|it| &it.network).chain(attached).cloned().collect(),
             nodes: tasks.iter().filter(|it| is_running(it)).map(|it| it.node_id.clone()).collect(),
             traffic: self.0.of_tasks(tasks),
             problem: service_problem(&spec.name, service, tasks),
@@ -165,7 +169,8 @@ fn service_problem(name: &str, service: &v1::Service, tasks: &[&v1::Task]) -> Op
     } else {
         service.running_tasks < service.desired_tasks
     };
-    let why = if let Some(stuck) = &service.stuck {
+    let mut wanted = tasks.iter().filter(|it| it.desired_state() == v1::DesiredState::Running);
+    let why = if let Some(stuck) = wanted.find_map(|it| it.stuck.as_ref()) {
         stuck.reason.clone()
     } else if let Some(update) = paused {
         update.message.clone()

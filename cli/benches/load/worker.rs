@@ -29,7 +29,7 @@ pub struct Received {
 pub async fn join(number: u32, token: &str, root: &str) -> Result<Pipe> {
     // The manager limits connections per source. The benchmark makes this block local to the
     // manager's host, so that a connection to an address also comes from it.
-    let address = Ipv4Addr::from_bits(Ipv4Addr::new(198, 19, 0, 1).to_bits() + number);
+    let address = Ipv4Addr::from_bits(Ipv4Addr::new(198, 18, 0, 1).to_bits() + number);
     let manager = SocketAddr::from((address, 2377));
     let description = v1::NodeDescription {
         hostname: format!("w{number}"),

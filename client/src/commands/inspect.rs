@@ -116,6 +116,14 @@ async fn find(client: &Client, name: &str, kind: Option<ObjectKind>) -> Result<V
     let kinds = kind.as_ref().map_or(&KINDS[..], std::slice::from_ref);
     let (mut begins, mut other): (Option<Value>, Option<Status>) = (None, None);
     for kind in kinds {
+        // Each further call to the managers would wait for a leader again.
+        let needs_leader = !matches!(
+            kind,
+            ObjectKind::Image | ObjectKind::Network | ObjectKind::Volume | ObjectKind::Task
+        );
+        if needs_leader && other.as_ref().is_some_and(weft_proto::convert::status::is_no_quorum) {
+            continue;
+        }
         let found = match kind {
             // For a task, its container has the most details.
             ObjectKind::Task if kinds.len() > 1 => task_container(client, name).await,

@@ -74,7 +74,7 @@ function showTopology({ networks, services, nodes }) {
   });
   const links = services.flatMap((service) => [
     ...service.networks.flatMap((id) => link(places.get(id), places.get(service.id))),
-    ...[...new Set(service.nodes)].flatMap((id) => link(places.get(service.id), places.get(id))),
+    ...service.nodes.flatMap((id) => link(places.get(service.id), places.get(id))),
   ]);
   const height = Math.max(0, ...[...places.values()].map(({ y }) => y)) + BOX.height;
   byId("topology").setAttribute("viewBox", `0 0 ${2 * BOX.column + BOX.width + 4} ${height}`);

@@ -42,7 +42,7 @@ pub fn workers(bench: &Bench) {
     let (host, pid) = (cluster.lab().host(1), cluster.daemons(1)[0]);
     cluster.cli(1, &["node", "update", "--availability", "drain", "self"]).ok();
     let token = cluster.cli(1, &["cluster", "join-token", "-q", "worker"]).ok();
-    host.sh("ip route add local 198.19.0.0/16 dev lo").ok();
+    host.sh("ip route add local 198.18.0.0/16 dev lo").ok();
     let values = load(host, &["workers", &socket(host), &token, &pid.to_string()]);
     let memory = megabytes(pid, "status", "VmHWM:").expect("the manager runs");
     let rows = [
