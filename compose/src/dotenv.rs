@@ -42,6 +42,16 @@ pub(crate) fn parse(file: &str, text: &str, syntax: Syntax) -> Result<Vec<(Strin
     Ok(entries)
 }
 
+/// Names the part of a raw value that was probably not meant to be in it.
+pub(crate) fn surprise(value: &str) -> Option<&'static str> {
+    let parts = [
+        (value.starts_with(['"', '\'']), "its quotes"),
+        (value.contains(" #"), "the comment"),
+        (value.trim() != value, "the spaces around it"),
+    ];
+    parts.into_iter().find(|(found, _)| *found).map(|(_, part)| part)
+}
+
 /// Removes quotes and comments, and doubles each literal `$`. A value in quotes may continue in
 /// `more` lines.
 fn unquote<'a>(

@@ -279,10 +279,9 @@ impl Loader<'_> {
             if syntax == Syntax::Compose {
                 self.interpolate(&mut node, &[scope.variables, &earlier])?;
                 earlier.insert(name.clone(), node.text().to_owned());
-            } else if node.text().starts_with(['"', '\'']) {
-                self.warnings.push(node.diagnostic(
-                    "the quotes are part of the value; `env_file: [{path: FILE}]` removes them",
-                ));
+            } else if let Some(part) = dotenv::surprise(node.text()) {
+                let advice = "`env_file: [{path: FILE}]` reads it as Compose does";
+                self.warnings.push(node.diagnostic(format!("the value includes {part}; {advice}")));
             }
             self.budget.charge(&node)?;
             all.insert(&name, node);

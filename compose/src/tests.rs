@@ -124,6 +124,11 @@ fn both_syntaxes_of_env_files() {
     let env = ("env", "# note\r\nexport A='$SET' # note\r\nB=$A #1\r\nC=\"a\\nb\"\r\nD=file\r\n");
     let raw = r#"environment: {A: "'$$SET' # note", B: '$$A #1', C: '"a\nb"', D: own}"#;
     assert_reads(&[("1.yml", &web("env_file: env\nenvironment: [D=own]")), env], &web(raw));
+    let (_, warnings) = read(&[("1.yml", &web("env_file: env")), env]).unwrap();
+    assert!(
+        warnings[1].starts_with("/app/env:3: B: the value includes the comment"),
+        "{warnings:?}"
+    );
     let long = web("env_file: [{path: env}, {path: none, required: false}]");
     let parsed = r#"environment: {A: $$SET, B: $$SET, C: "a\nb", D: file}"#;
     assert_reads(&[("1.yml", &long), env], &web(parsed));

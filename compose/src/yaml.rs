@@ -6,6 +6,8 @@ use granit_parser::{Event, Parser, ScalarStyle, StrInput};
 
 use crate::node::{Diagnostic, Map, Node, Result, Tag, Value};
 
+const SYNTAX_HINT: &str =
+    "use plain spaces, not tabs or no-break spaces, and quote values with `: `, `*` or `{`";
 const DEPTH_MAX: usize = 64;
 /// Maximum size of all trees in memory. A few lines of nested aliases could fill any memory.
 const SIZE_MAX: usize = 64 << 20;
@@ -65,8 +67,7 @@ impl<'a> Reader<'a> {
         while let Some(next) = self.parser.next_event() {
             let (event, span) = next.map_err(|error| {
                 let message = format!("invalid YAML: {}", error.info());
-                Diagnostic::new(&self.file, error.marker().line(), message)
-                    .hint("indent with spaces, and quote values that contain `: `, `*` or `{`")
+                Diagnostic::new(&self.file, error.marker().line(), message).hint(SYNTAX_HINT)
             })?;
             if matches!(
                 event,

@@ -33,6 +33,7 @@ impl Converter<'_> {
             {
                 aliases.push(key.to_owned());
             }
+            aliases.dedup();
             v1::NetworkAttachmentSpec { network, aliases }
         };
         let mut attachments: Vec<_> = networks.into_iter().map(attach).collect();

@@ -39,6 +39,11 @@ impl Converter<'_> {
         }
         if self.purpose != Purpose::Check || service.get("image").is_some() {
             let image = service.require("image")?;
+            if image.text().ends_with(':') {
+                return Err(image
+                    .diagnostic("the tag is empty")
+                    .hint("set its variable, or write a tag"));
+            }
             spec.container.get_or_insert_default().image = image.text().to_owned();
             spec.labels.extend(self.stack.map(|_| (stack::IMAGE.into(), image.text().into())));
             validate(&spec, image)?;
@@ -55,6 +60,10 @@ impl Converter<'_> {
                     spec.ports.extend(ports(port)?);
                     validate(spec, port)?;
                 }
+                // Another order in the file restarts nothing.
+                spec.ports.sort_by_key(|port| {
+                    (port.published_port, port.target_port, port.protocol == "udp")
+                });
             }
             "volumes" => {
                 for mount in node.items() {

@@ -151,6 +151,11 @@ impl Writer<'_> {
             return self.warn(format!("service {name}: left out, because it runs no containers"));
         };
         let mut entry = self.container(stack, container);
+        // Docker adds the default tag. With it, deploying the original file would replace the tasks.
+        let written = text(&original["Labels"]["com.docker.stack.image"]);
+        if text(&entry["image"]).strip_suffix(":latest") == Some(written) {
+            entry["image"] = written.into();
+        }
         let constraints =
             each(spec, "TaskTemplate/Placement/Constraints", |one| self.constraint(one));
         set(&mut entry, "deploy", transfer(spec, DEPLOY));
@@ -184,7 +189,11 @@ impl Writer<'_> {
         let entry = transfer(mount, MOUNT);
         let name = text(&entry["source"]);
         if entry["type"] == "volume" && !name.is_empty() {
+            let is_own = stack_of(&mount["VolumeOptions"]) == stack;
             let mut volume = transfer(mount, VOLUME);
+            if !is_own && volume == json!({}) {
+                volume["external"] = true.into();
+            }
             volume["name"] = name.into();
             if volume["driver_opts"].is_null() {
                 self.warn(format!("volume {name}: its data is not copied"));
