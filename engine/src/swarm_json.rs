@@ -49,8 +49,10 @@ fn is_job(service: &v1::Service) -> bool {
 
 fn complete_template(template: &mut Value, spec: Option<&v1::ContainerSpec>) {
     extend(template, json!({"ForceUpdate": 0, "Runtime": "container"}));
-    if let Some(Value::Object(placement)) = template.get_mut("Placement") {
-        placement.retain(|_, value| !is_zero(value));
+    for path in ["/Placement", "/Resources/Limits"] {
+        if let Some(Value::Object(fields)) = template.pointer_mut(path) {
+            fields.retain(|_, value| !is_zero(value));
+        }
     }
     let Some(spec) = spec else { return };
     hide(&mut template["Resources"], &["SwapBytes"]);

@@ -75,7 +75,8 @@ pub async fn list(call: &Call) -> Reply {
     let limit = call.query.number::<isize>("limit")?.filter(|limit| *limit > 0);
     let stopped = call.query.flag("all") || limit.is_some() || selection.includes_stopped();
     let mut containers = all(call, stopped).await?;
-    containers.retain(|container| selection.matches(container));
+    containers
+        .retain(|container| selection.matches(container) && (stopped || !is_stopped(container)));
     containers.truncate(limit.map_or(usize::MAX, isize::unsigned_abs));
     let mut values: Vec<_> = containers.iter().map(summary).collect();
     if call.query.flag("size") {

@@ -45,9 +45,17 @@ pub async fn wait(call: &Call, name: &str) -> Reply {
     };
     let asked = timestamp(jiff::Timestamp::now());
     let container = get(call, name).await?;
+    let is_removed = container.run.as_ref().is_some_and(|run| run.auto_remove);
     // The state lags behind the events, so a container that seems to run may have ended before.
-    let since =
-        Some(container.started_at.filter(|_| container.status == "running").unwrap_or(asked));
+    let (condition, since) = match condition {
+        Condition::NotRunning if is_stopped(&container) => {
+            return reply::json(json!({"StatusCode": container.exit_code.unwrap_or(0)}));
+        }
+        Condition::NotRunning if is_removed => (Condition::Removed, container.created_at),
+        Condition::Removed => (condition, container.created_at),
+        _ if container.status == "running" => (condition, container.started_at),
+        _ => (condition, Some(asked)),
+    };
     let filters = vec!["type=container".to_owned(), format!("container={}", container.id)];
     let events = rpc!(call, events.events(EventsRequest { since, filters })).await?;
     let call = call.clone();
@@ -66,23 +74,19 @@ async fn until(
     events: Streaming<v1::Event>,
 ) -> Result<i32, Status> {
     let last = container.exit_code.unwrap_or(0);
-    let stopped =
-        rpc!(call, containers.wait(WaitContainerRequest { container: container.id.clone() }));
-    match condition {
-        Condition::Removed => exit_code(events, "destroy", last).await,
-        Condition::NotRunning if is_stopped(&container) => Ok(last),
-        Condition::NotRunning => match stopped.await {
-            Ok(end) => Ok(end.exit_code),
-            // The container belongs to a task, or has been removed.
-            Err(_) => exit_code(events, "die", last).await,
-        },
-        Condition::NextExit => {
-            let code = exit_code(events, "die", last).await?;
-            // The client's next request must find it stopped, unless it is restarted.
-            let _ = tokio::time::timeout(SETTLE_TIME, stopped).await;
-            Ok(code)
-        }
+    if condition == Condition::Removed {
+        return exit_code(events, "destroy", last).await;
     }
+    let stopped =
+        || rpc!(call, containers.wait(WaitContainerRequest { container: container.id.clone() }));
+    let code = tokio::select! {
+        // Fails for the container of a task, and does not return for one that is restarted.
+        Ok(end) = stopped(), if condition == Condition::NotRunning => return Ok(end.exit_code),
+        code = exit_code(events, "die", last) => code?,
+    };
+    // The client's next request must find the container stopped, unless it is restarted.
+    let _ = tokio::time::timeout(SETTLE_TIME, stopped()).await;
+    Ok(code)
 }
 
 /// Waits for an action or the container's removal, and returns the exit code at that time.

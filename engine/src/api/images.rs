@@ -87,7 +87,10 @@ pub async fn list(call: &Call) -> Reply {
 }
 
 pub async fn inspect(call: &Call, name: &str) -> Reply {
-    reply::json(details(call, name).await?)
+    let mut image = details(call, name).await?;
+    // Compose 1 finds the image's volumes here.
+    image["ContainerConfig"] = image["Config"].clone();
+    reply::json(image)
 }
 
 pub async fn history(call: &Call, name: &str) -> Reply {

@@ -40,6 +40,7 @@ pub async fn info(call: &Call) -> Reply {
     let info = rpc!(call, cluster.info(InfoRequest {})).await?;
     let mut value = docker::cluster::info(&info);
     value["ID"] = if info.node_id.is_empty() { info.hostname } else { info.node_id }.into();
+    value["Debug"] = tracing::enabled!(tracing::Level::DEBUG).into();
     value["Swarm"]["Cluster"] = Value::Null;
     // Without a leader the call would wait, and the other facts are needed most then.
     if info.raft.is_some_and(|raft| !raft.leader.is_empty())
