@@ -162,7 +162,7 @@ pub struct Planned {
 }
 
 /// Options shared by all list commands.
-#[derive(Debug, Clone, Default, Args)]
+#[derive(Debug, Clone, Default, PartialEq, Args)]
 pub struct ListArgs {
     /// Only display IDs
     #[arg(short, long)]
