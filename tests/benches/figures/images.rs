@@ -1,7 +1,7 @@
 //! Pull and load of an image with 30 layers, the bytes that a cluster reads from the registry, and
 //! the start of containers from the image.
 
-use std::{fs, thread, time::Duration, time::Instant};
+use std::{fs, path::Path, thread, time::Duration, time::Instant};
 
 use weft_tests::{ARCHITECTURE, Docker, Host, Lab, Output, eventually};
 
@@ -24,10 +24,10 @@ const SYNC_BEGUN: Duration = Duration::from_millis(1500);
 /// Packs busybox, and 29 layers with a fixed sample of this machine's files: 393 MB in all.
 const LAYERS: &str = r#"
     mkdir bin; cp /bin/busybox bin; bin/busybox --install bin; tar -cf 0.tar bin
-    find /usr/bin /usr/lib /usr/share -type f -size -8M -printf '%s\t%p\n' | sort |
-      shuf --random-source /bin/busybox |
-      awk -F '\t' '(sum += $1) < 391e6 { print substr($2, 2) > ("list" (1 + int(sum * 29 / 391e6))) }'
-    for list in list*; do sort $list | tar -C / --verbatim-files-from -T - -cf ${list#list}.tar; done"#;
+    find /usr/bin /usr/lib /usr/share -type f -size +3 -size -8M -printf '%s\t%p\n' | sort |
+      shuf --random-source /bin/busybox | awk '(sum += $1) < 391e6' | sort -k 2 |
+      awk -F '\t' '{ sum += $1; print substr($2, 2) > ("list" (1 + int(sum * 29 / 391e6))) }'
+    for list in list*; do tar -C / --verbatim-files-from -T $PWD/$list -cf ${list#list}.tar; done"#;
 
 /// Weft or Docker, with its times in seconds.
 struct Engine<'a> {
@@ -46,6 +46,7 @@ struct Times {
 pub fn run(bench: &Bench) {
     let lab = Lab::new("bench-images", NODES);
     for host in lab.hosts() {
+        mount_disk(host, &host.state_dir());
         host.runs(&image::release());
         host.start_with(&["--insecure-registry", "10.99.0.0/24"]);
         eventually("the daemon responds", PATIENCE, || host.weft(&["info"]).text());
@@ -91,6 +92,7 @@ pub fn run(bench: &Bench) {
 /// Returns the times of Weft and of Docker.
 fn transfers(bench: &Bench, lab: &Lab, archive: &str) -> (Times, Times) {
     let host = lab.host(1);
+    mount_disk(host, &Docker::dir(host));
     let docker = bench.with_peer().then(|| Docker::start(host));
     let engine = |cli, pid| Engine { cli, pid, times: Times::default() };
     let mut engines = vec![engine(Box::new(|args: &[&str]| host.weft(args)), host.pid())];
@@ -125,10 +127,20 @@ fn starts_after_pull(lab: &Lab) -> (Sample, Sample) {
     (first, later)
 }
 
+/// Mounts a new file system, so that a sync covers no files of other programs, and the mount options
+/// of this machine do not matter: with `discard`, removing an image can take minutes.
+fn mount_disk(host: &Host, dir: &Path) {
+    let script = "mkdir -p $D; truncate -s 2g $D.img; mkfs.ext4 -q $D.img; mount -o loop $D.img $D";
+    host.sh(&format!("D={}; {script}", dir.display())).ok();
+}
+
 /// Waits until the disk has written everything.
 fn settle(lab: &Lab) {
     thread::sleep(SYNC_BEGUN);
-    lab.outside(&format!("sync -f {}", lab.dir().display())).ok();
+    let host = lab.host(1);
+    for dir in [host.state_dir(), Docker::dir(host)].iter().filter(|dir| dir.exists()) {
+        host.run(&["sync", "-f", &dir.display().to_string()]).ok();
+    }
 }
 
 /// Returns the milliseconds of a container that does nothing. The tmpfs replaces the image's volume,

@@ -14,11 +14,11 @@ pub struct Docker<'a> {
 impl<'a> Docker<'a> {
     /// Starts the engine, and waits until it answers. It may use the lab's registries.
     pub fn start(host: &'a Host) -> Self {
-        let dir = host.state_dir().with_file_name("docker");
+        let dir = Self::dir(host);
         // The mounts hide the containerd and the settings of this machine's own Docker.
         let script = format!(
             "mount -t tmpfs none /run; [ ! -d /etc/docker ] || mount -t tmpfs none /etc/docker
-             mkdir {0}; exec /usr/sbin/dockerd --data-root {0}/data -H unix://{0}/sock \
+             mkdir -p {0}; exec /usr/sbin/dockerd --data-root {0}/data -H unix://{0}/sock \
              --bridge none --iptables=false --insecure-registry 10.99.0.0/24",
             dir.display()
         );
@@ -27,6 +27,11 @@ impl<'a> Docker<'a> {
         let docker = Self { host, dir, daemon: ExternalProcess(daemon.expect("unshare runs")) };
         eventually("Docker answers", 2 * TIMEOUT, || docker.run(&["version"]).text());
         docker
+    }
+
+    /// Returns the directory of a host's engine.
+    pub fn dir(host: &Host) -> PathBuf {
+        host.state_dir().with_file_name("docker")
     }
 
     /// Runs `docker ARGS`.
