@@ -97,9 +97,9 @@ mod tests {
     fn only_docker_flags_are_unsupported() {
         let known = |command, name| flag(command, name).is_some();
         assert!(known("service create", "--isolation"));
-        assert!(known("service create", "-p"));
+        assert!(known("create", "-a"));
         assert!(!known("service create", "--isolatoin"));
-        assert!(!known("service create", "--p"));
+        assert!(!known("create", "--a"));
         assert!(!known("node ls", "--isolation"));
         assert!(known("container run", "--uts") && known("container inspect", "-s"));
         assert!(known("image pull", "--all-tags") && known("image ls", "--tree"));

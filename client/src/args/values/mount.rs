@@ -290,7 +290,8 @@ mod tests {
     fn tmpfs_options() {
         let mount = tmpfs("/run:size=64m,mode=1770").unwrap();
         assert_eq!((mount.tmpfs_size, mount.tmpfs_mode), (64 << 20, 0o1770));
-        for bad in ["run", "/run:size=x", "/run:mode=9", "/run:uid=1"] {
+        assert_eq!(tmpfs("/run:exec,uid=1").unwrap().tmpfs_options, ["exec", "uid=1"]);
+        for bad in ["run", "/run:size=x", "/run:mode=9", "/run:owner=1"] {
             assert!(tmpfs(bad).is_err(), "{bad}");
         }
     }
