@@ -14,6 +14,8 @@ use weft_model::{
 };
 use weft_template::{Template, TemplateError};
 
+/// `HOST_NAME_MAX` of Linux.
+const HOSTNAME_MAX: usize = 64;
 /// Start of a template action.
 const ACTION: &str = "{{";
 /// Template fields that are expanded. Braces around anything else belong to the program in the
@@ -172,6 +174,10 @@ fn expand_container(container: &mut ContainerSpec, scope: &Value) {
     });
     if !container.hostname_template.is_empty() {
         container.hostname = mem::take(&mut container.hostname_template);
+        // IDs are longer than Swarm's, so templates that fit there may not fit here.
+        while container.hostname.len() > HOSTNAME_MAX {
+            container.hostname.pop();
+        }
     }
 }
 

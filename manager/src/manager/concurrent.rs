@@ -14,7 +14,7 @@ use tonic::Status;
 use weft_model::{Command, Named, NodeId, Proposal, ServiceId, State};
 
 use super::{Core, write_failed};
-use crate::ids::IdSource;
+use crate::{ids::IdSource, store::ProposeError};
 
 /// The parallel writes in flight.
 #[derive(Default)]
@@ -68,9 +68,12 @@ impl Core {
     ) -> Result<Option<String>, Status> {
         let _shared = super::decide::in_turn(self.deciding.read()).await?;
         let Some((proposal, _claim)) = self.claim(name, choose) else { return Ok(None) };
-        let (_, outcome) =
-            self.store.propose(proposal).await.map_err(|error| write_failed(&error))?;
-        Ok(outcome.into_result().ok().map(|applied| applied.id))
+        match self.store.propose(proposal).await {
+            Ok((_, outcome)) => Ok(outcome.into_result().ok().map(|applied| applied.id)),
+            // The lease has expired, and a read barrier may renew it.
+            Err(ProposeError::NoQuorum) => Ok(None),
+            Err(error) => Err(write_failed(&error)),
+        }
     }
 
     fn claim(
