@@ -1,3 +1,5 @@
+//! Tests of reading, checking and merging stack files.
+
 use std::{
     io,
     path::{Path, PathBuf},

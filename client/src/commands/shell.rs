@@ -57,7 +57,7 @@ mod tests {
         ] {
             assert!(pages.iter().any(|found| found == page), "{page} in {pages:?}");
         }
-        assert!(!pages.iter().any(|found| found.contains("weft-trace")), "{pages:?}");
+        assert!(!pages.iter().any(|found| found.contains("weft-ipam")), "{pages:?}");
     }
 
     #[test]

@@ -1,3 +1,5 @@
+//! Tests of the conversion of stack files to specs.
+
 use super::*;
 
 /// Has every key that is used, one in each line.

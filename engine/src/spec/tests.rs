@@ -1,3 +1,5 @@
+//! Tests of the conversion of Docker's requests.
+
 use serde_json::{Value, json};
 use weft_proto::v1::{self, service_mode::Mode};
 

@@ -1,3 +1,5 @@
+//! Tests of loading and saving archives.
+
 use std::fs;
 use std::io::{self, Read, Write};
 use std::path::Path;

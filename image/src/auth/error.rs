@@ -1,3 +1,5 @@
+//! Errors of credential files and helpers.
+
 use std::{io, path::PathBuf};
 
 #[derive(Debug, thiserror::Error)]

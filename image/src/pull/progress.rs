@@ -1,3 +1,5 @@
+//! Progress of a pull.
+
 use std::fmt;
 
 use crate::digest::Digest;

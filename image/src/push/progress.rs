@@ -1,3 +1,5 @@
+//! Progress of a push.
+
 use std::fmt;
 
 use crate::digest::Digest;

@@ -1,3 +1,5 @@
+//! Errors of registry requests.
+
 use std::{error::Error as StdError, io, time::Duration};
 
 use http::StatusCode;

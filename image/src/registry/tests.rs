@@ -1,3 +1,5 @@
+//! Unit tests of the registry client.
+
 use http::uri::Scheme;
 use hyper_util::client::proxy::matcher::Matcher;
 use tokio::{

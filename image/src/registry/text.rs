@@ -1,3 +1,5 @@
+//! Text in requests to registries and in their responses.
+
 /// Returns a server's text, safe for a terminal and of limited length.
 ///
 /// Control characters and those that change the text direction are replaced by `?`.

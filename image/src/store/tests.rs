@@ -1,3 +1,5 @@
+//! Tests of the image store.
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write;

@@ -1,3 +1,5 @@
+//! Tests of reading and unpacking layers.
+
 use std::fs::{self, File, Metadata};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;

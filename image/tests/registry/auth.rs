@@ -1,3 +1,5 @@
+//! Tests of authentication.
+
 use std::{
     fs,
     os::unix::fs::{PermissionsExt, symlink},

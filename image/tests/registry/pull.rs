@@ -1,3 +1,5 @@
+//! Tests of pulls.
+
 use std::{
     collections::BTreeSet,
     fs,

@@ -1,3 +1,5 @@
+//! Tests of pushes.
+
 use std::sync::{Arc, Mutex};
 
 use http::Method;

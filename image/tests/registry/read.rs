@@ -1,3 +1,5 @@
+//! Tests of reading manifests and blobs.
+
 use std::sync::Arc;
 
 use http::{Method, header};
