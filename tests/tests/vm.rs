@@ -226,6 +226,14 @@ fn ipvlan_members_share_a_mac_and_reach_another_vm() {
 }
 
 #[test]
+fn ingress_and_container_options_work_with_cgroup_v2() {
+    let output = run("ingress", &["--vms", "2", "--memory", ROOM]);
+    assert_eq!(output.code, 0, "{output}");
+    has_line(&output, "vm1| a task on another node sees the client's address");
+    has_line(&output, "vm2| limits, pause and stats work with cgroup v2");
+}
+
+#[test]
 fn published_port_responds_to_another_vm() {
     let output = run("published", &["--vms", "2"]);
     assert_eq!(output.code, 0, "{output}");
