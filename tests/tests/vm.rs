@@ -16,7 +16,7 @@ use weft_tests::{Output, eventually, weft_binary};
 const LIMIT: &str = "400";
 /// Memory of a VM that transfers files, in MiB. The disk is in memory, and a manager reserves 64
 /// MiB of it.
-const ROOM: &str = "768";
+const ROOM: &str = "896";
 /// Timeout for processes to start, and for killed ones to end.
 const PATIENCE: Duration = Duration::from_secs(20);
 
