@@ -186,6 +186,9 @@ impl World {
             }
         }
         self.trace.violated("all", format!("timeout after {timeout:?}: {what}"));
+        for (host, manager) in self.managers() {
+            self.trace.note(&host_name(host), format!("{:?}", manager.store().status()));
+        }
         last.into_iter().for_each(|what| self.trace.violated("all", what));
         false
     }

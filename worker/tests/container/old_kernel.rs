@@ -26,7 +26,7 @@ fn lose_mount_setattr() {
 /// Returns the container's mounts: target, options, file system, file system options.
 fn mounts_in(lab: &Lab, name: &str) -> Vec<String> {
     let script = "cat /proc/self/mountinfo; ls -la /dev /app; cat /app/file /etc/hosts; echo x >/app/file; \
-                  echo x >/data/file; ls /proc | grep -c '^[0-9]*$'; wc -l </proc/self/cgroup";
+                  echo x >/data/file; echo /proc/[0-9]*; wc -l </proc/self/cgroup";
     let bind = |source: &str, target: &str, access| Mount::Bind {
         source: lab.rootfs().join(source).to_string_lossy().into_owned(),
         target: target.into(),
