@@ -25,8 +25,9 @@ use crate::store::{Peer, Transport, TransportError};
 
 /// Timeout for a piece of a snapshot. It does not delay heartbeats, which are sent separately.
 const PIECE_DEADLINE: Duration = Duration::from_secs(10);
-/// Timeout for the last piece, which is answered after the snapshot was installed and synced.
-const INSTALL_DEADLINE: Duration = Duration::from_secs(60);
+/// Slowest supported installation of a snapshot in bytes per second. The last piece is answered
+/// only after the snapshot was installed and synced.
+const SLOWEST_INSTALL: u64 = 1_000_000;
 
 /// Timeout for messages without entries. The library allows heartbeats only their own interval,
 /// which is less than a round trip between continents.
@@ -171,7 +172,8 @@ impl<T: Transport> Client<T> {
                 total: bytes.len() as u64,
                 bytes: Blob(bytes.slice(offset..end)),
             };
-            let deadline = if last { INSTALL_DEADLINE } else { PIECE_DEADLINE };
+            let install = if last { piece.total / SLOWEST_INSTALL } else { 0 };
+            let deadline = PIECE_DEADLINE + Duration::from_secs(install);
             match self.call(Body::Snapshot(piece), deadline).await {
                 // The peer has seen a newer leader. This can happen before the last piece, too.
                 Ok(Answer::Snapshot { vote }) => return Ok(SnapshotResponse { vote }),
