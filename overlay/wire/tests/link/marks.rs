@@ -23,14 +23,10 @@ const FLOW: usize = 4 << 20;
 
 /// Returns two connected nodes, whose underlay is IPv4 or, with `fd77::`, IPv6.
 fn world(underlay: &str) -> World {
-    // Not configured for IPv4 first: a late packet would move the endpoint back there.
-    let mut world = World::without_engines(2, 1);
-    for host in &mut world.hosts {
-        host.start();
-        host.host.sh(&format!("ip address add fd77::{}/64 dev u0 nodad", host.number));
-    }
+    let world = World::new(2, 1);
     for host in &world.hosts {
         let number = host.number;
+        host.host.sh(&format!("ip address add fd77::{number}/64 dev u0 nodad"));
         let mut config = world.config(number);
         for (number, node) in &mut config.nodes {
             node.endpoint = format!("{underlay}{number}").parse().unwrap();
@@ -82,7 +78,7 @@ fn congested(host: &Host) -> u64 {
     fields.find(|(name, _)| *name == "InCEPkts").unwrap().1.parse().unwrap()
 }
 
-fn marks_pass(underlay: &str, family: &str) {
+fn marks_pass(underlay: &str, rule: &str) {
     let world = world(underlay);
     let [a, b] = &world.hosts[..] else { unreachable!() };
     let (from, to) = sockets(a, b);
@@ -90,19 +86,20 @@ fn marks_pass(underlay: &str, family: &str) {
         assert_eq!(passes(&from, &to, mark), Some(mark), "no router is congested");
     }
     // The outer header shows that the flow supports ECN; otherwise it would not be marked.
-    congest(b, &format!("{family} ecn ect0 {family} ecn set ce"));
+    congest(b, rule);
     assert_eq!(passes(&from, &to, CAPABLE), Some(CONGESTED));
     assert_eq!(passes(&from, &to, NONE), Some(NONE));
 }
 
 #[test]
 fn congestion_marks_are_delivered_over_ipv4() {
-    marks_pass("10.99.0.", "ip");
+    marks_pass("10.99.0.", "ip ecn ect0 ip ecn set ce");
 }
 
 #[test]
 fn congestion_marks_are_delivered_over_ipv6() {
-    marks_pass("fd77::", "ip6");
+    // `ip6 ecn set ce` writes a single byte of the header, which Linux 7.3 skips.
+    marks_pass("fd77::", "ip6 ecn ect0 @nh,0,16 set @nh,0,16 or 0x30");
 }
 
 #[test]
