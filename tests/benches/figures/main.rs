@@ -63,7 +63,8 @@ fn main() -> ExitCode {
     }
     let bench = figure::Bench::new();
     for (name, run) in FIGURES {
-        if wanted.is_empty() || wanted.iter().any(|word| word == name) {
+        // `workers` overloads a manager on two cores, so it runs only by name.
+        if (wanted.is_empty() && name != "workers") || wanted.iter().any(|word| word == name) {
             eprintln!("measuring {name}");
             run(&bench);
         }
