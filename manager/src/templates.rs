@@ -10,12 +10,10 @@ use weft_model::{
     State, Task,
     assignments::{Assignments, Item},
     object::Slot,
-    spec::{ContainerSpec, Invalid, Mount, ServiceSpec},
+    spec::{ContainerSpec, HOSTNAME_MAX, Invalid, Mount, ServiceSpec},
 };
 use weft_template::{Template, TemplateError};
 
-/// `HOST_NAME_MAX` of Linux.
-const HOSTNAME_MAX: usize = 64;
 /// Start of a template action.
 const ACTION: &str = "{{";
 /// Template fields that are expanded. Braces around anything else belong to the program in the
@@ -255,6 +253,15 @@ mod tests {
             ("web-1", "")
         );
         assert_eq!(check(&spec), Ok(()));
+    }
+
+    #[test]
+    fn a_long_host_name_is_shortened() {
+        let mut spec = spec(&[], "n1-{{.Node.ID}}");
+        let mut scope = Scope::example(&spec);
+        scope.node.id = "a".repeat(64);
+        expand_container(&mut spec.container, &scope.value());
+        assert_eq!(spec.container.hostname, format!("n1-{}", "a".repeat(61)));
     }
 
     #[test]

@@ -19,7 +19,7 @@ pub const STOP_GRACE: Duration = Duration::from_secs(10);
 /// Maximum time between TERM and KILL.
 const STOP_GRACE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Maximum length of a host name (`HOST_NAME_MAX` of Linux).
-const HOSTNAME_MAX: usize = 64;
+pub const HOSTNAME_MAX: usize = 64;
 /// Minimum and maximum duration in a health check, as in Docker.
 const HEALTH_SPAN_MIN: Duration = Duration::from_millis(1);
 const HEALTH_SPAN_MAX: Duration = Duration::from_secs(24 * 3600);

@@ -19,7 +19,7 @@ mod service;
 mod update;
 
 pub use cgroup::{CgroupOptions, cpu_list};
-pub use container::{ContainerSpec, Health, HealthTest, Limits, STOP_GRACE};
+pub use container::{ContainerSpec, HOSTNAME_MAX, Health, HealthTest, Limits, STOP_GRACE};
 pub use image::{OCI_LAYOUT, ROOTFS};
 pub use log::{LogConfig, LogDriver, Rotation};
 pub use mount::{
