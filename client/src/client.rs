@@ -53,7 +53,6 @@ const MAX_ANSWER: usize = 256 * 1024 * 1024;
 pub struct Client {
     channel: Channel,
     uri: String,
-    retry_for: Duration,
     typed: Option<String>,
     node: TargetNode,
 }
@@ -135,7 +134,7 @@ impl Client {
                 return Err(CliError::usage("--host", why));
             }
         };
-        Ok(Self { channel, uri, retry_for: RETRY_FOR, typed: None, node })
+        Ok(Self { channel, uri, typed: None, node })
     }
 
     /// Returns a client for the node with this ID, through the same manager.
@@ -147,14 +146,7 @@ impl Client {
     /// Returns a client of the daemon on this socket, which connects on first use.
     pub fn local(socket: &Path) -> Self {
         let (channel, uri) = (tls::unix_channel(socket), format!("unix://{}", socket.display()));
-        Self { channel, uri, retry_for: RETRY_FOR, typed: None, node: TargetNode::default() }
-    }
-
-    /// Sets how long writes are retried.
-    #[must_use]
-    pub fn with_retry_time(mut self, span: Duration) -> Self {
-        self.retry_for = span;
-        self
+        Self { channel, uri, typed: None, node: TargetNode::default() }
     }
 
     /// Sets the command line as typed, for hints that suggest running it on another node.
@@ -164,7 +156,7 @@ impl Client {
         self
     }
 
-    /// Calls until the service is available, for at most the retry time of this client. `call` must
+    /// Calls until the service is available, for at most [`RETRY_FOR`]. `call` must
     /// send the same request ID each time.
     pub async fn call<T, F>(&self, what: &str, call: impl FnMut() -> F) -> Result<T, CliError>
     where
@@ -181,7 +173,7 @@ impl Client {
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
-        let give_up = Instant::now() + self.retry_for;
+        let give_up = Instant::now() + RETRY_FOR;
         let mut pause = FIRST_PAUSE;
         let mut unknown = false;
         loop {
