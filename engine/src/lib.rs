@@ -10,7 +10,7 @@
 /// have their defaults.
 macro_rules! rpc {
     ($call:expr, $stub:ident.$method:ident($request:ident { $($field:ident $(: $value:expr)?),* $(,)? })) => {{
-        #[allow(clippy::needless_update)]
+        #[allow(clippy::needless_update, reason = "some callers set every field")]
         let request = weft_proto::v1::$request { $($field $(: $value)?,)* ..Default::default() };
         let client = $call.client();
         client.try_call(move || {

@@ -1,4 +1,4 @@
-//! What a container shares with its host or with other containers.
+//! Options for resources that a container shares with its host or with other containers.
 
 use clap::Args;
 use serde_json::{Value, json};

@@ -14,7 +14,7 @@ use crate::{
 
 /// Description of the new image.
 pub struct Commit {
-    /// Its config, with the layers and the history of the container's image.
+    /// Config of the new image, with the layers and the history of the container's image.
     pub config: ImageConfig,
     /// The step that the new layer stands for.
     pub step: History,

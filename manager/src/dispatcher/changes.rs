@@ -1,5 +1,5 @@
-//! What all sessions share: the nodes that each change of the state affects, and the parts of the
-//! assignments that are the same for many nodes.
+//! Cache shared by all sessions: the nodes that each change of the state affects, and the parts of
+//! the assignments that are the same for many nodes.
 
 use std::{
     collections::BTreeMap,

@@ -208,7 +208,7 @@ impl Images {
     /// Runs work that blocks, with a low priority.
     ///
     /// # Errors
-    /// Those of `work`.
+    /// The error that `work` returns.
     pub async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Store) -> Result<T, Error> + Send + 'static,

@@ -1,4 +1,4 @@
-//! What a new container shares with existing ones: namespaces and volumes.
+//! Namespaces and volumes that a new container shares with existing ones.
 
 use weft_model::{
     Rejected, State,

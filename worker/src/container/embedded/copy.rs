@@ -11,7 +11,7 @@ use crate::container::{ContainerConfig, Error, layout::Layout, make, rootfs::Lay
 
 /// A copy in progress. Dropping it ends the copy.
 pub struct Copying {
-    /// Its input and output are pipes.
+    /// Helper process, with pipes as its standard input and output.
     pub helper: Child,
     _layer: Option<OwnedMutexGuard<()>>,
 }
