@@ -2,6 +2,8 @@
 
 use std::{fs, path::Path, time::Duration};
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use weft_proto::tls::seal;
 use weft_tests::{Host, Lab, Output, eventually};
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -32,12 +34,16 @@ pub(super) fn find_secrets(dir: &Path, texts: &[&str]) -> Vec<String> {
     found
 }
 
-/// Returns the encrypted data keys of a manager from its disk.
-fn data_keys(host: &Host) -> String {
-    let path = host.state_dir().join("member.json");
-    let text = fs::read_to_string(path).expect("a membership file");
-    let found: serde_json::Value = serde_json::from_str(&text).expect("JSON");
-    found["data_keys"].as_str().expect("data keys").to_owned()
+/// Waits until `key` opens the data keys on a manager's disk. A change of their text proves nothing:
+/// every write of the file encrypts them with a new nonce.
+fn locked_with(host: &Host, key: &str) {
+    let key = seal::key_of_text(key).expect("an unlock key");
+    eventually("the manager has stored the unlock key", PATIENCE, || {
+        let text = fs::read_to_string(host.state_dir().join("member.json")).expect("a file");
+        let found: serde_json::Value = serde_json::from_str(&text).expect("JSON");
+        let sealed = STANDARD.decode(found["data_keys"].as_str().expect("data keys"));
+        seal::open(&key, "data keys", &sealed.expect("base64")).map_err(|error| error.to_string())
+    });
 }
 
 #[test]
@@ -63,6 +69,7 @@ fn manager_is_locked_after_a_restart_until_it_is_unlocked() {
     });
     let task = second.container("web").id().to_owned();
 
+    locked_with(second, &key);
     second.restart();
     assert!(second.weft(&["info"]).ok().contains("Cluster: locked"));
     for args in
@@ -91,15 +98,12 @@ fn manager_is_locked_after_a_restart_until_it_is_unlocked() {
     with_key(second, &unlock, "WFTKEY-2")
         .refused(1, &["invalid unlock key", "hint: unlock keys begin with"]);
     with_key(second, &unlock, &next).refused(1, &["wrong unlock key", "previous key"]);
-    let locked = data_keys(second);
     with_key(second, &unlock, &key).ok();
     second.weft(&["node", "ls"]).ok();
     with_key(second, &unlock, &key).refused(1, &["not locked"]);
     lab.nodes_ready(3);
     assert_eq!(second.container("web").id(), task, "the task was replaced");
-    eventually("the files are encrypted with the next key", PATIENCE, || {
-        if data_keys(second) == locked { Err(locked.clone()) } else { Ok(()) }
-    });
+    locked_with(second, &next);
     second.restart();
     with_key(second, &unlock, &next).ok();
 
