@@ -3,13 +3,15 @@
 use bytes::Bytes;
 use http::{Method, StatusCode, header};
 use hyper::body::Incoming;
-use sha2::{Digest as _, Sha256};
 
 use super::{
     Error, Repository,
     endpoint::{Call, Endpoint},
 };
-use crate::{digest::Digest, manifest::Descriptor};
+use crate::{
+    digest::{Digest, Hasher},
+    manifest::Descriptor,
+};
 
 /// Maximum number of consecutive connections that break without any data.
 const MAX_BREAKS: u32 = 5;
@@ -21,7 +23,7 @@ pub struct Blob<'a> {
     size: u64,
     call: Call,
     have: u64,
-    hash: Sha256,
+    hash: Hasher,
     open: Option<Open<'a>>,
     breaks: u32,
 }
@@ -43,7 +45,7 @@ impl Repository {
             size: blob.size,
             call: self.blob_call(Method::GET, &blob.digest, "layer"),
             have: 0,
-            hash: Sha256::new(),
+            hash: Hasher::default(),
             open: None,
             breaks: 0,
         }
@@ -130,7 +132,7 @@ impl Blob<'_> {
     }
 
     fn check(&self) -> Result<(), Error> {
-        let found = Digest::new(self.hash.clone().finalize().into());
+        let found = self.hash.clone().finish();
         if found == self.expected {
             return Ok(());
         }

@@ -1,6 +1,6 @@
 //! Images of services: pins, platforms, credentials, and copies between nodes.
 
-use weft_tests::{Host, Output, eventually};
+use weft_tests::{ARCHITECTURE, Host, Output, eventually};
 
 use super::{TIMEOUT, hosts, load, resume, shows, stall};
 
@@ -120,4 +120,32 @@ fn credentials_reach_the_nodes_only_on_request_and_only_for_their_registry() {
     // The other registry would accept the same password.
     user(&format!("service update -d --image {other} web"));
     shows(manager, &tasks, "access to 10.99.0.254:5001/web");
+}
+
+#[test]
+fn index_is_pinned_and_unresolved_names_are_left_to_the_nodes() {
+    let lab = hosts("image-index", 2);
+    lab.found(1, 1);
+    let (manager, worker, registry) = (lab.host(1), lab.host(2), lab.registry(5000));
+    let name = |tag: &str| format!("{}/web:{tag}", registry.address);
+    let [_, native] = ["s390x", ARCHITECTURE].map(|architecture| {
+        let name = name(architecture);
+        let archive = lab.random_image(&name, architecture, 0);
+        manager.weft(&["load", "-i", &archive.display().to_string()]).ok();
+        manager.weft(&["push", &name]).ok();
+        let id = manager.weft(&["image", "inspect", "-f", "{{.Id}}", &name]).ok();
+        manager.weft(&["rmi", &name]).ok();
+        id
+    });
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenarios/images/index.py");
+    let digest =
+        lab.outside(&format!("python3 {script} {} s390x {ARCHITECTURE}", registry.address)).ok();
+    create(manager, "web", &[&name("all")]).ok();
+    lab.hosts().for_each(|host| runs(host, "web", &native));
+    shows(manager, &["service", "inspect", "web"], &digest);
+
+    let own = load(&lab, worker, &name("all"), 1);
+    create(manager, "loose", &["--no-resolve-image", &name("all")]).ok();
+    runs(manager, "loose", &native);
+    runs(worker, "loose", &own);
 }
