@@ -174,7 +174,8 @@ impl Client {
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
         let give_up = Instant::now() + RETRY_FOR;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = weft_model::Backoff::new(FIRST_PAUSE, MAX_PAUSE);
+        let mut pause = backoff.next_delay();
         let mut unknown = false;
         loop {
             match call().await {
@@ -195,7 +196,7 @@ impl Client {
                 {
                     unknown |= is_outcome_unknown(&status);
                     tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(MAX_PAUSE);
+                    pause = backoff.next_delay();
                 }
                 Err(status) => return Err(status),
             }

@@ -234,7 +234,7 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
     let found = node.worker().runtime().list().await.unwrap_or_default();
     let running = found.iter().filter(|found| found.status.phase == Phase::Running).count();
     let contact = node.worker().contact().borrow().clone();
-    let carrier = node.worker().carrier();
+    let wireguard = node.worker().wireguard();
     let paused = found.iter().filter(|found| found.paused).count();
     let reloaded = node.reloaded.load_full();
     let mut info = InfoResponse {
@@ -264,7 +264,7 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
         cpus: u32::try_from(facts.nano_cpus / 1_000_000_000).unwrap_or(u32::MAX),
         memory_bytes: facts.memory,
         data_path: Some(data_path(node)),
-        wireguard: format!("{} ({})", carrier.engine.word(), carrier.reason),
+        wireguard: format!("{} ({})", wireguard.engine.word(), wireguard.reason),
         locked: node.is_locked(),
         ..InfoResponse::default()
     };
@@ -327,15 +327,15 @@ fn cgroup_version() -> &'static str {
 }
 
 fn data_path(node: &Node) -> DataPathHealth {
-    let standing = node.worker().standing().borrow().clone();
+    let status = node.worker().dataplane_status().borrow().clone();
     let (_, assignments) = node.worker().assigned().borrow().clone();
     let networks = assignments.items.values().filter(|item| matches!(item, Item::Network(_)));
     DataPathHealth {
         networks: count(networks.count()),
-        attachments: count(standing.sandboxes.len()),
-        applied_revision: standing.revision,
-        errors: standing.errors.into_iter().chain(standing.troubled.into_values()).collect(),
-        repairs: standing.repairs,
+        attachments: count(status.sandboxes.len()),
+        applied_revision: status.revision,
+        errors: status.errors.into_iter().chain(status.troubled.into_values()).collect(),
+        repairs: status.repairs,
     }
 }
 

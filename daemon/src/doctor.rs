@@ -51,13 +51,13 @@ pub fn facts(node: Weak<Node>) -> BoxFuture<'static, Result<Facts, Status>> {
 
 fn query(node: &Node) -> Query {
     let settings = node.settings();
-    let (defaults, carrier) = (settings.defaults(), node.worker().carrier());
+    let (defaults, wireguard) = (settings.defaults(), node.worker().wireguard());
     let (_, assignments) = node.worker().assigned().borrow().clone();
     Query {
         state_dir: Some(settings.state_dir.clone()),
         run_dir: settings.run_dir.clone(),
         policy: Policy { nftables: defaults.nftables, ip_forward: defaults.ip_forward },
-        wireguard: format!("{} ({})", carrier.engine.word(), carrier.reason),
+        wireguard: format!("{} ({})", wireguard.engine.word(), wireguard.reason),
         ports: gather::ports(settings.listen.port(), &assignments),
     }
 }

@@ -16,7 +16,7 @@ use tokio::{
 use tonic::service::Routes;
 use weft_manager::{
     api,
-    gate::{AuthorizationLayer, Outlook},
+    gate::{AuthorizationLayer, ClusterFacts},
 };
 use weft_model::assignments::{Item, Key};
 use weft_proto::v1::container_layer_service_server::ContainerLayerServiceServer;
@@ -148,8 +148,9 @@ impl ClusterListener {
 fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
     let (weak, own) = (Arc::downgrade(node), Arc::downgrade(node));
     let identity = move || Some(own.upgrade()?.joined()?.identity.clone());
-    let gate = AuthorizationLayer::new(Arc::clone(node.slot()), Arc::new(move || outlook(&weak)))
-        .asking_managers(Arc::new(identity));
+    let gate =
+        AuthorizationLayer::new(Arc::clone(node.slot()), Arc::new(move || cluster_facts(&weak)))
+            .asking_managers(Arc::new(identity));
     let weak = Arc::downgrade(node);
     let agent =
         Agent::new(node.worker()).with_doctor(Box::new(move || doctor::facts(weak.clone())));
@@ -187,8 +188,8 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
     (gate, routes)
 }
 
-fn outlook(node: &Weak<Node>) -> Outlook {
-    let Some(node) = node.upgrade() else { return Outlook::default() };
+fn cluster_facts(node: &Weak<Node>) -> ClusterFacts {
+    let Some(node) = node.upgrade() else { return ClusterFacts::default() };
     let mut managers = node.known_managers();
     // The manager of the current session is known to respond.
     let session = node.worker().contact().borrow().manager;
@@ -198,7 +199,7 @@ fn outlook(node: &Weak<Node>) -> Outlook {
         Some(Item::Cluster(cluster)) => cluster.revoked_clients.clone(),
         Some(_) | None => BTreeSet::new(),
     };
-    Outlook {
+    ClusterFacts {
         revoked,
         stopping: node.is_stopping(),
         locked: node.is_locked(),

@@ -5,7 +5,7 @@
 //! call a method; a method without a rule does not exist.
 
 mod caller;
-mod ending;
+pub(crate) mod ending;
 mod forward;
 mod layer;
 mod relay;
@@ -13,7 +13,9 @@ mod rules;
 
 pub(crate) use caller::judge;
 pub use caller::{Caller, Credential, Denied, Holder, Origin};
-pub use layer::{AuthorizationLayer, AuthorizationService, Identities, Outlook, Outlooks};
+pub use layer::{
+    AuthorizationLayer, AuthorizationService, ClusterFacts, ClusterFactsSource, Identities,
+};
 pub use rules::{CallTarget, Callers, RULES, Rule, Shape, rule_of};
 
 /// Decides whether a caller may call a method, by its rule and the state.

@@ -92,6 +92,8 @@ pub(crate) struct Core {
     pub(crate) timings: ManagerTimings,
     pub(crate) sessions: Sessions,
     pub(crate) history: History,
+    /// Changes when a caller may have lost a permission.
+    pub(crate) restrictions: tokio::sync::watch::Sender<()>,
     pub(crate) channels: Channels,
     pub(crate) wrong_tokens: Mutex<Throttle>,
     /// Cancelled at shutdown, which ends open streams.
@@ -151,11 +153,23 @@ impl Manager {
     /// # Errors
     /// [`StartError`]; it is safe to try again.
     pub async fn recover(config: ManagerConfig) -> Result<Self, StartError> {
-        let (backend, address) = (Backend::Disk(config.dir.clone()), config.address.to_string());
-        let mut store = store_config(&config);
-        store.cluster_id = Store::<State>::next_group(&store, &backend, recovered_at(&config))?;
-        Store::<State>::recover(store, backend, address).await?;
-        Self::open_as_only_manager(config).await
+        recover_store(&config, Backend::Disk(config.dir.clone())).await?;
+        let address = config.address;
+        Self::open(config).await?.demote_others(address).await
+    }
+
+    /// Like [`Self::recover`], on another backend and transport, for simulations.
+    ///
+    /// # Errors
+    /// [`StartError`].
+    pub async fn recover_on(
+        config: ManagerConfig,
+        backend: Backend,
+        transport: impl Transport,
+    ) -> Result<Self, StartError> {
+        recover_store(&config, backend.clone()).await?;
+        let address = config.address;
+        Self::open_on(config, backend, transport).await?.demote_others(address).await
     }
 
     /// Creates a store in `config.dir` from the state of a backup, opens it as the only manager of
@@ -172,13 +186,12 @@ impl Manager {
         let own = (address, known.unwrap_or(Incarnation(store.seed)));
         let state = (state.revision(), state);
         Store::<State>::restore(store, backend, own, group, state).await?;
-        Self::open_as_only_manager(config).await
+        let address = config.address;
+        Self::open(config).await?.demote_others(address).await
     }
 
-    async fn open_as_only_manager(config: ManagerConfig) -> Result<Self, StartError> {
-        let address = config.address;
-        let manager = Self::open(config).await?;
-        let core = &manager.core;
+    async fn demote_others(self, address: std::net::SocketAddr) -> Result<Self, StartError> {
+        let core = &self.core;
         let mut leadership = core.store.leadership();
         leadership.wait_for(Leadership::is_leader).await.map_err(|_| StartError::Stopped)?;
         let state = core
@@ -189,7 +202,7 @@ impl Manager {
         let (now, request) = (core.clock.now(), None);
         let (_, outcome) = core.store.propose(Proposal { request, now, commands }).await?;
         outcome.into_result()?;
-        Ok(manager)
+        Ok(self)
     }
 
     /// Opens the store in `config.dir`. A new store stays empty until the leader adds it to the
@@ -228,6 +241,7 @@ impl Manager {
         let store = Store::open_with(store_config(&config), backend, transport).await?;
         let core = Arc::new(Core {
             history: History::new(store.view()),
+            restrictions: Default::default(),
             store,
             node: config.node,
             number: config.number,
@@ -245,6 +259,7 @@ impl Manager {
         });
         let mut tasks = JoinSet::new();
         tasks.spawn(leader::follow(Arc::clone(&core)));
+        tasks.spawn(crate::gate::ending::signal_restrictions(Arc::clone(&core)));
         tasks.spawn(crate::api::history::record(Arc::clone(&core)));
         Ok(Self { core, tasks: Arc::new(Mutex::new(tasks)) })
     }
@@ -341,4 +356,10 @@ fn store_config(config: &ManagerConfig) -> StoreConfig {
     store.limits = config.limits;
     store.cipher = config.cipher.clone();
     store
+}
+
+async fn recover_store(config: &ManagerConfig, backend: Backend) -> Result<(), StartError> {
+    let mut store = store_config(config);
+    store.cluster_id = Store::<State>::next_group(&store, &backend, recovered_at(config))?;
+    Ok(Store::<State>::recover(store, backend, config.address.to_string()).await?)
 }

@@ -23,8 +23,8 @@ use weft_manager::{
     ca::authority::BACKDATE,
     clock::{Clock as _, SystemClock},
     gate::{
-        AuthorizationLayer, CallTarget, Credential, Denied, Holder, Outlook, RULES, Rule, Shape,
-        admit, rule_of,
+        AuthorizationLayer, CallTarget, ClusterFacts, Credential, Denied, Holder, RULES, Rule,
+        Shape, admit, rule_of,
     },
 };
 use weft_model::{
@@ -295,7 +295,7 @@ async fn send(
 #[tokio::test]
 async fn every_caller_is_authorized_as_expected() {
     let members = Members::new().await;
-    let gate = AuthorizationLayer::new(members.node.slot.clone(), Arc::new(Outlook::default));
+    let gate = AuthorizationLayer::new(members.node.slot.clone(), Arc::new(ClusterFacts::default));
     let callers = members.callers();
     let mut wrong = Vec::new();
     for rule in RULES {
@@ -318,7 +318,7 @@ async fn every_caller_is_authorized_as_expected() {
 #[tokio::test]
 async fn a_forwarded_call_needs_a_valid_origin() {
     let members = Members::new().await;
-    let gate = AuthorizationLayer::new(members.node.slot.clone(), Arc::new(Outlook::default));
+    let gate = AuthorizationLayer::new(members.node.slot.clone(), Arc::new(ClusterFacts::default));
     let forwarded = async |note: &str| {
         let request = Request::builder().uri("/weft.v1.NodeService/List");
         let request = request.header("weft-origin", note).body(Body::empty()).unwrap();
@@ -336,9 +336,9 @@ async fn a_forwarded_call_needs_a_valid_origin() {
 
 #[tokio::test]
 async fn a_worker_names_its_managers() {
-    let ask = async |outlook: Outlook| {
+    let ask = async |cluster_facts: ClusterFacts| {
         let slot = Arc::new(ArcSwapOption::empty());
-        let gate = AuthorizationLayer::new(slot, Arc::new(move || outlook.clone()));
+        let gate = AuthorizationLayer::new(slot, Arc::new(move || cluster_facts.clone()));
         let here = |rule: &&Rule| matches!(rule.place, CallTarget::Node | CallTarget::Named);
         for rule in RULES.iter().filter(here) {
             assert_eq!(
@@ -352,13 +352,13 @@ async fn a_worker_names_its_managers() {
         assert_eq!(status.code(), Code::FailedPrecondition);
         (status.message().to_owned(), hint_of(&status).unwrap())
     };
-    let (what, hint) = ask(Outlook::default()).await;
+    let (what, hint) = ask(ClusterFacts::default()).await;
     assert_eq!(what, "this node is not part of a cluster");
     assert!(hint.contains("weft cluster init"), "{hint}");
     let cluster = Some("c".to_owned());
     let managers = vec!["10.0.0.1:2377".into()];
-    let outlook = Outlook { cluster, managers, ..Outlook::default() };
-    let (what, hint) = ask(outlook).await;
+    let cluster_facts = ClusterFacts { cluster, managers, ..ClusterFacts::default() };
+    let (what, hint) = ask(cluster_facts).await;
     assert_eq!(what, "this node is not a manager");
     assert!(hint.contains("10.0.0.1:2377"), "{hint}");
 }
@@ -367,14 +367,14 @@ async fn a_worker_names_its_managers() {
 #[tokio::test]
 async fn a_worker_accepts_container_calls_forwarded_by_managers() {
     let members = Members::new().await;
-    let outlook = Outlook {
+    let cluster_facts = ClusterFacts {
         cluster: Some(members.node.cluster.to_string()),
         managers: vec!["10.0.0.1:2377".into()],
         revoked: [REVOKED.to_owned()].into(),
-        ..Outlook::default()
+        ..ClusterFacts::default()
     };
     let slot = Arc::new(ArcSwapOption::empty());
-    let gate = AuthorizationLayer::new(slot, Arc::new(move || outlook.clone()));
+    let gate = AuthorizationLayer::new(slot, Arc::new(move || cluster_facts.clone()));
     let list = "/weft.v1.ContainerService/List";
     let client = members.certificate(tls::Role::Client, "alice");
     let status = reach(&gate, list, 'C', Some(client.clone())).await.unwrap_err();

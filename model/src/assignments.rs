@@ -4,6 +4,7 @@
 //! A node only learns about the networks it is part of. Names used elsewhere in the cluster are
 //! sent as keyed hashes, so that the node can tell that a name exists without learning it.
 
+mod change;
 mod group;
 mod ingress;
 mod policy;
@@ -18,10 +19,15 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
-pub use self::{group::Group, ingress::GatewayItem, policy::PolicyItem};
+pub use self::{
+    change::{Change, Patch},
+    group::Group,
+    ingress::GatewayItem,
+    policy::PolicyItem,
+};
 use crate::{
     id::{AttachmentId, ClusterId, NetworkId, NodeId, ServiceId, TaskId},
-    object::{Foreign, Holder, Node, Task},
+    object::{Foreign, Holder, Node, Service, Task},
     root::RootsItem,
     schema::is_default,
     secret::{SecretData, SecretVersion},
@@ -265,41 +271,6 @@ pub struct Assignments {
     pub items: BTreeMap<Key, Item>,
 }
 
-/// A difference between two sets of assignments.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Change {
-    /// The item was added or changed.
-    Set(Key, Item),
-    /// The item was removed.
-    Drop(Key),
-}
-
-impl Assignments {
-    /// Returns the changes that turn this into `next`.
-    pub fn changes_to(&self, next: &Self) -> Vec<Change> {
-        let gone = self.items.keys().filter(|key| !next.items.contains_key(key));
-        let new = next.items.iter().filter(|(key, item)| self.items.get(key) != Some(item));
-        gone.map(|key| Change::Drop(*key))
-            .chain(new.map(|(key, item)| Change::Set(*key, item.clone())))
-            .collect()
-    }
-
-    /// Applies changes that lead to `revision`.
-    pub fn take(&mut self, changes: Vec<Change>, revision: u64) {
-        for change in changes {
-            match change {
-                Change::Set(key, item) => {
-                    self.items.insert(key, item);
-                }
-                Change::Drop(key) => {
-                    self.items.remove(&key);
-                }
-            }
-        }
-        self.revision = revision;
-    }
-}
-
 /// Returns the hash that stands for a name in use: `SipHash`-2-4 of the lower-cased name, keyed
 /// with the first half of the cluster's ID.
 pub fn label_hash(cluster: ClusterId, label: &str) -> u64 {
@@ -316,6 +287,20 @@ pub fn label_key(cluster: ClusterId) -> [u8; 16] {
 
 fn wireguard_port() -> u16 {
     crate::tunnel::WIREGUARD_PORT
+}
+
+fn service_item(service: &Service, is_known: impl Fn(NetworkId) -> bool) -> (Key, Item) {
+    let known = service.spec.networks.iter().filter(|usage| is_known(usage.network));
+    let networks = known.map(|usage| {
+        let vips = service.vips.get(&usage.network).cloned().unwrap_or_default();
+        (usage.network, ServiceNames { aliases: usage.aliases.clone(), vips })
+    });
+    let item = ServiceItem {
+        name: service.spec.name.clone(),
+        endpoint_mode: service.spec.endpoint_mode,
+        networks: networks.collect(),
+    };
+    (Key::Service(service.id), Item::Service(item))
 }
 
 fn peer_item(node: &Node) -> Option<PeerItem> {
@@ -404,26 +389,9 @@ impl State {
         for network in self.active_ingress_networks() {
             items.extend(self.group_items(Group::Members(network.id)));
         }
-        for service in self.services() {
-            let networks: BTreeMap<_, _> = service
-                .spec
-                .networks
-                .iter()
-                .filter(|usage| here.contains(&usage.network))
-                .map(|usage| {
-                    let vips = service.vips.get(&usage.network).cloned().unwrap_or_default();
-                    (usage.network, ServiceNames { aliases: usage.aliases.clone(), vips })
-                })
-                .collect();
-            if !networks.is_empty() {
-                let item = ServiceItem {
-                    name: service.spec.name.clone(),
-                    endpoint_mode: service.spec.endpoint_mode,
-                    networks,
-                };
-                items.insert(Key::Service(service.id), Item::Service(item));
-            }
-        }
+        // The services on one network are the same for all nodes, and in its group.
+        let services = here.iter().flat_map(|network| self.services_also_on(*network));
+        items.extend(services.map(|service| service_item(service, |id| here.contains(&id))));
     }
 
     /// Adds the nodes that share an encrypted network with this one and have reported their keys.

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod assignments;
+mod backoff;
 pub mod cable;
 pub mod check;
 pub mod command;
@@ -27,6 +28,7 @@ pub mod time;
 pub mod tunnel;
 
 pub use assignments::{Assignments, Change};
+pub use backoff::Backoff;
 pub use cable::{PointToPointEnd, PointToPointLink};
 pub use check::Violation;
 pub use command::{Applied, Command, Digest, Named, Outcome, Proposal};

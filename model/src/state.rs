@@ -77,7 +77,7 @@ pub struct State {
     now: Time,
     cluster: Option<Arc<Cluster>>,
     nodes: Map<NodeId, Node>,
-    networks: Map<NetworkId, Network>,
+    networks: Indexed<Network>,
     services: Indexed<Service>,
     tasks: Indexed<Task>,
     attachments: Indexed<Attachment>,
@@ -357,6 +357,31 @@ impl State {
 
     pub fn attachment(&self, id: AttachmentId) -> Option<&Arc<Attachment>> {
         self.attachments.get(&id)
+    }
+
+    /// Finds a service by its name, in any letter case.
+    pub fn service_named(&self, name: &str) -> Option<&Arc<Service>> {
+        self.services.of(Referent::name(name)).find(|it| it.spec.name.eq_ignore_ascii_case(name))
+    }
+
+    /// Returns the services that publish ports.
+    pub fn publishing_services(&self) -> impl Iterator<Item = &Arc<Service>> {
+        self.services.of(Referent::Ingress)
+    }
+
+    /// Returns the services on this network and no other.
+    pub(crate) fn services_only_on(&self, id: NetworkId) -> impl Iterator<Item = &Arc<Service>> {
+        self.services.of(Referent::Network(id))
+    }
+
+    /// Returns the services on this network and others.
+    pub(crate) fn services_also_on(&self, id: NetworkId) -> impl Iterator<Item = &Arc<Service>> {
+        self.services.of(Referent::OneOfNetworks(id))
+    }
+
+    /// Returns the draining tasks that nodes may still send new connections to.
+    pub fn withdrawing_tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
+        self.tasks.of(Referent::Withdrawal)
     }
 
     /// Returns the tasks of a service.

@@ -18,7 +18,7 @@ const SEED: &str = "WEFT_SEED";
 const ONE: &str = "one_seed";
 
 /// Events that must occur in at least one run, so that their handling is tested.
-const MUST_HAPPEN: [&str; 29] = [
+const MUST_HAPPEN: [&str; 33] = [
     "dies: Killed",
     "dies: PowerCut",
     "is paused",
@@ -48,6 +48,10 @@ const MUST_HAPPEN: [&str; 29] = [
     "a key is rotated",
     "all kernel operations fail",
     "the cluster has converged",
+    "drill: power cut",
+    "drill: read",
+    "drill: upgrade",
+    "drill: recovery",
 ];
 
 /// Runs a seed in a separate process, and returns its output and whether it succeeded.

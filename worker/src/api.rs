@@ -81,7 +81,7 @@ impl From<&Worker> for Sources {
         Self {
             runtime: worker.runtime(),
             assigned: worker.assigned(),
-            reconcile_status: worker.standing(),
+            reconcile_status: worker.dataplane_status(),
             state_dir: worker.state_dir().to_owned(),
             local: worker.local(),
             images: worker.images(),

@@ -88,6 +88,8 @@ pub struct AssignmentIndex<'a> {
     pub tasks: BTreeMap<TaskId, &'a Task>,
     /// External namespaces on this node.
     pub foreigners: BTreeMap<AttachmentId, &'a Foreign>,
+    /// Addresses of the tasks that take part in DNS and VIPs.
+    visible: BTreeMap<(ServiceId, NetworkId), Vec<IpAddr>>,
 }
 
 impl<'a> AssignmentIndex<'a> {
@@ -109,6 +111,13 @@ impl<'a> AssignmentIndex<'a> {
                 }
                 (Key::Endpoint(id), Item::Endpoint(item)) => {
                     sorted.endpoints.insert(*id, item);
+                    if let (Some(service), Visibility::Shown) = (item.service, item.visible) {
+                        sorted
+                            .visible
+                            .entry((service, item.network))
+                            .or_default()
+                            .extend(&item.addresses);
+                    }
                 }
                 (Key::Task(id), Item::Task(item)) => {
                     sorted.tasks.insert(*id, item);
@@ -132,6 +141,12 @@ impl<'a> AssignmentIndex<'a> {
             }
         }
         sorted
+    }
+
+    /// Returns a member of a network, and that network.
+    pub(crate) fn member(&self, id: AttachmentId) -> Option<(&'a EndpointItem, &'a NetworkItem)> {
+        let member = *self.endpoints.get(&id)?;
+        Some((member, *self.networks.get(&member.network)?))
     }
 
     /// Returns the desired state of the kernel.
@@ -219,8 +234,7 @@ impl<'a> AssignmentIndex<'a> {
         let mut attachments = BTreeMap::new();
         let mut vips = BTreeMap::new();
         for (index, id) in local.attachments.iter().enumerate() {
-            let Some(endpoint) = self.endpoints.get(id) else { continue };
-            let Some(network) = self.networks.get(&endpoint.network) else { continue };
+            let Some((endpoint, network)) = self.member(*id) else { continue };
             let chosen = local.ifnames.get(index).cloned();
             // An external namespace keeps its default route when it joins further networks.
             let rank = if chosen.is_some() { index as u32 } else { 0 };
@@ -255,14 +269,8 @@ impl<'a> AssignmentIndex<'a> {
         }
     }
 
-    /// Returns the addresses of a service's tasks that take part in DNS and VIPs.
-    fn visible(&self, service: ServiceId, network: NetworkId) -> Vec<IpAddr> {
-        self.endpoints
-            .values()
-            .filter(|member| member.service == Some(service) && member.network == network)
-            .filter(|member| member.visible == Visibility::Shown)
-            .flat_map(|member| member.addresses.iter().copied())
-            .collect()
+    fn visible(&self, service: ServiceId, network: NetworkId) -> &[IpAddr] {
+        self.visible.get(&(service, network)).map_or(&[], Vec::as_slice)
     }
 
     /// Returns all DNS names: those of the cluster and `own` ones. Without assignments, `synced`
@@ -299,11 +307,11 @@ impl<'a> AssignmentIndex<'a> {
             let tasks = self.visible(*service, id);
             let answer = match described.endpoint_mode {
                 EndpointMode::Vip => &here.vips,
-                EndpointMode::Dnsrr => &tasks,
+                EndpointMode::Dnsrr => tasks,
             };
             for name in std::iter::once(&described.name).chain(&here.aliases) {
                 let name = name.to_ascii_lowercase();
-                names.entry(format!("tasks.{name}")).or_default().extend(&tasks);
+                names.entry(format!("tasks.{name}")).or_default().extend(tasks);
                 names.entry(name).or_default().extend(answer);
             }
             let full = format!("{}.{}", described.name, item.name);

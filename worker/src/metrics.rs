@@ -45,7 +45,7 @@ pub struct Reading {
     /// Status of the data plane.
     pub reconcile_status: ReconcileStatus,
     /// WireGuard implementation.
-    pub carrier: Choice,
+    pub wireguard: Choice,
     /// Status of the encrypted links; `None` after a timeout.
     pub links: Option<NodeLinksResponse>,
     /// All containers; `None` after a timeout.
@@ -99,8 +99,8 @@ pub async fn read(worker: &Worker, run_dir: &Path) -> Reading {
     Reading {
         contact: worker.contact().borrow().clone(),
         assigned: worker.assigned().borrow().clone(),
-        reconcile_status: worker.standing().borrow().clone(),
-        carrier: worker.carrier(),
+        reconcile_status: worker.dataplane_status().borrow().clone(),
+        wireguard: worker.wireguard(),
         links: links.ok().flatten(),
         containers: containers.ok().and_then(Result::ok),
         local: worker.local().map(|local| local.state()),
@@ -286,7 +286,7 @@ fn outcome_word(outcome: Outcome) -> &'static str {
 }
 
 fn links(reading: &Reading) -> Vec<Family> {
-    let Choice { engine, lanes, .. } = &reading.carrier;
+    let Choice { engine, lanes, .. } = &reading.wireguard;
     let engine = match engine {
         Engine::Kernel => "kernel",
         Engine::Userspace => "userspace",

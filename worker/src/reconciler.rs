@@ -12,7 +12,7 @@ use std::{
 
 use tokio::{sync::watch, task::JoinHandle, time::Instant};
 use weft_dns::{DnsClient, Server, Synced, dns_client::Outside, files::Overrides};
-use weft_model::{Assignments, State, object::Holder};
+use weft_model::{Assignments, Backoff, State, object::Holder};
 use weft_overlay::{Completeness, Dataplane, FOREIGN_DROP_HINT, Op, Report, Scope};
 
 use crate::{
@@ -36,8 +36,8 @@ use repairs::Repairs;
 const DEBOUNCE: Duration = Duration::from_millis(2);
 /// Interval of full reconciliations without any change.
 const RESYNC: Duration = Duration::from_secs(30);
-/// Initial delay before a retry after the kernel rejected a change; doubles up to [`RETRY_MAX`].
-const RETRY: Duration = Duration::from_millis(100);
+/// Delays after the kernel has rejected a change.
+const RETRY: Backoff = Backoff::new(Duration::from_millis(200), RETRY_MAX);
 /// Maximum delay between retries.
 const RETRY_MAX: Duration = Duration::from_secs(5);
 /// Minimum time between reconciliations caused by kernel events, so that frequent changes do not
@@ -306,7 +306,7 @@ impl<K: HostKernel> Loop<K> {
             self.publish_status(&seen, &report, &sandbox_errors, repaired, began.elapsed());
             let wait = if report.is_settled() {
                 settled = Some(desired);
-                retry = RETRY;
+                retry.reset();
                 if self.status_sender.borrow().unavailable_ports.is_empty() {
                     RESYNC
                 } else {
@@ -314,8 +314,7 @@ impl<K: HostKernel> Loop<K> {
                 }
             } else {
                 settled = None;
-                retry = (retry * 2).min(RETRY_MAX);
-                retry
+                retry.next_delay()
             };
             scope = self.next_scope(wait).await;
         }

@@ -133,7 +133,7 @@ impl<D: Dial> Session<D> {
     /// Keeps a session open.
     pub async fn run(mut self) {
         let mut random = StdRng::from_seed(self.seed);
-        let mut wait = BACK_OFF.0;
+        let mut backoff = weft_model::Backoff::new(BACK_OFF.0, BACK_OFF.1);
         let mut tried = Tried::default();
         loop {
             let manager = self.pick(&mut tried, &mut random);
@@ -161,10 +161,11 @@ impl<D: Dial> Session<D> {
                 contact.copy |= ended.copy;
                 contact.lost.get_or_insert_with(Instant::now);
             });
-            wait =
-                if began.elapsed() > BACK_OFF.1 { BACK_OFF.0 } else { (wait * 2).min(BACK_OFF.1) };
+            if began.elapsed() > BACK_OFF.1 {
+                backoff.reset();
+            }
             let jitter = random.random_range(0.5..1.0);
-            tokio::time::sleep(wait.mul_f64(jitter)).await;
+            tokio::time::sleep(backoff.next_delay().mul_f64(jitter)).await;
         }
     }
 

@@ -1,19 +1,18 @@
 //! The complete worker. Stopping it leaves containers and kernel objects unchanged.
 
+mod membership;
+
 use std::{
-    net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use tokio::{sync::watch, task::JoinSet};
 use weft_dns::{RemoteNameFilter, Server, Synced, Zones};
-use weft_model::{Assignments, object::NodeDescription};
+use weft_model::Assignments;
 use weft_overlay::Reconciler;
-use weft_proto::convert::status::COPY_HINT;
-use weft_proto::tls::LiveIdentity;
 
+pub use self::membership::Membership;
 use crate::{
     attach::{
         self, AttachmentBackend, AttachmentManager, AttachmentStore, AttachmentStoreError,
@@ -28,17 +27,11 @@ use crate::{
     report::ReportBook,
     resolv_conf::HostResolver,
     run_key::RunKey,
-    session::{Dial, Session, SessionStatus, grpc::GrpcDial},
+    session::SessionStatus,
     tasks::{self, Context},
     tunnel::{Choice, KeyError, KeyStore, Links, NoWireguard, WireguardConfig},
     volumes::Volumes,
 };
-
-/// How long the removal of all cluster objects may take when the node leaves its cluster.
-const LEAVE_DEADLINE: Duration = Duration::from_secs(60);
-
-/// Interval at which the remaining objects are checked while the node leaves.
-const LEAVE_POLL: Duration = Duration::from_millis(50);
 
 /// Configuration of a worker.
 #[derive(Clone, Debug)]
@@ -83,21 +76,6 @@ pub enum StartError {
     DataPlane(#[from] weft_overlay::ReconcilerError),
 }
 
-/// Configuration of a worker in a cluster.
-pub struct Membership {
-    pub identity: LiveIdentity,
-    /// Description of the node.
-    pub description: watch::Receiver<NodeDescription>,
-    /// Incarnation of the Raft store, on a manager.
-    pub raft_incarnation: watch::Receiver<Option<String>>,
-    /// Known managers.
-    pub managers: Vec<SocketAddr>,
-    /// Random ID of each start of the daemon.
-    pub boot: String,
-    /// Seed for the order of managers and the delays.
-    pub seed: [u8; 32],
-}
-
 /// The worker. Dropping it ends its tasks, but leaves containers, links and DNS sockets unchanged.
 pub struct Worker {
     context: Arc<Context>,
@@ -106,7 +84,7 @@ pub struct Worker {
     cache: Cache,
     assigned: watch::Sender<Assigned>,
     contact: watch::Sender<SessionStatus>,
-    keeper: Arc<AttachmentManager>,
+    attachments: Arc<AttachmentManager>,
     local: Option<Arc<Local>>,
     keys: Arc<KeyStore>,
     links: Option<Links>,
@@ -134,12 +112,12 @@ impl Worker {
         let choice = choose(config.wireguard, config.run_dir.clone()).await?;
         let kernel = LiveKernel::open(&config.run_dir, port_holders)?;
         let run_key = RunKey::open(&config.run_dir, config.encrypt).map_err(StartError::RunKey)?;
-        let carrier = Carrier { choice, kernel: Some(kernel.reconciler()), run_key };
+        let wireguard = Wireguard { choice, kernel: Some(kernel.reconciler()), run_key };
         Volumes::new(&config.state_dir).remove_leftovers();
         let images = Images::open(&config.state_dir, config.registries.clone())?;
         let state_dir = &config.state_dir;
         let mut worker =
-            Self::start_with(state_dir, runtime, kernel, backend, Some(own), carrier, images)
+            Self::start_with(state_dir, runtime, kernel, backend, Some(own), wireguard, images)
                 .await?;
         let housekeeping = images::Housekeeping {
             context: Arc::clone(&worker.context),
@@ -161,26 +139,9 @@ impl Worker {
         kernel: impl HostKernel,
         backend: Arc<dyn AttachmentBackend>,
     ) -> Result<Self, StartError> {
-        let carrier = Carrier::in_memory();
+        let wireguard = Wireguard::in_memory();
         let images = Images::open(state_dir, images::Settings::default())?;
-        Self::start_with(state_dir, runtime, kernel, |_| backend, None, carrier, images).await
-    }
-
-    /// Like [`Self::start_on`], with networks and containers of the node itself.
-    ///
-    /// # Errors
-    /// Also if the node's state cannot be read.
-    pub async fn start_local_on(
-        state_dir: &Path,
-        runtime: Arc<dyn Runtime>,
-        kernel: impl HostKernel,
-        backend: Arc<dyn AttachmentBackend>,
-        defaults: Defaults,
-    ) -> Result<Self, StartError> {
-        let own = local::Opened::open(state_dir, defaults)?;
-        let carrier = Carrier::in_memory();
-        let images = Images::open(state_dir, images::Settings::default())?;
-        Self::start_with(state_dir, runtime, kernel, |_| backend, Some(own), carrier, images).await
+        Self::start_with(state_dir, runtime, kernel, |_| backend, None, wireguard, images).await
     }
 
     async fn start_with(
@@ -189,7 +150,7 @@ impl Worker {
         kernel: impl HostKernel,
         backend: impl FnOnce(watch::Receiver<SessionStatus>) -> Arc<dyn AttachmentBackend>,
         mut own: Option<local::Opened>,
-        carrier: Carrier,
+        wireguard: Wireguard,
         images: Images,
     ) -> Result<Self, StartError> {
         let found = runtime.list().await?;
@@ -214,7 +175,7 @@ impl Worker {
                 tracing::warn!(container = %leftover.id, %error, "failed to remove a leftover container");
             }
         }
-        let Carrier { choice, kernel: engine, run_key } = carrier;
+        let Wireguard { choice, kernel: engine, run_key } = wireguard;
         let cache = Cache::new(state_dir, run_key.cipher());
         let kept = match cache.load() {
             Some(assignments) => (Source::Kept, Arc::new(assignments)),
@@ -249,7 +210,7 @@ impl Worker {
             assigned: told.clone(),
         });
         let local = own.map(|own| own.into_local(Arc::clone(&context), Arc::clone(&backend)));
-        let keeper = AttachmentManager::new(store, backend, &context, local.clone());
+        let attachments = AttachmentManager::new(store, backend, &context, local.clone());
         let mut running = JoinSet::new();
         let host = Arc::clone(&context.host);
         running.spawn(async move { host.follow().await });
@@ -262,7 +223,7 @@ impl Worker {
         let links = |kernel| Links { kernel, end: keys.end(), assigned: told.clone() };
         let links = engine.map(links);
         running.spawn(tasks::run(Arc::clone(&context), told, leftovers));
-        running.spawn(Arc::clone(&keeper).run());
+        running.spawn(Arc::clone(&attachments).run());
         Ok(Self {
             context,
             state_dir: state_dir.to_owned(),
@@ -270,7 +231,7 @@ impl Worker {
             cache,
             assigned,
             contact,
-            keeper,
+            attachments,
             local,
             keys,
             links,
@@ -290,53 +251,6 @@ impl Worker {
         self.lost.iter().filter(|files| files.exists()).cloned().collect()
     }
 
-    /// Opens a session with the managers and keeps it open.
-    pub async fn join(&self, membership: Membership) {
-        let dial = GrpcDial::new(membership.identity.clone());
-        self.keeper.show(Some(membership.identity.clone()));
-        let cluster = images::Cluster::new(membership.identity.clone(), self.contact());
-        self.context.images.set_cluster(Some(cluster));
-        self.join_by(dial, membership).await;
-    }
-
-    /// Like [`Self::join`], with another connection type.
-    pub async fn join_by(&self, dial: impl Dial, membership: Membership) {
-        self.contact.send_modify(|contact| contact.managers = membership.managers.clone());
-        let kept = self.assigned.borrow().1.clone();
-        self.keys.begin(&kept);
-        let session = Session {
-            dial,
-            description: membership.description,
-            raft_incarnation: membership.raft_incarnation,
-            boot: membership.boot,
-            reports: Arc::clone(&self.context.reports),
-            end: self.keys.end(),
-            reconcile_status: self.context.reconciler.status(),
-            assigned: self.assigned.clone(),
-            cache: self.cache.clone(),
-            contact: self.contact.clone(),
-            seed: membership.seed,
-        };
-        let mut sessions = self.session.lock().await;
-        sessions.shutdown().await;
-        sessions.spawn(session.run());
-    }
-
-    /// Ends the session and removes everything that belongs to the cluster: containers, links, DNS
-    /// names.
-    pub async fn leave(&self) {
-        self.session.lock().await.shutdown().await;
-        if !self.clear().await {
-            tracing::error!("failed to remove all objects of the cluster");
-        }
-        self.cache.erase();
-        self.keys.erase();
-        self.assigned.send_replace((Source::Alone, Arc::new(Assignments::default())));
-        self.contact.send_replace(SessionStatus::default());
-        self.keeper.show(None);
-        self.context.images.set_cluster(None);
-    }
-
     /// Enables or disables encryption of the files for the daemon's next start. A manager with
     /// autolock must not store them unencrypted.
     ///
@@ -352,121 +266,13 @@ impl Worker {
         Ok(())
     }
 
-    /// Sets whether this node is a locked manager. Its containers keep running.
-    pub fn set_locked(&self, locked: bool) {
-        self.contact.send_modify(|contact| contact.locked = locked);
-    }
-
-    /// Records that a manager reported outside of a session that this node is not a member.
-    pub fn was_removed(&self) {
-        self.contact.send_modify(|contact| contact.removed = true);
-    }
-
-    /// Adds addresses at which to look for managers.
-    pub fn follow(&self, managers: Vec<SocketAddr>) {
-        self.contact.send_if_modified(|contact| {
-            let new: Vec<_> = managers
-                .into_iter()
-                .filter(|manager| !contact.managers.contains(manager))
-                .collect();
-            let changed = !new.is_empty();
-            contact.managers.extend(new);
-            changed
-        });
-    }
-
-    /// Updates the address of this node's own manager.
-    pub fn manager_moved(&self, former: SocketAddr, address: SocketAddr) {
-        self.contact.send_modify(|contact| {
-            let own = contact.managers.iter_mut().filter(|manager| **manager == former);
-            own.for_each(|manager| *manager = address);
-        });
-    }
-
-    /// Records that another host uses this node's identity.
-    pub fn is_a_copy(&self, reason: &str) {
-        self.contact.send_if_modified(|contact| {
-            let news = !contact.copy;
-            if news {
-                tracing::error!(
-                    reason,
-                    hint = COPY_HINT,
-                    "this host has a copy of another node's state directory"
-                );
-                (contact.copy, contact.error) = (true, reason.to_owned());
-            }
-            news
-        });
-    }
-
-    /// Removes everything that belongs to the cluster. Returns whether nothing is left.
-    pub async fn clear(&self) -> bool {
-        // Empty assignments from the managers mean that everything is removed.
-        self.assigned.send_replace((Source::Managers, Arc::new(Assignments::default())));
-        let mut reconcile_status = self.context.reconciler.status();
-        let empty = async {
-            loop {
-                match self.tasks_left().await {
-                    Ok(0) => break,
-                    Ok(_) => {}
-                    Err(error) => tracing::warn!(%error, "failed to list the containers"),
-                }
-                tokio::time::sleep(LEAVE_POLL).await;
-            }
-            // The current reconciliation may have started before the last container was removed.
-            for _ in 0..2 {
-                let rounds = reconcile_status.borrow_and_update().rounds;
-                self.context.reconciler.resync();
-                if reconcile_status
-                    .wait_for(|reconcile_status| reconcile_status.rounds > rounds)
-                    .await
-                    .is_err()
-                {
-                    return;
-                }
-            }
-            self.keeper.empty().await;
-        };
-        let cleared = tokio::time::timeout(LEAVE_DEADLINE, empty).await.is_ok();
-        if cleared {
-            self.cache.erase();
-        }
-        cleared
-    }
-
-    /// Returns the number of task containers in the runtime.
-    async fn tasks_left(&self) -> Result<usize, container::Error> {
-        let found = self.context.runtime.list().await?;
-        let state = self.local.as_ref().map(|local| local.state());
-        let own = |found: &&container::Found| {
-            let id = found.id.as_str().parse().ok();
-            local::is_ours(found)
-                || id.zip(state.as_ref()).is_some_and(|(id, state)| state.container(id).is_some())
-        };
-        Ok(found.iter().filter(|found| !own(found)).count())
-    }
-
-    /// Removes what is left of a cluster on a node that is in none, since an earlier leave may have
-    /// been interrupted.
-    pub async fn leave_leftovers(&self) {
-        let kept = self.assigned.borrow().0 == Source::Kept;
-        let containers = self.tasks_left().await.is_ok_and(|left| left > 0);
-        let attached = self.keeper.holds_any();
-        if kept || containers || attached {
-            self.leave().await;
-        } else {
-            self.keys.erase();
-            self.assigned.send_replace((Source::Alone, Arc::new(Assignments::default())));
-        }
-    }
-
     /// Subscribes to the status of the session.
     pub fn contact(&self) -> watch::Receiver<SessionStatus> {
         self.contact.subscribe()
     }
 
     /// Subscribes to the status of the data plane.
-    pub fn standing(&self) -> watch::Receiver<ReconcileStatus> {
+    pub fn dataplane_status(&self) -> watch::Receiver<ReconcileStatus> {
         self.context.reconciler.status()
     }
 
@@ -486,8 +292,8 @@ impl Worker {
     }
 
     /// Returns the manager of external namespaces.
-    pub fn keeper(&self) -> Arc<AttachmentManager> {
-        Arc::clone(&self.keeper)
+    pub fn attachments(&self) -> Arc<AttachmentManager> {
+        Arc::clone(&self.attachments)
     }
 
     /// Returns the engine for the node's own containers and networks.
@@ -501,7 +307,7 @@ impl Worker {
     }
 
     /// Returns the WireGuard implementation.
-    pub fn carrier(&self) -> Choice {
+    pub fn wireguard(&self) -> Choice {
         self.keys.end().borrow().choice.clone()
     }
 
@@ -524,14 +330,14 @@ impl Worker {
 }
 
 /// WireGuard implementation, and the encryption of its keys on disk.
-struct Carrier {
+struct Wireguard {
     choice: Choice,
     /// Source of the links' status.
     kernel: Option<Arc<Reconciler>>,
     run_key: RunKey,
 }
 
-impl Carrier {
+impl Wireguard {
     fn in_memory() -> Self {
         Self { choice: Choice::in_memory(), kernel: None, run_key: RunKey::default() }
     }

@@ -136,7 +136,7 @@ pub(crate) async fn record(core: Arc<Core>) {
             if state.revision() > *core.history.newest.borrow() {
                 core.history.push(state);
                 // Computing the differences takes a while in a large cluster.
-                tokio::task::yield_now().await;
+                tokio::task::coop::consume_budget().await;
             }
         }
         if changes.changed().await.is_err() {

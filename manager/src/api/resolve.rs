@@ -47,7 +47,7 @@ pub(crate) fn network(state: &State, text: &str) -> Result<Arc<Network>, Status>
 /// Finds a service by name, ID or unique ID prefix.
 pub(crate) fn service(state: &State, text: &str) -> Result<Arc<Service>, Status> {
     let by_id = text.parse().ok().and_then(|id| state.service(id));
-    if let Some(found) = by_id.or_else(|| state.services().find(|it| it.spec.name == text)) {
+    if let Some(found) = by_id.or_else(|| state.service_named(text)) {
         return Ok(Arc::clone(found));
     }
     let all = state.services().map(|service| Candidate {

@@ -72,9 +72,9 @@ fn candidates(
     now: Time,
 ) -> impl Iterator<Item = (Secret, Result<Grant, RefusalReason>)> {
     let extra = tokens.extra.iter().map(move |token| (token.secret, extra_grant(token, now)));
-    let standing = [(tokens.worker, Role::Worker), (tokens.manager, Role::Manager)]
+    let permanent = [(tokens.worker, Role::Worker), (tokens.manager, Role::Manager)]
         .map(|(secret, role)| (secret, Ok(Grant { role, extra: None })));
-    extra.chain(standing)
+    extra.chain(permanent)
 }
 
 fn extra_grant(token: &ExtraToken, now: Time) -> Result<Grant, RefusalReason> {

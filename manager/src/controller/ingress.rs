@@ -19,7 +19,8 @@ const POOL: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(198, 19, 0, 0), 
 const PREFIX: u8 = 18;
 
 pub(super) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
-    let publishing = draft.state().services().filter(|service| service.spec.needs_ingress());
+    let publishing =
+        draft.state().publishing_services().filter(|service| service.spec.needs_ingress());
     for service in publishing.cloned().collect::<Vec<_>>() {
         if let Ok(Some(command)) = missing_network(draft.state(), &service.spec, ids) {
             draft.decide(command);

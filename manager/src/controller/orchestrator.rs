@@ -178,8 +178,8 @@ fn keep_one(draft: &mut Draft, service: &Service, filling: &[Arc<Task>]) {
         let settled = runs(task) && ready(task);
         (current(task), settled, std::cmp::Reverse((task.meta.created, task.id)))
     };
-    let Some(keeper) = filling.iter().max_by_key(rank) else { return };
-    let starting = current(keeper) && !runs(keeper);
+    let Some(attachments) = filling.iter().max_by_key(rank) else { return };
+    let starting = current(attachments) && !runs(attachments);
     let start_first = service.update_config().order == UpdateOrder::StartFirst;
     let until_then = filling
         .iter()
@@ -189,7 +189,7 @@ fn keep_one(draft: &mut Draft, service: &Service, filling: &[Arc<Task>]) {
     let others: Vec<_> = filling
         .iter()
         .map(|task| task.id)
-        .filter(|task| *task != keeper.id && Some(*task) != until_then)
+        .filter(|task| *task != attachments.id && Some(*task) != until_then)
         .collect();
     for task in others {
         draft.decide(Command::Stop { task, desired: Desired::Shutdown });

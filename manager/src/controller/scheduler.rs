@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use weft_model::{
-    Command, Desired, Node, NodeId, Service, ServiceId, State, Task, TaskState,
+    Command, Desired, Node, Service, ServiceId, State, Task, TaskState,
     object::{PendingReason, Slot},
 };
 
@@ -16,28 +16,31 @@ use super::{
 /// Number of live tasks on each node.
 #[derive(Default)]
 struct Load {
-    all: BTreeMap<NodeId, usize>,
-    by_service: BTreeMap<(ServiceId, NodeId), usize>,
+    /// By the node's number, which compares faster than its ID.
+    all: BTreeMap<u64, usize>,
+    by_service: BTreeMap<ServiceId, BTreeMap<u64, usize>>,
 }
 
 impl Load {
     fn of(state: &State) -> Self {
         let mut load = Self::default();
         for task in state.tasks().filter(|task| task.is_live()) {
-            if let Some(node) = task.node {
+            if let Some(node) = task.node.and_then(|id| state.node(id)) {
                 load.add(task.service, node);
             }
         }
         load
     }
 
-    fn add(&mut self, service: ServiceId, node: NodeId) {
-        *self.all.entry(node).or_default() += 1;
-        *self.by_service.entry((service, node)).or_default() += 1;
+    fn add(&mut self, service: ServiceId, node: &Node) {
+        *self.all.entry(node.number).or_default() += 1;
+        *self.by_service.entry(service).or_default().entry(node.number).or_default() += 1;
     }
 
-    fn of_service(&self, service: ServiceId, node: NodeId) -> usize {
-        self.by_service.get(&(service, node)).copied().unwrap_or(0)
+    /// Returns a function that counts the tasks of a service on a node.
+    fn of_service(&self, service: ServiceId) -> impl Fn(&Node) -> usize {
+        let tasks = self.by_service.get(&service);
+        move |node| tasks.and_then(|tasks| tasks.get(&node.number)).copied().unwrap_or(0)
     }
 }
 
@@ -81,8 +84,8 @@ pub(super) fn run(draft: &mut Draft) {
         }
         match choose(draft.state(), &load, &service, &task) {
             Ok(node) => {
-                draft.decide(Command::Assign { task: task.id, node });
-                load.add(service.id, node);
+                draft.decide(Command::Assign { task: task.id, node: node.id });
+                load.add(service.id, &node);
             }
             Err(reasons) => {
                 explain(draft, &task, &reasons);
@@ -96,12 +99,17 @@ pub(super) fn run(draft: &mut Draft) {
 
 /// Chooses a suitable node: first the one with the fewest tasks of the service under each spread
 /// label, then with the fewest tasks of the service, then with the fewest tasks.
-fn choose(state: &State, load: &Load, service: &Service, task: &Task) -> Result<NodeId, Reasons> {
+fn choose(
+    state: &State,
+    load: &Load,
+    service: &Service,
+    task: &Task,
+) -> Result<Arc<Node>, Reasons> {
+    let held = load.of_service(service.id);
     let mut reasons = Reasons::new();
     let mut fit: Vec<&Arc<Node>> = Vec::new();
     for node in state.nodes() {
-        let held = load.of_service(service.id, node.id);
-        match filter::check(state, service, task, node, held) {
+        match filter::check(state, service, task, node, held(node)) {
             Ok(()) => fit.push(node),
             Err(reason) => *reasons.entry(reason).or_default() += 1,
         }
@@ -114,10 +122,10 @@ fn choose(state: &State, load: &Load, service: &Service, task: &Task) -> Result<
             let under = labels.iter().zip(&by_value);
             let spread: Vec<usize> =
                 under.map(|(label, tasks)| tasks[&node.spec.labels.get(label)]).collect();
-            let all = load.all.get(&node.id).copied().unwrap_or(0);
-            (spread, load.of_service(service.id, node.id), all, node.number)
+            let all = load.all.get(&node.number).copied().unwrap_or(0);
+            (spread, held(node), all, node.number)
         })
-        .map(|node| node.id)
+        .cloned()
         .ok_or(reasons)
 }
 
@@ -128,10 +136,9 @@ fn by_value<'a>(
     service: &Service,
     label: &str,
 ) -> BTreeMap<Option<&'a String>, usize> {
-    let mut tasks = BTreeMap::new();
+    let (held, mut tasks) = (load.of_service(service.id), BTreeMap::new());
     for node in state.nodes() {
-        let held = load.of_service(service.id, node.id);
-        *tasks.entry(node.spec.labels.get(label)).or_default() += held;
+        *tasks.entry(node.spec.labels.get(label)).or_default() += held(node);
     }
     tasks
 }

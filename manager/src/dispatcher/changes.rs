@@ -9,8 +9,12 @@ use std::{
 use weft_model::{
     Change, NodeId, State,
     assignments::{Group, Item, Key},
+    schema::Level,
     state::differences,
 };
+
+/// Level from which nodes understand [`Change::patch`].
+const PATCHES: Level = 1;
 
 /// The items of a group. Unchanged items keep their allocation, so pointers can be compared.
 type Items = Arc<BTreeMap<Key, Arc<(Key, Item)>>>;
@@ -94,15 +98,19 @@ impl Seen {
 }
 
 impl Groups {
-    /// Returns the changes that turn these items into those of `next`.
-    pub(super) fn changes_to(&self, next: &Self) -> Vec<Change> {
+    /// Returns the changes that turn these items into those of `next`, for a node of `level`.
+    pub(super) fn changes_to(&self, next: &Self, level: Level) -> Vec<Change> {
         let items = differences(self.0.iter(), next.0.iter()).into_iter().flat_map(|group| {
             let [old, new] =
                 [group.old, group.new].map(|it| it.into_iter().flat_map(|items| items.iter()));
             differences(old, new)
         });
         let changes = items.filter_map(|pair| match pair.new {
-            Some(new) => Some(Change::Set(new.0, new.1.clone())),
+            Some(new) => {
+                let old = pair.old.filter(|_| level >= PATCHES);
+                let patch = old.and_then(|old| Change::patch(&old.1, &new.1));
+                patch.or_else(|| Some(Change::Set(new.0, new.1.clone())))
+            }
             None => pair.old.map(|old| Change::Drop(old.0)),
         });
         changes.collect()

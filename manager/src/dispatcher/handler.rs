@@ -14,6 +14,7 @@ use weft_model::{
     Assignments, Change, Command, Node, NodeId, Proposal, State, TunnelReport,
     command::TaskReport,
     object::{NodeDescription, NodeState},
+    schema::level_of,
     spec::Role,
 };
 use weft_proto::convert::session::{AssignmentsUpdate, Reports};
@@ -29,6 +30,8 @@ use crate::{
 };
 
 const HELLO_WAIT: Duration = Duration::from_secs(10);
+/// Limits all sessions together to 10,000 updates a second, however often the state changes.
+const DEBOUNCE_PER_SESSION: Duration = Duration::from_micros(100);
 /// Maximum time for which a worker may leave its messages unread.
 const LAG_MAX: Duration = Duration::from_secs(10);
 /// Time since a node's last change after which the Raft store that it reports is taken as its
@@ -142,15 +145,14 @@ impl<L: StateStore> Session<'_, L> {
         loop {
             let dirty = self.dirty_since;
             // The first assignments are sent at once; later changes are collected for a moment.
-            let pause =
-                self.sent.as_ref().map_or(Duration::ZERO, |_| self.handler.timings.debounce);
+            let pause = self.sent.as_ref().map_or(Duration::ZERO, |_| self.handler.debounce());
             tokio::select! {
                 end = self.registered.ended() => return Err(end),
                 message = inbound.recv() => {
                     let message = message.ok_or(SessionEnd::Closed)?;
                     self.take(message, &mut inbound).await?;
                 }
-                changed = changes.changed() => {
+                changed = changes.changed(), if dirty.is_none() => {
                     changed.map_err(|_| SessionEnd::Stopped)?;
                     self.handler.member(self.node)?;
                     self.write_tunnel().await?;
@@ -270,7 +272,7 @@ impl<L: StateStore> Session<'_, L> {
         let state = self.handler.state_store.view();
         let since = self.sent.as_ref().map(|_| self.compared);
         let (state, groups) = self.handler.sessions.changes().latest(self.node, since, state);
-        state.node(self.node).ok_or(SessionEnd::NotMember { node: self.node })?;
+        let node = state.node(self.node).ok_or(SessionEnd::NotMember { node: self.node })?;
         self.compared = state.revision();
         let Some(groups) = groups else {
             self.registered.level(state.revision());
@@ -282,7 +284,7 @@ impl<L: StateStore> Session<'_, L> {
         let nothing = Default::default();
         let (sent, sent_groups) = self.sent.as_ref().unwrap_or(&nothing);
         let mut changes = sent.changes_to(&next);
-        changes.extend(sent_groups.changes_to(&groups));
+        changes.extend(sent_groups.changes_to(&groups, level_of(&node.description.engine_version)));
         // An item that has moved to another group is dropped and then set.
         changes.sort_by_key(|change| matches!(change, Change::Set(..)));
         let update = AssignmentsUpdate {
@@ -302,6 +304,11 @@ impl<L: StateStore> Session<'_, L> {
 }
 
 impl<L: StateStore> SessionHandler<L> {
+    /// Returns the time for which a session collects changes.
+    fn debounce(&self) -> Duration {
+        self.timings.debounce.max(DEBOUNCE_PER_SESSION * self.sessions.count())
+    }
+
     /// Returns the role of a member.
     fn member(&self, node: NodeId) -> Result<Role, SessionEnd> {
         let state = self.state_store.view();

@@ -89,6 +89,10 @@ impl Sessions {
         &self.0.changes
     }
 
+    pub(super) fn count(&self) -> u32 {
+        self.table().by_node.len().try_into().unwrap_or(u32::MAX)
+    }
+
     /// Registers a session of `node`, and ends its previous one.
     pub(super) fn open(&self, node: NodeId, start: Start, now: Instant) -> Registered {
         let (sender, ended) = watch::channel(None);

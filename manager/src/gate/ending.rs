@@ -1,14 +1,15 @@
 //! Streams that end when the caller loses its permission.
 //!
 //! A stream may last for days, and a removed node must not receive anything more. So the request
-//! and response bodies of streams are watched by one future, which checks the permission at every
-//! change of the state.
+//! and response bodies of streams are watched by one future, which checks the permission
+//! whenever a caller may have lost one.
 
 use std::{
     future::Future,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -19,9 +20,13 @@ use futures::{
 use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame};
 use tonic::{Status, body::Body};
+use weft_model::Time;
 
 use super::{Credential, Rule, admit};
 use crate::manager::Core;
+
+/// A certificate that is newer than the state counts until the state's time has passed it.
+const RECHECK: Duration = Duration::from_secs(1);
 
 /// Resolves to the reason when a stream must end.
 pub(super) type EndSignal = Shared<BoxFuture<'static, Status>>;
@@ -34,7 +39,7 @@ pub(super) fn end_signal(
 ) -> EndSignal {
     let watched = async move {
         let cluster = core.cluster.to_string();
-        let mut changes = core.store.watch();
+        let mut changes = core.restrictions.subscribe();
         loop {
             let state = core.store.view();
             if let Err(denied) = admit(rule, &credential, Some(&cluster), Some(&state)) {
@@ -49,6 +54,20 @@ pub(super) fn end_signal(
         }
     };
     watched.boxed().shared()
+}
+
+/// Signals the changes that may end streams, so that a write does not wake a thousand of them.
+pub(crate) async fn signal_restrictions(core: Arc<Core>) {
+    let (mut changes, mut before) = (core.store.watch(), core.store.view());
+    let mut signalled = Time::default();
+    while changes.changed().await.is_ok() {
+        let after = core.store.view();
+        if before.may_restrict_access(&after) || after.now().since(signalled) >= RECHECK {
+            core.restrictions.send_replace(());
+            signalled = after.now();
+        }
+        before = after;
+    }
 }
 
 fn stopped() -> Status {

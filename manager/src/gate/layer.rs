@@ -42,7 +42,7 @@ const OWN: &str = "self";
 
 /// What a node without a manager knows about its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outlook {
+pub struct ClusterFacts {
     /// Cluster ID, if the node belongs to one.
     pub cluster: Option<String>,
     /// Addresses of the known managers, as `HOST:PORT`.
@@ -55,8 +55,8 @@ pub struct Outlook {
     pub locked: bool,
 }
 
-/// Callback that returns the current [`Outlook`].
-pub type Outlooks = Arc<dyn Fn() -> Outlook + Send + Sync>;
+/// Callback that returns the current [`ClusterFacts`].
+pub type ClusterFactsSource = Arc<dyn Fn() -> ClusterFacts + Send + Sync>;
 
 /// Callback that returns the identity with which a worker connects to managers.
 pub type Identities = Arc<dyn Fn() -> Option<LiveIdentity> + Send + Sync>;
@@ -65,14 +65,14 @@ pub type Identities = Arc<dyn Fn() -> Option<LiveIdentity> + Send + Sync>;
 #[derive(Clone)]
 pub struct AuthorizationLayer {
     slot: ManagerSlot,
-    outlook: Outlooks,
+    cluster_facts: ClusterFactsSource,
     identity: Option<Identities>,
 }
 
 impl AuthorizationLayer {
     /// Creates a layer that looks up the manager in `slot` for each call.
-    pub fn new(slot: ManagerSlot, outlook: Outlooks) -> Self {
-        Self { slot, outlook, identity: None }
+    pub fn new(slot: ManagerSlot, cluster_facts: ClusterFactsSource) -> Self {
+        Self { slot, cluster_facts, identity: None }
     }
 
     /// Lets a worker relay calls of its administrators to managers, where the rules allow it.
@@ -269,7 +269,7 @@ impl AuthorizationLayer {
         if manager.is_none()
             && sender.forwarder.is_none()
             && let Credential::Certificate { name, serial, .. } = &sender.origin.credential
-            && (self.outlook)().revoked.contains(serial)
+            && (self.cluster_facts)().revoked.contains(serial)
         {
             return Err(Denied::Revoked { name: name.clone(), serial: serial.clone() }.into());
         }
@@ -301,7 +301,9 @@ impl AuthorizationLayer {
     }
 
     fn cluster(&self, manager: Option<&Manager>) -> Option<String> {
-        manager.map(|manager| manager.cluster().to_string()).or_else(|| (self.outlook)().cluster)
+        manager
+            .map(|manager| manager.cluster().to_string())
+            .or_else(|| (self.cluster_facts)().cluster)
     }
 
     /// Answers a call that needs a manager on a worker: relays it to a manager, or names the
@@ -312,7 +314,7 @@ impl AuthorizationLayer {
         caller: &Caller,
         request: Request<Body>,
     ) -> Response<Body> {
-        let Outlook { managers, .. } = (self.outlook)();
+        let ClusterFacts { managers, .. } = (self.cluster_facts)();
         let method = rule.from_worker.filter(|_| *caller == Caller::Local && !managers.is_empty());
         let identity = self.identity.as_ref().and_then(|identity| identity());
         match (method, identity) {
@@ -325,7 +327,7 @@ impl AuthorizationLayer {
 
     /// Returns the status for a call that needs a manager.
     fn not_a_manager(&self) -> Status {
-        let Outlook { cluster, managers, stopping, locked, .. } = (self.outlook)();
+        let ClusterFacts { cluster, managers, stopping, locked, .. } = (self.cluster_facts)();
         if stopping {
             return hinted(Code::Unavailable, "the daemon is stopping", Some(RETRY));
         }

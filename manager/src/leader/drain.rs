@@ -35,10 +35,7 @@ pub(super) async fn run(core: Arc<Core>) {
 
 /// Returns the tasks that wait, with the revision that they wait for.
 fn waiting(state: &State) -> Vec<(TaskId, u64)> {
-    let running = state.tasks().filter(|task| !task.status.state.is_final());
-    running
-        .filter_map(|task| Some((task.id, task.drain.filter(|drain| !drain.withdrawn)?.revision)))
-        .collect()
+    state.withdrawing_tasks().filter_map(|task| Some((task.id, task.drain?.revision))).collect()
 }
 
 /// Returns the revision that all reachable nodes have applied. A node counts as having applied the

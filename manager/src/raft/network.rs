@@ -5,14 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{Either, select};
+use futures::future::{BoxFuture, Either, select};
+use futures::stream::{self, BoxStream, Stream, StreamExt as _};
 use openraft::error::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
-use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{
+    RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential,
+};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use rand::RngExt;
 
@@ -34,6 +37,12 @@ const SLOWEST_INSTALL: u64 = 1_000_000;
 pub(super) const SHORT_DEADLINE: Duration = Duration::from_millis(400);
 /// Slowest supported line in bytes per second: entries arrive before they are sent again.
 const SLOWEST_LINE: u64 = 100_000;
+
+/// Time for which a new commit point waits for entries to travel with. Sent alone, it would delay
+/// the next write by a round trip.
+const COMMIT_DELAY: Duration = Duration::from_millis(1);
+
+type Sent<T> = Result<T, RPCError<TypeConfig>>;
 
 /// Creates a client for each peer.
 pub(crate) struct Network<T> {
@@ -203,6 +212,27 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Client<T> {
             }
             Err(error) => Err(self.rpc_error(action, &error)),
         }
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Sent<BoxStream<'s, Sent<StreamAppendResult<TypeConfig>>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    {
+        let requests = stream::unfold(requests.fuse(), |mut requests| async move {
+            let mut request = requests.next().await?;
+            // The next request has the same or a later commit point. A heartbeat has no next one.
+            if request.entries.is_empty()
+                && let Ok(Some(next)) = tokio::time::timeout(COMMIT_DELAY, requests.next()).await
+            {
+                request = next;
+            }
+            Some((request, requests))
+        });
+        stream_append_sequential(self, Box::pin(requests), option)
     }
 
     async fn vote(

@@ -20,7 +20,7 @@ use weft_manager::{
     api::add_services,
     ca::{Authority, Subject, join_token, new_secret},
     clock::{Clock as _, SystemClock},
-    gate::{AuthorizationLayer, Outlook, Outlooks},
+    gate::{AuthorizationLayer, ClusterFacts, ClusterFactsSource},
     manager::new_cluster,
 };
 use weft_model::{
@@ -354,12 +354,12 @@ impl Node {
         let address = description.address;
         let managers = Arc::<Mutex<Vec<SocketAddr>>>::default();
         let (known, own) = (managers.clone(), live.clone());
-        let outlook: Outlooks = Arc::new(move || Outlook {
+        let cluster_facts: ClusterFactsSource = Arc::new(move || ClusterFacts {
             cluster: Some(cluster.to_string()),
             managers: known.lock().unwrap().iter().map(ToString::to_string).collect(),
-            ..Outlook::default()
+            ..ClusterFacts::default()
         });
-        let gate = AuthorizationLayer::new(slot.clone(), outlook)
+        let gate = AuthorizationLayer::new(slot.clone(), cluster_facts)
             .asking_managers(Arc::new(move || Some(own.clone())));
         let dir = TempDir::new().unwrap();
         let mut servers = JoinSet::new();

@@ -22,12 +22,12 @@ async fn tokens_are_shown_rotated_created_and_used_up() {
     let manager = node.manager();
     let ask = async |request: JoinTokenRequest| cluster::token(&manager, request).await;
     let worker = JoinTokenRequest { role: WireRole::Worker.into(), ..Default::default() };
-    let standing = ask(worker.clone()).await.unwrap();
-    assert_eq!(standing.token, ask(worker.clone()).await.unwrap().token);
-    assert_eq!(standing.addr, node.address.to_string());
-    assert!(standing.expires_at.is_none());
+    let permanent = ask(worker.clone()).await.unwrap();
+    assert_eq!(permanent.token, ask(worker.clone()).await.unwrap().token);
+    assert_eq!(permanent.addr, node.address.to_string());
+    assert!(permanent.expires_at.is_none());
     let rotated = ask(JoinTokenRequest { rotate: true, ..worker.clone() }).await.unwrap();
-    assert_ne!(rotated.token, standing.token);
+    assert_ne!(rotated.token, permanent.token);
     assert_eq!(ask(worker.clone()).await.unwrap().token, rotated.token);
 
     let once = JoinTokenRequest {

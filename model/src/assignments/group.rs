@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Assignments, Item, Key};
+use super::{Assignments, Item, Key, service_item};
 use crate::{
     id::{NetworkId, NodeId},
     state::State,
@@ -13,7 +13,7 @@ use crate::{
 pub enum Group {
     /// The settings for all nodes.
     Cluster,
-    /// The endpoints of a network.
+    /// The endpoints of a network, and the services that are on no other.
     Members(NetworkId),
 }
 
@@ -50,6 +50,7 @@ impl State {
                 .filter_map(|it| {
                     Some((Key::Endpoint(it.id), Item::Endpoint(self.endpoint_item(it)?)))
                 })
+                .chain(self.services_only_on(network).map(|it| service_item(it, |_| true)))
                 .collect(),
         }
     }

@@ -18,9 +18,7 @@ pub struct PolicyItem {
 
 impl State {
     pub(super) fn policy_items(&self, network: &Network) -> Vec<PolicyItem> {
-        let id = |name: &str| {
-            self.services().find(|it| it.spec.name.eq_ignore_ascii_case(name)).map(|it| it.id)
-        };
+        let id = |name: &str| self.service_named(name).map(|it| it.id);
         let items = network.policies.iter().filter_map(|policy| {
             let ports = policy.ports.clone();
             Some(PolicyItem { from: id(&policy.from), to: id(&policy.to)?, ports })

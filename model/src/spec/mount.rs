@@ -212,9 +212,9 @@ pub fn cdi_name(text: &str) -> Option<(&str, &str)> {
 fn check_tmpfs(option: &str) -> Result<(), Invalid> {
     match option.split_once('=') {
         Some(("uid" | "gid" | "nr_inodes", number)) if number.parse::<u32>().is_ok() => Ok(()),
-        None if matches!(option, "exec" | "suid" | "dev" | "noatime") => Ok(()),
+        None if matches!(option, "ro" | "exec" | "suid" | "dev" | "noatime") => Ok(()),
         _ => {
-            let reason = "must be exec, suid, dev, noatime, uid=N, gid=N or nr_inodes=N";
+            let reason = "must be ro, exec, suid, dev, noatime, uid=N, gid=N or nr_inodes=N";
             Err(Invalid::new("tmpfs option", option, reason))
         }
     }

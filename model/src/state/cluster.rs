@@ -47,7 +47,7 @@ impl State {
         let found = self.require_cluster()?;
         expect_version("cluster", &found.id.short(), expect, found.meta.version)?;
         check_spec(spec)?;
-        if found.spec.data_path_port != spec.data_path_port && self.networks.size() > 0 {
+        if found.spec.data_path_port != spec.data_path_port && self.networks().next().is_some() {
             return Err(Rejected::Forbidden {
                 what: "the data path port cannot be changed".to_owned(),
                 why: "there are networks".to_owned(),
@@ -101,11 +101,11 @@ impl State {
         let same = |other: &Secret| {
             other.iter().zip(secret).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
         };
-        let standing = [(&tokens.worker, Role::Worker), (&tokens.manager, Role::Manager)];
+        let permanent = [(&tokens.worker, Role::Worker), (&tokens.manager, Role::Manager)];
         let extra = tokens.extra.iter().filter(|token| {
             token.expires.is_none_or(|at| at > self.now) && token.uses.is_none_or(|uses| uses > 0)
         });
-        standing
+        permanent
             .into_iter()
             .chain(extra.map(|token| (&token.secret, token.role)))
             .filter(|(other, _)| same(other))

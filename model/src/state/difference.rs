@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::{Map, State};
-use crate::object::{Network, Node, Service, Task};
+use crate::Time;
+use crate::object::{Cluster, Meta, Network, Node, Service, Task};
 
 /// An object in two states; at least one of them has it.
 pub struct Pair<'a, T> {
@@ -31,7 +32,7 @@ impl State {
     }
 
     pub fn changed_networks<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, Network>> {
-        of_maps(&self.networks, &next.networks)
+        self.networks.differences(&next.networks)
     }
 
     pub fn changed_services<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, Service>> {
@@ -40,6 +41,21 @@ impl State {
 
     pub fn changed_tasks<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, Task>> {
         self.tasks.differences(&next.tasks)
+    }
+
+    /// Returns whether a member or client that has access in this state may have less in `next`.
+    pub fn may_restrict_access(&self, next: &Self) -> bool {
+        // Every join changes these two fields.
+        let settings = |state: &Self| {
+            let cluster = Cluster::clone(state.cluster()?);
+            Some(Cluster { next_number: 0, meta: Meta::new(Time::default()), ..cluster })
+        };
+        let role = |node: Option<&Arc<Node>>| node.map(|node| node.spec.role);
+        let lost = |node: &Pair<'_, Node>| node.old.is_some() && role(node.old) != role(node.new);
+        !self.clients.ptr_eq(&next.clients)
+            || !self.removed.ptr_eq(&next.removed)
+            || self.changed_nodes(next).iter().any(lost)
+            || (self.cluster != next.cluster && settings(self) != settings(next))
     }
 }
 

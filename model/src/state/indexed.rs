@@ -5,6 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use siphasher::sip::SipHasher13;
 
 use super::{
     difference::{Pair, differences},
@@ -12,7 +13,7 @@ use super::{
 };
 use crate::{
     id::{AttachmentId, NetworkId, NodeId, ServiceId, TaskId},
-    object::{Attachment, Service, Task},
+    object::{Attachment, Network, Service, Task},
 };
 
 /// Target of a reference.
@@ -24,6 +25,20 @@ pub(super) enum Referent {
     Network(NetworkId),
     Service(ServiceId),
     Address(NetworkId, IpAddr),
+    /// One of several networks of a service.
+    OneOfNetworks(NetworkId),
+    /// Hash of a name in lower case. Different names may have the same.
+    Name(u64),
+    /// Services with published ports, and the ingress networks.
+    Ingress,
+    /// Draining tasks that nodes may still send new connections to.
+    Withdrawal,
+}
+
+impl Referent {
+    pub(super) fn name(name: &str) -> Self {
+        Self::Name(SipHasher13::new().hash(name.to_ascii_lowercase().as_bytes()))
+    }
 }
 
 /// An object with references to others.
@@ -37,7 +52,18 @@ impl Refers for Task {
     type Id = TaskId;
 
     fn referents(&self) -> Vec<Referent> {
-        vec![self.node.map_or(Referent::NoNode, Referent::Node), Referent::Service(self.service)]
+        let node = self.node.map_or(Referent::NoNode, Referent::Node);
+        let waits = self.drain.filter(|it| !it.withdrawn && !self.status.state.is_final());
+        let withdrawal = waits.map(|_| Referent::Withdrawal);
+        [node, Referent::Service(self.service)].into_iter().chain(withdrawal).collect()
+    }
+}
+
+impl Refers for Network {
+    type Id = NetworkId;
+
+    fn referents(&self) -> Vec<Referent> {
+        self.spec.ingress.then_some(Referent::Ingress).into_iter().collect()
     }
 }
 
@@ -59,7 +85,12 @@ impl Refers for Service {
         let vips = self.vips.iter().flat_map(|(network, addresses)| {
             addresses.iter().map(|address| Referent::Address(*network, *address))
         });
-        vips.collect()
+        let networks = self.spec.networks.iter().map(|usage| match self.spec.networks.len() {
+            1 => Referent::Network(usage.network),
+            _ => Referent::OneOfNetworks(usage.network),
+        });
+        let ingress = self.spec.ports.first().map(|_| Referent::Ingress);
+        vips.chain(networks).chain(ingress).chain([Referent::name(&self.spec.name)]).collect()
     }
 }
 

@@ -53,7 +53,7 @@ impl State {
 
     /// Returns the ingress networks: at most a plain and an encrypted one.
     pub fn ingress_networks(&self) -> impl Iterator<Item = &Arc<Network>> {
-        self.networks().filter(|network| network.spec.ingress)
+        self.networks.of(super::Referent::Ingress)
     }
 
     /// Returns the ingress networks that all nodes are part of: those with tasks, or with services
@@ -61,7 +61,9 @@ impl State {
     pub(crate) fn active_ingress_networks(&self) -> impl Iterator<Item = &Arc<Network>> {
         self.ingress_networks().filter(|network| {
             self.attachments_to(network.id).next().is_some()
-                || self.services().any(|service| self.enters_by(&service.spec, network.id))
+                || self
+                    .publishing_services()
+                    .any(|service| self.enters_by(&service.spec, network.id))
         })
     }
 
@@ -127,7 +129,7 @@ impl State {
         spec: &mut ServiceSpec,
         present: &[ServicePort],
     ) -> Result<(), Rejected> {
-        let all = self.services().flat_map(|service| &service.spec.ports);
+        let all = self.publishing_services().flat_map(|service| &service.spec.ports);
         let taken: BTreeSet<_> = all.map(ServicePort::key).collect();
         let mut own: BTreeSet<_> = spec.ports.iter().map(ServicePort::key).collect();
         for port in spec.ports.iter_mut().filter(|port| port.published == 0) {
@@ -184,7 +186,7 @@ impl State {
         let collides = |other: &ServicePort| {
             other.key() == port.key() && [other.mode, port.mode].contains(&PublishMode::Ingress)
         };
-        let mut others = self.services().filter(|service| Some(service.id) != own);
+        let mut others = self.publishing_services().filter(|service| Some(service.id) != own);
         let user = others.find(|service| service.spec.ports.iter().any(collides))?;
         Some(format!("service {}", user.spec.name))
     }

@@ -27,6 +27,9 @@ impl State {
     /// # Errors
     /// [`Rejected`] when `proposal` requires a level that a member of the cluster does not support.
     pub fn raise_for(&self, proposal: &Proposal) -> Result<Option<Command>, Rejected> {
+        if self.level == schema::LEVEL {
+            return Ok(None);
+        }
         let Some((level, what)) = self.needs(proposal).filter(|(level, _)| *level > self.level)
         else {
             return Ok(None);

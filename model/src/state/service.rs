@@ -105,10 +105,7 @@ impl State {
 
     fn check_service(&self, present: Option<&Service>, spec: &ServiceSpec) -> Result<(), Rejected> {
         let own = present.map(|service| service.id);
-        let other = self
-            .services()
-            .find(|s| Some(s.id) != own && s.spec.name.eq_ignore_ascii_case(&spec.name));
-        if let Some(other) = other {
+        if let Some(other) = self.service_named(&spec.name).filter(|it| Some(it.id) != own) {
             return Err(self.service_exists(other.id, &spec.name));
         }
         self.check_secrets_of(spec)?;

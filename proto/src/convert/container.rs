@@ -220,7 +220,8 @@ pub fn mount(mount: &Mount) -> v1::Mount {
             target: target.clone(),
             tmpfs_size: size.unwrap_or_default(),
             tmpfs_mode: mode.unwrap_or_default(),
-            tmpfs_options: options.clone(),
+            tmpfs_options: options.iter().filter(|it| *it != "ro").cloned().collect(),
+            read_only: options.iter().any(|it| it == "ro"),
             ..v1::Mount::default()
         },
         Mount::Volume { name, target, access, nocopy, options, labels } => v1::Mount {
@@ -249,7 +250,12 @@ fn mount_of(wire: &v1::Mount) -> Result<Mount, Invalid> {
             target,
             size: Some(wire.tmpfs_size).filter(|size| *size > 0),
             mode: Some(wire.tmpfs_mode).filter(|mode| *mode > 0),
-            options: wire.tmpfs_options.clone(),
+            options: wire
+                .tmpfs_options
+                .iter()
+                .cloned()
+                .chain(wire.read_only.then(|| "ro".to_owned()))
+                .collect(),
         }),
         "tmpfs" => Err(Invalid::new("--mount source", &wire.source, "must be empty for a tmpfs")),
         "volume" => Ok(Mount::Volume {

@@ -4,6 +4,8 @@
 use std::io;
 use std::time::Duration;
 
+use weft_model::Backoff;
+
 /// First delay after the system ran out of file descriptors or memory.
 const FIRST: Duration = Duration::from_millis(10);
 /// Maximum delay: free resources are noticed within a second.
@@ -12,12 +14,12 @@ const LONGEST: Duration = Duration::from_secs(1);
 /// Delay after the next failed `accept`.
 #[derive(Debug, Default)]
 pub(super) struct AcceptBackoff {
-    last: Option<Duration>,
+    failures: u32,
 }
 
 impl AcceptBackoff {
     pub(super) fn succeeded(&mut self) {
-        self.last = None;
+        self.failures = 0;
     }
 
     /// Returns the delay before the next attempt; `None` if only one connection was affected.
@@ -40,8 +42,8 @@ impl AcceptBackoff {
         if one_connection.contains(&error.kind()) {
             return None;
         }
-        let wait = self.last.map_or(FIRST, |last| (last * 2).min(LONGEST));
-        self.last = Some(wait);
+        let wait = Backoff::new(FIRST, LONGEST).delay(self.failures);
+        self.failures = self.failures.saturating_add(1);
         Some(wait)
     }
 }

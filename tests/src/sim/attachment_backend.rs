@@ -111,7 +111,7 @@ impl AttachmentBackend for SimAttachmentBackend {
         Err(Status::not_found("the simulated cluster has no secrets"))
     }
 
-    fn show(&self, _identity: Option<LiveIdentity>) {}
+    fn set_identity(&self, _identity: Option<LiveIdentity>) {}
 }
 
 /// Returns the sandbox key of an attachment in the kernel.

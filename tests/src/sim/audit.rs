@@ -103,6 +103,12 @@ impl Audit {
         }
     }
 
+    /// Returns the newest state that any manager has applied.
+    pub(super) fn newest(&self) -> Arc<State> {
+        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.states.values().next_back().cloned().unwrap_or_default()
+    }
+
     pub(super) fn figures(&self) -> Figures {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).figures
     }

@@ -47,6 +47,23 @@ pub(super) fn duplicate_addresses(hosts: &[Host]) -> Vec<String> {
     found
 }
 
+/// Returns the tasks whose addresses are free although their network namespace still exists.
+pub(super) fn released_early(hosts: &[Host], state: &State) -> Vec<String> {
+    let mut found = Vec::new();
+    for host in hosts {
+        for (id, _) in host.site.machine.lock().containers.iter().filter(|(_, it)| it.shim != 0) {
+            if id.as_str().parse().ok().and_then(|id| state.task(id)).is_some_and(|it| it.released)
+            {
+                found.push(format!(
+                    "task {id} is released, but its namespace exists on n{}",
+                    host.id()
+                ));
+            }
+        }
+    }
+    found
+}
+
 /// Returns the tasks whose containers run on more than one machine.
 pub(super) fn duplicate_tasks(hosts: &[Host]) -> Vec<String> {
     let (mut places, mut found) = (BTreeMap::new(), Vec::new());
@@ -201,7 +218,7 @@ fn differences(host: &Host, state: &State) -> Vec<String> {
         found.push(format!("container {} has no assignment", container.id));
     }
     let (leftovers, _) = tasks::sort_found(containers);
-    let attached = worker.keeper().intents();
+    let attached = worker.attachments().intents();
     let intents: BTreeSet<_> = attached.iter().map(|intent| intent.id).collect();
     let assigned: BTreeSet<_> = assignments.foreigners.keys().copied().collect();
     if intents != assigned || attached.iter().any(|intent| intent.phase != Phase::Attached) {

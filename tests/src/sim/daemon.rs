@@ -21,6 +21,7 @@ use weft_model::{
     Cluster, ClusterId, Command, NodeId, Proposal,
     command::NewNode,
     object::{ClusterSpec, Meta, NodeDescription, Tokens},
+    schema::{self, LEVEL, Level},
     spec::{NodeSpec, Role},
 };
 use weft_proto::tls::{Cipher, LiveIdentity};
@@ -79,6 +80,8 @@ pub(super) struct Site {
     pub(super) skew: i64,
     /// Whether this host has created the cluster.
     pub(super) created_cluster: Arc<AtomicBool>,
+    /// Whether the next start recovers the cluster.
+    pub(super) force_new_cluster: Arc<AtomicBool>,
 }
 
 impl Site {
@@ -123,14 +126,14 @@ fn role(host: HostId) -> Role {
 }
 
 /// Returns the description that a host reports.
-pub(super) fn description(host: HostId) -> NodeDescription {
+pub(super) fn description(host: HostId, level: Level) -> NodeDescription {
     NodeDescription {
         hostname: host_name(host),
         address: address(host),
         data_path: address(host).ip(),
         os: "linux".to_owned(),
         architecture: "x86_64".to_owned(),
-        engine_version: "0".to_owned(),
+        engine_version: schema::release(level).to_owned(),
         nano_cpus: 4_000_000_000,
         memory: 8 << 30,
         used_prefixes: [].into(),
@@ -164,6 +167,9 @@ pub(super) async fn run(site: Site, slots: Slots, start: u64) {
         Some(member) => member,
         None => join(&site).await,
     };
+    // Half of the hosts announce release 0.1.0 until their first restart.
+    let level = if start == 1 && site.id.is_multiple_of(2) { 0 } else { LEVEL };
+    site.tracker.set_level(level);
     let boot = format!("{:032x}", random.random::<u128>());
     let seed = random.random();
     let (incarnation, raft_incarnation) = watch::channel(None);
@@ -172,7 +178,7 @@ pub(super) async fn run(site: Site, slots: Slots, start: u64) {
         return;
     }
     // The session ends when this sender is dropped.
-    let (_described, description) = watch::channel(description(daemon.site.id));
+    let (_described, description) = watch::channel(description(daemon.site.id, level));
     let membership = Membership {
         identity: daemon.site.identity.clone(),
         description,
@@ -315,8 +321,11 @@ impl MemberDaemon {
 async fn join(site: &Site) -> Member {
     let generation = site.disk.next_generation();
     let spec = NodeSpec { role: Role::Worker, ..NodeSpec::default() };
-    let node =
-        NewNode { id: node_id(site.id, generation), spec, description: description(site.id) };
+    let node = NewNode {
+        id: node_id(site.id, generation),
+        spec,
+        description: description(site.id, LEVEL),
+    };
     let request = format!("join-host-{:04}-node-{generation:04}", site.id);
     loop {
         let manager = site.machine.lock().random.random_range(1..=HOSTS);
@@ -355,7 +364,11 @@ async fn open(
         cipher: Cipher::default(),
     };
     let transport = RaftTransport { net: site.net.clone(), host: site.id, number: member.number };
-    Manager::open_on(config, Backend::Memory(site.disk.raft()), transport).await
+    let backend = Backend::Memory(site.disk.raft());
+    if site.force_new_cluster.swap(false, Ordering::Relaxed) {
+        return Manager::recover_on(config, backend, transport).await;
+    }
+    Manager::open_on(config, backend, transport).await
 }
 
 /// Creates the cluster and adds all hosts.
@@ -392,7 +405,7 @@ async fn create_cluster(site: &Site, manager: &Manager) -> Result<(), String> {
 
 fn new_node(host: HostId) -> NewNode {
     let spec = NodeSpec { role: role(host), ..NodeSpec::default() };
-    NewNode { id: node_id(host, 0), spec, description: description(host) }
+    NewNode { id: node_id(host, 0), spec, description: description(host, 0) }
 }
 
 /// Traces leadership and Raft members of this manager.

@@ -13,6 +13,7 @@ use std::{
 use weft_model::{
     Assignments, AttachmentId, NetworkId, NodeId, Rotation, State,
     assignments::{Item, Key},
+    schema::{self, Level},
 };
 use weft_overlay::wire::Config;
 use weft_proto::convert::session::AssignmentsUpdate;
@@ -28,6 +29,8 @@ type Member = (NetworkId, AttachmentId, NodeId);
 pub(super) struct AssignmentTracker(Arc<Mutex<Inner>>);
 
 struct Inner {
+    /// Level of the release that the machine announces.
+    level: Level,
     name: String,
     trace: Trace,
     /// Facts by revision. The first revision was applied if `applied` is set; the later ones may
@@ -102,6 +105,7 @@ impl Facts {
 impl AssignmentTracker {
     pub(super) fn new(name: String, trace: Trace) -> Self {
         Self(Arc::new(Mutex::new(Inner {
+            level: 0,
             name,
             trace,
             in_effect: BTreeMap::new(),
@@ -117,7 +121,17 @@ impl AssignmentTracker {
             *known = Assignments::default();
         }
         known.take(update.changes.clone(), update.results_in);
-        self.lock().receive(known);
+        let mut inner = self.lock();
+        if inner.level == 0
+            && let Some((_, part)) = schema::needs(&update.changes)
+        {
+            inner.trace.violated(&inner.name, format!("release 0.1.0 cannot read {part:?}"));
+        }
+        inner.receive(known);
+    }
+
+    pub(super) fn set_level(&self, level: Level) {
+        self.lock().level = level;
     }
 
     /// Records that the machine has applied the assignments of this revision.

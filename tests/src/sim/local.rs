@@ -39,7 +39,7 @@ pub(super) async fn take(
     (call, body): (u64, LocalCall),
 ) {
     let reply = match worker.load_full() {
-        Some(worker) => perform(&worker.keeper(), body).await,
+        Some(worker) => perform(&worker.attachments(), body).await,
         None => LocalReply::Retry,
     };
     net.send(own, CLIENTS, Message::Answer { call, answer: Answer::Local(reply) });

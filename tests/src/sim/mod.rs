@@ -10,10 +10,7 @@
 //! addresses change owners: a node is isolated while the key of a peer is rotated, or all
 //! containers end while one kernel rejects every operation.
 //!
-//! The simulation was checked with planted bugs. A leader that switches keys without waiting for
-//! the other nodes (`manager/src/controller/keys.rs`) was detected by 6 of the first 8 seeds. An
-//! address that is freed before its container has released it (`worker/src/tasks/driver.rs`) was
-//! not detected by the first 4 seeds.
+//! `tests/mutants` checks the simulation itself, with planted bugs.
 //!
 //! Reading order: [`world`] (the run), `chaos`, `host`, `daemon`, `net`, `link`, `machine`,
 //! `client`, `operator`, `audit` (checks during the run), `convergence` (checks at the end).

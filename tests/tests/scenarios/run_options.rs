@@ -150,6 +150,13 @@ fn log_drivers_and_reloaded_defaults() {
     assert_eq!(run(&lab, "--name quiet --log-driver none", "echo seen").ok().trim(), "seen");
     weft(host, "logs quiet").refused(1, &["does not support reading"]);
 
+    run(&lab, "--name json --log-driver json-file", r#"printf 'é"\\\t\377\n'; printf end >&2"#)
+        .ok();
+    let text = fs::read_to_string(weft(host, "inspect -f {{.LogPath}} json").ok()).unwrap();
+    let entries = text.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+    let entries: Vec<_> = entries.map(|it| [it["stream"].clone(), it["log"].clone()]).collect();
+    assert_eq!(entries, [["stdout", "é\"\\\t\u{fffd}\n"], ["stderr", "end"]]);
+
     run(&lab, "--log-driver journald", "true").refused(125, &["journald is not available"]);
     let journal =
         UnixDatagram::bind(format!("/proc/{}/root/run/systemd/journal/socket", host.holder()))
@@ -175,4 +182,26 @@ fn log_drivers_and_reloaded_defaults() {
         labels.contains("zone=a").then_some(()).ok_or(labels)
     });
     assert_eq!(run(&lab, "", "ulimit -n").ok().trim(), "99");
+}
+
+#[test]
+fn read_only_tmpfs_cannot_be_written() {
+    let lab = Lab::alone("tmpfs", 1);
+    run(&lab, "--tmpfs /x", "touch /x/a").ok();
+    for flag in ["--tmpfs /x:ro", "--mount type=tmpfs,target=/x,readonly"] {
+        let output = run(&lab, flag, "touch /x/a");
+        assert!(output.stderr.contains("Read-only file system"), "{output}");
+    }
+}
+
+#[test]
+fn port_is_published_from_an_overlay_network() {
+    let lab = Lab::cluster("overlay-port", 1, 0);
+    let host = lab.host(1);
+    weft(host, "network create -d overlay --attachable shop").ok();
+    run(&lab, "-d --network shop -p 8080:80", "peer serve 80").ok();
+    let call = |address: &str| format!("{} tcp {address} 8080", lab.peer());
+    let answer = eventually("the port answers", TIMEOUT, || lab.outside(&call(&host.ip())).text());
+    assert!(answer.contains("10.99.0.254"), "{answer}");
+    eventually("the proxy answers", TIMEOUT, || host.sh(&call("127.0.0.1")).text());
 }

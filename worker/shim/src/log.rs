@@ -31,6 +31,8 @@ pub struct Options {
     files: usize,
     /// Fields of each entry, if output also goes to the journal.
     pub journal: Option<String>,
+    /// Whether output also goes to a JSON file.
+    pub json: bool,
 }
 
 impl Options {
@@ -41,6 +43,7 @@ impl Options {
             transient: driver == "none",
             limit: words.next().and_then(|word| word.parse().ok()).unwrap_or(0),
             files: words.next().and_then(|word| word.parse().ok()).unwrap_or(1),
+            json: driver == "json-file",
             journal: (driver == "journald").then(|| words.map(|field| field + "\n").collect()),
         }
     }
@@ -70,17 +73,22 @@ pub fn header(time_ns: u64, stream: u8, data: &[u8]) -> Header {
 
 impl Log {
     pub fn open(args: &Args) -> Self {
-        let Options { transient, limit, files, .. } = args.log;
-        let path = if transient { &args.run_dir } else { &args.state_dir }.join("log");
+        let dir = if args.log.transient { &args.run_dir } else { &args.state_dir };
+        let mut log = Self::at(dir.join("log"), &args.log);
+        if log.size > 0 {
+            log.record(&header(sys::now_ns(), 1, &[]), &[]);
+        }
+        log
+    }
+
+    /// Opens a rotating file.
+    pub fn at(path: PathBuf, options: &Options) -> Self {
+        let Options { transient, limit, files, .. } = *options;
         let file = append(&path).ok();
         let size = file.as_ref().and_then(|f| f.metadata().ok()).map_or(0, |m| m.len());
         let mut begins = vec![None; files];
         begins[0] = Some(0);
-        let mut log = Self { transient, limit, path, file, size, begins, lost: 0 };
-        if size > 0 {
-            log.record(&header(sys::now_ns(), 1, &[]), &[]);
-        }
-        log
+        Self { transient, limit, path, file, size, begins, lost: 0 }
     }
 
     /// Returns the position of the next record.
@@ -111,13 +119,13 @@ impl Log {
 
     /// Writes a record. Errors are only counted, since a container must not stop because of its
     /// log.
-    pub fn record(&mut self, header: &Header, data: &[u8]) {
+    pub fn record(&mut self, header: &[u8], data: &[u8]) {
         if self.try_record(header, data).is_err() {
             self.lost += data.len() as u64;
         }
     }
 
-    fn try_record(&mut self, header: &Header, data: &[u8]) -> io::Result<()> {
+    fn try_record(&mut self, header: &[u8], data: &[u8]) -> io::Result<()> {
         let whole = (header.len() + data.len()) as u64;
         if self.size + whole > self.limit && self.size > 0 {
             self.rotate();

@@ -14,6 +14,8 @@ mod child;
 mod epoll;
 mod init;
 mod journal;
+mod json_log;
+mod lines;
 mod log;
 mod net;
 mod pipe;

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use crate::attach::Attached;
 use crate::child::{Starting, Stdio, StdioFlags};
-use crate::journal::Journal;
+use crate::lines::Lines;
 use crate::log::Log;
 use crate::net::{self, Dns};
 use crate::proxy::Proxy;
@@ -37,7 +37,7 @@ pub struct Shim {
     dns: Option<Dns>,
     status: Status,
     log: Log,
-    journal: Option<Journal>,
+    lines: Option<Lines>,
     starting: Option<Starting>,
     oom_file: String,
     flags: StdioFlags,
@@ -71,7 +71,7 @@ impl Shim {
             dns,
             status,
             log: Log::open(args),
-            journal: args.log.journal.as_deref().map(Journal::open).transpose()?,
+            lines: Lines::open(args)?,
             starting: None,
             oom_file: String::new(),
             flags: StdioFlags::default(),

@@ -44,7 +44,7 @@ pub struct Attachments {
 impl Attachments {
     /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
-        Self { manager: worker.keeper(), retries: RetryCache::default() }
+        Self { manager: worker.attachments(), retries: RetryCache::default() }
     }
 }
 

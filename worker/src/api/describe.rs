@@ -92,7 +92,9 @@ pub(super) fn add_own_paths(
 ) {
     let own = state_dir.join("containers").join(id);
     let path = |name: &str| own.join(name).to_string_lossy().into_owned();
-    out.log_path = path("log");
+    let driver = found.and_then(|found| found.config.as_ref()?.spec.log.driver);
+    let is_json = driver == Some(weft_model::spec::LogDriver::JsonFile);
+    out.log_path = path(if is_json { "json.log" } else { "log" });
     out.hosts_path = path("etc/hosts");
     out.resolv_conf_path = path("etc/resolv.conf");
     out.hostname_path = path("etc/hostname");

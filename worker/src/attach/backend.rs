@@ -61,7 +61,7 @@ pub trait AttachmentBackend: Send + Sync + 'static {
     async fn read_secret(&self, request: &GetSecretRequest) -> Result<SecretSpec, Status>;
 
     /// Sets the certificate for the managers; `None` outside of a cluster.
-    fn show(&self, identity: Option<LiveIdentity>);
+    fn set_identity(&self, identity: Option<LiveIdentity>);
 
     /// Returns the routers, if the host can have any.
     fn routers(&self) -> Option<&Routers> {
@@ -118,8 +118,8 @@ impl AttachmentBackend for LiveBackend {
         self.leader.read_secret(request).await
     }
 
-    fn show(&self, identity: Option<LiveIdentity>) {
-        self.leader.show(identity);
+    fn set_identity(&self, identity: Option<LiveIdentity>) {
+        self.leader.set_identity(identity);
     }
 
     fn routers(&self) -> Option<&Routers> {

@@ -50,7 +50,7 @@ impl Leader {
     }
 
     /// Sets the certificate; `None` outside of a cluster.
-    pub fn show(&self, identity: Option<LiveIdentity>) {
+    pub fn set_identity(&self, identity: Option<LiveIdentity>) {
         self.identity.send_replace(identity);
     }
 

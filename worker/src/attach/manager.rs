@@ -70,8 +70,8 @@ impl AttachmentManager {
     }
 
     /// Sets the certificate for the managers; `None` outside of a cluster.
-    pub fn show(&self, identity: Option<LiveIdentity>) {
-        self.backend.show(identity);
+    pub fn set_identity(&self, identity: Option<LiveIdentity>) {
+        self.backend.set_identity(identity);
     }
 
     /// Returns all attachments, including those in progress.

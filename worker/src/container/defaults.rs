@@ -14,8 +14,8 @@ pub struct Defaults {
 
 impl Defaults {
     pub(super) fn apply(&self, spec: &mut ContainerSpec) {
-        let driver = self.log.driver.unwrap_or_default();
-        if *spec.log.driver.get_or_insert(driver) == driver {
+        spec.log.driver = spec.log.driver.or(self.log.driver);
+        if spec.log.driver.unwrap_or_default() == self.log.driver.unwrap_or_default() {
             for (key, value) in &self.log.options {
                 spec.log.options.entry(key.clone()).or_insert_with(|| value.clone());
             }

@@ -10,8 +10,9 @@ pub(super) fn check_readable(log: &LogConfig) -> Result<(), Error> {
 
 /// Returns the shim's arguments for the log: see `Options` in its `log.rs`.
 pub(super) fn arguments(config: &ContainerConfig) -> Vec<String> {
+    // The JSON copy more than doubles the size of a log, so it has to be asked for.
     let (driver, rotation) =
-        (config.spec.log.driver.unwrap_or_default(), config.spec.log.rotation());
+        (config.spec.log.driver.unwrap_or(LogDriver::Local), config.spec.log.rotation());
     let mut words =
         vec![driver.word().to_owned(), rotation.size.to_string(), rotation.files.to_string()];
     if driver == LogDriver::Journald {

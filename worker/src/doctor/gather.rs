@@ -186,7 +186,7 @@ fn holders(inodes: &BTreeSet<u64>) -> Vec<(u64, u32)> {
 /// Collects a worker's own facts. Those of the cluster are added by the caller, who knows the
 /// managers.
 pub fn daemon(worker: &Worker) -> facts::Daemon {
-    let reconcile_status = worker.standing().borrow().clone();
+    let reconcile_status = worker.dataplane_status().borrow().clone();
     let (_, assignments) = worker.assigned().borrow().clone();
     let sorted = AssignmentIndex::new(&assignments);
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -289,7 +289,7 @@ pub fn others(worker: &Worker) -> (Vec<IpAddr>, Names) {
 pub fn largest_packet(worker: &Worker) -> Option<u32> {
     let (_, assignments) = worker.assigned().borrow().clone();
     let vtep = AssignmentIndex::new(&assignments).node?.data_path;
-    let device = worker.standing().borrow().underlay_mtu;
+    let device = worker.dataplane_status().borrow().underlay_mtu;
     let sizes = assignments.items.values().filter_map(|item| match item {
         Item::Network(network) if network.vni.is_some() => {
             Some(outer(device, vtep, network.mtu, network.encrypted))

@@ -47,7 +47,7 @@ pub fn plan(worker: &Worker, others: &[IpAddr], size: Option<u32>) -> Option<Pla
     let (_, assignments) = worker.assigned().borrow().clone();
     let sorted = AssignmentIndex::new(&assignments);
     let own = sorted.node?.data_path;
-    let lanes = worker.carrier().lanes;
+    let lanes = worker.wireguard().lanes;
     let same_family = others.iter().filter(|other| other.is_ipv4() == own.is_ipv4());
     let nodes = same_family.map(|other| (*other, needs(&sorted, *other, lanes)));
     let nodes = nodes.filter(|(_, needs)| *needs != Needs::default()).collect();

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use weft_model::{Container, Network, Node, Service, State, secret::SecretKind, spec::Mode};
+use weft_model::{
+    Container, Network, Node, Service, State, secret::SecretKind, spec::Mode, state::Pair,
+};
 
 use super::{container, publish, publish_in};
 
@@ -72,14 +74,14 @@ fn endpoints(action: &str, container: &Container, other: Option<&Container>, sta
 
 /// Publishes the changes of the cluster's objects.
 pub fn cluster_changed(before: &State, after: &State) {
-    for (node, change) in changes(before.nodes(), after.nodes(), |it| it.id) {
+    for (node, change) in of_pairs(&before.changed_nodes(after), |it| it.id) {
         // Nodes also report their keys and routes.
         let minor = matches!(change, Change::UpdatedFrom(old) if old.spec == node.spec && old.state == node.state);
         if !minor {
             change.publish("node", node.id, &node.description.hostname, node, of_node);
         }
     }
-    for (network, change) in changes(before.networks(), after.networks(), |it| it.id) {
+    for (network, change) in of_pairs(&before.changed_networks(after), |it| it.id) {
         if !matches!(change, Change::UpdatedFrom(_)) {
             change.publish("network", network.id, &network.spec.name, network, |_| Vec::new());
         }
@@ -89,7 +91,7 @@ pub fn cluster_changed(before: &State, after: &State) {
             change.publish(kind.word(), secret.id, &secret.spec.name, secret, |_| Vec::new());
         }
     }
-    for (service, change) in changes(before.services(), after.services(), |it| it.id) {
+    for (service, change) in of_pairs(&before.changed_services(after), |it| it.id) {
         change.publish("service", service.id, &service.spec.name, service, of_service);
     }
 }
@@ -151,4 +153,12 @@ fn changes<'a, T: PartialEq + 'a, K: Ord>(
     let mut all: Vec<_> = after.filter_map(change).collect();
     all.extend(gone.into_values().map(|old| (&**old, Change::Removed)));
     all
+}
+
+/// Like [`changes`], for objects whose differences the state knows.
+fn of_pairs<'a, T: PartialEq, K: Ord>(
+    pairs: &[Pair<'a, T>],
+    key: fn(&T) -> K,
+) -> Vec<(&'a T, Change<'a, T>)> {
+    changes(pairs.iter().filter_map(|it| it.old), pairs.iter().filter_map(|it| it.new), key)
 }

@@ -40,7 +40,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) fn new(identity: LiveIdentity, session: watch::Receiver<SessionStatus>) -> Self {
         let managers = Leader::new(session);
-        managers.show(Some(identity.clone()));
+        managers.set_identity(Some(identity.clone()));
         Self { identity, managers }
     }
 

@@ -4,19 +4,22 @@
 //! step. After a crash at any step, the next run of the daemon continues from the container's
 //! directories.
 
-use std::{future::Future, pin::Pin, sync::Arc, time::SystemTime};
+use std::{
+    future::Future,
+    pin::Pin,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use tokio::{sync::watch, time::Instant};
 use weft_model::{
-    Command, Container, ContainerId, Time,
+    Backoff, Command, Container, ContainerId, Time,
     object::{LastRun, Wanted},
     spec::NetworkMode,
 };
 
 use super::{
-    Local,
-    backoff::Backoff,
-    health,
+    Local, health,
     live::{ContainerHandle, End, Failure, Phase as Seen, StopOptions},
     make::{self, Stop},
 };
@@ -29,6 +32,10 @@ use crate::{
     workload::RETRY,
 };
 
+/// Delays between restarts (Docker's).
+const RESTARTS: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));
+/// A run of this length resets the delay.
+const STABLE_RUN: Duration = Duration::from_secs(10);
 /// Exit code of a container whose end was not observed (Docker's).
 const EXIT_UNKNOWN: i32 = 255;
 
@@ -67,7 +74,7 @@ pub(super) async fn drive(
         handle,
         handled_start,
         restarts,
-        backoff: Backoff::default(),
+        backoff: RESTARTS,
         made: false,
     };
     let mut up = match left {
@@ -208,9 +215,9 @@ impl Driver {
         if asked {
             self.handled_start = container.starts;
             self.restarts = 0;
-            self.backoff = Backoff::default();
+            self.backoff.reset();
         } else {
-            let next = Instant::now() + self.backoff.next();
+            let next = Instant::now() + self.backoff.next_delay();
             self.handle.update(|live| live.phase = Seen::Restarting);
             let unchanged = tokio::time::timeout_at(next, self.changed()).await.is_err();
             if !unchanged {
@@ -338,8 +345,8 @@ impl Driver {
 
     /// Releases the resources of a run and saves its end.
     async fn ended(&mut self, container: &Container, started: SystemTime, exit: &Exit) {
-        if started.elapsed().unwrap_or_default() >= Backoff::LASTED {
-            self.backoff = Backoff::default();
+        if started.elapsed().unwrap_or_default() >= STABLE_RUN {
+            self.backoff.reset();
         }
         make::tear_down(self).await;
         failpoint!("local.end.unmade");

@@ -8,7 +8,6 @@
 //! **Architecture invariant:** the managers are contacted only for addresses on cluster networks,
 //! and for secrets.
 
-mod backoff;
 mod calls;
 mod change;
 mod choose;

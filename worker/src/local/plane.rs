@@ -147,9 +147,9 @@ impl Own<'_> {
         for (rank, endpoint) in (0..).zip(&container.endpoints) {
             match endpoint.foreign() {
                 true => {
-                    let item = self.sorted.endpoints.get(&endpoint.attachment);
-                    let network = item.and_then(|item| self.sorted.networks.get(&item.network));
-                    let (Some(item), Some(network)) = (item, network) else { continue };
+                    let Some((item, network)) = self.sorted.member(endpoint.attachment) else {
+                        continue;
+                    };
                     let port = Port {
                         ifname: endpoint.ifname.clone(),
                         mac: Mac(item.mac),
@@ -194,7 +194,7 @@ impl Own<'_> {
                 protocol: binding.protocol,
                 host: binding.host_ip,
                 host_port: binding.host_port,
-                network: key(network),
+                network,
                 target: *target,
                 port: binding.port,
             })
@@ -204,13 +204,20 @@ impl Own<'_> {
     }
 
     /// Returns where published ports reach a container: its first bridge network with external
-    /// access.
-    pub fn publish_target(&self, container: &Container) -> Option<(NetworkId, Vec<IpAddr>)> {
-        container.endpoints.iter().filter(|endpoint| !endpoint.foreign()).find_map(|endpoint| {
+    /// access, or else its first such overlay.
+    pub fn publish_target(&self, container: &Container) -> Option<(NetworkKey, Vec<IpAddr>)> {
+        let bridge = |endpoint: &Endpoint| {
             let network = self.state.network(endpoint.spec.network)?;
             let fits = network.spec.driver == Driver::Bridge && !network.spec.internal;
-            fits.then(|| (network.id, self.addresses(endpoint).to_vec()))
-        })
+            fits.then(|| (key(network.id), self.addresses(endpoint).to_vec()))
+        };
+        let overlay = |endpoint: &Endpoint| {
+            let (member, network) = self.sorted.member(endpoint.attachment)?;
+            let fits = network.segment.is_none() && !network.internal;
+            fits.then(|| (network_key(member.network, network), member.addresses.clone()))
+        };
+        let endpoints = || container.endpoints.iter();
+        endpoints().find_map(bridge).or_else(|| endpoints().find_map(overlay))
     }
 
     fn addresses(&self, endpoint: &Endpoint) -> &[IpAddr] {
@@ -275,11 +282,10 @@ impl Own<'_> {
 
     fn leads_outside(&self, endpoint: &Endpoint) -> bool {
         match endpoint.foreign() {
-            true => {
-                let item = self.sorted.endpoints.get(&endpoint.attachment);
-                let network = item.and_then(|item| self.sorted.networks.get(&item.network));
-                network.is_some_and(|network| !network.internal)
-            }
+            true => self
+                .sorted
+                .member(endpoint.attachment)
+                .is_some_and(|(_, network)| !network.internal),
             false => {
                 let network = self.state.network(endpoint.spec.network);
                 network.is_some_and(|network| !network.spec.internal)

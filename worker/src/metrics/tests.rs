@@ -13,7 +13,7 @@ fn reading() -> Reading {
         contact: SessionStatus::default(),
         assigned: (Source::None, Arc::default()),
         reconcile_status: ReconcileStatus::default(),
-        carrier: Choice::in_memory(),
+        wireguard: Choice::in_memory(),
         links: Some(NodeLinksResponse::default()),
         containers: Some(vec![]),
         local: None,

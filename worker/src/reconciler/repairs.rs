@@ -5,6 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use weft_model::Backoff;
+
 /// Repairs of the same object before pauses begin.
 const AT_ONCE: u32 = 5;
 /// First pause, which doubles with every repair.
@@ -42,7 +44,7 @@ impl Repairs {
     /// Returns how long changes of the kernel are ignored after a repair.
     pub(super) fn pause(&self) -> Duration {
         match self.count.checked_sub(AT_ONCE) {
-            Some(more) => (FIRST * 2_u32.pow(more.min(8))).min(LONGEST),
+            Some(more) => Backoff::new(FIRST, LONGEST).delay(more),
             None => Duration::ZERO,
         }
     }

@@ -10,12 +10,13 @@ mod agree;
 mod cuts;
 pub(crate) mod disk;
 pub(crate) mod memory;
+mod tail;
 
 use std::borrow::Cow;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
@@ -27,6 +28,7 @@ use super::high_water_mark::DurableMark;
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 use disk::DiskLog;
 use memory::MemoryLog;
+use tail::Tail;
 
 /// Size of the entries read for one replication message; at least one entry is always read. It
 /// keeps append messages below [`super::wire::MAX_MESSAGE_BYTES`].
@@ -56,12 +58,13 @@ pub(crate) struct LogStore {
     backend: Backend,
     cipher: Cipher,
     mark: Arc<DurableMark>,
+    tail: Arc<Mutex<Tail>>,
 }
 
 impl LogStore {
     /// Wraps an opened log and sets the high-water mark to its contents.
     pub(crate) fn new(backend: Backend, cipher: Cipher) -> io::Result<Self> {
-        let store = LogStore { backend, cipher, mark: Arc::new(DurableMark::default()) };
+        let store = LogStore { backend, cipher, mark: Arc::default(), tail: Arc::default() };
         let summary = store.summary()?;
         if let Some(vote) = summary.vote {
             store.mark.voted(vote.leader_id.term);
@@ -86,11 +89,18 @@ impl LogStore {
 
     /// Reads the entries from `from` to before `to`, but stops once `limit` bytes are read.
     async fn read(&self, from: u64, to: u64, limit: usize) -> io::Result<Vec<Entry>> {
+        if let Some(entries) = self.tail().read(from, to) {
+            return Ok(entries);
+        }
         let raw = match &self.backend {
             Backend::Disk(log) => log.read(from, to, limit).await?,
             Backend::Memory(log) => log.read(from, to, limit)?,
         };
         raw.into_iter().map(|(id, bytes)| self.decode_entry(id, &bytes)).collect()
+    }
+
+    fn tail(&self) -> MutexGuard<'_, Tail> {
+        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn decode_entry(&self, log_id: LogId, bytes: &[u8]) -> io::Result<Entry> {
@@ -208,7 +218,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let mut raw = Vec::new();
         for entry in entries {
-            raw.push(self.encode_entry(&entry)?);
+            let (id, bytes) = self.encode_entry(&entry)?;
+            self.tail().push(entry, bytes.len());
+            raw.push((id, bytes));
         }
         let Some((last, _)) = raw.last() else {
             callback.io_completed(Ok(()));
@@ -228,6 +240,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, keep: Option<LogId>) -> Result<(), io::Error> {
+        *self.tail() = Tail::default();
         match &self.backend {
             Backend::Disk(log) => log.truncate_after(keep).await,
             Backend::Memory(log) => log.truncate_after(keep).await,
@@ -235,6 +248,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
+        *self.tail() = Tail::default();
         match &self.backend {
             Backend::Disk(log) => log.purge(upto).await,
             Backend::Memory(log) => log.purge(upto).await,

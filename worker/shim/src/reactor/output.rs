@@ -25,8 +25,8 @@ impl Shim {
                     Ok(Some(0)) | Err(_) => *slot = None,
                     Ok(Some(_)) if self.log.transient && self.attached.is_empty() => {}
                     Ok(Some(n)) => {
-                        if let Some(journal) = &mut self.journal {
-                            journal.write(stream, &buffer[..n]);
+                        if let Some(lines) = &mut self.lines {
+                            lines.write(stream, &buffer[..n]);
                         }
                         let (header, from) =
                             (log::header(sys::now_ns(), stream, &buffer[..n]), self.log.end());
@@ -48,8 +48,8 @@ impl Shim {
         for _ in 0..MAX_PIPE / (OUTPUT_BUFFER * OUTPUT_READS) {
             self.copy_output();
         }
-        if let Some(journal) = &mut self.journal {
-            journal.finish();
+        if let Some(lines) = &mut self.lines {
+            lines.finish();
         }
     }
 

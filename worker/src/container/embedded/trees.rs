@@ -31,10 +31,14 @@ impl Embedded {
             let image = rootfs::image_dirs(&image, &layout, &inner.protected)?;
             let own = [&layout.staged(), &layout].map(|layout| Layer::Disk.upper(layout));
             let own = own.into_iter().find(|upper| upper.exists());
-            let container = match make::running_pid(&layout) {
-                Some(pid) => on_own_thread(|| root_of(pid)),
-                None => on_own_thread(|| overlay(&[own.as_slice(), &image].concat())),
+            let running = make::running_pid(&layout).map(|pid| on_own_thread(|| root_of(pid)));
+            // The container may have ended meanwhile.
+            let ended = |error: &io::Error| {
+                matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH))
             };
+            let container = running
+                .filter(|root| !root.as_ref().is_err_and(ended))
+                .unwrap_or_else(|| on_own_thread(|| overlay(&[own.as_slice(), &image].concat())));
             let image = on_own_thread(|| overlay(&image));
             Ok(Trees {
                 container: container.map_err(Error::os("cannot open the container's files"))?,

@@ -1,0 +1,125 @@
+//! Differences between two revisions of a node's assignments.
+
+use std::{collections::BTreeSet, net::IpAddr};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Assignments, ClusterItem, Item, Key};
+
+/// A difference between two sets of assignments.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Change {
+    /// The item was added or changed.
+    Set(Key, Item),
+    /// The item was removed.
+    Drop(Key),
+    /// Only the members and names of the cluster have changed. Not for nodes of 0.1.0.
+    Cluster { members: Patch<IpAddr>, labels: Patch<u64> },
+}
+
+/// The difference between two sets.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Patch<T> {
+    added: Vec<T>,
+    removed: Vec<T>,
+}
+
+impl<T: Copy + Ord> Patch<T> {
+    fn between(old: &BTreeSet<T>, new: &BTreeSet<T>) -> Self {
+        let (added, removed) = old.symmetric_difference(new).partition(|it| new.contains(it));
+        Self { added, removed }
+    }
+
+    fn apply(self, set: &mut BTreeSet<T>) {
+        for value in &self.removed {
+            set.remove(value);
+        }
+        set.extend(self.added);
+    }
+}
+
+impl Change {
+    /// Returns a change from `old` to `new` that is smaller than `new`, if there is one.
+    pub fn patch(old: &Item, new: &Item) -> Option<Self> {
+        let (Item::Cluster(old), Item::Cluster(new)) = (old, new) else { return None };
+        let ClusterItem {
+            id,
+            data_path_port,
+            wireguard_port,
+            members,
+            managers,
+            labels,
+            revoked_clients,
+            roots,
+        } = new;
+        let same = (old.id, old.data_path_port, old.wireguard_port)
+            == (*id, *data_path_port, *wireguard_port)
+            && (&old.managers, &old.revoked_clients, &old.roots)
+                == (managers, revoked_clients, roots);
+        same.then(|| Self::Cluster {
+            members: Patch::between(&old.members, members),
+            labels: Patch::between(&old.labels, labels),
+        })
+    }
+}
+
+impl Assignments {
+    /// Returns the changes that turn this into `next`.
+    pub fn changes_to(&self, next: &Self) -> Vec<Change> {
+        let gone = self.items.keys().filter(|key| !next.items.contains_key(key));
+        let new = next.items.iter().filter(|(key, item)| self.items.get(key) != Some(item));
+        gone.map(|key| Change::Drop(*key))
+            .chain(new.map(|(key, item)| Change::Set(*key, item.clone())))
+            .collect()
+    }
+
+    /// Applies changes that lead to `revision`.
+    pub fn take(&mut self, changes: Vec<Change>, revision: u64) {
+        for change in changes {
+            match change {
+                Change::Set(key, item) => {
+                    self.items.insert(key, item);
+                }
+                Change::Drop(key) => {
+                    self.items.remove(&key);
+                }
+                Change::Cluster { members, labels } => {
+                    if let Some(Item::Cluster(cluster)) = self.items.get_mut(&Key::Cluster) {
+                        members.apply(&mut cluster.members);
+                        labels.apply(&mut cluster.labels);
+                    }
+                }
+            }
+        }
+        self.revision = revision;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ClusterId;
+
+    fn cluster(data_path_port: u16, numbers: &[u8]) -> Item {
+        Item::Cluster(ClusterItem {
+            id: ClusterId::from_bytes([1; 32]),
+            data_path_port,
+            wireguard_port: 51820,
+            members: numbers.iter().map(|number| [192, 0, 2, *number].into()).collect(),
+            managers: BTreeSet::new(),
+            labels: numbers.iter().copied().map(u64::from).collect(),
+            revoked_clients: BTreeSet::new(),
+            roots: None,
+        })
+    }
+
+    #[test]
+    fn patch_adds_and_removes_members_and_names_only() {
+        let (old, new) = (cluster(4789, &[1, 2]), cluster(4789, &[2, 3]));
+        assert_eq!(Change::patch(&old, &cluster(4790, &[2, 3])), None);
+        let patch = Change::patch(&old, &new).unwrap();
+        let mut held = Assignments { revision: 1, items: [(Key::Cluster, old)].into() };
+        held.take(vec![patch], 2);
+        assert_eq!(held.items[&Key::Cluster], new);
+    }
+}

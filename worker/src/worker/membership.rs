@@ -1,0 +1,192 @@
+//! Joining and leaving a cluster.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use tokio::sync::watch;
+use weft_model::{Assignments, object::NodeDescription};
+use weft_proto::{convert::status::COPY_HINT, tls::LiveIdentity};
+
+use super::Worker;
+use crate::{
+    container, images, local,
+    reconciler::Source,
+    session::{Dial, Session, SessionStatus, grpc::GrpcDial},
+};
+
+/// How long the removal of all cluster objects may take when the node leaves its cluster.
+const LEAVE_DEADLINE: Duration = Duration::from_secs(60);
+
+/// Interval at which the remaining objects are checked while the node leaves.
+const LEAVE_POLL: Duration = Duration::from_millis(50);
+
+/// Configuration of a worker in a cluster.
+pub struct Membership {
+    pub identity: LiveIdentity,
+    /// Description of the node.
+    pub description: watch::Receiver<NodeDescription>,
+    /// Incarnation of the Raft store, on a manager.
+    pub raft_incarnation: watch::Receiver<Option<String>>,
+    /// Known managers.
+    pub managers: Vec<SocketAddr>,
+    /// Random ID of each start of the daemon.
+    pub boot: String,
+    /// Seed for the order of managers and the delays.
+    pub seed: [u8; 32],
+}
+
+impl Worker {
+    /// Opens a session with the managers and keeps it open.
+    pub async fn join(&self, membership: Membership) {
+        let dial = GrpcDial::new(membership.identity.clone());
+        self.attachments.set_identity(Some(membership.identity.clone()));
+        let cluster = images::Cluster::new(membership.identity.clone(), self.contact());
+        self.context.images.set_cluster(Some(cluster));
+        self.join_by(dial, membership).await;
+    }
+
+    /// Like [`Self::join`], with another connection type.
+    pub async fn join_by(&self, dial: impl Dial, membership: Membership) {
+        self.contact.send_modify(|contact| contact.managers = membership.managers.clone());
+        let kept = self.assigned.borrow().1.clone();
+        self.keys.begin(&kept);
+        let session = Session {
+            dial,
+            description: membership.description,
+            raft_incarnation: membership.raft_incarnation,
+            boot: membership.boot,
+            reports: Arc::clone(&self.context.reports),
+            end: self.keys.end(),
+            reconcile_status: self.context.reconciler.status(),
+            assigned: self.assigned.clone(),
+            cache: self.cache.clone(),
+            contact: self.contact.clone(),
+            seed: membership.seed,
+        };
+        let mut sessions = self.session.lock().await;
+        sessions.shutdown().await;
+        sessions.spawn(session.run());
+    }
+
+    /// Ends the session and removes everything that belongs to the cluster: containers, links, DNS
+    /// names.
+    pub async fn leave(&self) {
+        self.session.lock().await.shutdown().await;
+        if !self.clear().await {
+            tracing::error!("failed to remove all objects of the cluster");
+        }
+        self.cache.erase();
+        self.keys.erase();
+        self.assigned.send_replace((Source::Alone, Arc::new(Assignments::default())));
+        self.contact.send_replace(SessionStatus::default());
+        self.attachments.set_identity(None);
+        self.context.images.set_cluster(None);
+    }
+
+    /// Sets whether this node is a locked manager. Its containers keep running.
+    pub fn set_locked(&self, locked: bool) {
+        self.contact.send_modify(|contact| contact.locked = locked);
+    }
+
+    /// Records that a manager reported outside of a session that this node is not a member.
+    pub fn was_removed(&self) {
+        self.contact.send_modify(|contact| contact.removed = true);
+    }
+
+    /// Adds addresses at which to look for managers.
+    pub fn follow(&self, managers: Vec<SocketAddr>) {
+        self.contact.send_if_modified(|contact| {
+            let new: Vec<_> = managers
+                .into_iter()
+                .filter(|manager| !contact.managers.contains(manager))
+                .collect();
+            let changed = !new.is_empty();
+            contact.managers.extend(new);
+            changed
+        });
+    }
+
+    /// Updates the address of this node's own manager.
+    pub fn manager_moved(&self, former: SocketAddr, address: SocketAddr) {
+        self.contact.send_modify(|contact| {
+            let own = contact.managers.iter_mut().filter(|manager| **manager == former);
+            own.for_each(|manager| *manager = address);
+        });
+    }
+
+    /// Records that another host uses this node's identity.
+    pub fn is_a_copy(&self, reason: &str) {
+        self.contact.send_if_modified(|contact| {
+            let news = !contact.copy;
+            if news {
+                tracing::error!(
+                    reason,
+                    hint = COPY_HINT,
+                    "this host has a copy of another node's state directory"
+                );
+                (contact.copy, contact.error) = (true, reason.to_owned());
+            }
+            news
+        });
+    }
+
+    /// Removes everything that belongs to the cluster. Returns whether nothing is left.
+    pub async fn clear(&self) -> bool {
+        // Empty assignments from the managers mean that everything is removed.
+        self.assigned.send_replace((Source::Managers, Arc::new(Assignments::default())));
+        let mut reconcile_status = self.context.reconciler.status();
+        let empty = async {
+            loop {
+                match self.tasks_left().await {
+                    Ok(0) => break,
+                    Ok(_) => {}
+                    Err(error) => tracing::warn!(%error, "failed to list the containers"),
+                }
+                tokio::time::sleep(LEAVE_POLL).await;
+            }
+            // The current reconciliation may have started before the last container was removed.
+            for _ in 0..2 {
+                let rounds = reconcile_status.borrow_and_update().rounds;
+                self.context.reconciler.resync();
+                if reconcile_status
+                    .wait_for(|reconcile_status| reconcile_status.rounds > rounds)
+                    .await
+                    .is_err()
+                {
+                    return;
+                }
+            }
+            self.attachments.empty().await;
+        };
+        let cleared = tokio::time::timeout(LEAVE_DEADLINE, empty).await.is_ok();
+        if cleared {
+            self.cache.erase();
+        }
+        cleared
+    }
+
+    /// Returns the number of task containers in the runtime.
+    async fn tasks_left(&self) -> Result<usize, container::Error> {
+        let found = self.context.runtime.list().await?;
+        let state = self.local.as_ref().map(|local| local.state());
+        let own = |found: &&container::Found| {
+            let id = found.id.as_str().parse().ok();
+            local::is_ours(found)
+                || id.zip(state.as_ref()).is_some_and(|(id, state)| state.container(id).is_some())
+        };
+        Ok(found.iter().filter(|found| !own(found)).count())
+    }
+
+    /// Removes what is left of a cluster on a node that is in none, since an earlier leave may have
+    /// been interrupted.
+    pub async fn leave_leftovers(&self) {
+        let kept = self.assigned.borrow().0 == Source::Kept;
+        let containers = self.tasks_left().await.is_ok_and(|left| left > 0);
+        let attached = self.attachments.holds_any();
+        if kept || containers || attached {
+            self.leave().await;
+        } else {
+            self.keys.erase();
+            self.assigned.send_replace((Source::Alone, Arc::new(Assignments::default())));
+        }
+    }
+}
