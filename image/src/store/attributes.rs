@@ -50,11 +50,11 @@ pub(super) fn make(store: &Store, layers: &[Digest], to: &Path) -> Result<(), Er
 /// Fills the layer at `to`. `layers` starts with the top one.
 fn fill(layers: &[Layer], to: &Path) -> io::Result<()> {
     let mut directories = BTreeMap::new();
-    for path in layers.iter().flat_map(|layer| &layer.implied).collect::<BTreeSet<_>>() {
+    for path in candidates(layers) {
         if let Some((directory, true)) = find_described(layers, path)?
             && attributes(&directory)? != IMPLIED
         {
-            directories.insert(path.clone(), Some(directory));
+            directories.insert(path.to_owned(), Some(directory));
         }
     }
     // An overlay needs a lower layer, even if the image has none.
@@ -94,6 +94,25 @@ fn fill(layers: &[Layer], to: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns the implied directories that another layer may describe. Thousands can be implied, so
+/// each is looked up only in the layers that have its parent.
+fn candidates(layers: &[Layer]) -> Vec<&[u8]> {
+    let mut holders: BTreeMap<&[u8], Vec<&Layer>> = BTreeMap::new();
+    // A parent sorts before its children.
+    for path in layers.iter().flat_map(|layer| &layer.implied).collect::<BTreeSet<_>>() {
+        let parent = holders.get(split(path).0).cloned();
+        let mut found = parent.unwrap_or_else(|| layers.iter().collect());
+        found.retain(|layer| {
+            layer.implied.contains(path)
+                || !open_plain(&layer.files, path, OFlag::O_PATH)
+                    .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        });
+        holders.insert(path, found);
+    }
+    holders.retain(|path, found| found.iter().any(|layer| !layer.implied.contains(*path)));
+    holders.into_keys().collect()
 }
 
 /// Returns the topmost directory of a path that has an entry, and whether an implied one covers it.

@@ -59,8 +59,12 @@ pub(crate) fn names(file: &impl AsFd) -> io::Result<Vec<Vec<u8>>> {
 }
 
 /// Reads into a buffer of the largest size that the kernel supports.
-fn read_all(read: impl FnOnce(&mut [u8]) -> io::Result<usize>) -> io::Result<Vec<u8>> {
+fn read_all(read: impl Fn(&mut [u8]) -> io::Result<usize>) -> io::Result<Vec<u8>> {
     const XATTR_SIZE_MAX: usize = 1 << 16;
+    // Most files have no attributes, and both we and the kernel would clear the buffer.
+    if read(&mut [])? == 0 {
+        return Ok(Vec::new());
+    }
     let mut buffer = vec![0; XATTR_SIZE_MAX];
     let length = read(&mut buffer)?;
     buffer.truncate(length);
