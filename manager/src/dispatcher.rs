@@ -11,6 +11,7 @@ mod changes;
 pub(crate) mod grpc;
 mod handler;
 pub mod liveness;
+mod pace;
 mod sessions;
 mod term;
 

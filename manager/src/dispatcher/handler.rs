@@ -20,7 +20,7 @@ use weft_model::{
 use weft_proto::convert::session::{AssignmentsUpdate, Reports};
 
 use super::{
-    FromWorker, Hello, SessionEnd, Sessions, Start, ToWorker, Welcome, changes::Groups,
+    FromWorker, Hello, SessionEnd, Sessions, Start, ToWorker, Welcome, changes::Groups, pace::Pace,
     sessions::Registered,
 };
 use crate::{
@@ -30,8 +30,6 @@ use crate::{
 };
 
 const HELLO_WAIT: Duration = Duration::from_secs(10);
-/// Limits all sessions together to 10,000 updates a second, however often the state changes.
-const DEBOUNCE_PER_SESSION: Duration = Duration::from_micros(100);
 /// Maximum time for which a worker may leave its messages unread.
 const LAG_MAX: Duration = Duration::from_secs(10);
 /// Time since a node's last change after which the Raft store that it reports is taken as its
@@ -142,10 +140,10 @@ impl<L: StateStore> Session<'_, L> {
         let mut changes = self.handler.state_store.watch();
         let welcome = self.welcome()?;
         outbound.send(ToWorker::Welcome(welcome)).await.map_err(|_| SessionEnd::Closed)?;
+        let mut pace = Pace::default();
         loop {
             let dirty = self.dirty_since;
-            // The first assignments are sent at once; later changes are collected for a moment.
-            let pause = self.sent.as_ref().map_or(Duration::ZERO, |_| self.handler.debounce());
+            let pause = pace.pause;
             tokio::select! {
                 end = self.registered.ended() => return Err(end),
                 message = inbound.recv() => {
@@ -156,7 +154,8 @@ impl<L: StateStore> Session<'_, L> {
                     changed.map_err(|_| SessionEnd::Stopped)?;
                     self.handler.member(self.node)?;
                     self.write_tunnel().await?;
-                    self.dirty_since.get_or_insert_with(Instant::now);
+                    let now = *self.dirty_since.insert(Instant::now());
+                    pace.changed(now, self.handler.sessions.count(), self.handler.timings.debounce);
                 }
                 permit = ready(&outbound, dirty, pause), if dirty.is_some() || self.taken.is_some() => {
                     let permit = permit?;
@@ -166,6 +165,7 @@ impl<L: StateStore> Session<'_, L> {
                         self.dirty_since = None;
                         if let Some(update) = self.update()? {
                             permit.send(ToWorker::Assignments(update));
+                            pace.sent(Instant::now());
                         }
                     }
                 }
@@ -304,11 +304,6 @@ impl<L: StateStore> Session<'_, L> {
 }
 
 impl<L: StateStore> SessionHandler<L> {
-    /// Returns the time for which a session collects changes.
-    fn debounce(&self) -> Duration {
-        self.timings.debounce.max(DEBOUNCE_PER_SESSION * self.sessions.count())
-    }
-
     /// Returns the role of a member.
     fn member(&self, node: NodeId) -> Result<Role, SessionEnd> {
         let state = self.state_store.view();

@@ -94,7 +94,7 @@ impl State {
             return Err(Rejected::Exists { kind, name, id: other.id.short() });
         }
         for name in std::iter::once(&new.name).chain(&new.aliases) {
-            if let Some((kind, id)) = self.joinable_service(new.network, name) {
+            if let Some((kind, id)) = self.owner_of_name(new.network, name) {
                 return Err(Rejected::Exists { kind, name: name.clone(), id: id.short() });
             }
         }
@@ -102,7 +102,7 @@ impl State {
     }
 
     /// Returns the service that has this name or alias on the network.
-    fn joinable_service(&self, network: NetworkId, name: &str) -> Option<(String, ServiceId)> {
+    fn owner_of_name(&self, network: NetworkId, name: &str) -> Option<(String, ServiceId)> {
         self.services().find_map(|service| {
             let usage = service.spec.networks.iter().find(|usage| usage.network == network)?;
             let mut aliases = usage.aliases.iter();
