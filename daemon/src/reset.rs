@@ -175,7 +175,9 @@ impl Installed {
         let Some(pid) = self.daemon else {
             let default = self.run_dir == Path::new(settings::RUN_DIR);
             let state = property(UNIT, "ActiveState").filter(|_| default)?;
-            return (state != "inactive").then(|| UNIT.to_owned());
+            // At shutdown the unit itself runs the reset, which must not wait for it.
+            let is_caller = property(UNIT, "ControlPID")? == std::process::id().to_string();
+            return (state != "inactive" && !is_caller).then(|| UNIT.to_owned());
         };
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
         let unit = groups.split(['/', '\n']).find(|name| name.ends_with(".service"))?.to_owned();

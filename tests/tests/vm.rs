@@ -42,14 +42,15 @@ fn script(name: &str) -> PathBuf {
     tests_dir().join(format!("vm/{name}.sh"))
 }
 
+/// Runs a command that builds a package and prints its path last.
+fn build_package(command: &mut Command) -> PathBuf {
+    let root = tests_dir().join("..");
+    let built = Output::of(command.current_dir(&root), &["build the package"]).ok();
+    root.join(built.lines().last().expect("a path"))
+}
+
 /// Installs the package on a release of Debian, restarts and upgrades it, reboots, and purges it.
-fn package_on(release: &str) {
-    let dir = tempfile::tempdir().expect("a directory");
-    let package = dir.path().join("weft.deb");
-    let mut build = Command::new(tests_dir().join("../deploy/deb.sh"));
-    build.arg(weft_binary()).arg("--fast").arg("--output").arg(&package);
-    let built = Output::of(&mut build, &["deb.sh"]);
-    assert_eq!(built.code, 0, "{built}");
+fn package_on(release: &str, package: &Path) {
     let add = format!("{}:/lab/weft.deb", package.display());
     // The script boots systemd twice on an emulated processor.
     let options = ["--timeout", "900", "--debian", release, "--memory", "1024", "--add", &add];
@@ -60,8 +61,10 @@ fn package_on(release: &str) {
         "a container keeps running while the daemon restarts",
         "a container keeps running when the daemon is killed",
         "a container keeps running during an upgrade",
+        "a shutdown stops containers with their own signal",
         "a container restarts after a reboot",
         "a container restarts after the package was removed and reinstalled",
+        "a service answers on its published port and logs to the journal",
         "nothing is left after a purge",
     ] {
         has_line(&output, &format!("vm1| {fact}"));
@@ -186,10 +189,18 @@ fn service_manager_restarts_the_daemon_while_containers_run() {
     }
 }
 
-/// Boots systemd twice per release, which takes eight minutes each on an emulated processor.
 #[test]
-fn package_installs_and_purges_on_debian() {
-    ["13", "12"].iter().for_each(|release| package_on(release));
+fn package_installs_and_purges_on_debian_13() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut build = Command::new(tests_dir().join("../deploy/deb.sh"));
+    build.arg(weft_binary()).arg("--fast").arg("--output").arg(dir.path().join("weft.deb"));
+    package_on("13", &build_package(&mut build));
+}
+
+#[test]
+fn release_package_works_on_older_debian() {
+    let package = build_package(Command::new("make").args(["-s", "deb", "DEBIAN=11"]));
+    ["11", "12"].iter().for_each(|release| package_on(release, &package));
 }
 
 #[test]

@@ -5,11 +5,13 @@
 package=/lab/weft.deb
 # Uses bash, because the static busybox of another release cannot resolve names.
 answers() {
-  timeout 3 bash -c 'exec 3<>/dev/tcp/10.99.0.1/8080; printf "GET / HTTP/1.0\r\n\r\n" >&3; cat <&3' | grep -q hello
+  timeout 3 bash -c "exec 3<>/dev/tcp/10.99.0.1/${1:-8080}; printf 'GET / HTTP/1.0\r\n\r\n' >&3; cat <&3" | grep -q hello
 }
 # Prints the first process of the container, which must remain the same.
 process() { weft inspect --format '{{.State.Pid}}' web; }
-same() { wait_for 60 weft info >/dev/null && wait_for 60 answers && [ "$(process)" = "$first" ]; }
+limited() { grep -qx 67108864 "/sys/fs/cgroup$(cut -d: -f3 "/proc/$first/cgroup")/memory.max"; }
+same() { wait_for 60 weft info >/dev/null && wait_for 60 answers && [ "$(process)" = "$first" ] && limited; }
+logged() { journalctl -t site | grep -q response:200; }
 install_package() { apt-get install -y --reinstall "$package" >/root/apt.log 2>&1 || { cat /root/apt.log; return 1; }; }
 
 # Lists the network state of the kernel and everything with Weft's name, except the files of the lab.
@@ -33,9 +35,10 @@ if [ "$BOOT" = 1 ]; then
   host >/root/before
   echo hello >/srv/busybox/www/index.html
   install_package
-  [ "$(systemctl is-enabled weft)" = enabled ] && weft info >/dev/null
+  [ "$(systemctl is-enabled weft)" = enabled ]
+  weft info >/dev/null
   echo "the package installs a running, enabled daemon"
-  weft run -d --name web --restart always --memory 64m -p 8080:80 "$image" httpd -f -h /www
+  weft run -d --name web --restart always --stop-timeout 1 --memory 64m -p 8080:80 "$image" httpd -f -h /www
   first=$(process)
   same
   systemctl restart weft
@@ -47,18 +50,31 @@ if [ "$BOOT" = 1 ]; then
   install_package
   same
   echo "a container keeps running during an upgrade"
+  weft run -d --name tidy --stop-signal USR1 "$image" sh -c 'trap "exit 42" USR1; sleep 1000 & wait'
   systemctl reboot
   exec sleep 1000
 fi
 
 wait_for 60 weft info >/dev/null
+# Only Weft knows this signal: systemd would send SIGTERM.
+[ "$(weft wait tidy)" = 42 ]
+echo "a shutdown stops containers with their own signal"
 wait_for 60 answers
 echo "a container restarts after a reboot"
 apt-get remove -y weft >/root/apt.log 2>&1
-[ -d /var/lib/weft/containers ] && ! answers
+[ -d /var/lib/weft/containers ]
+if answers; then exit 1; fi
 install_package
 wait_for 60 answers
 echo "a container restarts after the package was removed and reinstalled"
+weft cluster init >/dev/null
+weft network create -d overlay front
+weft service create -q --name site --network front -p 8081:80 --log-driver journald --log-opt tag=site \
+  "$image" httpd -f -v -h /www
+wait_for 60 answers 8081
+wait_for 60 weft exec site.1 ping -c 1 1.site
+wait_for 60 logged
+echo "a service answers on its published port and logs to the journal"
 apt-get purge -y weft >/root/apt.log 2>&1
 host >/root/after
 diff /root/before /root/after || { cat /root/apt.log; exit 1; }

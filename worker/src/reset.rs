@@ -11,7 +11,7 @@ use crate::{
     tunnel::{Process, process::Program},
 };
 
-/// Time between the stop signal and SIGKILL.
+/// Time between the stop signal and SIGKILL, for a container whose own is unknown.
 const GRACE: Duration = Duration::from_secs(10);
 
 /// Containers and data that a reset keeps.
@@ -59,7 +59,8 @@ pub async fn reset(
 /// Stops one container, and returns the error if any.
 async fn end(runtime: &Embedded, found: &Found, containers: Containers) -> Option<String> {
     let id = &found.id;
-    match runtime.stop(id, GRACE).await {
+    let grace = found.config.as_ref().map_or(GRACE, |config| config.spec.stop_grace);
+    match runtime.stop(id, grace).await {
         // A container that is not running is removed, too.
         Ok(_) | Err(Error::NotRunning { .. } | Error::ShimGone { .. } | Error::NotFound { .. }) => {
         }
