@@ -2,7 +2,7 @@
 # Runs the benchmarks and writes the results to docs/benchmarks.md.
 #
 #   FIGURES="flow names"   only these, of: flow create names memory outage run bridge publish connections crowd
-#                          encrypted engine writes workers images
+#                          encrypted engine writes workers images balancing propagation
 #   PEER=0                 without Docker and the other programs for comparison; does not change the page
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -27,7 +27,7 @@ const REPLICAS: u32 = 100;
 const CHANGES: u32 = 10;
 const PARALLEL_JOINS: usize = 32;
 /// Time without an update after which a change counts as complete.
-const QUIET: Duration = Duration::from_secs(1);
+const QUIET: Duration = Duration::from_millis(2500);
 const PATIENCE: Duration = Duration::from_secs(60);
 
 type Log = UnboundedReceiver<Received>;

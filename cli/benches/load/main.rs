@@ -5,6 +5,7 @@
 //! load weft SOCKET CLIENTS              writes per second
 //! load etcd URL CLIENTS                 the same for etcd
 //! load workers SOCKET TOKEN PID         a thousand workers; PID is the manager's
+//! load services SOCKET NETWORK FROM TO  creates services without tasks
 //! ```
 
 mod fleet;
@@ -28,6 +29,13 @@ async fn main() -> Result<()> {
         ["etcd", url, clients] => writes::etcd(url, clients.parse()?).await,
         ["workers", socket, token, pid] => {
             fleet::run(&Client::local(socket.as_ref()), token, pid).await
+        }
+        ["services", socket, network, from, to] => {
+            let client = Client::local(socket.as_ref());
+            for number in from.parse::<u32>()?..to.parse()? {
+                create(&client, service(format!("s{number}"), 0, Some(network.into()))).await?;
+            }
+            Ok(())
         }
         _ => bail!("unknown arguments {args:?}: use `make bench`"),
     }

@@ -27,6 +27,8 @@ pub const OMITTED: &str = "1";
 type Measure<'a> = Box<dyn Fn() -> f64 + 'a>;
 
 pub fn run(bench: &Bench) {
+    let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let load = load.split(' ').next().unwrap_or_default();
     let ours = bench.ours("bench-flow", 1, 1);
     let peer = bench.peer("bench-flow-peer", 1, 1);
     let manual = ManualPath::new();
@@ -46,7 +48,7 @@ pub fn run(bench: &Bench) {
             Row::ratio("against Docker Swarm's overlay", "Gbit/s", ours, peer, Goal::AtLeast(1.0)),
         ],
         &[format!(
-            "{RUNS} runs of each path, in turns: `iperf3 -c <address in n1> -t {SECONDS} -O {OMITTED}` in n2."
+            "{RUNS} runs of each path, in turns: `iperf3 -c <address in n1> -t {SECONDS} -O {OMITTED}` in n2; load {load} at the start."
         )],
     );
 }

@@ -53,6 +53,7 @@ pub fn run(bench: &Bench) {
     }
     let (host, registry) = (lab.host(1), lab.registry(5000));
     let archive = lab.build_image(NAME, ARCHITECTURE, LAYERS).display().to_string();
+    eprintln!("the image is built");
     host.weft(&["load", "-i", &archive]).ok();
     host.weft(&["push", NAME]).ok();
     let size = host.weft(&["images", "--format", "{{.Size}}"]).ok();
@@ -66,7 +67,9 @@ pub fn run(bench: &Bench) {
 
     let (first, later) = starts_after_pull(&lab);
     let once = registry.bytes_sent() / ROUNDS as u64;
+    eprintln!("the starts are measured");
     let (ours, peer) = transfers(bench, &lab, &archive);
+    eprintln!("pulls and loads are measured");
     let before = registry.bytes_sent();
     lab.found(1, NODES - 1);
     host.weft(&["service", "create", "--name", "all", "--mode", "global", NAME]).ok();

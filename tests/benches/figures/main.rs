@@ -28,14 +28,17 @@ mod ours;
 mod outage;
 mod report;
 mod run;
+mod services;
 mod stats;
 mod swarm;
 
 use std::process::ExitCode;
 
 /// All figures by name, in the order of the page.
-const FIGURES: [(&str, fn(&figure::Bench)); 15] = [
+const FIGURES: [(&str, fn(&figure::Bench)); 17] = [
     ("flow", flow::run),
+    ("balancing", services::balancing),
+    ("propagation", services::propagation),
     ("create", create::run),
     ("names", names::run),
     ("memory", memory::run),

@@ -70,12 +70,12 @@ pub fn workers(bench: &Bench) {
     bench.page.put_table("workers", &["", "ours", "goal"], &rows, &[]);
 }
 
-fn socket(host: &Host) -> String {
+pub fn socket(host: &Host) -> String {
     host.run_dir().join("weft.sock").display().to_string()
 }
 
 /// Runs the load generator and returns its measurements.
-fn load(host: &Host, args: &[&str]) -> BTreeMap<String, f64> {
+pub fn load(host: &Host, args: &[&str]) -> BTreeMap<String, f64> {
     let program = image::release().with_file_name("examples").join("load").display().to_string();
     let argv = [&["prlimit", "--nofile=4096", &program], args].concat();
     let output = host.command(&argv).stderr(Stdio::inherit()).output().expect("the program runs");
