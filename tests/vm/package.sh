@@ -5,12 +5,12 @@
 package=/lab/weft.deb
 # Uses bash, because the static busybox of another release cannot resolve names.
 answers() {
-  timeout 3 bash -c "exec 3<>/dev/tcp/10.99.0.1/${1:-8080}; printf 'GET / HTTP/1.0\r\n\r\n' >&3; cat <&3" | grep -q hello
+  timeout 3 bash -c "exec 3<>/dev/tcp/10.99.0.1/$1; printf 'GET / HTTP/1.0\r\n\r\n' >&3; cat <&3" | grep -q hello
 }
 # Prints the first process of the container, which must remain the same.
 process() { weft inspect --format '{{.State.Pid}}' web; }
 limited() { grep -qx 67108864 "/sys/fs/cgroup$(cut -d: -f3 "/proc/$first/cgroup")/memory.max"; }
-same() { wait_for 60 weft info >/dev/null && wait_for 60 answers && [ "$(process)" = "$first" ] && limited; }
+same() { wait_for 60 weft info >/dev/null && wait_for 60 answers 8080 && [ "$(process)" = "$first" ] && limited; }
 logged() { journalctl -t site | grep -q response:200; }
 install_package() { apt-get install -y --reinstall "$package" >/root/apt.log 2>&1 || { cat /root/apt.log; return 1; }; }
 
@@ -59,13 +59,13 @@ wait_for 60 weft info >/dev/null
 # Only Weft knows this signal: systemd would send SIGTERM.
 [ "$(weft wait tidy)" = 42 ]
 echo "a shutdown stops containers with their own signal"
-wait_for 60 answers
+wait_for 60 answers 8080
 echo "a container restarts after a reboot"
 apt-get remove -y weft >/root/apt.log 2>&1
 [ -d /var/lib/weft/containers ]
-if answers; then exit 1; fi
+if answers 8080; then exit 1; fi
 install_package
-wait_for 60 answers
+wait_for 60 answers 8080
 echo "a container restarts after the package was removed and reinstalled"
 weft cluster init >/dev/null
 weft network create -d overlay front
