@@ -5,8 +5,9 @@ use std::collections::VecDeque;
 
 use crate::raft::types::Entry;
 
-/// Maximum size of the entries. No more than one replication message may have.
-const BYTES_MAX: usize = super::REPLICATION_READ_BYTES;
+/// Maximum size of the entries, less than one replication message may have. Large entries take long
+/// to apply; reading them from the log lets other tasks run in between.
+const BYTES_MAX: usize = super::REPLICATION_READ_BYTES / 8;
 
 /// Consecutive entries with their stored sizes.
 #[derive(Debug, Default)]
