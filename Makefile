@@ -8,7 +8,7 @@ PREFIX ?= /usr/local
 UNIT_DIR ?= /etc/systemd/system
 DEMO := deploy/demo/demo.sh
 
-.PHONY: help setup setup-lab setup-deb build release demo demo-shell demo-down lab-vms lab-shell test check fix bench soak fuzz deb install uninstall
+.PHONY: help setup setup-lab setup-deb build release demo demo-shell demo-down lab-vms lab-shell test check fix bench soak mutants fuzz deb install uninstall
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -57,6 +57,9 @@ check: setup ## Check formatting, lints and dependencies between the crates
 fix: ## Format, and apply suggestions of the linter
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
+
+mutants: setup ## Check that the simulation finds planted bugs (needs Python 3.11)
+	@tests/mutants/run.py
 
 fuzz: setup ## Fuzz all parsers (FUZZ_SECONDS=60 each, TARGET=name for one)
 	@deploy/fuzz.sh
