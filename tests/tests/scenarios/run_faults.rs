@@ -108,21 +108,20 @@ impl Shop {
     /// Checks that the server runs, or starts it if it was only created, and that its port and name
     /// work.
     fn check_server(&self) {
-        self.host().eventually("the server runs", SOON, |host| match host.status("web")? {
-            up if up.starts_with("Up") => Ok(()),
-            made if made.starts_with("Created") || made.starts_with("Exited") => {
-                host.weft(&["start", "web"]).text().map(|_| ())
-            }
-            other => Err(format!("the status is {other:?}")),
-        });
         let peer = self.lab.peer();
-        self.host().eventually("the published port responds", SOON, |host| {
+        // A restarted daemon completes a stored stop, so a server that is up may still end once.
+        self.host().eventually("the server responds", SOON, |host| {
+            let status = host.status("web")?;
+            if status.starts_with("Created") || status.starts_with("Exited") {
+                host.weft(&["start", "web"]).text()?;
+            } else if !status.starts_with("Up") {
+                return Err(format!("the status is {status:?}"));
+            }
             for address in ["127.0.0.1", &host.ip(), "::1"] {
                 host.run(&[&peer, "tcp", address, "8080"]).text()?;
             }
-            Ok(())
+            self.lab.try_run(&["--rm", "--network", "shop"], &["peer", "tcp", "web", "80"]).text()
         });
-        self.lab.try_run(&["--rm", "--network", "shop"], &["peer", "tcp", "web", "80"]).ok();
     }
 }
 
@@ -308,6 +307,9 @@ fn restart_policies_apply_after_a_power_failure() {
         &["--restart", "always"],
         &["sh", "-c", "echo x >>/root/starts; sleep 1000000"],
     );
+    host.eventually("the first start is recorded", SOON, |host| {
+        host.container_named("kept").sh("grep x /root/starts").text()
+    });
     host.lose_power();
     host.start();
     for up in ["web", "always", "always-stopped", "unless-stopped", "on-failure", "kept"] {
