@@ -1,4 +1,5 @@
-//! Translation of the assignments for this node's kernel and DNS. Pure.
+//! The desired state of this node's kernel and DNS. [`NetworkView`] derives it from the assignments
+//! and the node's own state. Pure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,24 +8,28 @@ use std::{
 };
 
 use ipnet::IpNet;
-use weft_dns::{NetworkNames, RemoteNameFilter, Synced, Zones};
+use weft_dns::NetworkNames;
 use weft_model::{
     Assignments, AttachmentId, NetworkId, NodeId, ServiceId, Task, TaskId,
     assignments::{
         ClusterItem, EndpointItem, Item, Key, NetworkItem, NodeItem, PeerItem, Segment,
-        ServiceItem, Visibility, label_key,
+        ServiceItem, Visibility,
     },
     object::{Foreign, Holder},
     spec::{Driver, EndpointMode},
 };
 use weft_overlay::{
-    Dataplane, Ipvlan, Kind, Macvlan, Netns, NetnsRef, Network, NetworkKey, Overlay, Plain, Port,
-    Remote, Report, Sandbox, Subnet, Underlay, kernel::KernelError,
+    Dataplane, Ipvlan, Kind, Macvlan, Netns, Network, NetworkKey, Overlay, Plain, Remote, Report,
+    Subnet, Underlay, kernel::KernelError,
 };
 
 mod ingress;
+pub mod local;
 mod policy;
 mod tunnel;
+mod view;
+
+pub use view::NetworkView;
 
 /// Local properties of a sandbox, which the managers do not know.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +44,13 @@ pub struct LocalSandbox {
     pub ifnames: Vec<String>,
     /// Whether Weft sets its default routes.
     pub default_gateway: bool,
+}
+
+impl LocalSandbox {
+    /// Returns the sandbox of a container.
+    pub fn new(netns: PathBuf, dns_port: Option<u16>, attachments: Vec<AttachmentId>) -> Self {
+        Self { netns, dns_port, attachments, ifnames: Vec::new(), default_gateway: true }
+    }
 }
 
 /// Sandboxes of this node.
@@ -149,8 +161,8 @@ impl<'a> AssignmentIndex<'a> {
         Some((member, *self.networks.get(&member.network)?))
     }
 
-    /// Returns the desired state of the kernel.
-    pub fn dataplane(&self, sandboxes: &LocalSandboxes) -> Dataplane {
+    /// Returns the networks of the cluster, without sandboxes.
+    fn dataplane(&self) -> Dataplane {
         let (Some(cluster), Some(node)) = (self.cluster, self.node) else {
             return Dataplane::default();
         };
@@ -164,15 +176,9 @@ impl<'a> AssignmentIndex<'a> {
             .iter()
             .map(|(id, network)| (network_key(*id, network), self.network(node, *id, network)))
             .collect();
-        let sandboxes = sandboxes
-            .iter()
-            .filter(|(holder, _)| !matches!(holder, Holder::Container(_)))
-            .map(|(holder, sandbox)| (key_of(*holder), self.sandbox(sandbox)))
-            .collect();
         let mut plane = Dataplane {
             underlay: Some(underlay),
             networks,
-            sandboxes,
             draining: self.draining(),
             protected: self.protected(node.id),
             ..Dataplane::default()
@@ -230,35 +236,7 @@ impl<'a> AssignmentIndex<'a> {
         })
     }
 
-    fn sandbox(&self, local: &LocalSandbox) -> Sandbox {
-        let mut attachments = BTreeMap::new();
-        let mut vips = BTreeMap::new();
-        for (index, id) in local.attachments.iter().enumerate() {
-            let Some((endpoint, network)) = self.member(*id) else { continue };
-            let chosen = local.ifnames.get(index).cloned();
-            // An external namespace keeps its default route when it joins further networks.
-            let rank = if chosen.is_some() { index as u32 } else { 0 };
-            let port = Port {
-                ifname: chosen.unwrap_or_else(|| format!("eth{index}")),
-                mac: weft_overlay::Mac(endpoint.mac),
-                addresses: with_prefixes(&endpoint.addresses, network),
-                default_gateway: local.default_gateway && !network.internal,
-                // With equal ranks, whatever the order of interfaces, the lowest VNI provides the
-                // default route, and a network without VNI only if there is no other.
-                rank,
-            };
-            attachments.insert(network_key(endpoint.network, network), port);
-            self.add_vips(endpoint.network, &mut vips);
-        }
-        Sandbox {
-            netns: NetnsRef(local.netns.clone()),
-            attachments,
-            vips,
-            dns_port: local.dns_port,
-        }
-    }
-
-    pub(crate) fn add_vips(&self, network: NetworkId, vips: &mut BTreeMap<IpAddr, Vec<IpAddr>>) {
+    fn add_vips(&self, network: NetworkId, vips: &mut BTreeMap<IpAddr, Vec<IpAddr>>) {
         for (id, service) in &self.services {
             let Some(names) = service.networks.get(&network) else { continue };
             let backends = self.visible(*id, network);
@@ -271,17 +249,6 @@ impl<'a> AssignmentIndex<'a> {
 
     fn visible(&self, service: ServiceId, network: NetworkId) -> &[IpAddr] {
         self.visible.get(&(service, network)).map_or(&[], Vec::as_slice)
-    }
-
-    /// Returns all DNS names: those of the cluster and `own` ones. Without assignments, `synced`
-    /// tells whether they are complete.
-    pub fn zones(&self, own: Vec<NetworkNames>, synced: Synced) -> Zones {
-        let Some(cluster) = self.cluster else {
-            return Zones::new(own, RemoteNameFilter::default(), synced);
-        };
-        let remote_names = RemoteNameFilter::new(label_key(cluster.id), cluster.labels.clone());
-        let networks = self.networks.iter().map(|(id, item)| self.names(*id, item));
-        Zones::new(networks.chain(own), remote_names, Synced::Complete)
     }
 
     /// Returns the names on a network. A name whose holders are all hidden is kept without
@@ -324,16 +291,6 @@ impl<'a> AssignmentIndex<'a> {
             names,
             reverse,
         }
-    }
-
-    /// Returns the networks of a sandbox in the order of its attachments, and whether it has
-    /// external access.
-    pub fn membership(&self, attachments: &[AttachmentId]) -> (Vec<String>, bool) {
-        let members = attachments.iter().filter_map(|id| self.endpoints.get(id));
-        let networks: Vec<_> = members.map(|member| member.network).collect();
-        let outside =
-            networks.iter().filter_map(|id| self.networks.get(id)).any(|network| !network.internal);
-        (networks.iter().map(ToString::to_string).collect(), outside)
     }
 
     /// Returns the VTEPs that this node accepts packets from.

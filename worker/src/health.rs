@@ -8,6 +8,7 @@ use std::{
 
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _},
+    sync::watch,
     task::JoinHandle,
     time::{Instant, sleep, timeout},
 };
@@ -95,14 +96,6 @@ impl Drop for Watching {
     }
 }
 
-/// The container to check.
-pub(crate) struct Checked {
-    pub runtime: Arc<dyn Runtime>,
-    pub id: ContainerId,
-    /// Initial health. A container adopted from an earlier daemon may already be healthy.
-    pub health: Health,
-}
-
 /// Returns the command of a health check; `None` without a check.
 pub(crate) fn command(spec: Option<&Spec>) -> Option<Vec<String>> {
     match &spec?.test {
@@ -112,17 +105,18 @@ pub(crate) fn command(spec: Option<&Spec>) -> Option<Vec<String>> {
     }
 }
 
-/// Starts the health checks of a running container, if its spec has any. Each result is passed to
-/// `on_change`.
+/// Starts the health checks of a running container, if its spec has any.
 pub(crate) fn watch(
-    checked: Checked,
+    runtime: &Arc<dyn Runtime>,
+    id: &ContainerId,
     spec: Option<&Spec>,
-    on_change: impl Fn(&Health) + Send + Sync + 'static,
-) -> Option<Watching> {
-    let args = command(spec)?;
-    let Checked { runtime, id, health } = checked;
-    let checks = Checks { runtime, id, args, spec: spec?.clone() };
-    Some(Watching(tokio::spawn(checks.run(health, on_change))))
+    initial: HealthState,
+) -> (watch::Receiver<Option<Health>>, Option<Watching>) {
+    let Some((args, spec)) = command(spec).zip(spec) else { return (watch::channel(None).1, None) };
+    let health = Health::unprobed(initial);
+    let (sender, results) = watch::channel(Some(health.clone()));
+    let checks = Checks { runtime: Arc::clone(runtime), id: id.clone(), args, spec: spec.clone() };
+    (results, Some(Watching(tokio::spawn(checks.run(health, sender)))))
 }
 
 struct Checks {
@@ -133,7 +127,7 @@ struct Checks {
 }
 
 impl Checks {
-    async fn run(self, mut health: Health, on_change: impl Fn(&Health)) {
+    async fn run(self, mut health: Health, results: watch::Sender<Option<Health>>) {
         let begun = Instant::now();
         loop {
             sleep(or_default(self.spec.interval, INTERVAL)).await;
@@ -142,7 +136,7 @@ impl Checks {
             let early = begun.elapsed() < self.spec.start_period;
             let retries = if self.spec.retries == 0 { RETRIES } else { self.spec.retries };
             note(&mut health, probe, early, retries);
-            on_change(&health);
+            results.send_replace(Some(health.clone()));
             if let Some(runtime) = self.runtime.embedded().filter(|_| health.state != before) {
                 runtime.announce(&self.id, &format!("health_status: {}", health.state.word()), &[]);
             }

@@ -19,6 +19,7 @@ pub mod cache;
 pub mod container;
 pub mod desired;
 pub mod doctor;
+mod driver;
 pub mod events;
 pub mod facts;
 pub mod failpoint;
@@ -42,6 +43,5 @@ pub mod tunnel;
 pub mod usage;
 pub mod volumes;
 pub mod worker;
-mod workload;
 
 pub use worker::{Config, Worker};

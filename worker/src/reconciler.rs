@@ -11,15 +11,18 @@ use std::{
 };
 
 use tokio::{sync::watch, task::JoinHandle, time::Instant};
-use weft_dns::{DnsClient, Server, Synced, dns_client::Outside, files::Overrides};
+use weft_dns::{Server, Synced, files::Overrides};
 use weft_model::{Assignments, Backoff, State, object::Holder};
-use weft_overlay::{Completeness, Dataplane, FOREIGN_DROP_HINT, Op, Report, Scope};
+use weft_overlay::{Completeness, Dataplane, FOREIGN_DROP_HINT, HostPolicy, Op, Report, Scope};
 
 use crate::{
-    desired::{AssignmentIndex, LocalSandbox, LocalSandboxes, holder_of, key_of, sandbox_errors},
-    local::{self, Defaults},
+    desired::{
+        AssignmentIndex, LocalSandbox, LocalSandboxes, NetworkView, holder_of, key_of,
+        sandbox_errors,
+    },
+    local::Defaults,
     metrics::{self, DurationCounts},
-    resolv_conf::{HostConf, Resolving},
+    resolv_conf::HostConf,
     tunnel::LocalTunnel,
 };
 
@@ -219,22 +222,6 @@ impl DataplaneReconciler {
     }
 }
 
-/// Returns the settings of a sandbox in the DNS server.
-pub(crate) fn dns_client_of(
-    sandbox_config: &SandboxConfig,
-    resolving: Resolving,
-    sorted: &AssignmentIndex<'_>,
-) -> DnsClient {
-    let (networks, way_out) = sorted.membership(&sandbox_config.local.attachments);
-    DnsClient {
-        networks,
-        upstreams: resolving.upstreams,
-        outside: if way_out { Outside::Open } else { Outside::Closed },
-        ndots: resolving.ndots,
-        ..DnsClient::default()
-    }
-}
-
 struct Loop<K> {
     kernel: K,
     assigned: watch::Receiver<Assigned>,
@@ -261,12 +248,14 @@ impl<K: HostKernel> Loop<K> {
                 .map(|(holder, sandbox_config)| (*holder, sandbox_config.local.clone()))
                 .collect();
             let sorted = AssignmentIndex::new(&seen.assignments);
-            let own = seen.own(&sorted, &local);
-            let mut desired = sorted.dataplane(&local);
+            let mut view = NetworkView { sandboxes: &local, ..NetworkView::of(&sorted) };
+            view.own = seen.own.as_ref().map_or(view.own, |(state, _)| state);
+            let mut desired = view.dataplane();
             desired.path_mtus = self.kernel.path_mtus();
             desired.tunnel = sorted.tunnel(&seen.end);
-            if let Some(own) = &own {
-                own.add_to(&mut desired);
+            if let Some((_, defaults)) = &seen.own {
+                let Defaults { ip_forward, nftables, respects_firewall, .. } = **defaults;
+                desired.host = HostPolicy { ip_forward, nftables, respects_firewall };
             }
             if seen.source != Source::None {
                 self.reserve_ports(&mut desired, &scope).await;
@@ -275,7 +264,7 @@ impl<K: HostKernel> Loop<K> {
             let same = settled.as_ref().is_some_and(|settled| *settled == desired);
             let began = Instant::now();
             // Without assignments, only the node's own networks and containers are applied.
-            let reconciled = if seen.source == Source::None && own.is_none() {
+            let reconciled = if seen.source == Source::None && seen.own.is_none() {
                 Ok(Report::default())
             } else {
                 let completeness = seen.source.completeness();
@@ -300,8 +289,10 @@ impl<K: HostKernel> Loop<K> {
                 let first = report.executed.first().map(ToString::to_string).unwrap_or_default();
                 tracing::info!(objects = repaired, first, "restored changed kernel objects");
             }
-            self.publish_names(&seen, &sorted, own.as_ref());
-            let sandbox_errors = sandbox_errors(&desired, &report, |id| seen.name_of(&sorted, id));
+            self.publish_names(&seen, view);
+            let sandbox_errors = sandbox_errors(&desired, &report, |id| {
+                view.network_name(id.parse().ok()?).cloned()
+            });
             self.note_repairs(if same { &report.executed } else { &[] });
             self.publish_status(&seen, &report, &sandbox_errors, repaired, began.elapsed());
             let wait = if report.is_settled() {
@@ -382,17 +373,12 @@ impl<K: HostKernel> Loop<K> {
         Scope::Changed(BTreeSet::new())
     }
 
-    fn publish_names(
-        &self,
-        seen: &Inputs,
-        sorted: &AssignmentIndex<'_>,
-        own: Option<&local::plane::Own<'_>>,
-    ) {
-        if seen.source == Source::None && own.is_none() {
+    fn publish_names(&self, seen: &Inputs, view: NetworkView<'_>) {
+        if seen.source == Source::None && seen.own.is_none() {
             return;
         }
         let synced = if seen.source == Source::Alone { Synced::Complete } else { Synced::NotYet };
-        self.names.publish(sorted.zones(own.map(|own| own.names()).unwrap_or_default(), synced));
+        self.names.publish(view.zones(synced));
         // Most containers have no settings of their own.
         let (nothing_set, common) =
             (Overrides::default(), seen.host.resolving(&Overrides::default()));
@@ -401,12 +387,7 @@ impl<K: HostKernel> Loop<K> {
                 true => common.clone(),
                 false => seen.host.resolving(&sandbox_config.dns),
             };
-            let dns_client = match (holder, own) {
-                (Holder::Container(id), Some(own)) => own.dns_client(*id, resolving),
-                (Holder::Container(_) | Holder::Task(_) | Holder::Foreign(_), _) => {
-                    dns_client_of(sandbox_config, resolving, sorted)
-                }
-            };
+            let dns_client = view.dns_client(*holder, &sandbox_config.local, resolving);
             // Fails for a sandbox that is not served; it gets the settings when it is added.
             let _ = self.names.update(&key_of(*holder), dns_client);
         }
@@ -481,25 +462,6 @@ struct Inputs {
     end: Arc<LocalTunnel>,
     sandboxes: BTreeMap<Holder, SandboxConfig>,
     host: Arc<HostConf>,
-}
-
-impl Inputs {
-    /// Returns the name of a network, of the cluster or this node.
-    fn name_of(&self, sorted: &AssignmentIndex<'_>, id: &str) -> Option<String> {
-        let id = id.parse().ok()?;
-        let shared = sorted.networks.get(&id).map(|network| network.name.clone());
-        let own = || Some(self.own.as_ref()?.0.network(id)?.spec.name.clone());
-        shared.or_else(own)
-    }
-
-    fn own<'a>(
-        &'a self,
-        sorted: &'a AssignmentIndex<'a>,
-        sandboxes: &'a LocalSandboxes,
-    ) -> Option<local::plane::Own<'a>> {
-        let (state, defaults) = self.own.as_ref()?;
-        Some(local::plane::Own { state, defaults, sorted, sandboxes })
-    }
 }
 
 #[cfg(test)]

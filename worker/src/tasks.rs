@@ -4,8 +4,8 @@
 //! After a crash at any step, the next run of the daemon continues from the container's
 //! directories.
 
-mod driver;
 mod make;
+mod owner;
 mod secrets;
 mod sockets;
 mod traffic;
@@ -84,13 +84,8 @@ pub fn adopted(leftovers: &Leftovers, kept: &Assignments) -> BTreeMap<Holder, Sa
 
 fn sandbox_config(found: &Found, dns: Overrides) -> Option<SandboxConfig> {
     let config = found.config.as_ref().filter(|config| config.network != NetNamespace::Host)?;
-    let local = LocalSandbox {
-        netns: found.netns()?,
-        dns_port: found.status.dns_port,
-        attachments: attachments_label(&config.spec.labels),
-        ifnames: Vec::new(),
-        default_gateway: true,
-    };
+    let attachments = attachments_label(&config.spec.labels);
+    let local = LocalSandbox::new(found.netns()?, found.status.dns_port, attachments);
     Some(SandboxConfig { local, dns })
 }
 
@@ -146,7 +141,7 @@ impl Drivers {
         }
         let (sender, wanted) = watch::channel(Some(Arc::new(task.clone())));
         let found = leftovers.remove(&id);
-        let running = self.set.spawn(driver::drive(Arc::clone(context), id, wanted, found));
+        let running = self.set.spawn(owner::run(Arc::clone(context), id, wanted, found));
         self.ids.insert(running.id(), id);
         self.wanted.insert(id, sender);
     }
@@ -160,7 +155,7 @@ impl Drivers {
 
     fn spawn_removal(&mut self, context: &Arc<Context>, id: TaskId, found: Found) {
         let (sender, wanted) = watch::channel(None);
-        let driving = driver::drive(Arc::clone(context), id, wanted, Some(found));
+        let driving = owner::run(Arc::clone(context), id, wanted, Some(found));
         let running = self.set.spawn(driving);
         self.ids.insert(running.id(), id);
         self.wanted.insert(id, sender);

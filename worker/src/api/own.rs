@@ -30,7 +30,7 @@ use crate::{
     local::{
         CallError, Local, ProposeError,
         live::{Live, Phase},
-        plane, unpublished,
+        unpublished,
     },
 };
 
@@ -257,7 +257,7 @@ pub(super) fn network(
     let network = state.network(endpoint.spec.network)?;
     let attachment = state.attachment(endpoint.attachment)?;
     let names = [container.spec.name.clone(), container.id.short()];
-    let addresses = plane::prefixed(&attachment.addresses, network);
+    let addresses = crate::desired::local::prefixed(&attachment.addresses, network);
     Some(v1::ContainerNetwork {
         network_id: network.id.to_string(),
         network_name: network.spec.name.clone(),

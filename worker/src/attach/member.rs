@@ -63,7 +63,9 @@ impl Intent {
     /// Whether this is the member's first network with external access.
     pub(super) fn has_default_route(&self, all: &Intents, sorted: &AssignmentIndex<'_>) -> bool {
         let mut ids = self.attachments(all).into_iter().map(|intent| intent.id);
-        self.way_out == WayOut::Ours && ids.find(|id| sorted.membership(&[*id]).1) == Some(self.id)
+        self.way_out == WayOut::Ours
+            && ids.find(|id| sorted.member(*id).is_some_and(|(_, it)| !it.internal))
+                == Some(self.id)
     }
 
     /// Whether it is on the network with this name or ID.

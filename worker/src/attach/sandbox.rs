@@ -10,8 +10,8 @@ use super::{
     hold_id, router::RouterError,
 };
 use crate::{
-    desired::{AssignmentIndex, LocalSandbox, key_of},
-    reconciler::{SandboxConfig, dns_client_of},
+    desired::{AssignmentIndex, LocalSandbox, NetworkView, key_of},
+    reconciler::SandboxConfig,
 };
 
 /// Returns the sandboxes of an earlier run, for the first reconciliation.
@@ -100,7 +100,8 @@ impl AttachmentManager {
     /// Returns the settings of a member in the DNS server.
     pub(super) fn dns_client(&self, intent: &Intent, sorted: &AssignmentIndex<'_>) -> DnsClient {
         let config = config(intent, &intent.attachments(&self.store.read().borrow()), None);
-        let client = dns_client_of(&config, self.context.host.now().resolving(&config.dns), sorted);
+        let resolving = self.context.host.now().resolving(&config.dns);
+        let client = NetworkView::of(sorted).dns_client(intent.holder(), &config.local, resolving);
         match intent.kind() {
             // Without upstream servers other names fail, and the host asks its next server.
             Some(DeviceKind::Host) => DnsClient {

@@ -87,7 +87,7 @@ mod tests {
     use weft_overlay::{Dataplane, Kind, NetworkKey};
 
     use super::*;
-    use crate::{desired::LocalSandboxes, tunnel::Choice};
+    use crate::tunnel::Choice;
 
     const NETWORK: NetworkId = NetworkId::from_bytes([7; 32]);
     const VNI: u32 = 4096;
@@ -173,7 +173,7 @@ mod tests {
     }
 
     fn dataplane(assignments: &Assignments) -> Dataplane {
-        AssignmentIndex::new(assignments).dataplane(&LocalSandboxes::new())
+        AssignmentIndex::new(assignments).dataplane()
     }
 
     #[test]

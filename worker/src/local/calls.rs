@@ -17,11 +17,11 @@ use weft_proto::v1;
 
 use super::{
     Local, ProposeError, choose,
-    drivers::removal,
     engine::Done,
     live::{Attaching, ContainerHandle, End, Failure, Live, Phase, StopOptions},
     make::runtime_id,
     networks,
+    owners::removal,
 };
 use crate::{
     attach::Ask,

@@ -15,7 +15,8 @@ use weft_model::{
 };
 use weft_overlay::mac_for;
 
-use super::{Defaults, plane};
+use super::Defaults;
+use crate::desired::local;
 
 /// Chooses the endpoints of a new container. `names` returns the ID of each attachment.
 pub(super) fn endpoints(
@@ -148,5 +149,5 @@ pub(crate) fn unpublished(container: &Container) -> Vec<(u16, Protocol)> {
     let published = |port: u16, protocol: Protocol| {
         container.ports.iter().any(|binding| (binding.port, binding.protocol) == (port, protocol))
     };
-    plane::ports(container).into_iter().filter(|(port, kind)| !published(*port, *kind)).collect()
+    local::ports(container).into_iter().filter(|(port, kind)| !published(*port, *kind)).collect()
 }

@@ -8,16 +8,16 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use weft_dns::files::{HostEntry, Ipv6, Overrides, hosts};
-use weft_model::{
-    Container, ContainerId, NetworkId, State,
-    object::Endpoint,
-    spec::{Driver, NetworkMode},
-};
+use weft_model::{Container, ContainerId, object::Endpoint, spec::NetworkMode};
 
 use super::Defaults;
 use weft_proto::file;
 
-use crate::{desired::AssignmentIndex, host_network, resolv_conf::HostConf};
+use crate::{
+    desired::{NetworkView, local::has_names},
+    host_network,
+    resolv_conf::HostConf,
+};
 
 /// Contents of two of the files. The third, hostname, never changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,8 +28,7 @@ pub(super) struct Texts {
 
 /// Input for the contents.
 pub(super) struct View<'a> {
-    pub state: &'a State,
-    pub sorted: &'a AssignmentIndex<'a>,
+    pub networks: NetworkView<'a>,
     pub defaults: &'a Defaults,
     /// Resolver configuration of the host.
     pub host: &'a HostConf,
@@ -75,7 +74,7 @@ impl View<'_> {
     /// Whether Weft's DNS server answers the container. It does not on the default bridge alone, as
     /// in Docker.
     fn uses_internal_dns(&self, container: &Container) -> bool {
-        container.endpoints.iter().any(|endpoint| has_names(self.state, endpoint))
+        container.endpoints.iter().any(|endpoint| has_names(self.networks.own, endpoint))
     }
 
     fn hosts(&self, container: &Container) -> String {
@@ -94,14 +93,14 @@ impl View<'_> {
 
     /// Returns an entry for each link on the default bridge, which has no DNS names.
     fn links(&self, endpoint: &Endpoint) -> Vec<HostEntry> {
-        if has_names(self.state, endpoint) {
+        if has_names(self.networks.own, endpoint) {
             return Vec::new();
         }
         let network = endpoint.spec.network;
         let line = |link: &weft_model::spec::Link| {
-            let target = self.state.container(link.target)?;
+            let target = self.networks.own.container(link.target)?;
             let there = target.endpoint_on(network)?;
-            let address = *self.state.attachment(there.attachment)?.addresses.first()?;
+            let address = *self.networks.addresses(there).first()?;
             let mut names = vec![link.alias.clone(), hostname(target), target.spec.name.clone()];
             names.dedup();
             Some(HostEntry { address, names })
@@ -111,17 +110,7 @@ impl View<'_> {
 
     /// Returns the container's addresses, in the order of its networks.
     fn addresses(&self, container: &Container) -> Vec<IpAddr> {
-        let of = |endpoint: &Endpoint| match endpoint.foreign() {
-            true => {
-                let item = self.sorted.endpoints.get(&endpoint.attachment);
-                item.map(|item| item.addresses.clone()).unwrap_or_default()
-            }
-            false => {
-                let found = self.state.attachment(endpoint.attachment);
-                found.map(|found| found.addresses.clone()).unwrap_or_default()
-            }
-        };
-        container.endpoints.iter().flat_map(of).collect()
+        container.endpoints.iter().flat_map(|it| self.networks.addresses(it)).copied().collect()
     }
 }
 
@@ -138,20 +127,6 @@ pub(super) fn overrides(container: &Container, defaults: &Defaults) -> Overrides
         search: or(&spec.dns_search, &defaults.dns_search),
         options: or(&spec.dns_options, &defaults.dns_options),
     }
-}
-
-/// Whether an endpoint's network has DNS names: all except the default bridge.
-pub(super) fn has_names(state: &State, endpoint: &Endpoint) -> bool {
-    endpoint.foreign() || network_has_names(state, endpoint.spec.network)
-}
-
-/// Whether a network of this node has DNS names.
-pub(super) fn network_has_names(state: &State, network: NetworkId) -> bool {
-    state.network(network).is_some_and(|network| match network.spec.driver {
-        Driver::Bridge => !network.spec.is_predefined(),
-        Driver::Overlay | Driver::Macvlan | Driver::Ipvlan | Driver::Ovs | Driver::Plugin => true,
-        Driver::Host | Driver::Null => false,
-    })
 }
 
 /// Returns the container's hostname.
@@ -188,11 +163,14 @@ impl Written {
 
     /// Saves the contents. After a power failure they may be outdated; the files are then treated
     /// as edited.
-    pub fn save(&self, texts: &Texts) -> io::Result<()> {
-        if let Some(directory) = self.0.parent() {
-            fs::create_dir_all(directory)?;
+    pub fn save(&self, texts: &Texts) {
+        let write = || -> io::Result<()> {
+            self.0.parent().map_or(Ok(()), fs::create_dir_all)?;
+            file::replace(&self.0, &serde_json::to_vec(texts)?)
+        };
+        if let Err(error) = write() {
+            tracing::warn!(path = %self.0.display(), %error, "failed to save the contents written to /etc, treating the files as edited");
         }
-        file::replace(&self.0, &serde_json::to_vec(texts).map_err(io::Error::other)?)
     }
 
     /// Deletes the contents of a removed container.

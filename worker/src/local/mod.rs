@@ -1,9 +1,8 @@
 //! The local engine: containers and networks that belong to this node alone and to no cluster.
 //!
-//! [`engine`] owns the node's own `State`, which [`log`] stores on disk. [`drivers`] runs one
-//! [`driver`] for each container, whose steps are in [`make`]. [`plane`] translates the state for
-//! the kernel and for DNS, [`files`] for a container's /etc. [`calls`] has the operations of users,
-//! [`choose`] the choices made for them.
+//! [`engine`] owns the node's own `State`, which [`log`] stores on disk. [`owners`] runs an
+//! [`owner`] for each container, which passes each [`run`] to the driver. [`make`] and [`files`]
+//! configure it. [`calls`] has the operations of users, [`choose`] the choices made for them.
 //!
 //! **Architecture invariant:** the managers are contacted only for addresses on cluster networks,
 //! and for secrets.
@@ -14,11 +13,8 @@ mod choose;
 mod create;
 pub mod defaults;
 mod devices;
-mod driver;
-mod drivers;
 pub mod engine;
 mod files;
-mod health;
 mod leases;
 pub mod live;
 pub mod log;
@@ -26,10 +22,12 @@ mod make;
 mod name;
 mod named;
 mod networks;
+mod owner;
+mod owners;
 mod pair;
-pub mod plane;
 mod plugins;
 mod predefined;
+mod run;
 mod secrets;
 mod shared;
 
@@ -165,9 +163,11 @@ impl Opened {
     pub fn adopted(&self, leftovers: &Leftovers) -> BTreeMap<Holder, SandboxConfig> {
         let state = self.engine.state();
         let sandbox_config = |(id, found): (&ContainerId, &Option<Found>)| {
-            let found = found.as_ref()?;
+            let found = found.as_ref().filter(|found| found.status.phase == Phase::Running)?;
             let container = state.container(*id)?;
-            Some((Holder::Container(*id), make::adopted(container, found, &self.defaults)?))
+            let sandbox =
+                make::sandbox(container, &self.defaults, found.netns()?, found.status.dns_port);
+            Some((Holder::Container(*id), sandbox?))
         };
         leftovers.iter().filter_map(sandbox_config).collect()
     }

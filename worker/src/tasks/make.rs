@@ -6,7 +6,7 @@ use weft_dns::files::{HostEntry, Ipv6, Overrides, hosts};
 use weft_model::{AttachmentId, Task, TaskId, assignments::EndpointItem};
 
 use crate::{
-    container::{ContainerConfig, ContainerId, Error, Image, NetNamespace},
+    container::{ContainerConfig, ContainerId, Image, NetNamespace},
     host_network,
     resolv_conf::HostConf,
 };
@@ -39,7 +39,7 @@ pub(super) fn config(
     image: Image,
     endpoints: &[&EndpointItem],
     host: &HostConf,
-) -> Result<ContainerConfig, Error> {
+) -> ContainerConfig {
     let mut config = ContainerConfig::of_spec(container_id(task.id), &task.container, image);
     config.name = task.container_name();
     // A task never runs twice, and its environment may contain passwords.
@@ -56,7 +56,7 @@ pub(super) fn config(
         config.hosts = hosts_text(task, config.effective_hostname(), endpoints);
     }
     config.spec.labels = container_labels(task);
-    Ok(config)
+    config
 }
 
 /// Returns the user's DNS settings for a task.

@@ -24,7 +24,7 @@ use weft_proto::{
     tls::{HostPort, JoinToken, Peer, issued_by, peer, pem},
     v1,
 };
-use weft_worker::desired::{AssignmentIndex, LocalSandbox, holder_of, key_of};
+use weft_worker::desired::{AssignmentIndex, LocalSandbox, NetworkView, holder_of, key_of};
 
 use super::texts;
 
@@ -128,7 +128,7 @@ fn apply_assignments(assignments: &Assignments) {
     again.take(changes, assignments.revision);
     assert_eq!(again, *assignments);
     let sorted = AssignmentIndex::new(assignments);
-    sorted.zones(Vec::new(), Default::default());
+    NetworkView::of(&sorted).zones(Default::default());
     let mut sandboxes = BTreeMap::new();
     let attachments: Vec<AttachmentId> = sorted
         .foreigners
@@ -148,11 +148,10 @@ fn apply_assignments(assignments: &Assignments) {
         };
         sandboxes.insert(holder, local);
     }
-    let dataplane = sorted.dataplane(&sandboxes);
+    let dataplane = NetworkView { sandboxes: &sandboxes, ..NetworkView::of(&sorted) }.dataplane();
     let (first, second) =
         (compile(&dataplane, Facts::default()), compile(&dataplane, Facts::default()));
     assert_eq!(first, second);
-    sorted.membership(&attachments);
     sorted.members();
 }
 

@@ -23,7 +23,8 @@ use weft_overlay::{
 use super::Plugin;
 use crate::{
     attach::{self, Identity},
-    local::{Local, plane::prefixed},
+    desired::local::prefixed,
+    local::Local,
 };
 
 /// An endpoint that a plugin may know.

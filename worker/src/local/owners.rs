@@ -1,4 +1,4 @@
-//! Runs a driver for each container of this node.
+//! Runs an owner for each container of this node.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -7,24 +7,24 @@ use weft_model::{
     Command, Container, ContainerId, State, command::Force, object::Wanted, spec::Restart,
 };
 
-use super::{Leftovers, Local, driver, live::Phase};
+use super::{Leftovers, Local, live::Phase, owner};
 
 impl Local {
-    /// Runs the container drivers. `leftovers` are the containers of an earlier run.
+    /// Runs the container owners. `leftovers` are the containers of an earlier run.
     pub async fn run(self: Arc<Self>, mut leftovers: Leftovers) {
         self.restart_always().await;
         let mut state = self.engine.watch();
-        let mut drivers = Drivers::default();
+        let mut owners = Owners::default();
         loop {
             let now = state.borrow_and_update().clone();
-            drivers.sync(&self, &now, &mut leftovers);
+            owners.sync(&self, &now, &mut leftovers);
             tokio::select! {
                 changed = state.changed() => if changed.is_err() {
                     return;
                 },
-                Some(ended) = drivers.set.join_next() => {
+                Some(ended) = owners.set.join_next() => {
                     if let Err(error) = ended {
-                        tracing::error!(%error, "container driver failed");
+                        tracing::error!(%error, "container owner failed");
                     }
                 }
             }
@@ -51,13 +51,13 @@ impl Local {
 }
 
 #[derive(Default)]
-struct Drivers {
+struct Owners {
     told: BTreeMap<ContainerId, watch::Sender<Option<Arc<Container>>>>,
     set: JoinSet<()>,
 }
 
-impl Drivers {
-    /// Passes each driver its container's new state, and starts missing drivers.
+impl Owners {
+    /// Passes each owner its container's new state, and starts missing owners.
     fn sync(&mut self, local: &Arc<Local>, state: &State, leftovers: &mut Leftovers) {
         for container in state.containers() {
             match self.told.get(&container.id) {
@@ -77,7 +77,7 @@ impl Drivers {
         self.told.retain(|id, told| {
             let there = state.container(*id).is_some();
             if !there {
-                // Fails if the driver has already ended.
+                // Fails if the owner has already ended.
                 let _ = told.send(None);
             }
             there
@@ -87,12 +87,12 @@ impl Drivers {
     fn begin(&mut self, local: &Arc<Local>, container: &Arc<Container>, left: &mut Leftovers) {
         let id = container.id;
         if container.wanted == Wanted::Running {
-            // Set before the driver runs, so that the container does not appear stopped.
+            // Set before the owner runs, so that the container does not appear stopped.
             local.table.handle(id).update(|live| live.phase = Phase::Starting);
         }
         let (told, known) = watch::channel(Some(Arc::clone(container)));
         let left = left.remove(&id);
-        self.set.spawn(driver::drive(Arc::clone(local), id, known, left));
+        self.set.spawn(owner::run(Arc::clone(local), id, known, left));
         self.told.insert(id, told);
     }
 }

@@ -1,12 +1,9 @@
-//! Driver of one container: creates, starts, watches, restarts and removes it.
+//! The node as the owner of a container: it follows the user's requests and the restart policy.
 //!
-//! Level-triggered: the driver compares the requested state with the actual one and takes the next
-//! step. After a crash at any step, the next run of the daemon continues from the container's
-//! directories.
+//! Level-triggered: the requested state is compared with the actual one. After a crash at any step,
+//! the next run of the daemon continues from the container's directories.
 
 use std::{
-    future::Future,
-    pin::Pin,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -14,22 +11,19 @@ use std::{
 use tokio::{sync::watch, time::Instant};
 use weft_model::{
     Backoff, Command, Container, ContainerId, Time,
-    object::{LastRun, Wanted},
-    spec::NetworkMode,
+    object::{HealthState, LastRun, Wanted},
 };
 
 use super::{
-    Local, health,
-    live::{ContainerHandle, End, Failure, Phase as Seen, StopOptions},
-    make::{self, Stop},
+    Local,
+    files::Written,
+    live::{ContainerHandle, End, Failure, Phase as Seen},
+    run::Run,
 };
 use crate::{
-    container::{Error, Exit, Found, Phase},
-    failpoint,
-    health::Watching,
-    resolv_conf::HostConf,
-    volumes,
-    workload::RETRY,
+    container::{Exit, Found, Phase},
+    driver::{Abort, Driver, RETRY},
+    failpoint, volumes,
 };
 
 /// Delays between restarts (Docker's).
@@ -42,90 +36,57 @@ const EXIT_UNKNOWN: i32 = 255;
 /// The container in the node's state; `None` once it is removed from the state.
 pub(super) type Known = watch::Receiver<Option<Arc<Container>>>;
 
-/// A run of the container's command.
-struct Run {
-    started: SystemTime,
-    exit: Pin<Box<dyn Future<Output = Result<Exit, Error>> + Send>>,
-    /// Stops the health checks when dropped.
-    _health: Option<Watching>,
-}
-
-/// Drives a container until nothing of it is left. `left` is what an earlier run of the daemon
-/// left, or `None` for a new container, which is started even if the start was requested before the
-/// driver existed.
-pub(super) async fn drive(
+/// Returns when nothing of the container is left. `left` is what an earlier run of the daemon left,
+/// or `None` for a new container.
+pub(super) async fn run(
     local: Arc<Local>,
     id: ContainerId,
     known: Known,
     left: Option<Option<Found>>,
 ) {
-    let handle = local.table.handle(id);
-    let (handled_start, restarts) = (0, 0);
-    let mut host = local.context.host.watch();
-    // The file may have changed while no daemon ran.
-    host.mark_changed();
-    let etc_written = local.etc_written.subscribe();
-    let mut driver = Driver {
+    let mut owner = LocalOwner {
+        driver: local.driver(id),
+        handle: local.table.handle(id),
         local,
         id,
         known,
-        host,
-        etc_written,
-        handle,
-        handled_start,
-        restarts,
+        handled_start: 0,
+        restarts: 0,
         backoff: RESTARTS,
         made: false,
     };
-    let mut up = match left {
-        Some(found) => driver.adopt(found).await,
-        None => None,
-    };
-    while let Some(container) = driver.container() {
-        up = match (container.wanted, up.take()) {
-            (Wanted::Removed, run) => return driver.remove(&container, run).await,
-            (Wanted::Stopped, Some(run)) => driver.stop(&container, run).await,
-            (Wanted::Stopped, None) => {
-                driver.handled_start = container.starts;
-                driver.wait_while_stopped().await;
-                None
-            }
-            (Wanted::Running, Some(run)) if container.starts > driver.handled_start => {
-                driver.stop(&container, run).await
-            }
-            (Wanted::Running, Some(run)) => driver.run(&container, run).await,
-            (Wanted::Running, None) => driver.start(&container).await,
-        };
+    if let Some((found, container)) = left.zip(owner.container()) {
+        owner.adopt(container, found).await;
     }
-    driver.local.table.forget(id);
+    while let Some(container) = owner.container() {
+        match container.wanted {
+            Wanted::Removed => return owner.remove(&container).await,
+            Wanted::Stopped => {
+                owner.handled_start = container.starts;
+                owner.wait_while_stopped().await;
+            }
+            Wanted::Running => owner.start(&container).await,
+        }
+    }
+    owner.local.table.forget(id);
 }
 
-/// Outdated part of a running container.
-enum Outdated {
-    All,
-    /// Its files in /etc.
-    Files,
-}
-
-pub(super) struct Driver {
-    pub(super) local: Arc<Local>,
-    pub(super) id: ContainerId,
+struct LocalOwner {
+    local: Arc<Local>,
+    driver: Driver,
+    id: ContainerId,
     known: Known,
-    /// Resolver configuration of the host.
-    host: watch::Receiver<Arc<HostConf>>,
-    /// Notifications that files of other containers were written.
-    etc_written: watch::Receiver<()>,
-    pub(super) handle: Arc<ContainerHandle>,
+    handle: Arc<ContainerHandle>,
     /// Value of `Container::starts` that was handled last.
     handled_start: u64,
     /// Restarts by policy since that start.
     restarts: u32,
     backoff: Backoff,
     /// Whether the runtime has the container.
-    pub(super) made: bool,
+    made: bool,
 }
 
-impl Driver {
+impl LocalOwner {
     fn container(&mut self) -> Option<Arc<Container>> {
         self.known.borrow_and_update().clone()
     }
@@ -146,8 +107,7 @@ impl Driver {
     }
 
     /// Takes over what an earlier run of the daemon left.
-    async fn adopt(&mut self, found: Option<Found>) -> Option<Run> {
-        let container = self.container()?;
+    async fn adopt(&mut self, container: Arc<Container>, found: Option<Found>) {
         let was_wanted = container.wanted == Wanted::Running;
         let recorded = container.last.as_ref().is_some_and(|last| last.start == container.starts);
         let Some(found) = found else {
@@ -157,15 +117,17 @@ impl Driver {
                 self.handled_start = container.starts;
                 self.finish(&container, &unknown_exit(), SystemTime::UNIX_EPOCH).await;
             }
-            return None;
+            return;
         };
         self.made = true;
         let has_run = container.last.is_some() || found.status.started.is_some();
-        if found.status.phase != Phase::Running && !has_run && !make::is_complete(self) {
+        // The contents of /etc are saved once the runtime has created the whole container.
+        let is_complete = || Written::new(&self.local.directory, self.id).load().is_some();
+        if found.status.phase != Phase::Running && !has_run && !is_complete() {
             // A crash interrupted its creation, and the start is still due.
-            make::tear_down(self).await;
+            self.release().await;
             self.clear().await;
-            return None;
+            return;
         }
         if was_wanted {
             // A container that has run is restarted according to its policy.
@@ -176,27 +138,30 @@ impl Driver {
             Phase::Running => {
                 self.handled_start = container.starts;
                 self.restarts = container.last.as_ref().map_or(0, |last| last.restarts);
-                if let Err(error) = make::adopt(self, &container, &found).await {
-                    tracing::warn!(container = %self.id.short(), %error, "failed to adopt the container");
-                }
-                return Some(self.up(&container, found.status.pid.unwrap_or(0), started));
+                let run = self.new_run(&container);
+                self.driver.adopt(&run, &found).await;
+                self.supervise(run, found.status.pid.unwrap_or(0), started).await;
             }
             // Partly created: start over.
-            Phase::Created | Phase::Starting => make::tear_down(self).await,
+            Phase::Created | Phase::Starting => self.release().await,
             Phase::Exited(exit) if was_wanted && !is_known(&container, exit, recorded) => {
-                make::tear_down(self).await;
+                self.release().await;
                 self.finish(&container, exit, started).await;
             }
             Phase::Failed { .. } if was_wanted => {
-                make::tear_down(self).await;
+                self.release().await;
                 self.finish(&container, &unknown_exit(), started).await;
             }
-            Phase::Exited(_) | Phase::Failed { .. } => make::tear_down(self).await,
+            Phase::Exited(_) | Phase::Failed { .. } => self.release().await,
         }
-        None
     }
 
-    fn up(&mut self, container: &Container, pid: i32, started: SystemTime) -> Run {
+    fn new_run(&self, container: &Arc<Container>) -> Run {
+        Run::new(&self.local, container, self.known.clone(), self.made)
+    }
+
+    /// Waits for the end of a run, releases its resources and saves its result.
+    async fn supervise(&mut self, mut run: Run, pid: i32, started: SystemTime) {
         self.handle.update(|live| {
             live.run += 1;
             live.start = self.handled_start;
@@ -204,13 +169,36 @@ impl Driver {
             live.phase = Seen::Up { pid, since: started };
             live.failed = None;
         });
-        let (runtime, id) = (Arc::clone(&self.local.context.runtime), make::runtime_id(self.id));
-        let exit = Box::pin(async move { runtime.wait(&id).await });
-        Run { started, exit, _health: health::watch(self, container) }
+        let container = Arc::clone(&run.container);
+        let ended =
+            self.driver.supervise(&mut run, &container.spec.container, HealthState::Starting);
+        let Some(exit) = ended.await else { return };
+        let exit = exit.unwrap_or_else(|error| {
+            tracing::warn!(container = %self.id.short(), %error, "failed to wait for the container's end");
+            Exit { error: Some(error.to_string()), ..unknown_exit() }
+        });
+        failpoint!("local.end.seen");
+        // Decide with the newest requested state.
+        let container = self.container().unwrap_or(container);
+        if started.elapsed().unwrap_or_default() >= STABLE_RUN {
+            self.backoff.reset();
+        }
+        self.release().await;
+        failpoint!("local.end.unmade");
+        self.finish(&container, &exit, started).await;
+    }
+
+    /// Releases everything that a complete or partial run holds.
+    async fn release(&self) {
+        self.driver.disconnect().await;
+        self.local.leave_plugins(self.id).await;
+        if self.made {
+            self.driver.release().await;
+        }
     }
 
     /// Starts the container: at once if requested, after a delay if it ended by itself.
-    async fn start(&mut self, container: &Arc<Container>) -> Option<Run> {
+    async fn start(&mut self, container: &Arc<Container>) {
         let asked = container.starts > self.handled_start;
         if asked {
             self.handled_start = container.starts;
@@ -221,22 +209,24 @@ impl Driver {
             self.handle.update(|live| live.phase = Seen::Restarting);
             let unchanged = tokio::time::timeout_at(next, self.changed()).await.is_err();
             if !unchanged {
-                return None;
+                return;
             }
         }
         let started = SystemTime::now();
         self.handle.update(|live| live.phase = Seen::Starting);
         failpoint!("local.start.begin");
-        match make::begin(self, container).await {
-            Ok(pid) => Some(self.up(container, pid, started)),
-            Err(Stop::Unwanted) => {
-                make::tear_down(self).await;
-                None
+        let mut run = self.new_run(container);
+        let result = self.driver.start(&mut run).await;
+        self.made = run.made;
+        match result {
+            Ok(pid) => {
+                failpoint!("local.start.started");
+                self.supervise(run, pid, started).await;
             }
-            Err(Stop::Failed(failure)) => {
-                make::tear_down(self).await;
-                self.not_started(container, failure, asked, started).await;
-                None
+            Err(Abort::Cancelled) => self.release().await,
+            Err(Abort::Failed { exit_code, message }) => {
+                self.release().await;
+                self.not_started(container, exit_code, message, asked, started).await;
             }
         }
     }
@@ -245,12 +235,12 @@ impl Driver {
     async fn not_started(
         &mut self,
         container: &Container,
-        failure: make::Failed,
+        exit_code: i32,
+        message: String,
         asked: bool,
         started: SystemTime,
     ) {
-        tracing::warn!(container = %self.id.short(), why = failure.message, "failed to start the container");
-        let make::Failed { exit_code, message } = failure;
+        tracing::warn!(container = %self.id.short(), why = message, "failed to start the container");
         let again = !asked && container.spec.restart.follows(exit_code, self.restarts);
         let last = self.last(exit_code, message.clone(), false, started, SystemTime::now());
         self.record_end(container, last, again).await;
@@ -267,90 +257,6 @@ impl Driver {
             live.ended = Some(End { run: live.run, exit_code, error: message });
             live.phase = if again { Seen::Restarting } else { Seen::Down };
         });
-    }
-
-    /// Waits for a change that a running container must follow.
-    async fn outdated(&mut self, container: &Container) -> Outdated {
-        // A container in another's network namespace has copies of its files.
-        let joined = matches!(container.spec.network, NetworkMode::Container(_));
-        tokio::select! {
-            Ok(()) = self.known.changed() => Outdated::All,
-            Ok(()) = self.host.changed(), if !joined => Outdated::Files,
-            Ok(()) = self.etc_written.changed(), if joined => Outdated::Files,
-            // The daemon shuts down, which does not end the container.
-            else => std::future::pending().await,
-        }
-    }
-
-    /// Watches a run until it ends or another state is requested.
-    async fn run(&mut self, container: &Container, mut run: Run) -> Option<Run> {
-        let started = run.started;
-        let exit = tokio::select! {
-            exit = &mut run.exit => exit,
-            outdated = self.outdated(container) => {
-                match outdated {
-                    Outdated::All => make::refresh(self).await,
-                    Outdated::Files => make::refresh_files(self).await,
-                }
-                return Some(run);
-            }
-        };
-        let exit =
-            exit.unwrap_or_else(|error| Exit { error: Some(error.to_string()), ..unknown_exit() });
-        failpoint!("local.end.seen");
-        // Decide with the newest requested state.
-        let container = self.container().unwrap_or_else(|| Arc::new(container.clone()));
-        self.ended(&container, started, &exit).await;
-        None
-    }
-
-    /// Stops a run on request. A restart continues from there.
-    async fn stop(&mut self, container: &Container, run: Run) -> Option<Run> {
-        let started = run.started;
-        let StopOptions { grace, kill, last: _ } = self.handle.take_stop_options();
-        let runtime = Arc::clone(&self.local.context.runtime);
-        let id = make::runtime_id(self.id);
-        let grace = grace.unwrap_or(container.spec.container.stop_grace);
-        let stopping = async {
-            if kill {
-                // It may have ended by itself, which `stop` reports.
-                let _ = runtime.kill(&id, libc::SIGKILL).await;
-            }
-            runtime.stop(&id, grace).await
-        };
-        tokio::pin!(stopping);
-        let exit = loop {
-            tokio::select! {
-                exit = &mut stopping => break exit,
-                () = self.changed() => {
-                    let gone = self.container().is_none_or(|c| c.wanted == Wanted::Removed);
-                    if gone || self.handle.take_stop_options().kill {
-                        let _ = runtime.kill(&id, libc::SIGKILL).await;
-                    }
-                }
-            }
-        };
-        let exit = match exit {
-            Ok(exit) => exit,
-            Err(error) => {
-                tracing::warn!(container = %self.id.short(), %error, "failed to stop the container");
-                Exit { error: Some(error.to_string()), ..unknown_exit() }
-            }
-        };
-        drop(run);
-        let container = self.container().unwrap_or_else(|| Arc::new(container.clone()));
-        self.ended(&container, started, &exit).await;
-        None
-    }
-
-    /// Releases the resources of a run and saves its end.
-    async fn ended(&mut self, container: &Container, started: SystemTime, exit: &Exit) {
-        if started.elapsed().unwrap_or_default() >= STABLE_RUN {
-            self.backoff.reset();
-        }
-        make::tear_down(self).await;
-        failpoint!("local.end.unmade");
-        self.finish(container, exit, started).await;
     }
 
     /// Saves the end of a run whose resources are released, and decides whether it is restarted.
@@ -411,7 +317,7 @@ impl Driver {
             self.handle.update(|live| live.phase = Seen::Removing);
             self.clear().await;
             self.remove_volumes(container).await;
-            make::release_addresses(self, container).await;
+            self.local.release_addresses(container).await;
         }
         let wanted = match (again, rm) {
             (true, _) => Wanted::Running,
@@ -429,11 +335,10 @@ impl Driver {
     }
 
     /// Removes the container.
-    async fn remove(&mut self, container: &Container, run: Option<Run>) {
+    async fn remove(&mut self, container: &Container) {
+        let was_up = matches!(self.handle.live.borrow().phase, Seen::Up { .. });
         self.handle.update(|live| live.phase = Seen::Removing);
-        let was_up = run.is_some();
-        drop(run);
-        make::tear_down(self).await;
+        self.release().await;
         self.clear().await;
         if container.spec.auto_remove {
             self.remove_volumes(container).await;
@@ -444,7 +349,7 @@ impl Driver {
             let end = End { run: live, exit_code, error: String::new() };
             self.handle.update(|live| live.ended = Some(end));
         }
-        make::release_addresses(self, container).await;
+        self.local.release_addresses(container).await;
         failpoint!("local.remove.cleared");
         self.propose_until_saved(vec![Command::ForgetContainer { id: self.id }]).await;
         self.local.table.forget(self.id);
@@ -452,16 +357,16 @@ impl Driver {
 
     /// Removes the container from the runtime.
     async fn clear(&mut self) {
-        self.local.workload(self.id).remove().await;
+        self.driver.remove().await;
         self.made = false;
-        make::forget_files(self);
+        self.local.forget_files(self.id);
     }
 
     /// Removes the anonymous volumes of a container that was removed because of `--rm`.
     async fn remove_volumes(&self, container: &Container) {
         let state = self.local.engine.state();
         let names = volumes::anonymous(&container.spec.container.mounts);
-        self.local.workload(self.id).remove_volumes(Some(&state), names).await;
+        self.driver.remove_volumes(Some(&state), names).await;
     }
 
     /// Changes the state, retrying until the disk accepts it.
@@ -481,17 +386,6 @@ impl Driver {
             }
         }
     }
-
-    /// Whether the handled start is still requested.
-    pub(super) fn is_wanted(&mut self) -> bool {
-        let handled_start = self.handled_start;
-        self.container().is_some_and(|c| c.wanted == Wanted::Running && c.starts == handled_start)
-    }
-
-    /// Waits until another state may be requested.
-    pub(super) async fn wait_changed(&mut self) {
-        self.changed().await;
-    }
 }
 
 /// Whether the state already includes this end.
@@ -508,4 +402,15 @@ fn unknown_exit() -> Exit {
 pub(super) fn time(at: SystemTime) -> Time {
     let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     Time(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn restart_delays_are_those_of_docker() {
+        let mut backoff = super::RESTARTS;
+        let delays: Vec<_> = (0..12).map(|_| backoff.next_delay().as_millis()).collect();
+        assert_eq!(delays[..3], [100, 200, 400]);
+        assert_eq!(delays[9..], [51_200, 60_000, 60_000]);
+    }
 }

@@ -6,74 +6,39 @@ use std::{
 };
 
 use ipnet::IpNet;
-use weft_dns::{
-    DnsClient, NetworkNames,
-    dns_client::{Linked, Outside},
-};
+use weft_dns::{NetworkNames, dns_client::Linked};
 use weft_model::{
     Container, ContainerId, Network as Object, NetworkId, PointToPointEnd, PointToPointLink, State,
     object::{Endpoint, Holder, PortBinding},
-    spec::{Driver, NetworkMode, Protocol},
+    spec::{Driver, Protocol},
 };
 use weft_overlay::{
-    Bridge, Dataplane, HostPolicy, Ipvlan, Kind, Mac, Macvlan, NetnsRef, Network, NetworkKey,
-    Opening, Ovs, Port, Publish, Sandbox, Subnet, names,
+    Bridge, Dataplane, Ipvlan, Kind, Macvlan, Network, Opening, Ovs, Publish, Subnet, names,
 };
 
-use super::{
-    Defaults,
-    defaults::DEFAULT_BRIDGE,
-    files::{has_names, network_has_names},
-};
-use crate::{
-    desired::{
-        AssignmentIndex, LocalSandbox, LocalSandboxes, key_of, key_without_vni, network_key,
-        with_prefixes,
-    },
-    resolv_conf::Resolving,
-};
+use super::{NetworkView, key_of, key_without_vni};
+use crate::local::defaults::DEFAULT_BRIDGE;
 
-/// Input from this node's own state.
-pub struct Own<'a> {
-    /// Networks and containers of this node.
-    pub state: &'a State,
-    /// Settings of the daemon.
-    pub defaults: &'a Defaults,
-    /// Assignments of the cluster, on whose networks containers of this node may be.
-    pub sorted: &'a AssignmentIndex<'a>,
-    /// Existing sandboxes.
-    pub sandboxes: &'a LocalSandboxes,
-}
-
-impl Own<'_> {
-    /// Adds this node's own networks and containers to the desired data plane.
-    pub fn add_to(&self, plane: &mut Dataplane) {
-        plane.host = HostPolicy {
-            ip_forward: self.defaults.ip_forward,
-            nftables: self.defaults.nftables,
-            respects_firewall: self.defaults.respects_firewall,
-        };
-        for network in self.state.networks() {
+impl NetworkView<'_> {
+    /// Adds this node's own networks, published ports and point-to-point links.
+    pub(super) fn add_own(&self, plane: &mut Dataplane) {
+        for network in self.own.networks() {
             if let Some(kind) = self.kind(network) {
-                plane.networks.insert(key(network.id), overlay_network(network, kind));
+                plane.networks.insert(key_without_vni(network.id), overlay_network(network, kind));
             }
         }
-        for (container, sandbox) in self.present() {
-            let name = key_of(Holder::Container(container.id));
-            plane.sandboxes.insert(name, self.sandbox(container, sandbox));
-            plane.publish.extend(self.published(container));
-        }
+        plane.publish.extend(self.present().flat_map(|container| self.published(container)));
         plane.cables = self
-            .state
+            .own
             .cables()
             .map(|cable| (cable.id.to_string(), point_to_point_link(cable)))
             .collect();
     }
 
     /// Returns the containers that have a sandbox.
-    fn present(&self) -> impl Iterator<Item = (&Container, &LocalSandbox)> {
-        self.sandboxes.iter().filter_map(|(holder, sandbox)| match holder {
-            Holder::Container(id) => Some((self.state.container(*id)?.as_ref(), sandbox)),
+    fn present(&self) -> impl Iterator<Item = &Container> {
+        self.sandboxes.keys().filter_map(|holder| match holder {
+            Holder::Container(id) => Some(self.own.container(*id)?.as_ref()),
             Holder::Task(_) | Holder::Foreign(_) => None,
         })
     }
@@ -97,7 +62,7 @@ impl Own<'_> {
             Driver::Ovs => {
                 let theirs = spec.ovs_bridge().map(ToOwned::to_owned);
                 let owned = theirs.is_none();
-                let bridge = theirs.unwrap_or_else(|| names::bridge(key(network.id)));
+                let bridge = theirs.unwrap_or_else(|| names::bridge(key_without_vni(network.id)));
                 Kind::Ovs(Ovs { bridge, owned })
             }
             Driver::Overlay | Driver::Host | Driver::Null | Driver::Plugin => return None,
@@ -122,10 +87,10 @@ impl Own<'_> {
     /// and published ports of their targets.
     fn openings(&self, network: NetworkId) -> BTreeSet<Opening> {
         let mut openings = BTreeSet::new();
-        for (container, _) in self.present() {
+        for container in self.present() {
             let Some(endpoint) = container.endpoint_on(network) else { continue };
             for link in &endpoint.spec.links {
-                let Some(target) = self.state.container(link.target) else { continue };
+                let Some(target) = self.own.container(link.target) else { continue };
                 let Some(there) = target.endpoint_on(network) else { continue };
                 let pairs = pairs(self.addresses(endpoint), self.addresses(there));
                 for (from, to) in pairs {
@@ -139,49 +104,6 @@ impl Own<'_> {
             }
         }
         openings
-    }
-
-    fn sandbox(&self, container: &Container, local: &LocalSandbox) -> Sandbox {
-        let mut attachments = BTreeMap::new();
-        let mut vips = BTreeMap::new();
-        for (rank, endpoint) in (0..).zip(&container.endpoints) {
-            match endpoint.foreign() {
-                true => {
-                    let Some((item, network)) = self.sorted.member(endpoint.attachment) else {
-                        continue;
-                    };
-                    let port = Port {
-                        ifname: endpoint.ifname.clone(),
-                        mac: Mac(item.mac),
-                        addresses: with_prefixes(&item.addresses, network),
-                        default_gateway: !network.internal,
-                        rank,
-                    };
-                    attachments.insert(network_key(item.network, network), port);
-                    self.sorted.add_vips(item.network, &mut vips);
-                }
-                false => {
-                    let network = self.state.network(endpoint.spec.network);
-                    let found = self.state.attachment(endpoint.attachment);
-                    let (Some(network), Some(found)) = (network, found) else { continue };
-                    let port = Port {
-                        ifname: endpoint.ifname.clone(),
-                        mac: Mac(found.mac),
-                        addresses: prefixed(&found.addresses, network),
-                        default_gateway: !network.spec.internal,
-                        rank,
-                    };
-                    attachments.insert(key(network.id), port);
-                }
-            }
-        }
-        let alone = container.spec.network == NetworkMode::None;
-        Sandbox {
-            netns: NetnsRef(local.netns.clone()),
-            attachments,
-            vips,
-            dns_port: local.dns_port.filter(|_| !alone),
-        }
     }
 
     /// Returns the ports that the kernel publishes. The shim handles loopback addresses and ports
@@ -203,32 +125,10 @@ impl Own<'_> {
         bindings.filter_map(publish).collect()
     }
 
-    /// Returns where published ports reach a container: its first bridge network with external
-    /// access, or else its first such overlay.
-    pub fn publish_target(&self, container: &Container) -> Option<(NetworkKey, Vec<IpAddr>)> {
-        let bridge = |endpoint: &Endpoint| {
-            let network = self.state.network(endpoint.spec.network)?;
-            let fits = network.spec.driver == Driver::Bridge && !network.spec.internal;
-            fits.then(|| (key(network.id), self.addresses(endpoint).to_vec()))
-        };
-        let overlay = |endpoint: &Endpoint| {
-            let (member, network) = self.sorted.member(endpoint.attachment)?;
-            let fits = network.segment.is_none() && !network.internal;
-            fits.then(|| (network_key(member.network, network), member.addresses.clone()))
-        };
-        let endpoints = || container.endpoints.iter();
-        endpoints().find_map(bridge).or_else(|| endpoints().find_map(overlay))
-    }
-
-    fn addresses(&self, endpoint: &Endpoint) -> &[IpAddr] {
-        let found = self.state.attachment(endpoint.attachment);
-        found.map_or(&[], |found| &found.addresses)
-    }
-
     /// Returns the DNS names on each network: those of its members, with the addresses of the
     /// running ones. The default bridge has none.
-    pub fn names(&self) -> Vec<NetworkNames> {
-        let named = self.state.networks().filter(|n| network_has_names(self.state, n.id));
+    pub(super) fn own_names(&self) -> Vec<NetworkNames> {
+        let named = self.own.networks().filter(|n| network_has_names(self.own, n.id));
         let mut all: BTreeMap<NetworkId, NetworkNames> = named
             .map(|network| {
                 let names = NetworkNames {
@@ -240,7 +140,7 @@ impl Own<'_> {
                 (network.id, names)
             })
             .collect();
-        for container in self.state.containers() {
+        for container in self.own.containers() {
             for endpoint in container.endpoints.iter().filter(|endpoint| !endpoint.foreign()) {
                 if let Some(names) = all.get_mut(&endpoint.spec.network) {
                     self.add_names(names, container, endpoint);
@@ -266,54 +166,20 @@ impl Own<'_> {
         }
     }
 
-    /// Returns a container's settings in the DNS server.
-    pub fn dns_client(&self, id: ContainerId, resolving: Resolving) -> DnsClient {
-        let endpoints = self.state.container(id).map_or(&[][..], |c| &c.endpoints[..]);
-        let named = endpoints.iter().filter(|endpoint| has_names(self.state, endpoint));
-        let open = endpoints.iter().any(|endpoint| self.leads_outside(endpoint));
-        DnsClient {
-            networks: named.clone().map(|endpoint| endpoint.spec.network.to_string()).collect(),
-            upstreams: resolving.upstreams,
-            outside: if open { Outside::Open } else { Outside::Closed },
-            ndots: resolving.ndots,
-            links: named.flat_map(|endpoint| self.links(endpoint)).collect(),
-        }
-    }
-
-    fn leads_outside(&self, endpoint: &Endpoint) -> bool {
-        match endpoint.foreign() {
-            true => self
-                .sorted
-                .member(endpoint.attachment)
-                .is_some_and(|(_, network)| !network.internal),
-            false => {
-                let network = self.state.network(endpoint.spec.network);
-                network.is_some_and(|network| !network.spec.internal)
-            }
-        }
-    }
-
     /// Returns the link aliases of a container on one network. Aliases of containers that do not
     /// run have no addresses.
-    fn links(&self, endpoint: &Endpoint) -> Vec<(String, Linked)> {
+    pub(super) fn links(&self, endpoint: &Endpoint) -> Vec<(String, Linked)> {
         let link = |link: &weft_model::spec::Link| {
             let there = self
-                .state
+                .own
                 .container(link.target)
                 .filter(|target| self.has_sandbox(target.id))
                 .and_then(|target| target.endpoint_on(endpoint.spec.network));
-            let addresses = there.map(|there| match there.foreign() {
-                true => {
-                    let item = self.sorted.endpoints.get(&there.attachment);
-                    item.map(|item| item.addresses.clone()).unwrap_or_default()
-                }
-                false => self.addresses(there).to_vec(),
-            });
             let mut linked = Linked::default();
-            linked.extend(addresses.unwrap_or_default());
+            linked.extend(there.into_iter().flat_map(|there| self.addresses(there)).copied());
             (link.alias.to_ascii_lowercase(), linked)
         };
-        endpoint.spec.links.iter().map(link).collect()
+        endpoint.spec.links.iter().filter(|_| has_names(self.own, endpoint)).map(link).collect()
     }
 }
 
@@ -341,9 +207,18 @@ fn overlay_network(network: &Object, kind: Kind) -> Network {
     }
 }
 
-/// Returns the data plane's key of a network of this node.
-pub fn key(id: NetworkId) -> NetworkKey {
-    key_without_vni(id)
+/// Whether an endpoint's network has DNS names: all except the default bridge.
+pub(crate) fn has_names(state: &State, endpoint: &Endpoint) -> bool {
+    endpoint.foreign() || network_has_names(state, endpoint.spec.network)
+}
+
+/// Whether a network of this node has DNS names.
+pub(super) fn network_has_names(state: &State, network: NetworkId) -> bool {
+    state.network(network).is_some_and(|network| match network.spec.driver {
+        Driver::Bridge => !network.spec.is_predefined(),
+        Driver::Overlay | Driver::Macvlan | Driver::Ipvlan | Driver::Ovs | Driver::Plugin => true,
+        Driver::Host | Driver::Null => false,
+    })
 }
 
 /// Returns the device of a bridge network.
@@ -351,7 +226,7 @@ pub fn device(network: &Object) -> String {
     match network.spec.bridge_name() {
         Some(name) => name.to_owned(),
         None if network.spec.is_predefined() => DEFAULT_BRIDGE.to_owned(),
-        None => names::bridge(key(network.id)),
+        None => names::bridge(key_without_vni(network.id)),
     }
 }
 

@@ -1,0 +1,262 @@
+//! The driver of all containers: it creates, connects, starts, supervises, stops and removes them.
+//!
+//! An [`Owner`] supplies the configuration and decides when to stop and restart: the cluster for
+//! tasks, the node for the containers of `weft run`.
+
+use std::{path::PathBuf, pin::pin, sync::Arc, time::Duration};
+
+use weft_model::{
+    State,
+    error::chain,
+    object::{HealthState, Holder},
+    secret::SecretData,
+    spec::ContainerSpec,
+};
+
+use crate::{
+    container::{
+        ContainerConfig, ContainerId, Created, DnsSockets, EXIT_NOT_STARTED, Error, Exit, Found,
+    },
+    desired::key_of,
+    health::{self, Health},
+    reconciler::SandboxConfig,
+    tasks::Context,
+    usage,
+};
+
+/// How long the kernel may take to apply the networks before the start fails.
+const NETWORK_DEADLINE: Duration = Duration::from_secs(10);
+/// How long to wait for the removal of the networks, which disappear with the namespace anyway.
+const NETWORK_REMOVAL_DEADLINE: Duration = Duration::from_secs(5);
+/// Delay between attempts to remove what is left of a container.
+pub(crate) const RETRY: Duration = Duration::from_secs(2);
+
+/// The party that asked for a container. Methods are in the order in which the driver calls them.
+pub(crate) trait Owner {
+    async fn prepare(&mut self) -> Result<Launch, Abort>;
+
+    /// Called when the namespaces exist.
+    async fn created(&mut self) -> Result<(), Abort>;
+
+    /// Returns `None` if the container has no network namespace of its own.
+    fn sandbox(&self, netns: PathBuf, dns_port: Option<u16>) -> Option<SandboxConfig>;
+
+    /// Waits for the addresses, and returns the revision of the node's own state that has them.
+    async fn addresses(&mut self) -> Result<u64, Abort> {
+        Ok(0)
+    }
+
+    /// Whether this run is still requested.
+    fn is_wanted(&mut self) -> bool;
+
+    /// Waits until the request may have changed. Cancel-safe. It must not return because the daemon
+    /// shuts down, since the container continues.
+    async fn changed(&mut self);
+
+    /// Called when the networks work, before the command starts.
+    async fn starting(&mut self) -> Result<(), Abort>;
+
+    /// Decides on a running container: at first, and after each change or health check.
+    async fn review(&mut self, health: Option<Health>) -> Verdict;
+
+    /// Whether a change ends the grace period of a stop.
+    fn wants_kill(&mut self) -> bool {
+        false
+    }
+}
+
+pub(crate) struct Launch {
+    /// `None` runs an existing container again, with its writable layer.
+    pub config: Option<ContainerConfig>,
+    pub secrets: Vec<SecretData>,
+}
+
+pub(crate) enum Verdict {
+    Continue,
+    Stop {
+        grace: Duration,
+        kill: bool,
+    },
+    /// Ends the supervision of a container that is about to be removed.
+    Abandon,
+}
+
+/// Reason why a start did not complete.
+pub(crate) enum Abort {
+    Cancelled,
+    /// The exit code is 125, 126 or 127, as in Docker.
+    Failed {
+        exit_code: i32,
+        message: String,
+    },
+}
+
+impl Abort {
+    pub fn failed(message: impl ToString) -> Self {
+        Self::Failed { exit_code: EXIT_NOT_STARTED, message: message.to_string() }
+    }
+}
+
+impl From<Error> for Abort {
+    fn from(error: Error) -> Self {
+        Self::Failed { exit_code: error.exit_code(), message: start_error(&error) }
+    }
+}
+
+pub(crate) struct Driver {
+    pub context: Arc<Context>,
+    pub holder: Holder,
+    pub id: ContainerId,
+}
+
+impl Driver {
+    /// Starts the container and returns its pid. After an error, the owner must release it.
+    pub async fn start(&self, owner: &mut impl Owner) -> Result<i32, Abort> {
+        let runtime = &self.context.runtime;
+        let Launch { config, secrets } = owner.prepare().await?;
+        let Created { netns, dns, .. } = match config {
+            Some(config) => runtime.create(config).await?,
+            None => runtime.renew(&self.id).await?,
+        };
+        owner.created().await?;
+        if let Some(sandbox) = owner.sandbox(netns, dns.as_ref().map(|dns| dns.port)) {
+            self.connect(sandbox, dns).map_err(Abort::failed)?;
+            self.wait_connected(owner).await?;
+        }
+        owner.starting().await?;
+        if !owner.is_wanted() {
+            return Err(Abort::Cancelled);
+        }
+        Ok(runtime.start_with(&self.id, &secrets).await?)
+    }
+
+    /// Passes the sandbox to the reconciler, and its sockets to the DNS server.
+    fn connect(&self, sandbox: SandboxConfig, dns: Option<DnsSockets>) -> Result<(), String> {
+        if let Some(dns) = dns {
+            let served = self.context.names.add_unknown(&key_of(self.holder), dns.udp, dns.tcp);
+            served.map_err(|error| error.to_string())?;
+        }
+        self.context.reconciler.put(self.holder, sandbox);
+        Ok(())
+    }
+
+    async fn wait_connected(&self, owner: &mut impl Owner) -> Result<(), Abort> {
+        let revision = owner.addresses().await?;
+        let reconciler = &self.context.reconciler;
+        let mut applied = pin!(reconciler.wait_applied(self.holder, revision, NETWORK_DEADLINE));
+        while owner.is_wanted() {
+            tokio::select! {
+                done = &mut applied => return done.map_err(|why| Abort::failed(format!("network: {why}"))),
+                () = owner.changed() => {}
+            }
+        }
+        Err(Abort::Cancelled)
+    }
+
+    /// Takes over a running container from an earlier daemon, which has configured its networks.
+    pub async fn adopt(&self, owner: &impl Owner, found: &Found) {
+        let sandbox = found.netns().and_then(|netns| owner.sandbox(netns, found.status.dns_port));
+        let Some(sandbox) = sandbox else { return };
+        let dns = self.context.runtime.dns_sockets(&self.id).await.map_err(|error| chain(&error));
+        match dns.and_then(|dns| self.connect(sandbox, Some(dns))) {
+            Ok(()) => self.context.reconciler.resync(),
+            Err(error) => {
+                tracing::warn!(container = %self.id, error, "failed to serve DNS for the container");
+            }
+        }
+    }
+
+    /// Runs the health checks until the container ends or is stopped. Returns `None` if the owner
+    /// abandons it.
+    pub async fn supervise(
+        &self,
+        owner: &mut impl Owner,
+        spec: &ContainerSpec,
+        initial: HealthState,
+    ) -> Option<Result<Exit, Error>> {
+        let runtime = &self.context.runtime;
+        let (mut health, _checks) = health::watch(runtime, &self.id, spec.health.as_ref(), initial);
+        let mut exit = runtime.wait(&self.id);
+        loop {
+            let seen = health.borrow_and_update().clone();
+            match owner.review(seen).await {
+                Verdict::Continue => {}
+                Verdict::Stop { grace, kill } => return Some(self.stop(owner, grace, kill).await),
+                Verdict::Abandon => return None,
+            }
+            tokio::select! {
+                exit = &mut exit => return Some(exit),
+                // Without a health check there is no sender.
+                Ok(()) = health.changed() => {}
+                () = owner.changed() => {}
+            }
+        }
+    }
+
+    async fn stop(
+        &self,
+        owner: &mut impl Owner,
+        grace: Duration,
+        mut kill: bool,
+    ) -> Result<Exit, Error> {
+        let runtime = &self.context.runtime;
+        let mut stopping = runtime.stop(&self.id, grace);
+        loop {
+            if kill {
+                // It may have ended by itself, which `stop` reports.
+                let _ = runtime.kill(&self.id, libc::SIGKILL).await;
+            }
+            tokio::select! {
+                exit = &mut stopping => return exit,
+                () = owner.changed() => kill = owner.wants_kill(),
+            }
+        }
+    }
+
+    /// Releases the ports and namespaces, and keeps the writable layer. Returns whether it succeeded.
+    pub async fn release(&self) -> bool {
+        let released = self.context.runtime.release(&self.id).await;
+        if let Err(error) = &released {
+            tracing::warn!(container = %self.id, %error, "failed to release the container");
+        }
+        released.is_ok()
+    }
+
+    /// Stops serving DNS, and waits until the kernel has removed the links.
+    pub async fn disconnect(&self) {
+        // Fails if its names were never served.
+        let _ = self.context.names.remove(&key_of(self.holder));
+        self.context.reconciler.remove_sandbox(self.holder, NETWORK_REMOVAL_DEADLINE).await;
+    }
+
+    /// Removes the container from the runtime, retrying until that succeeds.
+    pub async fn remove(&self) {
+        while let Err(error) = self.context.runtime.remove(&self.id).await {
+            tracing::warn!(container = %self.id, %error, "failed to remove the container, retrying");
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    /// Removes those of the anonymous volumes `names` that no other container uses.
+    pub async fn remove_volumes(&self, state: Option<&State>, names: Vec<String>) {
+        let Context { volumes, runtime, .. } = &*self.context;
+        usage::remove_volumes(volumes, &**runtime, state, self.id.as_str(), names).await;
+    }
+}
+
+/// Returns the error of a start as Docker's users know it.
+fn start_error(error: &Error) -> String {
+    match error {
+        Error::PortInUse { listen, source, .. } => match source.raw_os_error() {
+            Some(libc::EADDRINUSE) => {
+                format!("Bind for {listen} failed: port is already allocated")
+            }
+            Some(_) | None => format!("Bind for {listen} failed: {source}"),
+        },
+        // Later lines of the library's message repeat the first one.
+        Error::NotStarted { reason, .. } => {
+            format!("cannot start: {}", reason.lines().next().unwrap_or_default())
+        }
+        other => chain(other),
+    }
+}
