@@ -54,6 +54,8 @@ prints '*"PASSWORD"*' reader inspect --type task "$(tasks)"
 prints 9 docker config inspect -f '{{len .Spec.Data}}' app_site
 prints 0 reader config inspect -f '{{len .Spec.Data}}' app_site
 
+/usr/bin/python3 "$(dirname "$0")/panels.py"
+
 # All targets are dropped, so that Prometheus lists them without scraping.
 cat >prometheus.yml <<END
 scrape_configs:

@@ -40,4 +40,4 @@ compose down -v
 prints '' docker ps -aq
 prints '' docker network ls -qf type=custom
 
-python3 "$(dirname "$0")/client.py"
+/usr/bin/python3 "$(dirname "$0")/client.py"
