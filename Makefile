@@ -8,7 +8,7 @@ PREFIX ?= /usr/local
 UNIT_DIR ?= /etc/systemd/system
 DEMO := deploy/demo/demo.sh
 
-.PHONY: help setup setup-lab setup-deb build release demo demo-shell demo-down lab-vms lab-shell test check fix bench soak mutants fuzz deb install uninstall
+.PHONY: help setup setup-lab setup-deb build release demo demo-shell demo-down lab-vms lab-shell test check fix bench soak interop mutants fuzz deb install uninstall
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -48,6 +48,9 @@ test: setup-lab ## Run all tests (as root)
 
 soak: setup-lab setup-deb ## Run all tests, including the long ones
 	@WEFT_SOAK=1 deploy/test.sh
+
+interop: setup-lab ## Test with Traefik, Podman, Nomad, libvirt and a real Swarm (needs micromamba)
+	@deploy/interop.sh
 
 check: setup ## Check formatting, lints and dependencies between the crates
 	$(CARGO) fmt --all --check

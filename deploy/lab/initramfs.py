@@ -46,6 +46,8 @@ MODULES = [
     "vport-vxlan",
     "wireguard",
     "overlay",
+    "nfsd",
+    "nfsv4",
     "nsh",
     "nf_tables",
     "nf_conntrack",

@@ -190,6 +190,13 @@ fn service_manager_restarts_the_daemon_while_containers_run() {
 }
 
 #[test]
+fn volume_is_mounted_from_an_nfs_server() {
+    let output = run("nfs", &[]);
+    assert_eq!(output.code, 0, "{output}");
+    has_line(&output, "vm1| the volume is filled and shared, and its files stay on the server");
+}
+
+#[test]
 fn package_installs_and_purges_on_debian_13() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut build = Command::new(tests_dir().join("../deploy/deb.sh"));

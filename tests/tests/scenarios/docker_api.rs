@@ -1,6 +1,6 @@
 //! Docker's own clients on the Engine API. Each test runs a script of `docker_api/` on host 1.
 
-use weft_tests::{Host, Lab};
+use weft_tests::{Host, Lab, weft_binary};
 
 /// Debian's docker and prometheus, as `make test` unpacks them.
 const CLIENTS: &str = "/usr/local/lib/weft-tests/usr/bin";
@@ -11,10 +11,17 @@ fn socket(host: &Host, name: &str) -> String {
     format!("unix://{}/{name}.sock", host.run_dir().display())
 }
 
-fn run_script(name: &str, hosts: usize) {
-    let lab = Lab::new(&format!("docker-{name}"), hosts);
+/// Runs `NAME.sh`, a path below this directory.
+pub fn run_script(name: &str, hosts: usize) {
+    let lab = Lab::new(&name.replace(['/', '_'], "-"), hosts);
     for host in lab.hosts() {
         host.start_with(&[
+            // Beside a Swarm, the usual port is taken.
+            if name.ends_with("migration") {
+                "--listen-addr=[::]:2477"
+            } else {
+                "--listen-addr=[::]:2377"
+            },
             &format!("--docker-socket={}", socket(host, "docker")),
             &format!("--docker-read-socket={}", socket(host, "read")),
             "--docker-read-group=4242",
@@ -33,30 +40,35 @@ fn run_script(name: &str, hosts: usize) {
         &format!("DOCKER_HOST={}", socket(host, "docker")),
         &format!("READ_HOST={}", socket(host, "read")),
         &format!("LAST_HOST={}", socket(lab.host(hosts), "docker")),
+        &format!("WEFT={}", weft_binary().display()),
+        &format!("WEFT_HOST={}", host.uri()),
+        &format!("LAST_WEFT_HOST={}", lab.host(hosts).uri()),
+        &format!("LAST_PID={}", lab.host(hosts).holder()),
+        &format!("STACKS={}", std::env::var("STACKS").unwrap_or_default()),
         &format!("IMAGE={image}"),
         &format!("ARCHIVE={}", lab.image_archive(&image).display()),
         // The clients wait without end for a service that does not converge.
         "timeout",
         "600",
         "bash",
-        &format!("{}/tests/scenarios/docker_api/{name}.sh", env!("CARGO_MANIFEST_DIR")),
+        &format!("{}/tests/scenarios/{name}.sh", env!("CARGO_MANIFEST_DIR")),
     ]);
-    script.ok();
+    println!("{}", script.ok());
 }
 
 #[test]
 fn docker_command_runs_containers() {
-    run_script("containers", 1);
+    run_script("docker_api/containers", 1);
 }
 
 #[test]
 fn compose_and_docker_py() {
-    run_script("tools", 1);
+    run_script("docker_api/tools", 1);
 }
 
 #[test]
 fn stack_is_deployed_and_discovered_by_prometheus() {
-    run_script("swarm", 2);
+    run_script("docker_api/swarm", 2);
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod grpc;
 mod guests;
 mod health;
 mod images;
+mod interop;
 mod lab;
 mod latency;
 mod leave;

@@ -1,0 +1,23 @@
+#!/bin/bash
+# Tests Weft with current releases of other programs. STACKS names a directory of stack files to deploy as well.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+clients=$PWD/target/clients
+if [ ! -d "$clients" ]; then
+  command -v micromamba >/dev/null || {
+    echo "error: micromamba is missing" >&2
+    echo "hint: install it; it fetches the programs that Debian lacks from conda-forge" >&2
+    exit 1
+  }
+  micromamba create -qy -p "$clients" -c conda-forge cni docker-cli docker-compose netavark nomad podman traefik
+fi
+DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
+  libvirt-clients libvirt-daemon-driver-qemu python3-yaml </dev/null >/dev/null
+deploy/lab/vm fetch
+
+skipped=()
+[ -n "${STACKS:-}" ] || skipped=(--skip stack_files)
+cargo build --workspace
+STACKS=$(realpath "${STACKS:-.}") WEFT_TEST_CLIENTS=$clients/bin cargo test --workspace --test scenarios -- \
+  --include-ignored --test-threads 2 "${skipped[@]}" interop:: docker_api:: </dev/null

@@ -1,0 +1,7 @@
+#!/bin/bash
+# Deploys each file of the directory $STACKS.
+# shellcheck source-path=SCRIPTDIR
+source "$(dirname "$0")/common.sh"
+
+cluster
+/usr/bin/python3 "$(dirname "$0")/stacks.py" "${STACKS:?name a directory of stack files}"/*.yml
