@@ -1,6 +1,6 @@
 //! Typed identifiers: 32 random bytes, written as 64 hex digits, abbreviated to the first 12.
 
-use std::{fmt, str::FromStr};
+use std::{cmp::Ordering, fmt, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
@@ -17,8 +17,21 @@ pub struct InvalidId;
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, Copy, PartialEq, Eq, Hash)]
         pub struct $name([u8; LENGTH]);
+
+        impl Ord for $name {
+            #[inline]
+            fn cmp(&self, other: &Self) -> Ordering {
+                halves(&self.0).cmp(&halves(&other.0))
+            }
+        }
+
+        impl PartialOrd for $name {
+            fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+                Some(self.cmp(other))
+            }
+        }
 
         impl $name {
             /// Creates an identifier from these (random) bytes.
@@ -103,6 +116,13 @@ id!(
     /// ID of an attachment: the membership of one network namespace in one network.
     AttachmentId
 );
+
+/// Returns numbers in the order of the bytes. Comparing arrays calls `memcmp` at every node of a map.
+#[inline]
+fn halves(bytes: &[u8; LENGTH]) -> (u128, u128) {
+    let (parts, _) = bytes.as_chunks();
+    (u128::from_be_bytes(parts[0]), u128::from_be_bytes(parts[1]))
+}
 
 fn write_hex(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     // IDs fill most of every log entry and assignment, so avoid one `write!` for each byte.
