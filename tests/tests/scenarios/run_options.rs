@@ -205,3 +205,16 @@ fn port_is_published_from_an_overlay_network() {
     assert!(answer.contains("10.99.0.254"), "{answer}");
     eventually("the proxy answers", TIMEOUT, || host.sh(&call("127.0.0.1")).text());
 }
+
+#[test]
+fn only_disposable_containers_skip_disk_syncs() {
+    let lab = Lab::alone("options-volatile", 1);
+    for (name, flags) in [("kept", &[][..]), ("disposable", &["--rm"])] {
+        let container = lab.run(name, flags, &["sleep", "1000"]);
+        container.sh("echo first >/file").ok();
+        lab.host(1).weft(&["restart", "-t", "0", name]).ok();
+        assert_eq!(container.sh("cat /file").ok(), "first");
+        let root = container.sh("grep ' / overlay' /proc/mounts").ok();
+        assert_eq!(root.contains("volatile"), name == "disposable", "{root}");
+    }
+}

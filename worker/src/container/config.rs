@@ -116,6 +116,10 @@ pub struct ContainerConfig {
     /// cannot be renewed.
     #[serde(default)]
     pub env_in_run_dir: bool,
+    /// Never sync the writable layer, because the container does not run again after a reboot.
+    /// Otherwise its end waits for a sync of the whole file system.
+    #[serde(default)]
+    pub volatile: bool,
     /// Contents of the files that Weft writes in /etc.
     pub resolv_conf: String,
     pub hosts: String,
@@ -142,6 +146,7 @@ impl ContainerConfig {
             image,
             spec: spec.clone(),
             env_in_run_dir: false,
+            volatile: false,
             resolv_conf: String::new(),
             hosts: String::new(),
             network: NetNamespace::Own,

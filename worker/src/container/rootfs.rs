@@ -170,13 +170,17 @@ pub(crate) fn mount_overlay(
     layer: Layer,
     layout: &Layout,
     flags: MsFlags,
+    volatile: bool,
 ) -> Result<(), Error> {
     layer.mount(layout)?;
     let (upper, work, root) = (layer.upper(layout), layer.work(layout), layout.root());
     if let Some(top) = image.first() {
         copy_root_attributes(top, &upper)?;
     }
-    weft_image::rootfs::mount_overlay(image, &upper, &work, &root, flags, &[])
+    // The kernel refuses to mount a volatile layer again while this marker exists.
+    let _ = fs::remove_dir_all(work.join("work/incompat"));
+    let options: &[&str] = if volatile { &["volatile"] } else { &[] };
+    weft_image::rootfs::mount_overlay(image, &upper, &work, &root, flags, options)
         .map_err(Error::io("cannot mount the overlay at", root))
 }
 

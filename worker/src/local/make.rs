@@ -87,6 +87,7 @@ pub(super) fn config(
         ContainerConfig::of_spec(runtime_id(container.id), &container.spec.container, image);
     config.name.clone_from(&container.spec.name);
     config.network = network;
+    config.volatile = container.spec.auto_remove;
     config.resolv_conf.clone_from(&texts.resolv_conf);
     config.hosts.clone_from(&texts.hosts);
     config.spec.labels.insert(LABEL.to_owned(), "1".to_owned());

@@ -97,7 +97,7 @@ fn mount_stopped(request: &Request, layout: &Layout) -> Result<(), Error> {
     let root = layout.root();
     fs::create_dir_all(&root).map_err(Error::io("cannot create directory", &root))?;
     layer.create_mount_point(layout)?;
-    rootfs::mount_overlay(&image, layer, layout, MsFlags::MS_NODEV)?;
+    rootfs::mount_overlay(&image, layer, layout, MsFlags::MS_NODEV, config.volatile)?;
     for hidden in image.iter().flat_map(|image| rootfs::hidden(image, &request.protected)) {
         cover(&root.join(hidden.strip_prefix("/").unwrap_or(&hidden)), MsFlags::MS_RDONLY)?;
     }

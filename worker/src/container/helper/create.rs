@@ -68,7 +68,7 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
     // A device cgroup restricts device files; without one, the mount must disable them.
     let guarded = config.spec.privileged || applied.guard() == DeviceGuard::Cgroup;
     let flags = if guarded { MsFlags::empty() } else { MsFlags::MS_NODEV };
-    rootfs::mount_overlay(&image, layer, layout, flags).map_err(refused)?;
+    rootfs::mount_overlay(&image, layer, layout, flags, config.volatile).map_err(refused)?;
     volumes::provide(&config.spec.mounts, layout, network).map_err(refused)?;
     let identity = user::find_in(&layout.root(), &config.spec.user, &config.groups())
         .map_err(|e| Refused { code: NOT_EXECUTABLE, reason: e.to_string() })?;
