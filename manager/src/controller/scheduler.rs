@@ -1,9 +1,12 @@
 //! Assigns tasks to nodes, spread within the constraints, or records why no node is suitable.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use weft_model::{
-    Command, Desired, Node, Service, ServiceId, State, Task, TaskState,
+    Command, Desired, Node, NodeId, Service, ServiceId, State, Task, TaskState,
     object::{PendingReason, Slot},
 };
 
@@ -16,31 +19,34 @@ use super::{
 /// Number of live tasks on each node.
 #[derive(Default)]
 struct Load {
-    /// By the node's number, which compares faster than its ID.
-    all: BTreeMap<u64, usize>,
-    by_service: BTreeMap<ServiceId, BTreeMap<u64, usize>>,
+    all: BTreeMap<NodeId, usize>,
+    /// Only the services with waiting tasks.
+    by_service: BTreeMap<ServiceId, BTreeMap<NodeId, usize>>,
 }
 
 impl Load {
-    fn of(state: &State) -> Self {
+    fn of(state: &State, waiting: &[Arc<Task>]) -> Self {
+        let services: BTreeSet<_> = waiting.iter().map(|task| task.service).collect();
         let mut load = Self::default();
         for task in state.tasks().filter(|task| task.is_live()) {
-            if let Some(node) = task.node.and_then(|id| state.node(id)) {
-                load.add(task.service, node);
+            match task.node {
+                Some(node) if services.contains(&task.service) => load.add(task.service, node),
+                Some(node) => *load.all.entry(node).or_default() += 1,
+                None => {}
             }
         }
         load
     }
 
-    fn add(&mut self, service: ServiceId, node: &Node) {
-        *self.all.entry(node.number).or_default() += 1;
-        *self.by_service.entry(service).or_default().entry(node.number).or_default() += 1;
+    fn add(&mut self, service: ServiceId, node: NodeId) {
+        *self.all.entry(node).or_default() += 1;
+        *self.by_service.entry(service).or_default().entry(node).or_default() += 1;
     }
 
     /// Returns a function that counts the tasks of a service on a node.
     fn of_service(&self, service: ServiceId) -> impl Fn(&Node) -> usize {
         let tasks = self.by_service.get(&service);
-        move |node| tasks.and_then(|tasks| tasks.get(&node.number)).copied().unwrap_or(0)
+        move |node| tasks.and_then(|tasks| tasks.get(&node.id)).copied().unwrap_or(0)
     }
 }
 
@@ -58,7 +64,7 @@ pub(super) fn run(draft: &mut Draft) {
     if waiting.is_empty() {
         return;
     }
-    let mut load = Load::of(draft.state());
+    let mut load = Load::of(draft.state(), &waiting);
     // If no node is suitable for one replica, none is for the next of the same spec.
     let mut unplaceable: BTreeMap<(ServiceId, u64), Reasons> = BTreeMap::new();
     let mut obstacles = BTreeMap::new();
@@ -85,7 +91,7 @@ pub(super) fn run(draft: &mut Draft) {
         match choose(draft.state(), &load, &service, &task) {
             Ok(node) => {
                 draft.decide(Command::Assign { task: task.id, node: node.id });
-                load.add(service.id, &node);
+                load.add(service.id, node.id);
             }
             Err(reasons) => {
                 explain(draft, &task, &reasons);
@@ -122,7 +128,7 @@ fn choose(
             let under = labels.iter().zip(&by_value);
             let spread: Vec<usize> =
                 under.map(|(label, tasks)| tasks[&node.spec.labels.get(label)]).collect();
-            let all = load.all.get(&node.number).copied().unwrap_or(0);
+            let all = load.all.get(&node.id).copied().unwrap_or(0);
             (spread, held(node), all, node.number)
         })
         .cloned()

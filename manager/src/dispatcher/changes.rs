@@ -98,6 +98,10 @@ impl Seen {
 }
 
 impl Groups {
+    pub(super) fn item_count(&self) -> usize {
+        self.0.values().map(|items| items.len()).sum()
+    }
+
     /// Returns the changes that turn these items into those of `next`, for a node of `level`.
     pub(super) fn changes_to(&self, next: &Self, level: Level) -> Vec<Change> {
         let items = differences(self.0.iter(), next.0.iter()).into_iter().flat_map(|group| {

@@ -165,7 +165,8 @@ impl<L: StateStore> Session<'_, L> {
                         self.dirty_since = None;
                         if let Some(update) = self.update()? {
                             permit.send(ToWorker::Assignments(update));
-                            pace.sent(Instant::now());
+                            let items = self.sent.as_ref().map_or(0, |(_, groups)| groups.item_count());
+                            pace.sent(Instant::now(), items);
                         }
                     }
                 }

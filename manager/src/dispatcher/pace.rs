@@ -1,5 +1,6 @@
-//! The time for which a session collects changes. It grows with the number of sessions, and while a
-//! session sends one update after the other, so that a burst cannot keep the leader from its writes.
+//! The time for which a session collects changes. It grows with the number of sessions or of items,
+//! and while a session sends one update after the other, so that a burst cannot keep the leader from
+//! its writes.
 
 use std::time::Duration;
 
@@ -8,6 +9,8 @@ use weft_model::Backoff;
 
 /// Shortest and longest time, for each open session.
 const PER_SESSION: [Duration; 2] = [Duration::from_micros(100), Duration::from_millis(1)];
+/// Number of items that count as one session: a worker saves and compares all of them at each update.
+const ITEMS_PER_SESSION: usize = 10;
 /// Updates in a row without a longer time: a new task takes two.
 const BURST: u32 = 2;
 
@@ -17,10 +20,12 @@ pub(super) struct Pace {
     pub(super) pause: Duration,
     last_sent: Option<Instant>,
     in_a_row: u32,
+    items: usize,
 }
 
 impl Pace {
-    pub(super) fn sent(&mut self, now: Instant) {
+    pub(super) fn sent(&mut self, now: Instant, items: usize) {
+        self.items = items;
         (self.last_sent, self.in_a_row) = (Some(now), self.in_a_row.saturating_add(1));
     }
 
@@ -29,7 +34,8 @@ impl Pace {
         if self.last_sent.is_none_or(|sent| now > sent + self.pause * 2) {
             self.in_a_row = 0;
         }
-        let [first, longest] = PER_SESSION.map(|time| minimum.max(time * sessions));
+        let load = sessions.max((self.items / ITEMS_PER_SESSION) as u32);
+        let [first, longest] = PER_SESSION.map(|time| minimum.max(time * load));
         self.pause = Backoff::new(first, longest).delay(self.in_a_row.saturating_sub(BURST - 1));
     }
 }
@@ -38,20 +44,21 @@ impl Pace {
 mod tests {
     use super::*;
 
-    fn pauses(sessions: u32) -> [u128; 7] {
+    fn pauses(sessions: u32, items: usize) -> [u128; 7] {
         let (mut pace, mut now) = (Pace::default(), Instant::now());
         [0, 0, 0, 0, 0, 0, 3].map(|idle| {
             now += Duration::from_secs(idle);
             pace.changed(now, sessions, Duration::from_millis(5));
             now += pace.pause;
-            pace.sent(now);
+            pace.sent(now, items);
             pace.pause.as_millis()
         })
     }
 
     #[test]
     fn only_bursts_in_large_clusters_are_slowed_down() {
-        assert_eq!(pauses(5), [5; 7]);
-        assert_eq!(pauses(1000), [100, 100, 200, 400, 800, 1000, 100]);
+        assert_eq!(pauses(5, 50), [5; 7]);
+        assert_eq!(pauses(2, 10_000), [5, 100, 200, 400, 800, 1000, 100]);
+        assert_eq!(pauses(1000, 50), [100, 100, 200, 400, 800, 1000, 100]);
     }
 }

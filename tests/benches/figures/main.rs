@@ -66,8 +66,7 @@ fn main() -> ExitCode {
     }
     let bench = figure::Bench::new();
     for (name, run) in FIGURES {
-        // `workers` overloads a manager on two cores, so it runs only by name.
-        if (wanted.is_empty() && name != "workers") || wanted.iter().any(|word| word == name) {
+        if wanted.is_empty() || wanted.iter().any(|word| word == name) {
             eprintln!("measuring {name}");
             run(&bench);
         }
