@@ -1,0 +1,331 @@
+//! Operations of rtnetlink, sent in batches.
+
+use super::{LinuxKernel, Results, Sockets, sockets};
+use crate::kernel::route::{address, child, link, neighbour, policy};
+use crate::kernel::socket::Socket;
+use crate::kernel::wire::Message;
+use crate::kernel::{KernelError, tap, wireguard};
+use crate::kernel_state::{Link, LinkKind, Netns, Object};
+use crate::names;
+use crate::op::{Op, Verb};
+
+/// Requests that are not sent yet, all for one namespace, each with the index of its operation.
+#[derive(Default)]
+pub(super) struct Pending {
+    netns: Option<Netns>,
+    messages: Vec<(usize, Message)>,
+}
+
+/// Sends the pending requests.
+pub(super) fn flush(kernel: &mut LinuxKernel, pending: &mut Pending, results: &mut Results) {
+    let (Some(netns), messages) = (pending.netns.take(), std::mem::take(&mut pending.messages))
+    else {
+        return;
+    };
+    let (indexes, messages): (Vec<usize>, Vec<Message>) = messages.into_iter().unzip();
+    let answers = sockets(kernel, &netns).and_then(|sockets| {
+        sockets.route.request(messages).map_err(|error| KernelError::io("rtnetlink", &error))
+    });
+    match answers {
+        Ok(answers) => {
+            for (index, answer) in indexes.into_iter().zip(answers) {
+                if let (Err(errno), Ok(())) = (answer, &results[index]) {
+                    results[index] = Err(KernelError::errno("rtnetlink", errno));
+                }
+            }
+        }
+        Err(error) => indexes.into_iter().for_each(|index| results[index] = Err(error.clone())),
+    }
+}
+
+/// Queues the requests of one operation, and first sends those that it depends on.
+pub(super) fn route(
+    kernel: &mut LinuxKernel,
+    index: usize,
+    op: &Op,
+    pending: &mut Pending,
+    results: &mut Results,
+) {
+    if pending.netns.as_ref().is_some_and(|netns| *netns != op.netns) {
+        flush(kernel, pending, results);
+    }
+    pending.netns = Some(op.netns.clone());
+    if let Object::Link(name, link) = &op.object {
+        let messages = links(kernel, index, op, name, link, pending, results);
+        return queue(messages, index, pending, results);
+    }
+    for name in references(&op.object) {
+        if let Err(error) = index_of(kernel, &op.netns, &name, pending, results) {
+            results[index] = Err(error);
+            return;
+        }
+    }
+    let message = sockets(kernel, &op.netns).and_then(|sockets| request(op, sockets));
+    queue(message.map(|message| vec![message]), index, pending, results);
+}
+
+fn queue(
+    messages: Result<Vec<Message>, KernelError>,
+    index: usize,
+    pending: &mut Pending,
+    results: &mut Results,
+) {
+    match messages {
+        Ok(messages) => {
+            pending.messages.extend(messages.into_iter().map(|message| (index, message)))
+        }
+        Err(error) => results[index] = Err(error),
+    }
+}
+
+/// Returns the links whose indexes an operation needs.
+fn references(object: &Object) -> Vec<String> {
+    use crate::kernel_state::Fdb;
+    match object {
+        Object::Address(link, _)
+        | Object::Neighbour { link, .. }
+        | Object::Route { link, .. }
+        | Object::Fdb(
+            Fdb::Tunnel { link, .. } | Fdb::Copy { link, .. } | Fdb::Behind { port: link, .. },
+        ) => vec![link.clone()],
+        Object::Table(..)
+        | Object::Element(_)
+        | Object::ForwardAccept(..)
+        | Object::Rule(_)
+        | Object::ProhibitRoute { .. }
+        | Object::Switch { .. }
+        | Object::Link(..)
+        | Object::SwitchPort { .. }
+        | Object::Sysctl(..)
+        | Object::Namespace
+        | Object::Secret { .. }
+        | Object::Peer(_)
+        | Object::Wire(_)
+        | Object::Flows { .. }
+        | Object::Datagrams { .. } => vec![],
+    }
+}
+
+/// Returns the index of a link. If it is unknown, requests that may create the link are sent first.
+fn index_of(
+    kernel: &mut LinuxKernel,
+    netns: &Netns,
+    name: &str,
+    pending: &mut Pending,
+    results: &mut Results,
+) -> Result<u32, KernelError> {
+    if let Some(index) = sockets(kernel, netns)?.indexes.index(name) {
+        return Ok(index);
+    }
+    flush(kernel, pending, results);
+    pending.netns = Some(netns.clone());
+    let sockets = sockets(kernel, netns)?;
+    let index = link::find(&mut sockets.route, name)?;
+    sockets.indexes.insert(name.to_owned(), index);
+    Ok(index)
+}
+
+fn links(
+    kernel: &mut LinuxKernel,
+    index: usize,
+    op: &Op,
+    name: &str,
+    link: &Link,
+    pending: &mut Pending,
+    results: &mut Results,
+) -> Result<Vec<Message>, KernelError> {
+    if op.verb == Verb::Remove {
+        sockets(kernel, &op.netns)?.indexes.forget(name);
+        return Ok(vec![link::delete(name)]);
+    }
+    // Checked before anything is created: a port without its bridge would be incomplete.
+    let master = match &link.master {
+        Some(master) => index_of(kernel, &op.netns, master, pending, results)?,
+        None => 0,
+    };
+    match &op.verb {
+        Verb::Add if child::parent(&link.kind).is_some() => {
+            flush(kernel, pending, results);
+            make_child(kernel, &op.netns, name, link)?;
+            pending.netns = Some(op.netns.clone());
+        }
+        Verb::Add
+            if matches!(
+                link.kind,
+                LinkKind::Tap | LinkKind::Tunnelled { .. } | LinkKind::WireGuard
+            ) =>
+        {
+            flush(kernel, pending, results);
+            make_tunnelled(kernel, &op.netns, name, link)?;
+            pending.netns = Some(op.netns.clone());
+        }
+        Verb::Add => {
+            let create = link::create(name, link);
+            let create =
+                create.ok_or_else(|| KernelError::InvalidOperation { op: op.to_string() })?;
+            pending.messages.push((index, create));
+        }
+        Verb::AddPair { sandbox, name: inner_name, inner } => {
+            let missing = || KernelError::NoSandbox { key: sandbox.clone() };
+            let inside = kernel.sandboxes.get_mut(sandbox).ok_or_else(missing)?;
+            inside.sockets.indexes.forget(inner_name);
+            let far = inside.netns.fd();
+            // The first end of a point-to-point link is created in its sandbox too. The request is
+            // sent in the host, so that both namespace descriptors are ours.
+            let own = match &op.netns {
+                Netns::Host => None,
+                Netns::Tunnel => return Err(KernelError::InvalidOperation { op: op.to_string() }),
+                Netns::Sandbox(key) => {
+                    let missing = || KernelError::NoSandbox { key: key.clone() };
+                    Some(kernel.sandboxes.get(key).ok_or_else(missing)?.netns.fd())
+                }
+            };
+            let pair = link::create_pair(name, link, inner_name, inner, far, own);
+            if own.is_some() {
+                flush(kernel, pending, results);
+                pending.netns = Some(Netns::Host);
+            }
+            pending.messages.push((index, pair));
+        }
+        Verb::Change | Verb::Remove => {}
+    }
+    if op.verb != Verb::Change {
+        sockets(kernel, &op.netns)?.indexes.forget(name);
+        flush(kernel, pending, results);
+        pending.netns = Some(op.netns.clone());
+        // A link that could not be created is not configured either: an existing one may belong to
+        // someone else.
+        results[index].clone()?;
+    }
+    let number = index_of(kernel, &op.netns, name, pending, results)?;
+    Ok(link::configure(number, link, master))
+}
+
+/// Creates a device of an encrypted network, or of the tunnel itself. The request is sent in the
+/// namespace where its packets travel, and the device is created in the one where it belongs.
+fn make_tunnelled(
+    kernel: &mut LinuxKernel,
+    netns: &Netns,
+    name: &str,
+    link: &Link,
+) -> Result<(), KernelError> {
+    if link.kind == LinkKind::Tap {
+        return make_tap(&mut sockets(kernel, netns)?.route, name, link);
+    }
+    let LinuxKernel { home, host, tunnel, .. } = kernel;
+    let space = tunnel.as_mut().ok_or(KernelError::NoTunnel)?;
+    let (route, born) = match netns {
+        Netns::Host => (&mut space.sockets.route, home.fd()),
+        Netns::Tunnel | Netns::Sandbox(_) => (&mut host.route, space.netns.fd()),
+    };
+    let invalid = || KernelError::InvalidOperation { op: name.to_owned() };
+    let create = link::create_in(name, link, born).ok_or_else(invalid)?;
+    answered(route, create)?.map_err(|errno| match link.kind {
+        LinkKind::WireGuard => wireguard::refusal(errno),
+        _ => KernelError::errno("creating a VXLAN device in the tunnel's namespace", errno),
+    })
+}
+
+/// Creates a persistent TAP device.
+fn make_tap(route: &mut Socket, name: &str, link: &Link) -> Result<(), KernelError> {
+    let device = tap::make(name)?;
+    let index = link::find(route, name)?;
+    let marked = answered(route, link::mark(index, &link.alias))?;
+    marked.map_err(|errno| KernelError::errno("marking a TAP device", errno))?;
+    device.keep()
+}
+
+/// Creates a device on a host device, in the host or in a sandbox.
+fn make_child(
+    kernel: &mut LinuxKernel,
+    netns: &Netns,
+    name: &str,
+    link: &Link,
+) -> Result<(), KernelError> {
+    let (born, target) = match netns {
+        Netns::Host | Netns::Tunnel => (name.to_owned(), None),
+        Netns::Sandbox(key) => {
+            let missing = || KernelError::NoSandbox { key: key.clone() };
+            let inside = kernel.sandboxes.get(key).ok_or_else(missing)?;
+            (names::temporary_ifname(key, name), Some(inside.netns.fd()))
+        }
+    };
+    let host = &mut kernel.host;
+    let parent = child::parent(&link.kind).unwrap_or_default();
+    // Looked up again: a parent that was removed and created anew has another index.
+    let parent = link::find(&mut host.route, parent)?;
+    let create = child::create(&born, link, parent, target);
+    let refusal = |errno| child::refusal(link, errno);
+    answered(&mut host.route, create)?.map_err(refusal)?;
+    match netns {
+        Netns::Host | Netns::Tunnel => Ok(()),
+        Netns::Sandbox(_) => rename(&mut sockets(kernel, netns)?.route, &born, name, refusal),
+    }
+}
+
+/// Renames a device, or removes it if that fails.
+fn rename(
+    route: &mut Socket,
+    born: &str,
+    name: &str,
+    refusal: impl Fn(i32) -> KernelError,
+) -> Result<(), KernelError> {
+    let index = link::find(route, born)?;
+    let renamed = answered(route, link::rename(index, name))?;
+    if renamed.is_err() {
+        // The error of the rename is more useful than that of the removal, which the next look
+        // retries.
+        let _ = answered(route, link::delete(born))?;
+    }
+    renamed.map_err(refusal)
+}
+
+/// Sends one request, and returns the kernel's answer.
+fn answered(route: &mut Socket, request: Message) -> Result<Result<(), i32>, KernelError> {
+    let answers = route.request(vec![request]);
+    let answers = answers.map_err(|error| KernelError::io("rtnetlink", &error))?;
+    Ok(answers.into_iter().find(Result::is_err).unwrap_or(Ok(())))
+}
+
+/// Returns the request of an operation on any object except a link; the indexes it needs are known.
+fn request(op: &Op, sockets: &Sockets) -> Result<Message, KernelError> {
+    let indexes = &sockets.indexes;
+    let remove = op.verb == Verb::Remove;
+    Ok(match &op.object {
+        Object::Rule(rule) if remove => policy::delete_rule(rule),
+        Object::Rule(rule) => policy::add_rule(rule),
+        Object::ProhibitRoute { table, net } if remove => policy::delete_prohibit(*table, *net),
+        Object::ProhibitRoute { table, net } => policy::add_prohibit(*table, *net),
+        Object::Address(link, net) if remove => address::delete(indexes.need(link)?, *net),
+        Object::Address(link, net) => address::add(indexes.need(link)?, *net),
+        Object::Fdb(row) if remove => neighbour::delete_row(row, indexes)?,
+        Object::Fdb(row) => neighbour::write_row(row, indexes)?,
+        Object::Neighbour { link, address, .. } if remove => {
+            neighbour::delete(indexes.need(link)?, *address)
+        }
+        Object::Neighbour { link, address, mac } => {
+            neighbour::add(indexes.need(link)?, *address, *mac)
+        }
+        Object::Route { table, net, via, link, .. } if remove => {
+            policy::delete_route(*table, *net, *via, indexes.need(link)?)
+        }
+        Object::Route { table, net, via, link, source } => {
+            policy::add_route(*table, *net, *via, indexes.need(link)?, *source)
+        }
+        Object::Table(..)
+        | Object::Element(_)
+        | Object::ForwardAccept(..)
+        | Object::Switch { .. }
+        | Object::Link(..)
+        | Object::SwitchPort { .. }
+        | Object::Sysctl(..)
+        | Object::Namespace
+        | Object::Secret { .. }
+        | Object::Peer(_)
+        | Object::Wire(_)
+        | Object::Flows { .. }
+        | Object::Datagrams { .. } => {
+            return Err(KernelError::InvalidOperation { op: op.to_string() });
+        }
+    })
+}
