@@ -7,13 +7,16 @@ use std::{
     path::Path,
 };
 
+/// Suffix of a new file before it is renamed. A crash may leave it behind.
+pub const UNFINISHED: &str = ".new";
+
 /// Replaces a file atomically and syncs it to disk. Only root can read the new file.
 ///
 /// # Errors
 /// If the disk fails; the previous file is then kept.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut next = path.as_os_str().to_owned();
-    next.push(".new");
+    next.push(UNFINISHED);
     let mut file =
         OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&next)?;
     file.write_all(bytes)?;

@@ -6,11 +6,12 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use weft_proto::file;
 
 use super::log::memory::MemoryDisk;
 
@@ -18,7 +19,8 @@ use super::log::memory::MemoryDisk;
 const DIR_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
 /// Suffix of a file that is still being written.
-const UNFINISHED: &str = ".tmp";
+/// Release 0.1.0 used the second one.
+const UNFINISHED: [&str; 2] = [file::UNFINISHED, ".tmp"];
 /// Suffix of a file's twin, whose blocks are used for the next content.
 const TWIN: &str = ".twin";
 
@@ -34,7 +36,10 @@ impl Files {
     pub(crate) fn open(self) -> io::Result<Self> {
         if let Files::Disk(dir) = &self {
             make_private_dir(dir)?;
-            for name in list_dir(dir)?.iter().filter(|name| name.ends_with(UNFINISHED)) {
+            for name in list_dir(dir)?
+                .iter()
+                .filter(|name| UNFINISHED.iter().any(|end| name.ends_with(end)))
+            {
                 fs::remove_file(dir.join(name))?;
             }
         }
@@ -68,19 +73,7 @@ impl Files {
     /// Replaces a file atomically; durable when it returns.
     pub(crate) fn write(&self, name: &str, bytes: &Bytes) -> io::Result<()> {
         match self {
-            Files::Disk(dir) => {
-                let unfinished = dir.join(format!("{name}{UNFINISHED}"));
-                let mut file = OpenOptions::new()
-                    .write(true)
-                    .create(true)
-                    .truncate(true)
-                    .mode(FILE_MODE)
-                    .open(&unfinished)?;
-                file.write_all(bytes)?;
-                file.sync_all()?;
-                fs::rename(&unfinished, dir.join(name))?;
-                sync_dir(dir)
-            }
+            Files::Disk(dir) => file::replace(&dir.join(name), bytes),
             Files::Memory(disk) => disk.write_file(name, bytes.clone()),
         }
     }
