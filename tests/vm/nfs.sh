@@ -1,5 +1,6 @@
 #!/bin/sh
 # A volume on the kernel's NFS server.
+# shellcheck source=deploy/lab/guest/lab.sh
 . /lab/lab.sh
 
 mkdir /export

@@ -43,7 +43,8 @@ async fn get(call: &Call, name: &str) -> Result<v1::Secret> {
 
 pub async fn list(call: &Call) -> Reply {
     let secrets = rpc!(call, secrets.list(ListSecretsRequest { kind: kind(call) })).await?.secrets;
-    let mut found = filter::select(call, &RULES, secrets.iter().map(docker::secret::inspect).collect())?;
+    let mut found =
+        filter::select(call, &RULES, secrets.iter().map(docker::secret::inspect).collect())?;
     // Docker lists configs with their content, which Portainer decodes.
     if kind(call) == i32::from(SecretKind::Config) && !call.is_read_only() {
         for config in &mut found {

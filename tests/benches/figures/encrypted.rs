@@ -184,9 +184,9 @@ fn report(bench: &Bench, paths: &[NamedPath<'_>], load: f64) {
     bench.page.put(
         "encrypted",
         &[
-            rate("one TCP flow, against plain VXLAN", &ours.flow, &plain.flow, 0.25),
+            rate("one TCP flow, against plain VXLAN", &ours.flow, &plain.flow, 0.33),
             rate("against boringtun-cli", &ours.flow, &boringtun.flow, 5.0),
-            rate("against wireguard-go", &ours.flow, &go.flow, 4.0),
+            rate("against wireguard-go", &ours.flow, &go.flow, 2.0),
             rate("against nebula", &ours.flow, &nebula.flow, 3.0),
             rate(
                 "one TCP flow without offloads, against plain VXLAN",

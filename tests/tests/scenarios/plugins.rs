@@ -88,7 +88,8 @@ fn containerd_connects_containers_by_cni() {
     assert_eq!(external.links(), ["lo"]);
 }
 
-/// The netavark of Debian 12 is too old for plugins, so the test sends its requests.
+/// The netavark of Debian 12 is too old for plugins, so the test sends its requests. `interop`
+/// has the real one.
 #[test]
 fn netavark_requests_connect_a_namespace() {
     let lab = shop("plugin-netavark");
