@@ -22,7 +22,7 @@ use futures::future::{BoxFuture, Shared, WeakShared};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use cache::{Cache, Key};
-use order::Silent;
+use order::UnresponsiveServers;
 use relay::Relay;
 pub use upstream::UpstreamError;
 
@@ -41,7 +41,7 @@ type InFlightQuery = Shared<BoxFuture<'static, Option<Arc<Relay>>>>;
 pub(crate) struct Forwarder {
     cache: Mutex<Cache>,
     pending: Mutex<BTreeMap<Key, WeakShared<BoxFuture<'static, Option<Arc<Relay>>>>>>,
-    silent: Silent,
+    silent: UnresponsiveServers,
 }
 
 /// Limits on the upstream queries of one sandbox.

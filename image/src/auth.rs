@@ -12,7 +12,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 
 pub use self::{
     error::AuthError,
-    file::{ConfigFile, Kept},
+    file::{ConfigFile, CredentialStore},
 };
 
 /// Credentials for a registry or its token service.

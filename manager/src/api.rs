@@ -7,7 +7,7 @@
 mod changes;
 pub(crate) mod choose;
 pub mod cluster;
-pub(crate) mod foreign;
+pub(crate) mod external;
 pub(crate) mod history;
 mod image_directory;
 mod image_pins;

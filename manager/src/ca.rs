@@ -16,6 +16,6 @@ pub mod tokens;
 pub use authority::{Authority, AuthorityError, IssueError, Issued, MAX_VALIDITY, Subject};
 pub use membership::{ProofError, prove_member, valid_roots};
 pub use own::{OwnError, sign_own};
-pub use rotation::{Given, RotationError, next_root};
+pub use rotation::{ExternalRoot, RotationError, next_root};
 pub use throttle::Throttle;
 pub use tokens::{Grant, JoinRefused, RefusalReason, check_token, join_token, new_secret};

@@ -14,7 +14,8 @@ use rustls::time_provider::TimeProvider;
 use weft_manager::ca::authority::{AuthorityError, BACKDATE, IssueError, MAX_VALIDITY};
 use weft_manager::ca::csr::{CsrError, MAX_CSR_BYTES};
 use weft_manager::ca::{
-    Authority, Given, ProofError, RotationError, Subject, join_token, next_root, prove_member,
+    Authority, ExternalRoot, ProofError, RotationError, Subject, join_token, next_root,
+    prove_member,
 };
 use weft_manager::manager::new_cluster;
 use weft_model::{Cluster, Time, object::ClusterSpec, root::RootRotation};
@@ -369,7 +370,7 @@ fn certificates_of_both_roots_are_valid_during_a_rotation() {
     let cluster = rotated(cluster, next);
     let latest = identity_in(&cluster);
     assert!(latest.trusting(&before.roots_pem()).is_ok());
-    let given = Given { certificate: first_root.root_pem(), key: &first_root.key_pem() };
+    let given = ExternalRoot { certificate: first_root.root_pem(), key: &first_root.key_pem() };
     assert!(matches!(next_root(&cluster, Some(given), now()), Err(RotationError::Former)));
 }
 
@@ -389,7 +390,7 @@ fn an_external_root_is_accepted_if_nodes_accept_its_certificates() {
         (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
     };
     let rotate = |(certificate, key): &(String, String)| {
-        next_root(&cluster, Some(Given { certificate, key }), now())
+        next_root(&cluster, Some(ExternalRoot { certificate, key }), now())
     };
     let p256 = &rcgen::PKCS_ECDSA_P256_SHA256;
     for algorithm in [p256, &rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_ED25519] {

@@ -29,7 +29,7 @@ use weft_manager::{
 };
 use weft_model::{
     AttachmentId, Command, NetworkId, NodeId, Proposal, State, Subnet, Time,
-    command::{Force, NewForeign, NewNode},
+    command::{Force, NewExternalAttachment, NewNode},
     object::{ClientCertificate, ClientRole, NodeState, Secret},
     spec::{NetworkSpec, NodeSpec, Role},
 };
@@ -185,7 +185,7 @@ impl Members {
         };
         let (vni, subnets) = (Some(65_536), vec![subnet]);
         self.write(Command::CreateNetwork { id: network, spec, vni, subnets }).await;
-        let foreign = NewForeign {
+        let external = NewExternalAttachment {
             id: AttachmentId::from_bytes([1; 32]),
             network,
             node: id,
@@ -194,7 +194,7 @@ impl Members {
             service: None,
             addresses: vec!["10.0.1.9".parse().unwrap()],
         };
-        self.write(Command::AttachForeign { foreign }).await;
+        self.write(Command::AttachExternal { external }).await;
         let message = "not heard of".to_owned();
         self.write(Command::SetNodeState { id, state: NodeState::Down, message }).await;
         self.write(Command::RemoveNode { id, force: Force::No }).await;

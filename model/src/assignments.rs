@@ -27,7 +27,7 @@ pub use self::{
 };
 use crate::{
     id::{AttachmentId, ClusterId, NetworkId, NodeId, ServiceId, TaskId},
-    object::{Foreign, Holder, Node, Service, Task},
+    object::{ExternalAttachment, Holder, Node, Service, Task},
     root::RootsItem,
     schema::is_default,
     secret::{SecretData, SecretVersion},
@@ -59,7 +59,8 @@ pub enum Key {
     /// Content for one task alone, such as an expanded template, by its index in the task's secrets.
     TaskSecret(TaskId, usize),
     /// An external network namespace on the node.
-    Foreign(AttachmentId),
+    #[serde(rename = "Foreign")]
+    External(AttachmentId),
 }
 
 /// An object that a node needs to know.
@@ -74,7 +75,8 @@ pub enum Item {
     Task(Arc<Task>),
     /// The content, or the reason why there is none. Never written to the node's disk.
     Secret(Result<SecretData, String>),
-    Foreign(Arc<Foreign>),
+    #[serde(rename = "Foreign")]
+    External(Arc<ExternalAttachment>),
 }
 
 /// Settings shared by all nodes.
@@ -335,8 +337,8 @@ impl State {
             for task in self.tasks_on(node) {
                 items.insert(Key::Task(task.id), Item::Task(Arc::clone(task)));
             }
-            for foreign in self.foreigners().filter(|foreign| foreign.node == node) {
-                items.insert(Key::Foreign(foreign.id), Item::Foreign(Arc::clone(foreign)));
+            for external in self.externals().filter(|external| external.node == node) {
+                items.insert(Key::External(external.id), Item::External(Arc::clone(external)));
             }
         }
         Assignments { revision: self.revision(), items }
@@ -347,9 +349,9 @@ impl State {
             let aliases = service.spec.networks.iter().flat_map(|usage| usage.aliases.iter());
             std::iter::once(&service.spec.name).chain(aliases).collect::<Vec<_>>()
         });
-        let foreign = self
-            .foreigners()
-            .flat_map(|foreign| std::iter::once(&foreign.name).chain(&foreign.aliases));
+        let external = self
+            .externals()
+            .flat_map(|external| std::iter::once(&external.name).chain(&external.aliases));
         let managers = self.nodes().filter(|node| node.spec.role == Role::Manager);
         ClusterItem {
             revoked_clients: self.revoked_clients().cloned().collect(),
@@ -358,7 +360,7 @@ impl State {
             wireguard_port: cluster.spec.wireguard_port,
             members: self.nodes().map(|node| node.description.data_path).collect(),
             managers: managers.map(|node| node.description.address).collect(),
-            labels: labels.chain(foreign).map(|label| label_hash(cluster.id, label)).collect(),
+            labels: labels.chain(external).map(|label| label_hash(cluster.id, label)).collect(),
             roots: cluster.roots(),
         }
     }
@@ -412,11 +414,11 @@ impl State {
                     vec![task.container_name(), task.name(), task.id.short(), task.host_name()];
                 (Some(task.service), names, task.desired == Desired::Running)
             }
-            Holder::Foreign(id) => {
-                let foreign = self.foreign(id)?;
-                let mut names = vec![foreign.name.clone(), id.short()];
-                names.extend(foreign.aliases.iter().cloned());
-                (foreign.service, names, true)
+            Holder::External(id) => {
+                let external = self.external(id)?;
+                let mut names = vec![external.name.clone(), id.short()];
+                names.extend(external.aliases.iter().cloned());
+                (external.service, names, true)
             }
             // Containers of `weft run` are never in the cluster's state.
             Holder::Container(_) => return None,

@@ -1,7 +1,7 @@
 //! Invariants of the state, checked independently of how commands are applied.
 
-mod cables;
 mod containers;
+mod point_to_point;
 mod tunnels;
 
 use std::{
@@ -37,7 +37,7 @@ impl State {
         self.check_networks(&mut found);
         self.check_addresses_held(&mut found);
         self.check_attachments(&mut found);
-        self.check_foreigners(&mut found);
+        self.check_externals(&mut found);
         self.check_tasks(&mut found);
         self.check_names(&mut found);
         let lost = self.services().filter_map(|service| self.check_secrets_of(&service.spec).err());
@@ -132,10 +132,12 @@ impl State {
                     .task(task)
                     .filter(|task| task.attachments.contains(&attachment.id))
                     .map(|task| task.node),
-                Holder::Foreign(id) => self
-                    .foreign(id)
-                    .filter(|foreign| id == attachment.id && foreign.network == attachment.network)
-                    .map(|foreign| Some(foreign.node)),
+                Holder::External(id) => self
+                    .external(id)
+                    .filter(|external| {
+                        id == attachment.id && external.network == attachment.network
+                    })
+                    .map(|external| Some(external.node)),
                 Holder::Container(id) => self
                     .container(id)
                     .filter(|container| {
@@ -160,28 +162,28 @@ impl State {
         }
     }
 
-    fn check_foreigners(&self, found: &mut Vec<String>) {
+    fn check_externals(&self, found: &mut Vec<String>) {
         let mut names = BTreeSet::new();
-        for foreign in self.foreigners() {
-            let name = foreign.name.to_ascii_lowercase();
-            let attachment = self.attachment(foreign.id);
-            if attachment.is_none_or(|a| a.holder != Holder::Foreign(foreign.id)) {
+        for external in self.externals() {
+            let name = external.name.to_ascii_lowercase();
+            let attachment = self.attachment(external.id);
+            if attachment.is_none_or(|a| a.holder != Holder::External(external.id)) {
                 found.push(format!("{name} has no attachment"));
             }
-            if self.node(foreign.node).is_none() && self.removed_node(foreign.node).is_none() {
+            if self.node(external.node).is_none() && self.removed_node(external.node).is_none() {
                 found.push(format!("{name} is on a missing node"));
             }
-            if foreign.service.is_some_and(|service| self.service(service).is_none()) {
+            if external.service.is_some_and(|service| self.service(service).is_none()) {
                 found.push(format!("{name} belongs to a missing service"));
             }
-            if self.network(foreign.network).is_some_and(|network| !network.spec.attachable) {
+            if self.network(external.network).is_some_and(|network| !network.spec.attachable) {
                 found.push(format!("{name} is on a network that is not attachable"));
             }
             let service = self.services().find(|service| {
                 service.spec.name.eq_ignore_ascii_case(&name)
-                    && service.spec.networks.iter().any(|usage| usage.network == foreign.network)
+                    && service.spec.networks.iter().any(|usage| usage.network == external.network)
             });
-            if !names.insert((foreign.network, name.clone())) || service.is_some() {
+            if !names.insert((external.network, name.clone())) || service.is_some() {
                 found.push(format!("two members of a network are named {name}"));
             }
         }

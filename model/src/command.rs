@@ -9,12 +9,14 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::request::{Digest, Named};
 use crate::{
-    cable::PointToPointEnd,
-    id::{AttachmentId, CableId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId},
+    id::{
+        AttachmentId, ContainerId, NetworkId, NodeId, PointToPointId, SecretId, ServiceId, TaskId,
+    },
     object::{
         ClientCertificate, Cluster, ClusterSpec, ExtraToken, LastRun, NodeDescription, NodeState,
         PendingReason, PortBinding, Secret, Slot, Subnet, UpdateStatus, Wanted,
     },
+    point_to_point::PointToPointEnd,
     rejected::Rejected,
     root::RootRotation,
     schema::{Level, is_default},
@@ -87,7 +89,8 @@ pub struct NewAttachment {
 
 /// An external network namespace that joins a network, with its chosen addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewForeign {
+#[serde(rename = "NewForeign")]
+pub struct NewExternalAttachment {
     /// Unique and never reused. The node generates and stores it before it sends the request.
     pub id: AttachmentId,
     pub network: NetworkId,
@@ -343,15 +346,21 @@ pub enum Command {
     /// Deletes a task that has ended and holds no resources.
     Forget { task: TaskId },
     /// Attaches an external network namespace to a network.
-    AttachForeign { foreign: NewForeign },
+    #[serde(rename = "AttachForeign")]
+    AttachExternal {
+        #[serde(rename = "foreign")]
+        external: NewExternalAttachment,
+    },
     /// Marks an external attachment as ready: the node has verified it in the kernel.
-    ForeignReady {
+    #[serde(rename = "ForeignReady")]
+    ExternalReady {
         /// Node of the attachment; other nodes are rejected.
         node: NodeId,
         id: AttachmentId,
     },
     /// Deletes an external attachment after its node has cleaned up.
-    DetachForeign {
+    #[serde(rename = "DetachForeign")]
+    DetachExternal {
         /// Node of the attachment; other nodes are rejected.
         node: NodeId,
         /// The attachment. A missing one is not an error, because nodes repeat the command.
@@ -396,7 +405,7 @@ pub enum Command {
     /// Creates a point-to-point link between two containers. It is deleted with either of them.
     ConnectPair {
         /// Unique and never reused.
-        id: CableId,
+        id: PointToPointId,
         ends: [PointToPointEnd; 2],
     },
     /// Deletes a removed container after the node has cleaned up.

@@ -110,7 +110,7 @@ id!(
 );
 id!(
     /// ID of a point-to-point link between two containers.
-    CableId
+    PointToPointId
 );
 id!(
     /// ID of an attachment: the membership of one network namespace in one network.

@@ -7,7 +7,6 @@
 
 pub mod assignments;
 mod backoff;
-pub mod cable;
 pub mod check;
 pub mod command;
 pub mod constraint;
@@ -15,6 +14,7 @@ pub mod error;
 pub mod id;
 pub mod mac;
 pub mod object;
+pub mod point_to_point;
 pub mod rejected;
 mod request;
 pub mod root;
@@ -29,14 +29,14 @@ pub mod tunnel;
 
 pub use assignments::{Assignments, Change};
 pub use backoff::Backoff;
-pub use cable::{PointToPointEnd, PointToPointLink};
 pub use check::Violation;
 pub use command::{Applied, Command, Digest, Named, Outcome, Proposal};
 pub use id::{
-    AttachmentId, CableId, ClusterId, ContainerId, NetworkId, NodeId, RequestId, SecretId,
+    AttachmentId, ClusterId, ContainerId, NetworkId, NodeId, PointToPointId, RequestId, SecretId,
     ServiceId, TaskId,
 };
 pub use object::{Attachment, Cluster, Container, Network, Node, Service, Subnet, Task};
+pub use point_to_point::{PointToPointEnd, PointToPointLink};
 pub use rejected::Rejected;
 pub use state::{Concerned, State};
 pub use task_state::{Desired, TaskState};

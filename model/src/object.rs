@@ -231,8 +231,9 @@ pub struct Network {
 pub enum Holder {
     /// The container of a task.
     Task(TaskId),
-    /// An external network namespace: the [`Foreign`] object with the ID of the attachment.
-    Foreign(AttachmentId),
+    /// An external network namespace: the [`ExternalAttachment`] object with the ID of the attachment.
+    #[serde(rename = "Foreign")]
+    External(AttachmentId),
     /// A container of this node.
     Container(ContainerId),
 }
@@ -240,7 +241,8 @@ pub enum Holder {
 /// An external network namespace (of another runtime or of a test), attached to an attachable
 /// network by an administrator of its node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Foreign {
+#[serde(rename = "Foreign")]
+pub struct ExternalAttachment {
     /// Unique and never reused; the same as that of the attachment.
     pub id: AttachmentId,
     pub meta: Meta,

@@ -3,13 +3,12 @@
 //! `apply` is total and deterministic: the same log leads to the same state on every manager. A
 //! command is validated first, and then changes everything or nothing.
 
-mod cable;
 mod client;
 mod cluster;
 mod concerned;
 mod container;
 mod difference;
-mod foreign;
+mod external;
 mod indexed;
 mod ingress;
 mod journal;
@@ -17,6 +16,7 @@ mod level;
 mod local;
 mod network;
 mod node;
+mod point_to_point;
 mod policy;
 mod predefined;
 mod root;
@@ -32,21 +32,21 @@ use serde::{Deserialize, Serialize};
 
 pub use concerned::Concerned;
 pub use difference::{Pair, differences};
-pub use local::Surroundings;
+pub use local::SubnetConstraints;
 pub use network::AddressUse;
 
 use self::indexed::{Indexed, Referent};
 use crate::{
-    cable::PointToPointLink,
     command::{Applied, Command, Digest, Named, Outcome, Proposal},
     id::{
-        AttachmentId, CableId, ContainerId, NetworkId, NodeId, RequestId, SecretId, ServiceId,
-        TaskId,
+        AttachmentId, ContainerId, NetworkId, NodeId, PointToPointId, RequestId, SecretId,
+        ServiceId, TaskId,
     },
     object::{
-        Attachment, ClientCertificate, Cluster, Container, Foreign, Holder, Network, Node,
-        RemovedNode, Service, Task, Wanted,
+        Attachment, ClientCertificate, Cluster, Container, ExternalAttachment, Holder, Network,
+        Node, RemovedNode, Service, Task, Wanted,
     },
+    point_to_point::PointToPointLink,
     rejected::Rejected,
     schema::{Level, is_default},
     secret::Secret,
@@ -84,12 +84,12 @@ pub struct State {
     #[serde(default, skip_serializing_if = "is_default")]
     secrets: Map<SecretId, Secret>,
     // Older snapshots lack these fields.
-    #[serde(default)]
-    foreigners: Map<AttachmentId, Foreign>,
+    #[serde(default, rename = "foreigners")]
+    externals: Map<AttachmentId, ExternalAttachment>,
     #[serde(default)]
     containers: Map<ContainerId, Container>,
-    #[serde(default)]
-    cables: Map<CableId, PointToPointLink>,
+    #[serde(default, rename = "cables")]
+    point_to_point_links: Map<PointToPointId, PointToPointLink>,
     #[serde(default)]
     removed: Map<NodeId, RemovedNode>,
     #[serde(default)]
@@ -191,9 +191,9 @@ impl State {
             Command::Withdrawn { task } => self.withdrawn(*task),
             Command::Report { node, reports } => self.report(*node, reports),
             Command::Forget { task } => self.forget(*task),
-            Command::AttachForeign { foreign } => self.attach_foreign(foreign),
-            Command::ForeignReady { node, id } => self.foreign_ready(*node, *id),
-            Command::DetachForeign { node, id } => self.detach_foreign(*node, *id),
+            Command::AttachExternal { external } => self.attach_external(external),
+            Command::ExternalReady { node, id } => self.external_ready(*node, *id),
+            Command::DetachExternal { node, id } => self.detach_external(*node, *id),
             Command::SetPredefined { id, spec, subnets, readdressed } => {
                 self.set_predefined(*id, spec, subnets, readdressed)
             }
@@ -420,8 +420,8 @@ impl State {
                     && !task.status.unhealthy
                     && task.node.is_some_and(in_touch)
             }),
-            Holder::Foreign(id) => {
-                self.foreign(id).is_some_and(|foreign| foreign.ready && in_touch(foreign.node))
+            Holder::External(id) => {
+                self.external(id).is_some_and(|external| external.ready && in_touch(external.node))
             }
             Holder::Container(id) => {
                 self.container(id).is_some_and(|container| container.wanted == Wanted::Running)

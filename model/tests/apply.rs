@@ -12,7 +12,7 @@ use weft_model::{
     AttachmentId, Command, Desired, Digest, Engine, Named, NetworkId, NodeId, Proposal, PublicKey,
     Rejected, RequestId, Rotation, ServiceId, State, TaskId, TaskState, Time, TunnelReport,
     assignments::{Item, Key, Segment},
-    command::{Force, NewAttachment, NewForeign, NewNode, TaskReport, UpdateKind},
+    command::{Force, NewAttachment, NewExternalAttachment, NewNode, TaskReport, UpdateKind},
     object::{
         ExtraToken, NodeDescription, NodeState, PendingReason, Slot, Subnet, UpdateState,
         UpdateStatus,
@@ -152,21 +152,21 @@ enum Try {
     CreateService(u8, ServiceSpec),
     UpdateService(u8, ServiceSpec, Option<u64>),
     Attach(u8, u8, Addresses),
-    AttachForeign(NewForeign, Addresses),
+    AttachExternal(NewExternalAttachment, Addresses),
     RotateKey(u8),
 }
 
-fn foreign_id(number: u8) -> AttachmentId {
+fn external_id(number: u8) -> AttachmentId {
     AttachmentId::from_bytes(bytes(0xf0, number))
 }
 
 /// External namespaces, whose names are sometimes those of services.
-fn foreign() -> impl Strategy<Value = Try> {
+fn external() -> impl Strategy<Value = Try> {
     let names = (0u8..8).prop_map(|n| if n < 6 { format!("f{n}") } else { format!("s{}", n - 6) });
     (0u8..8, few(), few(), names, prop::option::of(few()), addresses()).prop_map(
         |(id, on, net, name, of, addresses)| {
-            let foreign = NewForeign {
-                id: foreign_id(id),
+            let external = NewExternalAttachment {
+                id: external_id(id),
                 network: network(net),
                 node: node(on),
                 name,
@@ -174,7 +174,7 @@ fn foreign() -> impl Strategy<Value = Try> {
                 service: of.map(service),
                 addresses: Vec::new(),
             };
-            Try::AttachForeign(foreign, addresses)
+            Try::AttachExternal(external, addresses)
         },
     )
 }
@@ -290,16 +290,16 @@ fn tries() -> impl Strategy<Value = Try> {
             stuck: Some(PendingReason { reason: "r".into(), hint: String::new(), since: Time(1) }),
         }),
     ];
-    let foreigners = prop_oneof![
+    let externals = prop_oneof![
         (0u8..8, few())
-            .prop_map(|(id, on)| Command::ForeignReady { node: node(on), id: foreign_id(id) }),
+            .prop_map(|(id, on)| Command::ExternalReady { node: node(on), id: external_id(id) }),
         (0u8..8, few())
-            .prop_map(|(id, on)| Command::DetachForeign { node: node(on), id: foreign_id(id) }),
+            .prop_map(|(id, on)| Command::DetachExternal { node: node(on), id: external_id(id) }),
     ];
     prop_oneof![
         2 => tunnels(),
-        3 => foreign(),
-        2 => foreigners.prop_map(Try::Command),
+        3 => external(),
+        2 => externals.prop_map(Try::Command),
         2 => nodes.prop_map(Try::Command),
         2 => networks.prop_map(Try::Command),
         4 => tasks.prop_map(Try::Command),
@@ -337,12 +337,14 @@ fn command(state: &State, what: Try) -> Command {
             let (id, kind) = (service(id), UpdateKind::Update);
             Command::UpdateService { id, expect, spec: Arc::new(spec), vips, kind }
         }
-        Try::AttachForeign(mut foreign, addresses) => {
-            foreign.addresses = match addresses {
-                Addresses::FromState => state.choose_addresses(foreign.network).unwrap_or_default(),
+        Try::AttachExternal(mut external, addresses) => {
+            external.addresses = match addresses {
+                Addresses::FromState => {
+                    state.choose_addresses(external.network).unwrap_or_default()
+                }
                 Addresses::These(these) => these,
             };
-            Command::AttachForeign { foreign }
+            Command::AttachExternal { external }
         }
         Try::Attach(id, seed, addresses) => {
             let networks =
@@ -665,8 +667,8 @@ fn segment_network_has_a_parent_and_no_vni() {
     let refused = apply(&mut state, create(&bridge, None)).unwrap_err().to_string();
     assert!(refused.contains("driver bridge only supports scope local"), "{refused}");
     apply(&mut state, create(&spec, None)).unwrap();
-    let foreign = NewForeign {
-        id: foreign_id(1),
+    let external = NewExternalAttachment {
+        id: external_id(1),
         network: network(1),
         node: node(0),
         name: "a".into(),
@@ -674,8 +676,8 @@ fn segment_network_has_a_parent_and_no_vni() {
         service: None,
         addresses: state.choose_addresses(network(1)).unwrap(),
     };
-    assert_eq!(foreign.addresses, ["10.99.0.128".parse::<IpAddr>().unwrap()]);
-    apply(&mut state, Command::AttachForeign { foreign }).unwrap();
+    assert_eq!(external.addresses, ["10.99.0.128".parse::<IpAddr>().unwrap()]);
+    apply(&mut state, Command::AttachExternal { external }).unwrap();
     let items = state.assignments(node(0)).items;
     let Item::Network(item) = &items[&Key::Network(network(1))] else { panic!("{items:?}") };
     let segment = Segment::Macvlan { parent: "eth0".into(), mode: MacvlanMode::Private };

@@ -18,7 +18,7 @@ use weft_model::{
         ContainerSpec, Driver, EndpointSpec, Link, Mount, NetworkMode, NetworkSpec, PoolSpec,
         Protocol, PublishSpec, Restart, RunSpec, Scope,
     },
-    state::Surroundings,
+    state::SubnetConstraints,
 };
 
 /// Few objects of each kind, so that commands affect each other.
@@ -600,7 +600,7 @@ fn chosen_subnets_avoid_networks_and_routes() {
         ("172.17.0.0/16".parse().unwrap(), "the route of docker0".to_owned()),
         ("0.0.0.0/0".parse().unwrap(), "the default route".to_owned()),
     ];
-    let around = Surroundings { pools: &pools, global_id: 1, used: &used };
+    let around = SubnetConstraints { pools: &pools, global_id: 1, used: &used };
     let mut spec = NetworkSpec::new("n", Driver::Macvlan);
     spec.ipv6 = true;
     let chosen = world.state.choose_local_subnets(&spec, around).unwrap();
@@ -644,7 +644,9 @@ fn cluster_attachments_are_not_in_the_state_of_the_node() {
     let create = world.create(0, named("a").on(vec![asked]));
     world.make(create);
     let endpoint = &world.state.container(container(0)).unwrap().endpoints[0];
-    assert!(endpoint.foreign() && world.state.attachment(endpoint.attachment).is_none());
+    assert!(
+        endpoint.is_on_cluster_network() && world.state.attachment(endpoint.attachment).is_none()
+    );
 }
 
 /// Data from before there were containers.

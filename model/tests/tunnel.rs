@@ -11,7 +11,7 @@ use weft_model::{
     AttachmentId, Command, Engine, NetworkId, NodeId, NodeKey, Proposal, PublicKey, Rejected,
     Rotation, State, Time, Tunnel, TunnelReport,
     assignments::{Item, Key},
-    command::{Force, NewForeign, NewNode},
+    command::{Force, NewExternalAttachment, NewNode},
     object::{ClusterSpec, Subnet},
     spec::{NetworkSpec, NodeSpec, Role},
 };
@@ -115,7 +115,7 @@ impl World {
 
     fn attach(&mut self, node: u8) -> AttachmentId {
         let attachment = AttachmentId::from_bytes([node; 32]);
-        let foreign = NewForeign {
+        let external = NewExternalAttachment {
             id: attachment,
             network: NET,
             node: id(node),
@@ -124,7 +124,7 @@ impl World {
             service: None,
             addresses: self.state.choose_addresses(NET).unwrap(),
         };
-        self.done(Command::AttachForeign { foreign });
+        self.done(Command::AttachExternal { external });
         attachment
     }
 
@@ -308,7 +308,7 @@ fn keys_are_only_sent_to_nodes_that_share_an_encrypted_network() {
     assert_eq!(world.told(1).0, [(id(2), vec![1])]);
     assert_eq!(world.told(2).0, [(id(1), vec![1])]);
     assert_eq!(world.told(3).0, []);
-    world.done(Command::DetachForeign { node: id(1), id: attached });
+    world.done(Command::DetachExternal { node: id(1), id: attached });
     assert_eq!((world.told(1).0, world.told(2).0), (vec![], vec![]));
 }
 

@@ -13,7 +13,7 @@ pub(super) enum Token {
     /// A keyword or the name of a function.
     Word(String),
     /// `.Name`; and whether it directly follows the previous token.
-    Field(String, Glued),
+    Field(String, Adjacent),
     Dot,
     /// `$name`, without the dollar sign.
     Variable(String),
@@ -28,7 +28,7 @@ pub(super) enum Token {
 
 /// Whether there is white space before a token: `$x.Name` is one operand, `$x .Name` are two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Glued {
+pub(super) enum Adjacent {
     Yes,
     No,
 }
@@ -103,13 +103,13 @@ impl Lexer<'_> {
             return self.comment(comment);
         }
         self.push(Token::Open);
-        let mut glued = Glued::No;
+        let mut glued = Adjacent::No;
         loop {
             let trimmed = self.rest.trim_start();
             if trimmed.len() < self.rest.len() {
                 let skipped = &self.rest[..self.rest.len() - trimmed.len()];
                 self.line += skipped.matches('\n').count();
-                glued = Glued::No;
+                glued = Adjacent::No;
                 if let Some(rest) = trimmed.strip_prefix("-}}") {
                     self.rest = rest;
                     self.push(Token::Close);
@@ -123,7 +123,7 @@ impl Lexer<'_> {
                 return Ok(false);
             }
             self.token(glued)?;
-            glued = Glued::Yes;
+            glued = Adjacent::Yes;
         }
     }
 
@@ -140,7 +140,7 @@ impl Lexer<'_> {
         Ok(trims)
     }
 
-    fn token(&mut self, glued: Glued) -> Result<(), TemplateError> {
+    fn token(&mut self, glued: Adjacent) -> Result<(), TemplateError> {
         let Some(first) = self.rest.chars().next() else { return self.fail("unclosed action") };
         let simple = match first {
             '|' => Some((Token::Pipe, 1)),

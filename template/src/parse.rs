@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{
     MAX_DEPTH, TemplateError, funcs,
-    lex::{Glued, Spanned, Token},
+    lex::{Adjacent, Spanned, Token},
 };
 
 #[derive(Debug, Clone, PartialEq)]
@@ -321,7 +321,7 @@ impl Parser {
     /// Parses the fields that directly follow an operand.
     fn path(&mut self) -> Vec<String> {
         let mut path = Vec::new();
-        while let Some(Token::Field(_, Glued::Yes)) = self.peek() {
+        while let Some(Token::Field(_, Adjacent::Yes)) = self.peek() {
             if let Some(Token::Field(name, _)) = self.next() {
                 path.push(name);
             }

@@ -49,7 +49,7 @@ pub use volumes::Volumes;
 
 use crate::{
     container::{ContainerConfig, Embedded, Found, Runtime},
-    health::HealthBook,
+    health::HealthRegistry,
     local::Local,
     reconciler::{Assigned, ReconcileStatus},
     tunnel::Links,
@@ -71,7 +71,7 @@ pub struct Sources {
     pub local: Option<Arc<Local>>,
     pub images: Arc<crate::images::Images>,
     /// Health of the tasks' containers.
-    pub health: Arc<HealthBook>,
+    pub health: Arc<HealthRegistry>,
     /// Encrypted links; `None` in simulations.
     pub links: Option<Links>,
 }

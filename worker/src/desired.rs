@@ -15,7 +15,7 @@ use weft_model::{
         ClusterItem, EndpointItem, Item, Key, NetworkItem, NodeItem, PeerItem, Segment,
         ServiceItem, Visibility,
     },
-    object::{Foreign, Holder},
+    object::{ExternalAttachment, Holder},
     spec::{Driver, EndpointMode},
 };
 use weft_overlay::{
@@ -57,7 +57,7 @@ impl LocalSandbox {
 pub type LocalSandboxes = BTreeMap<Holder, LocalSandbox>;
 
 /// Prefix in [`key_of`] for external namespaces.
-const FOREIGN: &str = "foreign-";
+const EXTERNAL: &str = "foreign-";
 /// Prefix in [`key_of`] for containers of `weft run`.
 const CONTAINER: &str = "container-";
 
@@ -65,15 +65,15 @@ const CONTAINER: &str = "container-";
 pub fn key_of(holder: Holder) -> String {
     match holder {
         Holder::Task(task) => task.to_string(),
-        Holder::Foreign(id) => format!("{FOREIGN}{id}"),
+        Holder::External(id) => format!("{EXTERNAL}{id}"),
         Holder::Container(id) => format!("{CONTAINER}{id}"),
     }
 }
 
 /// Parses the key of a sandbox.
 pub fn holder_of(key: &str) -> Option<Holder> {
-    if let Some(id) = key.strip_prefix(FOREIGN) {
-        return id.parse().ok().map(Holder::Foreign);
+    if let Some(id) = key.strip_prefix(EXTERNAL) {
+        return id.parse().ok().map(Holder::External);
     }
     match key.strip_prefix(CONTAINER) {
         Some(id) => id.parse().ok().map(Holder::Container),
@@ -99,7 +99,7 @@ pub struct AssignmentIndex<'a> {
     /// Tasks of this node.
     pub tasks: BTreeMap<TaskId, &'a Task>,
     /// External namespaces on this node.
-    pub foreigners: BTreeMap<AttachmentId, &'a Foreign>,
+    pub externals: BTreeMap<AttachmentId, &'a ExternalAttachment>,
     /// Addresses of the tasks that take part in DNS and VIPs.
     visible: BTreeMap<(ServiceId, NetworkId), Vec<IpAddr>>,
 }
@@ -107,24 +107,24 @@ pub struct AssignmentIndex<'a> {
 impl<'a> AssignmentIndex<'a> {
     /// Indexes the assignments. Items whose type does not match their key are ignored.
     pub fn new(assignments: &'a Assignments) -> Self {
-        let mut sorted = Self::default();
+        let mut indexed = Self::default();
         for (key, item) in &assignments.items {
             match (key, item) {
-                (Key::Cluster, Item::Cluster(item)) => sorted.cluster = Some(item),
-                (Key::Node, Item::Node(item)) => sorted.node = Some(item),
+                (Key::Cluster, Item::Cluster(item)) => indexed.cluster = Some(item),
+                (Key::Node, Item::Node(item)) => indexed.node = Some(item),
                 (Key::Network(id), Item::Network(item)) => {
-                    sorted.networks.insert(*id, item);
+                    indexed.networks.insert(*id, item);
                 }
                 (Key::Service(id), Item::Service(item)) => {
-                    sorted.services.insert(*id, item);
+                    indexed.services.insert(*id, item);
                 }
                 (Key::Peer(id), Item::Peer(item)) => {
-                    sorted.peers.insert(*id, item);
+                    indexed.peers.insert(*id, item);
                 }
                 (Key::Endpoint(id), Item::Endpoint(item)) => {
-                    sorted.endpoints.insert(*id, item);
+                    indexed.endpoints.insert(*id, item);
                     if let (Some(service), Visibility::Shown) = (item.service, item.visible) {
-                        sorted
+                        indexed
                             .visible
                             .entry((service, item.network))
                             .or_default()
@@ -132,10 +132,10 @@ impl<'a> AssignmentIndex<'a> {
                     }
                 }
                 (Key::Task(id), Item::Task(item)) => {
-                    sorted.tasks.insert(*id, item);
+                    indexed.tasks.insert(*id, item);
                 }
-                (Key::Foreign(id), Item::Foreign(item)) => {
-                    sorted.foreigners.insert(*id, item);
+                (Key::External(id), Item::External(item)) => {
+                    indexed.externals.insert(*id, item);
                 }
                 (
                     Key::Cluster
@@ -147,12 +147,12 @@ impl<'a> AssignmentIndex<'a> {
                     | Key::Task(_)
                     | Key::Secret(_)
                     | Key::TaskSecret(..)
-                    | Key::Foreign(_),
+                    | Key::External(_),
                     _,
                 ) => {}
             }
         }
-        sorted
+        indexed
     }
 
     /// Returns a member of a network, and that network.

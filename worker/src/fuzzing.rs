@@ -3,14 +3,14 @@
 
 use std::net::IpAddr;
 
-use crate::attach::WayOut;
+use crate::attach::RouteOwner;
 use crate::container::LogRecord;
 
 pub use crate::container::fuzzing::*;
 
 /// Parses the kernel's route tables for IPv4 and IPv6, and its memory information. Returns the
 /// number of used prefixes, the owner of the default routes, and the memory in bytes.
-pub fn kernel_tables(four: &str, six: &str, memory: &str) -> (usize, WayOut, u64) {
+pub fn kernel_tables(four: &str, six: &str, memory: &str) -> (usize, RouteOwner, u64) {
     let used = crate::facts::routes(four).into_iter().chain(crate::facts::routes_v6(six));
     let mut count = 0;
     for (net, by) in used {

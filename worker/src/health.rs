@@ -63,9 +63,9 @@ impl Health {
 
 /// Health of the tasks' containers that have a health check.
 #[derive(Debug, Default)]
-pub struct HealthBook(Mutex<BTreeMap<TaskId, Health>>);
+pub struct HealthRegistry(Mutex<BTreeMap<TaskId, Health>>);
 
-impl HealthBook {
+impl HealthRegistry {
     /// Saves the current health.
     pub fn note(&self, task: TaskId, health: Health) {
         self.lock().insert(task, health);
@@ -88,9 +88,9 @@ impl HealthBook {
 }
 
 /// Health checks of one run, which end when this is dropped.
-pub(crate) struct Watching(JoinHandle<()>);
+pub(crate) struct HealthChecks(JoinHandle<()>);
 
-impl Drop for Watching {
+impl Drop for HealthChecks {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -111,12 +111,12 @@ pub(crate) fn watch(
     id: &ContainerId,
     spec: Option<&Spec>,
     initial: HealthState,
-) -> (watch::Receiver<Option<Health>>, Option<Watching>) {
+) -> (watch::Receiver<Option<Health>>, Option<HealthChecks>) {
     let Some((args, spec)) = command(spec).zip(spec) else { return (watch::channel(None).1, None) };
     let health = Health::unprobed(initial);
     let (sender, results) = watch::channel(Some(health.clone()));
     let checks = Checks { runtime: Arc::clone(runtime), id: id.clone(), args, spec: spec.clone() };
-    (results, Some(Watching(tokio::spawn(checks.run(health, sender)))))
+    (results, Some(HealthChecks(tokio::spawn(checks.run(health, sender)))))
 }
 
 struct Checks {

@@ -114,11 +114,11 @@ pub async fn read(worker: &Worker, run_dir: &Path) -> Reading {
 /// Converts a reading to metrics.
 pub fn families(reading: &Reading) -> Vec<Family> {
     let assignments = &*reading.assigned.1;
-    let sorted = AssignmentIndex::new(assignments);
+    let indexed = AssignmentIndex::new(assignments);
     let mut all = session(&reading.contact, assignments, &reading.reconcile_status);
     all.extend(data_plane(&reading.reconcile_status));
     all.push(counter("policy_drops", "Packets that policies have dropped", reading.policy_drops));
-    all.extend(members(reading, &sorted));
+    all.extend(members(reading, &indexed));
     all.extend(names(&reading.names));
     all.extend(links(reading));
     all.extend(of_local::families(reading.local.as_deref()));
@@ -192,9 +192,9 @@ fn data_plane(reconcile_status: &ReconcileStatus) -> Vec<Family> {
     ]
 }
 
-fn members(reading: &Reading, sorted: &AssignmentIndex<'_>) -> Vec<Family> {
+fn members(reading: &Reading, indexed: &AssignmentIndex<'_>) -> Vec<Family> {
     let local = reading.local.as_ref().map_or(0, |local| local.networks().count());
-    let networks = [("cluster", sorted.networks.len()), ("local", local)];
+    let networks = [("cluster", indexed.networks.len()), ("local", local)];
     let mut all = vec![
         gauges(
             "networks",
@@ -204,7 +204,7 @@ fn members(reading: &Reading, sorted: &AssignmentIndex<'_>) -> Vec<Family> {
         gauge(
             "endpoints",
             "Known members of cluster networks on all nodes",
-            sorted.endpoints.len(),
+            indexed.endpoints.len(),
         ),
         gauge(
             "sandboxes",
@@ -220,7 +220,7 @@ fn members(reading: &Reading, sorted: &AssignmentIndex<'_>) -> Vec<Family> {
     if let Some(found) = &reading.containers {
         let mut counts: BTreeMap<(&str, &str), usize> = BTreeMap::new();
         for found in found {
-            let is_task = found.id.as_str().parse().is_ok_and(|id| sorted.tasks.contains_key(&id));
+            let is_task = found.id.as_str().parse().is_ok_and(|id| indexed.tasks.contains_key(&id));
             let kind = if is_task { "task" } else { "container" };
             *counts.entry((kind, word(&found.status.phase))).or_default() += 1;
         }
@@ -270,7 +270,7 @@ fn names(totals: &Totals) -> Vec<Family> {
 fn origin_word(origin: Origin) -> &'static str {
     match origin {
         Origin::Own => "own",
-        Origin::Kept => "cache",
+        Origin::Cached => "cache",
         Origin::Upstream => "upstream",
     }
 }

@@ -111,7 +111,7 @@ pub enum Source {
     /// No assignments, because the node is not in a cluster. Objects of clusters are removed.
     Alone,
     /// Loaded from disk. Objects that are not assigned are kept.
-    Kept,
+    Cached,
     /// Received from a manager since the start. Objects that are not assigned are removed.
     Managers,
 }
@@ -120,7 +120,7 @@ impl Source {
     /// Whether objects that are not assigned are removed.
     fn completeness(self) -> Completeness {
         match self {
-            Self::None | Self::Kept => Completeness::Partial,
+            Self::None | Self::Cached => Completeness::Partial,
             Self::Alone | Self::Managers => Completeness::Complete,
         }
     }
@@ -247,12 +247,12 @@ impl<K: HostKernel> Loop<K> {
                 .iter()
                 .map(|(holder, sandbox_config)| (*holder, sandbox_config.local.clone()))
                 .collect();
-            let sorted = AssignmentIndex::new(&seen.assignments);
-            let mut view = NetworkView { sandboxes: &local, ..NetworkView::of(&sorted) };
+            let indexed = AssignmentIndex::new(&seen.assignments);
+            let mut view = NetworkView { sandboxes: &local, ..NetworkView::of(&indexed) };
             view.own = seen.own.as_ref().map_or(view.own, |(state, _)| state);
             let mut desired = view.dataplane();
             desired.path_mtus = self.kernel.path_mtus();
-            desired.tunnel = sorted.tunnel(&seen.end);
+            desired.tunnel = indexed.tunnel(&seen.end);
             if let Some((_, defaults)) = &seen.own {
                 let Defaults { ip_forward, nftables, respects_firewall, .. } = **defaults;
                 desired.host = HostPolicy { ip_forward, nftables, respects_firewall };

@@ -11,7 +11,7 @@ use weft_model::{TaskId, command::TaskReport};
 /// The newest report of each task. It replaces an earlier one that was not sent; since states only
 /// move forward, nothing is lost.
 #[derive(Debug)]
-pub struct ReportBook {
+pub struct ReportQueue {
     queue: Mutex<StatusQueue>,
     changed: watch::Sender<u64>,
 }
@@ -28,13 +28,13 @@ struct Entry {
     report: TaskReport,
 }
 
-impl Default for ReportBook {
+impl Default for ReportQueue {
     fn default() -> Self {
         Self { queue: Mutex::default(), changed: watch::Sender::new(0) }
     }
 }
 
-impl ReportBook {
+impl ReportQueue {
     /// Adds a report.
     pub fn note(&self, report: TaskReport) {
         let mut queue = self.lock();
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn newest_report_of_each_task_is_returned_until_removed() {
-        let reports = ReportBook::default();
+        let reports = ReportQueue::default();
         reports.note(report(1, TaskState::Preparing));
         reports.note(report(2, TaskState::Running));
         reports.note(report(1, TaskState::Running));

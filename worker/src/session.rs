@@ -28,7 +28,7 @@ use weft_proto::{
 use crate::{
     cache::Cache,
     reconciler::{Assigned, ReconcileStatus, Source},
-    report::ReportBook,
+    report::ReportQueue,
     tunnel::LocalTunnel,
 };
 use acks::AckTracker;
@@ -114,7 +114,7 @@ pub struct Session<D> {
     /// Random ID of each start of the daemon.
     pub boot: String,
     /// Reports about tasks.
-    pub reports: Arc<ReportBook>,
+    pub reports: Arc<ReportQueue>,
     /// This node's end of the encrypted links.
     pub end: watch::Receiver<Arc<LocalTunnel>>,
     /// Status of the data plane.
@@ -134,7 +134,7 @@ impl<D: Dial> Session<D> {
     pub async fn run(mut self) {
         let mut random = StdRng::from_seed(self.seed);
         let mut backoff = weft_model::Backoff::new(BACK_OFF.0, BACK_OFF.1);
-        let mut tried = Tried::default();
+        let mut tried = DialAttempts::default();
         loop {
             let manager = self.pick(&mut tried, &mut random);
             let began = Instant::now();
@@ -152,7 +152,7 @@ impl<D: Dial> Session<D> {
             }
             if self.contact.borrow().manager.is_some() {
                 // The session was established: try all other managers before this one.
-                tried = Tried { managers: manager.into_iter().collect(), all: false };
+                tried = DialAttempts { managers: manager.into_iter().collect(), all: false };
             }
             self.contact.send_modify(|contact| {
                 contact.manager = None;
@@ -170,10 +170,10 @@ impl<D: Dial> Session<D> {
     }
 
     /// Picks a random manager, but none twice before all were tried.
-    fn pick(&self, tried: &mut Tried, random: &mut StdRng) -> Option<SocketAddr> {
+    fn pick(&self, tried: &mut DialAttempts, random: &mut StdRng) -> Option<SocketAddr> {
         let managers = self.contact.borrow().managers.clone();
         if managers.iter().all(|manager| tried.managers.contains(manager)) {
-            *tried = Tried { managers: Vec::new(), all: true };
+            *tried = DialAttempts { managers: Vec::new(), all: true };
         }
         let left: Vec<_> =
             managers.into_iter().filter(|manager| !tried.managers.contains(manager)).collect();
@@ -293,10 +293,10 @@ impl<D: Dial> Session<D> {
     }
 
     fn assign(&self, assignments: Assignments, acks: &mut AckTracker) {
-        let sorted = crate::desired::AssignmentIndex::new(&assignments);
-        if let Some(cluster) = sorted.cluster.filter(|cluster| !cluster.managers.is_empty()) {
+        let indexed = crate::desired::AssignmentIndex::new(&assignments);
+        if let Some(cluster) = indexed.cluster.filter(|cluster| !cluster.managers.is_empty()) {
             let managers: Vec<_> = cluster.managers.iter().copied().collect();
-            let role = sorted.node.map(|node| node.role);
+            let role = indexed.node.map(|node| node.role);
             self.contact.send_if_modified(|contact| {
                 let same = contact.managers == managers && contact.role == role;
                 contact.managers = managers;
@@ -331,13 +331,13 @@ impl<D: Dial> Session<D> {
 
 /// Managers that were tried since the last session.
 #[derive(Default)]
-struct Tried {
+struct DialAttempts {
     managers: Vec<SocketAddr>,
     /// Whether all were tried at least once.
     all: bool,
 }
 
-impl Tried {
+impl DialAttempts {
     /// Returns the timeout for the next manager: short at first, so that a dead manager does not
     /// delay the others, and longer when slow ones are tried again.
     fn patience(&self) -> Duration {

@@ -23,10 +23,10 @@ use weft_model::{Assignments, Task, TaskId, object::Holder};
 use crate::{
     container::{Found, NetNamespace, Phase, Runtime},
     desired::{AssignmentIndex, LocalSandbox},
-    health::HealthBook,
+    health::HealthRegistry,
     images::Images,
     reconciler::{Assigned, DataplaneReconciler, SandboxConfig, Source},
-    report::ReportBook,
+    report::ReportQueue,
     resolv_conf::HostResolver,
     volumes::Volumes,
 };
@@ -46,9 +46,9 @@ pub struct Context {
     pub images: Arc<Images>,
     pub volumes: Volumes,
     /// Receives reports about the tasks.
-    pub reports: Arc<ReportBook>,
+    pub reports: Arc<ReportQueue>,
     /// Health of the tasks' containers.
-    pub health: Arc<HealthBook>,
+    pub health: Arc<HealthRegistry>,
     /// Assignments of this node.
     pub assigned: watch::Receiver<Assigned>,
 }
@@ -98,12 +98,12 @@ pub async fn run(
     let mut drivers = Drivers::default();
     loop {
         let (source, assignments) = assigned.borrow_and_update().clone();
-        let sorted = AssignmentIndex::new(&assignments);
-        for (id, task) in &sorted.tasks {
+        let indexed = AssignmentIndex::new(&assignments);
+        for (id, task) in &indexed.tasks {
             drivers.want(&context, *id, task, &mut leftovers);
         }
         if source == Source::Managers {
-            drivers.remove_unassigned(&sorted);
+            drivers.remove_unassigned(&indexed);
             for (id, found) in std::mem::take(&mut leftovers) {
                 drivers.spawn_removal(&context, id, found);
             }
@@ -147,8 +147,8 @@ impl Drivers {
     }
 
     /// Stops and removes tasks that the managers no longer know.
-    fn remove_unassigned(&self, sorted: &AssignmentIndex<'_>) {
-        for (_, driver) in self.wanted.iter().filter(|(id, _)| !sorted.tasks.contains_key(id)) {
+    fn remove_unassigned(&self, indexed: &AssignmentIndex<'_>) {
+        for (_, driver) in self.wanted.iter().filter(|(id, _)| !indexed.tasks.contains_key(id)) {
             driver.send_if_modified(|wanted| wanted.take().is_some());
         }
     }

@@ -133,7 +133,7 @@ impl KeyStore {
                     newest = newest.max(assignments.revision);
                     self.update_keys(&assignments, newest, applied);
                 }
-                Source::Kept => newest = newest.max(assignments.revision),
+                Source::Cached => newest = newest.max(assignments.revision),
                 // The next cluster counts its own revisions.
                 Source::Alone => newest = 0,
                 Source::None => {}

@@ -20,11 +20,11 @@ use crate::{
     },
     cache::Cache,
     container::{self, Embedded, EmbeddedConfig, Holders, Runtime},
-    health::HealthBook,
+    health::HealthRegistry,
     images::{self, Images},
     local::{self, Defaults, Local},
     reconciler::{Assigned, DataplaneReconciler, HostKernel, LiveKernel, ReconcileStatus, Source},
-    report::ReportBook,
+    report::ReportQueue,
     resolv_conf::HostResolver,
     run_key::RunKey,
     session::SessionStatus,
@@ -178,7 +178,7 @@ impl Worker {
         let Wireguard { choice, kernel: engine, run_key } = wireguard;
         let cache = Cache::new(state_dir, run_key.cipher());
         let kept = match cache.load() {
-            Some(assignments) => (Source::Kept, Arc::new(assignments)),
+            Some(assignments) => (Source::Cached, Arc::new(assignments)),
             None => (Source::None, Arc::new(Assignments::default())),
         };
         let keys = Arc::new(KeyStore::open(state_dir, run_key.cipher(), choice)?);
@@ -196,7 +196,7 @@ impl Worker {
         let resolver = (Arc::clone(&names), host.watch());
         let reconciler =
             DataplaneReconciler::start(kernel, told.clone(), of_own, keys.end(), resolver, adopted);
-        let reports = Arc::new(ReportBook::default());
+        let reports = Arc::new(ReportQueue::default());
         let health = Arc::default();
         let context = Arc::new(Context {
             runtime,
@@ -302,7 +302,7 @@ impl Worker {
     }
 
     /// Returns the health of the tasks' containers.
-    pub fn health(&self) -> Arc<HealthBook> {
+    pub fn health(&self) -> Arc<HealthRegistry> {
         Arc::clone(&self.context.health)
     }
 

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal as _, Read as _};
 
 use tonic::{Code, Status};
 use weft_image::{
-    auth::{ConfigFile, Credentials, Kept},
+    auth::{ConfigFile, CredentialStore, Credentials},
     name::DOCKER_HUB,
 };
 use weft_proto::v1;
@@ -55,7 +55,7 @@ pub async fn login(
     let credentials =
         if token.is_empty() { credentials } else { Credentials::IdentityToken(token) };
     let kept = file.store(&host, &credentials);
-    if let Kept::File(path) = kept.map_err(|error| CliError::refused("login", error))? {
+    if let CredentialStore::File(path) = kept.map_err(|error| CliError::refused("login", error))? {
         writeln!(
             context.err,
             "WARNING! Your credentials are stored unencrypted in '{}'.\nConfigure a credential \

@@ -17,7 +17,7 @@ pub(super) fn apply(spec: &mut v1::ServiceSpec, flags: &RolloutFlags) -> Result<
         let why = "do not apply to a job, which runs again when it is updated";
         return Err(CliError::usage("--update-* and --rollback-*", why));
     }
-    let update = Given {
+    let update = PolicyFlags {
         parallelism: flags.update_parallelism,
         delay: flags.update_delay,
         order: flags.update_order,
@@ -25,7 +25,7 @@ pub(super) fn apply(spec: &mut v1::ServiceSpec, flags: &RolloutFlags) -> Result<
         monitor: flags.update_monitor,
         max_failure_ratio: flags.update_max_failure_ratio,
     };
-    let rollback = Given {
+    let rollback = PolicyFlags {
         parallelism: flags.rollback_parallelism,
         delay: flags.rollback_delay,
         order: flags.rollback_order,
@@ -40,7 +40,7 @@ pub(super) fn apply(spec: &mut v1::ServiceSpec, flags: &RolloutFlags) -> Result<
 
 /// The flags for either updates or rollbacks.
 #[derive(Default, PartialEq)]
-struct Given {
+struct PolicyFlags {
     parallelism: Option<u32>,
     delay: Option<Duration>,
     order: Option<OrderArg>,
@@ -49,7 +49,7 @@ struct Given {
     max_failure_ratio: Option<f64>,
 }
 
-impl Given {
+impl PolicyFlags {
     fn apply(&self, config: &mut Option<v1::UpdateConfig>) {
         if *self == Self::default() {
             return;

@@ -26,12 +26,12 @@ const SILENT_MAX: usize = 256;
 /// Servers that have not answered recently, and the position where the next query starts with
 /// `rotate`.
 #[derive(Debug, Default)]
-pub(super) struct Silent {
+pub(super) struct UnresponsiveServers {
     servers: Mutex<BTreeSet<SocketAddr>>,
     turn: AtomicUsize,
 }
 
-impl Silent {
+impl UnresponsiveServers {
     fn mark_silent(&self, server: SocketAddr) {
         let mut servers = lock(&self.servers);
         if servers.len() >= SILENT_MAX {
@@ -64,7 +64,7 @@ pub(super) struct Found {
 pub(super) async fn ask(
     upstreams: &Upstreams,
     external: &ForwardedQuery,
-    silent: &Silent,
+    silent: &UnresponsiveServers,
 ) -> Option<Found> {
     let mut servers = upstreams.servers.clone();
     servers.truncate(UPSTREAMS);
@@ -87,7 +87,7 @@ struct Round<'a> {
     servers: &'a [SocketAddr],
     upstreams: &'a Upstreams,
     external: &'a ForwardedQuery,
-    silent: &'a Silent,
+    silent: &'a UnresponsiveServers,
     /// Number of queries sent: each server gets `attempts`, in turn.
     turns: usize,
     /// Server that was queried last.
@@ -106,7 +106,7 @@ impl<'a> Round<'a> {
         servers: &'a [SocketAddr],
         upstreams: &'a Upstreams,
         external: &'a ForwardedQuery,
-        silent: &'a Silent,
+        silent: &'a UnresponsiveServers,
     ) -> Self {
         Self {
             servers,
@@ -171,7 +171,7 @@ impl<'a> Round<'a> {
 
     /// Processes an answer; returns it if it counts immediately.
     fn handle_answer(&mut self, at: usize, result: Result<Relay, UpstreamError>) -> Option<Found> {
-        if !matches!(result, Err(UpstreamError::Silent { .. })) {
+        if !matches!(result, Err(UpstreamError::UnresponsiveServers { .. })) {
             self.open.remove(&at);
             self.silent.mark_answered(self.servers[at]);
         }

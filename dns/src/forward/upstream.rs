@@ -27,7 +27,7 @@ pub enum UpstreamError {
     #[error("failed to connect to {server}")]
     Io { server: SocketAddr, source: io::Error },
     #[error("{server} did not answer within {timeout:?}")]
-    Silent { server: SocketAddr, timeout: Duration },
+    UnresponsiveServers { server: SocketAddr, timeout: Duration },
     #[error("{server} answered with code {rcode}")]
     Failed { server: SocketAddr, rcode: u16 },
     #[error("{server} sent a malformed answer of {bytes} bytes")]
@@ -70,7 +70,7 @@ pub(super) async fn exchange(
     patience: Duration,
 ) -> Result<Relay, UpstreamError> {
     let exchange = timeout(patience, attempt(server, external, patience / 2)).await;
-    exchange.unwrap_or(Err(UpstreamError::Silent { server, timeout: patience }))
+    exchange.unwrap_or(Err(UpstreamError::UnresponsiveServers { server, timeout: patience }))
 }
 
 /// `second` is the time limit of each further query, after which the first answer is used.
@@ -94,7 +94,7 @@ async fn attempt(
             Ok(Ok(again)) => (sent, parsed) = (lower, again),
             Ok(Err(error)) if !parsed.is_exact => return Err(error),
             Err(_) if !parsed.is_exact => {
-                return Err(UpstreamError::Silent { server, timeout: second });
+                return Err(UpstreamError::UnresponsiveServers { server, timeout: second });
             }
             Ok(Err(_)) | Err(_) => {}
         }

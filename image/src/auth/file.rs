@@ -27,7 +27,7 @@ pub struct ConfigFile {
 
 /// Location of stored credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Kept {
+pub enum CredentialStore {
     /// The credential helper with this name.
     Helper(String),
     /// This file, readable only by its owner.
@@ -71,7 +71,11 @@ impl ConfigFile {
     }
 
     /// Stores the credentials of a login, replacing older ones.
-    pub fn store(&self, host: &str, credentials: &Credentials) -> Result<Kept, AuthError> {
+    pub fn store(
+        &self,
+        host: &str,
+        credentials: &Credentials,
+    ) -> Result<CredentialStore, AuthError> {
         let (mut config, key) = (self.read()?, key(host));
         let helper = helper(&config, host);
         let auths = config.entry("auths").or_insert_with(|| json!({}));
@@ -87,7 +91,7 @@ impl ConfigFile {
         };
         auths.insert(key.to_owned(), entry);
         self.write(&config)?;
-        Ok(helper.map_or_else(|| Kept::File(self.path.clone()), Kept::Helper))
+        Ok(helper.map_or_else(|| CredentialStore::File(self.path.clone()), CredentialStore::Helper))
     }
 
     /// Deletes credentials. Returns whether there were any.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use weft_image::auth::{AuthError, ConfigFile, Credentials, Kept};
+use weft_image::auth::{AuthError, ConfigFile, CredentialStore, Credentials};
 
 fn password(password: &str) -> Credentials {
     Credentials::Password { user: "ann".into(), password: password.into() }
@@ -49,7 +49,10 @@ fn login_changes_only_its_own_entry() {
     symlink("real.json", &link).unwrap();
 
     let file = ConfigFile::new(&link);
-    assert_eq!(file.store("docker.io", &password("x")).unwrap(), Kept::File(link.clone()));
+    assert_eq!(
+        file.store("docker.io", &password("x")).unwrap(),
+        CredentialStore::File(link.clone())
+    );
     assert_eq!(file.credentials("docker.io").unwrap(), Some(password("x")));
     assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
@@ -109,7 +112,10 @@ fn credential_helper_is_used() {
 fn helper_stores_and_erases_credentials() {
     let file = ConfigFile::of_user().unwrap();
     assert_eq!(file.credentials("own.example").unwrap(), None);
-    assert_eq!(file.store("own.example", &password("p")).unwrap(), Kept::Helper("test".into()));
+    assert_eq!(
+        file.store("own.example", &password("p")).unwrap(),
+        CredentialStore::Helper("test".into())
+    );
     assert_eq!(file.credentials("own.example").unwrap(), Some(password("p")));
     assert!(file.erase("own.example").unwrap());
     assert_eq!(file.credentials("own.example").unwrap(), None);

@@ -11,7 +11,7 @@ use weft_proto::{
 
 use super::networks::cluster;
 use crate::{
-    ca::{Given, RotationError, next_root},
+    ca::{ExternalRoot, RotationError, next_root},
     clock::system_time,
     ids::IdSource,
     manager::{Manager, named},
@@ -37,11 +37,11 @@ pub async fn rotate(
     Ok(RotateRootResponse { root_rotation: progress(&state) })
 }
 
-fn given(request: &RotateRootRequest) -> Result<Option<Given<'_>>, Invalid> {
+fn given(request: &RotateRootRequest) -> Result<Option<ExternalRoot<'_>>, Invalid> {
     let (certificate, key) = (request.ca_certificate.as_str(), request.ca_key.as_str());
     match (certificate.is_empty(), key.is_empty()) {
         (true, true) => Ok(None),
-        (false, false) => Ok(Some(Given { certificate, key })),
+        (false, false) => Ok(Some(ExternalRoot { certificate, key })),
         (false, true) => {
             let reason = "requires its private key, with which the managers sign certificates";
             Err(Invalid::new("--ca-cert", "", reason).hint("add --ca-key FILE"))

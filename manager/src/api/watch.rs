@@ -48,7 +48,7 @@ impl WatchService for Api {
         if request.from_revision > state.revision() {
             return Err(future(request.from_revision, state.revision()));
         }
-        let mut watching = Watching {
+        let mut watching = OpenWatch {
             newest: manager.core.history.watch(),
             manager,
             filter,
@@ -103,7 +103,7 @@ impl Filter {
 
 /// An open watch. It reads the history only when its client requests more, so a slow client costs
 /// nothing until it has fallen behind the history.
-struct Watching {
+struct OpenWatch {
     manager: Manager,
     newest: watch::Receiver<u64>,
     filter: Filter,
@@ -115,7 +115,7 @@ struct Watching {
     ended: bool,
 }
 
-impl Watching {
+impl OpenWatch {
     /// Queues all objects, followed by a bookmark. A client that is interrupted before the bookmark
     /// must start again.
     fn list(&mut self) {

@@ -27,7 +27,7 @@ use super::{
 
 /// A root certificate with its key in PEM, as given by an administrator.
 #[derive(Clone, Copy, Debug)]
-pub struct Given<'a> {
+pub struct ExternalRoot<'a> {
     /// `--ca-cert`
     pub certificate: &'a str,
     /// `--ca-key`
@@ -73,7 +73,7 @@ pub enum RotationError {
 /// [`RotationError`].
 pub fn next_root(
     cluster: &Cluster,
-    given: Option<Given<'_>>,
+    given: Option<ExternalRoot<'_>>,
     now: SystemTime,
 ) -> Result<RootRotation, RotationError> {
     let name = cluster.id.to_string();
@@ -108,7 +108,7 @@ pub fn next_root(
 }
 
 fn import_root(
-    given: Given<'_>,
+    given: ExternalRoot<'_>,
     cluster: String,
     now: SystemTime,
 ) -> Result<Authority, RotationError> {

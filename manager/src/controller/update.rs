@@ -37,7 +37,7 @@ pub(super) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
 
 /// Update phase of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum SlotUpdate {
     /// Has a task of the former spec and none of the new one.
     Former,
     /// Between the two.
@@ -69,7 +69,7 @@ fn advance(draft: &mut Draft, service: &Service, update: &UpdateStatus, ids: &mu
         }
     }
     let phases: Vec<_> = slots.values().filter_map(|tasks| phase(draft, service, tasks)).collect();
-    let is_done = phases.iter().all(|(phase, _)| *phase == Phase::Done);
+    let is_done = phases.iter().all(|(phase, _)| *phase == SlotUpdate::Done);
     let rest = match (is_done, update.state) {
         (false, _) => config.delay,
         (true, UpdateState::Updating) => config.final_watch(),
@@ -82,7 +82,7 @@ fn advance(draft: &mut Draft, service: &Service, update: &UpdateStatus, ids: &mu
     if is_done {
         return complete(draft, service, update);
     }
-    let changing = phases.iter().filter(|(phase, _)| *phase == Phase::Changing).count();
+    let changing = phases.iter().filter(|(phase, _)| *phase == SlotUpdate::Changing).count();
     let room = match config.parallelism {
         0 => usize::MAX,
         most => (most as usize).saturating_sub(changing),
@@ -116,7 +116,7 @@ fn phase(
     draft: &Draft,
     service: &Service,
     tasks: &[Arc<Task>],
-) -> Option<(Phase, Option<Arc<Task>>)> {
+) -> Option<(SlotUpdate, Option<Arc<Task>>)> {
     let current = |task: &&Arc<Task>| task.spec_version == service.spec_version;
     let filling: Vec<_> = tasks.iter().filter(|task| fills(draft.state(), task)).collect();
     let former = filling.iter().find(|task| !current(task)).map(|task| Arc::clone(task));
@@ -124,19 +124,19 @@ fn phase(
     match (former, new, tasks.first()) {
         // A stopped successor, for example on a drained node, must end before the next one starts.
         (Some(_), None, _) if tasks.iter().any(|task| is_ending(draft.state(), task)) => {
-            Some((Phase::Changing, None))
+            Some((SlotUpdate::Changing, None))
         }
-        (former @ Some(_), None, _) => Some((Phase::Former, former)),
-        (Some(_), Some(_), _) => Some((Phase::Changing, None)),
-        (None, Some(new), _) if runs(new) => Some((Phase::Done, None)),
-        (None, Some(_), _) => Some((Phase::Changing, None)),
+        (former @ Some(_), None, _) => Some((SlotUpdate::Former, former)),
+        (Some(_), Some(_), _) => Some((SlotUpdate::Changing, None)),
+        (None, Some(new), _) if runs(new) => Some((SlotUpdate::Done, None)),
+        (None, Some(_), _) => Some((SlotUpdate::Changing, None)),
         // Ended under the new spec, and not restarted by the policy.
         (None, None, Some(newest)) if current(&newest) && ended_by_itself(newest) => {
-            Some((Phase::Done, None))
+            Some((SlotUpdate::Done, None))
         }
         // All tasks of a slot that is no longer needed are being removed.
         (None, None, Some(newest)) if newest.desired == Desired::Remove => None,
-        (None, None, Some(_)) => Some((Phase::Changing, None)),
+        (None, None, Some(_)) => Some((SlotUpdate::Changing, None)),
         (None, None, None) => None,
     }
 }

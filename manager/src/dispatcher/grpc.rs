@@ -22,7 +22,7 @@ use weft_proto::{
 
 use super::{FromWorker, SessionEnd, Start, ToWorker};
 use crate::{
-    api::{Api, caller_of, cluster, foreign, origin_of, probe, root, secrets, worker_view},
+    api::{Api, caller_of, cluster, external, origin_of, probe, root, secrets, worker_view},
     manager::{Core, Manager, write_failed},
 };
 
@@ -75,7 +75,7 @@ impl DispatcherService for Api {
         let manager = self.manager()?;
         let caller = caller_of(&request)?.clone();
         let node = calling_node(&request)?;
-        foreign::attach(&manager, &caller, node, request.get_ref()).await?;
+        external::attach(&manager, &caller, node, request.get_ref()).await?;
         Ok(Response::new(AttachForeignResponse {}))
     }
 
@@ -85,8 +85,8 @@ impl DispatcherService for Api {
     ) -> Result<Response<ForeignReadyResponse>, Status> {
         let manager = self.manager()?;
         let node = calling_node(&request)?;
-        let id = foreign::id_of(&request.get_ref().id)?;
-        manager.core.write(vec![Command::ForeignReady { node, id }]).await?;
+        let id = external::id_of(&request.get_ref().id)?;
+        manager.core.write(vec![Command::ExternalReady { node, id }]).await?;
         Ok(Response::new(ForeignReadyResponse {}))
     }
 
@@ -96,8 +96,8 @@ impl DispatcherService for Api {
     ) -> Result<Response<DetachForeignResponse>, Status> {
         let manager = self.manager()?;
         let node = calling_node(&request)?;
-        let id = foreign::id_of(&request.get_ref().id)?;
-        manager.core.write(vec![Command::DetachForeign { node, id }]).await?;
+        let id = external::id_of(&request.get_ref().id)?;
+        manager.core.write(vec![Command::DetachExternal { node, id }]).await?;
         Ok(Response::new(DetachForeignResponse {}))
     }
 

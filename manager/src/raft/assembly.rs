@@ -8,10 +8,10 @@ use super::wire::{MAX_SNAPSHOT_BYTES, SnapshotPiece};
 /// Holds at most one incomplete snapshot: only one leader sends any, and a new transfer replaces
 /// the previous one.
 #[derive(Debug, Default)]
-pub(crate) struct Assembly(Option<Arriving>);
+pub(crate) struct Assembly(Option<PartialSnapshot>);
 
 #[derive(Debug)]
-struct Arriving {
+struct PartialSnapshot {
     from: u64,
     transfer: u64,
     bytes: BytesMut,
@@ -34,9 +34,9 @@ impl Assembly {
         }
         if piece.offset == 0 {
             let transfer = piece.transfer;
-            self.0 = Some(Arriving { from, transfer, bytes: BytesMut::new() });
+            self.0 = Some(PartialSnapshot { from, transfer, bytes: BytesMut::new() });
         }
-        let this = |one: &&mut Arriving| one.from == from && one.transfer == piece.transfer;
+        let this = |one: &&mut PartialSnapshot| one.from == from && one.transfer == piece.transfer;
         let Some(arriving) = self.0.as_mut().filter(this) else {
             return Err(Refusal::OutOfOrder { have: 0, got: piece.offset });
         };

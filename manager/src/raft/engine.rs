@@ -17,9 +17,9 @@ use tokio::time::Instant;
 use super::codec;
 use super::context::RaftContext;
 use super::disk_space::{DiskSpace, Space, majority_has_room};
-use super::errors::{self, Lead};
+use super::errors::{self, ErrorContext};
 use super::fence::{Boot, Refusal};
-use super::identity::Draws;
+use super::identity::RandomIds;
 use super::inbox::Inbox;
 use super::machine::{MachineStore, View};
 use super::network::Network;
@@ -69,7 +69,7 @@ impl<M: Machine> Engine<M> {
     ) -> Result<Self, OpenError> {
         config.validate()?;
         let mut rng = StdRng::seed_from_u64(config.seed);
-        let draws = Draws { incarnation: rng.random(), nonce: rng.random() };
+        let draws = RandomIds { incarnation: rng.random(), nonce: rng.random() };
         let opening = {
             let (config, backend) = (config.clone(), backend.clone());
             move || Parts::open(&config, &backend, draws)
@@ -303,8 +303,8 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Returns the context for converting errors of the library.
-    pub(super) fn lead(&self) -> Lead {
-        Lead {
+    pub(super) fn lead(&self) -> ErrorContext {
+        ErrorContext {
             known: self.signals.leadership.borrow().leader.clone(),
             number: self.config.number,
             closed: self.closed.load(Ordering::SeqCst),

@@ -12,7 +12,7 @@ use crate::store::{FatalError, MemberError, Peer, ProposeError, ReadError};
 
 /// Context of a refused call.
 #[derive(Clone, Debug)]
-pub(crate) struct Lead {
+pub(crate) struct ErrorContext {
     /// The last known leader.
     pub(crate) known: Option<Peer>,
     pub(crate) number: u64,
@@ -26,7 +26,7 @@ enum LeaderLocation {
     NoQuorum,
 }
 
-impl Lead {
+impl ErrorContext {
     fn elsewhere(&self, forward: &ForwardToLeader<TypeConfig>) -> LeaderLocation {
         match forward.reason {
             ForwardReason::LeaseExpired => LeaderLocation::NoQuorum,
@@ -52,7 +52,7 @@ impl Lead {
 
 pub(crate) fn propose(
     error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
-    lead: &Lead,
+    lead: &ErrorContext,
     waited: Duration,
 ) -> ProposeError {
     match error {
@@ -75,7 +75,7 @@ pub(crate) fn propose(
 
 pub(crate) fn read(
     error: RaftError<TypeConfig, LinearizableReadError<TypeConfig>>,
-    lead: &Lead,
+    lead: &ErrorContext,
 ) -> ReadError {
     match error {
         RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
@@ -91,7 +91,7 @@ pub(crate) fn read(
 
 pub(crate) fn member(
     error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
-    lead: &Lead,
+    lead: &ErrorContext,
     waited: Duration,
 ) -> MemberError {
     match error {
@@ -122,7 +122,7 @@ pub(crate) fn member(
 
 pub(crate) fn initialize(
     error: RaftError<TypeConfig, InitializeError<TypeConfig>>,
-    lead: &Lead,
+    lead: &ErrorContext,
 ) -> MemberError {
     match error {
         RaftError::APIError(InitializeError::NotAllowed(_)) => MemberError::AlreadyInitialized,

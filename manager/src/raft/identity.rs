@@ -35,7 +35,7 @@ pub(super) struct Identity {
 
 /// Random numbers for a new or restarted store, drawn by the caller.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Draws {
+pub(crate) struct RandomIds {
     pub(crate) incarnation: u64,
     pub(crate) nonce: u64,
 }
@@ -68,7 +68,7 @@ pub(crate) fn start(
     files: &Files,
     cluster_id: &str,
     number: u64,
-    draws: Draws,
+    draws: RandomIds,
 ) -> Result<(String, Boot), IdentityError> {
     let path = files.place(IDENTITY_FILE);
     let mut identity = match read_sealed::<Identity>(files, IDENTITY_FILE, IDENTITY)? {
@@ -207,7 +207,7 @@ fn damaged(files: &Files, name: &str, error: &CodecError) -> IdentityError {
 mod tests {
     use super::*;
 
-    const DRAWS: Draws = Draws { incarnation: 7, nonce: 1 };
+    const DRAWS: RandomIds = RandomIds { incarnation: 7, nonce: 1 };
 
     fn files() -> (tempfile::TempDir, Files) {
         let dir = tempfile::tempdir().expect("a directory");
@@ -220,7 +220,7 @@ mod tests {
         let (_dir, files) = files();
         let (_, first) = start(&files, "c", 1, DRAWS).expect("starts");
         let (_, second) =
-            start(&files, "c", 1, Draws { incarnation: 8, nonce: 2 }).expect("starts again");
+            start(&files, "c", 1, RandomIds { incarnation: 8, nonce: 2 }).expect("starts again");
         assert_eq!((first.incarnation, first.generation), (Incarnation(7), 1));
         assert_eq!((second.incarnation, second.generation), (Incarnation(7), 2));
     }

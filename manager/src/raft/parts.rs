@@ -7,7 +7,7 @@ use weft_proto::tls::Cipher;
 
 use super::fence::{Boot, Fence};
 use super::files::Files;
-use super::identity::{self, Draws};
+use super::identity::{self, RandomIds};
 use super::log::disk::{DiskLog, WeakLog};
 use super::log::memory::MemoryLog;
 use super::log::{self, LogStore};
@@ -106,7 +106,7 @@ impl Parts {
     pub(super) fn open(
         config: &StoreConfig,
         backend: &Backend,
-        draws: Draws,
+        draws: RandomIds,
     ) -> Result<Self, OpenError> {
         let opened = Opened::open(backend, &config.cipher)?;
         let files = &opened.files;

@@ -19,7 +19,7 @@ use rand::{RngExt, SeedableRng};
 use super::codec;
 use super::fence::Incarnation;
 use super::files::Files;
-use super::identity::{self, Draws};
+use super::identity::{self, RandomIds};
 use super::log::{LogStore, invalid};
 use super::parts::Opened;
 use super::snapshot;
@@ -107,7 +107,7 @@ pub(crate) async fn restore<M: Machine>(
     let place = files.place("");
     let write = |source| RecoverError::Write { place: place.clone(), source };
     let nonce = StdRng::seed_from_u64(config.seed).random();
-    let draws = Draws { incarnation: incarnation.0, nonce };
+    let draws = RandomIds { incarnation: incarnation.0, nonce };
     let (_, boot) = identity::start(&files, &config.cluster_id, config.number, draws)
         .map_err(OpenError::from)?;
     let record = NodeRecord { address, incarnation: boot.incarnation };

@@ -7,7 +7,7 @@ use weft_manager::clock::{Clock as _, SystemClock};
 use weft_model::{
     AttachmentId, Command, Engine, NetworkId, Proposal, PublicKey, TunnelReport,
     assignments::{Item, Key},
-    command::NewForeign,
+    command::NewExternalAttachment,
     spec::Role,
 };
 use weft_proto::{
@@ -61,7 +61,7 @@ async fn create(node: &Node, name: &str, option: Option<&str>) -> Result<Network
 
 async fn attach(manager: &Node, node: &Node, network: NetworkId) {
     let state = manager.manager().view();
-    let foreign = NewForeign {
+    let external = NewExternalAttachment {
         id: AttachmentId::from_bytes([u8::try_from(node.number).unwrap(); 32]),
         network,
         node: node.id,
@@ -70,7 +70,7 @@ async fn attach(manager: &Node, node: &Node, network: NetworkId) {
         service: None,
         addresses: state.choose_addresses(network).unwrap(),
     };
-    let commands = vec![Command::AttachForeign { foreign }];
+    let commands = vec![Command::AttachExternal { external }];
     let proposal = Proposal { request: None, now: SystemClock.now(), commands };
     let (_, outcome) = manager.manager().store().propose(proposal).await.unwrap();
     outcome.into_result().unwrap();

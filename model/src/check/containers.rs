@@ -23,7 +23,7 @@ impl State {
             check_runs(container, found);
         }
         self.check_ports(found);
-        self.check_cables(found);
+        self.check_point_to_point_links(found);
     }
 
     fn check_endpoints(&self, container: &Container, found: &mut Vec<String>) {
@@ -37,8 +37,8 @@ impl State {
                 found.push(format!("{name} has two interfaces {}", endpoint.ifname));
             }
             let attachment = self.attachment(endpoint.attachment);
-            let Some(attachment) = attachment.filter(|_| !endpoint.foreign()) else {
-                if attachment.is_some() == endpoint.foreign() {
+            let Some(attachment) = attachment.filter(|_| !endpoint.is_on_cluster_network()) else {
+                if attachment.is_some() == endpoint.is_on_cluster_network() {
                     found
                         .push(format!("{name} has an endpoint that does not match its attachment"));
                 }

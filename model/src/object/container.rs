@@ -34,7 +34,7 @@ pub struct Endpoint {
 
 impl Endpoint {
     /// Returns whether the cluster manages the attachment.
-    pub fn foreign(&self) -> bool {
+    pub fn is_on_cluster_network(&self) -> bool {
         self.spec.scope == Scope::Cluster
     }
 }

@@ -34,13 +34,13 @@ impl State {
         let cluster = |state: &Self| state.cluster().map(Arc::as_ptr);
         let nodes = self.changed_nodes(next);
         let services = self.changed_services(next);
-        let foreigners = differences(self.foreigners.iter(), next.foreigners.iter());
+        let externals = differences(self.externals.iter(), next.externals.iter());
         // Every node knows the members, the names in use, and the revoked clients.
         let all_nodes = cluster(self) != cluster(next)
             || self.revoked_clients().ne(next.revoked_clients())
             || nodes.iter().any(moved)
             || services.iter().any(renamed)
-            || foreigners.iter().any(|foreign| foreign.both().is_none());
+            || externals.iter().any(|external| external.both().is_none());
         let mut touched = Concerned { all_nodes, ..Concerned::default() };
         for node in nodes.iter().flat_map(Pair::any) {
             touched.nodes.insert(node.id);
@@ -69,9 +69,9 @@ impl State {
                 touched.networks.extend(attachments.map(|attachment| attachment.network));
             }
         }
-        for foreign in foreigners.iter().flat_map(Pair::any) {
-            touched.nodes.insert(foreign.node);
-            touched.networks.insert(foreign.network);
+        for external in externals.iter().flat_map(Pair::any) {
+            touched.nodes.insert(external.node);
+            touched.networks.insert(external.network);
         }
         // Every node is part of the ingress networks.
         let publishes = services.iter().flat_map(Pair::any).any(|it| it.spec.needs_ingress());

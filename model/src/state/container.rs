@@ -207,7 +207,7 @@ impl State {
         for endpoint in &container.endpoints {
             self.free_attachment(endpoint.attachment);
         }
-        self.drop_cables(id);
+        self.drop_point_to_point_links(id);
         self.containers.remove_mut(&id);
         Ok(Applied::of(id))
     }

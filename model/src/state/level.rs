@@ -69,7 +69,7 @@ impl State {
     /// Returns whether a command assigns an address outside of the range of its subnet.
     fn leaves_range(&self, command: &Command) -> bool {
         let given = match command {
-            Command::AttachForeign { foreign } => vec![(foreign.network, &foreign.addresses)],
+            Command::AttachExternal { external } => vec![(external.network, &external.addresses)],
             Command::Attach { attachments, .. } => {
                 attachments.iter().map(|new| (new.network, &new.addresses)).collect()
             }

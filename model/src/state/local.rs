@@ -19,7 +19,7 @@ const NAME_SHOWN: usize = 64;
 
 /// Pools and constraints for the subnets of node-local networks.
 #[derive(Clone, Copy, Debug)]
-pub struct Surroundings<'a> {
+pub struct SubnetConstraints<'a> {
     /// Pools for automatically chosen subnets, in this order.
     pub pools: &'a [AddressPool],
     /// Global ID of the node (40 bits), for unique local prefixes.
@@ -56,7 +56,7 @@ impl State {
     pub fn choose_local_subnets(
         &self,
         spec: &NetworkSpec,
-        around: Surroundings<'_>,
+        around: SubnetConstraints<'_>,
     ) -> Result<Vec<Subnet>, Rejected> {
         if matches!(spec.driver, Driver::Host | Driver::Null) {
             return Ok(Vec::new());
@@ -85,7 +85,7 @@ impl State {
         Ok(chosen)
     }
 
-    fn used_prefixes(&self, chosen: &[Subnet], around: Surroundings<'_>) -> Vec<IpNet> {
+    fn used_prefixes(&self, chosen: &[Subnet], around: SubnetConstraints<'_>) -> Vec<IpNet> {
         let networks = self.networks().flat_map(|network| network.subnets.iter());
         let used =
             around.used.iter().map(|(prefix, _)| *prefix).filter(|net| !is_default_route(*net));

@@ -32,7 +32,7 @@ pub struct AddressUse {
     /// Used by containers of this node.
     pub containers: usize,
     /// Used by external namespaces.
-    pub foreign: usize,
+    pub external: usize,
     /// Used by tasks and external namespaces on unreachable nodes; reserved until the node is back.
     pub unreachable: usize,
     /// Used by services.
@@ -44,7 +44,7 @@ pub struct AddressUse {
 impl AddressUse {
     /// Returns the number of free addresses, including recently released ones.
     pub fn free(&self) -> u128 {
-        self.size.saturating_sub((self.tasks + self.containers + self.foreign + self.vips) as u128)
+        self.size.saturating_sub((self.tasks + self.containers + self.external + self.vips) as u128)
     }
 }
 
@@ -251,8 +251,8 @@ impl State {
                 let orphan = self.service(task.service).is_none_or(|it| !uses(&it.spec));
                 orphan.then(|| format!("task {}", task.name()))
             }
-            Holder::Foreign(id) => {
-                self.foreign(id).map(|foreign| format!("attachment {}", foreign.name))
+            Holder::External(id) => {
+                self.external(id).map(|external| format!("attachment {}", external.name))
             }
             Holder::Container(id) => {
                 self.container(id).map(|container| format!("container {}", container.spec.name))
@@ -316,13 +316,13 @@ impl State {
                 } else {
                     format!(" ({} on unreachable nodes)", usage.unreachable)
                 };
-                let foreign = if usage.foreign == 0 {
+                let external = if usage.external == 0 {
                     String::new()
                 } else {
-                    format!(", {} by attached namespaces", usage.foreign)
+                    format!(", {} by attached namespaces", usage.external)
                 };
                 format!(
-                    "{} has {} addresses: {} held by tasks{foreign}{silent}, {} by VIPs",
+                    "{} has {} addresses: {} held by tasks{external}{silent}, {} by VIPs",
                     subnet.cidr, usage.size, usage.tasks, usage.vips
                 )
             })
@@ -350,7 +350,7 @@ impl State {
             let held = inside(&attachment.addresses);
             match attachment.holder {
                 Holder::Task(_) => usage.tasks += held,
-                Holder::Foreign(_) => usage.foreign += held,
+                Holder::External(_) => usage.external += held,
                 Holder::Container(_) => usage.containers += held,
             }
             let node = attachment.node.and_then(|node| self.node(node));

@@ -256,7 +256,7 @@ impl State {
 
     fn delete_node(&mut self, id: NodeId) {
         self.orphan_tasks(id);
-        self.free_foreigners_of(id);
+        self.free_externals_of(id);
         self.nodes.remove_mut(&id);
         self.removed.remove_mut(&id);
     }

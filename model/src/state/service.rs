@@ -97,7 +97,7 @@ impl State {
         for task in tasks {
             self.stop(task, Desired::Remove)?;
         }
-        self.clear_service_of_foreigners(id);
+        self.clear_service_of_externals(id);
         self.drop_unused_contents();
         self.release_vips(&service.vips, &Vips::new());
         Ok(Applied::of(id))
@@ -126,13 +126,13 @@ impl State {
             self.network(usage.network)
                 .ok_or_else(|| not_found("network", usage.network.short()))?;
             let names = || std::iter::once(&spec.name).chain(&usage.aliases);
-            let taken = self.foreigners().find(|foreign| {
-                foreign.network == usage.network
-                    && names().any(|name| foreign.name.eq_ignore_ascii_case(name))
+            let taken = self.externals().find(|external| {
+                external.network == usage.network
+                    && names().any(|name| external.name.eq_ignore_ascii_case(name))
             });
-            if let Some(foreign) = taken {
-                let (kind, name) = ("attachment".to_owned(), foreign.name.clone());
-                return Err(Rejected::Exists { kind, name, id: foreign.id.short() });
+            if let Some(external) = taken {
+                let (kind, name) = ("attachment".to_owned(), external.name.clone());
+                return Err(Rejected::Exists { kind, name, id: external.id.short() });
             }
         }
         Ok(())

@@ -199,13 +199,13 @@ fn endpoint(state: &State, network: &Network, attached: &Attachment) -> v1::Endp
                 ..common
             }
         }
-        Holder::Foreign(id) => {
-            let foreign = state.foreign(id);
-            let service = foreign.and_then(|foreign| foreign.service);
+        Holder::External(id) => {
+            let external = state.external(id);
+            let service = external.and_then(|external| external.service);
             v1::Endpoint {
-                name: foreign.map(|foreign| foreign.name.clone()).unwrap_or_default(),
+                name: external.map(|external| external.name.clone()).unwrap_or_default(),
                 service_id: service.map(|service| service.to_string()).unwrap_or_default(),
-                aliases: foreign.map(|foreign| foreign.aliases.clone()).unwrap_or_default(),
+                aliases: external.map(|external| external.aliases.clone()).unwrap_or_default(),
                 ..common
             }
         }
@@ -246,7 +246,7 @@ fn pool_use(state: &State, network: &Network, subnet: &Subnet) -> v1::PoolUse {
         // On a node-local network, containers are counted as tasks.
         tasks: (usage.tasks + usage.containers) as u64,
         vips: usage.vips as u64,
-        attachments: usage.foreign as u64,
+        attachments: usage.external as u64,
         resting: usage.resting as u64,
         free: cut(usage.free()),
     }

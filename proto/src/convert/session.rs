@@ -33,7 +33,7 @@ pub struct AssignmentsUpdate {
 
 /// An update as far as this release understands it.
 #[derive(Debug)]
-pub struct Understood {
+pub struct DecodedUpdate {
     /// Update without the changes that could not be decoded.
     pub update: AssignmentsUpdate,
     /// Errors of the changes that could not be decoded.
@@ -56,7 +56,7 @@ impl AssignmentsUpdate {
     ///
     /// # Errors
     /// [`Unreadable`] when the bytes are not a list of changes.
-    pub fn from_wire(wire: &session_response::Assignments) -> Result<Understood, Unreadable> {
+    pub fn from_wire(wire: &session_response::Assignments) -> Result<DecodedUpdate, Unreadable> {
         let (changes, unreadable) = match decode("assignments", &wire.changes) {
             Ok(changes) => (changes, Vec::new()),
             Err(_) => decode_each(&wire.changes)?,
@@ -67,7 +67,7 @@ impl AssignmentsUpdate {
             results_in: wire.results_in,
             changes,
         };
-        Ok(Understood { update, unreadable })
+        Ok(DecodedUpdate { update, unreadable })
     }
 }
 

@@ -69,7 +69,7 @@ enum Block {
     Start,
     /// Remaining bytes of an integer at the start of a field.
     Integer {
-        then: Then,
+        then: AfterInteger,
         value: u64,
         shift: u32,
     },
@@ -87,7 +87,7 @@ enum Block {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Then {
+enum AfterInteger {
     /// Nothing: an indexed field, or a table size update.
     Field,
     /// A literal field: the integer is the index of its name.
@@ -251,10 +251,10 @@ impl Block {
     /// The first byte of a field (RFC 7541 sections 6.1 to 6.3).
     fn field(byte: u8) -> Self {
         let (then, bits) = match byte {
-            0x80.. => (Then::Field, 7),
-            0x40..=0x7f => (Then::Literal, 6),
-            0x20..=0x3f => (Then::Field, 5),
-            0x00..=0x1f => (Then::Literal, 4),
+            0x80.. => (AfterInteger::Field, 7),
+            0x40..=0x7f => (AfterInteger::Literal, 6),
+            0x20..=0x3f => (AfterInteger::Field, 5),
+            0x00..=0x1f => (AfterInteger::Literal, 4),
         };
         match prefix(byte, bits) {
             (value, true) => Self::Integer { then, value, shift: 0 },
@@ -262,12 +262,12 @@ impl Block {
         }
     }
 
-    fn numbered(then: Then, value: u64) -> Self {
+    fn numbered(then: AfterInteger, value: u64) -> Self {
         match (then, value) {
-            (Then::Field, _) => Self::Start,
-            (Then::Literal, 0) => Self::Length(Text::Name(Some(0))),
-            (Then::Literal, AUTHORITY) => Self::Length(Text::Authority),
-            (Then::Literal, _) => Self::Length(Text::Value),
+            (AfterInteger::Field, _) => Self::Start,
+            (AfterInteger::Literal, 0) => Self::Length(Text::Name(Some(0))),
+            (AfterInteger::Literal, AUTHORITY) => Self::Length(Text::Authority),
+            (AfterInteger::Literal, _) => Self::Length(Text::Value),
         }
     }
 

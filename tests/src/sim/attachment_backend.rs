@@ -12,7 +12,7 @@ use weft_model::{AttachmentId, NodeId};
 use weft_proto::tls::LiveIdentity;
 use weft_proto::v1::{GetSecretRequest, SecretSpec};
 use weft_worker::{
-    attach::{Ask, AttachmentBackend, Held, Identity, NetnsError, WayOut},
+    attach::{AttachmentBackend, Held, Identity, LeaderRequest, NetnsError, RouteOwner},
     container::{ContainerId, Error},
 };
 
@@ -39,12 +39,14 @@ pub(super) struct SimAttachmentBackend {
 }
 
 impl SimAttachmentBackend {
-    fn call(&self, ask: &Ask) -> Call {
+    fn call(&self, ask: &LeaderRequest) -> Call {
         let node = self.node;
         match ask {
-            Ask::Attach(request) => Call::AttachForeign { node, request: request.clone() },
-            Ask::Ready(id) => Call::ForeignReady { node, id: *id },
-            Ask::Detach(id) => Call::DetachForeign { node, id: *id },
+            LeaderRequest::Attach(request) => {
+                Call::AttachExternal { node, request: request.clone() }
+            }
+            LeaderRequest::Ready(id) => Call::ExternalReady { node, id: *id },
+            LeaderRequest::Detach(id) => Call::DetachExternal { node, id: *id },
         }
     }
 }
@@ -55,10 +57,10 @@ impl AttachmentBackend for SimAttachmentBackend {
         &self,
         path: &Path,
         _ifname: Option<&str>,
-    ) -> Result<(Identity, WayOut), NetnsError> {
+    ) -> Result<(Identity, RouteOwner), NetnsError> {
         let found = self.machine.lock().namespaces.get(path).cloned();
         let identity = found.ok_or_else(|| NetnsError::Other { path: path.to_owned() })?;
-        Ok((identity, WayOut::Ours))
+        Ok((identity, RouteOwner::Ours))
     }
 
     fn is_there(&self, path: &Path, identity: &Identity) -> bool {
@@ -81,7 +83,7 @@ impl AttachmentBackend for SimAttachmentBackend {
         self.machine.release(id);
     }
 
-    async fn ask(&self, ask: &Ask) -> Result<(), Status> {
+    async fn ask(&self, ask: &LeaderRequest) -> Result<(), Status> {
         let rounds = async {
             loop {
                 let manager = self.machine.lock().random.random_range(1..=HOSTS);
@@ -117,7 +119,7 @@ impl AttachmentBackend for SimAttachmentBackend {
 /// Returns the sandbox key of an attachment in the kernel.
 pub(super) fn key(id: &ContainerId) -> Option<String> {
     let id: AttachmentId = id.as_str().parse().ok()?;
-    Some(weft_worker::desired::key_of(weft_model::object::Holder::Foreign(id)))
+    Some(weft_worker::desired::key_of(weft_model::object::Holder::External(id)))
 }
 
 /// Returns the path of a machine's n-th namespace.

@@ -12,7 +12,7 @@ use weft_model::{
 };
 use weft_overlay::{Completeness, Driver, Netns, Object, Scope};
 use weft_worker::{
-    attach::{Phase, WayOut},
+    attach::{Phase, RouteOwner},
     container,
     desired::{AssignmentIndex, LocalSandbox, LocalSandboxes, NetworkView},
     reconciler::Source,
@@ -116,7 +116,7 @@ pub(super) fn attachments(hosts: &[Host], state: &State, entries: &Entries) -> V
             wanted.insert(name.clone());
         }
     }
-    let present: BTreeSet<_> = state.foreigners().map(|foreign| foreign.name.clone()).collect();
+    let present: BTreeSet<_> = state.externals().map(|external| external.name.clone()).collect();
     for name in wanted.symmetric_difference(&present) {
         let what = if wanted.contains(name) { "is missing" } else { "must not exist" };
         found.push(format!("attachment {name} {what}"));
@@ -220,12 +220,12 @@ fn differences(host: &Host, state: &State) -> Vec<String> {
     let (leftovers, _) = tasks::sort_found(containers);
     let attached = worker.attachments().intents();
     let intents: BTreeSet<_> = attached.iter().map(|intent| intent.id).collect();
-    let assigned: BTreeSet<_> = assignments.foreigners.keys().copied().collect();
+    let assigned: BTreeSet<_> = assignments.externals.keys().copied().collect();
     if intents != assigned || attached.iter().any(|intent| intent.phase != Phase::Attached) {
         found.push(format!("attachments are {attached:?}, expected {assigned:?}"));
     }
-    for foreign in assignments.foreigners.values().filter(|foreign| !foreign.ready) {
-        found.push(format!("attachment {} is not ready", foreign.name));
+    for external in assignments.externals.values().filter(|external| !external.ready) {
+        found.push(format!("attachment {} is not ready", external.name));
     }
     let attached = attached.into_iter().map(|intent| {
         let local = LocalSandbox {
@@ -233,9 +233,9 @@ fn differences(host: &Host, state: &State) -> Vec<String> {
             dns_port: None,
             attachments: vec![intent.id],
             ifnames: vec![intent.ifname],
-            default_gateway: intent.way_out == WayOut::Ours,
+            default_gateway: intent.way_out == RouteOwner::Ours,
         };
-        (Holder::Foreign(intent.id), local)
+        (Holder::External(intent.id), local)
     });
     let local: LocalSandboxes = tasks::adopted(&leftovers, &wanted)
         .into_iter()

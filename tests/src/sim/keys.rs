@@ -84,7 +84,7 @@ impl Facts {
                     | Key::Task(_)
                     | Key::Secret(_)
                     | Key::TaskSecret(..)
-                    | Key::Foreign(_),
+                    | Key::External(_),
                     _,
                 ) => {}
             }

@@ -37,9 +37,9 @@ pub(super) enum Call {
     RemoveNode(RemoveNodeRequest),
     RotateKey(RotateKeyRequest),
     Join { request: String, node: NewNode, secret: [u8; 16] },
-    AttachForeign { node: NodeId, request: AttachForeignRequest },
-    ForeignReady { node: NodeId, id: AttachmentId },
-    DetachForeign { node: NodeId, id: AttachmentId },
+    AttachExternal { node: NodeId, request: AttachForeignRequest },
+    ExternalReady { node: NodeId, id: AttachmentId },
+    DetachExternal { node: NodeId, id: AttachmentId },
 }
 
 /// Result of a successful request.
@@ -150,14 +150,14 @@ async fn perform(manager: &Manager, api: &Api, call: Call) -> Reply {
             NodeService::rotate_key(api, by_administrator(request)).await.map(|_| empty)
         }
         Call::Join { request, node, secret } => join(manager, &request, node, secret).await,
-        Call::AttachForeign { node, request } => {
+        Call::AttachExternal { node, request } => {
             api.attach_foreign(from(manager, node, request)?).await.map(|_| empty)
         }
-        Call::ForeignReady { node, id } => {
+        Call::ExternalReady { node, id } => {
             let request = ForeignReadyRequest { id: id.to_string() };
             api.foreign_ready(from(manager, node, request)?).await.map(|_| empty)
         }
-        Call::DetachForeign { node, id } => {
+        Call::DetachExternal { node, id } => {
             let request = DetachForeignRequest { id: id.to_string() };
             api.detach_foreign(from(manager, node, request)?).await.map(|_| empty)
         }

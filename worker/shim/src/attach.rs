@@ -41,7 +41,7 @@ pub struct Attached {
 
 /// Result of forwarding input.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Fed {
+pub enum InputProgress {
     Nothing,
     /// The client has closed its input.
     Ended,
@@ -156,22 +156,22 @@ impl Attached {
     }
 
     /// Forwards input from the client to the main process.
-    pub fn feed(&mut self, stdin: RawFd) -> Fed {
+    pub fn feed(&mut self, stdin: RawFd) -> InputProgress {
         while self.input_open {
             if self.input.is_empty() && !self.take_input() {
-                return if self.input_open { Fed::Nothing } else { Fed::Ended };
+                return if self.input_open { InputProgress::Nothing } else { InputProgress::Ended };
             }
             if self.input.is_empty() {
-                return Fed::Nothing;
+                return InputProgress::Nothing;
             }
             match sys::write_some(stdin, &self.input) {
                 Ok(Some(n)) if n == self.input.len() => self.input = Vec::new(),
                 Ok(Some(n)) => drop(self.input.drain(..n)),
-                Ok(None) => return Fed::Nothing,
-                Err(_) => return Fed::Refused,
+                Ok(None) => return InputProgress::Nothing,
+                Err(_) => return InputProgress::Refused,
             }
         }
-        Fed::Nothing
+        InputProgress::Nothing
     }
 
     /// Reads input from the client. Returns `false` if there is none.

@@ -12,7 +12,7 @@ use crate::sys;
 const CHUNKS: usize = 4;
 
 /// One of the two sockets.
-struct End {
+struct ProxySocket {
     socket: TcpStream,
     /// Data from the other socket that is not written yet.
     pending: Option<Pipe>,
@@ -23,7 +23,7 @@ struct End {
     interest: u32,
 }
 
-impl End {
+impl ProxySocket {
     fn new(socket: TcpStream) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         // Packets are forwarded as the sender has split them.
@@ -50,7 +50,7 @@ impl End {
 
     /// Reads data from the other socket. Returns `false` if there is none now. Must be called while
     /// nothing is pending.
-    fn take(&mut self, from: &mut End, pipes: &mut Pipes) -> io::Result<bool> {
+    fn take(&mut self, from: &mut ProxySocket, pipes: &mut Pipes) -> io::Result<bool> {
         let mut pipe = pipes.take()?;
         let filled = pipe.fill(from.socket.as_raw_fd());
         match pipe.is_empty() {
@@ -68,7 +68,7 @@ impl End {
 
 /// The client's socket and the one in the container, in this order.
 pub struct Pair {
-    ends: [End; 2],
+    ends: [ProxySocket; 2],
     connected: bool,
     /// Bytes to send before those of the client.
     header: Vec<u8>,
@@ -82,7 +82,11 @@ impl Pair {
             false => Vec::new(),
         };
         let server = connect(target)?;
-        Ok(Self { ends: [End::new(client)?, End::new(server)?], connected: false, header })
+        Ok(Self {
+            ends: [ProxySocket::new(client)?, ProxySocket::new(server)?],
+            connected: false,
+            header,
+        })
     }
 
     /// Forwards available data. Returns `false` when both directions are closed.
@@ -137,13 +141,13 @@ fn proxy_header(client: SocketAddr, server: SocketAddr) -> Vec<u8> {
 
 /// Returns the events that a socket needs to wait for. A closed socket is always ready, so it waits
 /// only while it has work.
-fn interest(own: &End, other: &End) -> u32 {
+fn interest(own: &ProxySocket, other: &ProxySocket) -> u32 {
     let reading = !own.read_ended && other.pending.is_none();
     let read = if reading { READ } else { 0 };
     if own.pending.is_none() { read } else { read | WRITE }
 }
 
-fn carry(from: &mut End, to: &mut End, pipes: &mut Pipes) -> io::Result<()> {
+fn carry(from: &mut ProxySocket, to: &mut ProxySocket, pipes: &mut Pipes) -> io::Result<()> {
     for _ in 0..CHUNKS {
         if !to.flush(pipes)? || from.read_ended || !to.take(from, pipes)? {
             break;

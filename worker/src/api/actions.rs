@@ -66,8 +66,8 @@ impl Actions {
     }
 
     /// Describes a task's container, with its health while it runs.
-    pub fn describe(&self, found: &Found, sorted: &AssignmentIndex<'_>) -> v1::Container {
-        let mut shown = describe::container(found, sorted, &self.state_dir);
+    pub fn describe(&self, found: &Found, indexed: &AssignmentIndex<'_>) -> v1::Container {
+        let mut shown = describe::container(found, indexed, &self.state_dir);
         let task = found.id.as_str().parse().ok();
         let health = task.and_then(|task| self.sources.health.of(task));
         shown.health = health.as_ref().map(own::health);

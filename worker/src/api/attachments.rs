@@ -130,26 +130,26 @@ fn device(request: &AttachRequest) -> Result<Option<Device>, Status> {
 fn shown(manager: &AttachmentManager, intent: &Intent) -> Attachment {
     let assigned = manager.assigned();
     let assignments = Arc::clone(&assigned.borrow().1);
-    let sorted = AssignmentIndex::new(&assignments);
-    let foreign = sorted.foreigners.get(&intent.id);
-    let service = foreign.and_then(|foreign| foreign.service);
-    let service = service.and_then(|service| sorted.services.get(&service));
-    let network = describe::network(0, intent.id, &sorted).map(|mut network| {
+    let indexed = AssignmentIndex::new(&assignments);
+    let external = indexed.externals.get(&intent.id);
+    let service = external.and_then(|external| external.service);
+    let service = service.and_then(|service| indexed.services.get(&service));
+    let network = describe::network(0, intent.id, &indexed).map(|mut network| {
         network.interface.clone_from(&intent.ifname);
         if let Some(device) = &intent.device {
             network.interface.clone_from(&device.name);
             // A guest chooses its own.
             network.mac_address.clear();
         }
-        if !manager.has_default_route(intent, &sorted) {
+        if !manager.has_default_route(intent, &indexed) {
             network.gateways.clear();
         }
-        network.aliases = foreign.map(|foreign| foreign.aliases.clone()).unwrap_or_default();
+        network.aliases = external.map(|external| external.aliases.clone()).unwrap_or_default();
         network
     });
     let (status, state) = match intent.phase {
         Phase::Asking => ("attaching", AttachmentState::Attaching),
-        Phase::Attached if foreign.is_some_and(|foreign| !foreign.ready) => {
+        Phase::Attached if external.is_some_and(|external| !external.ready) => {
             ("attaching", AttachmentState::Attaching)
         }
         Phase::Attached => ("attached", AttachmentState::Attached),

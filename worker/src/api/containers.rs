@@ -110,7 +110,7 @@ impl ContainerService for Containers {
         let all = request.get_ref().all;
         let found = self.sources.all().await?;
         let (_, assignments) = self.sources.assigned.borrow().clone();
-        let sorted = AssignmentIndex::new(&assignments);
+        let indexed = AssignmentIndex::new(&assignments);
         let mut containers = Vec::new();
         let mut runtime: BTreeMap<&str, &Found> =
             found.iter().map(|found| (found.id.as_str(), found)).collect();
@@ -118,7 +118,7 @@ impl ContainerService for Containers {
             for container in local.state().containers() {
                 let found = runtime.remove(container.id.to_string().as_str());
                 let shown =
-                    own::container(local, container, found, &sorted, self.actions.state_dir());
+                    own::container(local, container, found, &indexed, self.actions.state_dir());
                 if all || IS_UP.contains(&shown.status.as_str()) {
                     containers.push(shown);
                 }
@@ -126,7 +126,7 @@ impl ContainerService for Containers {
         }
         let others = found.iter().filter(|found| runtime.contains_key(found.id.as_str()));
         let shown = others.filter(|found| all || !has_ended(found));
-        containers.extend(shown.map(|found| self.actions.describe(found, &sorted)));
+        containers.extend(shown.map(|found| self.actions.describe(found, &indexed)));
         let containers = shown_to(request.extensions(), containers);
         Ok(Response::new(ListContainersResponse { containers }))
     }
@@ -138,16 +138,16 @@ impl ContainerService for Containers {
         let (_, caller, request) = request.into_parts();
         let text = request.container;
         let (_, assignments) = self.sources.assigned.borrow().clone();
-        let sorted = AssignmentIndex::new(&assignments);
+        let indexed = AssignmentIndex::new(&assignments);
         if let (Some(local), Some(own)) = (&self.sources.local, self.sources.own(&text)?) {
             let found = self.sources.find_container(&own.id.to_string()).await.ok();
             let shown =
-                own::container(local, &own, found.as_ref(), &sorted, self.actions.state_dir());
+                own::container(local, &own, found.as_ref(), &indexed, self.actions.state_dir());
             let container = Some(shown_to(&caller, shown));
             return Ok(Response::new(GetContainerResponse { container }));
         }
         let found = self.sources.find_container(&text).await?;
-        let container = Some(shown_to(&caller, self.actions.describe(&found, &sorted)));
+        let container = Some(shown_to(&caller, self.actions.describe(&found, &indexed)));
         Ok(Response::new(GetContainerResponse { container }))
     }
 
@@ -288,7 +288,7 @@ impl ContainerService for Containers {
             };
         let (local, request) = (Arc::clone(self.sources.local()?), named(&request_id)?);
         let connecting = Arc::clone(&local);
-        let cable =
+        let link =
             run_detached(async move { connecting.connect_pair(request, pair, subnet).await })
                 .await?;
         let end = |end: &PointToPointEnd| v1::PairEnd {
@@ -297,7 +297,7 @@ impl ContainerService for Containers {
             interface: end.ifname.clone(),
             address: end.address.to_string(),
         };
-        Ok(Response::new(v1::ConnectPairResponse { ends: cable.ends.iter().map(end).collect() }))
+        Ok(Response::new(v1::ConnectPairResponse { ends: link.ends.iter().map(end).collect() }))
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{
 /// Describes a container for the API. `state_dir` is the absolute path of the runtime's state.
 pub(super) fn container(
     found: &Found,
-    sorted: &AssignmentIndex<'_>,
+    indexed: &AssignmentIndex<'_>,
     state_dir: &Path,
 ) -> v1::Container {
     let mut out = v1::Container {
@@ -33,17 +33,17 @@ pub(super) fn container(
         Some(config) => {
             add_config(config, &mut out);
             let attachments = attachments_label(&config.spec.labels);
-            out.networks = networks(&attachments, sorted);
-            out.ports = host_ports(&attachments, sorted);
+            out.networks = networks(&attachments, indexed);
+            out.ports = host_ports(&attachments, indexed);
         }
-        None => add_task(found, sorted, &mut out),
+        None => add_task(found, indexed, &mut out),
     }
     out
 }
 
 /// Returns the ports of a task in host mode. Those in ingress mode belong to its service.
-fn host_ports(attachments: &[AttachmentId], sorted: &AssignmentIndex<'_>) -> Vec<v1::PortBinding> {
-    let endpoints = attachments.iter().filter_map(|id| sorted.endpoints.get(id));
+fn host_ports(attachments: &[AttachmentId], indexed: &AssignmentIndex<'_>) -> Vec<v1::PortBinding> {
+    let endpoints = attachments.iter().filter_map(|id| indexed.endpoints.get(id));
     let ports = endpoints.flat_map(|it| &it.ports).filter(|port| port.mode == PublishMode::Host);
     let bindings = ports.map(|port| v1::PortBinding {
         host_ip: port.address.unwrap_or(IpAddr::from([0_u8; 4])).to_string(),
@@ -125,36 +125,36 @@ fn add_config(config: &ContainerConfig, out: &mut v1::Container) {
 }
 
 /// Adds what the managers know of the task of a container whose configuration is lost.
-fn add_task(found: &Found, sorted: &AssignmentIndex<'_>, out: &mut v1::Container) {
+fn add_task(found: &Found, indexed: &AssignmentIndex<'_>, out: &mut v1::Container) {
     let id: Option<TaskId> = found.id.as_str().parse().ok();
-    let Some(task) = id.and_then(|id| sorted.tasks.get(&id)) else { return };
+    let Some(task) = id.and_then(|id| indexed.tasks.get(&id)) else { return };
     out.name = task.container_name();
     out.task_name = task.name();
     out.service_id = task.service.to_string();
     out.service_name.clone_from(&task.service_name);
     out.image.clone_from(&task.container.image);
     out.args.clone_from(&task.container.args);
-    out.networks = networks(&task.attachments, sorted);
+    out.networks = networks(&task.attachments, indexed);
 }
 
 /// Returns the networks in the order of the interfaces. Attachments of a container that has ended
 /// may be gone.
 fn networks(
     attachments: &[AttachmentId],
-    sorted: &AssignmentIndex<'_>,
+    indexed: &AssignmentIndex<'_>,
 ) -> Vec<v1::ContainerNetwork> {
     let numbered = attachments.iter().enumerate();
-    numbered.filter_map(|(index, id)| network(index, *id, sorted)).collect()
+    numbered.filter_map(|(index, id)| network(index, *id, indexed)).collect()
 }
 
 pub(super) fn network(
     index: usize,
     id: AttachmentId,
-    sorted: &AssignmentIndex<'_>,
+    indexed: &AssignmentIndex<'_>,
 ) -> Option<v1::ContainerNetwork> {
-    let endpoint = sorted.endpoints.get(&id)?;
-    let network = sorted.networks.get(&endpoint.network)?;
-    let service = endpoint.service.and_then(|id| sorted.services.get(&id));
+    let endpoint = indexed.endpoints.get(&id)?;
+    let network = indexed.networks.get(&endpoint.network)?;
+    let service = endpoint.service.and_then(|id| indexed.services.get(&id));
     let names = service.and_then(|service| service.networks.get(&endpoint.network));
     let aliases = names.into_iter().flat_map(|names| names.aliases.iter());
     Some(v1::ContainerNetwork {

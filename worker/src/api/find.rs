@@ -21,13 +21,13 @@ pub(super) struct Candidate<'a> {
     pub name: &'a str,
     /// `web.1`; empty if it belongs to no service.
     pub task: &'a str,
-    pub life: Life,
+    pub life: RunState,
     pub created: Option<SystemTime>,
 }
 
 /// Whether a container runs. A task name means the running container if there are several.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Life {
+pub(super) enum RunState {
     Running,
     Stopped,
 }
@@ -42,9 +42,9 @@ impl<'a> Candidate<'a> {
             name: config.map_or(id, |config| config.name.as_str()),
             task: task.map_or("", String::as_str),
             life: match found.status.phase {
-                Phase::Running => Life::Running,
+                Phase::Running => RunState::Running,
                 Phase::Created | Phase::Starting | Phase::Exited(_) | Phase::Failed { .. } => {
-                    Life::Stopped
+                    RunState::Stopped
                 }
             },
             created: found.status.created,
@@ -89,7 +89,7 @@ pub(super) fn find(text: &str, all: &[Candidate<'_>]) -> Result<usize, FindError
     }
     let named = places(&|one| one.task == text);
     let running: Vec<usize> =
-        named.iter().copied().filter(|at| all[*at].life == Life::Running).collect();
+        named.iter().copied().filter(|at| all[*at].life == RunState::Running).collect();
     if !running.is_empty() {
         return only(text, all, &running);
     }

@@ -30,7 +30,7 @@ use super::{
     refusal::image_status,
 };
 use crate::{
-    images::{Error, Images as ImageStore, PushNews, credentials_of},
+    images::{Error, Images as ImageStore, PushUpdate, credentials_of},
     usage::Usage,
     worker::Worker,
 };
@@ -131,8 +131,8 @@ impl ImageService for Images {
         let push = push.map_err(image_status)?;
         let events = stream::unfold((push, name.to_string()), async |(mut push, name)| {
             let event = match push.next().await? {
-                PushNews::Layer(layer) => Ok(PushedEvent::Layer(push_progress(layer))),
-                PushNews::Done(result) => result.map_err(image_status).map(|pushed| {
+                PushUpdate::Layer(layer) => Ok(PushedEvent::Layer(push_progress(layer))),
+                PushUpdate::Done(result) => result.map_err(image_status).map(|pushed| {
                     announce("push", &name);
                     PushedEvent::Pushed(v1::PushedImage {
                         name: name.clone(),

@@ -118,9 +118,9 @@ impl LocalNetworkService for Networks {
         let connected = connected.map_err(|error| Status::internal(error.to_string()))?;
         let network = connected.map_err(own::status)?;
         let (_, assignments) = self.sources.assigned.borrow().clone();
-        let (state, sorted) = (local.state(), AssignmentIndex::new(&assignments));
+        let (state, indexed) = (local.state(), AssignmentIndex::new(&assignments));
         let network = state.container(id).and_then(|container| {
-            own::network(container, container.endpoint_on(network)?, &state, &sorted)
+            own::network(container, container.endpoint_on(network)?, &state, &indexed)
         });
         Ok(Response::new(ConnectNetworkResponse { network }))
     }
@@ -150,10 +150,10 @@ impl Networks {
         word: &str,
     ) -> Result<NetworkId, Status> {
         let (_, assignments) = self.sources.assigned.borrow().clone();
-        let (state, sorted) = (local.state(), AssignmentIndex::new(&assignments));
+        let (state, indexed) = (local.state(), AssignmentIndex::new(&assignments));
         let mut all: BTreeMap<_, _> =
             container.endpoints.iter().map(|endpoint| (endpoint.spec.network, "")).collect();
-        all.extend(sorted.networks.iter().map(|(id, network)| (*id, network.name.as_str())));
+        all.extend(indexed.networks.iter().map(|(id, network)| (*id, network.name.as_str())));
         all.extend(state.networks().map(|network| (network.id, network.spec.name.as_str())));
         let is_on = |id| container.endpoint_on(id).is_some();
         of_container(word, &all, is_on).map_err(|error| refused(&error))

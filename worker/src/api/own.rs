@@ -70,13 +70,13 @@ impl Resolve for Resolver<'_> {
 /// Resolves IDs to names using the node's state and the assignments.
 struct Namer<'a> {
     state: &'a State,
-    sorted: &'a AssignmentIndex<'a>,
+    indexed: &'a AssignmentIndex<'a>,
 }
 
 impl Names for Namer<'_> {
     fn network(&self, id: NetworkId) -> String {
         let own = self.state.network(id).map(|network| network.spec.name.clone());
-        let cluster = || self.sorted.networks.get(&id).map(|network| network.name.clone());
+        let cluster = || self.indexed.networks.get(&id).map(|network| network.name.clone());
         own.or_else(cluster).unwrap_or_else(|| id.to_string())
     }
 
@@ -126,12 +126,12 @@ pub(super) fn container(
     local: &Local,
     container: &Container,
     found: Option<&Found>,
-    sorted: &AssignmentIndex<'_>,
+    indexed: &AssignmentIndex<'_>,
     state_dir: &Path,
 ) -> v1::Container {
     let (state, live) = (local.state(), local.live(container.id));
     let spec = &container.spec.container;
-    let namer = Namer { state: &state, sorted };
+    let namer = Namer { state: &state, indexed };
     let mut out = v1::Container {
         id: container.id.to_string(),
         name: container.spec.name.clone(),
@@ -155,7 +155,7 @@ pub(super) fn container(
         }),
         created_at: Some(value::timestamp(container.meta.created)),
         run: Some(run::spec(&container.spec, &namer)),
-        networks: networks(container, &state, sorted),
+        networks: networks(container, &state, indexed),
         exposed: unpublished(container)
             .into_iter()
             .map(|(port, protocol)| format!("{port}/{protocol}"))
@@ -236,9 +236,9 @@ pub(super) fn health(health: &Health) -> v1::HealthStatus {
 fn networks(
     container: &Container,
     state: &State,
-    sorted: &AssignmentIndex<'_>,
+    indexed: &AssignmentIndex<'_>,
 ) -> Vec<v1::ContainerNetwork> {
-    let shown = |endpoint: &Endpoint| network(container, endpoint, state, sorted);
+    let shown = |endpoint: &Endpoint| network(container, endpoint, state, indexed);
     container.endpoints.iter().filter_map(shown).collect()
 }
 
@@ -247,10 +247,10 @@ pub(super) fn network(
     container: &Container,
     endpoint: &Endpoint,
     state: &State,
-    sorted: &AssignmentIndex<'_>,
+    indexed: &AssignmentIndex<'_>,
 ) -> Option<v1::ContainerNetwork> {
-    if endpoint.foreign() {
-        let mut shown = describe::network(0, endpoint.attachment, sorted)?;
+    if endpoint.is_on_cluster_network() {
+        let mut shown = describe::network(0, endpoint.attachment, indexed)?;
         shown.interface.clone_from(&endpoint.ifname);
         return Some(shown);
     }

@@ -12,7 +12,7 @@ use weft_proto::{
 };
 
 use super::{
-    Ask, Identity, Leader, NetnsError, Routers, WayOut,
+    Identity, Leader, LeaderRequest, NetnsError, RouteOwner, Routers,
     netns::{inspect, is_there},
 };
 use crate::{
@@ -30,7 +30,11 @@ pub trait AttachmentBackend: Send + Sync + 'static {
     ///
     /// # Errors
     /// If it cannot be attached.
-    fn inspect(&self, path: &Path, ifname: Option<&str>) -> Result<(Identity, WayOut), NetnsError>;
+    fn inspect(
+        &self,
+        path: &Path,
+        ifname: Option<&str>,
+    ) -> Result<(Identity, RouteOwner), NetnsError>;
 
     /// Whether `path` still refers to the namespace.
     fn is_there(&self, path: &Path, identity: &Identity) -> bool;
@@ -55,7 +59,7 @@ pub trait AttachmentBackend: Send + Sync + 'static {
     /// # Errors
     /// The manager's error, or UNAVAILABLE if none responded; the request may then have taken
     /// effect.
-    async fn ask(&self, ask: &Ask) -> Result<(), Status>;
+    async fn ask(&self, ask: &LeaderRequest) -> Result<(), Status>;
 
     /// Reads a secret from the managers, with the errors of [`Self::ask`].
     async fn read_secret(&self, request: &GetSecretRequest) -> Result<SecretSpec, Status>;
@@ -90,7 +94,11 @@ impl LiveBackend {
 
 #[async_trait]
 impl AttachmentBackend for LiveBackend {
-    fn inspect(&self, path: &Path, ifname: Option<&str>) -> Result<(Identity, WayOut), NetnsError> {
+    fn inspect(
+        &self,
+        path: &Path,
+        ifname: Option<&str>,
+    ) -> Result<(Identity, RouteOwner), NetnsError> {
         inspect(path, ifname)
     }
 
@@ -110,7 +118,7 @@ impl AttachmentBackend for LiveBackend {
         self.holders.end(id).await;
     }
 
-    async fn ask(&self, ask: &Ask) -> Result<(), Status> {
+    async fn ask(&self, ask: &LeaderRequest) -> Result<(), Status> {
         self.leader.ask(ask).await
     }
 

@@ -6,7 +6,7 @@ use tokio::{sync::watch, task::JoinSet, time::timeout};
 use weft_model::{AttachmentId, object::Holder};
 
 use super::{
-    Ask, AttachmentManager, Intent, Phase, hold_id,
+    AttachmentManager, Intent, LeaderRequest, Phase, hold_id,
     router::{self, Connection, RouterError},
     sandbox::dns_key,
 };
@@ -60,11 +60,11 @@ impl AttachmentManager {
         if source != Source::Managers {
             return;
         }
-        let sorted = AssignmentIndex::new(&assignments);
+        let indexed = AssignmentIndex::new(&assignments);
         // Read after the assignments, since every attachment is saved before it is assigned.
-        let unknown = sorted.foreigners.keys().filter(|id| !self.is_wanted(**id));
+        let unknown = indexed.externals.keys().filter(|id| !self.is_wanted(**id));
         for id in unknown {
-            match timeout(REQUEST_DEADLINE, self.backend.ask(&Ask::Detach(*id))).await {
+            match timeout(REQUEST_DEADLINE, self.backend.ask(&LeaderRequest::Detach(*id))).await {
                 Ok(Ok(())) => {
                     tracing::info!(attachment = %id.short(), "released an unknown attachment")
                 }
@@ -103,7 +103,7 @@ impl AttachmentManager {
             // Checked before the assignments, which are then newer than the end of the call.
             let called = self.calls().contains(&id);
             let (source, assignments) = assigned.borrow_and_update().clone();
-            if AssignmentIndex::new(&assignments).foreigners.contains_key(&id) {
+            if AssignmentIndex::new(&assignments).externals.contains_key(&id) {
                 self.store.advance(id, Phase::Asking, Some(Phase::Attached));
             } else if source == Source::Managers && !called {
                 self.store.advance(id, Phase::Asking, None);
@@ -129,8 +129,8 @@ impl AttachmentManager {
                 return;
             };
             let (source, assignments) = assigned.borrow_and_update().clone();
-            let sorted = AssignmentIndex::new(&assignments);
-            let ready = sorted.foreigners.get(&id).map(|foreign| foreign.ready);
+            let indexed = AssignmentIndex::new(&assignments);
+            let ready = indexed.externals.get(&id).map(|external| external.ready);
             let unknown = source == Source::Managers && ready.is_none();
             // A router that is missing is created again.
             let there =
@@ -144,7 +144,7 @@ impl AttachmentManager {
             // be answered from an empty set.
             let published = status.borrow_and_update().seen >= assignments.revision;
             if !served && published && (ready == Some(true) || !self.is_shrinking(&intent)) {
-                served = self.report(&intent, self.open_sandbox(&intent, &sorted).await);
+                served = self.report(&intent, self.open_sandbox(&intent, &indexed).await);
                 if intent.sandbox.is_some() {
                     self.reconciled(|_| true).await;
                 }
@@ -152,7 +152,7 @@ impl AttachmentManager {
             let mut works = served
                 && is_applied(&status.borrow_and_update(), intent.holder(), assignments.revision);
             if works && intent.device.is_some() {
-                works = self.serve_guest(&intent, &mut connection, &sorted).await;
+                works = self.serve_guest(&intent, &mut connection, &indexed).await;
             }
             if works && ready == Some(false) {
                 self.confirm_ready(id).await;
@@ -178,12 +178,12 @@ impl AttachmentManager {
         &self,
         intent: &Intent,
         connection: &mut Connection,
-        sorted: &AssignmentIndex<'_>,
+        indexed: &AssignmentIndex<'_>,
     ) -> bool {
         // Cannot fail, since the sandbox is served.
-        let _ = self.context.names.update(&dns_key(intent), self.dns_client(intent, sorted));
-        let default_route = self.has_default_route(intent, sorted);
-        self.report(intent, connection.sync(intent, default_route, sorted).await)
+        let _ = self.context.names.update(&dns_key(intent), self.dns_client(intent, indexed));
+        let default_route = self.has_default_route(intent, indexed);
+        self.report(intent, connection.sync(intent, default_route, indexed).await)
     }
 
     /// Records the result of a step, and logs an error once. Returns whether it succeeded.
@@ -200,7 +200,7 @@ impl AttachmentManager {
     }
 
     async fn confirm_ready(&self, id: AttachmentId) {
-        match timeout(REQUEST_DEADLINE, self.backend.ask(&Ask::Ready(id))).await {
+        match timeout(REQUEST_DEADLINE, self.backend.ask(&LeaderRequest::Ready(id))).await {
             Ok(Ok(())) => {}
             Ok(Err(status)) => {
                 tracing::debug!(attachment = %id.short(), reason = status.message(), "failed to confirm the attachment to the managers");

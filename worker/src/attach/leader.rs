@@ -27,7 +27,7 @@ type Client = DispatcherServiceClient<Channel>;
 
 /// A request to the managers.
 #[derive(Clone, Debug)]
-pub enum Ask {
+pub enum LeaderRequest {
     /// Attach to a network.
     Attach(AttachForeignRequest),
     /// Confirm that the kernel has applied the attachment.
@@ -59,7 +59,7 @@ impl Leader {
     /// # Errors
     /// The manager's error, or UNAVAILABLE if none responded; the request may then have taken
     /// effect.
-    pub async fn ask(&self, ask: &Ask) -> Result<(), Status> {
+    pub async fn ask(&self, ask: &LeaderRequest) -> Result<(), Status> {
         self.call(|client| send(client, ask)).await
     }
 
@@ -131,13 +131,13 @@ fn connect(identity: &LiveIdentity, manager: SocketAddr) -> Result<Channel, Stat
     Ok(channel(identity, &address))
 }
 
-async fn send(mut client: Client, ask: &Ask) -> Result<(), Status> {
+async fn send(mut client: Client, ask: &LeaderRequest) -> Result<(), Status> {
     match ask {
-        Ask::Attach(request) => client.attach_foreign(request.clone()).await.map(drop),
-        Ask::Ready(id) => {
+        LeaderRequest::Attach(request) => client.attach_foreign(request.clone()).await.map(drop),
+        LeaderRequest::Ready(id) => {
             client.foreign_ready(ForeignReadyRequest { id: id.to_string() }).await.map(drop)
         }
-        Ask::Detach(id) => {
+        LeaderRequest::Detach(id) => {
             client.detach_foreign(DetachForeignRequest { id: id.to_string() }).await.map(drop)
         }
     }

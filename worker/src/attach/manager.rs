@@ -13,8 +13,8 @@ use weft_overlay::kernel::router::UPLINK;
 use weft_proto::{tls::LiveIdentity, v1::AttachForeignRequest};
 
 use super::{
-    Ask, AttachError, AttachmentBackend, AttachmentRequest, AttachmentStore, DeviceKind, Identity,
-    Intent, Phase, WayOut,
+    AttachError, AttachmentBackend, AttachmentRequest, AttachmentStore, DeviceKind, Identity,
+    Intent, LeaderRequest, Phase, RouteOwner,
     store::{INTENTS_MAX, Intents},
 };
 use crate::{desired::AssignmentIndex, local::Local, reconciler::Assigned, tasks::Context};
@@ -80,8 +80,8 @@ impl AttachmentManager {
     }
 
     /// Whether an attachment provides the default routes of its member.
-    pub fn has_default_route(&self, intent: &Intent, sorted: &AssignmentIndex<'_>) -> bool {
-        intent.has_default_route(&self.store.read().borrow(), sorted)
+    pub fn has_default_route(&self, intent: &Intent, indexed: &AssignmentIndex<'_>) -> bool {
+        intent.has_default_route(&self.store.read().borrow(), indexed)
     }
 
     /// Whether there are any attachments.
@@ -169,7 +169,7 @@ impl AttachmentManager {
             netns: request.netns.clone(),
             identity: Identity::default(),
             ifname: request.ifname.clone(),
-            way_out: WayOut::Ours,
+            way_out: RouteOwner::Ours,
             phase: Phase::Asking,
             network: request.network.clone(),
             position: 0,
@@ -188,7 +188,7 @@ impl AttachmentManager {
             device.name = format!("we{}", id.short());
         }
         if device.kind == DeviceKind::Host {
-            intent.way_out = WayOut::Theirs;
+            intent.way_out = RouteOwner::Theirs;
         }
         Ok(intent)
     }
@@ -217,7 +217,7 @@ impl AttachmentManager {
             service: request.service.clone(),
             addresses: request.addresses.clone(),
         };
-        self.backend.ask(&Ask::Attach(request)).await.map_err(AttachError::Managers)?;
+        self.backend.ask(&LeaderRequest::Attach(request)).await.map_err(AttachError::Managers)?;
         self.wait_ready(intent).await
     }
 
@@ -237,9 +237,9 @@ impl AttachmentManager {
                 }
                 let now = assigned.borrow_and_update().1.clone();
                 if AssignmentIndex::new(&now)
-                    .foreigners
+                    .externals
                     .get(&id)
-                    .is_some_and(|foreign| foreign.ready)
+                    .is_some_and(|external| external.ready)
                 {
                     return Ok(());
                 }
@@ -277,8 +277,8 @@ impl AttachmentManager {
             // `self` keeps both senders alive.
             let _ = store.wait_for(|intents| ids().all(|id| !intents.contains_key(&id))).await;
             let unknown = |now: &Assigned| {
-                let sorted = AssignmentIndex::new(&now.1);
-                ids().all(|id| !sorted.foreigners.contains_key(&id))
+                let indexed = AssignmentIndex::new(&now.1);
+                ids().all(|id| !indexed.externals.contains_key(&id))
             };
             let _ = assigned.wait_for(unknown).await;
         };

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use weft_model::{AttachmentId, object::Holder};
 
-use super::{AttachError, DeviceKind, Intent, Phase, WayOut, store::Intents};
+use super::{AttachError, DeviceKind, Intent, Phase, RouteOwner, store::Intents};
 use crate::desired::AssignmentIndex;
 
 /// Maximum number of networks of one member.
@@ -25,7 +25,7 @@ impl Intent {
     }
 
     pub(super) fn holder(&self) -> Holder {
-        Holder::Foreign(self.sandbox_id())
+        Holder::External(self.sandbox_id())
     }
 
     /// Returns the kind of its device; `None` for a namespace.
@@ -61,17 +61,17 @@ impl Intent {
     }
 
     /// Whether this is the member's first network with external access.
-    pub(super) fn has_default_route(&self, all: &Intents, sorted: &AssignmentIndex<'_>) -> bool {
+    pub(super) fn has_default_route(&self, all: &Intents, indexed: &AssignmentIndex<'_>) -> bool {
         let mut ids = self.attachments(all).into_iter().map(|intent| intent.id);
-        self.way_out == WayOut::Ours
-            && ids.find(|id| sorted.member(*id).is_some_and(|(_, it)| !it.internal))
+        self.way_out == RouteOwner::Ours
+            && ids.find(|id| indexed.member(*id).is_some_and(|(_, it)| !it.internal))
                 == Some(self.id)
     }
 
     /// Whether it is on the network with this name or ID.
-    fn is_on(&self, text: &str, sorted: &AssignmentIndex<'_>) -> bool {
-        let id = sorted.endpoints.get(&self.id).map(|endpoint| endpoint.network);
-        let network = id.and_then(|id| sorted.networks.get(&id));
+    fn is_on(&self, text: &str, indexed: &AssignmentIndex<'_>) -> bool {
+        let id = indexed.endpoints.get(&self.id).map(|endpoint| endpoint.network);
+        let network = id.and_then(|id| indexed.networks.get(&id));
         // Shorter text may be the name of another network, such as `db`.
         let by_id = id.is_some_and(|id| text.starts_with(&id.short()));
         by_id || self.network == text || network.is_some_and(|network| network.name == text)
@@ -81,7 +81,7 @@ impl Intent {
     pub(super) fn join(
         &mut self,
         intents: &Intents,
-        sorted: &AssignmentIndex<'_>,
+        indexed: &AssignmentIndex<'_>,
     ) -> Result<(), AttachError> {
         let others: Vec<_> = intents.values().filter(|other| other.is_same_member(self)).collect();
         let is_free = |at: &u8| others.iter().all(|other| other.position != *at);
@@ -93,7 +93,7 @@ impl Intent {
             (Some(own), Some(device)) if own.name == device.name => true,
             _ if !other.is_same_member(self) => false,
             (None, _) if other.ifname == self.ifname => true,
-            _ => other.is_on(&self.network, sorted),
+            _ => other.is_on(&self.network, indexed),
         };
         if let Some(other) = intents.values().find(clashes) {
             return Err(AttachError::Twice { member: other.subject(), name: other.name.clone() });

@@ -53,7 +53,7 @@ pub enum NetnsError {
 
 /// Owner of a namespace's default routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum WayOut {
+pub enum RouteOwner {
     /// The namespace has no default routes, and gets Weft's.
     Ours,
     /// The namespace has its own default routes, which are kept.
@@ -65,7 +65,7 @@ pub enum WayOut {
 /// # Errors
 /// If it is not an absolute path of a network namespace other than the daemon's, or already has
 /// such an interface.
-pub fn inspect(path: &Path, ifname: Option<&str>) -> Result<(Identity, WayOut), NetnsError> {
+pub fn inspect(path: &Path, ifname: Option<&str>) -> Result<(Identity, RouteOwner), NetnsError> {
     let own = || path.to_owned();
     ifname.map(check_ifname).transpose()?;
     if !path.is_absolute() {
@@ -112,7 +112,7 @@ fn identity_of(found: &fs::Metadata) -> Identity {
 
 /// Moves the calling thread into the namespace, and returns its interfaces and the owner of its
 /// default routes.
-fn look_inside(netns: &File) -> io::Result<(Vec<String>, WayOut)> {
+fn look_inside(netns: &File) -> io::Result<(Vec<String>, RouteOwner)> {
     setns(netns, CloneFlags::CLONE_NEWNET)?;
     let text = fs::read_to_string("/proc/thread-self/net/dev")?;
     let names = text.lines().filter_map(|line| line.split_once(':'));
@@ -127,14 +127,14 @@ fn look_inside(netns: &File) -> io::Result<(Vec<String>, WayOut)> {
 /// `ipv6_route_native_seq_show`. For IPv4, the destination is the second field and the mask the
 /// eighth. For IPv6, the prefix is the first, its length the second and the interface the last
 /// field, which is lo for "unreachable".
-pub(crate) fn way_out(four: &str, six: &str) -> WayOut {
+pub(crate) fn way_out(four: &str, six: &str) -> RouteOwner {
     const NONE: &str = "00000000";
     let fields = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
     let four = four.lines().map(fields).any(|f| f.len() > 7 && f[1] == NONE && f[7] == NONE);
     let six = six.lines().map(fields).any(|f| {
         f.len() == 10 && f[0].bytes().all(|byte| byte == b'0') && f[1] == "00" && f[9] != "lo"
     });
-    if four || six { WayOut::Theirs } else { WayOut::Ours }
+    if four || six { RouteOwner::Theirs } else { RouteOwner::Ours }
 }
 
 /// Checks an interface name like the kernel's `dev_valid_name`.
@@ -180,10 +180,10 @@ mod tests {
         let default = format!("{subnet}eth0 00000000 0101140A 0003 0 0 0 00000000 0 0 0\n");
         let zero = "0".repeat(32);
         let six = |dev: &str| format!("{zero} 00 {zero} 00 {zero} ffffffff 1 0 00200200 {dev}\n");
-        assert_eq!(way_out(&subnet, &six("lo")), WayOut::Ours);
-        assert_eq!(way_out(header, ""), WayOut::Ours);
-        assert_eq!(way_out(&default, ""), WayOut::Theirs);
-        assert_eq!(way_out(header, &six("eth0")), WayOut::Theirs);
+        assert_eq!(way_out(&subnet, &six("lo")), RouteOwner::Ours);
+        assert_eq!(way_out(header, ""), RouteOwner::Ours);
+        assert_eq!(way_out(&default, ""), RouteOwner::Theirs);
+        assert_eq!(way_out(header, &six("eth0")), RouteOwner::Theirs);
     }
 
     #[test]
@@ -197,7 +197,7 @@ mod tests {
         let found = loop {
             match inspect(&path, Some("eth0")) {
                 Ok((found, way_out)) => {
-                    assert_eq!(way_out, WayOut::Ours);
+                    assert_eq!(way_out, RouteOwner::Ours);
                     break Ok(found);
                 }
                 // The child has not entered its namespace yet.

@@ -105,10 +105,10 @@ impl Connection {
         &mut self,
         intent: &Intent,
         default_route: bool,
-        sorted: &AssignmentIndex<'_>,
+        indexed: &AssignmentIndex<'_>,
     ) -> Result<(), RouterError> {
-        let endpoint = sorted.endpoints.get(&intent.id);
-        let network = endpoint.and_then(|endpoint| sorted.networks.get(&endpoint.network));
+        let endpoint = indexed.endpoints.get(&intent.id);
+        let network = endpoint.and_then(|endpoint| indexed.networks.get(&endpoint.network));
         let due = self.checked.is_none_or(|at| at.elapsed() >= RESYNC);
         let (Some(device), Some(endpoint), Some(network), true) =
             (&intent.device, endpoint, network, due)

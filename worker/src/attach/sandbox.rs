@@ -6,7 +6,7 @@ use weft_dns::{DnsClient, dns_client::Outside, files::Overrides};
 use weft_model::object::Holder;
 
 use super::{
-    AttachmentBackend, AttachmentManager, AttachmentStore, DeviceKind, Intent, Phase, WayOut,
+    AttachmentBackend, AttachmentManager, AttachmentStore, DeviceKind, Intent, Phase, RouteOwner,
     hold_id, router::RouterError,
 };
 use crate::{
@@ -35,7 +35,7 @@ pub async fn adopted(
         all.sort_by_key(|intent| intent.position);
         // Without its holder it gets a new one, on another port.
         let held = backend.find(&hold_id(id)).await.ok().flatten();
-        adopted.insert(Holder::Foreign(id), config(all[0], &all, held.map(|dns| dns.port)));
+        adopted.insert(Holder::External(id), config(all[0], &all, held.map(|dns| dns.port)));
     }
     adopted
 }
@@ -46,7 +46,7 @@ fn config(first: &Intent, all: &[&Intent], dns_port: Option<u16>) -> SandboxConf
         dns_port: dns_port.filter(|_| first.device.is_none()),
         attachments: all.iter().map(|intent| intent.id).collect(),
         ifnames: all.iter().map(|intent| intent.ifname.clone()).collect(),
-        default_gateway: first.way_out == WayOut::Ours,
+        default_gateway: first.way_out == RouteOwner::Ours,
     };
     SandboxConfig { local, dns: Overrides::default() }
 }
@@ -65,7 +65,7 @@ impl AttachmentManager {
     pub(super) async fn open_sandbox(
         &self,
         intent: &Intent,
-        sorted: &AssignmentIndex<'_>,
+        indexed: &AssignmentIndex<'_>,
     ) -> Result<(), RouterError> {
         let _opening = self.opening.lock().await;
         let dns = match self.backend.routers().filter(|_| intent.device.is_some()) {
@@ -75,7 +75,7 @@ impl AttachmentManager {
         let port = dns.as_ref().map(|dns| dns.port);
         let (names, key) = (&self.context.names, dns_key(intent));
         if let Some(dns) = dns.filter(|_| names.stats(&key).is_none()) {
-            let client = self.dns_client(intent, sorted);
+            let client = self.dns_client(intent, indexed);
             names.add(&key, client, dns.udp, dns.tcp).map_err(std::io::Error::other)?;
         }
         self.update_sandbox(intent, port);
@@ -98,10 +98,10 @@ impl AttachmentManager {
     }
 
     /// Returns the settings of a member in the DNS server.
-    pub(super) fn dns_client(&self, intent: &Intent, sorted: &AssignmentIndex<'_>) -> DnsClient {
+    pub(super) fn dns_client(&self, intent: &Intent, indexed: &AssignmentIndex<'_>) -> DnsClient {
         let config = config(intent, &intent.attachments(&self.store.read().borrow()), None);
         let resolving = self.context.host.now().resolving(&config.dns);
-        let client = NetworkView::of(sorted).dns_client(intent.holder(), &config.local, resolving);
+        let client = NetworkView::of(indexed).dns_client(intent.holder(), &config.local, resolving);
         match intent.kind() {
             // Without upstream servers other names fail, and the host asks its next server.
             Some(DeviceKind::Host) => DnsClient {

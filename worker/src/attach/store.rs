@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use weft_model::AttachmentId;
 
-use super::{Device, Identity, WayOut};
+use super::{Device, Identity, RouteOwner};
 use weft_proto::file;
 
 /// File with all attachments. A new version is written to a second file and renamed.
@@ -47,7 +47,7 @@ pub struct Intent {
     /// Name of the interface in the namespace.
     pub ifname: String,
     /// Owner of the default routes.
-    pub way_out: WayOut,
+    pub way_out: RouteOwner,
     pub phase: Phase,
     /// Name or ID of the network, as requested.
     #[serde(default)]
@@ -173,7 +173,7 @@ mod tests {
             netns: "/run/netns/a".into(),
             identity: serde_json::from_value(identity).unwrap(),
             ifname: "eth0".into(),
-            way_out: WayOut::Ours,
+            way_out: RouteOwner::Ours,
             phase: Phase::Asking,
             network: "blue".into(),
             position: 0,

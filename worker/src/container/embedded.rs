@@ -18,11 +18,11 @@ use tokio::task::AbortHandle;
 use weft_model::secret::SecretData;
 
 use super::cgroup::Parents;
-use super::kept::Kept;
 use super::layout::{Layout, containers};
 use super::secrets::Offer;
 use super::shim::{self, Shim};
 use super::status::ShimStatus;
+use super::stored::StoredContainer;
 use super::{
     AttachConfig, AttachSession, ContainerConfig, ContainerId, Created, Defaults, DnsSockets,
     Ended, Error, EtcFile, ExecConfig, ExecSession, Exit, Found, HostPort, LogQuery, LogStream,
@@ -198,11 +198,11 @@ impl Embedded {
         if let Ok(mut shim) = Shim::connect(id, &layout).await
             && let Ok(report) = shim.state().await
         {
-            let kept = Kept::load(&layout)?;
+            let kept = StoredContainer::load(&layout)?;
             return Ok((found(id, kept, report.status), Some(shim)));
         }
         let _guard = self.lock_changes(id).await;
-        let kept = Kept::load(&layout)?;
+        let kept = StoredContainer::load(&layout)?;
         let asked = match Shim::connect(id, &layout).await {
             Ok(mut shim) => shim.state().await.map(|report| (report, shim)),
             Err(error) => Err(error),
@@ -239,8 +239,8 @@ impl Embedded {
         }
     }
 
-    fn kept(&self, id: &ContainerId) -> Result<Kept, Error> {
-        Kept::load(&self.layout(id))?.ok_or_else(|| Error::NotFound { id: id.clone() })
+    fn kept(&self, id: &ContainerId) -> Result<StoredContainer, Error> {
+        StoredContainer::load(&self.layout(id))?.ok_or_else(|| Error::NotFound { id: id.clone() })
     }
 
     /// Connects to the shim of an existing container.
@@ -264,7 +264,7 @@ impl Embedded {
     async fn make(
         &self,
         id: &ContainerId,
-        prepare: impl FnOnce(&Inner, &Layout) -> Result<Kept, Error> + Send + 'static,
+        prepare: impl FnOnce(&Inner, &Layout) -> Result<StoredContainer, Error> + Send + 'static,
     ) -> Result<Created, Error> {
         let layout = self.layout(id);
         let of = layout.clone();
@@ -320,7 +320,7 @@ fn start_flags(config: &ContainerConfig) -> Vec<u8> {
     letters.into_iter().filter_map(|(wanted, letter)| wanted.then_some(letter)).collect()
 }
 
-fn found(id: &ContainerId, kept: Option<Kept>, status: Status) -> Found {
+fn found(id: &ContainerId, kept: Option<StoredContainer>, status: Status) -> Found {
     let paused = status.pid.is_some() && kept.as_ref().is_some_and(|kept| kept.applied.is_frozen());
     let (config, missing) = kept.map(|kept| (kept.config, kept.applied.missing)).unzip();
     Found { id: id.clone(), config, status, paused, missing: missing.unwrap_or_default() }
@@ -396,7 +396,7 @@ impl Runtime for Embedded {
         let of = id.clone();
         let _guard = self.lock_changes(id).await;
         self.make(id, move |inner, layout| {
-            let mut kept = Kept::load(layout)?.ok_or(Error::NotFound { id: of })?;
+            let mut kept = StoredContainer::load(layout)?.ok_or(Error::NotFound { id: of })?;
             kept.config.cdi = inner.cdi(&kept.config.spec)?;
             make::renew(kept, layout, &inner.cgroups, &inner.protected)
         })
@@ -481,7 +481,7 @@ impl Runtime for Embedded {
 
     async fn stop(&self, id: &ContainerId, grace: Duration) -> Result<Exit, Error> {
         let layout = self.exists(id)?;
-        let signal = Kept::load(&layout)?.and_then(|kept| kept.config.spec.stop_signal);
+        let signal = StoredContainer::load(&layout)?.and_then(|kept| kept.config.spec.stop_signal);
         let signal = signal.unwrap_or(libc::SIGTERM);
         let phase = self.status(id).await?.phase;
         match phase {
@@ -527,7 +527,7 @@ impl Runtime for Embedded {
         self.shut_down(id).await?;
         // Processes in a shared namespace do not end with the first one.
         if let Some(kept) =
-            Kept::load(&self.layout(id))?.filter(|kept| kept.config.spec.pid.is_shared())
+            StoredContainer::load(&self.layout(id))?.filter(|kept| kept.config.spec.pid.is_shared())
         {
             cgroup::kill(&kept.applied.dirs)?;
         }
@@ -538,7 +538,7 @@ impl Runtime for Embedded {
     async fn remove(&self, id: &ContainerId) -> Result<(), Error> {
         let _guard = self.lock_changes(id).await;
         let layout = self.layout(id);
-        let task = Kept::load(&layout)?.filter(|kept| events::is_task(&kept.config));
+        let task = StoredContainer::load(&layout)?.filter(|kept| events::is_task(&kept.config));
         self.remove_locked(id).await?;
         if let Some(kept) = task {
             events::publish(&kept.config, "destroy", &[]);
@@ -548,7 +548,8 @@ impl Runtime for Embedded {
 
     async fn logs(&self, id: &ContainerId, query: LogQuery) -> Result<LogStream, Error> {
         let layout = self.exists(id)?;
-        let log = Kept::load(&layout)?.map(|kept| kept.config.spec.log).unwrap_or_default();
+        let log =
+            StoredContainer::load(&layout)?.map(|kept| kept.config.spec.log).unwrap_or_default();
         log_driver::check_readable(&log)?;
         let (me, id) = (self.clone(), id.clone());
         let ended = async move {

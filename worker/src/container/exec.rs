@@ -25,7 +25,7 @@ use tokio::task::JoinHandle;
 use weft_image::config::merge_env;
 
 use super::confinement::Confinement;
-use super::kept::Kept;
+use super::stored::StoredContainer;
 use super::wire::{Connection, Fields};
 use super::{ContainerId, EXIT_NOT_STARTED, Error, Ulimit, helper};
 
@@ -124,7 +124,7 @@ pub(super) struct ExecRequest {
 
 /// Starts a command in the container whose first process is `pid`.
 pub(super) async fn start(
-    kept: &Kept,
+    kept: &StoredContainer,
     pid: i32,
     config: ExecConfig,
     program: &Path,
@@ -178,7 +178,7 @@ pub(super) async fn start(
     Ok(ExecSession { io, signals, task })
 }
 
-fn request(kept: &Kept, config: ExecConfig) -> Result<ExecRequest, Error> {
+fn request(kept: &StoredContainer, config: ExecConfig) -> Result<ExecRequest, Error> {
     let own = &kept.config;
     if config.args.first().is_none_or(String::is_empty) {
         return Err(Error::NoCommand { id: own.id.clone() });

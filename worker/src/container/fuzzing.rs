@@ -65,6 +65,6 @@ pub fn cgroups(mountinfo: &str, cgroup: &str) -> usize {
 
 /// Decodes and encodes the saved state of a container.
 pub fn kept(bytes: &[u8]) -> Option<Vec<u8>> {
-    let kept: kept::Kept = serde_json::from_slice(bytes).ok()?;
+    let kept: stored::StoredContainer = serde_json::from_slice(bytes).ok()?;
     Some(serde_json::to_vec(&kept).expect("decoded state can be encoded"))
 }

@@ -10,10 +10,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::cgroup::{self, Parents};
-use super::kept::Kept;
 use super::layout::{Layout, containers};
 use super::rootfs::Layer;
 use super::status::ShimStatus;
+use super::stored::StoredContainer;
 use super::{
     ContainerConfig, ContainerId, Error, Missing, Mount, capabilities, devices, mounts, namespaces,
     rootfs, spec,
@@ -30,7 +30,7 @@ pub(super) fn prepare(
     layout: &Layout,
     parents: &Parents,
     protected: &[PathBuf],
-) -> Result<Kept, Error> {
+) -> Result<StoredContainer, Error> {
     let image = rootfs::image_dirs(&config.image, layout, protected)?;
     devices::of(config)?;
     capabilities::of(config, capabilities::DeviceGuard::Cgroup)?;
@@ -41,7 +41,7 @@ pub(super) fn prepare(
     let layer = Layer::on(&layout.state)?;
     let applied =
         cgroup::Applied { dirs: parents.planned(&config.id), ..cgroup::Applied::default() };
-    let mut kept = Kept { config: config.clone(), applied, image, layer };
+    let mut kept = StoredContainer { config: config.clone(), applied, image, layer };
     kept.save(layout)?;
     crate::failpoint!("container.create.config");
     write_etc(config, layout)?;
@@ -68,17 +68,17 @@ pub(super) fn stage(
     let layer = Layer::on(&staged.state)?;
     layer.create_on_disk(staged)?;
     write_etc(&config, staged)?;
-    Kept { config, applied: cgroup::Applied::default(), image, layer }.save(staged)
+    StoredContainer { config, applied: cgroup::Applied::default(), image, layer }.save(staged)
 }
 
 /// Prepares a container that has ended for another run. Recreates everything except the state
 /// directory with its layer, its files in /etc and its log.
 pub(super) fn renew(
-    mut kept: Kept,
+    mut kept: StoredContainer,
     layout: &Layout,
     parents: &Parents,
     protected: &[PathBuf],
-) -> Result<Kept, Error> {
+) -> Result<StoredContainer, Error> {
     let id = &kept.config.id;
     kept.image = rootfs::image_dirs(&kept.config.image, layout, protected)?;
     devices::of(&kept.config)?;
@@ -109,7 +109,7 @@ fn create_volumes(config: &ContainerConfig, layout: &Layout) -> Result<(), Error
 
 /// Creates the run directory and the cgroups, whose paths are already saved.
 fn create_run_dir(
-    kept: &mut Kept,
+    kept: &mut StoredContainer,
     layout: &Layout,
     parents: &Parents,
     protected: &[PathBuf],
@@ -134,7 +134,11 @@ fn create_run_dir(
     write_bundle(kept, layout, protected, &devices)
 }
 
-fn save_applied(kept: &mut Kept, applied: cgroup::Applied, layout: &Layout) -> Result<(), Error> {
+fn save_applied(
+    kept: &mut StoredContainer,
+    applied: cgroup::Applied,
+    layout: &Layout,
+) -> Result<(), Error> {
     kept.applied = applied;
     if kept.layer == Layer::Memory {
         let what = "writable layer is in memory, not on disk: the state directory is on an overlay";
@@ -145,7 +149,7 @@ fn save_applied(kept: &mut Kept, applied: cgroup::Applied, layout: &Layout) -> R
 
 /// Restores the limits of a container that an earlier daemon started.
 pub(super) fn adopt(layout: &Layout, parents: &Parents) -> Result<(), Error> {
-    let Some(mut kept) = Kept::load(layout)? else { return Ok(()) };
+    let Some(mut kept) = StoredContainer::load(layout)? else { return Ok(()) };
     let ContainerConfig { id, spec, .. } = &kept.config;
     if parents.are_misplaced(&kept.applied) {
         // A device that was unplugged meanwhile needs no rule.
@@ -213,7 +217,7 @@ fn write_etc(config: &ContainerConfig, layout: &Layout) -> Result<(), Error> {
 }
 
 fn write_bundle(
-    kept: &Kept,
+    kept: &StoredContainer,
     layout: &Layout,
     protected: &[PathBuf],
     devices: &[devices::Device],
@@ -273,7 +277,7 @@ pub(super) fn running_pid(layout: &Layout) -> Option<i32> {
 /// Kills what a shim that has exited left running: the first process, if its start time still
 /// matches, and everything in the container's cgroups.
 pub(super) fn kill_leftovers(layout: &Layout) -> Result<(), Error> {
-    if Kept::is_copied(layout)? {
+    if StoredContainer::is_copied(layout)? {
         return Ok(());
     }
     if let Some(report) = saved_status(layout) {
@@ -287,7 +291,7 @@ pub(super) fn kill_leftovers(layout: &Layout) -> Result<(), Error> {
             }
         }
     }
-    match Kept::load(layout)? {
+    match StoredContainer::load(layout)? {
         Some(kept) => cgroup::kill(&kept.applied.dirs),
         None => Ok(()),
     }
@@ -314,7 +318,7 @@ pub(super) fn clean(layout: &Layout, parents: &Parents) -> Result<(), Error> {
 pub(super) fn unload(layout: &Layout, parents: &Parents) -> Result<(), Error> {
     kill_leftovers(layout)?;
     crate::failpoint!("container.remove.killed");
-    if let Some(kept) = Kept::load(layout)? {
+    if let Some(kept) = StoredContainer::load(layout)? {
         cgroup::remove(&kept.applied.dirs)?;
     }
     parents.remove_unused(saved_status(layout).map(|report| report.status.shim_pid));

@@ -30,8 +30,8 @@ impl NetworkView<'_> {
         plane.publish.extend(self.present().flat_map(|container| self.published(container)));
         plane.cables = self
             .own
-            .cables()
-            .map(|cable| (cable.id.to_string(), point_to_point_link(cable)))
+            .point_to_point_links()
+            .map(|link| (link.id.to_string(), point_to_point_link(link)))
             .collect();
     }
 
@@ -39,7 +39,7 @@ impl NetworkView<'_> {
     fn present(&self) -> impl Iterator<Item = &Container> {
         self.sandboxes.keys().filter_map(|holder| match holder {
             Holder::Container(id) => Some(self.own.container(*id)?.as_ref()),
-            Holder::Task(_) | Holder::Foreign(_) => None,
+            Holder::Task(_) | Holder::External(_) => None,
         })
     }
 
@@ -141,7 +141,9 @@ impl NetworkView<'_> {
             })
             .collect();
         for container in self.own.containers() {
-            for endpoint in container.endpoints.iter().filter(|endpoint| !endpoint.foreign()) {
+            for endpoint in
+                container.endpoints.iter().filter(|endpoint| !endpoint.is_on_cluster_network())
+            {
                 if let Some(names) = all.get_mut(&endpoint.spec.network) {
                     self.add_names(names, container, endpoint);
                 }
@@ -184,13 +186,13 @@ impl NetworkView<'_> {
 }
 
 /// Converts a point-to-point link for the data plane, which creates it while both ends exist.
-fn point_to_point_link(cable: &PointToPointLink) -> weft_overlay::PointToPointLink {
+fn point_to_point_link(link: &PointToPointLink) -> weft_overlay::PointToPointLink {
     let end = |end: &PointToPointEnd| weft_overlay::PointToPointEnd {
         sandbox: key_of(Holder::Container(end.container)),
         ifname: end.ifname.clone(),
         addresses: vec![end.address],
     };
-    weft_overlay::PointToPointLink { ends: [end(&cable.ends[0]), end(&cable.ends[1])] }
+    weft_overlay::PointToPointLink { ends: [end(&link.ends[0]), end(&link.ends[1])] }
 }
 
 fn overlay_network(network: &Object, kind: Kind) -> Network {
@@ -209,7 +211,7 @@ fn overlay_network(network: &Object, kind: Kind) -> Network {
 
 /// Whether an endpoint's network has DNS names: all except the default bridge.
 pub(crate) fn has_names(state: &State, endpoint: &Endpoint) -> bool {
-    endpoint.foreign() || network_has_names(state, endpoint.spec.network)
+    endpoint.is_on_cluster_network() || network_has_names(state, endpoint.spec.network)
 }
 
 /// Whether a network of this node has DNS names.

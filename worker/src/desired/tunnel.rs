@@ -202,8 +202,8 @@ mod tests {
     #[test]
     fn only_a_node_behind_nat_sends_keepalives() {
         let assignments = assignments(true, &[1]);
-        let sorted = AssignmentIndex::new(&assignments);
-        let keepalive = |end: LocalTunnel| sorted.tunnel(&end).unwrap().nodes[&2].keepalive;
+        let indexed = AssignmentIndex::new(&assignments);
+        let keepalive = |end: LocalTunnel| indexed.tunnel(&end).unwrap().nodes[&2].keepalive;
         assert_eq!(keepalive(end(&[1])), None);
         assert_eq!(keepalive(LocalTunnel { translated: true, ..end(&[1]) }), Some(25));
     }
@@ -211,9 +211,9 @@ mod tests {
     #[test]
     fn missing_keys_are_skipped_and_no_key_means_no_tunnel() {
         let assignments = assignments(true, &[6, 5]);
-        let sorted = AssignmentIndex::new(&assignments);
-        assert_eq!(sorted.tunnel(&end(&[5])).unwrap().identities.len(), 1);
-        assert_eq!(sorted.tunnel(&end(&[4])), None);
+        let indexed = AssignmentIndex::new(&assignments);
+        assert_eq!(indexed.tunnel(&end(&[5])).unwrap().identities.len(), 1);
+        assert_eq!(indexed.tunnel(&end(&[4])), None);
         let asked_for_none = self::assignments(true, &[]);
         assert_eq!(AssignmentIndex::new(&asked_for_none).tunnel(&end(&[5])), None);
     }

@@ -54,7 +54,7 @@ impl<'a> NetworkView<'a> {
             // A sandbox whose networks are not known yet is left as it is.
             let is_known = match holder {
                 Holder::Container(id) => self.own.container(*id).is_some(),
-                Holder::Task(_) | Holder::Foreign(_) => plane.underlay.is_some(),
+                Holder::Task(_) | Holder::External(_) => plane.underlay.is_some(),
             };
             if is_known {
                 plane.sandboxes.insert(key_of(*holder), self.sandbox(*holder, local));

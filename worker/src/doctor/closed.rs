@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     Finding,
-    facts::{Carries, End, Path, Port},
+    facts::{Path, Port, PortOwner, PortUse},
 };
 
 /// Packets that are lost.
@@ -44,8 +44,8 @@ fn finding(lost: Lost, ports: &[&Port]) -> Finding {
     let numbers = numbers.join(", ");
     let other = format!("node {hostname} ({address})");
     let (to, from) = match end {
-        End::Own => ("this node", other.as_str()),
-        End::Other => (other.as_str(), "this node"),
+        PortOwner::Own => ("this node", other.as_str()),
+        PortOwner::Other => (other.as_str(), "this node"),
     };
     let what = match lost {
         Lost::All => "packets",
@@ -53,10 +53,10 @@ fn finding(lost: Lost, ports: &[&Port]) -> Finding {
     };
     let text = format!("{what} from {from} do not reach UDP port {numbers} of {to}");
     let why = match carries {
-        Carries::Vxlan => {
+        PortUse::Vxlan => {
             "it is used for overlay networks: their containers on the two nodes cannot reach each other"
         }
-        Carries::Wireguard => {
+        PortUse::Wireguard => {
             "encrypted networks will use it after the next key rotation: their containers on the two nodes \
              then cannot reach each other"
         }
@@ -78,7 +78,7 @@ fn fix(lost: Lost, ports: &[&Port]) -> String {
             "allow it in the firewall of the network between the hosts (in a cloud: the security group)"
                 .to_owned()
         }
-        End::Own => commands,
-        End::Other => format!("on {hostname}: {commands}"),
+        PortOwner::Own => commands,
+        PortOwner::Other => format!("on {hostname}: {commands}"),
     }
 }

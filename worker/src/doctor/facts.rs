@@ -183,7 +183,7 @@ pub struct Path {
     /// Whether it responds to pings.
     pub answers: bool,
     /// Result for packets of the size that the networks need, sent without fragmentation.
-    pub large: Option<Large>,
+    pub large: Option<LargeProbe>,
 }
 
 /// A UDP port for packets from or to another node.
@@ -194,10 +194,10 @@ pub struct Port {
     /// Address of its data path.
     pub address: IpAddr,
     /// Node that has the port.
-    pub end: End,
+    pub end: PortOwner,
     pub number: u16,
     /// Type of the networks that use the port.
-    pub carries: Carries,
+    pub carries: PortUse,
     /// Whether small packets arrive.
     pub small: bool,
     /// Whether packets of the size that the networks need arrive, if known.
@@ -208,7 +208,7 @@ pub struct Port {
 
 /// The node that has a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum End {
+pub enum PortOwner {
     /// This node.
     Own,
     /// The other node.
@@ -217,7 +217,7 @@ pub enum End {
 
 /// Type of the networks that use a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Carries {
+pub enum PortUse {
     /// Plain overlay networks.
     Vxlan,
     /// Encrypted overlay networks.
@@ -226,7 +226,7 @@ pub enum Carries {
 
 /// Result for large packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Large {
+pub struct LargeProbe {
     /// Size of the IP packet, in bytes.
     pub size: u32,
     /// Largest size that was answered, if smaller.

@@ -13,7 +13,7 @@ use weft_model::{Assignments, TaskState, Time, assignments::Item};
 use weft_overlay::{kernel::checkup::checkup, mtu};
 
 use super::{
-    facts::{self, Directory, Failed, FoundDirectory, Host, Large, Names, Policy, TakenPort},
+    facts::{self, Directory, Failed, FoundDirectory, Host, LargeProbe, Names, Policy, TakenPort},
     ping,
 };
 use crate::{
@@ -85,10 +85,10 @@ pub fn host(query: &Query) -> Host {
 /// cluster.
 pub fn ports(listen: u16, assignments: &Assignments) -> Vec<(&'static str, u16, &'static str)> {
     let mut ports = vec![("tcp", listen, "managers and nodes")];
-    let sorted = AssignmentIndex::new(assignments);
-    if let Some(cluster) = sorted.cluster {
+    let indexed = AssignmentIndex::new(assignments);
+    if let Some(cluster) = indexed.cluster {
         ports.push(("udp", cluster.data_path_port, "VXLAN, between the nodes"));
-        if sorted.networks.values().any(|network| network.encrypted) {
+        if indexed.networks.values().any(|network| network.encrypted) {
             // Both keys that may exist during a rotation.
             let first = cluster.wireguard_port;
             let both = [first, first.saturating_add(1)];
@@ -188,10 +188,10 @@ fn holders(inodes: &BTreeSet<u64>) -> Vec<(u64, u32)> {
 pub fn daemon(worker: &Worker) -> facts::Daemon {
     let reconcile_status = worker.dataplane_status().borrow().clone();
     let (_, assignments) = worker.assigned().borrow().clone();
-    let sorted = AssignmentIndex::new(&assignments);
+    let indexed = AssignmentIndex::new(&assignments);
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let now = Time::default() + now;
-    let tasks = sorted.tasks.values().filter_map(|task| {
+    let tasks = indexed.tasks.values().filter_map(|task| {
         let bad = matches!(task.status.state, TaskState::Failed | TaskState::Rejected);
         let ago = now.since(task.status.since);
         let look =
@@ -217,13 +217,13 @@ pub fn daemon(worker: &Worker) -> facts::Daemon {
     });
     let name_of = |holder| match holder {
         weft_model::object::Holder::Task(id) => {
-            sorted.tasks.get(&id).map_or_else(|| id.to_string(), |task| task.name())
+            indexed.tasks.get(&id).map_or_else(|| id.to_string(), |task| task.name())
         }
         weft_model::object::Holder::Container(id) => {
             let found = local.as_ref().and_then(|state| state.container(id).cloned());
             found.map_or_else(|| id.to_string(), |container| container.spec.name.clone())
         }
-        weft_model::object::Holder::Foreign(id) => id.to_string(),
+        weft_model::object::Holder::External(id) => id.to_string(),
     };
     facts::Daemon {
         errors: reconcile_status.errors.clone(),
@@ -250,10 +250,10 @@ pub async fn member(worker: &Worker) -> facts::Member {
         None => None,
     };
     let (_, assignments) = worker.assigned().borrow().clone();
-    let sorted = AssignmentIndex::new(&assignments);
+    let indexed = AssignmentIndex::new(&assignments);
     // If the routes cannot be read, no overlap is reported.
     let used = machine::used().unwrap_or_default().taken;
-    let subnets = sorted.networks.values().flat_map(|network| {
+    let subnets = indexed.networks.values().flat_map(|network| {
         network.subnets.iter().map(move |(subnet, _)| (network.name.clone(), *subnet))
     });
     let over = subnets.filter_map(|(name, subnet)| {
@@ -277,10 +277,10 @@ pub async fn member(worker: &Worker) -> facts::Member {
 /// Returns the data paths of the other nodes, with the known names.
 pub fn others(worker: &Worker) -> (Vec<IpAddr>, Names) {
     let (_, assignments) = worker.assigned().borrow().clone();
-    let sorted = AssignmentIndex::new(&assignments);
-    let own = sorted.node.map(|node| node.data_path);
-    let members = sorted.cluster.map(|cluster| cluster.members.clone()).unwrap_or_default();
-    let names = sorted.peers.values().map(|peer| (peer.endpoint, peer.hostname.clone()));
+    let indexed = AssignmentIndex::new(&assignments);
+    let own = indexed.node.map(|node| node.data_path);
+    let members = indexed.cluster.map(|cluster| cluster.members.clone()).unwrap_or_default();
+    let names = indexed.peers.values().map(|peer| (peer.endpoint, peer.hostname.clone()));
     (members.into_iter().filter(|member| Some(*member) != own).collect(), names.collect())
 }
 
@@ -327,7 +327,7 @@ pub fn paths(
             looked += 1;
             ping::largest(*to, size)
         });
-        Some(Large { size, passes: passes.flatten(), whole })
+        Some(LargeProbe { size, passes: passes.flatten(), whole })
     };
     let path = |(to, answers): (&IpAddr, &bool)| facts::Path {
         hostname: names.get(to).cloned(),

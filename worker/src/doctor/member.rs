@@ -6,7 +6,7 @@ use weft_proto::{tls::CHECK_CLOCKS, v1::TunnelPeer};
 
 use super::{
     Finding, Severity, closed,
-    facts::{Called, Daemon, Failed, Large, Member, Path, Quorum, Session},
+    facts::{Called, Daemon, Failed, LargeProbe, Member, Path, Quorum, Session},
     size, span,
 };
 use weft_proto::convert::status::{COPY_HINT, LOCKED};
@@ -349,7 +349,7 @@ fn path_finding(path: &Path, member: &Member) -> Option<Finding> {
         ));
     }
     match path.large {
-        Some(Large { size, passes, whole: false }) => {
+        Some(LargeProbe { size, passes, whole: false }) => {
             let most = match passes {
                 Some(passes) => format!("but {passes} bytes do"),
                 None => "but small ones do".to_owned(),
@@ -366,7 +366,7 @@ fn path_finding(path: &Path, member: &Member) -> Option<Finding> {
                 ),
             ))
         }
-        Some(Large { whole: true, .. }) | None => None,
+        Some(LargeProbe { whole: true, .. }) | None => None,
     }
 }
 

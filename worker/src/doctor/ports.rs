@@ -17,7 +17,7 @@ use weft_proto::v1::{
 };
 
 use super::{
-    facts::{Carries, End, Port},
+    facts::{Port, PortOwner, PortUse},
     probe::{Packet, Probe, TOKEN},
 };
 use crate::{desired::AssignmentIndex, worker::Worker};
@@ -27,9 +27,9 @@ const PORTS_MAX: usize = 64;
 
 /// Ports that this node and another one need for each other.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Needs {
-    own: BTreeMap<u16, Carries>,
-    theirs: BTreeMap<u16, Carries>,
+struct RequiredPorts {
+    own: BTreeMap<u16, PortUse>,
+    theirs: BTreeMap<u16, PortUse>,
 }
 
 /// Ports to test.
@@ -38,38 +38,38 @@ pub struct Plan {
     own: IpAddr,
     token: [u8; TOKEN],
     size: Option<u32>,
-    nodes: BTreeMap<IpAddr, Needs>,
+    nodes: BTreeMap<IpAddr, RequiredPorts>,
 }
 
 /// Returns the ports to test between this node and the others, with packets of `size` bytes.
 /// Returns `None` if the data path of this node is not known yet.
 pub fn plan(worker: &Worker, others: &[IpAddr], size: Option<u32>) -> Option<Plan> {
     let (_, assignments) = worker.assigned().borrow().clone();
-    let sorted = AssignmentIndex::new(&assignments);
-    let own = sorted.node?.data_path;
+    let indexed = AssignmentIndex::new(&assignments);
+    let own = indexed.node?.data_path;
     let lanes = worker.wireguard().lanes;
     let same_family = others.iter().filter(|other| other.is_ipv4() == own.is_ipv4());
-    let nodes = same_family.map(|other| (*other, needs(&sorted, *other, lanes)));
-    let nodes = nodes.filter(|(_, needs)| *needs != Needs::default()).collect();
+    let nodes = same_family.map(|other| (*other, needs(&indexed, *other, lanes)));
+    let nodes = nodes.filter(|(_, needs)| *needs != RequiredPorts::default()).collect();
     Some(Plan { own, token: rand::random(), size, nodes })
 }
 
 /// Returns the VXLAN port, unless all overlay networks are encrypted, and the WireGuard ports of
 /// the next keys. The current ports are in use, and handshakes show their state.
-fn needs(sorted: &AssignmentIndex<'_>, other: IpAddr, lanes: u16) -> Needs {
-    let mut needs = Needs::default();
-    let Some(cluster) = sorted.cluster else { return needs };
-    let mut overlays = sorted.networks.values().filter(|network| network.vni.is_some()).peekable();
+fn needs(indexed: &AssignmentIndex<'_>, other: IpAddr, lanes: u16) -> RequiredPorts {
+    let mut needs = RequiredPorts::default();
+    let Some(cluster) = indexed.cluster else { return needs };
+    let mut overlays = indexed.networks.values().filter(|network| network.vni.is_some()).peekable();
     if overlays.peek().is_none() || overlays.any(|network| !network.encrypted) {
-        needs.own.insert(cluster.data_path_port, Carries::Vxlan);
-        needs.theirs.insert(cluster.data_path_port, Carries::Vxlan);
+        needs.own.insert(cluster.data_path_port, PortUse::Vxlan);
+        needs.theirs.insert(cluster.data_path_port, PortUse::Vxlan);
     }
-    let own = sorted.node.and_then(|node| node.tunnel.as_ref());
-    let peer = sorted.peers.values().find(|peer| peer.endpoint == other);
+    let own = indexed.node.and_then(|node| node.tunnel.as_ref());
+    let peer = indexed.peers.values().find(|peer| peer.endpoint == other);
     if let (Some(own), Some(peer)) = (own, peer) {
         let next = |generation: u64| {
             let ports = tunnel_ports(cluster.wireguard_port, lanes.min(peer.lanes), generation + 1);
-            ports.into_iter().map(|port| (port, Carries::Wireguard))
+            ports.into_iter().map(|port| (port, PortUse::Wireguard))
         };
         // During a key rotation, both ports are in use.
         if let [generation] = own.generations[..] {
@@ -86,8 +86,8 @@ impl Plan {
     /// Returns the request to the managers for the other nodes' part.
     pub fn request(&self) -> ProbeNodesRequest {
         let numbers =
-            |ports: &BTreeMap<u16, Carries>| ports.keys().map(|port| (*port).into()).collect();
-        let target = |(address, needs): (&IpAddr, &Needs)| ProbeTarget {
+            |ports: &BTreeMap<u16, PortUse>| ports.keys().map(|port| (*port).into()).collect();
+        let target = |(address, needs): (&IpAddr, &RequiredPorts)| ProbeTarget {
             address: address.to_string(),
             ports: numbers(&needs.own),
             own_ports: numbers(&needs.theirs),
@@ -102,7 +102,7 @@ impl Plan {
     /// Sends and receives packets while `others` do the same, and returns the results. Nodes that
     /// do not respond are left out: they may be down, or their version has no probes.
     pub async fn run(self, others: impl Future<Output = ProbeNodesResponse>) -> Vec<Port> {
-        let packets = |ports: fn(&Needs) -> &BTreeMap<u16, Carries>| {
+        let packets = |ports: fn(&RequiredPorts) -> &BTreeMap<u16, PortUse>| {
             let all = self.nodes.iter().flat_map(move |(address, needs)| {
                 let ports: Vec<u16> = ports(needs).keys().copied().collect();
                 let packets: Vec<_> = Packet::to(&ports, self.size).collect();
@@ -139,7 +139,7 @@ impl Plan {
             Some((address, node, self.nodes.get(&address)?))
         });
         let both = known.flat_map(|(address, node, needs)| {
-            let port = |end, (number, carries): (&u16, &Carries), found: ProbedPort| Port {
+            let port = |end, (number, carries): (&u16, &PortUse), found: ProbedPort| Port {
                 hostname: node.hostname.clone(),
                 address,
                 end,
@@ -152,11 +152,11 @@ impl Plan {
             let own = needs
                 .own
                 .iter()
-                .map(|own| port(End::Own, own, found(&filters, arrived, address, *own.0)));
+                .map(|own| port(PortOwner::Own, own, found(&filters, arrived, address, *own.0)));
             let theirs = needs.theirs.iter().filter_map(|theirs| {
                 let number = u32::from(*theirs.0);
                 let found = node.own_ports.iter().find(|found| found.port == number)?;
-                Some(port(End::Other, theirs, found.clone()))
+                Some(port(PortOwner::Other, theirs, found.clone()))
             });
             own.chain(theirs).collect::<Vec<_>>()
         });

@@ -13,8 +13,8 @@ use weft_proto::v1::{NodeLinksResponse, TunnelPeer};
 
 use super::{
     facts::{
-        Called, Carries, Daemon, Directory, End, Failed, FoundDirectory, Host, Large, Member, Path,
-        Policy, Port, Quorum, Session, TakenPort,
+        Called, Daemon, Directory, Failed, FoundDirectory, Host, LargeProbe, Member, Path, Policy,
+        Port, PortOwner, PortUse, Quorum, Session, TakenPort,
     },
     *,
 };
@@ -60,7 +60,7 @@ fn healthy() -> Facts {
         managers: [1, 2, 3].map(called).into(),
         certificate: Some((3600 * 20, LIFE)),
         paths: vec![path()],
-        ports: vec![port(End::Own), port(End::Other)],
+        ports: vec![port(PortOwner::Own), port(PortOwner::Other)],
         links: Some(Ok(links(|_| {}))),
         gone: vec![],
         overlaps: vec![],
@@ -79,17 +79,17 @@ fn path() -> Path {
         address: [10, 0, 0, 9].into(),
         down: false,
         answers: true,
-        large: Some(Large { size: 1500, passes: None, whole: true }),
+        large: Some(LargeProbe { size: 1500, passes: None, whole: true }),
     }
 }
 
-fn port(end: End) -> Port {
+fn port(end: PortOwner) -> Port {
     Port {
         hostname: "n2".to_owned(),
         address: [10, 0, 0, 9].into(),
         end,
         number: 4789,
-        carries: Carries::Vxlan,
+        carries: PortUse::Vxlan,
         small: true,
         large: Some(true),
         fix: "open it".to_owned(),
@@ -270,7 +270,7 @@ const TABLE: &[Row] = {
             "underlay",
             "packets of 1500 bytes do not reach node n2 (10.0.0.9), but 1400 bytes do",
             |f| {
-                let narrow = Large { size: 1500, passes: Some(1400), whole: false };
+                let narrow = LargeProbe { size: 1500, passes: Some(1400), whole: false };
                 member(f).paths = vec![Path { large: Some(narrow), ..path() }];
             },
         ),
@@ -279,7 +279,8 @@ const TABLE: &[Row] = {
             "underlay",
             "packets from node n2 (10.0.0.9) do not reach UDP port 4789 of this node",
             |f| {
-                member(f).ports[0] = Port { small: false, large: Some(false), ..port(End::Own) };
+                member(f).ports[0] =
+                    Port { small: false, large: Some(false), ..port(PortOwner::Own) };
             },
         ),
         (
@@ -287,7 +288,7 @@ const TABLE: &[Row] = {
             "underlay",
             "packets from this node do not reach UDP port 4789 of node n2 (10.0.0.9)",
             |f| {
-                member(f).ports[1] = Port { small: false, large: None, ..port(End::Other) };
+                member(f).ports[1] = Port { small: false, large: None, ..port(PortOwner::Other) };
             },
         ),
         (

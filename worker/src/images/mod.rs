@@ -37,7 +37,7 @@ pub use error::Error;
 pub use housekeeping::GC_THRESHOLD;
 pub(crate) use housekeeping::Housekeeping;
 pub use pull::{Progress, PullHandle};
-pub use push::{PushHandle, PushNews};
+pub use push::{PushHandle, PushUpdate};
 pub use weft_image::registry::Settings;
 
 use crate::{container::Image, volumes};

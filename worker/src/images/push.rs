@@ -13,16 +13,16 @@ use super::{Error, Images};
 
 /// News of a push; the result comes last.
 #[derive(Debug)]
-pub enum PushNews {
+pub enum PushUpdate {
     Layer(PushEvent),
     Done(Result<Pushed, Error>),
 }
 
 /// A push, which is cancelled when this is dropped.
-pub struct PushHandle(mpsc::UnboundedReceiver<PushNews>);
+pub struct PushHandle(mpsc::UnboundedReceiver<PushUpdate>);
 
 impl PushHandle {
-    pub async fn next(&mut self) -> Option<PushNews> {
+    pub async fn next(&mut self) -> Option<PushUpdate> {
         self.0.recv().await
     }
 }
@@ -44,12 +44,12 @@ impl Images {
         let (news, receiver) = mpsc::unbounded_channel();
         self.background.handle()?.spawn(async move {
             // Fails if the caller has disconnected.
-            let report = |event| drop(news.send(PushNews::Layer(event)));
+            let report = |event| drop(news.send(PushUpdate::Layer(event)));
             let result = tokio::select! {
                 result = push::push(&repository, &store, &id, &report) => result,
                 () = news.closed() => return,
             };
-            let _ = news.send(PushNews::Done(result.map_err(Error::from)));
+            let _ = news.send(PushUpdate::Done(result.map_err(Error::from)));
         });
         Ok(PushHandle(receiver))
     }

@@ -18,13 +18,13 @@ use weft_proto::v1;
 use super::{
     Local, ProposeError, choose,
     engine::Done,
-    live::{Attaching, ContainerHandle, End, Failure, Live, Phase, StopOptions},
+    live::{Attaching, ContainerHandle, Failure, Live, Phase, RunOutcome, StopOptions},
     make::runtime_id,
     networks,
     owners::removal,
 };
 use crate::{
-    attach::Ask,
+    attach::LeaderRequest,
     container::{AttachConfig, AttachSession, Error},
     images,
 };
@@ -80,10 +80,10 @@ impl Attachment {
     }
 
     /// Waits for the end of that run.
-    pub async fn ended(mut self, run: u64) -> End {
+    pub async fn ended(mut self, run: u64) -> RunOutcome {
         let ended =
             self.live.wait_for(|live| live.ended.as_ref().is_some_and(|end| end.run >= run));
-        let none = End { run, exit_code: 0, error: String::new() };
+        let none = RunOutcome { run, exit_code: 0, error: String::new() };
         ended.await.ok().and_then(|live| live.ended.clone()).unwrap_or(none)
     }
 }
@@ -272,7 +272,7 @@ impl Local {
                 |live: &Live| over(live) && live.ended.as_ref().is_some_and(|e| e.run == live.run);
             let _ = live.wait_for(ended).await;
         }
-        if let Some(End { exit_code, error, .. }) = live.borrow().ended.clone() {
+        if let Some(RunOutcome { exit_code, error, .. }) = live.borrow().ended.clone() {
             return Ok((exit_code, error));
         }
         let last = self.state().container(id).and_then(|c| c.last.clone()).or(known.last.clone());
@@ -362,9 +362,10 @@ impl Local {
             self.disconnect(None, id, network).await?;
             return Err(error.into());
         }
-        let foreign = container.endpoint_on(network).filter(|endpoint| endpoint.foreign());
-        if let Some(endpoint) = foreign.filter(|_| self.has_sandbox(id)) {
-            let ready = Ask::Ready(endpoint.attachment);
+        let external =
+            container.endpoint_on(network).filter(|endpoint| endpoint.is_on_cluster_network());
+        if let Some(endpoint) = external.filter(|_| self.has_sandbox(id)) {
+            let ready = LeaderRequest::Ready(endpoint.attachment);
             self.backend.ask(&ready).await.map_err(CallError::Managers)?;
         }
         Ok(network)
@@ -385,9 +386,10 @@ impl Local {
         let done = self.engine.propose(request, move |_| Ok(leave)).await?;
         self.wait_applied(id, done.state.revision()).await?;
         self.sync_plugins(id).await?;
-        let foreign = before.endpoint_on(network).filter(|endpoint| endpoint.foreign());
-        if let Some(endpoint) = foreign {
-            let detach = Ask::Detach(endpoint.attachment);
+        let external =
+            before.endpoint_on(network).filter(|endpoint| endpoint.is_on_cluster_network());
+        if let Some(endpoint) = external {
+            let detach = LeaderRequest::Detach(endpoint.attachment);
             self.backend.ask(&detach).await.map_err(CallError::Managers)?;
         }
         Ok(())

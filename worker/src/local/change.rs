@@ -25,7 +25,9 @@ impl Local {
         let container = known(&state, id)?;
         self.update_runtime(id, &container.spec).await?;
         // The managers learn a name with the attachment.
-        for endpoint in container.endpoints.iter().filter(|endpoint| endpoint.foreign()) {
+        for endpoint in
+            container.endpoints.iter().filter(|endpoint| endpoint.is_on_cluster_network())
+        {
             let spec = endpoint.spec.clone();
             let wire = v1::EndpointSpec {
                 network: spec.network.to_string(),
@@ -83,7 +85,9 @@ impl Local {
 }
 
 fn check_rename(container: &Container) -> Result<(), Rejected> {
-    if container.wanted != Wanted::Running || !container.endpoints.iter().any(|one| one.foreign()) {
+    if container.wanted != Wanted::Running
+        || !container.endpoints.iter().any(|one| one.is_on_cluster_network())
+    {
         return Ok(());
     }
     let name = &container.spec.name;

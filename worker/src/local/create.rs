@@ -16,7 +16,7 @@ use crate::{container::Image, images::Prepared};
 const HOST_GATEWAY: &str = ":host-gateway";
 
 /// A created container.
-pub struct Made {
+pub struct CreatedContainer {
     pub id: ContainerId,
     pub name: String,
 }
@@ -31,7 +31,7 @@ impl Local {
         request: Option<Named>,
         mut wire: v1::RunSpec,
         read: impl FnOnce(&v1::RunSpec, &State) -> Result<RunSpec, Rejected> + Send + 'static,
-    ) -> Result<Made, CallError> {
+    ) -> Result<CreatedContainer, CallError> {
         let id = ContainerId::from_bytes(rand::random());
         let is_repeated = request.as_ref().is_some_and(|n| self.state().repeated(n).is_some());
         if let Some(container) = &mut wire.container {
@@ -78,7 +78,7 @@ impl Local {
         };
         let id = applied.id.parse().unwrap_or(id);
         let name = state.container(id).map(|c| c.spec.name.clone()).unwrap_or_default();
-        Ok(Made { id, name })
+        Ok(CreatedContainer { id, name })
     }
 
     /// Merges the spec of a new container with its image. Rejects invalid options and a missing image

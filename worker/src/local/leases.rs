@@ -18,7 +18,7 @@ use super::{
     calls::CallError,
     named::{ambiguous, is_exact_match, prefers_local},
 };
-use crate::{attach::Ask, desired::AssignmentIndex};
+use crate::{attach::LeaderRequest, desired::AssignmentIndex};
 
 /// How long the managers may take to assign addresses.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -159,7 +159,7 @@ impl Local {
         self.leases.change(|held| {
             held.insert(attachment);
         });
-        let asked = self.backend.ask(&Ask::Attach(request)).await;
+        let asked = self.backend.ask(&LeaderRequest::Attach(request)).await;
         let known = match asked {
             Ok(()) => self.assigned_network(attachment).await,
             Err(status) => Err(CallError::Managers(status)),
@@ -197,7 +197,7 @@ impl Local {
     }
 
     async fn detach(&self, attachment: AttachmentId) {
-        if let Err(status) = self.backend.ask(&Ask::Detach(attachment)).await {
+        if let Err(status) = self.backend.ask(&LeaderRequest::Detach(attachment)).await {
             let (id, reason) = (attachment.short(), status.message());
             tracing::warn!(attachment = %id, reason, "failed to release the attachment, trying again later");
         }
@@ -205,7 +205,9 @@ impl Local {
 
     /// Waits until the data plane knows the container's addresses on cluster networks.
     pub(super) async fn wait_for_addresses(&self, container: &Container) -> Result<(), CallError> {
-        for endpoint in container.endpoints.iter().filter(|endpoint| endpoint.foreign()) {
+        for endpoint in
+            container.endpoints.iter().filter(|endpoint| endpoint.is_on_cluster_network())
+        {
             self.assigned_network(endpoint.attachment).await?;
         }
         let revision = self.context.assigned.borrow().1.revision;

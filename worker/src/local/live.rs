@@ -37,7 +37,7 @@ pub enum Phase {
 
 /// End of a run that this daemon started.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct End {
+pub struct RunOutcome {
     /// [`Live::run`] of that run.
     pub run: u64,
     /// Exit code of the command; 125 to 127 if it never ran.
@@ -67,7 +67,7 @@ pub struct Live {
     /// Restarts by policy since the last requested start.
     pub restarts: u32,
     /// End of the last run.
-    pub ended: Option<End>,
+    pub ended: Option<RunOutcome>,
     /// Failure of the last start.
     pub failed: Option<Failure>,
     /// Health while it runs; `None` without a health check.

@@ -14,7 +14,7 @@ use super::{
     live::Phase as Seen,
 };
 use crate::{
-    attach::Ask,
+    attach::LeaderRequest,
     container::{
         ContainerConfig, ContainerId as RuntimeId, EtcFile, Found, HostPort, NetNamespace, Phase,
         chain,
@@ -56,7 +56,8 @@ pub(super) fn check_links(local: &Local, container: &Container) -> Result<(), Ab
 /// Checks for missing host devices, on which the kernel would fail only after a while.
 pub(super) fn check_devices(local: &Local, container: &Container) -> Result<(), Abort> {
     let state = local.engine.state();
-    for endpoint in container.endpoints.iter().filter(|endpoint| !endpoint.foreign()) {
+    for endpoint in container.endpoints.iter().filter(|endpoint| !endpoint.is_on_cluster_network())
+    {
         let Some(network) = state.network(endpoint.spec.network) else { continue };
         if let Some(why) = devices::missing(&network.spec) {
             return Err(Abort::failed(format!("network {}: {why}", network.spec.name)));
@@ -220,8 +221,11 @@ impl Local {
     /// Releases the addresses on networks of the cluster and of plugins.
     pub(super) async fn release_addresses(&self, container: &Container) {
         self.leave_plugins(container.id).await;
-        for endpoint in container.endpoints.iter().filter(|endpoint| endpoint.foreign()) {
-            if let Err(status) = self.backend.ask(&Ask::Detach(endpoint.attachment)).await {
+        for endpoint in
+            container.endpoints.iter().filter(|endpoint| endpoint.is_on_cluster_network())
+        {
+            if let Err(status) = self.backend.ask(&LeaderRequest::Detach(endpoint.attachment)).await
+            {
                 // The attachment manager releases it later.
                 tracing::warn!(attachment = %endpoint.attachment.short(), reason = status.message(), "failed to release the attachment, trying again later");
             }
@@ -241,10 +245,10 @@ impl Local {
     pub(super) fn view<T>(&self, look: impl FnOnce(&View<'_>) -> T) -> T {
         let state = self.engine.state();
         let assigned = self.context.assigned.borrow().1.clone();
-        let sorted = AssignmentIndex::new(&assigned);
+        let indexed = AssignmentIndex::new(&assigned);
         let (host, etc) = (self.context.host.now(), |id| self.etc(id));
         let (defaults, host, etc) = (&*self.defaults, &*host, &etc);
-        let networks = NetworkView { own: &state, ..NetworkView::of(&sorted) };
+        let networks = NetworkView { own: &state, ..NetworkView::of(&indexed) };
         look(&View { networks, defaults, host, etc })
     }
 }

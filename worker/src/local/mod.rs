@@ -42,7 +42,7 @@ use weft_model::{ContainerId, State, object::Holder};
 
 pub use calls::{Attachment, CallError};
 pub(crate) use choose::unpublished;
-pub use create::Made;
+pub use create::CreatedContainer;
 pub use defaults::Defaults;
 pub use engine::{Engine, ProposeError};
 pub use live::Live;

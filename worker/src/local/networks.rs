@@ -9,7 +9,7 @@ use weft_model::{
     Command, NetworkId, Rejected, State, Subnet,
     command::Named,
     spec::{Driver, NetworkSpec},
-    state::Surroundings,
+    state::SubnetConstraints,
 };
 
 use super::{Defaults, Local, ProposeError, calls::CallError, devices, plugins};
@@ -23,14 +23,14 @@ const MACHINE_ID: &str = "/etc/machine-id";
 
 /// Prefixes that a new subnet must not overlap, with their owners.
 #[derive(Clone, Default)]
-pub(super) struct Taken {
+pub(super) struct UsedPrefixes {
     /// Never to be overlapped.
     pub(super) by: Vec<(IpNet, String)>,
     /// Avoided only while other subnets are free.
     wide: Vec<(IpNet, String)>,
 }
 
-impl Taken {
+impl UsedPrefixes {
     pub(super) fn by_host() -> Result<Self, FactError> {
         let Used { taken, wide } = facts::used()?;
         Ok(Self { by: taken.into_iter().collect(), wide: wide.into_iter().collect() })
@@ -42,12 +42,12 @@ pub(super) fn choose(
     state: &State,
     spec: &NetworkSpec,
     defaults: &Defaults,
-    taken: &Taken,
+    taken: &UsedPrefixes,
 ) -> Result<Vec<Subnet>, Rejected> {
     let pools = if defaults.pools.is_empty() { default_pools() } else { defaults.pools.clone() };
     let global_id = global_id();
     let clear_of = |used: &[_]| {
-        state.choose_local_subnets(spec, Surroundings { pools: &pools, global_id, used })
+        state.choose_local_subnets(spec, SubnetConstraints { pools: &pools, global_id, used })
     };
     let all = [taken.by.as_slice(), &taken.wide].concat();
     clear_of(&all).or_else(|_| clear_of(&taken.by))
@@ -107,11 +107,11 @@ impl Local {
 
     /// Returns the prefixes that the host already uses. A network on a host device may overlap
     /// them.
-    fn used(&self, spec: &NetworkSpec) -> Result<Taken, CallError> {
+    fn used(&self, spec: &NetworkSpec) -> Result<UsedPrefixes, CallError> {
         match spec.driver {
-            Driver::Macvlan | Driver::Ipvlan => return Ok(Taken::default()),
-            Driver::Plugin if !spec.pools.is_empty() => return Ok(Taken::default()),
-            Driver::Ovs if spec.ovs_bridge().is_some() => return Ok(Taken::default()),
+            Driver::Macvlan | Driver::Ipvlan => return Ok(UsedPrefixes::default()),
+            Driver::Plugin if !spec.pools.is_empty() => return Ok(UsedPrefixes::default()),
+            Driver::Ovs if spec.ovs_bridge().is_some() => return Ok(UsedPrefixes::default()),
             Driver::Bridge
             | Driver::Ovs
             | Driver::Overlay
@@ -119,11 +119,12 @@ impl Local {
             | Driver::Null
             | Driver::Plugin => {}
         }
-        let mut used = Taken::by_host()?;
+        let mut used = UsedPrefixes::by_host()?;
         used.by.extend(self.cluster_subnets());
         let state = self.engine.state();
-        let links =
-            state.cables().map(|cable| (cable.subnet(), "a point-to-point link".to_owned()));
+        let links = state
+            .point_to_point_links()
+            .map(|link| (link.subnet(), "a point-to-point link".to_owned()));
         used.by.extend(links);
         // An existing network is reported by its name, not by the route of its device.
         used.by.retain(|(prefix, _)| {
@@ -193,7 +194,7 @@ impl Local {
     pub fn prefixes(&self) -> Vec<IpNet> {
         let state = self.engine.state();
         let subnets = state.networks().flat_map(|network| &network.subnets);
-        let links = state.cables().map(|cable| cable.subnet());
+        let links = state.point_to_point_links().map(|link| link.subnet());
         subnets.map(|subnet| subnet.cidr).chain(links).collect()
     }
 }

@@ -17,7 +17,7 @@ use weft_model::{
 use super::{
     Local,
     files::Written,
-    live::{ContainerHandle, End, Failure, Phase as Seen},
+    live::{ContainerHandle, Failure, Phase as Seen, RunOutcome},
     run::Run,
 };
 use crate::{
@@ -254,7 +254,7 @@ impl LocalOwner {
             live.start = start;
             live.run += 1;
             live.failed = Some(Failure { start, exit_code, message: message.clone() });
-            live.ended = Some(End { run: live.run, exit_code, error: message });
+            live.ended = Some(RunOutcome { run: live.run, exit_code, error: message });
             live.phase = if again { Seen::Restarting } else { Seen::Down };
         });
     }
@@ -277,7 +277,7 @@ impl LocalOwner {
         }
         let code = exit.code;
         self.handle.update(|live| {
-            live.ended = Some(End { run: live.run, exit_code: code, error });
+            live.ended = Some(RunOutcome { run: live.run, exit_code: code, error });
             live.phase = match (rm, again || restarted) {
                 (true, _) => Seen::Removing,
                 (false, true) => Seen::Restarting,
@@ -346,7 +346,7 @@ impl LocalOwner {
         if was_up {
             let live = self.handle.live.borrow().run;
             let exit_code = 128 + libc::SIGKILL;
-            let end = End { run: live, exit_code, error: String::new() };
+            let end = RunOutcome { run: live, exit_code, error: String::new() };
             self.handle.update(|live| live.ended = Some(end));
         }
         self.local.release_addresses(container).await;

@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::{IpNet, Ipv4Net};
 use weft_model::{
-    CableId, Command, Container, ContainerId, PointToPointEnd, PointToPointLink, Rejected, State,
-    cable::overlap, command::Named, spec::Invalid,
+    Command, Container, ContainerId, PointToPointEnd, PointToPointId, PointToPointLink, Rejected,
+    State, command::Named, point_to_point::overlap, spec::Invalid,
 };
 
 use super::{Local, calls::CallError, choose, engine::Done};
@@ -31,7 +31,7 @@ impl Local {
         [one, other]: [String; 2],
         subnet: Option<IpNet>,
     ) -> Result<PointToPointLink, CallError> {
-        let id = CableId::from_bytes(rand::random());
+        let id = PointToPointId::from_bytes(rand::random());
         let used = self.known_prefixes()?;
         let done = self.engine.propose(request, move |state| {
             let pair = [state.container_named(&one)?, state.container_named(&other)?];
@@ -51,13 +51,13 @@ impl Local {
         let Done { applied, state } = done.await?;
         let id = applied.id.parse().unwrap_or(id);
         let gone = || Rejected::NotFound { kind: "link".to_owned(), name: id.short() };
-        let cable = PointToPointLink::clone(state.cable(id).ok_or_else(gone)?);
-        let [one, other] = [&cable.ends[0], &cable.ends[1]].map(|end| end.container);
+        let link = PointToPointLink::clone(state.point_to_point_link(id).ok_or_else(gone)?);
+        let [one, other] = [&link.ends[0], &link.ends[1]].map(|end| end.container);
         if self.has_sandbox(one) && self.has_sandbox(other) {
             self.wait_applied(one, state.revision()).await?;
             self.wait_applied(other, state.revision()).await?;
         }
-        Ok(cable)
+        Ok(link)
     }
 
     /// Returns the prefixes that the host and the cluster use.
@@ -76,7 +76,8 @@ impl Local {
 /// Returns the first subnet that overlaps no known prefix.
 fn free_subnet(state: &State, used: &[IpNet]) -> Result<IpNet, Rejected> {
     let own = state.networks().flat_map(|network| &network.subnets).map(|subnet| subnet.cidr);
-    let mut taken: Vec<IpNet> = own.chain(state.cables().map(|cable| cable.subnet())).collect();
+    let mut taken: Vec<IpNet> =
+        own.chain(state.point_to_point_links().map(|link| link.subnet())).collect();
     taken.extend(used);
     let size = 1 << (Ipv4Addr::BITS - u32::from(PREFIX));
     let candidates = (u32::from(FIRST)..=u32::from(LAST)).step_by(size);

@@ -22,7 +22,7 @@ use super::{
     defaults::DEFAULT_BRIDGE,
     devices,
     live::Phase,
-    networks::{Taken, choose},
+    networks::{UsedPrefixes, choose},
 };
 
 /// Delay between attempts to apply a setting.
@@ -186,7 +186,7 @@ impl BridgeConfig {
     /// Creates or updates the bridge. Addresses chosen earlier are kept while the settings allow
     /// it.
     fn apply(&self, engine: &Engine, defaults: &Defaults, runs: &Runs) -> Result<(), StartError> {
-        let used = Taken::by_host()?;
+        let used = UsedPrefixes::by_host()?;
         let (spec, defaults, runs) = (self.spec.clone(), defaults.clone(), Arc::clone(runs));
         engine.change_now(move |state| {
             let present = bridge(state);
@@ -223,7 +223,7 @@ fn subnets(
     state: &State,
     spec: &NetworkSpec,
     defaults: &Defaults,
-    used: &Taken,
+    used: &UsedPrefixes,
 ) -> Result<Vec<Subnet>, Rejected> {
     let same_device = |n: &&Arc<Network>| n.spec.bridge_name() == spec.bridge_name();
     match bridge(state).filter(same_device) {
@@ -234,7 +234,7 @@ fn subnets(
         }
         // The address given by the user may already be configured on the bridge.
         _ if defaults.bip.is_some() || defaults.bridge.is_some() => {
-            choose(state, spec, defaults, &Taken::default())
+            choose(state, spec, defaults, &UsedPrefixes::default())
         }
         _ => {
             let own = |prefix: &IpNet| {

@@ -17,7 +17,7 @@ use super::{
     owner::Known,
 };
 use crate::{
-    attach::Ask,
+    attach::LeaderRequest,
     container::Error,
     driver::{Abort, Launch, Owner, Verdict},
     failpoint,
@@ -108,7 +108,7 @@ impl Owner for Run {
     }
 
     async fn addresses(&mut self) -> Result<u64, Abort> {
-        if self.container.endpoints.iter().any(Endpoint::foreign) {
+        if self.container.endpoints.iter().any(Endpoint::is_on_cluster_network) {
             self.local.wait_for_addresses(&self.container).await.map_err(Abort::failed)?;
         }
         Ok(self.local.state().revision())
@@ -134,8 +134,10 @@ impl Owner for Run {
         if !container.endpoints.is_empty() {
             local.sync_plugins(container.id).await.map_err(Abort::failed)?;
         }
-        for endpoint in container.endpoints.iter().filter(|endpoint| endpoint.foreign()) {
-            let confirmed = local.backend.ask(&Ask::Ready(endpoint.attachment)).await;
+        for endpoint in
+            container.endpoints.iter().filter(|endpoint| endpoint.is_on_cluster_network())
+        {
+            let confirmed = local.backend.ask(&LeaderRequest::Ready(endpoint.attachment)).await;
             confirmed.map_err(|status| Abort::failed(status.message()))?;
         }
         failpoint!("local.start.plumbed");

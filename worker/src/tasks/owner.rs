@@ -24,14 +24,14 @@ use crate::{
 type Wanted = watch::Receiver<Option<Arc<Task>>>;
 
 /// Result of a task.
-struct End {
+struct TaskOutcome {
     state: TaskState,
     message: String,
     error: String,
     exit_code: Option<i32>,
 }
 
-impl End {
+impl TaskOutcome {
     fn failed(error: impl ToString) -> Self {
         Self {
             state: TaskState::Failed,
@@ -119,11 +119,11 @@ struct TaskOwner<'a> {
     running: TaskReport,
     is_reported: bool,
     /// Result of a task that did not end by itself.
-    stopped: Option<End>,
+    stopped: Option<TaskOutcome>,
 }
 
 impl TaskOwner<'_> {
-    async fn run(&mut self, found: Option<Found>) -> End {
+    async fn run(&mut self, found: Option<Found>) -> TaskOutcome {
         let (driver, runtime) = (self.driver, &self.driver.context.runtime);
         match found {
             Some(found) => match &found.status.phase {
@@ -132,17 +132,17 @@ impl TaskOwner<'_> {
                     driver.adopt(self, &found).await;
                     return self.supervise(found.status.pid.unwrap_or(0)).await;
                 }
-                Phase::Exited(exit) => return End::of(exit, self.is_wanted()),
-                Phase::Failed { reason } => return End::failed(reason),
+                Phase::Exited(exit) => return TaskOutcome::of(exit, self.is_wanted()),
+                Phase::Failed { reason } => return TaskOutcome::failed(reason),
                 // Partly created: start over with the same addresses.
                 Phase::Created | Phase::Starting => {
                     if let Err(error) = runtime.remove(&driver.id).await {
-                        return End::failed(chain(&error));
+                        return TaskOutcome::failed(chain(&error));
                     }
                 }
             },
             None if self.task.status.state > TaskState::Preparing => {
-                return End::failed(
+                return TaskOutcome::failed(
                     "the container no longer exists, possibly because the host was restarted",
                 );
             }
@@ -150,13 +150,13 @@ impl TaskOwner<'_> {
         }
         match driver.start(self).await {
             Ok(pid) => self.supervise(pid).await,
-            Err(Abort::Cancelled) => End::shutdown(),
+            Err(Abort::Cancelled) => TaskOutcome::shutdown(),
             Err(Abort::Failed { message, .. }) => {
                 let exit_code = match runtime.status(&driver.id).await.map(|status| status.phase) {
                     Ok(Phase::Exited(exit)) => Some(exit.code),
                     _ => None,
                 };
-                End { exit_code, ..End::failed(message) }
+                TaskOutcome { exit_code, ..TaskOutcome::failed(message) }
             }
         }
     }
@@ -199,7 +199,7 @@ impl TaskOwner<'_> {
         }
     }
 
-    async fn supervise(&mut self, pid: i32) -> End {
+    async fn supervise(&mut self, pid: i32) -> TaskOutcome {
         self.running.pid = u32::try_from(pid).unwrap_or(0);
         self.running.error = self.unavailable_port(PublishMode::Ingress).unwrap_or_default();
         traffic::wait_listening(&self.task, pid).await;
@@ -208,10 +208,10 @@ impl TaskOwner<'_> {
         let initial = if was_healthy { HealthState::Healthy } else { HealthState::Starting };
         let spec = Arc::clone(&self.task.container);
         match (self.driver.supervise(self, &spec, initial).await, self.stopped.take()) {
-            (Some(Ok(exit)), Some(end)) => End { exit_code: Some(exit.code), ..end },
-            (Some(Ok(exit)), None) => End::of(&exit, self.is_wanted()),
-            (Some(Err(error)), _) => End::failed(chain(&error)),
-            (None, _) => End::shutdown(),
+            (Some(Ok(exit)), Some(end)) => TaskOutcome { exit_code: Some(exit.code), ..end },
+            (Some(Ok(exit)), None) => TaskOutcome::of(&exit, self.is_wanted()),
+            (Some(Err(error)), _) => TaskOutcome::failed(chain(&error)),
+            (None, _) => TaskOutcome::shutdown(),
         }
     }
 
@@ -220,7 +220,7 @@ impl TaskOwner<'_> {
     }
 
     /// Reports the container's end, releases its networks, and reports the release.
-    async fn end(self, end: End) {
+    async fn end(self, end: TaskOutcome) {
         let context = &self.driver.context;
         context.health.forget(self.task.id);
         let mut ended = task_report(self.task.id, end.state, &end.message);
@@ -299,14 +299,14 @@ impl Owner for TaskOwner<'_> {
         self.stopped = Some(match health {
             _ if !is_wanted => {
                 traffic::drain(&mut self.wanted, self.running.pid.cast_signed()).await;
-                End::shutdown()
+                TaskOutcome::shutdown()
             }
             Some(Health { state: HealthState::Unhealthy, probes, .. }) => {
                 if self.is_reported {
                     // Removes the task from DNS and load balancing.
                     report(context, TaskReport { unhealthy: true, ..self.running.clone() });
                 }
-                End::failed(unhealthy::reason(probes.back()))
+                TaskOutcome::failed(unhealthy::reason(probes.back()))
             }
             Some(Health { state: HealthState::Starting, .. }) => return Verdict::Continue,
             Some(Health { state: HealthState::Healthy, .. }) | None => {

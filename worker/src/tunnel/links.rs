@@ -32,18 +32,18 @@ impl Links {
     /// If the WireGuard implementation does not respond.
     pub async fn look(&self) -> Result<NodeLinksResponse, Status> {
         let (_, assignments) = self.assigned.borrow().clone();
-        let sorted = AssignmentIndex::new(&assignments);
-        let tunnel = sorted.tunnel(&self.end.borrow());
+        let indexed = AssignmentIndex::new(&assignments);
+        let tunnel = indexed.tunnel(&self.end.borrow());
         let Some(tunnel) = tunnel else { return Ok(NodeLinksResponse::default()) };
         let looked = self.kernel.tunnel_status(tunnel).await;
         let looked = looked.map_err(|error| Status::unavailable(error.to_string()))?;
         let status = looked.map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok(to_wire(&sorted, &status))
+        Ok(to_wire(&indexed, &status))
     }
 }
 
-fn to_wire(sorted: &AssignmentIndex<'_>, status: &wire::Status) -> NodeLinksResponse {
-    let peers = sorted.peers.iter().map(|(id, item)| {
+fn to_wire(indexed: &AssignmentIndex<'_>, status: &wire::Status) -> NodeLinksResponse {
+    let peers = indexed.peers.iter().map(|(id, item)| {
         let seen = status.peers.get(&item.number).cloned().unwrap_or_default();
         peer(*id, &item.hostname, &seen)
     });

@@ -179,7 +179,7 @@ impl Worker {
     /// Removes what is left of a cluster on a node that is in none, since an earlier leave may have
     /// been interrupted.
     pub async fn leave_leftovers(&self) {
-        let kept = self.assigned.borrow().0 == Source::Kept;
+        let kept = self.assigned.borrow().0 == Source::Cached;
         let containers = self.tasks_left().await.is_ok_and(|left| left > 0);
         let attached = self.attachments.holds_any();
         if kept || containers || attached {

@@ -9,7 +9,7 @@ use weft_model::{
     command::Named,
     id::RequestId,
     spec::{Driver, NetworkSpec},
-    state::Surroundings,
+    state::SubnetConstraints,
 };
 use weft_worker::local::{Engine, ProposeError};
 
@@ -19,7 +19,7 @@ fn network(name: &str) -> impl FnOnce(&State) -> Result<Vec<Command>, Rejected> 
         (NetworkId::from_bytes(rand::random()), NetworkSpec::new(name, Driver::Bridge));
     move |state| {
         let pools = default_pools();
-        let around = Surroundings { pools: &pools, global_id: 1, used: &[] };
+        let around = SubnetConstraints { pools: &pools, global_id: 1, used: &[] };
         let subnets = state.choose_local_subnets(&spec, around)?;
         Ok(vec![Command::CreateNetwork { id, spec, vni: None, subnets }])
     }

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use weft_model::{
     AttachmentId, Engine, Proposal, PublicKey, TunnelReport,
-    command::{Force, NewForeign},
+    command::{Force, NewExternalAttachment},
     object::{ClusterSpec, NodeState, Subnet},
     spec::{NetworkSpec, Role},
 };
@@ -87,7 +87,7 @@ impl World {
     fn attach(&mut self, number: u8, to: u8) {
         let mut attachment = [number; 32];
         attachment[0] = to;
-        let foreign = NewForeign {
+        let external = NewExternalAttachment {
             id: AttachmentId::from_bytes(attachment),
             network: network(to),
             node: id(number),
@@ -96,7 +96,7 @@ impl World {
             service: None,
             addresses: self.state.choose_addresses(network(to)).unwrap(),
         };
-        self.apply(Command::AttachForeign { foreign });
+        self.apply(Command::AttachExternal { external });
     }
 
     /// Lets these nodes apply everything up to now.

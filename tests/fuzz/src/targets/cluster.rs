@@ -19,7 +19,7 @@ use weft_proto::{
         container, network, node,
         run::{self, Names, Resolve},
         service,
-        session::{AssignmentsUpdate, Reports, Understood, tunnel_from_wire, tunnel_to_wire},
+        session::{AssignmentsUpdate, DecodedUpdate, Reports, tunnel_from_wire, tunnel_to_wire},
     },
     tls::{HostPort, JoinToken, Peer, issued_by, peer, pem},
     v1,
@@ -95,7 +95,9 @@ pub fn session(input: &[u8]) {
                 results_in: 1,
                 changes: bytes.to_vec(),
             };
-            let Ok(Understood { update, .. }) = AssignmentsUpdate::from_wire(&wire) else { return };
+            let Ok(DecodedUpdate { update, .. }) = AssignmentsUpdate::from_wire(&wire) else {
+                return;
+            };
             let again = AssignmentsUpdate::from_wire(&update.to_wire()).map(|again| again.update);
             assert_eq!(again.ok(), Some(update.clone()));
             let mut assignments = Assignments::default();
@@ -131,7 +133,7 @@ fn apply_assignments(assignments: &Assignments) {
     NetworkView::of(&sorted).zones(Default::default());
     let mut sandboxes = BTreeMap::new();
     let attachments: Vec<AttachmentId> = sorted
-        .foreigners
+        .externals
         .keys()
         .copied()
         .chain((0..3).map(|n| AttachmentId::from_bytes([n; 32])))

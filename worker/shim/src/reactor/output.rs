@@ -3,7 +3,7 @@
 use std::os::fd::AsRawFd;
 
 use super::Shim;
-use crate::attach::{Attached, Fed};
+use crate::attach::{Attached, InputProgress};
 use crate::status::Phase;
 use crate::{log, sys};
 
@@ -62,9 +62,9 @@ impl Shim {
             attached.catch_up(&self.log, &mut buffer);
             let Some(stdin) = &self.stdio.stdin else { continue };
             match attached.feed(stdin.as_raw_fd()) {
-                Fed::Nothing => {}
-                Fed::Ended => ended |= self.flags.once && !self.flags.terminal,
-                Fed::Refused => ended = true,
+                InputProgress::Nothing => {}
+                InputProgress::Ended => ended |= self.flags.once && !self.flags.terminal,
+                InputProgress::Refused => ended = true,
             }
         }
         if ended {

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn one<'a>(id: &'a str, name: &'a str, task: &'a str, life: Life, age: u64) -> Candidate<'a> {
+fn one<'a>(id: &'a str, name: &'a str, task: &'a str, life: RunState, age: u64) -> Candidate<'a> {
     Candidate {
         id,
         name,
@@ -17,7 +17,7 @@ fn one<'a>(id: &'a str, name: &'a str, task: &'a str, life: Life, age: u64) -> C
 }
 
 fn lab() -> Vec<Candidate<'static>> {
-    use Life::{Running, Stopped};
+    use RunState::{Running, Stopped};
     vec![
         one("aa11", "web.1.aa11", "web.1", Stopped, 1),
         one("aa22", "web.1.aa22", "web.1", Running, 2),
@@ -72,7 +72,7 @@ fn unknown_and_ambiguous_names_are_errors() {
 #[test]
 fn long_list_is_truncated() {
     let ids: Vec<String> = (10..40).map(|n| format!("a{n}")).collect();
-    let all: Vec<_> = ids.iter().map(|id| one(id, id, "", Life::Stopped, 0)).collect();
+    let all: Vec<_> = ids.iter().map(|id| one(id, id, "", RunState::Stopped, 0)).collect();
     let Err(FindError::Ambiguous { count, shown, .. }) = find("a", &all) else {
         panic!("one of 30")
     };
@@ -84,7 +84,7 @@ proptest! {
     #[test]
     fn only_matching_containers_are_found(ids in prop::collection::btree_set("[ab]{1,4}", 1..8), text in "[ab]{1,4}") {
         let ids: Vec<String> = ids.into_iter().collect();
-        let all: Vec<_> = ids.iter().map(|id| one(id, id, "", Life::Running, 0)).collect();
+        let all: Vec<_> = ids.iter().map(|id| one(id, id, "", RunState::Running, 0)).collect();
         let matching = ids.iter().filter(|id| id.starts_with(&text)).count();
         match find(&text, &all) {
             Ok(at) => prop_assert!(ids[at] == text || (ids[at].starts_with(&text) && matching == 1)),

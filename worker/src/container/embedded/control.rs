@@ -9,10 +9,10 @@ use super::Embedded;
 use crate::container::{
     ContainerId, Error,
     cgroup::{self, Parents},
-    kept::Kept,
     layout::Layout,
     make,
     shim::Shim,
+    stored::StoredContainer,
 };
 
 impl Embedded {
@@ -22,7 +22,7 @@ impl Embedded {
     /// `NotRunning`, and `Paused` or `NotPaused` if there is nothing to do.
     pub async fn set_paused(&self, id: &ContainerId, paused: bool) -> Result<(), Error> {
         let _guard = self.lock_changes(id).await;
-        let Kept { config, applied, .. } = self.kept_running(id)?;
+        let StoredContainer { config, applied, .. } = self.kept_running(id)?;
         if applied.is_frozen() == paused {
             let name = config.name;
             return Err(if paused { Error::Paused { name } } else { Error::NotPaused { name } });
@@ -37,7 +37,7 @@ impl Embedded {
 
     /// Lets a paused container act on a signal that ends it.
     pub(super) fn thaw_for(&self, id: &ContainerId, signal: i32) -> Result<(), Error> {
-        let Ok(Kept { config, applied, .. }) = self.kept(id) else { return Ok(()) };
+        let Ok(StoredContainer { config, applied, .. }) = self.kept(id) else { return Ok(()) };
         let ends =
             signal == libc::SIGKILL || signal == config.spec.stop_signal.unwrap_or(libc::SIGTERM);
         if ends && applied.is_frozen() {
@@ -70,7 +70,7 @@ impl Embedded {
         let _guard = self.lock_changes(id).await;
         let (layout, name, spec) = (self.layout(id), name.to_owned(), spec.clone());
         self.blocking(move |inner| {
-            let Some(mut kept) = Kept::load(&layout)? else { return Ok(()) };
+            let Some(mut kept) = StoredContainer::load(&layout)? else { return Ok(()) };
             let changed =
                 (spec.limits, &spec.cgroup) != (kept.config.spec.limits, &kept.config.spec.cgroup);
             if changed && make::running_pid(&layout).is_some() {
@@ -96,14 +96,14 @@ impl Embedded {
         self.kept_running(id).map(|kept| kept.applied.counters()).unwrap_or_default()
     }
 
-    fn kept_running(&self, id: &ContainerId) -> Result<Kept, Error> {
+    fn kept_running(&self, id: &ContainerId) -> Result<StoredContainer, Error> {
         make::running_pid(&self.layout(id)).ok_or_else(|| Error::NotRunning { id: id.clone() })?;
         self.kept(id)
     }
 }
 
 fn change_limits(
-    kept: &mut Kept,
+    kept: &mut StoredContainer,
     new: &ContainerSpec,
     layout: &Layout,
     parents: &Parents,

@@ -21,7 +21,7 @@ use weft_proto::{Message as _, v1::PathStat};
 
 use super::{create::private_mounts, volumes};
 use crate::container::rootfs::{self, Layer};
-use crate::container::{Error, chain, kept::Kept, layout::Layout, mounts, spec};
+use crate::container::{Error, chain, layout::Layout, mounts, spec, stored::StoredContainer};
 
 pub(crate) const VERB: &str = "__container-copy";
 /// Exit code if the path does not exist.
@@ -89,8 +89,8 @@ fn enter(request: &Request) -> Result<(), Error> {
 /// Mounts the files as a start would.
 fn mount_stopped(request: &Request, layout: &Layout) -> Result<(), Error> {
     let refused = |reason: &str| Error::NotCopied { reason: reason.to_owned() };
-    let Kept { mut config, image, layer, .. } =
-        Kept::load(layout)?.ok_or_else(|| refused("the container was removed"))?;
+    let StoredContainer { mut config, image, layer, .. } =
+        StoredContainer::load(layout)?.ok_or_else(|| refused("the container was removed"))?;
     private_mounts(&[])?;
     // The container's run directory may be missing, and must stay as it is.
     cover(layout.run.parent().unwrap_or(&layout.run), MsFlags::empty())?;

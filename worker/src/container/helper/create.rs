@@ -31,8 +31,8 @@ use super::{terminal, volumes};
 use crate::container::capabilities::DeviceGuard;
 use crate::container::chain;
 use crate::container::confinement::Confinement;
-use crate::container::kept::Kept;
 use crate::container::layout::Layout;
+use crate::container::stored::StoredContainer;
 use crate::container::user::{self, Identity};
 use crate::container::{
     ContainerConfig, EXIT_NOT_STARTED, Error, Mount, cgroup, mounts, namespaces, rootfs, secrets,
@@ -57,8 +57,8 @@ pub(super) fn main(run: PathBuf, state: PathBuf, network: Option<PathBuf>) -> Ex
 }
 
 fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
-    let Kept { config, applied, image, layer } =
-        Kept::load(layout).map_err(refused)?.ok_or_else(|| Refused {
+    let StoredContainer { config, applied, image, layer } =
+        StoredContainer::load(layout).map_err(refused)?.ok_or_else(|| Refused {
             code: EXIT_NOT_STARTED,
             reason: "the container's configuration is missing".into(),
         })?;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use super::{State, not_found};
 use crate::{
-    command::{Applied, NewForeign},
+    command::{Applied, NewExternalAttachment},
     id::{AttachmentId, NetworkId, NodeId, ServiceId},
     mac,
-    object::{Attachment, Foreign, Holder, Meta},
+    object::{Attachment, ExternalAttachment, Holder, Meta},
     rejected::Rejected,
     spec::{Invalid, check_name},
 };
@@ -21,15 +21,18 @@ const ALIASES_MAX: usize = 64;
 
 impl State {
     /// Returns all external namespaces, ordered by the ID of their attachment.
-    pub fn foreigners(&self) -> impl Iterator<Item = &Arc<Foreign>> {
-        self.foreigners.values()
+    pub fn externals(&self) -> impl Iterator<Item = &Arc<ExternalAttachment>> {
+        self.externals.values()
     }
 
-    pub fn foreign(&self, id: AttachmentId) -> Option<&Arc<Foreign>> {
-        self.foreigners.get(&id)
+    pub fn external(&self, id: AttachmentId) -> Option<&Arc<ExternalAttachment>> {
+        self.externals.get(&id)
     }
 
-    pub(super) fn attach_foreign(&mut self, new: &NewForeign) -> Result<Applied, Rejected> {
+    pub(super) fn attach_external(
+        &mut self,
+        new: &NewExternalAttachment,
+    ) -> Result<Applied, Rejected> {
         self.node(new.node).ok_or_else(|| not_found("node", new.node.short()))?;
         let network = self.network(new.network);
         let network = network.ok_or_else(|| not_found("network", new.network.short()))?.clone();
@@ -51,9 +54,9 @@ impl State {
         for alias in &new.aliases {
             check_label("--alias", alias)?;
         }
-        self.check_foreign_names(new)?;
+        self.check_external_names(new)?;
         if let Some(service) = new.service {
-            self.check_foreign_service(service, &network)?;
+            self.check_external_service(service, &network)?;
         }
         if self.attachments.contains_key(&new.id) {
             let (kind, id) = ("attachment".to_owned(), new.id.short());
@@ -63,12 +66,12 @@ impl State {
         let attachment = Attachment {
             id: new.id,
             network: new.network,
-            holder: Holder::Foreign(new.id),
+            holder: Holder::External(new.id),
             addresses: new.addresses.clone(),
             mac: mac::derive(&new.addresses),
             node: Some(new.node),
         };
-        let foreign = Foreign {
+        let external = ExternalAttachment {
             id: new.id,
             meta: Meta::new(self.now),
             name: new.name.clone(),
@@ -79,17 +82,17 @@ impl State {
             ready: false,
         };
         self.attachments.insert_mut(new.id, Arc::new(attachment));
-        self.foreigners.insert_mut(new.id, Arc::new(foreign));
+        self.externals.insert_mut(new.id, Arc::new(external));
         Ok(Applied::of(new.id))
     }
 
     /// Checks that the name is free on the network, and that neither it nor an alias belongs to a
     /// service.
-    fn check_foreign_names(&self, new: &NewForeign) -> Result<(), Rejected> {
-        let named = |foreign: &&Arc<Foreign>| {
-            foreign.network == new.network && foreign.name.eq_ignore_ascii_case(&new.name)
+    fn check_external_names(&self, new: &NewExternalAttachment) -> Result<(), Rejected> {
+        let named = |external: &&Arc<ExternalAttachment>| {
+            external.network == new.network && external.name.eq_ignore_ascii_case(&new.name)
         };
-        if let Some(other) = self.foreigners().find(named) {
+        if let Some(other) = self.externals().find(named) {
             let (kind, name) = ("attachment".to_owned(), new.name.clone());
             return Err(Rejected::Exists { kind, name, id: other.id.short() });
         }
@@ -117,7 +120,7 @@ impl State {
         })
     }
 
-    fn check_foreign_service(
+    fn check_external_service(
         &self,
         id: ServiceId,
         network: &crate::Network,
@@ -139,40 +142,44 @@ impl State {
         })
     }
 
-    pub(super) fn foreign_ready(
+    pub(super) fn external_ready(
         &mut self,
         node: NodeId,
         id: AttachmentId,
     ) -> Result<Applied, Rejected> {
-        let foreign = self.foreign_on(node, id)?.ok_or_else(|| attachment_not_found(id))?;
-        if !foreign.ready {
-            self.change_foreign(id, |foreign| foreign.ready = true);
+        let external = self.external_on(node, id)?.ok_or_else(|| attachment_not_found(id))?;
+        if !external.ready {
+            self.change_external(id, |external| external.ready = true);
         }
         Ok(Applied::of(id))
     }
 
-    pub(super) fn detach_foreign(
+    pub(super) fn detach_external(
         &mut self,
         node: NodeId,
         id: AttachmentId,
     ) -> Result<Applied, Rejected> {
-        if self.foreign_on(node, id)?.is_some() {
-            self.free_foreign(id);
+        if self.external_on(node, id)?.is_some() {
+            self.free_external(id);
         }
         Ok(Applied::of(id))
     }
 
     /// Returns the attachment, if it exists. An attachment of another node is an error.
-    fn foreign_on(&self, node: NodeId, id: AttachmentId) -> Result<Option<Arc<Foreign>>, Rejected> {
-        match self.foreign(id) {
+    fn external_on(
+        &self,
+        node: NodeId,
+        id: AttachmentId,
+    ) -> Result<Option<Arc<ExternalAttachment>>, Rejected> {
+        match self.external(id) {
             // Other nodes must not learn that it exists.
-            Some(foreign) if foreign.node != node => Err(attachment_not_found(id)),
+            Some(external) if external.node != node => Err(attachment_not_found(id)),
             found => Ok(found.cloned()),
         }
     }
 
-    fn free_foreign(&mut self, id: AttachmentId) {
-        self.foreigners.remove_mut(&id);
+    fn free_external(&mut self, id: AttachmentId) {
+        self.externals.remove_mut(&id);
         if let Some(found) = self.attachment(id).cloned() {
             self.attachments.remove_mut(&id);
             self.release_addresses(found.network, &found.addresses);
@@ -180,29 +187,29 @@ impl State {
     }
 
     /// Frees the addresses of all external namespaces of a removed node.
-    pub(super) fn free_foreigners_of(&mut self, node: NodeId) {
-        let of_node = self.foreigners().filter(|foreign| foreign.node == node);
-        let ids: Vec<_> = of_node.map(|foreign| foreign.id).collect();
+    pub(super) fn free_externals_of(&mut self, node: NodeId) {
+        let of_node = self.externals().filter(|external| external.node == node);
+        let ids: Vec<_> = of_node.map(|external| external.id).collect();
         for id in ids {
-            self.free_foreign(id);
+            self.free_external(id);
         }
     }
 
     /// Detaches the external namespaces from a removed service.
-    pub(super) fn clear_service_of_foreigners(&mut self, service: ServiceId) {
-        let of_service = self.foreigners().filter(|foreign| foreign.service == Some(service));
-        let ids: Vec<_> = of_service.map(|foreign| foreign.id).collect();
+    pub(super) fn clear_service_of_externals(&mut self, service: ServiceId) {
+        let of_service = self.externals().filter(|external| external.service == Some(service));
+        let ids: Vec<_> = of_service.map(|external| external.id).collect();
         for id in ids {
-            self.change_foreign(id, |foreign| foreign.service = None);
+            self.change_external(id, |external| external.service = None);
         }
     }
 
-    fn change_foreign(&mut self, id: AttachmentId, change: impl FnOnce(&mut Foreign)) {
-        if let Some(found) = self.foreign(id) {
-            let mut foreign = Foreign::clone(found);
-            change(&mut foreign);
-            foreign.meta.touch(self.now);
-            self.foreigners.insert_mut(id, Arc::new(foreign));
+    fn change_external(&mut self, id: AttachmentId, change: impl FnOnce(&mut ExternalAttachment)) {
+        if let Some(found) = self.external(id) {
+            let mut external = ExternalAttachment::clone(found);
+            change(&mut external);
+            external.meta.touch(self.now);
+            self.externals.insert_mut(id, Arc::new(external));
         }
     }
 }

@@ -10,7 +10,7 @@ use weft_model::{
     AttachmentId, Cluster, ClusterId, Command, NetworkId, NodeId, Proposal, Rejected, ServiceId,
     State, Subnet, TaskId, Time,
     assignments::{Item, Key, Visibility, label_hash},
-    command::{Force, NewAttachment, NewForeign, NewNode},
+    command::{Force, NewAttachment, NewExternalAttachment, NewNode},
     object::{Holder, NodeState, Slot},
     spec::{ContainerSpec, NetworkSpec, NetworkUse, NodeSpec, Role, ServiceSpec},
 };
@@ -67,8 +67,8 @@ impl World {
         world
     }
 
-    fn foreign(&self, number: u8, name: &str) -> NewForeign {
-        NewForeign {
+    fn external(&self, number: u8, name: &str) -> NewExternalAttachment {
+        NewExternalAttachment {
             id: id(number),
             network: OPEN,
             node: WORKER,
@@ -80,8 +80,8 @@ impl World {
     }
 
     fn attach(&mut self, number: u8, name: &str) {
-        let foreign = self.foreign(number, name);
-        self.make(Command::AttachForeign { foreign });
+        let external = self.external(number, name);
+        self.make(Command::AttachExternal { external });
     }
 
     /// Creates a task of the service and an attachment on the worker; returns their addresses.
@@ -144,7 +144,7 @@ fn invalid_attachments_are_rejected_with_a_reason() {
     let mut world = World::new();
     world.attach(1, "probe");
     let ip = |text: &str| -> Vec<IpAddr> { vec![text.parse().unwrap()] };
-    let cases: [(&str, fn(&mut NewForeign)); 9] = [
+    let cases: [(&str, fn(&mut NewExternalAttachment)); 9] = [
         ("the network is not attachable", |f| f.network = CLOSED),
         ("attachment Probe already exists", |f| f.name = "Probe".into()),
         ("service web already exists", |f| f.name = "web".into()),
@@ -156,9 +156,9 @@ fn invalid_attachments_are_rejected_with_a_reason() {
         ("attachment 010101010101 already exists", |f| f.id = id(1)),
     ];
     for (words, spoil) in cases {
-        let mut foreign = world.foreign(2, "other");
-        spoil(&mut foreign);
-        let said = world.try_(Command::AttachForeign { foreign }).unwrap_err().to_string();
+        let mut external = world.external(2, "other");
+        spoil(&mut external);
+        let said = world.try_(Command::AttachExternal { external }).unwrap_err().to_string();
         assert!(said.contains(words), "{said} lacks {words}");
     }
     for (address, words) in [
@@ -168,12 +168,13 @@ fn invalid_attachments_are_rejected_with_a_reason() {
         ("10.0.2.2", "cannot be assigned"),
         ("fd00::2", "cannot be assigned"),
     ] {
-        let foreign = NewForeign { addresses: ip(address), ..world.foreign(2, "other") };
-        let said = world.try_(Command::AttachForeign { foreign }).unwrap_err().to_string();
+        let external =
+            NewExternalAttachment { addresses: ip(address), ..world.external(2, "other") };
+        let said = world.try_(Command::AttachExternal { external }).unwrap_err().to_string();
         assert!(said.contains(words), "{address}: {said}");
     }
-    let foreign = NewForeign { network: CLOSED, ..world.foreign(2, "other") };
-    let hint = world.try_(Command::AttachForeign { foreign }).unwrap_err().hint();
+    let external = NewExternalAttachment { network: CLOSED, ..world.external(2, "other") };
+    let hint = world.try_(Command::AttachExternal { external }).unwrap_err().hint();
     assert!(hint.unwrap().contains("--attachable"));
 }
 
@@ -195,22 +196,22 @@ fn given_addresses_are_kept_and_missing_ones_chosen() {
 #[test]
 fn attachment_is_visible_while_ready_and_its_node_reachable() {
     let mut world = World::new();
-    let mut foreign = world.foreign(1, "probe");
-    foreign.aliases = vec!["lookout".into()];
-    foreign.service = Some(WEB);
-    world.make(Command::AttachForeign { foreign });
+    let mut external = world.external(1, "probe");
+    external.aliases = vec!["lookout".into()];
+    external.service = Some(WEB);
+    world.make(Command::AttachExternal { external });
     assert_eq!(world.shown(1), Visibility::Hidden);
-    let other = world.try_(Command::ForeignReady { node: MANAGER, id: id(1) });
+    let other = world.try_(Command::ExternalReady { node: MANAGER, id: id(1) });
     assert!(other.unwrap_err().to_string().contains("no such attachment"));
     assert_eq!(world.shown(1), Visibility::Hidden, "only its own node can say so");
-    world.make(Command::ForeignReady { node: WORKER, id: id(1) });
+    world.make(Command::ExternalReady { node: WORKER, id: id(1) });
     assert_eq!(world.shown(1), Visibility::Shown);
     let items = world.state.assignments(WORKER).items;
     let Item::Endpoint(endpoint) = &items[&Key::Endpoint(id(1))] else { panic!() };
     assert_eq!(endpoint.names, ["probe", "010101010101", "lookout"]);
     assert_eq!(endpoint.service, Some(WEB), "it answers for the service");
-    assert!(items.contains_key(&Key::Foreign(id(1))));
-    assert!(!world.state.assignments(MANAGER).items.contains_key(&Key::Foreign(id(1))));
+    assert!(items.contains_key(&Key::External(id(1))));
+    assert!(!world.state.assignments(MANAGER).items.contains_key(&Key::External(id(1))));
     let Item::Cluster(cluster) = &items[&Key::Cluster] else { panic!() };
     for label in ["probe", "lookout"] {
         assert!(cluster.labels.contains(&label_hash(CLUSTER, label)), "{label} exists somewhere");
@@ -219,7 +220,7 @@ fn attachment_is_visible_while_ready_and_its_node_reachable() {
     world.make(Command::SetNodeState { id: WORKER, state, message });
     assert_eq!(world.shown(1), Visibility::Hidden);
     world.make(Command::RemoveService { id: WEB });
-    assert_eq!(world.state.foreign(id(1)).unwrap().service, None);
+    assert_eq!(world.state.external(id(1)).unwrap().service, None);
 }
 
 #[test]
@@ -231,22 +232,22 @@ fn detaching_frees_the_address_the_name_and_the_network() {
         let network = world.state.network(OPEN).unwrap();
         world.state.address_use(network, &network.subnets[0])
     };
-    assert_eq!((usage.foreign, usage.tasks, usage.vips), (1, 0, 1));
+    assert_eq!((usage.external, usage.tasks, usage.vips), (1, 0, 1));
     let removed = world.try_(Command::RemoveNetwork { id: OPEN });
     assert!(removed.unwrap_err().to_string().contains("attachment probe"));
     let address = world.state.attachment(id(1)).unwrap().addresses[0];
-    assert!(world.try_(Command::DetachForeign { node: MANAGER, id: id(1) }).is_err());
+    assert!(world.try_(Command::DetachExternal { node: MANAGER, id: id(1) }).is_err());
     assert!(world.state.attachment(id(1)).is_some(), "only its own node gives it back");
-    world.make(Command::DetachForeign { node: WORKER, id: id(1) });
-    world.make(Command::DetachForeign { node: WORKER, id: id(1) });
+    world.make(Command::DetachExternal { node: WORKER, id: id(1) });
+    world.make(Command::DetachExternal { node: WORKER, id: id(1) });
     assert!(!world.state.is_taken(OPEN, &address));
     assert_eq!(world.state.network_users(OPEN), ["service web"]);
     world.attach(2, "probe");
     let held = world.state.attachment(id(2)).unwrap();
     assert_ne!(held.addresses[0], address, "a released address is avoided");
-    assert_eq!(held.holder, Holder::Foreign(id(2)));
+    assert_eq!(held.holder, Holder::External(id(2)));
     world.make(Command::RemoveNode { id: WORKER, force: Force::Yes });
-    assert_eq!(world.state.foreigners().count(), 0);
+    assert_eq!(world.state.externals().count(), 0);
     assert_eq!(world.state.attachments().count(), 0);
 }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use tonic::{Code, Status};
 use weft_model::{
     AttachmentId, Command, Named, Network, NodeId, Rejected, State,
-    command::NewForeign,
+    command::NewExternalAttachment,
     spec::{Invalid, Role, check_name},
 };
 use weft_proto::{
@@ -48,7 +48,7 @@ pub(crate) async fn attach(
             "" => None,
             name => Some(resolve::service(state, name)?.id),
         };
-        let mut foreign = NewForeign {
+        let mut external = NewExternalAttachment {
             id,
             network: network.id,
             node,
@@ -61,9 +61,9 @@ pub(crate) async fn attach(
         if network.spec.attachable {
             refuse_outside_of_range(state, &network, &given)?;
             let chosen = state.choose_addresses_beside(network.id, &given);
-            foreign.addresses = chosen.map_err(|error| refused(&error))?;
+            external.addresses = chosen.map_err(|error| refused(&error))?;
         }
-        Ok(Command::AttachForeign { foreign })
+        Ok(Command::AttachExternal { external })
     };
     let name = parse_request_id(&request.id)?.map(Named::from);
     manager.decide(name, choice).await.map(drop)

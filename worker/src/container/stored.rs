@@ -15,7 +15,7 @@ use weft_proto::file;
 mod upgrade;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Kept {
+pub(super) struct StoredContainer {
     pub config: ContainerConfig,
     /// Before the cgroups are created: the planned ones, so that none is left behind after a crash.
     pub applied: Applied,
@@ -39,7 +39,7 @@ impl Origin {
     }
 }
 
-impl Kept {
+impl StoredContainer {
     /// Returns `None` if there is no file, or an incomplete one.
     pub(super) fn load(layout: &Layout) -> Result<Option<Self>, Error> {
         let bytes = Self::read(layout)?;
@@ -108,7 +108,7 @@ mod tests {
         config.spec.env = vec!["PASSWORD=hunter2".to_owned()];
         config.env_in_run_dir = true;
         let (applied, image) = (Applied::default(), vec![PathBuf::from("/srv")]);
-        let kept = Kept { config, applied, image, layer: Layer::Memory };
+        let kept = StoredContainer { config, applied, image, layer: Layer::Memory };
         for run_dir in [false, true] {
             if run_dir {
                 fs::create_dir_all(&layout.run).unwrap();
@@ -117,8 +117,8 @@ mod tests {
             let text = fs::read_to_string(layout.config()).unwrap();
             assert!(!text.contains("hunter2"), "{text}");
         }
-        assert_eq!(Kept::load(&layout).unwrap().unwrap().config, kept.config);
+        assert_eq!(StoredContainer::load(&layout).unwrap().unwrap().config, kept.config);
         fs::remove_dir_all(&layout.run).unwrap();
-        assert!(Kept::load(&layout).unwrap().unwrap().config.spec.env.is_empty());
+        assert!(StoredContainer::load(&layout).unwrap().unwrap().config.spec.env.is_empty());
     }
 }

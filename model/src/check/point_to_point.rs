@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use crate::{object::Container, spec::NetworkMode, state::State};
 
 impl State {
-    pub(super) fn check_cables(&self, found: &mut Vec<String>) {
+    pub(super) fn check_point_to_point_links(&self, found: &mut Vec<String>) {
         let mut subnets: Vec<ipnet::IpNet> = Vec::new();
-        for cable in self.cables() {
-            let id = cable.id.short();
-            let [one, other] = &cable.ends;
+        for link in self.point_to_point_links() {
+            let id = link.id.short();
+            let [one, other] = &link.ends;
             if one.container == other.container {
                 found.push(format!("link {id} has both ends in one container"));
             }
@@ -22,7 +22,7 @@ impl State {
                 found.push(format!("link {id} overlaps another link"));
             }
             subnets.push(subnet);
-            for end in &cable.ends {
+            for end in &link.ends {
                 let own = |c: &Container| {
                     matches!(c.spec.network, NetworkMode::Networks | NetworkMode::None)
                 };
@@ -34,7 +34,7 @@ impl State {
         for container in self.containers() {
             let mut devices: BTreeSet<_> =
                 container.endpoints.iter().map(|endpoint| &endpoint.ifname).collect();
-            let ends = self.cables().flat_map(|cable| &cable.ends);
+            let ends = self.point_to_point_links().flat_map(|link| &link.ends);
             for end in ends.filter(|end| end.container == container.id) {
                 if !devices.insert(&end.ifname) {
                     let name = &container.spec.name;

@@ -3,7 +3,7 @@
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use crate::id::{CableId, ContainerId};
+use crate::id::{ContainerId, PointToPointId};
 
 /// A direct link between two containers, outside of any network. It exists while both containers
 /// run, and is deleted with either of them.
@@ -11,7 +11,7 @@ use crate::id::{CableId, ContainerId};
 #[serde(rename = "Cable")]
 pub struct PointToPointLink {
     /// Unique and never reused.
-    pub id: CableId,
+    pub id: PointToPointId,
     /// In the order given by the user.
     pub ends: [PointToPointEnd; 2],
 }

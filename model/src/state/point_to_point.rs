@@ -6,10 +6,10 @@ use ipnet::IpNet;
 
 use super::{State, not_found};
 use crate::{
-    cable::{PointToPointEnd, PointToPointLink, overlap},
     command::Applied,
-    id::{CableId, ContainerId},
+    id::{ContainerId, PointToPointId},
     object::{Container, Wanted},
+    point_to_point::{PointToPointEnd, PointToPointLink, overlap},
     rejected::Rejected,
     spec::{Invalid, NetworkMode},
 };
@@ -22,18 +22,18 @@ const LONGEST_V6: u8 = 127;
 /// Read access.
 impl State {
     /// Returns all point-to-point links, ordered by ID.
-    pub fn cables(&self) -> impl Iterator<Item = &Arc<PointToPointLink>> {
-        self.cables.values()
+    pub fn point_to_point_links(&self) -> impl Iterator<Item = &Arc<PointToPointLink>> {
+        self.point_to_point_links.values()
     }
 
-    pub fn cable(&self, id: CableId) -> Option<&Arc<PointToPointLink>> {
-        self.cables.get(&id)
+    pub fn point_to_point_link(&self, id: PointToPointId) -> Option<&Arc<PointToPointLink>> {
+        self.point_to_point_links.get(&id)
     }
 
     /// Returns whether a container has an interface with this name, on a network or a
     /// point-to-point link.
     pub fn has_interface(&self, container: &Container, ifname: &str) -> bool {
-        let mut ends = self.cables().filter_map(|cable| cable.end_in(container.id));
+        let mut ends = self.point_to_point_links().filter_map(|link| link.end_in(container.id));
         container.endpoints.iter().any(|endpoint| endpoint.ifname == ifname)
             || ends.any(|end| end.ifname == ifname)
     }
@@ -43,11 +43,11 @@ impl State {
 impl State {
     pub(super) fn connect_pair(
         &mut self,
-        id: CableId,
+        id: PointToPointId,
         ends: &[PointToPointEnd; 2],
     ) -> Result<Applied, Rejected> {
-        let cable = PointToPointLink { id, ends: ends.clone() };
-        if self.cables.contains_key(&id) {
+        let link = PointToPointLink { id, ends: ends.clone() };
+        if self.point_to_point_links.contains_key(&id) {
             let (kind, id) = ("link".to_owned(), id.short());
             return Err(Rejected::Exists { kind, name: id.clone(), id });
         }
@@ -58,18 +58,18 @@ impl State {
             let text = ends[0].container.short();
             return Err(Invalid::new("containers", text, "is named twice").into());
         }
-        check_addresses(&cable)?;
-        self.check_subnet_of(&cable)?;
-        self.cables.insert_mut(id, Arc::new(cable));
+        check_addresses(&link)?;
+        self.check_subnet_of(&link)?;
+        self.point_to_point_links.insert_mut(id, Arc::new(link));
         Ok(Applied::of(id))
     }
 
     /// Deletes the point-to-point links of a deleted container.
-    pub(super) fn drop_cables(&mut self, container: ContainerId) {
-        let gone = self.cables().filter(|cable| cable.end_in(container).is_some());
-        let gone: Vec<_> = gone.map(|cable| cable.id).collect();
+    pub(super) fn drop_point_to_point_links(&mut self, container: ContainerId) {
+        let gone = self.point_to_point_links().filter(|link| link.end_in(container).is_some());
+        let gone: Vec<_> = gone.map(|link| link.id).collect();
         for id in gone {
-            self.cables.remove_mut(&id);
+            self.point_to_point_links.remove_mut(&id);
         }
     }
 
@@ -101,8 +101,8 @@ impl State {
 
     /// Rejects a subnet that overlaps a network of the node or another link: their addresses would
     /// become unreachable.
-    fn check_subnet_of(&self, cable: &PointToPointLink) -> Result<(), Rejected> {
-        let subnet = cable.subnet();
+    fn check_subnet_of(&self, link: &PointToPointLink) -> Result<(), Rejected> {
+        let subnet = link.subnet();
         let taken = |other: IpNet, by: String| {
             let reason = format!("overlaps {other} of {by}");
             Rejected::from(Invalid::new("--subnet", subnet, reason))
@@ -113,7 +113,11 @@ impl State {
                 return Err(taken(other, format!("network {}", network.spec.name)));
             }
         }
-        match self.cables().map(|other| other.subnet()).find(|other| overlap(other, &subnet)) {
+        match self
+            .point_to_point_links()
+            .map(|other| other.subnet())
+            .find(|other| overlap(other, &subnet))
+        {
             Some(other) => Err(taken(other, "another point-to-point link".to_owned())),
             None => Ok(()),
         }
@@ -121,8 +125,8 @@ impl State {
 }
 
 /// Checks that both addresses are different host addresses of one subnet.
-fn check_addresses(cable: &PointToPointLink) -> Result<(), Rejected> {
-    let [one, other] = [&cable.ends[0].address, &cable.ends[1].address];
+fn check_addresses(link: &PointToPointLink) -> Result<(), Rejected> {
+    let [one, other] = [&link.ends[0].address, &link.ends[1].address];
     let longest = if one.addr().is_ipv4() { LONGEST_V4 } else { LONGEST_V6 };
     let reason = if one.prefix_len() > longest {
         "is too small for two addresses"
@@ -133,7 +137,7 @@ fn check_addresses(cable: &PointToPointLink) -> Result<(), Rejected> {
     } else {
         return Ok(());
     };
-    Err(Invalid::new("--subnet", cable.subnet(), reason).into())
+    Err(Invalid::new("--subnet", link.subnet(), reason).into())
 }
 
 /// Returns whether this is the network or broadcast address.

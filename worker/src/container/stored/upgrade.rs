@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 use weft_model::spec::ContainerSpec;
 
-use super::Kept;
+use super::StoredContainer;
 
 /// Parses a file of any release.
-pub(super) fn parse(mut value: Value) -> Option<Kept> {
+pub(super) fn parse(mut value: Value) -> Option<StoredContainer> {
     if value["image"].is_string() {
         value["image"] = json!([value["image"]]);
         if let Some(config) = value["config"].as_object_mut() {
@@ -74,7 +74,8 @@ mod tests {
         let image = Image::Rootfs("/srv".into());
         let config = ContainerConfig::new(ContainerId::new("c").unwrap(), image, Vec::new());
         let applied = Applied::default();
-        let new = Kept { config, applied, image: vec!["/srv".into()], layer: Layer::Disk };
+        let new =
+            StoredContainer { config, applied, image: vec!["/srv".into()], layer: Layer::Disk };
         let mut old = serde_json::to_value(&new).unwrap();
         old["image"] = json!("/srv");
         old["config"]["mounts"] = json!([

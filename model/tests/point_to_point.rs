@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use weft_model::{
-    CableId, Command, ContainerId, PointToPointEnd, Proposal, Rejected, State, Time,
+    Command, ContainerId, PointToPointEnd, PointToPointId, Proposal, Rejected, State, Time,
     command::Force,
     object::Wanted,
     spec::{ContainerSpec, NetworkMode, RunSpec},
@@ -38,7 +38,7 @@ fn end(number: u8, ifname: &str, address: &str) -> PointToPointEnd {
 }
 
 fn pair(id: u8, ends: [PointToPointEnd; 2]) -> Command {
-    Command::ConnectPair { id: CableId::from_bytes([id; 32]), ends }
+    Command::ConnectPair { id: PointToPointId::from_bytes([id; 32]), ends }
 }
 
 fn apply(state: &mut State, command: Command) -> Result<(), Rejected> {
@@ -71,9 +71,9 @@ proptest! {
     fn invariants_hold_after_any_commands(commands in prop::collection::vec(commands(), 1..80)) {
         let mut state = State::default();
         for command in commands {
-            let before: Vec<_> = state.cables().cloned().collect();
+            let before: Vec<_> = state.point_to_point_links().cloned().collect();
             if apply(&mut state, command).is_err() {
-                prop_assert_eq!(before, state.cables().cloned().collect::<Vec<_>>());
+                prop_assert_eq!(before, state.point_to_point_links().cloned().collect::<Vec<_>>());
             }
         }
         let bytes = rmp_serde::to_vec_named(&state).unwrap();
@@ -108,7 +108,7 @@ fn invalid_links_are_rejected_and_links_are_deleted_with_either_container() {
     let text = apply(&mut state, same).unwrap_err().to_string();
     assert!(text.contains("overlaps 10.1.1.0/30 of another point-to-point link"), "{text}");
     apply(&mut state, remove(1)).unwrap();
-    assert_eq!(state.cables().count(), 1, "it exists until the container is deleted");
+    assert_eq!(state.point_to_point_links().count(), 1, "it exists until the container is deleted");
     apply(&mut state, forget(1)).unwrap();
-    assert_eq!(state.cables().count(), 0);
+    assert_eq!(state.point_to_point_links().count(), 0);
 }
