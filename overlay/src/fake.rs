@@ -8,17 +8,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use weft_wire::{Config, Status};
 
-use crate::compile::Facts;
 use crate::dataplane::MacvlanMode;
 use crate::dataplane::NetnsRef;
 use crate::kernel::engine::WireEngine;
-use crate::kernel::{Kernel, KernelError, Look, Observation, route, wireguard};
-use crate::kernel_state::{
-    self, Fdb, Integrity, KernelState, Link, LinkKind, Netns, Object, Objects, Peer, Set, Setting,
-    put,
+use crate::kernel::state::{
+    self, Fdb, Integrity, KernelState, Link, LinkKind, Netns, Object, Objects, Op, Peer, Set,
+    Setting, Verb, put,
 };
+use crate::kernel::{Facts, Kernel, KernelError, Look, Observation, route, wireguard};
 use crate::names::{self, ALIAS_PREFIX, Mac};
-use crate::op::{Op, Verb};
 
 mod links;
 
@@ -175,7 +173,7 @@ impl FakeKernel {
     fn write(&mut self, netns: &Netns, object: &Object) -> Result<(), KernelError> {
         let objects = self.objects(netns);
         for name in object.links() {
-            if kernel_state::link(objects, name).is_none() {
+            if state::link(objects, name).is_none() {
                 return Err(KernelError::NoLink { name: name.to_owned() });
             }
         }
@@ -193,7 +191,7 @@ impl FakeKernel {
                 );
             }
             Object::Fdb(Fdb::Behind { bridge, port, .. }) => {
-                let master = kernel_state::link(objects, port).and_then(|link| link.master.clone());
+                let master = state::link(objects, port).and_then(|link| link.master.clone());
                 if master.as_ref() != Some(bridge) {
                     return Err(refused(libc::EOPNOTSUPP));
                 }
@@ -255,7 +253,7 @@ impl FakeKernel {
                 });
             }
             Object::Link(name, _) => {
-                if kernel_state::link(self.objects(netns), name).is_none() {
+                if state::link(self.objects(netns), name).is_none() {
                     return Err(refused(libc::ENODEV));
                 }
                 self.remove_link(netns, name);
@@ -280,7 +278,7 @@ fn refused(errno: i32) -> KernelError {
 
 /// Returns whether a gateway is on a link that is up.
 fn reachable(objects: &Objects, link: &str, via: std::net::IpAddr) -> bool {
-    kernel_state::link(objects, link).is_some_and(|link| link.up)
+    state::link(objects, link).is_some_and(|link| link.up)
         && objects.values().any(|object| match object {
             Object::Address(on, net) => on == link && net.contains(&via),
             _ => false,
@@ -360,7 +358,7 @@ fn visible(
         other => other
             .links()
             .into_iter()
-            .all(|name| kernel_state::link(all, name).is_some_and(|link| ours(name, link))),
+            .all(|name| state::link(all, name).is_some_and(|link| ours(name, link))),
     };
     all.iter().filter(|(_, object)| shown(object)).map(|(k, o)| (k.clone(), o.clone())).collect()
 }

@@ -16,10 +16,8 @@ pub mod compile;
 pub mod dataplane;
 pub mod fake;
 pub mod kernel;
-pub mod kernel_state;
 pub mod mtu;
 pub mod names;
-pub mod op;
 pub mod plan;
 pub mod reconcile;
 
@@ -29,10 +27,9 @@ pub use dataplane::{
     Plain, PointToPointEnd, PointToPointLink, Port, Protocol, Publish, Remote, Sandbox, Subnet,
     Tunnel, Underlay,
 };
+pub use kernel::state::{KernelState, Netns, Object, Op, Verb};
 pub use kernel::{Kernel, linux::LinuxKernel};
-pub use kernel_state::{KernelState, Netns, Object};
 pub use names::{Mac, mac_for};
-pub use op::{Op, Verb};
 pub use reconcile::{
     Changes, Completeness, Driver, FOREIGN_DROP_HINT, Failure, Reconciler, ReconcilerError, Report,
     Scope,

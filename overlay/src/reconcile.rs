@@ -8,9 +8,8 @@ use crate::compile::{
     outside, sandbox_inputs, switches, tunnel_parameters, without_switches,
 };
 use crate::dataplane::{Dataplane, NetnsRef};
+use crate::kernel::state::{self, Field, Netns, Object, Op, Verb};
 use crate::kernel::{HostLook, Kernel, KernelError, Look, Observation, SandboxLook};
-use crate::kernel_state::{self, Field, Netns, Object};
-use crate::op::{Op, Verb};
 use crate::plan::plan;
 
 mod service;
@@ -333,7 +332,7 @@ fn look_inside(
 ) -> SandboxLook {
     let objects = wanted.state.namespaces.get(&Netns::Sandbox(key.to_owned()));
     let links = objects.map(|objects| objects.values().filter_map(link_name).collect());
-    let sysctls = objects.filter(|_| parameters).map(kernel_state::parameters);
+    let sysctls = objects.filter(|_| parameters).map(state::parameters);
     SandboxLook { netns, links: links.unwrap_or_default(), sysctls: sysctls.unwrap_or_default() }
 }
 
@@ -341,12 +340,9 @@ fn look_inside(
 fn missing_outer_ends(wanted: &Wanted, seen: &Observation) -> BTreeSet<String> {
     let host = seen.state.namespaces.get(&Netns::Host);
     let missing = |name: &String| {
-        host.and_then(|host| kernel_state::link(host, name)).is_none_or(|link| {
-            let desired_link = wanted
-                .state
-                .namespaces
-                .get(&Netns::Host)
-                .and_then(|host| kernel_state::link(host, name));
+        host.and_then(|host| state::link(host, name)).is_none_or(|link| {
+            let desired_link =
+                wanted.state.namespaces.get(&Netns::Host).and_then(|host| state::link(host, name));
             desired_link.is_some_and(|desired_link| desired_link.kind != link.kind)
         })
     };

@@ -3,7 +3,7 @@
 
 use super::{Facts, by_family, element};
 use crate::dataplane::{Dataplane, Kind, Overlay, Underlay};
-use crate::kernel_state::{Family, Field, Integrity, Object, Objects, Set, Setting, Table, put};
+use crate::kernel::state::{Family, Field, Integrity, Object, Objects, Set, Setting, Table, put};
 
 /// Neighbour table limits never go below the kernel's own defaults (128, 512, 1024).
 const GC_THRESH: [u64; 3] = [128, 512, 1024];

@@ -10,7 +10,7 @@ use ipnet::IpNet;
 
 use super::{by_family, element, put_all, vip};
 use crate::dataplane::{BalancedPort, Dataplane, IngressNetwork, Network, Port, Protocol};
-use crate::kernel_state::{
+use crate::kernel::state::{
     Element, Family, Field, Object, Objects, Rule, RuleAction, RuleMatch, Set, put,
 };
 use crate::names::{self, ENTRY_MARK, ENTRY_PRIORITY, SLOTS, mac_for, stable_hash};

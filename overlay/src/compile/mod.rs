@@ -7,7 +7,7 @@ use crate::dataplane::{
     Dataplane, IngressNetwork, Kind, Network, NetworkKey, Overlay, PointToPointLink, Sandbox,
     Subnet,
 };
-use crate::kernel_state::{Element, Field, KernelState, Netns, Object, Objects, Set, put};
+use crate::kernel::state::{Element, Field, KernelState, Netns, Object, Objects, Set, put};
 use crate::mtu;
 
 mod host;
@@ -22,25 +22,7 @@ mod sandbox;
 mod tunnel;
 mod vip;
 
-/// Facts about the host that the kernel objects depend on, besides the desired state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Facts {
-    /// MTU of the path to the other nodes, in bytes. `None` if there is no path.
-    pub underlay_mtu: Option<u32>,
-    /// Whether another firewall hooks forwarded packets. Bridged frames must then keep passing
-    /// through it if they did before (Docker and Kubernetes need that).
-    pub foreign_forward: bool,
-    /// Whether the kernel has no IPv6 support.
-    pub no_ipv6: bool,
-    /// Whether iptables has a chain for a rule that accepts our forwarded packets, and may need
-    /// one, for IPv4.
-    pub iptables_accept4: bool,
-    /// The same for IPv6.
-    pub iptables_accept6: bool,
-    /// Whether another firewall drops forwarded packets by default and offers no chain for an
-    /// exception.
-    pub foreign_drop: bool,
-}
+pub use crate::kernel::Facts;
 
 /// Desired kernel state, with the dependencies between links and sandboxes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -229,13 +211,13 @@ pub(crate) fn host_parameters(dataplane: &Dataplane) -> BTreeSet<String> {
         );
     }
     put_all(&mut host, publish::source_checks(dataplane));
-    crate::kernel_state::parameters(&host)
+    crate::kernel::state::parameters(&host)
 }
 
 /// Returns the kernel parameters of the tunnel's namespace that may be desired.
 pub(crate) fn tunnel_parameters(dataplane: &Dataplane) -> BTreeSet<String> {
     let inside = tunnel::compile(&mut Objects::new(), dataplane, Facts::default());
-    inside.map(|objects| crate::kernel_state::parameters(&objects)).unwrap_or_default()
+    inside.map(|objects| crate::kernel::state::parameters(&objects)).unwrap_or_default()
 }
 
 /// The MTU inside one network.

@@ -2,7 +2,7 @@
 
 use super::{Facts, network_mtu};
 use crate::dataplane::{Dataplane, Network, NetworkKey, Overlay};
-use crate::kernel_state::{Element, Field, Object, Objects, Set, put};
+use crate::kernel::state::{Element, Field, Object, Objects, Set, put};
 use crate::mtu;
 
 /// The MSS of each step, from step 1; also in `bridge.nft`. The first fits an encrypted network on

@@ -11,7 +11,7 @@ use weft_wire::Member;
 
 use super::{Facts, element, network_mtu, put_all, tunnel};
 use crate::dataplane::{Bridge, Dataplane, Kind, Network, NetworkKey, Overlay, Ovs, Plain, Remote};
-use crate::kernel_state::{
+use crate::kernel::state::{
     Family, Fdb, Field, Link, LinkKind, Object, Objects, PortFlags, Rule, RuleAction, RuleMatch,
     Set, Setting, put,
 };

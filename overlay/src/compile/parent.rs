@@ -2,7 +2,7 @@
 
 use super::Wanted;
 use crate::dataplane::{Dataplane, Kind, MacvlanMode, Network, NetworkKey};
-use crate::kernel_state::{Link, LinkKind, Object, Objects, put};
+use crate::kernel::state::{Link, LinkKind, Object, Objects, put};
 use crate::mtu;
 use crate::names;
 

@@ -2,7 +2,7 @@
 
 use super::InnerEnd;
 use crate::dataplane::{Dataplane, PointToPointEnd, PointToPointLink};
-use crate::kernel_state::{Link, LinkKind, Object, Objects, Setting, put};
+use crate::kernel::state::{Link, LinkKind, Object, Objects, Setting, put};
 use crate::mtu;
 use crate::names;
 

@@ -3,7 +3,7 @@
 
 use super::{by_family, element, put_all};
 use crate::dataplane::{Allowed, Dataplane, NetworkKey, Port};
-use crate::kernel_state::{Field, Objects, Set, put};
+use crate::kernel::state::{Field, Objects, Set, put};
 
 /// Adds the filters of the port whose end in the host is `outer`.
 pub(super) fn compile(

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::{Facts, network, put_all};
 use crate::dataplane::{Dataplane, Protocol, Publish};
-use crate::kernel_state::{
+use crate::kernel::state::{
     Element, Family, Field, Object, Objects, Rule, RuleAction, RuleMatch, Set, Setting, put,
 };
 use crate::names::{PUBLISHED_MARK, PUBLISHED_PRIORITY, REJOIN_PRIORITY};

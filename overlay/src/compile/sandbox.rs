@@ -10,7 +10,7 @@ use super::{
     parent, policy, tunnel, vip,
 };
 use crate::dataplane::{Bridge, Dataplane, IpvlanMode, Kind, Network, NetworkKey, Port, Sandbox};
-use crate::kernel_state::{
+use crate::kernel::state::{
     Element, Family, Fdb, Field, Integrity, Link, LinkKind, Object, Objects, PortFlags, Set,
     Setting, Table, put,
 };

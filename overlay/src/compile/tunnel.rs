@@ -12,7 +12,7 @@ use weft_wire::{Config, Identity, Member};
 
 use super::{Facts, element, put_all};
 use crate::dataplane::{Dataplane, Engine, Network, NetworkKey, Overlay, Tunnel};
-use crate::kernel_state::{
+use crate::kernel::state::{
     Fdb, Field, Integrity, Link, LinkKind, Object, Objects, Peer, Set, Setting, Table, put,
 };
 use crate::mtu;

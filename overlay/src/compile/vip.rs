@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use crate::dataplane::{Dataplane, Sandbox};
-use crate::kernel_state::{Element, Field, Object, Objects, Set, put};
+use crate::kernel::state::{Element, Field, Object, Objects, Set, put};
 use crate::names::{SLOTS, stable_hash};
 
 /// Adds the elements of all VIPs. A VIP without backends stays in the set of VIPs, so that

@@ -25,7 +25,7 @@ impl FakeKernel {
         self.check_tunnel(link)?;
         let objects = self.objects(netns);
         if let Some(master) =
-            link.master.as_ref().filter(|name| kernel_state::link(objects, name).is_none())
+            link.master.as_ref().filter(|name| state::link(objects, name).is_none())
         {
             return Err(KernelError::NoLink { name: master.clone() });
         }
@@ -107,7 +107,7 @@ impl FakeKernel {
         let Some(parent) = route::child::parent(&link.kind) else { return Ok(()) };
         let missing = || KernelError::NoLink { name: parent.to_owned() };
         let host = self.state.namespaces.get(&Netns::Host).ok_or_else(missing)?;
-        kernel_state::link(host, parent).ok_or_else(missing)?;
+        state::link(host, parent).ok_or_else(missing)?;
         let passthru = |kind: &LinkKind| match kind {
             LinkKind::Macvlan { parent: other, mode: MacvlanMode::Passthru } => other == parent,
             _ => false,
@@ -137,14 +137,14 @@ impl FakeKernel {
         inner: &Link,
     ) -> Result<(), KernelError> {
         let Object::Link(outer_name, outer) = outer else { return Err(refused(libc::EINVAL)) };
-        if kernel_state::link(self.objects(netns), outer_name).is_some() {
+        if state::link(self.objects(netns), outer_name).is_some() {
             return Err(refused(libc::EEXIST));
         }
         let inside = Netns::Sandbox(sandbox.to_owned());
         let Some(objects) = self.state.namespaces.get_mut(&inside) else {
             return Err(KernelError::NoSandbox { key: sandbox.to_owned() });
         };
-        if kernel_state::link(objects, name).is_some() {
+        if state::link(objects, name).is_some() {
             return Err(refused(libc::EEXIST));
         }
         let born = Link { mac: inner.mac, ..half_made(inner) };
@@ -152,7 +152,7 @@ impl FakeKernel {
         add_parameters(objects, name);
         self.pairs.insert(((netns.clone(), outer_name.clone()), (inside.clone(), name.to_owned())));
         let result = self.add_link(netns, outer_name, outer);
-        if result.is_err() && kernel_state::link(self.objects(netns), outer_name).is_none() {
+        if result.is_err() && state::link(self.objects(netns), outer_name).is_none() {
             self.remove_link(&inside, name);
         }
         result
@@ -166,9 +166,9 @@ impl FakeKernel {
     ) -> Result<(), KernelError> {
         let objects = self.objects(netns);
         let missing = |name: &str| KernelError::NoLink { name: name.to_owned() };
-        let old = kernel_state::link(objects, name).ok_or_else(|| missing(name))?.clone();
+        let old = state::link(objects, name).ok_or_else(|| missing(name))?.clone();
         if let Some(master) = &link.master
-            && kernel_state::link(objects, master).is_none()
+            && state::link(objects, master).is_none()
         {
             return Err(missing(master));
         }
@@ -189,17 +189,17 @@ impl FakeKernel {
 
     /// Removes a link, and its peer if it is a veth.
     pub(super) fn remove_link(&mut self, netns: &Netns, name: &str) {
-        let old = kernel_state::link(self.objects(netns), name).cloned();
-        kernel_state::remove_link(self.objects(netns), name);
+        let old = state::link(self.objects(netns), name).cloned();
+        state::remove_link(self.objects(netns), name);
         if let Some(Link { kind: LinkKind::Stub { peer }, .. }) = old {
-            kernel_state::remove_link(self.objects(netns), &peer);
+            state::remove_link(self.objects(netns), &peer);
         }
         let end = (netns.clone(), name.to_owned());
         let pair = self.pairs.iter().find(|(a, b)| *a == end || *b == end);
         if let Some(pair) = pair.cloned() {
             self.pairs.remove(&pair);
             for (netns, name) in [pair.0, pair.1] {
-                kernel_state::remove_link(self.objects(&netns), &name);
+                state::remove_link(self.objects(&netns), &name);
             }
         }
         if *netns == Netns::Host {

@@ -221,7 +221,7 @@ impl CheckedKernel {
             }
         }
         let Some(inside) = self.inner.state.namespaces.get(&Netns::Tunnel) else { return };
-        let filtered = inside.contains_key(&kernel_state::Key::Table(kernel_state::Table::Tunnel));
+        let filtered = inside.contains_key(&state::Key::Table(state::Table::Tunnel));
         let speaks = inside.values().any(|object| matches!(object, Object::Peer(_)));
         if speaks && !filtered && !matches!(op.object, Object::Table(..)) {
             self.seen.push(format!("the tunnel is not filtered after {op}"));
@@ -299,7 +299,8 @@ fn check(kernel: &FakeKernel, desired: &Dataplane) -> Result<(), TestCaseError> 
                 continue;
             }
             let known = !matches!(object, Object::Sysctl(..)) || objects.contains_key(key);
-            let there = objects.get(key).is_some_and(|seen| crate::op::satisfies(object, seen));
+            let there =
+                objects.get(key).is_some_and(|seen| crate::kernel::state::satisfies(object, seen));
             prop_assert!(!known || there, "{netns:?} lacks {object:?}");
         }
         for object in objects.values() {
@@ -313,7 +314,7 @@ fn check(kernel: &FakeKernel, desired: &Dataplane) -> Result<(), TestCaseError> 
     let namespaces =
         [&kernel.state, &wanted.state].map(|state| state.namespaces.contains_key(&Netns::Tunnel));
     prop_assert_eq!(namespaces[0], namespaces[1], "the tunnel's namespace");
-    if !wanted.state.namespaces[&Netns::Host].contains_key(&kernel_state::Key::Wire) {
+    if !wanted.state.namespaces[&Netns::Host].contains_key(&state::Key::Wire) {
         prop_assert_eq!(&kernel.engine.config, &weft_wire::Config::default());
     }
     let host = &kernel.state.namespaces[&Netns::Host];
@@ -429,7 +430,7 @@ fn parent_devices_of_members() {
     };
     let vlan = |driver: &mut Driver<FakeKernel>| {
         let host = driver.kernel().state.namespaces[&Netns::Host].clone();
-        kernel_state::link(&host, "docker0.10").cloned()
+        state::link(&host, "docker0.10").cloned()
     };
     assert!(look(&wanted, &mut driver).is_settled());
     let made = vlan(&mut driver).unwrap();

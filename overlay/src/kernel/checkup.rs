@@ -9,7 +9,7 @@ use super::nft::{family, foreign, inbound, ruleset, skeleton};
 use super::route::link;
 use super::socket::Socket;
 use super::{KernelError, wireguard};
-use crate::kernel_state::{Integrity, Link, LinkKind, Table};
+use crate::kernel::state::{Integrity, Link, LinkKind, Table};
 use crate::mtu;
 use crate::names::{ALIAS_PREFIX, VXLAN_PORT};
 

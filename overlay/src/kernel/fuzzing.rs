@@ -14,7 +14,7 @@ use super::uapi::NLMSG_DONE;
 use super::watch::Dirty;
 use super::wire::{self, Message};
 use super::{HostLook, KernelError, ovs, wireguard};
-use crate::kernel_state::{Object, Objects, Set};
+use crate::kernel::state::{Object, Objects, Set};
 
 /// Request whose answer is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +80,7 @@ pub fn ask(question: Question, answers: &[Vec<u8>]) -> Result<usize, KernelError
             }
         }
         Question::Tables => {
-            let family = super::nft::family(crate::kernel_state::Table::Host);
+            let family = super::nft::family(crate::kernel::state::Table::Host);
             return Ok(usize::from(ruleset::dump(socket, family)?.is_some()));
         }
         Question::Chains => {

@@ -13,12 +13,10 @@ use super::nft::{element, family, foreign, ruleset};
 use super::ovs::Switches;
 use super::route::{self, Indexes};
 use super::socket::Socket;
-use super::{HostLook, Kernel, KernelError, Look, Observation, SandboxLook, sysctl};
-use crate::compile::Facts;
+use super::{Facts, HostLook, Kernel, KernelError, Look, Observation, SandboxLook, sysctl};
 use crate::dataplane::NetnsRef;
-use crate::kernel_state::{Family, Integrity, Netns, Object, Objects, Table, put};
+use crate::kernel::state::{Family, Integrity, Netns, Object, Objects, Op, Table, put};
 use crate::names::TUNNEL_FILE;
-use crate::op::Op;
 
 mod execute;
 mod tunnel;

@@ -6,10 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use crate::compile::Facts;
 use crate::dataplane::NetnsRef;
-use crate::kernel_state::KernelState;
-use crate::op::Op;
+use crate::kernel::state::{KernelState, Op};
 
 pub mod checkup;
 pub(crate) mod conntrack;
@@ -27,6 +25,7 @@ pub mod probe;
 pub(crate) mod route;
 pub mod router;
 pub(crate) mod socket;
+pub mod state;
 pub(crate) mod sys;
 pub(crate) mod sysctl;
 pub(crate) mod tap;
@@ -102,6 +101,26 @@ pub struct Observation {
     pub switch_error: Option<KernelError>,
     /// Why namespaces are absent: the host (`None`) or a sandbox.
     pub errors: BTreeMap<Option<String>, KernelError>,
+}
+
+/// Facts about the host that the kernel objects depend on, besides the desired state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Facts {
+    /// MTU of the path to the other nodes, in bytes. `None` if there is no path.
+    pub underlay_mtu: Option<u32>,
+    /// Whether another firewall hooks forwarded packets. Bridged frames must then keep passing
+    /// through it if they did before (Docker and Kubernetes need that).
+    pub foreign_forward: bool,
+    /// Whether the kernel has no IPv6 support.
+    pub no_ipv6: bool,
+    /// Whether iptables has a chain for a rule that accepts our forwarded packets, and may need
+    /// one, for IPv4.
+    pub iptables_accept4: bool,
+    /// The same for IPv6.
+    pub iptables_accept6: bool,
+    /// Whether another firewall drops forwarded packets by default and offers no chain for an
+    /// exception.
+    pub foreign_drop: bool,
 }
 
 /// Error of a kernel operation.

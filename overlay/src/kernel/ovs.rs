@@ -12,8 +12,7 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use super::{HostLook, KernelError};
-use crate::kernel_state::Object;
-use crate::op::{Op, Verb};
+use crate::kernel::state::{Object, Op, Verb};
 
 /// Error if Open vSwitch is needed and does not run.
 pub const NOT_RUNNING: &str = "Open vSwitch is not running: apt-get install openvswitch-switch";
@@ -312,7 +311,7 @@ mod tests {
     #[test]
     fn external_text_is_quoted() {
         let mark = port("wv1", "br", "a\" b", true);
-        let words = command(&Op::add(crate::kernel_state::Netns::Host, mark));
+        let words = command(&Op::add(crate::kernel::state::Netns::Host, mark));
         assert_eq!(words.last().unwrap(), r#"external_ids:weft-sandbox="a\" b""#);
     }
 }

@@ -12,7 +12,7 @@ use std::os::fd::OwnedFd;
 use super::nft::element;
 use super::socket::Socket;
 use super::{KernelError, sys};
-use crate::kernel_state::{Field, Key, Objects, Set};
+use crate::kernel::state::{Field, Key, Objects, Set};
 use crate::mtu;
 
 /// A VXLAN header with VNI 0, which a node without our rule drops, and our name.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::netlink::Netlink;
 use super::netns::{self, NetnsHandle};
 use super::{KernelError, sysctl};
-use crate::kernel_state::Setting;
+use crate::kernel::state::Setting;
 use crate::names::stable_hash;
 
 mod device;

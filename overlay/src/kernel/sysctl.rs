@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use super::KernelError;
-use crate::kernel_state::{Object, Setting};
+use crate::kernel::state::{Object, Setting};
 
 /// Reads parameters, and skips missing ones.
 pub(crate) fn read<'a>(paths: impl IntoIterator<Item = &'a String>) -> Vec<Object> {

@@ -16,7 +16,7 @@ use super::route::link;
 use super::socket::Socket;
 use super::uapi::*;
 use super::wire::{Message, attribute, attributes, get_ip, get_u16, ip_bytes};
-use crate::kernel_state::{Link, LinkKind, Peer};
+use crate::kernel::state::{Link, LinkKind, Peer};
 
 /// Length of `struct genlmsghdr`.
 const FIXED: usize = 4;

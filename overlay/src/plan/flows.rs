@@ -5,8 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::Completeness;
 use crate::dataplane::Protocol;
-use crate::kernel_state::{Element, Field, Netns, Object, Objects, Set};
-use crate::op::Op;
+use crate::kernel::state::{Element, Field, Netns, Object, Objects, Op, Set};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Backend {

@@ -7,11 +7,11 @@
 use std::collections::BTreeSet;
 
 use crate::compile::{InnerEnd, Wanted};
-use crate::kernel_state::{
-    self, KernelState, Key, Link, LinkKind, LinkOrder, Netns, Object, Objects, Peer, Table,
+use crate::kernel::state::{
+    self, KernelState, Key, Link, LinkKind, LinkOrder, Netns, Object, Objects, Op, Peer, Table,
+    Verb, satisfies,
 };
 use crate::names::ALIAS_PREFIX;
-use crate::op::{Op, Verb, satisfies};
 
 mod flows;
 mod wire;
@@ -94,10 +94,8 @@ fn drop_unsupported(changes: &mut Vec<Op>, world: &KernelState, wanted: &Wanted)
         .collect();
     changes.retain(|op| {
         op.object.links().into_iter().all(|name| {
-            let there = world
-                .namespaces
-                .get(&op.netns)
-                .is_some_and(|w| kernel_state::link(w, name).is_some());
+            let there =
+                world.namespaces.get(&op.netns).is_some_and(|w| state::link(w, name).is_some());
             there
                 || made.contains(&(op.netns.clone(), name.to_owned()))
                 || wanted.borrowed.contains(name)
@@ -149,7 +147,7 @@ fn ignore_unmarked(world: &mut KernelState, wanted: &Wanted) {
             if *netns == Netns::Host && wanted.borrowed.contains(&name) {
                 objects.retain(|_, object| !is_owned_by_others(object, &name));
             } else {
-                kernel_state::remove_link(objects, &name);
+                state::remove_link(objects, &name);
             }
         }
     }
@@ -159,7 +157,7 @@ fn ignore_unmarked(world: &mut KernelState, wanted: &Wanted) {
 fn existing_foreign_links(world: &KernelState, wanted: &Wanted) -> BTreeSet<String> {
     let host = world.namespaces.get(&Netns::Host);
     let strange = |name: &&String| {
-        let link = host.and_then(|host| kernel_state::link(host, name));
+        let link = host.and_then(|host| state::link(host, name));
         link.is_some_and(|link| !link.alias.starts_with(ALIAS_PREFIX))
     };
     wanted.if_missing.iter().filter(strange).cloned().collect()
@@ -203,7 +201,7 @@ fn remove_links(
         let want = wanted.state.namespaces.get(netns);
         for object in objects.values() {
             let Object::Link(name, link) = object else { continue };
-            let desired = want.and_then(|want| kernel_state::link(want, name));
+            let desired = want.and_then(|want| state::link(want, name));
             let wrong = desired.is_some_and(|desired| desired.kind != link.kind);
             let unwanted = desired.is_none() && completeness == Completeness::Complete;
             if link.kind != LinkKind::Loopback && (wrong || unwanted) {
@@ -220,7 +218,7 @@ fn remove_links(
     }
     for (netns, name) in removed {
         let Some(objects) = world.namespaces.get_mut(&netns) else { continue };
-        let Some(link) = kernel_state::link(objects, &name).cloned() else { continue };
+        let Some(link) = state::link(objects, &name).cloned() else { continue };
         // A port whose link is created anew is removed first, or it keeps the state of the old
         // link.
         ops.extend(
@@ -228,18 +226,18 @@ fn remove_links(
                 .get(&Key::SwitchPort(name.clone()))
                 .map(|port| Op::remove(netns.clone(), port.clone())),
         );
-        kernel_state::remove_link(objects, &name);
+        state::remove_link(objects, &name);
         // An internal link is removed with its bridge.
         if link.kind == LinkKind::Internal {
             continue;
         }
         if let LinkKind::Stub { peer } = &link.kind {
-            kernel_state::remove_link(objects, peer);
+            state::remove_link(objects, peer);
         }
         if let Some(end) = wanted.pairs.get(&name).filter(|_| netns == Netns::Host)
             && let Some(inside) = world.namespaces.get_mut(&Netns::Sandbox(end.sandbox.clone()))
         {
-            kernel_state::remove_link(inside, &end.ifname);
+            state::remove_link(inside, &end.ifname);
         }
         if link.kind == LinkKind::PointToPointLink {
             remove_point_to_point(world, &link.alias);
@@ -262,7 +260,7 @@ fn remove_point_to_point(world: &mut KernelState, alias: &str) {
                 _ => None,
             })
             .collect();
-        ends.iter().for_each(|name| kernel_state::remove_link(objects, name));
+        ends.iter().for_each(|name| state::remove_link(objects, name));
     }
 }
 
@@ -271,9 +269,8 @@ fn broken_veths(world: &KernelState, wanted: &Wanted) -> Vec<(Netns, String)> {
     let host = world.namespaces.get(&Netns::Host);
     let is_broken = |outer: &String, sandbox: &String, ifname: &String| {
         let inside = world.namespaces.get(&Netns::Sandbox(sandbox.clone()))?;
-        let there = kernel_state::link(host?, outer).is_some();
-        (there && kernel_state::link(inside, ifname).is_none())
-            .then(|| (Netns::Host, outer.clone()))
+        let there = state::link(host?, outer).is_some();
+        (there && state::link(inside, ifname).is_none()).then(|| (Netns::Host, outer.clone()))
     };
     let pairs = wanted.pairs.iter();
     pairs.filter_map(|(outer, end)| is_broken(outer, &end.sandbox, &end.ifname)).collect()
@@ -287,8 +284,7 @@ fn broken_links(
 ) -> Vec<(Netns, String)> {
     let end = |end: &InnerEnd| (Netns::Sandbox(end.sandbox.clone()), end.ifname.clone());
     let lost = |(netns, name): &(Netns, String)| {
-        let missing =
-            world.namespaces.get(netns).is_some_and(|o| kernel_state::link(o, name).is_none());
+        let missing = world.namespaces.get(netns).is_some_and(|o| state::link(o, name).is_none());
         missing || removed.contains(&(netns.clone(), name.clone()))
     };
     let pairs = wanted.cables.iter().map(|(a, b)| (end(a), end(b)));
@@ -403,9 +399,8 @@ fn of_new_link(path: &str, netns: &Netns, wanted: &Wanted, world: &KernelState) 
         Object::Link(name, _) => Some(name),
         _ => None,
     });
-    names.any(|name| {
-        path.contains(&format!("/conf/{name}/")) && kernel_state::link(inside, name).is_none()
-    })
+    names
+        .any(|name| path.contains(&format!("/conf/{name}/")) && state::link(inside, name).is_none())
 }
 
 /// Plans a new link. Inner ends are created together with their outer ends and only need to be
@@ -444,8 +439,7 @@ fn new_link(
             let end = wanted.pairs.get(name)?;
             let sandbox = Netns::Sandbox(end.sandbox.clone());
             world.namespaces.get(&sandbox)?;
-            let inner =
-                kernel_state::link(wanted.state.namespaces.get(&sandbox)?, &end.ifname)?.clone();
+            let inner = state::link(wanted.state.namespaces.get(&sandbox)?, &end.ifname)?.clone();
             let verb =
                 Verb::AddPair { sandbox: end.sandbox.clone(), name: end.ifname.clone(), inner };
             Some(Op { netns: netns.clone(), verb, object })
@@ -472,11 +466,11 @@ fn new_point_to_point(
     if *first != this {
         return Some(Op::change(netns.clone(), object));
     }
-    if kernel_state::link(there, &second.ifname).is_some() {
+    if state::link(there, &second.ifname).is_some() {
         return None;
     }
     let far = wanted.state.namespaces.get(&Netns::Sandbox(second.sandbox.clone()))?;
-    let inner = kernel_state::link(far, &second.ifname)?.clone();
+    let inner = state::link(far, &second.ifname)?.clone();
     let verb =
         Verb::AddPair { sandbox: second.sandbox.clone(), name: second.ifname.clone(), inner };
     Some(Op { netns: netns.clone(), verb, object })

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use super::*;
 use crate::compile::{Facts, compile};
 use crate::dataplane::*;
-use crate::kernel_state::put;
+use crate::kernel::state::put;
 use crate::names::mac_for;
 
 fn small() -> Dataplane {
@@ -106,7 +106,7 @@ fn settled_state_needs_no_operations() {
 fn recreated_bridge_gets_ports_entries_and_addresses_again() {
     let wanted = compile(&small(), Facts::default());
     let mut seen = settled(&wanted);
-    kernel_state::remove_link(seen.namespaces.get_mut(&Netns::Host).unwrap(), "wb010000");
+    state::remove_link(seen.namespaces.get_mut(&Netns::Host).unwrap(), "wb010000");
     let lines = lines(&plan(&wanted, seen, Completeness::Complete));
     for start in [
         "ip link add wb010000",

@@ -3,7 +3,7 @@
 use weft_wire::{Config, Node};
 
 use super::Completeness;
-use crate::kernel_state::Object;
+use crate::kernel::state::Object;
 
 /// Merges the existing configuration into an incomplete one, because the engine always replaces its
 /// whole configuration. `None` for all other objects.

@@ -13,7 +13,7 @@ use tokio::sync::{Notify, watch};
 use weft_overlay::{
     Netns, Op,
     fake::FakeKernel,
-    kernel_state::{LinkKind, Object},
+    kernel::state::{LinkKind, Object},
 };
 use weft_worker::{
     attach::Identity,

@@ -1,8 +1,8 @@
 //! Checks of the host.
 
-use weft_overlay::{
-    kernel::checkup::{Checkup, Feature},
-    kernel_state::Integrity,
+use weft_overlay::kernel::{
+    checkup::{Checkup, Feature},
+    state::Integrity,
 };
 
 use super::{

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use weft_overlay::{
-    kernel::{
-        KernelError,
-        checkup::{Checkup, Feature},
-    },
-    kernel_state::{Integrity, Table},
+use weft_overlay::kernel::{
+    KernelError,
+    checkup::{Checkup, Feature},
+    state::{Integrity, Table},
 };
 use weft_proto::v1::{NodeLinksResponse, TunnelPeer};
 

@@ -10,9 +10,8 @@ use self::verify::{name_conflicts, wait_for_carrier};
 use super::{LinuxKernel, Sockets};
 use crate::kernel::nft::transaction;
 use crate::kernel::route::address;
+use crate::kernel::state::{Netns, Object, Op, Verb};
 use crate::kernel::{KernelError, conntrack, netns, sysctl};
-use crate::kernel_state::{Netns, Object};
-use crate::op::{Op, Verb};
 
 type Results = Vec<Result<(), KernelError>>;
 

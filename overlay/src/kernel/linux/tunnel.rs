@@ -14,10 +14,9 @@ use crate::kernel::nft::skeleton::Skeletons;
 use crate::kernel::nft::{family, ruleset};
 use crate::kernel::route::link::Losses;
 use crate::kernel::socket::Socket;
+use crate::kernel::state::{Object, Objects, Op, Peer, Table, Verb, put};
 use crate::kernel::wireguard::{self, Device, Family, SeenPeer};
 use crate::kernel::{KernelError, route, sysctl};
-use crate::kernel_state::{Object, Objects, Peer, Table, put};
-use crate::op::{Op, Verb};
 
 /// The open namespace of the tunnel.
 #[derive(Debug)]

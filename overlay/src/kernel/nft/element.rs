@@ -3,9 +3,9 @@
 use super::{FIXED, NAME, family, message};
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
+use crate::kernel::state::{Element, Field, Kind, Object, Objects, Set, put};
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{Message, attribute, attributes, get_text};
-use crate::kernel_state::{Element, Field, Kind, Object, Objects, Set, put};
 use crate::names::Mac;
 
 /// Registers are 4 bytes wide: each part of a concatenation is padded to that.

@@ -4,9 +4,9 @@
 use super::{FIXED, NAME, forward_accept, message};
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
+use crate::kernel::state::Family;
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{Message, attribute, get_text, get_u32};
-use crate::kernel_state::Family;
 
 /// Table of the filter chains of iptables.
 const TABLE: &str = "filter";

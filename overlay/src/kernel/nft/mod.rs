@@ -13,9 +13,9 @@ pub(crate) mod ruleset;
 pub(crate) mod skeleton;
 pub(crate) mod transaction;
 
+use crate::kernel::state::Table;
 use crate::kernel::uapi::{NFNL_SUBSYS_NFTABLES, NFPROTO_BRIDGE, NFPROTO_INET};
 use crate::kernel::wire::Message;
-use crate::kernel_state::Table;
 
 /// Name of each of our tables.
 pub(crate) const NAME: &str = "weft";

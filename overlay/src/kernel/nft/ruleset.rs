@@ -10,9 +10,9 @@ use super::skeleton::Skeleton;
 use super::{FIXED, NAME, family, message};
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
+use crate::kernel::state::Table;
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{Message, attribute, attributes, encode, get_text};
-use crate::kernel_state::Table;
 
 /// Attributes of one message: a chain, a set or a rule.
 pub(crate) type Attributes = Vec<(u16, Vec<u8>)>;

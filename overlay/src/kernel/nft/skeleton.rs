@@ -9,8 +9,8 @@ use super::listing;
 use super::ruleset::{self, Ruleset};
 use super::{family, missing, transaction};
 use crate::kernel::socket::Socket;
+use crate::kernel::state::Table;
 use crate::kernel::{KernelError, netns};
-use crate::kernel_state::Table;
 
 const RULES: [(Table, &str); 4] = [
     (Table::Host, include_str!("skeleton/host.rules")),

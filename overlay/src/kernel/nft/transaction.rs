@@ -6,10 +6,9 @@ use super::skeleton::Skeletons;
 use super::{element, family, foreign, ruleset};
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
+use crate::kernel::state::{Element, Object, Op, Verb};
 use crate::kernel::uapi::*;
 use crate::kernel::wire::Message;
-use crate::kernel_state::{Element, Object};
-use crate::op::{Op, Verb};
 
 /// Executes the nftables operations of one namespace in one transaction. If that fails, each is
 /// executed on its own, so that one bad element does not keep out the others.

@@ -10,9 +10,9 @@ use rtnetlink::{LinkIpVlan, LinkMacVlan, LinkVlan};
 use super::link::{creation, described};
 use crate::dataplane::{IpvlanMode, MacvlanMode};
 use crate::kernel::KernelError;
+use crate::kernel::state::{Link, LinkKind};
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{Message, attribute, get_u16, get_u32};
-use crate::kernel_state::{Link, LinkKind};
 
 /// Kind of such a device, without its parent.
 #[derive(Clone, Copy, Debug)]

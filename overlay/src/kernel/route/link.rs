@@ -13,9 +13,9 @@ use rtnetlink::{
 use super::{Indexes, child};
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
+use crate::kernel::state::{Link, LinkKind, Object, Objects, PortFlags, put};
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{self, Message, attribute, attributes, get_ip, get_text, get_u32};
-use crate::kernel_state::{Link, LinkKind, Object, Objects, PortFlags, put};
 use crate::names::{self, ALIAS_PREFIX, LINK_GROUP, Mac};
 pub(crate) use change::{
     configure, create, create_in, create_pair, creation, delete, described, mark, rename,

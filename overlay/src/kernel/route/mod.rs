@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use super::{HostLook, KernelError};
 use crate::kernel::socket::Socket;
-use crate::kernel_state::{Key, Objects, put};
+use crate::kernel::state::{Key, Objects, put};
 use crate::names::ENTRY_PRIORITY;
 
 pub(crate) mod address;
@@ -74,7 +74,7 @@ pub(crate) fn observe_host(
         if let Some(name) = ours.name(*index)
             && !address::is_kernels_own(*net)
         {
-            put(&mut objects, crate::kernel_state::Object::Address(name.to_owned(), *net));
+            put(&mut objects, crate::kernel::state::Object::Address(name.to_owned(), *net));
         }
     }
     let holder = |vtep: IpAddr| {
@@ -109,7 +109,7 @@ pub(crate) fn observe_tunnel(socket: &mut Socket) -> Result<TunnelLinks, KernelE
     let (ours, devices) = link::tunnel_objects(&dump, &mut objects);
     for (index, net) in address::dump(socket)? {
         if let Some(name) = ours.name(index) {
-            put(&mut objects, crate::kernel_state::Object::Address(name.to_owned(), net));
+            put(&mut objects, crate::kernel::state::Object::Address(name.to_owned(), net));
         }
     }
     policy::defaults(socket, &ours, &mut objects)?;
@@ -132,7 +132,7 @@ pub(crate) fn observe_sandbox(
         if let Some(name) = ours.name(index)
             && !address::is_kernels_own(net)
         {
-            put(&mut objects, crate::kernel_state::Object::Address(name.to_owned(), net));
+            put(&mut objects, crate::kernel::state::Object::Address(name.to_owned(), net));
         }
     }
     policy::defaults(socket, &ours, &mut objects)?;

@@ -11,9 +11,9 @@ use rtnetlink::packet_route::{
 use super::Indexes;
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
+use crate::kernel::state::{Fdb, Object, Objects, put};
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{Message, Received, attribute, get_ip, get_u16, get_u32};
-use crate::kernel_state::{Fdb, Object, Objects, put};
 use crate::names::Mac;
 
 /// Length of `struct ndmsg`.

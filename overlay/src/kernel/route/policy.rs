@@ -13,9 +13,9 @@ use rtnetlink::packet_route::{
 use super::Indexes;
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
+use crate::kernel::state::{Family, Object, Objects, Rule, RuleAction, RuleMatch, put};
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{Message, attribute, get_ip, get_text, get_u32};
-use crate::kernel_state::{Family, Object, Objects, Rule, RuleAction, RuleMatch, put};
 use crate::names::{ENTRY_MARK, MAIN_TABLE, PROTOCOL};
 
 /// Length of `struct rtmsg` and `struct fib_rule_hdr`.

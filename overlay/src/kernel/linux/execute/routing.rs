@@ -3,11 +3,10 @@
 use super::{LinuxKernel, Results, Sockets, sockets};
 use crate::kernel::route::{address, child, link, neighbour, policy};
 use crate::kernel::socket::Socket;
+use crate::kernel::state::{Link, LinkKind, Netns, Object, Op, Verb};
 use crate::kernel::wire::Message;
 use crate::kernel::{KernelError, tap, wireguard};
-use crate::kernel_state::{Link, LinkKind, Netns, Object};
 use crate::names;
-use crate::op::{Op, Verb};
 
 /// Requests that are not sent yet, all for one namespace, each with the index of its operation.
 #[derive(Default)]
@@ -80,7 +79,7 @@ fn queue(
 
 /// Returns the links whose indexes an operation needs.
 fn references(object: &Object) -> Vec<String> {
-    use crate::kernel_state::Fdb;
+    use crate::kernel::state::Fdb;
     match object {
         Object::Address(link, _)
         | Object::Neighbour { link, .. }

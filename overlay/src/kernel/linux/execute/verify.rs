@@ -7,8 +7,7 @@ use super::{LinuxKernel, Results, sockets};
 use crate::kernel::KernelError;
 use crate::kernel::route::link;
 use crate::kernel::route::link::RawLink;
-use crate::kernel_state::{Link, LinkKind, Netns, Object};
-use crate::op::{Op, Verb};
+use crate::kernel::state::{Link, LinkKind, Netns, Object, Op, Verb};
 
 /// Longest wait for carriers in one execution; normally they appear within a millisecond.
 const CARRIER_PATIENCE: Duration = Duration::from_millis(100);

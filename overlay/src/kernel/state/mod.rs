@@ -13,11 +13,13 @@ use weft_wire::Config;
 
 use crate::names::Mac;
 
-pub use crate::kernel_state::link::{Link, LinkKind, LinkOrder, PortFlags};
-pub use crate::kernel_state::nft::{Element, Field, Kind, Set, Table};
+pub use crate::kernel::state::link::{Link, LinkKind, LinkOrder, PortFlags};
+pub use crate::kernel::state::nft::{Element, Field, Kind, Set, Table};
+pub use crate::kernel::state::op::{Op, Verb, satisfies};
 
 mod link;
 mod nft;
+mod op;
 
 /// A network namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::kernel_state::{
+use crate::kernel::state::{
     Family, Fdb, Integrity, Link, LinkKind, Netns, Object, Peer, PortFlags, RuleAction, RuleMatch,
 };
 use crate::names::PROTOCOL;
