@@ -12,8 +12,8 @@ use crate::dataplane::MacvlanMode;
 use crate::dataplane::NetnsRef;
 use crate::kernel::engine::WireEngine;
 use crate::kernel::state::{
-    self, Fdb, Integrity, KernelState, Link, LinkKind, Netns, Object, Objects, Op, Peer, Set,
-    Setting, Verb, put,
+    self, Fdb, Flows, KernelState, Link, LinkKind, Netns, Object, Objects, Op, Setting, Switch,
+    Table, Verb, put,
 };
 use crate::kernel::{Facts, Kernel, KernelError, Look, Observation, route, wireguard};
 use crate::names::{self, ALIAS_PREFIX, Mac};
@@ -132,7 +132,7 @@ impl FakeKernel {
             Verb::Add => self.add(&op.netns, &op.object),
             Verb::Change => match &op.object {
                 Object::Link(name, link) => self.configure(&op.netns, name, link),
-                other => self.write(&op.netns, other),
+                other => self.write(&op.netns, other, None),
             },
             Verb::AddPair { ref sandbox, ref name, ref inner } => {
                 self.add_pair(&op.netns, &op.object, sandbox, name, inner)
@@ -145,112 +145,81 @@ impl FakeKernel {
     }
 
     fn add(&mut self, netns: &Netns, object: &Object) -> Result<(), KernelError> {
-        let exists = self.objects(netns).contains_key(&object.key());
+        let duplicate = self.objects(netns).get(&object.key()).cloned();
         match object {
             Object::Link(name, link) => self.add_link(netns, name, link),
-            Object::Namespace if exists => Err(refused(libc::EEXIST)),
+            Object::Namespace | Object::Switch(_) if duplicate.is_some() => {
+                Err(refused(libc::EEXIST))
+            }
             Object::Namespace => {
                 put(self.objects(netns), Object::Namespace);
                 self.open_tunnel();
                 Ok(())
             }
-            Object::Switch { .. } if exists => Err(refused(libc::EEXIST)),
-            Object::Switch { network: None, .. } => Err(refused(libc::ENOENT)),
-            Object::Switch { name, mac, .. } => {
+            Object::Switch(Switch { network: None, .. }) => Err(refused(libc::ENOENT)),
+            Object::Switch(switch) => {
                 put(self.objects(netns), object.clone());
-                self.add_device(netns, name, *mac)
+                self.add_device(netns, &switch.name, switch.mac)
             }
-            Object::Rule(_) | Object::Fdb(Fdb::Copy { .. }) if exists => Err(refused(libc::EEXIST)),
-            Object::Element(_) if exists => match self.objects(netns).get(&object.key()) {
-                Some(old) if old == object => Ok(()),
-                Some(_) | None => Err(refused(libc::EEXIST)),
-            },
-            other => self.write(netns, other),
+            other => self.write(netns, other, duplicate.as_ref()),
         }
     }
 
     /// Adds or replaces any object except a link.
-    fn write(&mut self, netns: &Netns, object: &Object) -> Result<(), KernelError> {
+    fn write(
+        &mut self,
+        netns: &Netns,
+        object: &Object,
+        duplicate: Option<&Object>,
+    ) -> Result<(), KernelError> {
         let objects = self.objects(netns);
         for name in object.links() {
             if state::link(objects, name).is_none() {
                 return Err(KernelError::NoLink { name: name.to_owned() });
             }
         }
-        match object {
-            Object::Element(element) => {
-                let table = Object::Table(element.set.table(), Integrity::Intact).key();
-                if !objects.contains_key(&table) {
-                    return Err(refused(libc::ENOENT));
-                }
-            }
-            Object::Table(table, _) => {
-                let inside = |set: Set| set.table() == *table;
-                objects.retain(
-                    |_, object| !matches!(object, Object::Element(element) if inside(element.set)),
-                );
-            }
-            Object::Fdb(Fdb::Behind { bridge, port, .. }) => {
-                let master = state::link(objects, port).and_then(|link| link.master.clone());
-                if master.as_ref() != Some(bridge) {
-                    return Err(refused(libc::EOPNOTSUPP));
-                }
-            }
-            Object::Route { via: Some(via), link, .. } if !reachable(objects, link, *via) => {
-                return Err(refused(libc::ENETUNREACH));
-            }
-            Object::Sysctl(path, setting) => {
-                let key = object.key();
-                let Some(old) = objects.get_mut(&key) else { return Err(refused(libc::ENOENT)) };
-                *old = Object::Sysctl(path.clone(), Setting::Is(setting.text()));
-                return Ok(());
-            }
-            Object::Wire(config) => return self.engine.configure(config),
-            Object::Peer(peer) => {
-                let Some(Object::Peer(old)) = objects.get(&object.key()) else {
-                    put(objects, object.clone());
-                    return Ok(());
-                };
-                let endpoint = peer.endpoint.or(old.endpoint);
-                put(objects, Object::Peer(Peer { endpoint, ..peer.clone() }));
-                return Ok(());
-            }
-            Object::Flows { .. }
-            | Object::Datagrams { .. }
-            | Object::Namespace
-            | Object::Link(..) => return Err(refused(libc::EINVAL)),
-            Object::Route { .. }
-            | Object::Rule(_)
-            | Object::ForwardAccept(..)
-            | Object::ProhibitRoute { .. }
-            | Object::SwitchPort { .. }
-            | Object::Switch { .. }
-            | Object::Secret { .. }
-            | Object::Address(..)
-            | Object::Fdb(_)
-            | Object::Neighbour { .. } => {}
+        if let Some(errno) = object.refusal(duplicate, objects) {
+            return Err(refused(errno));
         }
-        put(objects, object.clone());
+        let mut stored = object.clone();
+        match (&mut stored, objects.get(&object.key())) {
+            (Object::Table(table, _), _) => remove_elements(objects, *table),
+            (Object::Sysctl(..), None) => return Err(refused(libc::ENOENT)),
+            (Object::Sysctl(_, setting), _) => *setting = Setting::Is(setting.text()),
+            (Object::Peer(peer), Some(Object::Peer(old))) => {
+                peer.endpoint = peer.endpoint.or(old.endpoint)
+            }
+            (Object::Wire(config), _) => return self.engine.configure(config),
+            (Object::Flows(_) | Object::Namespace | Object::Link(..), _) => {
+                return Err(refused(libc::EINVAL));
+            }
+            _ => {}
+        }
+        put(objects, stored);
         Ok(())
     }
 
     fn remove(&mut self, netns: &Netns, object: &Object) -> Result<(), KernelError> {
         match object {
-            Object::Flows { vip, backend, .. } => self.forgotten.push((*vip, *backend)),
-            Object::Datagrams { host, port } => self.forgotten_ports.push((*host, *port)),
+            Object::Flows(Flows::Balanced { vip, backend, .. }) => {
+                self.forgotten.push((*vip, *backend))
+            }
+            Object::Flows(Flows::Datagrams { host, port }) => {
+                self.forgotten_ports.push((*host, *port))
+            }
             Object::Wire(_) => self.engine.configure(&Config::default())?,
             Object::Namespace => {
                 let gone = self.objects(netns).remove(&object.key());
                 gone.ok_or(refused(libc::ENOENT))?;
                 self.close_tunnel();
             }
-            Object::Switch { name, .. } => {
+            Object::Switch(Switch { name, .. }) => {
                 let gone = self.objects(netns).remove(&object.key());
                 gone.ok_or(refused(libc::ENOENT))?;
                 self.remove_link(netns, name);
-                self.objects(netns).retain(|_, object| {
-                    !matches!(object, Object::SwitchPort { bridge, .. } if bridge == name)
-                });
+                self.objects(netns).retain(
+                    |_, object| !matches!(object, Object::SwitchPort(port) if port.bridge == *name),
+                );
             }
             Object::Link(name, _) => {
                 if state::link(self.objects(netns), name).is_none() {
@@ -261,9 +230,7 @@ impl FakeKernel {
             other => {
                 let gone = self.objects(netns).remove(&other.key());
                 if let Some(Object::Table(table, _)) = &gone {
-                    self.objects(netns).retain(|_, object| {
-                        !matches!(object, Object::Element(element) if element.set.table() == *table)
-                    });
+                    remove_elements(self.objects(netns), *table);
                 }
                 gone.ok_or(refused(libc::ENOENT))?;
             }
@@ -276,13 +243,8 @@ fn refused(errno: i32) -> KernelError {
     KernelError::errno("fake kernel", errno)
 }
 
-/// Returns whether a gateway is on a link that is up.
-fn reachable(objects: &Objects, link: &str, via: std::net::IpAddr) -> bool {
-    state::link(objects, link).is_some_and(|link| link.up)
-        && objects.values().any(|object| match object {
-            Object::Address(on, net) => on == link && net.contains(&via),
-            _ => false,
-        })
+fn remove_elements(objects: &mut Objects, table: Table) {
+    objects.retain(|key, _| !matches!(key, state::Key::Element(set, _) if set.table() == table));
 }
 
 impl Kernel for FakeKernel {

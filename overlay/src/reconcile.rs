@@ -136,9 +136,7 @@ impl<K: Kernel> Driver<K> {
             let opens = ops.iter().any(opens_namespace);
             report.failed = self.apply(&ops);
             report.affected = affected(&report.failed, &wanted);
-            let unseen = |failure: &&Failure| {
-                matches!(failure.op.object, Object::Flows { .. } | Object::Datagrams { .. })
-            };
+            let unseen = |failure: &&Failure| matches!(failure.op.object, Object::Flows(_));
             self.unfinished
                 .extend(report.failed.iter().filter(unseen).map(|failure| failure.op.clone()));
             report.executed.extend(ops);
@@ -306,7 +304,9 @@ fn affected(failed: &[Failure], wanted: &Wanted) -> BTreeMap<String, String> {
         let names = match &failure.op.object {
             _ if failure.op.netns == Netns::Tunnel => vec![TUNNEL_USERS],
             Object::Namespace | Object::Wire(_) => vec![TUNNEL_USERS],
-            Object::Link(name, _) | Object::Switch { name, .. } => vec![name.as_str()],
+            Object::Link(name, _) | Object::Switch(state::Switch { name, .. }) => {
+                vec![name.as_str()]
+            }
             Object::Element(element) => {
                 let names = element.key.iter().filter_map(|field| match field {
                     Field::Name(name) => Some(name.as_str()),

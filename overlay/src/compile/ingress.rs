@@ -11,7 +11,7 @@ use ipnet::IpNet;
 use super::{by_family, element, put_all, vip};
 use crate::dataplane::{BalancedPort, Dataplane, IngressNetwork, Network, Port, Protocol};
 use crate::kernel::state::{
-    Element, Family, Field, Object, Objects, Rule, RuleAction, RuleMatch, Set, put,
+    Element, Family, Field, Object, Objects, Route, Rule, RuleAction, RuleMatch, Set, put,
 };
 use crate::names::{self, ENTRY_MARK, ENTRY_PRIORITY, SLOTS, mac_for, stable_hash};
 
@@ -107,7 +107,10 @@ pub(super) fn return_paths(
             let rule = Rule { family: Family::of(via), priority: ENTRY_PRIORITY, on, action };
             put(inside, Object::Rule(rule));
             let (net, link) = (IpNet::new_assert(via, 0).trunc(), port.ifname.clone());
-            put(inside, Object::Route { table: mark, net, via: Some(via), link, source: None });
+            put(
+                inside,
+                Object::Route(Route { table: mark, net, via: Some(via), link, source: None }),
+            );
         }
     }
 }

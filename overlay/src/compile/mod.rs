@@ -192,9 +192,7 @@ pub(crate) fn without_switches(wanted: &mut Wanted, dataplane: &Dataplane, why: 
         }
     }
     if let Some(host) = wanted.state.namespaces.get_mut(&Netns::Host) {
-        host.retain(|_, object| {
-            !matches!(object, Object::Switch { .. } | Object::SwitchPort { .. })
-        });
+        host.retain(|_, object| !matches!(object, Object::Switch(_) | Object::SwitchPort(_)));
     }
 }
 

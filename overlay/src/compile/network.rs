@@ -12,8 +12,8 @@ use weft_wire::Member;
 use super::{Facts, element, network_mtu, put_all, tunnel};
 use crate::dataplane::{Bridge, Dataplane, Kind, Network, NetworkKey, Overlay, Ovs, Plain, Remote};
 use crate::kernel::state::{
-    Family, Fdb, Field, Link, LinkKind, Object, Objects, PortFlags, Rule, RuleAction, RuleMatch,
-    Set, Setting, put,
+    Family, Fdb, Field, Link, LinkKind, Neighbour, Object, Objects, PortFlags, ProhibitRoute, Rule,
+    RuleAction, RuleMatch, Set, Setting, Switch, put,
 };
 use crate::names::{self, INTERNAL_PRIORITY, ISOLATION_PRIORITY, ISOLATION_TABLE, Mac};
 
@@ -69,14 +69,17 @@ pub(super) fn compile(
         Kind::Ovs(ovs) if ovs.owned => {
             let link = Link { kind: LinkKind::Internal, ..bridge_link(network, mtu) };
             let (name, owner) = (ovs.bridge.clone(), Some(network.id.clone()));
-            put(host, Object::Switch { name: name.clone(), network: owner, mac: link.mac });
+            put(host, Object::Switch(Switch { name: name.clone(), network: owner, mac: link.mac }));
             put(host, Object::Link(name, link));
             gateways(host, &ovs.bridge, network, facts);
             add_isolation(host, &ovs.bridge, network, facts);
             put_all(host, (!network.internal).then(|| masquerade(&ovs.bridge)));
         }
         Kind::Ovs(ovs) => {
-            put(host, Object::Switch { name: ovs.bridge.clone(), network: None, mac: None });
+            put(
+                host,
+                Object::Switch(Switch { name: ovs.bridge.clone(), network: None, mac: None }),
+            );
         }
         Kind::Macvlan(_) | Kind::Ipvlan(_) => {}
     }
@@ -189,8 +192,9 @@ fn bridge_entries(bridge: &str, device: &str, mac: Mac, addresses: &[IpAddr]) ->
     let row =
         Fdb::Behind { bridge: bridge.to_owned(), port: device.to_owned(), mac, learned: false };
     let own = addresses.iter().filter(|address| **address != Member::ANY_SOURCE);
-    let neighbours =
-        own.map(|address| Object::Neighbour { link: bridge.to_owned(), address: *address, mac });
+    let neighbours = own.map(|address| {
+        Object::Neighbour(Neighbour { link: bridge.to_owned(), address: *address, mac })
+    });
     std::iter::once(Object::Fdb(row)).chain(neighbours).collect()
 }
 
@@ -226,7 +230,13 @@ fn add_isolation(host: &mut Objects, bridge: &str, network: &Network, facts: Fac
         put(host, element(Set::Outward, vec![name(bridge)]));
     }
     for subnet in &network.subnets {
-        put(host, Object::ProhibitRoute { table: ISOLATION_TABLE, net: subnet.cidr.trunc() });
+        put(
+            host,
+            Object::ProhibitRoute(ProhibitRoute {
+                table: ISOLATION_TABLE,
+                net: subnet.cidr.trunc(),
+            }),
+        );
     }
     // Both families, whatever the subnets: a network without IPv6 must not forward it either.
     let families = if facts.no_ipv6 { &[Family::V4][..] } else { &[Family::V4, Family::V6] };

@@ -11,8 +11,8 @@ use super::{
 };
 use crate::dataplane::{Bridge, Dataplane, IpvlanMode, Kind, Network, NetworkKey, Port, Sandbox};
 use crate::kernel::state::{
-    Element, Family, Fdb, Field, Integrity, Link, LinkKind, Object, Objects, PortFlags, Set,
-    Setting, Table, put,
+    Element, Family, Fdb, Field, Integrity, Link, LinkKind, Neighbour, Object, Objects, PortFlags,
+    Route, Set, Setting, SwitchPort, Table, put,
 };
 use crate::names::{self, DNS_PORT};
 
@@ -228,12 +228,12 @@ fn switch_end(
     put(host, Object::Link(name.to_owned(), link));
     put(
         host,
-        Object::SwitchPort {
+        Object::SwitchPort(SwitchPort {
             name: name.to_owned(),
             bridge: bridge.to_owned(),
             sandbox: key.to_owned(),
             works: true,
-        },
+        }),
     );
 }
 
@@ -242,7 +242,7 @@ fn switch_end(
 fn neighbours(host: &mut Objects, bridge: &str, port: &Port) {
     for net in port.addresses.iter().filter(|net| net.addr().is_ipv6()) {
         let (link, address, mac) = (bridge.to_owned(), net.addr(), port.mac);
-        put(host, Object::Neighbour { link, address, mac });
+        put(host, Object::Neighbour(Neighbour { link, address, mac }));
     }
 }
 
@@ -312,7 +312,13 @@ fn default_routes(
             let via = (!flat).then_some(subnet.gateway);
             put(
                 inside,
-                Object::Route { table: names::MAIN_TABLE, net: any, via, link, source: None },
+                Object::Route(Route {
+                    table: names::MAIN_TABLE,
+                    net: any,
+                    via,
+                    link,
+                    source: None,
+                }),
             );
         }
     }

@@ -13,7 +13,8 @@ use weft_wire::{Config, Identity, Member};
 use super::{Facts, element, put_all};
 use crate::dataplane::{Dataplane, Engine, Network, NetworkKey, Overlay, Tunnel};
 use crate::kernel::state::{
-    Fdb, Field, Integrity, Link, LinkKind, Object, Objects, Peer, Set, Setting, Table, put,
+    Fdb, Field, Integrity, Link, LinkKind, Object, Objects, Peer, Route, Secret, Set, Setting,
+    Table, put,
 };
 use crate::mtu;
 use crate::names::{self, Mac, TUNNEL_ID, VXLAN_PORT};
@@ -135,7 +136,7 @@ fn device(inside: &mut Objects, identity: &Identity, tunnel: &Tunnel, mtu: u32) 
     put(inside, Object::Address(name.clone(), single_address(identity.address)));
     if let Some(port) = identity.ports.first() {
         let (link, key) = (name.clone(), identity.private_key);
-        put(inside, Object::Secret { link, key, port: *port });
+        put(inside, Object::Secret(Secret { link, key, port: *port }));
     }
     for node in tunnel.nodes.values() {
         for key in &node.identities {
@@ -155,13 +156,13 @@ fn device(inside: &mut Objects, identity: &Identity, tunnel: &Tunnel, mtu: u32) 
 /// Returns the route to an address of a node: through the device of our current key, and from its
 /// address.
 fn route(to: Ipv4Addr, source: &Identity) -> Object {
-    Object::Route {
+    Object::Route(Route {
         table: names::MAIN_TABLE,
         net: single_address(to),
         via: None,
         link: names::wireguard(source.address),
         source: Some(source.address.into()),
-    }
+    })
 }
 
 /// Returns the elements that bind each remote MAC to its node, with any of the node's keys. Frames

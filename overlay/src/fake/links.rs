@@ -179,7 +179,7 @@ impl FakeKernel {
         }
         if link.mac.is_some() {
             objects.retain(
-                |_, object| !matches!(object, Object::Neighbour { link, .. } if link == name),
+                |_, object| !matches!(object, Object::Neighbour(entry) if entry.link == name),
             );
         }
         let new = Link { kind: old.kind, mac: link.mac.or(old.mac), ..link.clone() };

@@ -11,6 +11,7 @@ use weft_wire::{Identity, Key, Member, Node, PeerIdentity};
 use super::*;
 use crate::compile::compile;
 use crate::dataplane::*;
+use crate::kernel::state::{Integrity, Route};
 use crate::names::mac_for;
 use crate::reconcile::{Completeness, Driver, Scope};
 
@@ -454,6 +455,6 @@ fn parent_devices_of_members() {
     driver.kernel().without.clear();
     assert!(look(&ipvlan, &mut driver).is_settled());
     let inside = &driver.kernel().state.namespaces[&Netns::Sandbox("s".into())];
-    let default = inside.values().find(|object| matches!(object, Object::Route { .. }));
-    assert!(matches!(default, Some(Object::Route { via: None, .. })), "{default:?}");
+    let default = inside.values().find(|object| matches!(object, Object::Route(_)));
+    assert!(matches!(default, Some(Object::Route(Route { via: None, .. }))), "{default:?}");
 }

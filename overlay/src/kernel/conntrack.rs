@@ -15,7 +15,7 @@ const FIXED: usize = 4;
 /// Selects the connections to delete.
 #[derive(Debug, Default)]
 pub(crate) struct Departed {
-    /// VIP, backend, and whether only UDP is meant, as in `Object::Flows`.
+    /// VIP, backend, and whether only UDP is meant, as in `Flows::Balanced`.
     pub(crate) backends: Vec<(IpAddr, IpAddr, bool)>,
     /// UDP flows to this port of the host at this address, or at any address in `own` if it is the
     /// unspecified one.

@@ -7,14 +7,14 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, send, socketpair};
 
 use super::conntrack::{self, Departed};
+use super::indexes::Indexes;
 use super::nft::{element, foreign, ruleset};
-use super::route::{self, Indexes, policy};
 use super::socket::Socket;
 use super::uapi::NLMSG_DONE;
 use super::watch::Dirty;
 use super::wire::{self, Message};
-use super::{HostLook, KernelError, ovs, wireguard};
-use crate::kernel::state::{Object, Objects, Set};
+use super::{HostLook, KernelError, ovs, route, wireguard};
+use crate::kernel::state::{Netns, Object, Objects, Observer, Set};
 
 /// Request whose answer is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +59,7 @@ pub fn ask(question: Question, answers: &[Vec<u8>]) -> Result<usize, KernelError
     (1..).zip(names()).for_each(|(index, name)| known.insert(name, index));
     let wanted = BTreeSet::from(names());
     let mut objects = Objects::new();
+    let netns = &Netns::Sandbox("sandbox".to_owned());
     match question {
         Question::Host => {
             let vtep = Some(Ipv4Addr::new(192, 0, 2, 1).into());
@@ -72,8 +73,10 @@ pub fn ask(question: Question, answers: &[Vec<u8>]) -> Result<usize, KernelError
             .objects;
         }
         Question::Tunnel => objects = route::observe_tunnel(socket)?.objects,
-        Question::Sandbox => objects = route::observe_sandbox(socket, &wanted, &known)?.0,
-        Question::Defaults => policy::defaults(socket, &known, &mut objects)?,
+        Question::Sandbox => objects = route::observe_sandbox(socket, netns, &wanted, &known)?.0,
+        Question::Defaults => {
+            Object::observe(&mut Observer { socket, netns, ours: &known, objects: &mut objects })?;
+        }
         Question::Elements => {
             for set in Set::ALL {
                 element::dump(socket, *set, &mut objects)?;
@@ -164,7 +167,7 @@ pub fn switches(text: &str) -> Option<usize> {
     let links = BTreeSet::from([("wv1".to_owned(), 1, true)]);
     let objects = ovs::read(text, &wanted, &links)?;
     for object in &objects {
-        assert!(matches!(object, Object::Switch { .. } | Object::SwitchPort { .. }), "{object:?}");
+        assert!(matches!(object, Object::Switch(_) | Object::SwitchPort(_)), "{object:?}");
     }
     Some(objects.len())
 }

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use weft_wire::Config;
 
 use super::engine::WireEngine;
+use super::indexes::Indexes;
 use super::netns::NetnsHandle;
 use super::nft::skeleton::{self, Skeletons};
 use super::nft::{element, family, foreign, ruleset};
 use super::ovs::Switches;
-use super::route::{self, Indexes};
 use super::socket::Socket;
-use super::{Facts, HostLook, Kernel, KernelError, Look, Observation, SandboxLook, sysctl};
+use super::{Facts, HostLook, Kernel, KernelError, Look, Observation, SandboxLook, route, sysctl};
 use crate::dataplane::NetnsRef;
 use crate::kernel::state::{Family, Integrity, Netns, Object, Objects, Op, Table, put};
 use crate::names::TUNNEL_FILE;
@@ -210,8 +210,9 @@ impl LinuxKernel {
         }
         let missing = || KernelError::NoSandbox { key: key.to_owned() };
         let inside = sandboxes.get_mut(key).ok_or_else(missing)?;
+        let netns = Netns::Sandbox(key.to_owned());
         let (mut objects, indexes) =
-            route::observe_sandbox(&mut inside.sockets.route, &look.links, &host.indexes)?;
+            route::observe_sandbox(&mut inside.sockets.route, &netns, &look.links, &host.indexes)?;
         inside.sockets.indexes = indexes;
         inside.sockets.tables(&[Table::Sandbox], skeletons, &mut objects)?;
         if !look.sysctls.is_empty() {

@@ -14,6 +14,7 @@ pub(crate) mod conntrack;
 pub mod engine;
 #[doc(hidden)]
 pub mod fuzzing;
+mod indexes;
 pub mod links;
 pub mod linux;
 pub mod moved;

@@ -12,7 +12,7 @@ use rtnetlink::packet_route::{
 };
 
 use crate::kernel::route::link::{self, RawLink};
-use crate::kernel::route::{address, policy};
+use crate::kernel::state::{address, route};
 use crate::kernel::uapi::{NLM_F_CREATE, NLM_F_EXCL};
 use crate::kernel::{KernelError, socket::Socket, wire::Message};
 
@@ -88,7 +88,7 @@ impl Netlink {
         link: u32,
         via: Option<IpAddr>,
     ) -> Result<(), KernelError> {
-        let mut route = policy::route(to, RouteType::Unicast, table);
+        let mut route = route::message(to, RouteType::Unicast, table);
         // The reconciler removes unknown routes that have its own protocol number.
         route.header.protocol = RouteProtocol::Static;
         route.attributes.push(RouteAttribute::Oif(link));

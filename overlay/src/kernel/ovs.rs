@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use super::{HostLook, KernelError};
-use crate::kernel::state::{Object, Op, Verb};
+use crate::kernel::state::{Object, Op, Switch, SwitchPort, Verb};
 
 /// Error if Open vSwitch is needed and does not run.
 pub const NOT_RUNNING: &str = "Open vSwitch is not running: apt-get install openvswitch-switch";
@@ -119,19 +119,23 @@ fn rundir() -> PathBuf {
 fn command(op: &Op) -> Vec<String> {
     let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
     match (&op.object, &op.verb) {
-        (Object::Switch { name, .. }, Verb::Remove) => words(&["--if-exists", "del-br", name]),
-        (Object::Switch { name, network: None, .. }, _) => words(&["get", "Bridge", name, "name"]),
-        (Object::Switch { name, network: Some(network), mac }, _) => {
+        (Object::Switch(Switch { name, .. }), Verb::Remove) => {
+            words(&["--if-exists", "del-br", name])
+        }
+        (Object::Switch(Switch { name, network: None, .. }), _) => {
+            words(&["get", "Bridge", name, "name"])
+        }
+        (Object::Switch(Switch { name, network: Some(network), mac }), _) => {
             let mark = format!("external_ids:{BRIDGE_MARK}={}", quoted(network));
             let mut add: Vec<String> = words(&["add-br", name, "--", "set", "Bridge", name, &mark]);
             let mac = mac.map(|mac| format!("other_config:hwaddr={}", quoted(&mac.to_string())));
             add.extend(mac);
             add
         }
-        (Object::SwitchPort { name, .. }, Verb::Remove) => {
+        (Object::SwitchPort(SwitchPort { name, .. }), Verb::Remove) => {
             words(&["--if-exists", "del-port", name])
         }
-        (Object::SwitchPort { name, bridge, sandbox, .. }, _) => {
+        (Object::SwitchPort(SwitchPort { name, bridge, sandbox, .. }), _) => {
             let mark = format!("external_ids:{PORT_MARK}={}", quoted(sandbox));
             words(&["add-port", bridge, name, "--", "set", "Port", name, &mark])
         }
@@ -224,7 +228,7 @@ pub(crate) fn read(text: &str, wanted: &BTreeSet<String>, links: &Links) -> Opti
         let (name, network) = (name.as_str()?, mark(marks, BRIDGE_MARK));
         holders.extend(ids(held).into_iter().map(|id| (id, name)));
         if network.is_some() || wanted.contains(name) {
-            objects.push(Object::Switch { name: name.to_owned(), network, mac: None });
+            objects.push(Object::Switch(Switch { name: name.to_owned(), network, mac: None }));
         }
     }
     for row in rows(ports)? {
@@ -233,7 +237,7 @@ pub(crate) fn read(text: &str, wanted: &BTreeSet<String>, links: &Links) -> Opti
         let bridge = ids(id).first().and_then(|id| holders.get(id)).copied().unwrap_or_default();
         let works = there(name) && !faulty.contains(name);
         let (name, bridge) = (name.to_owned(), bridge.to_owned());
-        objects.push(Object::SwitchPort { name, bridge, sandbox, works });
+        objects.push(Object::SwitchPort(SwitchPort { name, bridge, sandbox, works }));
     }
     Some(objects)
 }
@@ -284,17 +288,19 @@ mod tests {
 
     fn port(name: &str, bridge: &str, sandbox: &str, works: bool) -> Object {
         let [name, bridge, sandbox] = [name, bridge, sandbox].map(str::to_owned);
-        Object::SwitchPort { name, bridge, sandbox, works }
+        Object::SwitchPort(SwitchPort { name, bridge, sandbox, works })
     }
 
     #[test]
     fn own_and_desired_bridges_are_parsed() {
         let wanted = BTreeSet::from(["theirs".to_owned()]);
         let links: Links = ["wv1", "wv3"].map(|name| (name.to_owned(), 1, true)).into();
-        let switch = |name: &str, network: Option<&str>| Object::Switch {
-            name: name.to_owned(),
-            network: network.map(str::to_owned),
-            mac: None,
+        let switch = |name: &str, network: Option<&str>| {
+            Object::Switch(Switch {
+                name: name.to_owned(),
+                network: network.map(str::to_owned),
+                mac: None,
+            })
         };
         let expected = [
             switch("ours", Some("n1")),

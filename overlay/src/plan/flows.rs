@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::Completeness;
 use crate::dataplane::Protocol;
-use crate::kernel::state::{Element, Field, Netns, Object, Objects, Op, Set};
+use crate::kernel::state::{Element, Field, Flows, Netns, Object, Objects, Op, Set};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Backend {
@@ -30,7 +30,8 @@ pub(super) fn stale_connections(
             Some(_) => return None,
         };
         let known = completeness == Completeness::Complete || vips.contains(&vip);
-        known.then(|| Op::remove(netns.clone(), Object::Flows { vip, backend, udp_only }))
+        let flows = Object::Flows(Flows::Balanced { vip, backend, udp_only });
+        known.then(|| Op::remove(netns.clone(), flows))
     });
     stale.collect()
 }
@@ -83,7 +84,7 @@ pub(super) fn stale_bindings(
         want.get(**key) != seen.get(**key)
             && (completeness == Completeness::Complete || want.contains_key(**key))
     };
-    let forget = |(host, port): &(IpAddr, u16)| Object::Datagrams { host: *host, port: *port };
+    let forget = |&(host, port): &(IpAddr, u16)| Object::Flows(Flows::Datagrams { host, port });
     keys.iter().filter(changed).map(|key| Op::remove(netns.clone(), forget(key))).collect()
 }
 

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use crate::compile::{InnerEnd, Wanted};
 use crate::kernel::state::{
-    self, KernelState, Key, Link, LinkKind, LinkOrder, Netns, Object, Objects, Op, Peer, Table,
-    Verb, satisfies,
+    self, KernelState, Key, Link, LinkKind, LinkOrder, Netns, Object, Objects, Op, Rank, Table,
+    Update, Verb, satisfies,
 };
 use crate::names::ALIAS_PREFIX;
 
@@ -55,7 +55,8 @@ pub fn plan(wanted: &Wanted, observed: KernelState, completeness: Completeness) 
             |key: &Key| matches!(key, Key::Element(set, _) if missing.contains(&set.table()));
         if completeness == Completeness::Complete {
             let extra = seen.iter().filter(|(key, _)| !want.contains_key(key) && !gone(key));
-            removals.extend(extra.filter_map(|(_, object)| removal(netns, object, want)));
+            let extra = extra.filter(|(_, object)| object.needs_removal(want));
+            removals.extend(extra.map(|(_, object)| Op::remove(netns.clone(), object.clone())));
         }
         for (key, object) in want.iter().filter(|(key, _)| !existing_foreign_links(key)) {
             let old = seen.get(key).filter(|_| !gone(key));
@@ -105,25 +106,10 @@ fn drop_unsupported(changes: &mut Vec<Op>, world: &KernelState, wanted: &Wanted)
 
 /// Returns the order of an addition: by kind, then by namespace, so that the executor sends each
 /// group at once.
-fn rank(object: &Object) -> (u8, Option<LinkOrder>) {
+fn rank(object: &Object) -> (Rank, Option<LinkOrder>) {
     match object {
-        Object::Namespace => (0, None),
-        Object::Table(..) => (1, None),
-        Object::Element(_) => (2, None),
-        Object::ForwardAccept(..) | Object::Rule(_) => (3, None),
-        Object::ProhibitRoute { .. } => (4, None),
-        Object::Switch { .. } => (5, None),
-        Object::Link(_, link) => (6, Some(link.kind.order())),
-        Object::SwitchPort { .. } => (7, None),
-        Object::Secret { .. } => (8, None),
-        Object::Peer(_) => (9, None),
-        Object::Sysctl(..) => (10, None),
-        Object::Address(..) => (11, None),
-        Object::Fdb(_) => (12, None),
-        Object::Neighbour { .. } => (13, None),
-        Object::Route { .. } => (14, None),
-        Object::Wire(_) => (15, None),
-        Object::Flows { .. } | Object::Datagrams { .. } => (16, None),
+        Object::Link(_, link) => (Rank::Link, Some(link.kind.order())),
+        other => (other.rank(), None),
     }
 }
 
@@ -166,25 +152,8 @@ fn existing_foreign_links(world: &KernelState, wanted: &Wanted) -> BTreeSet<Stri
 /// Returns whether an object is a borrowed link, or was added to it by its owner.
 fn is_owned_by_others(object: &Object, borrowed: &str) -> bool {
     match object {
-        Object::Link(name, _)
-        | Object::Address(name, _)
-        | Object::Neighbour { link: name, .. }
-        | Object::Route { link: name, .. } => name == borrowed,
-        Object::Fdb(_)
-        | Object::Namespace
-        | Object::Table(..)
-        | Object::Element(_)
-        | Object::ForwardAccept(..)
-        | Object::Rule(_)
-        | Object::ProhibitRoute { .. }
-        | Object::Switch { .. }
-        | Object::SwitchPort { .. }
-        | Object::Secret { .. }
-        | Object::Peer(_)
-        | Object::Wire(_)
-        | Object::Sysctl(..)
-        | Object::Flows { .. }
-        | Object::Datagrams { .. } => false,
+        Object::Link(name, _) => name == borrowed,
+        other => !other.is_ours_on_borrowed_link() && other.rests_on(borrowed),
     }
 }
 
@@ -304,40 +273,6 @@ fn missing_tables(want: &Objects, seen: &Objects) -> BTreeSet<Table> {
     tables.collect()
 }
 
-/// Returns the operation that removes an object that is not desired, if it needs one.
-fn removal(netns: &Netns, object: &Object, want: &Objects) -> Option<Op> {
-    match object {
-        // Links were handled before, and a key is removed with its link; parameters cannot be
-        // absent; flows are not observed.
-        Object::Link(..)
-        | Object::Secret { .. }
-        | Object::Sysctl(..)
-        | Object::Flows { .. }
-        | Object::Datagrams { .. } => None,
-        Object::Switch { network: None, .. } => None,
-        // Elements are removed with their table.
-        Object::Element(element) if !has_table(want, element.set.table()) => None,
-        Object::Namespace
-        | Object::Table(..)
-        | Object::Element(_)
-        | Object::ForwardAccept(..)
-        | Object::Rule(_)
-        | Object::ProhibitRoute { .. }
-        | Object::Switch { .. }
-        | Object::SwitchPort { .. }
-        | Object::Peer(_)
-        | Object::Address(..)
-        | Object::Fdb(_)
-        | Object::Neighbour { .. }
-        | Object::Wire(_)
-        | Object::Route { .. } => Some(Op::remove(netns.clone(), object.clone())),
-    }
-}
-
-fn has_table(objects: &Objects, table: Table) -> bool {
-    objects.contains_key(&Key::Table(table))
-}
-
 /// Plans one desired object, given the existing object under its key.
 fn change(
     netns: &Netns,
@@ -348,9 +283,7 @@ fn change(
     removals: &mut Vec<Op>,
     changes: &mut Vec<Op>,
 ) {
-    if old.is_some_and(|old| satisfies(object, old)) {
-        return;
-    }
+    let add = || Op::add(netns.clone(), object.clone());
     match (object, old) {
         // A parameter that does not exist here (no IPv6, no br_netfilter) cannot be set. A
         // parameter of a link that is about to be created does not exist yet either, and is set
@@ -359,36 +292,18 @@ fn change(
         (Object::Link(name, link), None) => {
             changes.extend(new_link(netns, name, link, wanted, world));
         }
-        // A map element cannot be replaced: it is removed and added in one transaction. A port of
-        // an Open vSwitch bridge loses the state of its old link only if it is removed.
-        (Object::Element(_) | Object::SwitchPort { .. }, Some(old)) => {
-            removals.push(Op::remove(netns.clone(), old.clone()));
-            changes.push(Op::add(netns.clone(), object.clone()));
-        }
-        // Someone else's bridge with one of our names is not taken over: creating ours fails, and
-        // reports why.
-        (Object::Table(..) | Object::Switch { .. }, Some(_)) | (_, None) => {
-            changes.push(Op::add(netns.clone(), object.clone()));
-        }
-        (Object::Peer(desired), Some(Object::Peer(old))) => {
-            let object = Object::Peer(peer_update(desired, old));
-            changes.push(Op::change(netns.clone(), object));
-        }
-        (Object::Link(name, desired), Some(Object::Link(_, old))) => {
-            // Setting the MAC that a link already has would remove all its neighbours
-            // (`neigh_changeaddr`).
-            let link =
-                Link { mac: desired.mac.filter(|_| desired.mac != old.mac), ..desired.clone() };
-            changes.push(Op::change(netns.clone(), Object::Link(name.clone(), link)));
-        }
-        (_, Some(_)) => changes.push(Op::change(netns.clone(), object.clone())),
+        (_, None) => changes.push(add()),
+        (_, Some(old)) => match object.update(old) {
+            None => {}
+            Some(Update::Change) => changes.push(Op::change(netns.clone(), object.clone())),
+            Some(Update::ChangeWith(object)) => changes.push(Op::change(netns.clone(), object)),
+            Some(Update::Add) => changes.push(add()),
+            Some(Update::Recreate) => {
+                removals.push(Op::remove(netns.clone(), old.clone()));
+                changes.push(add());
+            }
+        },
     }
-}
-
-/// Returns the update of an existing peer. Its endpoint is set only if another one was set before.
-fn peer_update(desired: &Peer, old: &Peer) -> Peer {
-    let moved = old.endpoint.is_some() && old.endpoint != desired.endpoint;
-    Peer { endpoint: desired.endpoint.filter(|_| moved), ..desired.clone() }
 }
 
 /// Returns whether a parameter belongs to a link that this plan creates.

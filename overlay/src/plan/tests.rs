@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use super::*;
 use crate::compile::{Facts, compile};
 use crate::dataplane::*;
-use crate::kernel::state::put;
+use crate::kernel::state::{Secret, put};
 use crate::names::mac_for;
 
 fn small() -> Dataplane {
@@ -265,10 +265,8 @@ fn encrypted_network_without_tunnel_stays_local() {
 /// The kernel returns a private key with its fixed bits set.
 #[test]
 fn clamped_and_unclamped_keys_are_equal() {
-    let secret = |key: [u8; 32]| Object::Secret {
-        link: "weft-wg0".into(),
-        key: weft_wire::Key(key),
-        port: 51820,
+    let secret = |key: [u8; 32]| {
+        Object::Secret(Secret { link: "weft-wg0".into(), key: weft_wire::Key(key), port: 51820 })
     };
     let mut clamped = [7; 32];
     (clamped[0], clamped[31]) = (0, 71);

@@ -9,8 +9,7 @@ use self::routing::{Pending, flush, route};
 use self::verify::{name_conflicts, wait_for_carrier};
 use super::{LinuxKernel, Sockets};
 use crate::kernel::nft::transaction;
-use crate::kernel::route::address;
-use crate::kernel::state::{Netns, Object, Op, Verb};
+use crate::kernel::state::{Backend, Flows, Netns, Object, Op, Verb, address};
 use crate::kernel::{KernelError, conntrack, netns, sysctl};
 
 type Results = Vec<Result<(), KernelError>>;
@@ -20,26 +19,26 @@ pub(super) fn execute(kernel: &mut LinuxKernel, ops: &[Op]) -> Results {
     let mut pending = Pending::default();
     let mut next = 0;
     while let Some(op) = ops.get(next) {
-        let same_class = |other: &&Op| class(&other.object) == class(&op.object);
-        let count = ops[next..].iter().take_while(same_class).count();
+        let backend = op.object.backend();
+        let count = ops[next..].iter().take_while(|op| op.object.backend() == backend).count();
         let run = next..next + count;
-        if class(&op.object) != Class::Route {
+        if backend != Backend::Route {
             flush(kernel, &mut pending, &mut results);
         }
-        match class(&op.object) {
-            Class::Nft => nft(kernel, ops, run, &mut results),
-            Class::Sysctl => sysctls(kernel, ops, run, &mut results),
-            Class::Flows => flows(kernel, ops, run, &mut results),
-            Class::Tunnel => {
+        match backend {
+            Backend::Nft => nft(kernel, ops, run, &mut results),
+            Backend::Sysctl => sysctls(kernel, ops, run, &mut results),
+            Backend::Conntrack => flows(kernel, ops, run, &mut results),
+            Backend::Tunnel => {
                 for index in run {
                     results[index] = tunnel(kernel, &ops[index]);
                 }
             }
-            Class::Switch => {
+            Backend::Switch => {
                 let outcome = kernel.switches.execute(&ops[run.clone()]);
                 run.zip(outcome).for_each(|(index, result)| results[index] = result);
             }
-            Class::Route => {
+            Backend::Route => {
                 for index in run {
                     route(kernel, index, &ops[index], &mut pending, &mut results);
                 }
@@ -51,35 +50,6 @@ pub(super) fn execute(kernel: &mut LinuxKernel, ops: &[Op]) -> Results {
     name_conflicts(kernel, ops, &mut results);
     wait_for_carrier(kernel, ops, &results);
     results
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Class {
-    Nft,
-    Sysctl,
-    Flows,
-    Switch,
-    Tunnel,
-    Route,
-}
-
-fn class(object: &Object) -> Class {
-    match object {
-        Object::Table(..) | Object::Element(_) | Object::ForwardAccept(..) => Class::Nft,
-        Object::Sysctl(..) => Class::Sysctl,
-        Object::Flows { .. } | Object::Datagrams { .. } => Class::Flows,
-        Object::Switch { .. } | Object::SwitchPort { .. } => Class::Switch,
-        Object::Namespace | Object::Secret { .. } | Object::Peer(_) | Object::Wire(_) => {
-            Class::Tunnel
-        }
-        Object::Rule(_)
-        | Object::ProhibitRoute { .. }
-        | Object::Link(..)
-        | Object::Address(..)
-        | Object::Fdb(_)
-        | Object::Neighbour { .. }
-        | Object::Route { .. } => Class::Route,
-    }
 }
 
 /// Groups the operations of a run by namespace, in the order of their first operation.
@@ -162,10 +132,12 @@ fn flows(kernel: &mut LinuxKernel, ops: &[Op], run: std::ops::Range<usize>, resu
         let mut departed = conntrack::Departed::default();
         for index in &group {
             match ops[*index].object {
-                Object::Flows { vip, backend, udp_only } => {
+                Object::Flows(Flows::Balanced { vip, backend, udp_only }) => {
                     departed.backends.push((vip, backend, udp_only))
                 }
-                Object::Datagrams { host, port } => departed.bindings.push((host, port)),
+                Object::Flows(Flows::Datagrams { host, port }) => {
+                    departed.bindings.push((host, port))
+                }
                 _ => {}
             }
         }

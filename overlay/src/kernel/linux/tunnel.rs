@@ -14,7 +14,7 @@ use crate::kernel::nft::skeleton::Skeletons;
 use crate::kernel::nft::{family, ruleset};
 use crate::kernel::route::link::Losses;
 use crate::kernel::socket::Socket;
-use crate::kernel::state::{Object, Objects, Op, Peer, Table, Verb, put};
+use crate::kernel::state::{Object, Objects, Op, Peer, Secret, Table, Verb, put};
 use crate::kernel::wireguard::{self, Device, Family, SeenPeer};
 use crate::kernel::{KernelError, route, sysctl};
 
@@ -76,8 +76,9 @@ impl TunnelNamespace {
         let now = SystemTime::now();
         for name in self.devices.clone() {
             let device = self.device(&name)?;
-            let secret =
-                device.key.map(|key| Object::Secret { link: name.clone(), key, port: device.port });
+            let secret = device
+                .key
+                .map(|key| Object::Secret(Secret { link: name.clone(), key, port: device.port }));
             secret.into_iter().for_each(|object| put(&mut objects, object));
             for peer in device.peers {
                 let endpoint = self.endpoint(&name, &peer, now);
@@ -115,7 +116,7 @@ impl TunnelNamespace {
     pub(super) fn execute(&mut self, op: &Op) -> Result<(), KernelError> {
         let family = self.family()?;
         let (message, peer) = match (&op.object, &op.verb) {
-            (Object::Secret { link, key, port }, Verb::Add | Verb::Change) => {
+            (Object::Secret(Secret { link, key, port }), Verb::Add | Verb::Change) => {
                 let index = self.index(link)?;
                 (wireguard::write_secret(family, index, *key, *port), None)
             }

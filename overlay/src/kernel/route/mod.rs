@@ -1,53 +1,16 @@
-//! Links, addresses, FDB and neighbour entries, routes and rules over rtnetlink; each file reads
-//! and writes one kind.
+//! Links over rtnetlink, and the observation of a namespace, which begins with its links.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::collections::BTreeSet;
 
+use super::indexes::Indexes;
+use super::socket::Socket;
+use super::state::{Netns, Object, Objects, Observer};
 use super::{HostLook, KernelError};
-use crate::kernel::socket::Socket;
-use crate::kernel::state::{Key, Objects, put};
-use crate::names::ENTRY_PRIORITY;
 
-pub(crate) mod address;
 pub(crate) mod child;
 pub(crate) mod link;
 pub(crate) mod namespace;
-pub(crate) mod neighbour;
 pub(crate) mod path_mtu;
-pub(crate) mod policy;
-
-/// Interface indexes by name, of one namespace.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Indexes {
-    by_name: BTreeMap<String, u32>,
-    by_index: BTreeMap<u32, String>,
-}
-
-impl Indexes {
-    pub(crate) fn insert(&mut self, name: String, index: u32) {
-        self.by_index.insert(index, name.clone());
-        self.by_name.insert(name, index);
-    }
-
-    pub(crate) fn forget(&mut self, name: &str) {
-        if let Some(index) = self.by_name.remove(name) {
-            self.by_index.remove(&index);
-        }
-    }
-
-    pub(crate) fn index(&self, name: &str) -> Option<u32> {
-        self.by_name.get(name).copied()
-    }
-
-    pub(crate) fn name(&self, index: u32) -> Option<&str> {
-        self.by_index.get(&index).map(String::as_str)
-    }
-
-    pub(crate) fn need(&self, name: &str) -> Result<u32, KernelError> {
-        self.index(name).ok_or_else(|| KernelError::NoLink { name: name.to_owned() })
-    }
-}
 
 /// Result of a look at the host's links.
 pub(crate) struct HostLinks {
@@ -69,25 +32,12 @@ pub(crate) fn observe_host(
     let mut objects = Objects::new();
     let ours = link::host_objects(&dump, &look.links, tunnel, &mut objects);
     let indexes = link::indexes(&dump);
-    let addresses = address::dump(socket)?;
-    for (index, net) in &addresses {
-        if let Some(name) = ours.name(*index)
-            && !address::is_kernels_own(*net)
-        {
-            put(&mut objects, crate::kernel::state::Object::Address(name.to_owned(), *net));
-        }
-    }
-    let holder = |vtep: IpAddr| {
-        let (index, _) = addresses.iter().find(|(_, net)| net.addr() == vtep)?;
-        dump.iter().find(|link| link.index == *index)
+    let underlay_mtu = match look.vtep {
+        Some(vtep) => path_mtu.mtu(socket, &dump, vtep, &look.members, look.thorough)?,
+        None => None,
     };
-    let underlay_mtu = look.vtep.and_then(|vtep| {
-        path_mtu.mtu(socket, &dump, (vtep, holder(vtep)), &look.members, look.thorough)
-    });
-    neighbour::forwarding(socket, &ours, &mut objects)?;
-    neighbour::neighbours(socket, &ours, &mut objects)?;
-    policy::prohibit_routes(socket, &mut objects)?;
-    policy::rules(socket, &mut objects)?;
+    let netns = &Netns::Host;
+    Object::observe(&mut Observer { socket, netns, ours: &ours, objects: &mut objects })?;
     let switched = link::switched(&dump);
     Ok(HostLinks { objects, indexes, underlay_mtu, switched })
 }
@@ -107,12 +57,8 @@ pub(crate) fn observe_tunnel(socket: &mut Socket) -> Result<TunnelLinks, KernelE
     let dump = link::dump(socket)?;
     let mut objects = Objects::new();
     let (ours, devices) = link::tunnel_objects(&dump, &mut objects);
-    for (index, net) in address::dump(socket)? {
-        if let Some(name) = ours.name(index) {
-            put(&mut objects, crate::kernel::state::Object::Address(name.to_owned(), net));
-        }
-    }
-    policy::defaults(socket, &ours, &mut objects)?;
+    let netns = &Netns::Tunnel;
+    Object::observe(&mut Observer { socket, netns, ours: &ours, objects: &mut objects })?;
     let lossy = dump.iter().filter(|link| devices.contains(&link.name));
     let losses = lossy.map(|link| link.losses).collect();
     Ok(TunnelLinks { objects, indexes: link::indexes(&dump), devices, losses })
@@ -122,21 +68,13 @@ pub(crate) fn observe_tunnel(socket: &mut Socket) -> Result<TunnelLinks, KernelE
 /// ours even if unmarked.
 pub(crate) fn observe_sandbox(
     socket: &mut Socket,
-    wanted: &std::collections::BTreeSet<String>,
+    netns: &Netns,
+    wanted: &BTreeSet<String>,
     host: &Indexes,
 ) -> Result<(Objects, Indexes), KernelError> {
     let dump = link::dump(socket)?;
     let mut objects = Objects::new();
     let ours = link::sandbox_objects(&dump, wanted, host, &mut objects);
-    for (index, net) in address::dump(socket)? {
-        if let Some(name) = ours.name(index)
-            && !address::is_kernels_own(net)
-        {
-            put(&mut objects, crate::kernel::state::Object::Address(name.to_owned(), net));
-        }
-    }
-    policy::defaults(socket, &ours, &mut objects)?;
-    policy::rules(socket, &mut objects)?;
-    objects.retain(|key, _| !matches!(key, Key::Rule(rule) if rule.priority != ENTRY_PRIORITY));
+    Object::observe(&mut Observer { socket, netns, ours: &ours, objects: &mut objects })?;
     Ok((objects, link::indexes(&dump)))
 }

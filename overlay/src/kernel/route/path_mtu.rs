@@ -6,9 +6,9 @@ use std::net::IpAddr;
 use rtnetlink::{RouteMessageBuilder, packet_route::RouteNetlinkMessage::GetRoute};
 
 use super::link::RawLink;
-use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{Message, attribute, get_u32};
+use crate::kernel::{KernelError, socket::Socket, state::address};
 
 /// Most nodes whose route is looked up; each lookup takes the kernel a few microseconds.
 const LOOKUPS_MAX: usize = 64;
@@ -35,16 +35,16 @@ struct Question {
 }
 
 impl PathMtu {
-    /// Looks up the routes, unless neither nodes nor links have changed. `holder` is the link with
-    /// the tunnel endpoint's address; its MTU is used if there is no route to any node.
+    /// Looks up the routes, unless neither nodes nor links have changed. Without a route to any
+    /// node, the MTU is that of the link with the tunnel endpoint's address.
     pub(crate) fn mtu(
         &mut self,
         socket: &mut Socket,
         links: &[RawLink],
-        (vtep, holder): (IpAddr, Option<&RawLink>),
+        vtep: IpAddr,
         members: &BTreeSet<IpAddr>,
         anew: bool,
-    ) -> Option<u32> {
+    ) -> Result<Option<u32>, KernelError> {
         let others = members.iter().filter(|member| **member != vtep);
         let question = Question {
             vtep,
@@ -55,13 +55,17 @@ impl PathMtu {
             && *known == question
             && !anew
         {
-            return *answer;
+            return Ok(*answer);
         }
         let path_mtu = question.members.iter().filter_map(|to| lookup(socket, links, vtep, *to));
-        let answer =
-            path_mtu.min().or_else(|| holder.filter(|link| leads_out(link)).map(|link| link.mtu));
+        let mut answer = path_mtu.min();
+        if answer.is_none() {
+            let held = address::dump(socket)?.into_iter().find(|(_, net)| net.addr() == vtep);
+            let holder = held.and_then(|(index, _)| links.iter().find(|link| link.index == index));
+            answer = holder.filter(|link| leads_out(link)).map(|link| link.mtu);
+        }
         self.known = Some((question, answer));
-        answer
+        Ok(answer)
     }
 }
 

@@ -1,7 +1,8 @@
 //! Network devices as values.
 
-use std::net::IpAddr;
+use std::{fmt, net::IpAddr};
 
+use super::{Key, Object, ObjectKind, Objects, Update, Verb};
 use crate::dataplane::{IpvlanMode, MacvlanMode};
 use crate::names::Mac;
 
@@ -139,4 +140,118 @@ impl LinkKind {
             | LinkKind::PointToPointLink => LinkOrder::Third,
         }
     }
+}
+
+/// Links are planned, executed and observed apart from other kinds, which depend on them.
+impl ObjectKind<'_> for (&String, &Link) {
+    const NAME: &'static str = "link";
+
+    fn key(self) -> Key {
+        Key::Link(self.1.kind.order(), self.0.clone())
+    }
+
+    fn print(self, verb: &Verb, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, link) = self;
+        match verb {
+            Verb::Remove => return write!(f, "ip link del {name}"),
+            Verb::Change => write!(f, "ip link set {name}")?,
+            Verb::Add => {
+                write!(f, "ip link add {name}")?;
+                write_kind(f, &link.kind)?;
+            }
+            Verb::AddPair { sandbox, name: inner_name, inner } => {
+                write!(f, "ip link add {name} type veth peer {inner_name}")?;
+                if let Some(mac) = inner.mac {
+                    write!(f, " address {mac}")?;
+                }
+                write!(f, " netns {sandbox}; ip link set {name}")?;
+            }
+        }
+        if let Some(mac) = link.mac {
+            write!(f, " address {mac}")?;
+        }
+        if link.mtu != 0 {
+            write!(f, " mtu {}", link.mtu)?;
+        }
+        if let Some(master) = &link.master {
+            write!(f, " master {master}")?;
+        }
+        if !link.alias.is_empty() {
+            write!(f, " alias {}", link.alias)?;
+        }
+        if link.up {
+            write!(f, " up")?;
+        }
+        link.port.map_or(Ok(()), |port| write_port(f, port))
+    }
+
+    fn is_satisfied_by(self, (_, observed): Self) -> bool {
+        let wanted = self.1;
+        // A flag that the kernel does not support cannot be required.
+        let known = |port: PortFlags| PortFlags {
+            locked: port.locked.filter(|_| observed.port.is_none_or(|port| port.locked.is_some())),
+            ..port
+        };
+        let mtu = if wanted.mtu == 0 { observed.mtu } else { wanted.mtu };
+        // A MAC that was not requested is the kernel's choice, or the parent's.
+        let mac = wanted.mac.or(observed.mac);
+        Link { port: wanted.port.map(known), mtu, mac, ..wanted.clone() } == *observed
+    }
+
+    /// Setting the MAC that a link already has would remove all its neighbours (`neigh_changeaddr`).
+    fn update(self, (_, old): Self) -> Update {
+        let (name, link) = self;
+        let mac = link.mac.filter(|_| link.mac != old.mac);
+        Update::ChangeWith(Object::Link(name.clone(), Link { mac, ..link.clone() }))
+    }
+
+    /// The planner removes links in a step of their own.
+    fn needs_removal(self, _: &Objects) -> bool {
+        false
+    }
+}
+
+fn write_kind(f: &mut fmt::Formatter<'_>, kind: &LinkKind) -> fmt::Result {
+    match kind {
+        LinkKind::Bridge => write!(f, " type bridge mcast_snooping 0"),
+        LinkKind::Vxlan { vni, local, port } => {
+            write!(f, " type vxlan id {vni} local {local} dstport {port} nolearning")
+        }
+        LinkKind::Tunnelled { vni, port } => {
+            write!(f, " type vxlan id {vni} dstport {port} nolearning (made in the tunnel)")
+        }
+        LinkKind::Tap => write!(f, " type tuntap mode tap multi_queue vnet_hdr"),
+        LinkKind::WireGuard => write!(f, " type wireguard (asked for in the host)"),
+        LinkKind::Veth | LinkKind::Inner { .. } | LinkKind::PointToPointLink => {
+            write!(f, " type veth")
+        }
+        LinkKind::Stub { peer } => write!(f, " type veth peer {peer}"),
+        LinkKind::Vlan { parent, tag } => write!(f, " link {parent} type vlan id {tag}"),
+        LinkKind::Macvlan { parent, mode } => {
+            let mode = format!("{mode:?}").to_lowercase();
+            write!(f, " link {parent} type macvlan mode {mode}")
+        }
+        LinkKind::Ipvlan { parent, mode } => {
+            let mode = format!("{mode:?}").to_lowercase();
+            write!(f, " link {parent} type ipvlan mode {mode}")
+        }
+        LinkKind::Loopback | LinkKind::Internal | LinkKind::Foreign => Ok(()),
+    }
+}
+
+fn write_port(f: &mut fmt::Formatter<'_>, port: PortFlags) -> fmt::Result {
+    let word = |on: bool| if on { "on" } else { "off" };
+    write!(
+        f,
+        " type bridge_slave learning {} flood {} neigh_suppress {}",
+        word(port.learning),
+        word(port.flood),
+        word(port.neigh_suppress),
+    )?;
+    for (flag, set) in [("isolated", port.isolated), ("hairpin", port.hairpin)] {
+        if set {
+            write!(f, " {flag} on")?;
+        }
+    }
+    port.locked.map_or(Ok(()), |locked| write!(f, " locked {}", word(locked)))
 }

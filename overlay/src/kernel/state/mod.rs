@@ -2,24 +2,263 @@
 //!
 //! A [`KernelState`] maps each [`Netns`] (the host's namespace, or a sandbox's) to its objects,
 //! each under the [`Key`] that identifies it in the kernel: two objects with one key cannot exist
-//! together. The order of the keys is the order of creation: an object comes after those that it
-//! refers to.
+//! together. Each kind of object implements `ObjectKind` in a file of this folder, and has one line
+//! in `kinds!`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::fmt;
+use std::net::IpAddr;
 
 use ipnet::IpNet;
-use weft_wire::Config;
+use rtnetlink::packet_route::RouteNetlinkMessage;
 
+use super::{KernelError, indexes::Indexes, socket::Socket, wire::Message};
 use crate::names::Mac;
 
-pub use crate::kernel::state::link::{Link, LinkKind, LinkOrder, PortFlags};
-pub use crate::kernel::state::nft::{Element, Field, Kind, Set, Table};
-pub use crate::kernel::state::op::{Op, Verb, satisfies};
-
+pub(super) mod address;
+mod flows;
 mod link;
+mod neighbour;
 mod nft;
-mod op;
+pub(super) mod route;
+mod rule;
+mod switch;
+mod sysctl;
+mod tunnel;
+
+pub use flows::Flows;
+pub use link::{Link, LinkKind, LinkOrder, PortFlags};
+pub use neighbour::{Fdb, Neighbour};
+pub use nft::{Element, Field, Integrity, Kind, Set, Table};
+pub use route::{ProhibitRoute, Route};
+pub use rule::{Rule, RuleAction, RuleMatch};
+pub use switch::{Switch, SwitchPort};
+pub use sysctl::Setting;
+pub use tunnel::{Peer, Secret};
+
+/// Behaviour of one kind of object, implemented for references to the fields of its variant of
+/// [`Object`]: `&A` for one field, `(&A, &B)` for two. The defaults suit an object of rtnetlink
+/// that is replaced in place.
+pub(crate) trait ObjectKind<'a>: Copy + PartialEq {
+    /// Label in metrics.
+    const NAME: &'static str;
+    const BACKEND: Backend = Backend::Route;
+    /// Whether objects on a borrowed link are ours, instead of belonging to the link's owner.
+    const OURS_ON_BORROWED_LINK: bool = false;
+
+    fn key(self) -> Key;
+
+    /// Writes the command that a person would type.
+    fn print(self, verb: &Verb, f: &mut fmt::Formatter<'_>) -> fmt::Result;
+
+    fn links(self) -> Vec<&'a str> {
+        Vec::new()
+    }
+
+    fn is_satisfied_by(self, observed: Self) -> bool {
+        self == observed
+    }
+
+    /// Returns how to replace an object with the same key that does not satisfy this one.
+    fn update(self, _old: Self) -> Update {
+        Update::Change
+    }
+
+    /// Returns whether an object that is not desired takes an operation of its own to remove.
+    fn needs_removal(self, _wanted: &Objects) -> bool {
+        true
+    }
+
+    /// Returns the request for [`Backend::Route`]. `index` is that of the last of the links.
+    fn request(self, _verb: &Verb, _index: u32) -> Option<Message> {
+        None
+    }
+
+    /// Reads the objects of this kind over rtnetlink. Other backends read their own.
+    fn observe(_observer: &mut Observer<'_>) -> Result<(), KernelError> {
+        Ok(())
+    }
+
+    /// Returns the error number with which the fake kernel refuses to write the object.
+    /// `duplicate` is the existing object, if this one is added and its key is taken.
+    fn refusal(self, _duplicate: Option<&Object>, _objects: &Objects) -> Option<i32> {
+        None
+    }
+}
+
+/// Declares [`Object`] and [`Key`], and the dispatch from a variant to its [`ObjectKind`].
+macro_rules! kinds {
+    ($($(#[$doc:meta])* $kind:ident $(($($field:ident: $type:ty),*))? $(by ($($key:ty),*))?;)*) => {
+        /// A kernel object.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub enum Object { $($(#[$doc])* $kind $(($($type),*))?,)* }
+
+        /// Identifies an object within its namespace. Keys sort in the order of creation.
+        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Key { $($kind $(($($key),*))?,)* }
+
+        /// Position of a kind in the order of creation.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum Rank { $($kind,)* }
+
+        /// Calls a method of [`ObjectKind`] on the fields of an object.
+        macro_rules! dispatch {
+            ($object:ident.$method:ident $arguments:tt) => {
+                match $object {
+                    $(Object::$kind $(($($field),*))? => ($($($field),*)?).$method $arguments,)*
+                }
+            };
+        }
+
+        #[allow(unused_parens, reason = "a kind with one field")]
+        impl Object {
+            /// Returns the name of its kind. Related kinds share one.
+            pub fn kind_name(&self) -> &'static str {
+                match self { $(Self::$kind { .. } => <($($(&$type),*)?)>::NAME,)* }
+            }
+
+            pub(crate) fn backend(&self) -> Backend {
+                match self { $(Self::$kind { .. } => <($($(&$type),*)?)>::BACKEND,)* }
+            }
+
+            pub(crate) fn is_ours_on_borrowed_link(&self) -> bool {
+                match self { $(Self::$kind { .. } => <($($(&$type),*)?)>::OURS_ON_BORROWED_LINK,)* }
+            }
+
+            pub(crate) fn rank(&self) -> Rank {
+                match self { $(Self::$kind { .. } => Rank::$kind,)* }
+            }
+
+            /// Returns how to replace `old`, or `None` if it satisfies this object.
+            pub(crate) fn update(&self, old: &Object) -> Option<Update> {
+                match self {
+                    $(Self::$kind $(($($field),*))? => {
+                        let new = ($($($field),*)?);
+                        let Self::$kind $(($($field),*))? = old else { return Some(Update::Change) };
+                        let old = ($($($field),*)?);
+                        (!new.is_satisfied_by(old)).then(|| new.update(old))
+                    })*
+                }
+            }
+
+            /// Reads all objects of rtnetlink, except links.
+            pub(super) fn observe(observer: &mut Observer<'_>) -> Result<(), KernelError> {
+                $(<($($(&$type),*)?)>::observe(observer)?;)*
+                Ok(())
+            }
+        }
+    };
+}
+
+// Each kind with its fields and those of its key, in the order of creation: an object comes after
+// those that it refers to.
+kinds! {
+    /// The tunnel's network namespace, [`Netns::Tunnel`], kept by a bind mount so that it outlives
+    /// this process.
+    Namespace;
+    /// A table with all its chains, rules and empty sets.
+    Table(table: Table, integrity: Integrity) by (Table);
+    Element(element: Element) by (Set, Vec<Field>);
+    /// A rule in `DOCKER-USER` or `FORWARD` that accepts packets marked by our own forward chain.
+    /// This is the only object of ours in someone else's table, and it has a comment with our name.
+    ForwardAccept(family: Family, integrity: Integrity) by (Family);
+    Rule(rule: Rule) by (Rule);
+    ProhibitRoute(route: ProhibitRoute) by (u32, IpNet);
+    Switch(switch: Switch) by (String);
+    Link(name: String, link: Link) by (LinkOrder, String);
+    SwitchPort(port: SwitchPort) by (String);
+    Secret(secret: Secret) by (String);
+    Peer(peer: Peer) by (String, weft_wire::Key);
+    /// A kernel parameter, by its path below /proc/sys.
+    Sysctl(path: String, setting: Setting) by (String);
+    Address(link: String, net: IpNet) by (String, IpNet);
+    Fdb(entry: Fdb) by (String, Mac, Option<IpAddr>);
+    Neighbour(neighbour: Neighbour) by (String, IpAddr);
+    Route(route: Route) by (u32, IpNet);
+    /// Configuration of the userspace WireGuard engine; after its devices.
+    Wire(config: weft_wire::Config);
+    /// Last, when the rules for these connections have already changed.
+    Flows(flows: Flows) by (Flows);
+}
+
+impl Object {
+    pub fn key(&self) -> Key {
+        dispatch!(self.key())
+    }
+
+    /// Returns the links that this object cannot exist without, and is removed with.
+    pub fn links(&self) -> Vec<&str> {
+        dispatch!(self.links())
+    }
+
+    /// Returns whether this object is removed with a link of that name.
+    pub fn rests_on(&self, name: &str) -> bool {
+        self.links().contains(&name)
+    }
+
+    pub(crate) fn needs_removal(&self, wanted: &Objects) -> bool {
+        dispatch!(self.needs_removal(wanted))
+    }
+
+    pub(super) fn request(&self, verb: &Verb, index: u32) -> Option<Message> {
+        dispatch!(self.request(verb, index))
+    }
+
+    pub(crate) fn refusal(&self, duplicate: Option<&Object>, objects: &Objects) -> Option<i32> {
+        dispatch!(self.refusal(duplicate, objects))
+    }
+}
+
+/// Interface of the kernel, or other program, that executes operations.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Backend {
+    Route,
+    Nft,
+    Sysctl,
+    Conntrack,
+    Switch,
+    Tunnel,
+}
+
+/// Way to replace an existing object.
+pub(crate) enum Update {
+    /// Change it to the desired object.
+    Change,
+    /// Change it with this object, which leaves out what must not be set again.
+    ChangeWith(Object),
+    /// Add the desired object as if there were none.
+    Add,
+    /// Remove it, then add the desired object.
+    Recreate,
+}
+
+/// Reads the objects of one namespace over rtnetlink.
+pub(crate) struct Observer<'a> {
+    pub(super) socket: &'a mut Socket,
+    pub(super) netns: &'a Netns,
+    /// Our links.
+    pub(super) ours: &'a Indexes,
+    pub(super) objects: &'a mut Objects,
+}
+
+impl Observer<'_> {
+    /// Adds the objects that `parse` finds in the messages of type `answer` of a dump.
+    fn dump(
+        &mut self,
+        what: &'static str,
+        question: &RouteNetlinkMessage,
+        answer: u16,
+        parse: impl Fn(&[u8], &Indexes) -> Option<Object>,
+    ) -> Result<(), KernelError> {
+        let found = self.socket.dump(what, &Message::dump(question), |message, found| {
+            if message.kind == answer {
+                found.extend(parse(message.body, self.ours));
+            }
+        })?;
+        found.into_iter().for_each(|object| put(self.objects, object));
+        Ok(())
+    }
+}
 
 /// A network namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,217 +281,6 @@ pub struct KernelState {
 /// The objects of one namespace.
 pub type Objects = BTreeMap<Key, Object>;
 
-/// Identifies an object within its namespace.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Key {
-    /// The tunnel's namespace.
-    Namespace,
-    /// An nftables table.
-    Table(Table),
-    /// An element of a set or map.
-    Element(Set, Vec<Field>),
-    /// Our accept rule in the chains of iptables.
-    ForwardAccept(Family),
-    /// A policy rule, by all of its fields.
-    Rule(Rule),
-    /// A `prohibit` route, by table and destination.
-    ProhibitRoute(u32, IpNet),
-    /// An Open vSwitch bridge, created together with its device.
-    Switch(String),
-    /// A link, in the order of creation: bridges come before their ports.
-    Link(LinkOrder, String),
-    /// A port of an Open vSwitch bridge, by its link.
-    SwitchPort(String),
-    /// The key of a WireGuard device, by its link.
-    Secret(String),
-    /// A peer of a WireGuard device: link and public key.
-    Peer(String, weft_wire::Key),
-    /// A kernel parameter, by its path below /proc/sys.
-    Sysctl(String),
-    /// An address on a link.
-    Address(String, IpNet),
-    /// An FDB entry: link (or bridge), MAC, and for copies the destination.
-    Fdb(String, Mac, Option<IpAddr>),
-    /// A neighbour on a link.
-    Neighbour(String, IpAddr),
-    /// A route through a gateway, by table and destination.
-    Route(u32, IpNet),
-    /// The configuration of the userspace WireGuard engine; after its devices.
-    Wire,
-    /// Tracked connections to be removed; last, when their rules have already changed.
-    Flows(IpAddr, IpAddr),
-    /// Tracked UDP flows of a published port to be removed.
-    Datagrams(IpAddr, u16),
-}
-
-/// A kernel object.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Object {
-    /// The tunnel's network namespace, [`Netns::Tunnel`], kept by a bind mount so that it outlives
-    /// this process.
-    Namespace,
-    /// A table with all its chains, rules and empty sets.
-    Table(Table, Integrity),
-    /// One element of a set.
-    Element(Element),
-    /// A rule in `DOCKER-USER` or `FORWARD` that accepts packets marked by our own forward chain.
-    /// This is the only object of ours in someone else's table, and it has a comment with our name.
-    ForwardAccept(Family, Integrity),
-    /// A policy routing rule.
-    Rule(Rule),
-    /// A `prohibit` route.
-    ProhibitRoute {
-        /// Routing table.
-        table: u32,
-        /// Destination that is blocked.
-        net: IpNet,
-    },
-    /// An Open vSwitch bridge.
-    Switch {
-        /// Name of the bridge, and of its device.
-        name: String,
-        /// Network that it was created for. `None`: an administrator's bridge, never created and
-        /// never removed by us.
-        network: Option<String>,
-        /// MAC that its device gets when it is created.
-        mac: Option<Mac>,
-    },
-    /// A network device.
-    Link(String, Link),
-    /// A port of an Open vSwitch bridge. It outlives its link, and the daemon's state of it is then
-    /// stale.
-    SwitchPort {
-        /// Name of the link.
-        name: String,
-        bridge: String,
-        /// Key of the sandbox behind it, which marks the port as ours.
-        sandbox: String,
-        /// Whether its link exists and is attached.
-        works: bool,
-    },
-    /// Private key and port of a WireGuard device.
-    Secret {
-        link: String,
-        key: weft_wire::Key,
-        /// UDP port that it listens on, in the host's namespace.
-        port: u16,
-    },
-    /// A peer of a WireGuard device.
-    Peer(Peer),
-    /// A kernel parameter below /proc/sys.
-    Sysctl(String, Setting),
-    /// An address on a link.
-    Address(String, IpNet),
-    /// An entry of a forwarding database.
-    Fdb(Fdb),
-    /// A permanent neighbour.
-    Neighbour { link: String, address: IpAddr, mac: Mac },
-    /// A route through a gateway.
-    Route {
-        /// Routing table.
-        table: u32,
-        /// Destination.
-        net: IpNet,
-        /// Gateway. `None`: the destination is directly reachable on the device.
-        via: Option<IpAddr>,
-        /// Outgoing device.
-        link: String,
-        /// Source address of packets that have none yet. `None`: the kernel chooses.
-        source: Option<IpAddr>,
-    },
-    /// Configuration of the userspace WireGuard engine.
-    Wire(Config),
-    /// Connections translated from a VIP to a backend that has left. Only ever removed.
-    Flows {
-        /// The unspecified address stands for all published ports.
-        vip: IpAddr,
-        backend: IpAddr,
-        /// Whether other protocols keep their connections, because the backend drains.
-        udp_only: bool,
-    },
-    /// Tracked UDP flows to a port of the host whose binding has changed. Only ever removed.
-    Datagrams {
-        /// Address of the host, or the unspecified one for all of its family.
-        host: IpAddr,
-        port: u16,
-    },
-}
-
-/// Whether a table matches its skeleton.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Integrity {
-    /// Every rule matches.
-    Intact,
-    /// Modified externally, outdated or incomplete.
-    Damaged,
-}
-
-/// Value of a kernel parameter, observed or desired.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Setting {
-    /// This text, with normalised white space.
-    Is(String),
-    /// A number not smaller than this.
-    AtLeast(u64),
-}
-
-impl Setting {
-    /// Returns whether an observed value satisfies this one.
-    pub fn met_by(&self, observed: &Setting) -> bool {
-        match (self, observed) {
-            (Setting::AtLeast(least), Setting::Is(text)) => {
-                text.parse::<u64>().is_ok_and(|value| value >= *least)
-            }
-            (Setting::Is(_), _) | (Setting::AtLeast(_), Setting::AtLeast(_)) => self == observed,
-        }
-    }
-
-    /// Returns the text to write.
-    pub fn text(&self) -> String {
-        match self {
-            Setting::Is(text) => text.clone(),
-            Setting::AtLeast(value) => value.to_string(),
-        }
-    }
-}
-
-/// A policy routing rule.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Rule {
-    pub family: Family,
-    /// Rules with a lower priority come first.
-    pub priority: u32,
-    /// Packets that the rule applies to.
-    pub on: RuleMatch,
-    pub action: RuleAction,
-}
-
-/// Packets that a rule applies to.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RuleMatch {
-    /// Packets that arrive on this device.
-    Iif(String),
-    /// Packets with all bits of this mark.
-    Mark(u32),
-    /// Packets with this mark and no other bits.
-    ExactMark(u32),
-    /// All packets.
-    All,
-}
-
-/// Action of a rule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RuleAction {
-    /// Looks up this routing table.
-    Lookup(u32),
-    /// Rejects packets with ICMP "administratively prohibited".
-    Prohibit,
-    /// Continues at the rule with this priority.
-    Goto(u32),
-    /// No action: the target of a [`Goto`](Self::Goto).
-    Nop,
-}
-
 /// IPv4 or IPv6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Family {
@@ -267,106 +295,84 @@ impl Family {
     }
 }
 
-/// A peer of a WireGuard device.
+/// One change to a kernel, printed as the command that a person would type.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Peer {
-    pub link: String,
-    pub key: weft_wire::Key,
-    /// Allowed IPs: the one tunnel address that it sends from and receives at.
-    pub allowed: Vec<IpNet>,
-    /// Destination of packets to the peer. `None` in an observation: the peer has a session, and
-    /// the endpoint that was set before is not known. `None` in an operation: the endpoint does not
-    /// change.
-    pub endpoint: Option<SocketAddr>,
-    /// Seconds between packets that keep a NAT mapping alive; 0 for none.
-    pub keepalive: u16,
+pub struct Op {
+    /// Namespace of the object.
+    pub netns: Netns,
+    pub verb: Verb,
+    pub object: Object,
 }
 
-/// An FDB entry.
+/// Action of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fdb {
-    /// On a VXLAN device: frames to this MAC are sent to this endpoint.
-    Tunnel { link: String, mac: Mac, dst: IpAddr },
-    /// On a VXLAN device: broadcast and multicast frames are also copied to this endpoint.
-    Copy { link: String, dst: IpAddr },
-    /// On a bridge: this MAC is behind this port.
-    Behind {
-        bridge: String,
-        port: String,
-        mac: Mac,
-        /// Whether the bridge has learned it from traffic. Ours are static, so a learned one is
-        /// drift.
-        learned: bool,
+pub enum Verb {
+    /// Create the object.
+    Add,
+    /// Create the host's end of a veth, with the other end inside a sandbox.
+    AddPair {
+        sandbox: String,
+        /// Name of the inner end.
+        name: String,
+        /// Desired state of the inner end.
+        inner: Link,
     },
+    /// Update an existing object.
+    Change,
+    /// Remove the object.
+    Remove,
 }
 
-impl Object {
-    /// Returns the key of this object.
-    pub fn key(&self) -> Key {
-        match self {
-            Object::Namespace => Key::Namespace,
-            Object::Table(table, _) => Key::Table(*table),
-            Object::Element(element) => Key::Element(element.set, element.key.clone()),
-            Object::ForwardAccept(family, _) => Key::ForwardAccept(*family),
-            Object::Rule(rule) => Key::Rule(rule.clone()),
-            Object::ProhibitRoute { table, net } => Key::ProhibitRoute(*table, *net),
-            Object::Switch { name, .. } => Key::Switch(name.clone()),
-            Object::Link(name, link) => Key::Link(link.kind.order(), name.clone()),
-            Object::SwitchPort { name, .. } => Key::SwitchPort(name.clone()),
-            Object::Secret { link, .. } => Key::Secret(link.clone()),
-            Object::Peer(peer) => Key::Peer(peer.link.clone(), peer.key),
-            Object::Sysctl(path, _) => Key::Sysctl(path.clone()),
-            Object::Address(link, net) => Key::Address(link.clone(), *net),
-            Object::Fdb(Fdb::Tunnel { link, mac, .. }) => Key::Fdb(link.clone(), *mac, None),
-            Object::Fdb(Fdb::Copy { link, dst }) => {
-                Key::Fdb(link.clone(), Mac::default(), Some(*dst))
-            }
-            Object::Fdb(Fdb::Behind { bridge, mac, .. }) => Key::Fdb(bridge.clone(), *mac, None),
-            Object::Neighbour { link, address, .. } => Key::Neighbour(link.clone(), *address),
-            Object::Route { table, net, .. } => Key::Route(*table, *net),
-            Object::Wire(_) => Key::Wire,
-            Object::Flows { vip, backend, .. } => Key::Flows(*vip, *backend),
-            Object::Datagrams { host, port } => Key::Datagrams(*host, *port),
+impl Verb {
+    /// Returns `remove` for a removal, and `write` for all other operations.
+    fn either<T>(&self, write: T, remove: T) -> T {
+        if *self == Verb::Remove { remove } else { write }
+    }
+}
+
+/// The word of `ip` and `bridge`.
+impl fmt::Display for Verb {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Verb::Add | Verb::AddPair { .. } => "add",
+            Verb::Change => "replace",
+            Verb::Remove => "del",
+        })
+    }
+}
+
+impl fmt::Display for Op {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.netns {
+            Netns::Host => {}
+            Netns::Tunnel => write!(f, "[the tunnel] ")?,
+            Netns::Sandbox(key) => write!(f, "[{key}] ")?,
         }
+        let Self { verb, object, .. } = self;
+        dispatch!(object.print(verb, f))
+    }
+}
+
+impl Op {
+    /// Returns an operation that creates `object` in `netns`.
+    pub fn add(netns: Netns, object: Object) -> Self {
+        Self { netns, verb: Verb::Add, object }
     }
 
-    /// Returns the links that this object depends on: it cannot exist without them, and is removed
-    /// with them.
-    pub fn links(&self) -> Vec<&str> {
-        match self {
-            Object::Address(link, _)
-            | Object::Neighbour { link, .. }
-            | Object::Route { link, .. }
-            | Object::Secret { link, .. }
-            | Object::Peer(Peer { link, .. })
-            | Object::SwitchPort { name: link, .. }
-            | Object::Fdb(Fdb::Tunnel { link, .. } | Fdb::Copy { link, .. }) => vec![link],
-            Object::Fdb(Fdb::Behind { bridge, port, .. }) => vec![bridge, port],
-            Object::Sysctl(path, _) => path
-                .split_once("/conf/")
-                .and_then(|(_, rest)| rest.split_once('/'))
-                .map(|(link, _)| link)
-                .filter(|link| !matches!(*link, "all" | "default"))
-                .into_iter()
-                .collect(),
-            Object::Namespace
-            | Object::Table(..)
-            | Object::Element(_)
-            | Object::ForwardAccept(..)
-            | Object::Rule(_)
-            | Object::ProhibitRoute { .. }
-            | Object::Switch { .. }
-            | Object::Link(..)
-            | Object::Wire(_)
-            | Object::Flows { .. }
-            | Object::Datagrams { .. } => vec![],
-        }
+    /// Returns an operation that updates `object` in `netns`.
+    pub fn change(netns: Netns, object: Object) -> Self {
+        Self { netns, verb: Verb::Change, object }
     }
 
-    /// Returns whether this object is removed with a link of that name.
-    pub fn rests_on(&self, name: &str) -> bool {
-        self.links().contains(&name)
+    /// Returns an operation that removes `object` from `netns`.
+    pub fn remove(netns: Netns, object: Object) -> Self {
+        Self { netns, verb: Verb::Remove, object }
     }
+}
+
+/// Returns whether an observed object matches a desired one.
+pub fn satisfies(wanted: &Object, observed: &Object) -> bool {
+    wanted.update(observed).is_none()
 }
 
 /// Inserts an object under its key.

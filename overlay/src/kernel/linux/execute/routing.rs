@@ -1,7 +1,7 @@
 //! Operations of rtnetlink, sent in batches.
 
-use super::{LinuxKernel, Results, Sockets, sockets};
-use crate::kernel::route::{address, child, link, neighbour, policy};
+use super::{LinuxKernel, Results, sockets};
+use crate::kernel::route::{child, link};
 use crate::kernel::socket::Socket;
 use crate::kernel::state::{Link, LinkKind, Netns, Object, Op, Verb};
 use crate::kernel::wire::Message;
@@ -53,13 +53,12 @@ pub(super) fn route(
         let messages = links(kernel, index, op, name, link, pending, results);
         return queue(messages, index, pending, results);
     }
-    for name in references(&op.object) {
-        if let Err(error) = index_of(kernel, &op.netns, &name, pending, results) {
-            results[index] = Err(error);
-            return;
-        }
-    }
-    let message = sockets(kernel, &op.netns).and_then(|sockets| request(op, sockets));
+    let link = match op.object.links().last() {
+        Some(name) => index_of(kernel, &op.netns, name, pending, results),
+        None => Ok(0),
+    };
+    let invalid = || KernelError::InvalidOperation { op: op.to_string() };
+    let message = link.and_then(|link| op.object.request(&op.verb, link).ok_or_else(invalid));
     queue(message.map(|message| vec![message]), index, pending, results);
 }
 
@@ -74,34 +73,6 @@ fn queue(
             pending.messages.extend(messages.into_iter().map(|message| (index, message)))
         }
         Err(error) => results[index] = Err(error),
-    }
-}
-
-/// Returns the links whose indexes an operation needs.
-fn references(object: &Object) -> Vec<String> {
-    use crate::kernel::state::Fdb;
-    match object {
-        Object::Address(link, _)
-        | Object::Neighbour { link, .. }
-        | Object::Route { link, .. }
-        | Object::Fdb(
-            Fdb::Tunnel { link, .. } | Fdb::Copy { link, .. } | Fdb::Behind { port: link, .. },
-        ) => vec![link.clone()],
-        Object::Table(..)
-        | Object::Element(_)
-        | Object::ForwardAccept(..)
-        | Object::Rule(_)
-        | Object::ProhibitRoute { .. }
-        | Object::Switch { .. }
-        | Object::Link(..)
-        | Object::SwitchPort { .. }
-        | Object::Sysctl(..)
-        | Object::Namespace
-        | Object::Secret { .. }
-        | Object::Peer(_)
-        | Object::Wire(_)
-        | Object::Flows { .. }
-        | Object::Datagrams { .. } => vec![],
     }
 }
 
@@ -284,47 +255,4 @@ fn answered(route: &mut Socket, request: Message) -> Result<Result<(), i32>, Ker
     let answers = route.request(vec![request]);
     let answers = answers.map_err(|error| KernelError::io("rtnetlink", &error))?;
     Ok(answers.into_iter().find(Result::is_err).unwrap_or(Ok(())))
-}
-
-/// Returns the request of an operation on any object except a link; the indexes it needs are known.
-fn request(op: &Op, sockets: &Sockets) -> Result<Message, KernelError> {
-    let indexes = &sockets.indexes;
-    let remove = op.verb == Verb::Remove;
-    Ok(match &op.object {
-        Object::Rule(rule) if remove => policy::delete_rule(rule),
-        Object::Rule(rule) => policy::add_rule(rule),
-        Object::ProhibitRoute { table, net } if remove => policy::delete_prohibit(*table, *net),
-        Object::ProhibitRoute { table, net } => policy::add_prohibit(*table, *net),
-        Object::Address(link, net) if remove => address::delete(indexes.need(link)?, *net),
-        Object::Address(link, net) => address::add(indexes.need(link)?, *net),
-        Object::Fdb(row) if remove => neighbour::delete_row(row, indexes)?,
-        Object::Fdb(row) => neighbour::write_row(row, indexes)?,
-        Object::Neighbour { link, address, .. } if remove => {
-            neighbour::delete(indexes.need(link)?, *address)
-        }
-        Object::Neighbour { link, address, mac } => {
-            neighbour::add(indexes.need(link)?, *address, *mac)
-        }
-        Object::Route { table, net, via, link, .. } if remove => {
-            policy::delete_route(*table, *net, *via, indexes.need(link)?)
-        }
-        Object::Route { table, net, via, link, source } => {
-            policy::add_route(*table, *net, *via, indexes.need(link)?, *source)
-        }
-        Object::Table(..)
-        | Object::Element(_)
-        | Object::ForwardAccept(..)
-        | Object::Switch { .. }
-        | Object::Link(..)
-        | Object::SwitchPort { .. }
-        | Object::Sysctl(..)
-        | Object::Namespace
-        | Object::Secret { .. }
-        | Object::Peer(_)
-        | Object::Wire(_)
-        | Object::Flows { .. }
-        | Object::Datagrams { .. } => {
-            return Err(KernelError::InvalidOperation { op: op.to_string() });
-        }
-    })
 }

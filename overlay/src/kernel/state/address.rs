@@ -1,11 +1,14 @@
 //! Addresses on links.
 
+use std::fmt;
+
 use ipnet::IpNet;
 use rtnetlink::packet_route::{
     RouteNetlinkMessage::{DelAddress, GetAddress, NewAddress},
     address::{AddressAttribute, AddressHeaderFlags, AddressMessage},
 };
 
+use super::{Key, Netns, Object, ObjectKind, Observer, Verb, put};
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
@@ -13,6 +16,41 @@ use crate::kernel::wire::{Message, attribute, get_ip, get_u32};
 
 /// Length of `struct ifaddrmsg`.
 const FIXED: usize = 8;
+
+impl<'a> ObjectKind<'a> for (&'a String, &'a IpNet) {
+    const NAME: &'static str = "address";
+
+    fn key(self) -> Key {
+        Key::Address(self.0.clone(), *self.1)
+    }
+
+    fn print(self, verb: &Verb, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (link, net) = self;
+        write!(f, "ip address {verb} {net} dev {link} nodad")
+    }
+
+    fn links(self) -> Vec<&'a str> {
+        vec![self.0]
+    }
+
+    fn request(self, verb: &Verb, index: u32) -> Option<Message> {
+        Some(match verb {
+            Verb::Remove => Message::request(&DelAddress(message(index, *self.1)), 0),
+            _ => add(index, *self.1),
+        })
+    }
+
+    fn observe(observer: &mut Observer<'_>) -> Result<(), KernelError> {
+        for (index, net) in dump(observer.socket)? {
+            if let Some(link) = observer.ours.name(index)
+                && (*observer.netns == Netns::Tunnel || !is_kernels_own(net))
+            {
+                put(observer.objects, Object::Address(link.to_owned(), net));
+            }
+        }
+        Ok(())
+    }
+}
 
 /// Returns all addresses of a namespace, with the index of their link.
 pub(crate) fn dump(socket: &mut Socket) -> Result<Vec<(u32, IpNet)>, KernelError> {
@@ -31,7 +69,7 @@ fn parse(body: &[u8]) -> Option<(u32, IpNet)> {
 }
 
 /// Returns whether the kernel itself adds and removes an address, as it does with link-local ones.
-pub(crate) fn is_kernels_own(net: IpNet) -> bool {
+fn is_kernels_own(net: IpNet) -> bool {
     match net {
         IpNet::V4(_) => false,
         IpNet::V6(v6) => v6.addr().is_unicast_link_local(),
@@ -42,10 +80,6 @@ pub(crate) fn is_kernels_own(net: IpNet) -> bool {
 /// detection: our addresses are allocated elsewhere.
 pub(crate) fn add(index: u32, net: IpNet) -> Message {
     Message::request(&NewAddress(message(index, net)), NLM_F_CREATE | NLM_F_REPLACE)
-}
-
-pub(crate) fn delete(index: u32, net: IpNet) -> Message {
-    Message::request(&DelAddress(message(index, net)), 0)
 }
 
 fn message(index: u32, net: IpNet) -> AddressMessage {

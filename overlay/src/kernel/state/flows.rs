@@ -1,0 +1,50 @@
+//! Tracked connections.
+
+use std::{fmt, net::IpAddr};
+
+use super::{Backend, Key, ObjectKind, Verb};
+
+/// Tracked connections that have become stale. Never observed, and only ever removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Flows {
+    /// Connections translated from a VIP to a backend that has left.
+    Balanced {
+        /// The unspecified address stands for all published ports.
+        vip: IpAddr,
+        backend: IpAddr,
+        /// Whether other protocols keep their connections, because the backend drains.
+        udp_only: bool,
+    },
+    /// UDP flows to a port of the host whose binding has changed.
+    Datagrams {
+        /// Address of the host, or the unspecified one for all of its family.
+        host: IpAddr,
+        port: u16,
+    },
+}
+
+impl ObjectKind<'_> for &Flows {
+    const NAME: &'static str = "flow";
+    const BACKEND: Backend = Backend::Conntrack;
+
+    fn key(self) -> Key {
+        Key::Flows(*self)
+    }
+
+    fn print(self, _: &Verb, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Flows::Balanced { vip, backend, udp_only } => {
+                let protocol = if *udp_only { " -p udp" } else { "" };
+                let to = if vip.is_unspecified() {
+                    "--dst-nat".to_owned()
+                } else {
+                    format!("--orig-dst {vip}")
+                };
+                write!(f, "conntrack -D{protocol} {to} --reply-src {backend}")
+            }
+            Flows::Datagrams { host, port } => {
+                write!(f, "conntrack -D -p udp --orig-dst {host} --orig-port-dst {port}")
+            }
+        }
+    }
+}

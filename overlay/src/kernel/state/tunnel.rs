@@ -1,0 +1,138 @@
+//! Objects of encrypted networks: the tunnel's namespace, keys and peers of WireGuard devices, and
+//! the configuration of the userspace engine.
+
+use std::{fmt, net::SocketAddr};
+
+use ipnet::IpNet;
+use weft_wire::Config;
+
+use super::{Backend, Key, Object, ObjectKind, Objects, Update, Verb};
+
+/// [`Object::Namespace`], which has no fields.
+impl ObjectKind<'_> for () {
+    const NAME: &'static str = "namespace";
+    const BACKEND: Backend = Backend::Tunnel;
+
+    fn key(self) -> Key {
+        Key::Namespace
+    }
+
+    fn print(self, verb: &Verb, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ip netns {} the tunnel", verb.either("add", "del"))
+    }
+}
+
+/// Private key and port of a WireGuard device.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Secret {
+    pub link: String,
+    pub key: weft_wire::Key,
+    /// UDP port that it listens on, in the host's namespace.
+    pub port: u16,
+}
+
+impl<'a> ObjectKind<'a> for &'a Secret {
+    const NAME: &'static str = "wireguard";
+    const BACKEND: Backend = Backend::Tunnel;
+
+    fn key(self) -> Key {
+        Key::Secret(self.link.clone())
+    }
+
+    fn print(self, _: &Verb, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "wg set {} private-key ... listen-port {}", self.link, self.port)
+    }
+
+    fn links(self) -> Vec<&'a str> {
+        vec![&self.link]
+    }
+
+    fn is_satisfied_by(self, seen: Self) -> bool {
+        (&self.link, clamped(&self.key), self.port) == (&seen.link, clamped(&seen.key), seen.port)
+    }
+
+    /// A key is removed with its link.
+    fn needs_removal(self, _: &Objects) -> bool {
+        false
+    }
+}
+
+/// Returns a private key as it is used: some bits are fixed (RFC 7748, section 5), and the kernel
+/// sets them.
+fn clamped(key: &weft_wire::Key) -> [u8; 32] {
+    let mut bytes = key.0;
+    bytes[0] &= 248;
+    bytes[31] = bytes[31] & 127 | 64;
+    bytes
+}
+
+/// A peer of a WireGuard device.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    pub link: String,
+    pub key: weft_wire::Key,
+    /// Allowed IPs: the one tunnel address that it sends from and receives at.
+    pub allowed: Vec<IpNet>,
+    /// Destination of packets to the peer. `None` in an observation: the peer has a session, and
+    /// the endpoint that was set before is not known. `None` in an operation: the endpoint does not
+    /// change.
+    pub endpoint: Option<SocketAddr>,
+    /// Seconds between packets that keep a NAT mapping alive; 0 for none.
+    pub keepalive: u16,
+}
+
+impl<'a> ObjectKind<'a> for &'a Peer {
+    const NAME: &'static str = "wireguard";
+    const BACKEND: Backend = Backend::Tunnel;
+
+    fn key(self) -> Key {
+        Key::Peer(self.link.clone(), self.key)
+    }
+
+    /// Leaves out the key: the tunnel address identifies the peer.
+    fn print(self, verb: &Verb, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "wg set {} peer ...", self.link)?;
+        for net in &self.allowed {
+            write!(f, " allowed-ips {net}")?;
+        }
+        if *verb == Verb::Remove {
+            return write!(f, " remove");
+        }
+        self.endpoint.map_or(Ok(()), |endpoint| write!(f, " endpoint {endpoint}"))?;
+        write!(f, " persistent-keepalive {}", self.keepalive)
+    }
+
+    fn links(self) -> Vec<&'a str> {
+        vec![&self.link]
+    }
+
+    fn is_satisfied_by(self, observed: Self) -> bool {
+        Peer { endpoint: observed.endpoint.or(self.endpoint), ..observed.clone() } == *self
+    }
+
+    /// The endpoint is set only if another one was set before.
+    fn update(self, old: Self) -> Update {
+        let moved = old.endpoint.is_some() && old.endpoint != self.endpoint;
+        let endpoint = self.endpoint.filter(|_| moved);
+        Update::ChangeWith(Object::Peer(Peer { endpoint, ..self.clone() }))
+    }
+}
+
+impl ObjectKind<'_> for &Config {
+    const NAME: &'static str = "engine";
+    const BACKEND: Backend = Backend::Tunnel;
+
+    fn key(self) -> Key {
+        Key::Wire
+    }
+
+    fn print(self, verb: &Verb, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (keys, nodes) = (self.identities.len(), self.nodes.len());
+        write!(f, "weft wire {verb}: {keys} keys, {nodes} nodes, {} networks", self.networks.len())
+    }
+
+    /// The engine reports the public half of each private key.
+    fn is_satisfied_by(self, observed: Self) -> bool {
+        self.without_private_keys() == *observed
+    }
+}
