@@ -8,7 +8,6 @@
 //! none has more than [`SERIES_MAX`] series.
 
 pub mod family;
-mod kind;
 mod of_local;
 mod spread;
 
@@ -21,8 +20,6 @@ use weft_proto::v1::NodeLinksResponse;
 pub use family::{Family, Labels, SERIES_MAX, Series, Unit, text};
 pub use of_local::address_use;
 pub use spread::{DurationCounts, Histogram};
-
-pub(crate) use kind::kind;
 
 use crate::{
     container::{Found, Phase},

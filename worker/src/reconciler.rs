@@ -21,7 +21,7 @@ use crate::{
         sandbox_errors,
     },
     local::Defaults,
-    metrics::{self, DurationCounts},
+    metrics::DurationCounts,
     resolv_conf::HostConf,
     tunnel::LocalTunnel,
 };
@@ -417,7 +417,7 @@ impl<K: HostKernel> Loop<K> {
             status.errors = report.failed.iter().map(ToString::to_string).collect();
             status.repairs += repaired as u64;
             for failure in &report.failed {
-                *status.failures.entry(metrics::kind(&failure.op.object)).or_default() += 1;
+                *status.failures.entry(failure.op.object.kind_name()).or_default() += 1;
             }
             status.applying.record(took);
             status.foreign_drop = report.foreign_drop;
