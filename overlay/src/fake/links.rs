@@ -29,11 +29,7 @@ impl FakeKernel {
         {
             return Err(KernelError::NoLink { name: master.clone() });
         }
-        let taken = objects.values().any(|object| match object {
-            Object::Link(other, old) => other == name || same_tunnel(old),
-            _ => false,
-        });
-        if taken {
+        if state::links(objects).any(|(other, old)| other == name || same_tunnel(old)) {
             return Err(refused(libc::EEXIST));
         }
         put(objects, Object::Link(name.to_owned(), half_made(link)));
@@ -71,15 +67,7 @@ impl FakeKernel {
     pub(super) fn close_tunnel(&mut self) {
         self.state.namespaces.remove(&Netns::Tunnel);
         let host = self.objects(&Netns::Host);
-        let rests: Vec<String> = host
-            .values()
-            .filter_map(|object| match object {
-                Object::Link(name, Link { kind: LinkKind::Tunnelled { .. }, .. }) => {
-                    Some(name.clone())
-                }
-                _ => None,
-            })
-            .collect();
+        let rests = state::link_names(host, |link| matches!(link.kind, LinkKind::Tunnelled { .. }));
         rests.iter().for_each(|name| self.remove_link(&Netns::Host, name));
     }
 
@@ -112,11 +100,8 @@ impl FakeKernel {
             LinkKind::Macvlan { parent: other, mode: MacvlanMode::Passthru } => other == parent,
             _ => false,
         };
-        let all = self.state.namespaces.values().flat_map(|objects| objects.values());
-        let taken = all.into_iter().any(|object| match object {
-            Object::Link(_, other) => passthru(&other.kind),
-            _ => false,
-        });
+        let mut all = self.state.namespaces.values().flat_map(state::links);
+        let taken = all.any(|(_, other)| passthru(&other.kind));
         match (&link.kind, self.without.as_slice()) {
             (LinkKind::Ipvlan { .. }, ["ipvlan", ..]) => {
                 Err(route::child::refusal(link, libc::EOPNOTSUPP))
@@ -211,12 +196,9 @@ impl FakeKernel {
     fn remove_children(&mut self, parent: &str) {
         let mut gone = Vec::new();
         for (netns, objects) in &self.state.namespaces {
-            gone.extend(objects.values().filter_map(|object| match object {
-                Object::Link(name, link) if route::child::parent(&link.kind) == Some(parent) => {
-                    Some((netns.clone(), name.clone()))
-                }
-                _ => None,
-            }));
+            let names =
+                state::link_names(objects, |link| route::child::parent(&link.kind) == Some(parent));
+            gone.extend(names.into_iter().map(|name| (netns.clone(), name)));
         }
         gone.into_iter().for_each(|(netns, name)| self.remove_link(&netns, &name));
     }

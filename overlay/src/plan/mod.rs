@@ -118,18 +118,9 @@ fn rank(object: &Object) -> (Rank, Option<LinkOrder>) {
 /// borrowed link, our own objects are still ours.
 fn ignore_unmarked(world: &mut KernelState, wanted: &Wanted) {
     for (netns, objects) in &mut world.namespaces {
-        let strange: Vec<String> = objects
-            .values()
-            .filter_map(|object| match object {
-                Object::Link(name, link) => {
-                    let ours =
-                        link.kind == LinkKind::Loopback || link.alias.starts_with(ALIAS_PREFIX);
-                    (!ours).then(|| name.clone())
-                }
-                _ => None,
-            })
-            .collect();
-        for name in strange {
+        let ours =
+            |link: &Link| link.kind == LinkKind::Loopback || link.alias.starts_with(ALIAS_PREFIX);
+        for name in state::link_names(objects, |link| !ours(link)) {
             if *netns == Netns::Host && wanted.borrowed.contains(&name) {
                 objects.retain(|_, object| !is_owned_by_others(object, &name));
             } else {
@@ -168,8 +159,7 @@ fn remove_links(
     let mut removed: BTreeSet<(Netns, String)> = BTreeSet::new();
     for (netns, objects) in &world.namespaces {
         let want = wanted.state.namespaces.get(netns);
-        for object in objects.values() {
-            let Object::Link(name, link) = object else { continue };
+        for (name, link) in state::links(objects) {
             let desired = want.and_then(|want| state::link(want, name));
             let wrong = desired.is_some_and(|desired| desired.kind != link.kind);
             let unwanted = desired.is_none() && completeness == Completeness::Complete;
@@ -217,19 +207,11 @@ fn remove_links(
 
 /// Removes both ends of a point-to-point link, in whatever namespaces.
 fn remove_point_to_point(world: &mut KernelState, alias: &str) {
+    let is_end = |link: &Link| link.kind == LinkKind::PointToPointLink && link.alias == alias;
     for objects in world.namespaces.values_mut() {
-        let ends: Vec<String> = objects
-            .values()
-            .filter_map(|object| match object {
-                Object::Link(name, link)
-                    if link.kind == LinkKind::PointToPointLink && link.alias == alias =>
-                {
-                    Some(name.clone())
-                }
-                _ => None,
-            })
-            .collect();
-        ends.iter().for_each(|name| state::remove_link(objects, name));
+        state::link_names(objects, is_end)
+            .iter()
+            .for_each(|name| state::remove_link(objects, name));
     }
 }
 
@@ -310,12 +292,9 @@ fn change(
 fn of_new_link(path: &str, netns: &Netns, wanted: &Wanted, world: &KernelState) -> bool {
     let Some(inside) = world.namespaces.get(netns) else { return false };
     let Some(want) = wanted.state.namespaces.get(netns) else { return false };
-    let mut names = want.values().filter_map(|object| match object {
-        Object::Link(name, _) => Some(name),
-        _ => None,
-    });
-    names
-        .any(|name| path.contains(&format!("/conf/{name}/")) && state::link(inside, name).is_none())
+    state::links(want).any(|(name, _)| {
+        path.contains(&format!("/conf/{name}/")) && state::link(inside, name).is_none()
+    })
 }
 
 /// Plans a new link. Inner ends are created together with their outer ends and only need to be

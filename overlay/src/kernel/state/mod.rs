@@ -390,6 +390,20 @@ pub fn link<'a>(objects: &'a Objects, name: &str) -> Option<&'a Link> {
     })
 }
 
+/// Returns all links, with their names.
+pub fn links(objects: &Objects) -> impl Iterator<Item = (&String, &Link)> {
+    let from_first = objects.range(Key::Link(LinkOrder::First, String::new())..);
+    from_first.map_while(|(_, object)| match object {
+        Object::Link(name, link) => Some((name, link)),
+        _ => None,
+    })
+}
+
+/// Returns the names of the links that meet a condition.
+pub fn link_names(objects: &Objects, condition: impl Fn(&Link) -> bool) -> Vec<String> {
+    links(objects).filter(|(_, link)| condition(link)).map(|(name, _)| name.clone()).collect()
+}
+
 /// Returns the paths of the kernel parameters among the objects.
 pub fn parameters(objects: &Objects) -> BTreeSet<String> {
     let paths = objects.keys().filter_map(|key| match key {
