@@ -64,6 +64,16 @@ impl Sockets {
         })
     }
 
+    /// Returns the index of a link, and asks the kernel if it is not known.
+    fn index(&mut self, name: &str) -> Result<u32, KernelError> {
+        if let Some(index) = self.indexes.index(name) {
+            return Ok(index);
+        }
+        let index = route::link::find(&mut self.route, name)?;
+        self.indexes.insert(name.to_owned(), index);
+        Ok(index)
+    }
+
     /// Returns our tables in this namespace, and their elements.
     fn tables(
         &mut self,

@@ -5,9 +5,8 @@ mod verify;
 
 use weft_wire::Config;
 
-use self::routing::{Pending, flush, route};
 use self::verify::{name_conflicts, wait_for_carrier};
-use super::{LinuxKernel, Sockets};
+use super::{Inside, LinuxKernel, Sockets};
 use crate::kernel::nft::transaction;
 use crate::kernel::state::{Backend, Flows, Netns, Object, Op, Verb, address};
 use crate::kernel::{KernelError, conntrack, netns, sysctl};
@@ -15,53 +14,45 @@ use crate::kernel::{KernelError, conntrack, netns, sysctl};
 type Results = Vec<Result<(), KernelError>>;
 
 pub(super) fn execute(kernel: &mut LinuxKernel, ops: &[Op]) -> Results {
-    let mut results: Results = vec![Ok(()); ops.len()];
-    let mut pending = Pending::default();
-    let mut next = 0;
-    while let Some(op) = ops.get(next) {
-        let backend = op.object.backend();
-        let count = ops[next..].iter().take_while(|op| op.object.backend() == backend).count();
-        let run = next..next + count;
-        if backend != Backend::Route {
-            flush(kernel, &mut pending, &mut results);
-        }
-        match backend {
-            Backend::Nft => nft(kernel, ops, run, &mut results),
-            Backend::Sysctl => sysctls(kernel, ops, run, &mut results),
-            Backend::Conntrack => flows(kernel, ops, run, &mut results),
-            Backend::Tunnel => {
-                for index in run {
-                    results[index] = tunnel(kernel, &ops[index]);
-                }
-            }
-            Backend::Switch => {
-                let outcome = kernel.switches.execute(&ops[run.clone()]);
-                run.zip(outcome).for_each(|(index, result)| results[index] = result);
-            }
-            Backend::Route => {
-                for index in run {
-                    route(kernel, index, &ops[index], &mut pending, &mut results);
-                }
-            }
-        }
-        next += count;
+    let mut results = Vec::with_capacity(ops.len());
+    for run in ops.chunk_by(|a, b| a.object.backend() == b.object.backend()) {
+        results.extend(match run[0].object.backend() {
+            Backend::Route => routing::execute(kernel, run),
+            Backend::Nft => by_namespace(run, |netns, ops| nft(kernel, netns, ops)),
+            Backend::Sysctl => by_namespace(run, |netns, ops| sysctls(kernel, netns, ops)),
+            Backend::Conntrack => by_namespace(run, |netns, ops| flows(kernel, netns, ops)),
+            Backend::Switch => kernel.switches.execute(run),
+            Backend::Tunnel => run.iter().map(|op| tunnel(kernel, op)).collect(),
+        });
     }
-    flush(kernel, &mut pending, &mut results);
     name_conflicts(kernel, ops, &mut results);
     wait_for_carrier(kernel, ops, &results);
     results
 }
 
-/// Groups the operations of a run by namespace, in the order of their first operation.
-fn by_place(ops: &[Op], run: std::ops::Range<usize>) -> Vec<(Netns, Vec<usize>)> {
-    let mut groups: Vec<(Netns, Vec<usize>)> = Vec::new();
-    for index in run {
-        match groups.iter_mut().find(|(netns, _)| *netns == ops[index].netns) {
+/// Executes the operations of each namespace together, in the order of their first operation.
+fn by_namespace(
+    ops: &[Op],
+    mut execute: impl FnMut(&Netns, &[&Op]) -> Result<Results, KernelError>,
+) -> Results {
+    let mut groups: Vec<(&Netns, Vec<usize>)> = Vec::new();
+    for (index, op) in ops.iter().enumerate() {
+        match groups.iter_mut().find(|(netns, _)| **netns == op.netns) {
             Some((_, group)) => group.push(index),
-            None => groups.push((ops[index].netns.clone(), vec![index])),
+            None => groups.push((&op.netns, vec![index])),
         }
     }
-    groups
+    let mut results = vec![Ok(()); ops.len()];
+    for (netns, group) in groups {
+        let chosen: Vec<&Op> = group.iter().map(|index| &ops[*index]).collect();
+        let outcome = execute(netns, &chosen).unwrap_or_else(|error| vec![Err(error); group.len()]);
+        group.into_iter().zip(outcome).for_each(|(index, result)| results[index] = result);
+    }
+    results
+}
+
+fn sandbox<'a>(kernel: &'a LinuxKernel, key: &str) -> Result<&'a Inside, KernelError> {
+    kernel.sandboxes.get(key).ok_or_else(|| KernelError::NoSandbox { key: key.to_owned() })
 }
 
 fn sockets<'a>(kernel: &'a mut LinuxKernel, netns: &Netns) -> Result<&'a mut Sockets, KernelError> {
@@ -78,78 +69,42 @@ fn sockets<'a>(kernel: &'a mut LinuxKernel, netns: &Netns) -> Result<&'a mut Soc
     }
 }
 
-fn nft(kernel: &mut LinuxKernel, ops: &[Op], run: std::ops::Range<usize>, results: &mut Results) {
-    for (netns, group) in by_place(ops, run) {
-        let skeletons = kernel.skeletons.clone();
-        let outcome = match sockets(kernel, &netns) {
-            Ok(sockets) => {
-                let chosen: Vec<&Op> = group.iter().map(|index| &ops[*index]).collect();
-                transaction::execute(&mut sockets.netfilter, &skeletons, &chosen)
-            }
-            Err(error) => vec![Err(error); group.len()],
-        };
-        for (index, result) in group.into_iter().zip(outcome) {
-            results[index] = result;
-        }
-    }
+fn nft(kernel: &mut LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results, KernelError> {
+    let skeletons = kernel.skeletons.clone();
+    Ok(transaction::execute(&mut sockets(kernel, netns)?.netfilter, &skeletons, ops))
 }
 
-fn sysctls(
-    kernel: &mut LinuxKernel,
-    ops: &[Op],
-    run: std::ops::Range<usize>,
-    results: &mut Results,
-) {
-    for (netns, group) in by_place(ops, run) {
-        let write = |index: &usize| match &ops[*index].object {
-            Object::Sysctl(path, setting) => sysctl::write(path, setting),
-            _ => Ok(()),
-        };
-        let outcome: Result<Results, KernelError> = match &netns {
-            Netns::Host => Ok(group.iter().map(write).collect()),
-            Netns::Tunnel => match &kernel.tunnel {
-                Some(space) => {
-                    space.netns.enter(&kernel.home, || group.iter().map(write).collect())
-                }
-                None => Err(KernelError::NoTunnel),
-            },
-            Netns::Sandbox(key) => match kernel.sandboxes.get(key) {
-                Some(inside) => {
-                    inside.netns.enter(&kernel.home, || group.iter().map(write).collect())
-                }
-                None => Err(KernelError::NoSandbox { key: key.clone() }),
-            },
-        };
-        let outcome = outcome.unwrap_or_else(|error| vec![Err(error); group.len()]);
-        for (index, result) in group.into_iter().zip(outcome) {
-            results[index] = result;
-        }
-    }
+fn sysctls(kernel: &LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results, KernelError> {
+    let write = |op: &&Op| match &op.object {
+        Object::Sysctl(path, setting) => sysctl::write(path, setting),
+        _ => Ok(()),
+    };
+    let handle = match netns {
+        Netns::Host => return Ok(ops.iter().map(write).collect()),
+        Netns::Tunnel => &kernel.tunnel.as_ref().ok_or(KernelError::NoTunnel)?.netns,
+        Netns::Sandbox(key) => &sandbox(kernel, key)?.netns,
+    };
+    handle.enter(&kernel.home, || ops.iter().map(write).collect())
 }
 
-fn flows(kernel: &mut LinuxKernel, ops: &[Op], run: std::ops::Range<usize>, results: &mut Results) {
-    for (netns, group) in by_place(ops, run) {
-        let mut departed = conntrack::Departed::default();
-        for index in &group {
-            match ops[*index].object {
-                Object::Flows(Flows::Balanced { vip, backend, udp_only }) => {
-                    departed.backends.push((vip, backend, udp_only))
-                }
-                Object::Flows(Flows::Datagrams { host, port }) => {
-                    departed.bindings.push((host, port))
-                }
-                _ => {}
+fn flows(kernel: &mut LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results, KernelError> {
+    let mut departed = conntrack::Departed::default();
+    for op in ops {
+        match op.object {
+            Object::Flows(Flows::Balanced { vip, backend, udp_only }) => {
+                departed.backends.push((vip, backend, udp_only))
             }
+            Object::Flows(Flows::Datagrams { host, port }) => departed.bindings.push((host, port)),
+            _ => {}
         }
-        let outcome = sockets(kernel, &netns).and_then(|sockets| {
-            if !departed.bindings.is_empty() {
-                let addresses = address::dump(&mut sockets.route)?;
-                departed.own = addresses.into_iter().map(|(_, net)| net.addr()).collect();
-            }
-            conntrack::forget(&mut sockets.netfilter, &departed)
-        });
-        group.into_iter().for_each(|index| results[index] = outcome.clone());
     }
+    let sockets = sockets(kernel, netns)?;
+    if !departed.bindings.is_empty() {
+        let addresses = address::dump(&mut sockets.route)?;
+        departed.own = addresses.into_iter().map(|(_, net)| net.addr()).collect();
+    }
+    conntrack::forget(&mut sockets.netfilter, &departed)?;
+    Ok(vec![Ok(()); ops.len()])
 }
 
 /// Executes an operation on the tunnel that uses neither rtnetlink nor nftables.

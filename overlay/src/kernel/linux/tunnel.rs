@@ -117,16 +117,16 @@ impl TunnelNamespace {
         let family = self.family()?;
         let (message, peer) = match (&op.object, &op.verb) {
             (Object::Secret(Secret { link, key, port }), Verb::Add | Verb::Change) => {
-                let index = self.index(link)?;
+                let index = self.sockets.index(link)?;
                 (wireguard::write_secret(family, index, *key, *port), None)
             }
             (Object::Peer(peer), Verb::Remove) => {
                 self.endpoints.remove(&(peer.link.clone(), peer.key));
-                let index = self.index(&peer.link)?;
+                let index = self.sockets.index(&peer.link)?;
                 (wireguard::remove_peer(family, index, peer), None)
             }
             (Object::Peer(peer), Verb::Add | Verb::Change) => {
-                let index = self.index(&peer.link)?;
+                let index = self.sockets.index(&peer.link)?;
                 (wireguard::write_peer(family, index, peer), Some(peer))
             }
             _ => return Err(KernelError::InvalidOperation { op: op.to_string() }),
@@ -139,15 +139,6 @@ impl TunnelNamespace {
             self.endpoints.insert((peer.link.clone(), peer.key), endpoint);
         }
         Ok(())
-    }
-
-    fn index(&mut self, name: &str) -> Result<u32, KernelError> {
-        if let Some(index) = self.sockets.indexes.index(name) {
-            return Ok(index);
-        }
-        let index = route::link::find(&mut self.sockets.route, name)?;
-        self.sockets.indexes.insert(name.to_owned(), index);
-        Ok(index)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Operations of rtnetlink, sent in batches.
 
-use super::{LinuxKernel, Results, sockets};
+use super::{LinuxKernel, Results, sandbox, sockets};
 use crate::kernel::route::{child, link};
 use crate::kernel::socket::Socket;
 use crate::kernel::state::{Link, LinkKind, Netns, Object, Op, Verb};
@@ -8,167 +8,135 @@ use crate::kernel::wire::Message;
 use crate::kernel::{KernelError, tap, wireguard};
 use crate::names;
 
-/// Requests that are not sent yet, all for one namespace, each with the index of its operation.
-#[derive(Default)]
-pub(super) struct Pending {
-    netns: Option<Netns>,
-    messages: Vec<(usize, Message)>,
+pub(super) fn execute(kernel: &mut LinuxKernel, ops: &[Op]) -> Results {
+    let results = vec![Ok(()); ops.len()];
+    let mut batch = Batch { kernel, netns: &Netns::Host, pending: Vec::new(), results };
+    for (number, op) in ops.iter().enumerate() {
+        if let Err(error) = batch.queue(number, op) {
+            batch.results[number] = Err(error);
+        }
+    }
+    batch.flush();
+    batch.results
 }
 
-/// Sends the pending requests.
-pub(super) fn flush(kernel: &mut LinuxKernel, pending: &mut Pending, results: &mut Results) {
-    let (Some(netns), messages) = (pending.netns.take(), std::mem::take(&mut pending.messages))
-    else {
-        return;
-    };
-    let (indexes, messages): (Vec<usize>, Vec<Message>) = messages.into_iter().unzip();
-    let answers = sockets(kernel, &netns).and_then(|sockets| {
-        sockets.route.request(messages).map_err(|error| KernelError::io("rtnetlink", &error))
-    });
-    match answers {
-        Ok(answers) => {
-            for (index, answer) in indexes.into_iter().zip(answers) {
-                if let (Err(errno), Ok(())) = (answer, &results[index]) {
-                    results[index] = Err(KernelError::errno("rtnetlink", errno));
+struct Batch<'a> {
+    kernel: &'a mut LinuxKernel,
+    /// Namespace of the pending requests.
+    netns: &'a Netns,
+    /// Requests that are not sent yet, each with the number of its operation.
+    pending: Vec<(usize, Message)>,
+    results: Results,
+}
+
+impl<'a> Batch<'a> {
+    /// Sends the pending requests.
+    fn flush(&mut self) {
+        if self.pending.is_empty() {
+            return;
+        }
+        let (numbers, messages): (Vec<usize>, Vec<Message>) = self.pending.drain(..).unzip();
+        let answers = sockets(self.kernel, self.netns).and_then(|sockets| {
+            sockets.route.request(messages).map_err(|error| KernelError::io("rtnetlink", &error))
+        });
+        match answers {
+            Ok(answers) => {
+                for (number, answer) in numbers.into_iter().zip(answers) {
+                    if let (Err(errno), Ok(())) = (answer, &self.results[number]) {
+                        self.results[number] = Err(KernelError::errno("rtnetlink", errno));
+                    }
                 }
             }
+            Err(error) => numbers.into_iter().for_each(|n| self.results[n] = Err(error.clone())),
         }
-        Err(error) => indexes.into_iter().for_each(|index| results[index] = Err(error.clone())),
     }
-}
 
-/// Queues the requests of one operation, and first sends those that it depends on.
-pub(super) fn route(
-    kernel: &mut LinuxKernel,
-    index: usize,
-    op: &Op,
-    pending: &mut Pending,
-    results: &mut Results,
-) {
-    if pending.netns.as_ref().is_some_and(|netns| *netns != op.netns) {
-        flush(kernel, pending, results);
+    /// Directs the next requests to a namespace.
+    fn switch_to(&mut self, netns: &'a Netns) {
+        if self.netns != netns {
+            self.flush();
+            self.netns = netns;
+        }
     }
-    pending.netns = Some(op.netns.clone());
-    if let Object::Link(name, link) = &op.object {
-        let messages = links(kernel, index, op, name, link, pending, results);
-        return queue(messages, index, pending, results);
-    }
-    let link = match op.object.links().last() {
-        Some(name) => index_of(kernel, &op.netns, name, pending, results),
-        None => Ok(0),
-    };
-    let invalid = || KernelError::InvalidOperation { op: op.to_string() };
-    let message = link.and_then(|link| op.object.request(&op.verb, link).ok_or_else(invalid));
-    queue(message.map(|message| vec![message]), index, pending, results);
-}
 
-fn queue(
-    messages: Result<Vec<Message>, KernelError>,
-    index: usize,
-    pending: &mut Pending,
-    results: &mut Results,
-) {
-    match messages {
-        Ok(messages) => {
-            pending.messages.extend(messages.into_iter().map(|message| (index, message)))
+    /// Queues the requests of one operation, and first sends those that it depends on.
+    fn queue(&mut self, number: usize, op: &'a Op) -> Result<(), KernelError> {
+        self.switch_to(&op.netns);
+        if let Object::Link(name, link) = &op.object {
+            return self.queue_link(number, op, name, link);
         }
-        Err(error) => results[index] = Err(error),
+        let index = op.object.links().last().map_or(Ok(0), |name| self.index_of(name))?;
+        let request = op.object.request(&op.verb, index).ok_or_else(|| invalid(op))?;
+        self.pending.push((number, request));
+        Ok(())
     }
-}
 
-/// Returns the index of a link. If it is unknown, requests that may create the link are sent first.
-fn index_of(
-    kernel: &mut LinuxKernel,
-    netns: &Netns,
-    name: &str,
-    pending: &mut Pending,
-    results: &mut Results,
-) -> Result<u32, KernelError> {
-    if let Some(index) = sockets(kernel, netns)?.indexes.index(name) {
-        return Ok(index);
+    /// Returns the index of a link. If it is unknown, requests that may create it are sent first.
+    fn index_of(&mut self, name: &str) -> Result<u32, KernelError> {
+        if sockets(self.kernel, self.netns)?.indexes.index(name).is_none() {
+            self.flush();
+        }
+        sockets(self.kernel, self.netns)?.index(name)
     }
-    flush(kernel, pending, results);
-    pending.netns = Some(netns.clone());
-    let sockets = sockets(kernel, netns)?;
-    let index = link::find(&mut sockets.route, name)?;
-    sockets.indexes.insert(name.to_owned(), index);
-    Ok(index)
-}
 
-fn links(
-    kernel: &mut LinuxKernel,
-    index: usize,
-    op: &Op,
-    name: &str,
-    link: &Link,
-    pending: &mut Pending,
-    results: &mut Results,
-) -> Result<Vec<Message>, KernelError> {
-    if op.verb == Verb::Remove {
-        sockets(kernel, &op.netns)?.indexes.forget(name);
-        return Ok(vec![link::delete(name)]);
-    }
-    // Checked before anything is created: a port without its bridge would be incomplete.
-    let master = match &link.master {
-        Some(master) => index_of(kernel, &op.netns, master, pending, results)?,
-        None => 0,
-    };
-    match &op.verb {
-        Verb::Add if child::parent(&link.kind).is_some() => {
-            flush(kernel, pending, results);
-            make_child(kernel, &op.netns, name, link)?;
-            pending.netns = Some(op.netns.clone());
+    fn queue_link(
+        &mut self,
+        number: usize,
+        op: &'a Op,
+        name: &str,
+        link: &Link,
+    ) -> Result<(), KernelError> {
+        if op.verb == Verb::Remove {
+            sockets(self.kernel, &op.netns)?.indexes.forget(name);
+            self.pending.push((number, link::delete(name)));
+            return Ok(());
         }
-        Verb::Add
-            if matches!(
-                link.kind,
-                LinkKind::Tap | LinkKind::Tunnelled { .. } | LinkKind::WireGuard
-            ) =>
-        {
-            flush(kernel, pending, results);
-            make_tunnelled(kernel, &op.netns, name, link)?;
-            pending.netns = Some(op.netns.clone());
-        }
-        Verb::Add => {
-            let create = link::create(name, link);
-            let create =
-                create.ok_or_else(|| KernelError::InvalidOperation { op: op.to_string() })?;
-            pending.messages.push((index, create));
-        }
-        Verb::AddPair { sandbox, name: inner_name, inner } => {
-            let missing = || KernelError::NoSandbox { key: sandbox.clone() };
-            let inside = kernel.sandboxes.get_mut(sandbox).ok_or_else(missing)?;
-            inside.sockets.indexes.forget(inner_name);
-            let far = inside.netns.fd();
-            // The first end of a point-to-point link is created in its sandbox too. The request is
-            // sent in the host, so that both namespace descriptors are ours.
-            let own = match &op.netns {
-                Netns::Host => None,
-                Netns::Tunnel => return Err(KernelError::InvalidOperation { op: op.to_string() }),
-                Netns::Sandbox(key) => {
-                    let missing = || KernelError::NoSandbox { key: key.clone() };
-                    Some(kernel.sandboxes.get(key).ok_or_else(missing)?.netns.fd())
-                }
-            };
-            let pair = link::create_pair(name, link, inner_name, inner, far, own);
-            if own.is_some() {
-                flush(kernel, pending, results);
-                pending.netns = Some(Netns::Host);
+        // Checked before anything is created: a port without its bridge would be incomplete.
+        let master = link.master.as_ref().map_or(Ok(0), |master| self.index_of(master))?;
+        match (&op.verb, &link.kind) {
+            (Verb::Add, kind) if child::parent(kind).is_some() => {
+                self.flush();
+                make_child(self.kernel, &op.netns, name, link)?;
             }
-            pending.messages.push((index, pair));
+            (Verb::Add, LinkKind::Tap | LinkKind::Tunnelled { .. } | LinkKind::WireGuard) => {
+                self.flush();
+                make_tunnelled(self.kernel, &op.netns, name, link)?;
+            }
+            (Verb::Add, _) => {
+                self.pending.push((number, link::create(name, link).ok_or_else(|| invalid(op))?));
+            }
+            (Verb::AddPair { sandbox: key, name: inner_name, inner }, _) => {
+                sockets(self.kernel, &Netns::Sandbox(key.clone()))?.indexes.forget(inner_name);
+                let far = sandbox(self.kernel, key)?.netns.fd();
+                // The first end of a point-to-point link is created in its sandbox too. The request
+                // is sent in the host, so that both namespace descriptors are ours.
+                let own = match &op.netns {
+                    Netns::Host => None,
+                    Netns::Tunnel => return Err(invalid(op)),
+                    Netns::Sandbox(key) => Some(sandbox(self.kernel, key)?.netns.fd()),
+                };
+                let pair = link::create_pair(name, link, inner_name, inner, far, own);
+                self.switch_to(&Netns::Host);
+                self.pending.push((number, pair));
+            }
+            (Verb::Change | Verb::Remove, _) => {}
         }
-        Verb::Change | Verb::Remove => {}
+        if op.verb != Verb::Change {
+            sockets(self.kernel, &op.netns)?.indexes.forget(name);
+            self.flush();
+            self.switch_to(&op.netns);
+            // A link that could not be created is not configured either: an existing one may belong
+            // to someone else.
+            self.results[number].clone()?;
+        }
+        let requests = link::configure(self.index_of(name)?, link, master);
+        self.pending.extend(requests.into_iter().map(|request| (number, request)));
+        Ok(())
     }
-    if op.verb != Verb::Change {
-        sockets(kernel, &op.netns)?.indexes.forget(name);
-        flush(kernel, pending, results);
-        pending.netns = Some(op.netns.clone());
-        // A link that could not be created is not configured either: an existing one may belong to
-        // someone else.
-        results[index].clone()?;
-    }
-    let number = index_of(kernel, &op.netns, name, pending, results)?;
-    Ok(link::configure(number, link, master))
+}
+
+fn invalid(op: &Op) -> KernelError {
+    KernelError::InvalidOperation { op: op.to_string() }
 }
 
 /// Creates a device of an encrypted network, or of the tunnel itself. The request is sent in the
@@ -215,9 +183,7 @@ fn make_child(
     let (born, target) = match netns {
         Netns::Host | Netns::Tunnel => (name.to_owned(), None),
         Netns::Sandbox(key) => {
-            let missing = || KernelError::NoSandbox { key: key.clone() };
-            let inside = kernel.sandboxes.get(key).ok_or_else(missing)?;
-            (names::temporary_ifname(key, name), Some(inside.netns.fd()))
+            (names::temporary_ifname(key, name), Some(sandbox(kernel, key)?.netns.fd()))
         }
     };
     let host = &mut kernel.host;
