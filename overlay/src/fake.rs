@@ -208,32 +208,21 @@ impl FakeKernel {
                 self.forgotten_ports.push((*host, *port))
             }
             Object::Wire(_) => self.engine.configure(&Config::default())?,
-            Object::Namespace => {
-                let gone = self.objects(netns).remove(&object.key());
-                gone.ok_or(refused(libc::ENOENT))?;
-                self.close_tunnel();
-            }
-            Object::Switch(Switch { name, .. }) => {
-                let gone = self.objects(netns).remove(&object.key());
-                gone.ok_or(refused(libc::ENOENT))?;
-                self.remove_link(netns, name);
-                self.objects(netns).retain(
-                    |_, object| !matches!(object, Object::SwitchPort(port) if port.bridge == *name),
-                );
-            }
             Object::Link(name, _) => {
                 if state::link(self.objects(netns), name).is_none() {
                     return Err(refused(libc::ENODEV));
                 }
                 self.remove_link(netns, name);
             }
-            other => {
-                let gone = self.objects(netns).remove(&other.key());
-                if let Some(Object::Table(table, _)) = &gone {
-                    remove_elements(self.objects(netns), *table);
+            other => match self.objects(netns).remove(&other.key()).ok_or(refused(libc::ENOENT))? {
+                Object::Namespace => self.close_tunnel(),
+                Object::Table(table, _) => remove_elements(self.objects(netns), table),
+                Object::Switch(Switch { name, .. }) => {
+                    self.remove_link(netns, &name);
+                    self.objects(netns).retain(|_, object| !matches!(object, Object::SwitchPort(port) if port.bridge == name));
                 }
-                gone.ok_or(refused(libc::ENOENT))?;
-            }
+                _ => {}
+            },
         }
         Ok(())
     }

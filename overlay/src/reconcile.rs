@@ -304,9 +304,8 @@ fn affected(failed: &[Failure], wanted: &Wanted) -> BTreeMap<String, String> {
         let names = match &failure.op.object {
             _ if failure.op.netns == Netns::Tunnel => vec![TUNNEL_USERS],
             Object::Namespace | Object::Wire(_) => vec![TUNNEL_USERS],
-            Object::Link(name, _) | Object::Switch(state::Switch { name, .. }) => {
-                vec![name.as_str()]
-            }
+            Object::Link(name, _) => vec![name.as_str()],
+            Object::Switch(switch) => vec![switch.name.as_str()],
             Object::Element(element) => {
                 let names = element.key.iter().filter_map(|field| match field {
                     Field::Name(name) => Some(name.as_str()),
@@ -331,7 +330,8 @@ fn look_inside(
     parameters: bool,
 ) -> SandboxLook {
     let objects = wanted.state.namespaces.get(&Netns::Sandbox(key.to_owned()));
-    let links = objects.map(|objects| objects.values().filter_map(link_name).collect());
+    let links =
+        objects.map(|objects| state::links(objects).map(|(name, _)| name.clone()).collect());
     let sysctls = objects.filter(|_| parameters).map(state::parameters);
     SandboxLook { netns, links: links.unwrap_or_default(), sysctls: sysctls.unwrap_or_default() }
 }
@@ -348,11 +348,4 @@ fn missing_outer_ends(wanted: &Wanted, seen: &Observation) -> BTreeSet<String> {
     };
     let pairs = wanted.pairs.iter().filter(|(name, _)| missing(name));
     pairs.map(|(_, end)| end.sandbox.clone()).collect()
-}
-
-fn link_name(object: &Object) -> Option<String> {
-    match object {
-        Object::Link(name, _) => Some(name.clone()),
-        _ => None,
-    }
 }

@@ -107,10 +107,8 @@ pub(super) fn return_paths(
             let rule = Rule { family: Family::of(via), priority: ENTRY_PRIORITY, on, action };
             put(inside, Object::Rule(rule));
             let (net, link) = (IpNet::new_assert(via, 0).trunc(), port.ifname.clone());
-            put(
-                inside,
-                Object::Route(Route { table: mark, net, via: Some(via), link, source: None }),
-            );
+            let route = Route { table: mark, net, via: Some(via), link, source: None };
+            put(inside, Object::Route(route));
         }
     }
 }

@@ -76,10 +76,8 @@ pub(super) fn compile(
             put_all(host, (!network.internal).then(|| masquerade(&ovs.bridge)));
         }
         Kind::Ovs(ovs) => {
-            put(
-                host,
-                Object::Switch(Switch { name: ovs.bridge.clone(), network: None, mac: None }),
-            );
+            let switch = Switch { name: ovs.bridge.clone(), network: None, mac: None };
+            put(host, Object::Switch(switch));
         }
         Kind::Macvlan(_) | Kind::Ipvlan(_) => {}
     }
@@ -230,13 +228,8 @@ fn add_isolation(host: &mut Objects, bridge: &str, network: &Network, facts: Fac
         put(host, element(Set::Outward, vec![name(bridge)]));
     }
     for subnet in &network.subnets {
-        put(
-            host,
-            Object::ProhibitRoute(ProhibitRoute {
-                table: ISOLATION_TABLE,
-                net: subnet.cidr.trunc(),
-            }),
-        );
+        let route = ProhibitRoute { table: ISOLATION_TABLE, net: subnet.cidr.trunc() };
+        put(host, Object::ProhibitRoute(route));
     }
     // Both families, whatever the subnets: a network without IPv6 must not forward it either.
     let families = if facts.no_ipv6 { &[Family::V4][..] } else { &[Family::V4, Family::V6] };

@@ -226,15 +226,8 @@ fn switch_end(
         up: true,
     };
     put(host, Object::Link(name.to_owned(), link));
-    put(
-        host,
-        Object::SwitchPort(SwitchPort {
-            name: name.to_owned(),
-            bridge: bridge.to_owned(),
-            sandbox: key.to_owned(),
-            works: true,
-        }),
-    );
+    let [name, bridge, sandbox] = [name, bridge, key].map(str::to_owned);
+    put(host, Object::SwitchPort(SwitchPort { name, bridge, sandbox, works: true }));
 }
 
 /// Adds the IPv6 neighbour entries of a bridge. It cannot solicit neighbours for packets that it
@@ -310,16 +303,8 @@ fn default_routes(
             let flat =
                 matches!(&network.kind, Kind::Ipvlan(ipvlan) if ipvlan.mode != IpvlanMode::L2);
             let via = (!flat).then_some(subnet.gateway);
-            put(
-                inside,
-                Object::Route(Route {
-                    table: names::MAIN_TABLE,
-                    net: any,
-                    via,
-                    link,
-                    source: None,
-                }),
-            );
+            let route = Route { table: names::MAIN_TABLE, net: any, via, link, source: None };
+            put(inside, Object::Route(route));
         }
     }
 }

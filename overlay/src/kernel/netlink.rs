@@ -12,7 +12,7 @@ use rtnetlink::packet_route::{
 };
 
 use crate::kernel::route::link::{self, RawLink};
-use crate::kernel::state::{address, route};
+use crate::kernel::state::{Verb, address, route};
 use crate::kernel::uapi::{NLM_F_CREATE, NLM_F_EXCL};
 use crate::kernel::{KernelError, socket::Socket, wire::Message};
 
@@ -76,7 +76,7 @@ impl Netlink {
 
     pub(super) fn add_address(&mut self, link: u32, net: IpNet) -> Result<(), KernelError> {
         if !address::dump(&mut self.0)?.contains(&(link, net)) {
-            self.send("adding an address", address::add(link, net), &[])?;
+            self.send("adding an address", address::request(&Verb::Add, link, net), &[])?;
         }
         Ok(())
     }

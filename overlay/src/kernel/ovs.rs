@@ -296,11 +296,8 @@ mod tests {
         let wanted = BTreeSet::from(["theirs".to_owned()]);
         let links: Links = ["wv1", "wv3"].map(|name| (name.to_owned(), 1, true)).into();
         let switch = |name: &str, network: Option<&str>| {
-            Object::Switch(Switch {
-                name: name.to_owned(),
-                network: network.map(str::to_owned),
-                mac: None,
-            })
+            let network = network.map(str::to_owned);
+            Object::Switch(Switch { name: name.to_owned(), network, mac: None })
         };
         let expected = [
             switch("ours", Some("n1")),

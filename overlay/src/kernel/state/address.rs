@@ -34,10 +34,7 @@ impl<'a> ObjectKind<'a> for (&'a String, &'a IpNet) {
     }
 
     fn request(self, verb: &Verb, index: u32) -> Option<Message> {
-        Some(match verb {
-            Verb::Remove => Message::request(&DelAddress(message(index, *self.1)), 0),
-            _ => add(index, *self.1),
-        })
+        Some(request(verb, index, *self.1))
     }
 
     fn observe(observer: &mut Observer<'_>) -> Result<(), KernelError> {
@@ -76,13 +73,8 @@ fn is_kernels_own(net: IpNet) -> bool {
     }
 }
 
-/// Returns the message that adds an address. It is usable at once, without duplicate address
-/// detection: our addresses are allocated elsewhere.
-pub(crate) fn add(index: u32, net: IpNet) -> Message {
-    Message::request(&NewAddress(message(index, net)), NLM_F_CREATE | NLM_F_REPLACE)
-}
-
-fn message(index: u32, net: IpNet) -> AddressMessage {
+/// An address is usable at once, without duplicate address detection: ours are allocated elsewhere.
+pub(crate) fn request(verb: &Verb, index: u32, net: IpNet) -> Message {
     let mut message = AddressMessage::default();
     message.header.family = net.addr().into();
     message.header.prefix_len = net.prefix_len();
@@ -90,5 +82,5 @@ fn message(index: u32, net: IpNet) -> AddressMessage {
     message.header.index = index;
     message.attributes =
         vec![AddressAttribute::Local(net.addr()), AddressAttribute::Address(net.addr())];
-    message
+    verb.request(message, [NewAddress, DelAddress], NLM_F_REPLACE)
 }

@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 
-use super::{KernelError, indexes::Indexes, socket::Socket, wire::Message};
+use super::{KernelError, indexes::Indexes, socket::Socket, uapi::NLM_F_CREATE, wire::Message};
 use crate::names::Mac;
 
 pub(super) mod address;
@@ -328,6 +328,16 @@ impl Verb {
     fn either<T>(&self, write: T, remove: T) -> T {
         if *self == Verb::Remove { remove } else { write }
     }
+
+    /// Returns the rtnetlink request that deletes an object, or creates it with these flags.
+    fn request<M>(
+        &self,
+        message: M,
+        [new, delete]: [fn(M) -> RouteNetlinkMessage; 2],
+        flags: u16,
+    ) -> Message {
+        Message::request(&self.either(new, delete)(message), self.either(NLM_F_CREATE | flags, 0))
+    }
 }
 
 /// The word of `ip` and `bridge`.
@@ -354,17 +364,14 @@ impl fmt::Display for Op {
 }
 
 impl Op {
-    /// Returns an operation that creates `object` in `netns`.
     pub fn add(netns: Netns, object: Object) -> Self {
         Self { netns, verb: Verb::Add, object }
     }
 
-    /// Returns an operation that updates `object` in `netns`.
     pub fn change(netns: Netns, object: Object) -> Self {
         Self { netns, verb: Verb::Change, object }
     }
 
-    /// Returns an operation that removes `object` from `netns`.
     pub fn remove(netns: Netns, object: Object) -> Self {
         Self { netns, verb: Verb::Remove, object }
     }

@@ -81,10 +81,7 @@ impl<'a> ObjectKind<'a> for &'a Fdb {
             Some(_) => (NeighbourState::Permanent, NeighbourFlags::Own),
             None => (NeighbourState::Noarp, NeighbourFlags::Controller),
         };
-        Some(match verb {
-            Verb::Remove => Message::request(&DelNeighbour(message), 0),
-            _ => Message::request(&NewNeighbour(message), NLM_F_CREATE | mode),
-        })
+        Some(verb.request(message, [NewNeighbour, DelNeighbour], mode))
     }
 
     fn observe(observer: &mut Observer<'_>) -> Result<(), KernelError> {
@@ -136,11 +133,8 @@ impl<'a> ObjectKind<'a> for &'a Neighbour {
     fn request(self, verb: &Verb, index: u32) -> Option<Message> {
         let mac = verb.either(Some(self.mac), None);
         let mut message = entry(self.address.into(), index, mac, Some(self.address));
-        if *verb == Verb::Remove {
-            return Some(Message::request(&DelNeighbour(message), 0));
-        }
-        message.header.state = NeighbourState::Permanent;
-        Some(Message::request(&NewNeighbour(message), NLM_F_CREATE | NLM_F_REPLACE))
+        message.header.state = verb.either(NeighbourState::Permanent, message.header.state);
+        Some(verb.request(message, [NewNeighbour, DelNeighbour], NLM_F_REPLACE))
     }
 
     fn observe(observer: &mut Observer<'_>) -> Result<(), KernelError> {

@@ -60,7 +60,7 @@ impl<'a> ObjectKind<'a> for &'a Route {
         route.attributes.push(RouteAttribute::Oif(index));
         let source = verb.either(self.source, None);
         route.attributes.extend(source.map(|source| RouteAttribute::PrefSource(source.into())));
-        Some(request(verb, route))
+        Some(verb.request(route, [NewRoute, DelRoute], NLM_F_REPLACE))
     }
 
     fn observe(observer: &mut Observer<'_>) -> Result<(), KernelError> {
@@ -109,7 +109,8 @@ impl ObjectKind<'_> for &ProhibitRoute {
     }
 
     fn request(self, verb: &Verb, _: u32) -> Option<Message> {
-        Some(request(verb, message(self.net, RouteType::Prohibit, self.table)))
+        let route = message(self.net, RouteType::Prohibit, self.table);
+        Some(verb.request(route, [NewRoute, DelRoute], NLM_F_REPLACE))
     }
 
     fn observe(observer: &mut Observer<'_>) -> Result<(), KernelError> {
@@ -147,11 +148,4 @@ pub(crate) fn message(net: IpNet, kind: RouteType, table: u32) -> RouteMessage {
     message.attributes =
         vec![RouteAttribute::Destination(net.addr().into()), RouteAttribute::Table(table)];
     message
-}
-
-fn request(verb: &Verb, route: RouteMessage) -> Message {
-    match verb {
-        Verb::Remove => Message::request(&DelRoute(route), 0),
-        _ => Message::request(&NewRoute(route), NLM_F_CREATE | NLM_F_REPLACE),
-    }
 }

@@ -81,10 +81,7 @@ impl ObjectKind<'_> for &Rule {
     }
 
     fn request(self, verb: &Verb, _: u32) -> Option<Message> {
-        Some(match verb {
-            Verb::Remove => Message::request(&DelRule(message(self)), 0),
-            _ => Message::request(&NewRule(message(self)), NLM_F_CREATE | NLM_F_EXCL),
-        })
+        Some(verb.request(message(self), [NewRule, DelRule], NLM_F_EXCL))
     }
 
     fn observe(observer: &mut Observer<'_>) -> Result<(), KernelError> {
