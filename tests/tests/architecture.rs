@@ -101,6 +101,8 @@ const PURE: &[&str] = &[
     "model/src/",
     "manager/src/controller/",
     "overlay/src/plan/",
+    // The planner's rules for each kind. Observations only use the socket that they are given.
+    "overlay/src/kernel/state/",
     "dns/src/zone/",
     "dns/src/resolve/",
 ];
