@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use crate::names::Mac;
+use crate::mac::Mac;
 
 pub use host::{HostPolicy, PointToPointEnd, PointToPointLink, Publish};
 pub use kind::{

@@ -16,6 +16,7 @@ pub mod compile;
 pub mod dataplane;
 pub mod fake;
 pub mod kernel;
+mod mac;
 pub mod mtu;
 pub mod names;
 pub mod plan;

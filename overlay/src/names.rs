@@ -4,14 +4,13 @@
 //! never from a user's text. A restarted process derives the same names, and so adopts existing
 //! objects.
 
-use std::fmt;
 use std::hash::Hasher;
 use std::net::{IpAddr, Ipv4Addr};
 
-use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 
 use crate::dataplane::NetworkKey;
+pub use crate::mac::Mac;
 
 /// Protocol number (`/etc/iproute2/rt_protos`) of all routes and rules that we add. 219 is in the
 /// range that the kernel leaves to user space, and in no published list.
@@ -81,23 +80,6 @@ pub const TUNNEL_ID: &str = "tunnel";
 
 /// Mount point of the tunnel's network namespace, in the run directory.
 pub const TUNNEL_FILE: &str = "tunnel";
-
-/// An Ethernet address.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Mac(pub [u8; 6]);
-
-impl fmt::Display for Mac {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [a, b, c, d, e, g] = self.0;
-        write!(f, "{a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}:{g:02x}")
-    }
-}
-
-impl fmt::Debug for Mac {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
 
 /// Returns the MAC for a set of addresses: 02:42 and the first IPv4 address, or, with IPv6 only, a
 /// locally administered hash of the first one. It is derived, so that a static FDB entry is always

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub use weft_model::spec::{IpvlanMode, MacvlanMode, Protocol};
 use weft_wire::Member;
 
-use crate::names::Mac;
+use crate::mac::Mac;
 
 /// Driver of a network: how its members are connected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

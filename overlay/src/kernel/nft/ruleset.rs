@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::skeleton::Skeleton;
 use super::{FIXED, NAME, family, message};
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
@@ -36,6 +35,18 @@ const FORMER: &[&str] = &[
     "served_everywhere4",
     "served_everywhere6",
 ];
+
+/// One of our tables.
+#[derive(Clone, Debug)]
+pub(crate) struct Skeleton {
+    /// The rules as they are sent to the kernel.
+    pub(crate) rules: Ruleset,
+    /// The rules as the kernel lists them, with more attributes in newer kernels.
+    pub(crate) listed: Ruleset,
+}
+
+/// All of our tables.
+pub(crate) type Skeletons = BTreeMap<Table, Skeleton>;
 
 /// Contents of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,10 +3,8 @@
 //! `nft` is needed to build the rules, not to run them: its translation of each `skeleton/*.nft` is
 //! stored beside the text as `*.rules` (see [`listing`]), and is sent to the kernel unchanged.
 
-use std::collections::BTreeMap;
-
 use super::listing;
-use super::ruleset::{self, Ruleset};
+use super::ruleset::{self, Skeleton, Skeletons};
 use super::{family, missing, transaction};
 use crate::kernel::socket::Socket;
 use crate::kernel::state::Table;
@@ -18,18 +16,6 @@ const RULES: [(Table, &str); 4] = [
     (Table::Sandbox, include_str!("skeleton/sandbox.rules")),
     (Table::Tunnel, include_str!("skeleton/tunnel.rules")),
 ];
-
-/// One of our tables.
-#[derive(Clone, Debug)]
-pub(crate) struct Skeleton {
-    /// The rules as they are sent to the kernel.
-    pub(crate) rules: Ruleset,
-    /// The rules as the kernel lists them, with more attributes in newer kernels.
-    pub(crate) listed: Ruleset,
-}
-
-/// All of our tables.
-pub(crate) type Skeletons = BTreeMap<Table, Skeleton>;
 
 /// Tries every table in a new network namespace that is removed with its thread.
 ///
@@ -67,6 +53,7 @@ mod tests {
     use std::process::{Command, Stdio};
 
     use super::*;
+    use crate::kernel::nft::ruleset::Ruleset;
 
     const NAMES: [(Table, &str); 4] = [
         (Table::Host, "host"),

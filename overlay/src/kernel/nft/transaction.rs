@@ -2,8 +2,8 @@
 
 use std::io;
 
-use super::skeleton::Skeletons;
-use super::{element, family, foreign, ruleset};
+use super::ruleset::{self, Skeletons};
+use super::{element, family, foreign};
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
 use crate::kernel::state::{Element, Object, Op, Verb};

@@ -5,14 +5,13 @@
 //! because some kernels (6.1 is one) refuse to create a device whose name exists in the sender's
 //! namespace. If the process is killed in between, the device is already marked as ours.
 
-use rtnetlink::{LinkIpVlan, LinkMacVlan, LinkVlan};
+use rtnetlink::{LinkIpVlan, LinkMacVlan, LinkVlan, packet_route::link::LinkMessage};
 
-use super::link::{creation, described};
 use crate::dataplane::{IpvlanMode, MacvlanMode};
 use crate::kernel::KernelError;
 use crate::kernel::state::{Link, LinkKind};
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{Message, attribute, get_u16, get_u32};
+use crate::kernel::wire::{attribute, get_u16, get_u32};
 
 /// Kind of such a device, without its parent.
 #[derive(Clone, Copy, Debug)]
@@ -92,10 +91,9 @@ pub(crate) fn parent(kind: &LinkKind) -> Option<&str> {
     }
 }
 
-/// Returns the message that creates such a device on the parent with this index, in the namespace
-/// behind `netns`, or in the socket's.
-pub(crate) fn create(name: &str, link: &Link, parent: u32, netns: Option<u32>) -> Message {
-    let device = match link.kind {
+/// Returns such a device on the parent with this index.
+pub(crate) fn device(name: &str, link: &Link, parent: u32) -> LinkMessage {
+    match link.kind {
         LinkKind::Vlan { tag, .. } => LinkVlan::new(name, parent, tag).build(),
         LinkKind::Macvlan { mode, .. } => {
             LinkMacVlan::new(name, parent, macvlan_number(mode).into()).build()
@@ -105,8 +103,7 @@ pub(crate) fn create(name: &str, link: &Link, parent: u32, netns: Option<u32>) -
         }
         // The kernel rejects a device without a kind.
         _ => Default::default(),
-    };
-    creation(described(device, link, netns))
+    }
 }
 
 /// Returns the kernel's name for a kind, and its configuration option.

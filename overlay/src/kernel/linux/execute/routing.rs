@@ -190,7 +190,7 @@ fn make_child(
     let parent = child::parent(&link.kind).unwrap_or_default();
     // Looked up again: a parent that was removed and created anew has another index.
     let parent = link::find(&mut host.route, parent)?;
-    let create = child::create(&born, link, parent, target);
+    let create = link::creation(link::described(child::device(&born, link, parent), link, target));
     let refusal = |errno| child::refusal(link, errno);
     answered(&mut host.route, create)?.map_err(refusal)?;
     match netns {
