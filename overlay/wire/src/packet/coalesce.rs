@@ -15,7 +15,7 @@
 use std::ops::Range;
 
 use super::{
-    flow::{Flow, Joined, Packet},
+    flow::{Flow, Joined, Merging, Packet},
     frame::layers,
     vnet::VnetHeader,
 };
@@ -34,14 +34,6 @@ pub struct Coalescer {
     used: usize,
     /// Output that the next packet of a flow may join, by the hash of the flow.
     open: [u32; SLOTS],
-}
-
-/// Packets that may be merged for the device.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Merging {
-    Tcp,
-    /// Kernels accept merged datagrams since 6.2.
-    TcpAndUdp,
 }
 
 /// Data that one `writev` writes to the TAP device: `header`, then `parts` of the buffer.

@@ -3,7 +3,7 @@
 use super::{
     bytes::{be16, be32, put16},
     checksum::Sum,
-    frame::{BadFrame, Family, Layers, TCP, UDP},
+    frame::{BadFrame, Family, Layers, TCP, UDP, tcp_header_length},
     tcp,
     vnet::{Gso, GsoKind, Partial},
 };
@@ -129,7 +129,7 @@ fn fits(kind: GsoKind, layers: &Layers) -> bool {
 /// Returns the length of the TCP header, or else of the UDP header.
 fn transport_header(packet: &[u8], protocol: u8) -> Result<usize, BadFrame> {
     if protocol == TCP {
-        return tcp::header_length(packet);
+        return tcp_header_length(packet);
     }
     match packet.len() >= 8 && usize::from(be16(packet, 4)) == packet.len() {
         true => Ok(8),

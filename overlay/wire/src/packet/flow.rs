@@ -5,11 +5,18 @@ use std::ops::Range;
 use super::{
     bytes::{be16, be32, put16},
     checksum::Sum,
-    coalesce::Merging,
-    frame::{ETHERNET, Family, Layers, TCP, UDP},
+    frame::{ETHERNET, Family, Layers, TCP, UDP, tcp_header_length},
     tcp,
     vnet::{Gso, GsoKind, Partial, VnetHeader},
 };
+
+/// Packets that may be merged for the device.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Merging {
+    Tcp,
+    /// Kernels accept merged datagrams since 6.2.
+    TcpAndUdp,
+}
 
 /// The kernel splits frames of `gso_max_size` (65,536 by default) or more before it passes them to
 /// an interface; the Ethernet header counts.
@@ -52,7 +59,7 @@ impl Packet {
 
 /// Returns the length of the header, and the flags FIN and PSH.
 fn tcp_header(packet: &[u8]) -> Option<(usize, u8)> {
-    let header = tcp::header_length(packet).ok()?;
+    let header = tcp_header_length(packet).ok()?;
     let flags = packet[tcp::FLAGS];
     let usual = flags & (tcp::SYN | tcp::RST | tcp::URG | tcp::ACK) == tcp::ACK;
     usual.then_some((header, flags & (tcp::FIN | tcp::PSH)))

@@ -202,3 +202,12 @@ impl Layers {
         Err(BadFrame::Network)
     }
 }
+
+/// Returns the length of a TCP header with its options, which are inside the packet.
+pub(super) fn tcp_header_length(packet: &[u8]) -> Result<usize, BadFrame> {
+    let words = packet.get(tcp::FLAGS - 1).map_or(0, |byte| usize::from(byte >> 4));
+    match words * 4 {
+        length if (tcp::FIXED..=packet.len()).contains(&length) => Ok(length),
+        _ => Err(BadFrame::Transport),
+    }
+}

@@ -19,8 +19,9 @@ mod tcp;
 mod vnet;
 
 pub use claims::{Claims, Destination, claims, destination};
-pub use coalesce::{Coalescer, Merging, Output};
+pub use coalesce::{Coalescer, Output};
 pub use ecn::{CongestionLost, Ecn, leave_tunnel};
+pub use flow::Merging;
 pub use frame::BadFrame;
 pub use hash::flow_hash;
 pub use outer::{NotVxlan, Outer, Received, receive};

@@ -1,7 +1,5 @@
 //! The TCP header (RFC 9293, section 3.1).
 
-use super::frame::BadFrame;
-
 /// Offsets in the header.
 pub(super) const SEQUENCE: usize = 4;
 pub(super) const ACKNOWLEDGMENT: usize = 8;
@@ -21,12 +19,3 @@ pub(super) const CWR: u8 = 0x80;
 
 /// Length without options.
 pub(super) const FIXED: usize = 20;
-
-/// Returns the length with options, which are inside the packet.
-pub(super) fn header_length(packet: &[u8]) -> Result<usize, BadFrame> {
-    let words = packet.get(FLAGS - 1).map_or(0, |byte| usize::from(byte >> 4));
-    match words * 4 {
-        length if (FIXED..=packet.len()).contains(&length) => Ok(length),
-        _ => Err(BadFrame::Transport),
-    }
-}
