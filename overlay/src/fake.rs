@@ -219,7 +219,9 @@ impl FakeKernel {
                 Object::Table(table, _) => remove_elements(self.objects(netns), table),
                 Object::Switch(Switch { name, .. }) => {
                     self.remove_link(netns, &name);
-                    self.objects(netns).retain(|_, object| !matches!(object, Object::SwitchPort(port) if port.bridge == name));
+                    self.objects(netns).retain(|_, object| {
+                        !matches!(object, Object::SwitchPort(port) if port.bridge == name)
+                    });
                 }
                 _ => {}
             },

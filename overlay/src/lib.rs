@@ -9,6 +9,7 @@
 //!
 //! **Architecture invariant:** only `kernel/` opens a netlink socket, speaks nftables or writes a sysctl.
 //! Everything else is a pure function over ordered maps.
+//! The kinds of objects are in [`kernel::state`].
 
 #![deny(unsafe_code)]
 

@@ -198,7 +198,7 @@ impl ObjectKind<'_> for (&String, &Link) {
         Link { port: wanted.port.map(known), mtu, mac, ..wanted.clone() } == *observed
     }
 
-    /// Setting the MAC that a link already has would remove all its neighbours (`neigh_changeaddr`).
+    /// Setting the same MAC again would remove all neighbours of the link (`neigh_changeaddr`).
     fn update(self, (_, old): Self) -> Update {
         let (name, link) = self;
         let mac = link.mac.filter(|_| link.mac != old.mac);

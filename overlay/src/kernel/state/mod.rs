@@ -134,7 +134,9 @@ macro_rules! kinds {
                 match self {
                     $(Self::$kind $(($($field),*))? => {
                         let new = ($($($field),*)?);
-                        let Self::$kind $(($($field),*))? = old else { return Some(Update::Change) };
+                        let Self::$kind $(($($field),*))? = old else {
+                            return Some(Update::Change);
+                        };
                         let old = ($($($field),*)?);
                         (!new.is_satisfied_by(old)).then(|| new.update(old))
                     })*
