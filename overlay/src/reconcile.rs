@@ -8,9 +8,8 @@ use crate::compile::{
     outside, sandbox_inputs, switches, tunnel_parameters, without_switches,
 };
 use crate::dataplane::{Dataplane, NetnsRef};
+use crate::kernel::state::{self, Field, Netns, Object, Op, Verb};
 use crate::kernel::{HostLook, Kernel, KernelError, Look, Observation, SandboxLook};
-use crate::kernel_state::{self, Field, Netns, Object};
-use crate::op::{Op, Verb};
 use crate::plan::plan;
 
 mod service;
@@ -137,9 +136,7 @@ impl<K: Kernel> Driver<K> {
             let opens = ops.iter().any(opens_namespace);
             report.failed = self.apply(&ops);
             report.affected = affected(&report.failed, &wanted);
-            let unseen = |failure: &&Failure| {
-                matches!(failure.op.object, Object::Flows { .. } | Object::Datagrams { .. })
-            };
+            let unseen = |failure: &&Failure| matches!(failure.op.object, Object::Flows(_));
             self.unfinished
                 .extend(report.failed.iter().filter(unseen).map(|failure| failure.op.clone()));
             report.executed.extend(ops);
@@ -307,7 +304,8 @@ fn affected(failed: &[Failure], wanted: &Wanted) -> BTreeMap<String, String> {
         let names = match &failure.op.object {
             _ if failure.op.netns == Netns::Tunnel => vec![TUNNEL_USERS],
             Object::Namespace | Object::Wire(_) => vec![TUNNEL_USERS],
-            Object::Link(name, _) | Object::Switch { name, .. } => vec![name.as_str()],
+            Object::Link(name, _) => vec![name.as_str()],
+            Object::Switch(switch) => vec![switch.name.as_str()],
             Object::Element(element) => {
                 let names = element.key.iter().filter_map(|field| match field {
                     Field::Name(name) => Some(name.as_str()),
@@ -332,8 +330,9 @@ fn look_inside(
     parameters: bool,
 ) -> SandboxLook {
     let objects = wanted.state.namespaces.get(&Netns::Sandbox(key.to_owned()));
-    let links = objects.map(|objects| objects.values().filter_map(link_name).collect());
-    let sysctls = objects.filter(|_| parameters).map(kernel_state::parameters);
+    let links =
+        objects.map(|objects| state::links(objects).map(|(name, _)| name.clone()).collect());
+    let sysctls = objects.filter(|_| parameters).map(state::parameters);
     SandboxLook { netns, links: links.unwrap_or_default(), sysctls: sysctls.unwrap_or_default() }
 }
 
@@ -341,22 +340,12 @@ fn look_inside(
 fn missing_outer_ends(wanted: &Wanted, seen: &Observation) -> BTreeSet<String> {
     let host = seen.state.namespaces.get(&Netns::Host);
     let missing = |name: &String| {
-        host.and_then(|host| kernel_state::link(host, name)).is_none_or(|link| {
-            let desired_link = wanted
-                .state
-                .namespaces
-                .get(&Netns::Host)
-                .and_then(|host| kernel_state::link(host, name));
+        host.and_then(|host| state::link(host, name)).is_none_or(|link| {
+            let desired_link =
+                wanted.state.namespaces.get(&Netns::Host).and_then(|host| state::link(host, name));
             desired_link.is_some_and(|desired_link| desired_link.kind != link.kind)
         })
     };
     let pairs = wanted.pairs.iter().filter(|(name, _)| missing(name));
     pairs.map(|(_, end)| end.sandbox.clone()).collect()
-}
-
-fn link_name(object: &Object) -> Option<String> {
-    match object {
-        Object::Link(name, _) => Some(name.clone()),
-        _ => None,
-    }
 }

@@ -10,9 +10,9 @@ use super::{
     parent, policy, tunnel, vip,
 };
 use crate::dataplane::{Bridge, Dataplane, IpvlanMode, Kind, Network, NetworkKey, Port, Sandbox};
-use crate::kernel_state::{
-    Element, Family, Fdb, Field, Integrity, Link, LinkKind, Object, Objects, PortFlags, Set,
-    Setting, Table, put,
+use crate::kernel::state::{
+    Element, Family, Fdb, Field, Integrity, Link, LinkKind, Neighbour, Object, Objects, PortFlags,
+    Route, Set, Setting, SwitchPort, Table, put,
 };
 use crate::names::{self, DNS_PORT};
 
@@ -226,15 +226,8 @@ fn switch_end(
         up: true,
     };
     put(host, Object::Link(name.to_owned(), link));
-    put(
-        host,
-        Object::SwitchPort {
-            name: name.to_owned(),
-            bridge: bridge.to_owned(),
-            sandbox: key.to_owned(),
-            works: true,
-        },
-    );
+    let [name, bridge, sandbox] = [name, bridge, key].map(str::to_owned);
+    put(host, Object::SwitchPort(SwitchPort { name, bridge, sandbox, works: true }));
 }
 
 /// Adds the IPv6 neighbour entries of a bridge. It cannot solicit neighbours for packets that it
@@ -242,7 +235,7 @@ fn switch_end(
 fn neighbours(host: &mut Objects, bridge: &str, port: &Port) {
     for net in port.addresses.iter().filter(|net| net.addr().is_ipv6()) {
         let (link, address, mac) = (bridge.to_owned(), net.addr(), port.mac);
-        put(host, Object::Neighbour { link, address, mac });
+        put(host, Object::Neighbour(Neighbour { link, address, mac }));
     }
 }
 
@@ -310,10 +303,8 @@ fn default_routes(
             let flat =
                 matches!(&network.kind, Kind::Ipvlan(ipvlan) if ipvlan.mode != IpvlanMode::L2);
             let via = (!flat).then_some(subnet.gateway);
-            put(
-                inside,
-                Object::Route { table: names::MAIN_TABLE, net: any, via, link, source: None },
-            );
+            let route = Route { table: names::MAIN_TABLE, net: any, via, link, source: None };
+            put(inside, Object::Route(route));
         }
     }
 }

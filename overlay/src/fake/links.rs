@@ -25,15 +25,11 @@ impl FakeKernel {
         self.check_tunnel(link)?;
         let objects = self.objects(netns);
         if let Some(master) =
-            link.master.as_ref().filter(|name| kernel_state::link(objects, name).is_none())
+            link.master.as_ref().filter(|name| state::link(objects, name).is_none())
         {
             return Err(KernelError::NoLink { name: master.clone() });
         }
-        let taken = objects.values().any(|object| match object {
-            Object::Link(other, old) => other == name || same_tunnel(old),
-            _ => false,
-        });
-        if taken {
+        if state::links(objects).any(|(other, old)| other == name || same_tunnel(old)) {
             return Err(refused(libc::EEXIST));
         }
         put(objects, Object::Link(name.to_owned(), half_made(link)));
@@ -71,15 +67,7 @@ impl FakeKernel {
     pub(super) fn close_tunnel(&mut self) {
         self.state.namespaces.remove(&Netns::Tunnel);
         let host = self.objects(&Netns::Host);
-        let rests: Vec<String> = host
-            .values()
-            .filter_map(|object| match object {
-                Object::Link(name, Link { kind: LinkKind::Tunnelled { .. }, .. }) => {
-                    Some(name.clone())
-                }
-                _ => None,
-            })
-            .collect();
+        let rests = state::link_names(host, |link| matches!(link.kind, LinkKind::Tunnelled { .. }));
         rests.iter().for_each(|name| self.remove_link(&Netns::Host, name));
     }
 
@@ -107,16 +95,13 @@ impl FakeKernel {
         let Some(parent) = route::child::parent(&link.kind) else { return Ok(()) };
         let missing = || KernelError::NoLink { name: parent.to_owned() };
         let host = self.state.namespaces.get(&Netns::Host).ok_or_else(missing)?;
-        kernel_state::link(host, parent).ok_or_else(missing)?;
+        state::link(host, parent).ok_or_else(missing)?;
         let passthru = |kind: &LinkKind| match kind {
             LinkKind::Macvlan { parent: other, mode: MacvlanMode::Passthru } => other == parent,
             _ => false,
         };
-        let all = self.state.namespaces.values().flat_map(|objects| objects.values());
-        let taken = all.into_iter().any(|object| match object {
-            Object::Link(_, other) => passthru(&other.kind),
-            _ => false,
-        });
+        let mut all = self.state.namespaces.values().flat_map(state::links);
+        let taken = all.any(|(_, other)| passthru(&other.kind));
         match (&link.kind, self.without.as_slice()) {
             (LinkKind::Ipvlan { .. }, ["ipvlan", ..]) => {
                 Err(route::child::refusal(link, libc::EOPNOTSUPP))
@@ -137,14 +122,14 @@ impl FakeKernel {
         inner: &Link,
     ) -> Result<(), KernelError> {
         let Object::Link(outer_name, outer) = outer else { return Err(refused(libc::EINVAL)) };
-        if kernel_state::link(self.objects(netns), outer_name).is_some() {
+        if state::link(self.objects(netns), outer_name).is_some() {
             return Err(refused(libc::EEXIST));
         }
         let inside = Netns::Sandbox(sandbox.to_owned());
         let Some(objects) = self.state.namespaces.get_mut(&inside) else {
             return Err(KernelError::NoSandbox { key: sandbox.to_owned() });
         };
-        if kernel_state::link(objects, name).is_some() {
+        if state::link(objects, name).is_some() {
             return Err(refused(libc::EEXIST));
         }
         let born = Link { mac: inner.mac, ..half_made(inner) };
@@ -152,7 +137,7 @@ impl FakeKernel {
         add_parameters(objects, name);
         self.pairs.insert(((netns.clone(), outer_name.clone()), (inside.clone(), name.to_owned())));
         let result = self.add_link(netns, outer_name, outer);
-        if result.is_err() && kernel_state::link(self.objects(netns), outer_name).is_none() {
+        if result.is_err() && state::link(self.objects(netns), outer_name).is_none() {
             self.remove_link(&inside, name);
         }
         result
@@ -166,9 +151,9 @@ impl FakeKernel {
     ) -> Result<(), KernelError> {
         let objects = self.objects(netns);
         let missing = |name: &str| KernelError::NoLink { name: name.to_owned() };
-        let old = kernel_state::link(objects, name).ok_or_else(|| missing(name))?.clone();
+        let old = state::link(objects, name).ok_or_else(|| missing(name))?.clone();
         if let Some(master) = &link.master
-            && kernel_state::link(objects, master).is_none()
+            && state::link(objects, master).is_none()
         {
             return Err(missing(master));
         }
@@ -179,7 +164,7 @@ impl FakeKernel {
         }
         if link.mac.is_some() {
             objects.retain(
-                |_, object| !matches!(object, Object::Neighbour { link, .. } if link == name),
+                |_, object| !matches!(object, Object::Neighbour(entry) if entry.link == name),
             );
         }
         let new = Link { kind: old.kind, mac: link.mac.or(old.mac), ..link.clone() };
@@ -189,17 +174,17 @@ impl FakeKernel {
 
     /// Removes a link, and its peer if it is a veth.
     pub(super) fn remove_link(&mut self, netns: &Netns, name: &str) {
-        let old = kernel_state::link(self.objects(netns), name).cloned();
-        kernel_state::remove_link(self.objects(netns), name);
+        let old = state::link(self.objects(netns), name).cloned();
+        state::remove_link(self.objects(netns), name);
         if let Some(Link { kind: LinkKind::Stub { peer }, .. }) = old {
-            kernel_state::remove_link(self.objects(netns), &peer);
+            state::remove_link(self.objects(netns), &peer);
         }
         let end = (netns.clone(), name.to_owned());
         let pair = self.pairs.iter().find(|(a, b)| *a == end || *b == end);
         if let Some(pair) = pair.cloned() {
             self.pairs.remove(&pair);
             for (netns, name) in [pair.0, pair.1] {
-                kernel_state::remove_link(self.objects(&netns), &name);
+                state::remove_link(self.objects(&netns), &name);
             }
         }
         if *netns == Netns::Host {
@@ -211,12 +196,9 @@ impl FakeKernel {
     fn remove_children(&mut self, parent: &str) {
         let mut gone = Vec::new();
         for (netns, objects) in &self.state.namespaces {
-            gone.extend(objects.values().filter_map(|object| match object {
-                Object::Link(name, link) if route::child::parent(&link.kind) == Some(parent) => {
-                    Some((netns.clone(), name.clone()))
-                }
-                _ => None,
-            }));
+            let names =
+                state::link_names(objects, |link| route::child::parent(&link.kind) == Some(parent));
+            gone.extend(names.into_iter().map(|name| (netns.clone(), name)));
         }
         gone.into_iter().for_each(|(netns, name)| self.remove_link(&netns, &name));
     }

@@ -11,6 +11,7 @@ use weft_wire::{Identity, Key, Member, Node, PeerIdentity};
 use super::*;
 use crate::compile::compile;
 use crate::dataplane::*;
+use crate::kernel::state::{Integrity, Route};
 use crate::names::mac_for;
 use crate::reconcile::{Completeness, Driver, Scope};
 
@@ -221,7 +222,7 @@ impl CheckedKernel {
             }
         }
         let Some(inside) = self.inner.state.namespaces.get(&Netns::Tunnel) else { return };
-        let filtered = inside.contains_key(&kernel_state::Key::Table(kernel_state::Table::Tunnel));
+        let filtered = inside.contains_key(&state::Key::Table(state::Table::Tunnel));
         let speaks = inside.values().any(|object| matches!(object, Object::Peer(_)));
         if speaks && !filtered && !matches!(op.object, Object::Table(..)) {
             self.seen.push(format!("the tunnel is not filtered after {op}"));
@@ -299,7 +300,8 @@ fn check(kernel: &FakeKernel, desired: &Dataplane) -> Result<(), TestCaseError> 
                 continue;
             }
             let known = !matches!(object, Object::Sysctl(..)) || objects.contains_key(key);
-            let there = objects.get(key).is_some_and(|seen| crate::op::satisfies(object, seen));
+            let there =
+                objects.get(key).is_some_and(|seen| crate::kernel::state::satisfies(object, seen));
             prop_assert!(!known || there, "{netns:?} lacks {object:?}");
         }
         for object in objects.values() {
@@ -313,7 +315,7 @@ fn check(kernel: &FakeKernel, desired: &Dataplane) -> Result<(), TestCaseError> 
     let namespaces =
         [&kernel.state, &wanted.state].map(|state| state.namespaces.contains_key(&Netns::Tunnel));
     prop_assert_eq!(namespaces[0], namespaces[1], "the tunnel's namespace");
-    if !wanted.state.namespaces[&Netns::Host].contains_key(&kernel_state::Key::Wire) {
+    if !wanted.state.namespaces[&Netns::Host].contains_key(&state::Key::Wire) {
         prop_assert_eq!(&kernel.engine.config, &weft_wire::Config::default());
     }
     let host = &kernel.state.namespaces[&Netns::Host];
@@ -429,7 +431,7 @@ fn parent_devices_of_members() {
     };
     let vlan = |driver: &mut Driver<FakeKernel>| {
         let host = driver.kernel().state.namespaces[&Netns::Host].clone();
-        kernel_state::link(&host, "docker0.10").cloned()
+        state::link(&host, "docker0.10").cloned()
     };
     assert!(look(&wanted, &mut driver).is_settled());
     let made = vlan(&mut driver).unwrap();
@@ -453,6 +455,6 @@ fn parent_devices_of_members() {
     driver.kernel().without.clear();
     assert!(look(&ipvlan, &mut driver).is_settled());
     let inside = &driver.kernel().state.namespaces[&Netns::Sandbox("s".into())];
-    let default = inside.values().find(|object| matches!(object, Object::Route { .. }));
-    assert!(matches!(default, Some(Object::Route { via: None, .. })), "{default:?}");
+    let default = inside.values().find(|object| matches!(object, Object::Route(_)));
+    assert!(matches!(default, Some(Object::Route(Route { via: None, .. }))), "{default:?}");
 }

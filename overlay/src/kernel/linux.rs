@@ -7,18 +7,16 @@ use std::sync::Arc;
 use weft_wire::Config;
 
 use super::engine::WireEngine;
+use super::indexes::Indexes;
 use super::netns::NetnsHandle;
-use super::nft::skeleton::{self, Skeletons};
-use super::nft::{element, family, foreign, ruleset};
+use super::nft::ruleset::{self, Skeletons};
+use super::nft::{element, family, foreign, skeleton};
 use super::ovs::Switches;
-use super::route::{self, Indexes};
 use super::socket::Socket;
-use super::{HostLook, Kernel, KernelError, Look, Observation, SandboxLook, sysctl};
-use crate::compile::Facts;
+use super::{Facts, HostLook, Kernel, KernelError, Look, Observation, SandboxLook, route, sysctl};
 use crate::dataplane::NetnsRef;
-use crate::kernel_state::{Family, Integrity, Netns, Object, Objects, Table, put};
+use crate::kernel::state::{Family, Integrity, Netns, Object, Objects, Op, Table, put};
 use crate::names::TUNNEL_FILE;
-use crate::op::Op;
 
 mod execute;
 mod tunnel;
@@ -64,6 +62,16 @@ impl Sockets {
             netfilter: Socket::open(libc::NETLINK_NETFILTER)?,
             indexes: Indexes::default(),
         })
+    }
+
+    /// Returns the index of a link, and asks the kernel if it is not known.
+    fn index(&mut self, name: &str) -> Result<u32, KernelError> {
+        if let Some(index) = self.indexes.index(name) {
+            return Ok(index);
+        }
+        let index = route::link::find(&mut self.route, name)?;
+        self.indexes.insert(name.to_owned(), index);
+        Ok(index)
     }
 
     /// Returns our tables in this namespace, and their elements.
@@ -212,8 +220,9 @@ impl LinuxKernel {
         }
         let missing = || KernelError::NoSandbox { key: key.to_owned() };
         let inside = sandboxes.get_mut(key).ok_or_else(missing)?;
+        let netns = Netns::Sandbox(key.to_owned());
         let (mut objects, indexes) =
-            route::observe_sandbox(&mut inside.sockets.route, &look.links, &host.indexes)?;
+            route::observe_sandbox(&mut inside.sockets.route, &netns, &look.links, &host.indexes)?;
         inside.sockets.indexes = indexes;
         inside.sockets.tables(&[Table::Sandbox], skeletons, &mut objects)?;
         if !look.sysctls.is_empty() {

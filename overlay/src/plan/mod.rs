@@ -7,11 +7,11 @@
 use std::collections::BTreeSet;
 
 use crate::compile::{InnerEnd, Wanted};
-use crate::kernel_state::{
-    self, KernelState, Key, Link, LinkKind, LinkOrder, Netns, Object, Objects, Peer, Table,
+use crate::kernel::state::{
+    self, KernelState, Key, Link, LinkKind, LinkOrder, Netns, Object, Objects, Op, Rank, Table,
+    Update, Verb, satisfies,
 };
 use crate::names::ALIAS_PREFIX;
-use crate::op::{Op, Verb, satisfies};
 
 mod flows;
 mod wire;
@@ -55,7 +55,8 @@ pub fn plan(wanted: &Wanted, observed: KernelState, completeness: Completeness) 
             |key: &Key| matches!(key, Key::Element(set, _) if missing.contains(&set.table()));
         if completeness == Completeness::Complete {
             let extra = seen.iter().filter(|(key, _)| !want.contains_key(key) && !gone(key));
-            removals.extend(extra.filter_map(|(_, object)| removal(netns, object, want)));
+            let extra = extra.filter(|(_, object)| object.needs_removal(want));
+            removals.extend(extra.map(|(_, object)| Op::remove(netns.clone(), object.clone())));
         }
         for (key, object) in want.iter().filter(|(key, _)| !existing_foreign_links(key)) {
             let old = seen.get(key).filter(|_| !gone(key));
@@ -94,10 +95,8 @@ fn drop_unsupported(changes: &mut Vec<Op>, world: &KernelState, wanted: &Wanted)
         .collect();
     changes.retain(|op| {
         op.object.links().into_iter().all(|name| {
-            let there = world
-                .namespaces
-                .get(&op.netns)
-                .is_some_and(|w| kernel_state::link(w, name).is_some());
+            let there =
+                world.namespaces.get(&op.netns).is_some_and(|w| state::link(w, name).is_some());
             there
                 || made.contains(&(op.netns.clone(), name.to_owned()))
                 || wanted.borrowed.contains(name)
@@ -107,25 +106,10 @@ fn drop_unsupported(changes: &mut Vec<Op>, world: &KernelState, wanted: &Wanted)
 
 /// Returns the order of an addition: by kind, then by namespace, so that the executor sends each
 /// group at once.
-fn rank(object: &Object) -> (u8, Option<LinkOrder>) {
+fn rank(object: &Object) -> (Rank, Option<LinkOrder>) {
     match object {
-        Object::Namespace => (0, None),
-        Object::Table(..) => (1, None),
-        Object::Element(_) => (2, None),
-        Object::ForwardAccept(..) | Object::Rule(_) => (3, None),
-        Object::ProhibitRoute { .. } => (4, None),
-        Object::Switch { .. } => (5, None),
-        Object::Link(_, link) => (6, Some(link.kind.order())),
-        Object::SwitchPort { .. } => (7, None),
-        Object::Secret { .. } => (8, None),
-        Object::Peer(_) => (9, None),
-        Object::Sysctl(..) => (10, None),
-        Object::Address(..) => (11, None),
-        Object::Fdb(_) => (12, None),
-        Object::Neighbour { .. } => (13, None),
-        Object::Route { .. } => (14, None),
-        Object::Wire(_) => (15, None),
-        Object::Flows { .. } | Object::Datagrams { .. } => (16, None),
+        Object::Link(_, link) => (Rank::Link, Some(link.kind.order())),
+        other => (other.rank(), None),
     }
 }
 
@@ -134,22 +118,13 @@ fn rank(object: &Object) -> (u8, Option<LinkOrder>) {
 /// borrowed link, our own objects are still ours.
 fn ignore_unmarked(world: &mut KernelState, wanted: &Wanted) {
     for (netns, objects) in &mut world.namespaces {
-        let strange: Vec<String> = objects
-            .values()
-            .filter_map(|object| match object {
-                Object::Link(name, link) => {
-                    let ours =
-                        link.kind == LinkKind::Loopback || link.alias.starts_with(ALIAS_PREFIX);
-                    (!ours).then(|| name.clone())
-                }
-                _ => None,
-            })
-            .collect();
-        for name in strange {
+        let ours =
+            |link: &Link| link.kind == LinkKind::Loopback || link.alias.starts_with(ALIAS_PREFIX);
+        for name in state::link_names(objects, |link| !ours(link)) {
             if *netns == Netns::Host && wanted.borrowed.contains(&name) {
                 objects.retain(|_, object| !is_owned_by_others(object, &name));
             } else {
-                kernel_state::remove_link(objects, &name);
+                state::remove_link(objects, &name);
             }
         }
     }
@@ -159,7 +134,7 @@ fn ignore_unmarked(world: &mut KernelState, wanted: &Wanted) {
 fn existing_foreign_links(world: &KernelState, wanted: &Wanted) -> BTreeSet<String> {
     let host = world.namespaces.get(&Netns::Host);
     let strange = |name: &&String| {
-        let link = host.and_then(|host| kernel_state::link(host, name));
+        let link = host.and_then(|host| state::link(host, name));
         link.is_some_and(|link| !link.alias.starts_with(ALIAS_PREFIX))
     };
     wanted.if_missing.iter().filter(strange).cloned().collect()
@@ -168,25 +143,8 @@ fn existing_foreign_links(world: &KernelState, wanted: &Wanted) -> BTreeSet<Stri
 /// Returns whether an object is a borrowed link, or was added to it by its owner.
 fn is_owned_by_others(object: &Object, borrowed: &str) -> bool {
     match object {
-        Object::Link(name, _)
-        | Object::Address(name, _)
-        | Object::Neighbour { link: name, .. }
-        | Object::Route { link: name, .. } => name == borrowed,
-        Object::Fdb(_)
-        | Object::Namespace
-        | Object::Table(..)
-        | Object::Element(_)
-        | Object::ForwardAccept(..)
-        | Object::Rule(_)
-        | Object::ProhibitRoute { .. }
-        | Object::Switch { .. }
-        | Object::SwitchPort { .. }
-        | Object::Secret { .. }
-        | Object::Peer(_)
-        | Object::Wire(_)
-        | Object::Sysctl(..)
-        | Object::Flows { .. }
-        | Object::Datagrams { .. } => false,
+        Object::Link(name, _) => name == borrowed,
+        other => !other.is_ours_on_borrowed_link() && other.rests_on(borrowed),
     }
 }
 
@@ -201,9 +159,8 @@ fn remove_links(
     let mut removed: BTreeSet<(Netns, String)> = BTreeSet::new();
     for (netns, objects) in &world.namespaces {
         let want = wanted.state.namespaces.get(netns);
-        for object in objects.values() {
-            let Object::Link(name, link) = object else { continue };
-            let desired = want.and_then(|want| kernel_state::link(want, name));
+        for (name, link) in state::links(objects) {
+            let desired = want.and_then(|want| state::link(want, name));
             let wrong = desired.is_some_and(|desired| desired.kind != link.kind);
             let unwanted = desired.is_none() && completeness == Completeness::Complete;
             if link.kind != LinkKind::Loopback && (wrong || unwanted) {
@@ -220,7 +177,7 @@ fn remove_links(
     }
     for (netns, name) in removed {
         let Some(objects) = world.namespaces.get_mut(&netns) else { continue };
-        let Some(link) = kernel_state::link(objects, &name).cloned() else { continue };
+        let Some(link) = state::link(objects, &name).cloned() else { continue };
         // A port whose link is created anew is removed first, or it keeps the state of the old
         // link.
         ops.extend(
@@ -228,18 +185,18 @@ fn remove_links(
                 .get(&Key::SwitchPort(name.clone()))
                 .map(|port| Op::remove(netns.clone(), port.clone())),
         );
-        kernel_state::remove_link(objects, &name);
+        state::remove_link(objects, &name);
         // An internal link is removed with its bridge.
         if link.kind == LinkKind::Internal {
             continue;
         }
         if let LinkKind::Stub { peer } = &link.kind {
-            kernel_state::remove_link(objects, peer);
+            state::remove_link(objects, peer);
         }
         if let Some(end) = wanted.pairs.get(&name).filter(|_| netns == Netns::Host)
             && let Some(inside) = world.namespaces.get_mut(&Netns::Sandbox(end.sandbox.clone()))
         {
-            kernel_state::remove_link(inside, &end.ifname);
+            state::remove_link(inside, &end.ifname);
         }
         if link.kind == LinkKind::PointToPointLink {
             remove_point_to_point(world, &link.alias);
@@ -250,19 +207,11 @@ fn remove_links(
 
 /// Removes both ends of a point-to-point link, in whatever namespaces.
 fn remove_point_to_point(world: &mut KernelState, alias: &str) {
+    let is_end = |link: &Link| link.kind == LinkKind::PointToPointLink && link.alias == alias;
     for objects in world.namespaces.values_mut() {
-        let ends: Vec<String> = objects
-            .values()
-            .filter_map(|object| match object {
-                Object::Link(name, link)
-                    if link.kind == LinkKind::PointToPointLink && link.alias == alias =>
-                {
-                    Some(name.clone())
-                }
-                _ => None,
-            })
-            .collect();
-        ends.iter().for_each(|name| kernel_state::remove_link(objects, name));
+        state::link_names(objects, is_end)
+            .iter()
+            .for_each(|name| state::remove_link(objects, name));
     }
 }
 
@@ -271,9 +220,8 @@ fn broken_veths(world: &KernelState, wanted: &Wanted) -> Vec<(Netns, String)> {
     let host = world.namespaces.get(&Netns::Host);
     let is_broken = |outer: &String, sandbox: &String, ifname: &String| {
         let inside = world.namespaces.get(&Netns::Sandbox(sandbox.clone()))?;
-        let there = kernel_state::link(host?, outer).is_some();
-        (there && kernel_state::link(inside, ifname).is_none())
-            .then(|| (Netns::Host, outer.clone()))
+        let there = state::link(host?, outer).is_some();
+        (there && state::link(inside, ifname).is_none()).then(|| (Netns::Host, outer.clone()))
     };
     let pairs = wanted.pairs.iter();
     pairs.filter_map(|(outer, end)| is_broken(outer, &end.sandbox, &end.ifname)).collect()
@@ -287,8 +235,7 @@ fn broken_links(
 ) -> Vec<(Netns, String)> {
     let end = |end: &InnerEnd| (Netns::Sandbox(end.sandbox.clone()), end.ifname.clone());
     let lost = |(netns, name): &(Netns, String)| {
-        let missing =
-            world.namespaces.get(netns).is_some_and(|o| kernel_state::link(o, name).is_none());
+        let missing = world.namespaces.get(netns).is_some_and(|o| state::link(o, name).is_none());
         missing || removed.contains(&(netns.clone(), name.clone()))
     };
     let pairs = wanted.cables.iter().map(|(a, b)| (end(a), end(b)));
@@ -308,40 +255,6 @@ fn missing_tables(want: &Objects, seen: &Objects) -> BTreeSet<Table> {
     tables.collect()
 }
 
-/// Returns the operation that removes an object that is not desired, if it needs one.
-fn removal(netns: &Netns, object: &Object, want: &Objects) -> Option<Op> {
-    match object {
-        // Links were handled before, and a key is removed with its link; parameters cannot be
-        // absent; flows are not observed.
-        Object::Link(..)
-        | Object::Secret { .. }
-        | Object::Sysctl(..)
-        | Object::Flows { .. }
-        | Object::Datagrams { .. } => None,
-        Object::Switch { network: None, .. } => None,
-        // Elements are removed with their table.
-        Object::Element(element) if !has_table(want, element.set.table()) => None,
-        Object::Namespace
-        | Object::Table(..)
-        | Object::Element(_)
-        | Object::ForwardAccept(..)
-        | Object::Rule(_)
-        | Object::ProhibitRoute { .. }
-        | Object::Switch { .. }
-        | Object::SwitchPort { .. }
-        | Object::Peer(_)
-        | Object::Address(..)
-        | Object::Fdb(_)
-        | Object::Neighbour { .. }
-        | Object::Wire(_)
-        | Object::Route { .. } => Some(Op::remove(netns.clone(), object.clone())),
-    }
-}
-
-fn has_table(objects: &Objects, table: Table) -> bool {
-    objects.contains_key(&Key::Table(table))
-}
-
 /// Plans one desired object, given the existing object under its key.
 fn change(
     netns: &Netns,
@@ -352,9 +265,7 @@ fn change(
     removals: &mut Vec<Op>,
     changes: &mut Vec<Op>,
 ) {
-    if old.is_some_and(|old| satisfies(object, old)) {
-        return;
-    }
+    let add = || Op::add(netns.clone(), object.clone());
     match (object, old) {
         // A parameter that does not exist here (no IPv6, no br_netfilter) cannot be set. A
         // parameter of a link that is about to be created does not exist yet either, and is set
@@ -363,48 +274,26 @@ fn change(
         (Object::Link(name, link), None) => {
             changes.extend(new_link(netns, name, link, wanted, world));
         }
-        // A map element cannot be replaced: it is removed and added in one transaction. A port of
-        // an Open vSwitch bridge loses the state of its old link only if it is removed.
-        (Object::Element(_) | Object::SwitchPort { .. }, Some(old)) => {
-            removals.push(Op::remove(netns.clone(), old.clone()));
-            changes.push(Op::add(netns.clone(), object.clone()));
-        }
-        // Someone else's bridge with one of our names is not taken over: creating ours fails, and
-        // reports why.
-        (Object::Table(..) | Object::Switch { .. }, Some(_)) | (_, None) => {
-            changes.push(Op::add(netns.clone(), object.clone()));
-        }
-        (Object::Peer(desired), Some(Object::Peer(old))) => {
-            let object = Object::Peer(peer_update(desired, old));
-            changes.push(Op::change(netns.clone(), object));
-        }
-        (Object::Link(name, desired), Some(Object::Link(_, old))) => {
-            // Setting the MAC that a link already has would remove all its neighbours
-            // (`neigh_changeaddr`).
-            let link =
-                Link { mac: desired.mac.filter(|_| desired.mac != old.mac), ..desired.clone() };
-            changes.push(Op::change(netns.clone(), Object::Link(name.clone(), link)));
-        }
-        (_, Some(_)) => changes.push(Op::change(netns.clone(), object.clone())),
+        (_, None) => changes.push(add()),
+        (_, Some(old)) => match object.update(old) {
+            None => {}
+            Some(Update::Change) => changes.push(Op::change(netns.clone(), object.clone())),
+            Some(Update::ChangeWith(object)) => changes.push(Op::change(netns.clone(), object)),
+            Some(Update::Add) => changes.push(add()),
+            Some(Update::Recreate) => {
+                removals.push(Op::remove(netns.clone(), old.clone()));
+                changes.push(add());
+            }
+        },
     }
-}
-
-/// Returns the update of an existing peer. Its endpoint is set only if another one was set before.
-fn peer_update(desired: &Peer, old: &Peer) -> Peer {
-    let moved = old.endpoint.is_some() && old.endpoint != desired.endpoint;
-    Peer { endpoint: desired.endpoint.filter(|_| moved), ..desired.clone() }
 }
 
 /// Returns whether a parameter belongs to a link that this plan creates.
 fn of_new_link(path: &str, netns: &Netns, wanted: &Wanted, world: &KernelState) -> bool {
     let Some(inside) = world.namespaces.get(netns) else { return false };
     let Some(want) = wanted.state.namespaces.get(netns) else { return false };
-    let mut names = want.values().filter_map(|object| match object {
-        Object::Link(name, _) => Some(name),
-        _ => None,
-    });
-    names.any(|name| {
-        path.contains(&format!("/conf/{name}/")) && kernel_state::link(inside, name).is_none()
+    state::links(want).any(|(name, _)| {
+        path.contains(&format!("/conf/{name}/")) && state::link(inside, name).is_none()
     })
 }
 
@@ -444,8 +333,7 @@ fn new_link(
             let end = wanted.pairs.get(name)?;
             let sandbox = Netns::Sandbox(end.sandbox.clone());
             world.namespaces.get(&sandbox)?;
-            let inner =
-                kernel_state::link(wanted.state.namespaces.get(&sandbox)?, &end.ifname)?.clone();
+            let inner = state::link(wanted.state.namespaces.get(&sandbox)?, &end.ifname)?.clone();
             let verb =
                 Verb::AddPair { sandbox: end.sandbox.clone(), name: end.ifname.clone(), inner };
             Some(Op { netns: netns.clone(), verb, object })
@@ -472,11 +360,11 @@ fn new_point_to_point(
     if *first != this {
         return Some(Op::change(netns.clone(), object));
     }
-    if kernel_state::link(there, &second.ifname).is_some() {
+    if state::link(there, &second.ifname).is_some() {
         return None;
     }
     let far = wanted.state.namespaces.get(&Netns::Sandbox(second.sandbox.clone()))?;
-    let inner = kernel_state::link(far, &second.ifname)?.clone();
+    let inner = state::link(far, &second.ifname)?.clone();
     let verb =
         Verb::AddPair { sandbox: second.sandbox.clone(), name: second.ifname.clone(), inner };
     Some(Op { netns: netns.clone(), verb, object })

@@ -10,14 +10,12 @@ use weft_wire::{Key, Reason, Status};
 use super::{LinuxKernel, Sockets};
 use crate::dataplane::Tunnel;
 use crate::kernel::netns::NetnsHandle;
-use crate::kernel::nft::skeleton::Skeletons;
-use crate::kernel::nft::{family, ruleset};
+use crate::kernel::nft::{family, ruleset, ruleset::Skeletons};
 use crate::kernel::route::link::Losses;
 use crate::kernel::socket::Socket;
+use crate::kernel::state::{Object, Objects, Op, Peer, Secret, Table, Verb, put};
 use crate::kernel::wireguard::{self, Device, Family, SeenPeer};
 use crate::kernel::{KernelError, route, sysctl};
-use crate::kernel_state::{Object, Objects, Peer, Table, put};
-use crate::op::{Op, Verb};
 
 /// The open namespace of the tunnel.
 #[derive(Debug)]
@@ -77,8 +75,9 @@ impl TunnelNamespace {
         let now = SystemTime::now();
         for name in self.devices.clone() {
             let device = self.device(&name)?;
-            let secret =
-                device.key.map(|key| Object::Secret { link: name.clone(), key, port: device.port });
+            let secret = device
+                .key
+                .map(|key| Object::Secret(Secret { link: name.clone(), key, port: device.port }));
             secret.into_iter().for_each(|object| put(&mut objects, object));
             for peer in device.peers {
                 let endpoint = self.endpoint(&name, &peer, now);
@@ -116,17 +115,17 @@ impl TunnelNamespace {
     pub(super) fn execute(&mut self, op: &Op) -> Result<(), KernelError> {
         let family = self.family()?;
         let (message, peer) = match (&op.object, &op.verb) {
-            (Object::Secret { link, key, port }, Verb::Add | Verb::Change) => {
-                let index = self.index(link)?;
+            (Object::Secret(Secret { link, key, port }), Verb::Add | Verb::Change) => {
+                let index = self.sockets.index(link)?;
                 (wireguard::write_secret(family, index, *key, *port), None)
             }
             (Object::Peer(peer), Verb::Remove) => {
                 self.endpoints.remove(&(peer.link.clone(), peer.key));
-                let index = self.index(&peer.link)?;
+                let index = self.sockets.index(&peer.link)?;
                 (wireguard::remove_peer(family, index, peer), None)
             }
             (Object::Peer(peer), Verb::Add | Verb::Change) => {
-                let index = self.index(&peer.link)?;
+                let index = self.sockets.index(&peer.link)?;
                 (wireguard::write_peer(family, index, peer), Some(peer))
             }
             _ => return Err(KernelError::InvalidOperation { op: op.to_string() }),
@@ -139,15 +138,6 @@ impl TunnelNamespace {
             self.endpoints.insert((peer.link.clone(), peer.key), endpoint);
         }
         Ok(())
-    }
-
-    fn index(&mut self, name: &str) -> Result<u32, KernelError> {
-        if let Some(index) = self.sockets.indexes.index(name) {
-            return Ok(index);
-        }
-        let index = route::link::find(&mut self.sockets.route, name)?;
-        self.sockets.indexes.insert(name.to_owned(), index);
-        Ok(index)
     }
 }
 

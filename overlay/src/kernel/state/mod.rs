@@ -1,0 +1,440 @@
+//! Kernel objects as values: one type for the desired and for the observed state.
+//!
+//! A [`KernelState`] maps each [`Netns`] (the host's namespace, or a sandbox's) to its objects,
+//! each under the [`Key`] that identifies it in the kernel: two objects with one key cannot exist
+//! together. Each kind of object implements `ObjectKind` in a file of this folder, and has one line
+//! in `kinds!`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use rtnetlink::packet_route::RouteNetlinkMessage;
+
+use super::{KernelError, indexes::Indexes, socket::Socket, uapi::NLM_F_CREATE, wire::Message};
+use crate::names::Mac;
+
+pub(super) mod address;
+mod flows;
+mod link;
+mod neighbour;
+mod nft;
+pub(super) mod route;
+mod rule;
+mod switch;
+mod sysctl;
+mod tunnel;
+
+pub use flows::Flows;
+pub use link::{Link, LinkKind, LinkOrder, PortFlags};
+pub use neighbour::{Fdb, Neighbour};
+pub use nft::{Element, Field, Integrity, Kind, Set, Table};
+pub use route::{ProhibitRoute, Route};
+pub use rule::{Rule, RuleAction, RuleMatch};
+pub use switch::{Switch, SwitchPort};
+pub use sysctl::Setting;
+pub use tunnel::{Peer, Secret};
+
+/// Behaviour of one kind of object, implemented for references to the fields of its variant of
+/// [`Object`]: `&A` for one field, `(&A, &B)` for two. The defaults suit an object of rtnetlink
+/// that is replaced in place.
+pub(crate) trait ObjectKind<'a>: Copy + PartialEq {
+    /// Label in metrics.
+    const NAME: &'static str;
+    const BACKEND: Backend = Backend::Route;
+    /// Whether objects on a borrowed link are ours, instead of belonging to the link's owner.
+    const OURS_ON_BORROWED_LINK: bool = false;
+
+    fn key(self) -> Key;
+
+    /// Writes the command that a person would type.
+    fn print(self, verb: &Verb, f: &mut fmt::Formatter<'_>) -> fmt::Result;
+
+    fn links(self) -> Vec<&'a str> {
+        Vec::new()
+    }
+
+    fn is_satisfied_by(self, observed: Self) -> bool {
+        self == observed
+    }
+
+    /// Returns how to replace an object with the same key that does not satisfy this one.
+    fn update(self, _old: Self) -> Update {
+        Update::Change
+    }
+
+    /// Returns whether an object that is not desired takes an operation of its own to remove.
+    fn needs_removal(self, _wanted: &Objects) -> bool {
+        true
+    }
+
+    /// Returns the request for [`Backend::Route`]. `index` is that of the last of the links.
+    fn request(self, _verb: &Verb, _index: u32) -> Option<Message> {
+        None
+    }
+
+    /// Reads the objects of this kind over rtnetlink. Other backends read their own.
+    fn observe(_observer: &mut Observer<'_>) -> Result<(), KernelError> {
+        Ok(())
+    }
+
+    /// Returns the error number with which the fake kernel refuses to write the object.
+    /// `duplicate` is the existing object, if this one is added and its key is taken.
+    fn refusal(self, _duplicate: Option<&Object>, _objects: &Objects) -> Option<i32> {
+        None
+    }
+}
+
+/// Declares [`Object`] and [`Key`], and the dispatch from a variant to its [`ObjectKind`].
+macro_rules! kinds {
+    ($($(#[$doc:meta])* $kind:ident $(($($field:ident: $type:ty),*))? $(by ($($key:ty),*))?;)*) => {
+        /// A kernel object.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub enum Object { $($(#[$doc])* $kind $(($($type),*))?,)* }
+
+        /// Identifies an object within its namespace. Keys sort in the order of creation.
+        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Key { $($kind $(($($key),*))?,)* }
+
+        /// Position of a kind in the order of creation.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum Rank { $($kind,)* }
+
+        /// Calls a method of [`ObjectKind`] on the fields of an object.
+        macro_rules! dispatch {
+            ($object:ident.$method:ident $arguments:tt) => {
+                match $object {
+                    $(Object::$kind $(($($field),*))? => ($($($field),*)?).$method $arguments,)*
+                }
+            };
+        }
+
+        #[allow(unused_parens, reason = "a kind with one field")]
+        impl Object {
+            /// Returns the name of its kind. Related kinds share one.
+            pub fn kind_name(&self) -> &'static str {
+                match self { $(Self::$kind { .. } => <($($(&$type),*)?)>::NAME,)* }
+            }
+
+            pub(crate) fn backend(&self) -> Backend {
+                match self { $(Self::$kind { .. } => <($($(&$type),*)?)>::BACKEND,)* }
+            }
+
+            pub(crate) fn is_ours_on_borrowed_link(&self) -> bool {
+                match self { $(Self::$kind { .. } => <($($(&$type),*)?)>::OURS_ON_BORROWED_LINK,)* }
+            }
+
+            pub(crate) fn rank(&self) -> Rank {
+                match self { $(Self::$kind { .. } => Rank::$kind,)* }
+            }
+
+            /// Returns how to replace `old`, or `None` if it satisfies this object.
+            pub(crate) fn update(&self, old: &Object) -> Option<Update> {
+                match self {
+                    $(Self::$kind $(($($field),*))? => {
+                        let new = ($($($field),*)?);
+                        let Self::$kind $(($($field),*))? = old else {
+                            return Some(Update::Change);
+                        };
+                        let old = ($($($field),*)?);
+                        (!new.is_satisfied_by(old)).then(|| new.update(old))
+                    })*
+                }
+            }
+
+            /// Reads all objects of rtnetlink, except links.
+            pub(super) fn observe(observer: &mut Observer<'_>) -> Result<(), KernelError> {
+                $(<($($(&$type),*)?)>::observe(observer)?;)*
+                Ok(())
+            }
+        }
+    };
+}
+
+// Each kind with its fields and those of its key, in the order of creation: an object comes after
+// those that it refers to.
+kinds! {
+    /// The tunnel's network namespace, [`Netns::Tunnel`], kept by a bind mount so that it outlives
+    /// this process.
+    Namespace;
+    /// A table with all its chains, rules and empty sets.
+    Table(table: Table, integrity: Integrity) by (Table);
+    Element(element: Element) by (Set, Vec<Field>);
+    /// A rule in `DOCKER-USER` or `FORWARD` that accepts packets marked by our own forward chain.
+    /// This is the only object of ours in someone else's table, and it has a comment with our name.
+    ForwardAccept(family: Family, integrity: Integrity) by (Family);
+    Rule(rule: Rule) by (Rule);
+    ProhibitRoute(route: ProhibitRoute) by (u32, IpNet);
+    Switch(switch: Switch) by (String);
+    Link(name: String, link: Link) by (LinkOrder, String);
+    SwitchPort(port: SwitchPort) by (String);
+    Secret(secret: Secret) by (String);
+    Peer(peer: Peer) by (String, weft_wire::Key);
+    /// A kernel parameter, by its path below /proc/sys.
+    Sysctl(path: String, setting: Setting) by (String);
+    Address(link: String, net: IpNet) by (String, IpNet);
+    Fdb(entry: Fdb) by (String, Mac, Option<IpAddr>);
+    Neighbour(neighbour: Neighbour) by (String, IpAddr);
+    Route(route: Route) by (u32, IpNet);
+    /// Configuration of the userspace WireGuard engine; after its devices.
+    Wire(config: weft_wire::Config);
+    /// Last, when the rules for these connections have already changed.
+    Flows(flows: Flows) by (Flows);
+}
+
+impl Object {
+    pub fn key(&self) -> Key {
+        dispatch!(self.key())
+    }
+
+    /// Returns the links that this object cannot exist without, and is removed with.
+    pub fn links(&self) -> Vec<&str> {
+        dispatch!(self.links())
+    }
+
+    /// Returns whether this object is removed with a link of that name.
+    pub fn rests_on(&self, name: &str) -> bool {
+        self.links().contains(&name)
+    }
+
+    pub(crate) fn needs_removal(&self, wanted: &Objects) -> bool {
+        dispatch!(self.needs_removal(wanted))
+    }
+
+    pub(super) fn request(&self, verb: &Verb, index: u32) -> Option<Message> {
+        dispatch!(self.request(verb, index))
+    }
+
+    pub(crate) fn refusal(&self, duplicate: Option<&Object>, objects: &Objects) -> Option<i32> {
+        dispatch!(self.refusal(duplicate, objects))
+    }
+}
+
+/// Interface of the kernel, or other program, that executes operations.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Backend {
+    Route,
+    Nft,
+    Sysctl,
+    Conntrack,
+    Switch,
+    Tunnel,
+}
+
+/// Way to replace an existing object.
+pub(crate) enum Update {
+    /// Change it to the desired object.
+    Change,
+    /// Change it with this object, which leaves out what must not be set again.
+    ChangeWith(Object),
+    /// Add the desired object as if there were none.
+    Add,
+    /// Remove it, then add the desired object.
+    Recreate,
+}
+
+/// Reads the objects of one namespace over rtnetlink.
+pub(crate) struct Observer<'a> {
+    pub(super) socket: &'a mut Socket,
+    pub(super) netns: &'a Netns,
+    /// Our links.
+    pub(super) ours: &'a Indexes,
+    pub(super) objects: &'a mut Objects,
+}
+
+impl Observer<'_> {
+    /// Adds the objects that `parse` finds in the messages of type `answer` of a dump.
+    fn dump(
+        &mut self,
+        what: &'static str,
+        question: &RouteNetlinkMessage,
+        answer: u16,
+        parse: impl Fn(&[u8], &Indexes) -> Option<Object>,
+    ) -> Result<(), KernelError> {
+        let found = self.socket.dump(what, &Message::dump(question), |message, found| {
+            if message.kind == answer {
+                found.extend(parse(message.body, self.ours));
+            }
+        })?;
+        found.into_iter().for_each(|object| put(self.objects, object));
+        Ok(())
+    }
+}
+
+/// A network namespace.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Netns {
+    /// The node's own namespace.
+    Host,
+    /// The namespace that has the encrypted link to the other nodes, and nothing else.
+    Tunnel,
+    /// The namespace of the sandbox with this key.
+    Sandbox(String),
+}
+
+/// Objects of some namespaces. A namespace that is absent was not observed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KernelState {
+    /// Objects by namespace.
+    pub namespaces: BTreeMap<Netns, Objects>,
+}
+
+/// The objects of one namespace.
+pub type Objects = BTreeMap<Key, Object>;
+
+/// IPv4 or IPv6.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Family {
+    V4,
+    V6,
+}
+
+impl Family {
+    /// Returns the family of an address.
+    pub fn of(address: IpAddr) -> Self {
+        if address.is_ipv4() { Self::V4 } else { Self::V6 }
+    }
+}
+
+/// One change to a kernel, printed as the command that a person would type.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Op {
+    /// Namespace of the object.
+    pub netns: Netns,
+    pub verb: Verb,
+    pub object: Object,
+}
+
+/// Action of an operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verb {
+    /// Create the object.
+    Add,
+    /// Create the host's end of a veth, with the other end inside a sandbox.
+    AddPair {
+        sandbox: String,
+        /// Name of the inner end.
+        name: String,
+        /// Desired state of the inner end.
+        inner: Link,
+    },
+    /// Update an existing object.
+    Change,
+    /// Remove the object.
+    Remove,
+}
+
+impl Verb {
+    /// Returns `remove` for a removal, and `write` for all other operations.
+    fn either<T>(&self, write: T, remove: T) -> T {
+        if *self == Verb::Remove { remove } else { write }
+    }
+
+    /// Returns the rtnetlink request that deletes an object, or creates it with these flags.
+    fn request<M>(
+        &self,
+        message: M,
+        [new, delete]: [fn(M) -> RouteNetlinkMessage; 2],
+        flags: u16,
+    ) -> Message {
+        Message::request(&self.either(new, delete)(message), self.either(NLM_F_CREATE | flags, 0))
+    }
+}
+
+/// The word of `ip` and `bridge`.
+impl fmt::Display for Verb {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Verb::Add | Verb::AddPair { .. } => "add",
+            Verb::Change => "replace",
+            Verb::Remove => "del",
+        })
+    }
+}
+
+impl fmt::Display for Op {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.netns {
+            Netns::Host => {}
+            Netns::Tunnel => write!(f, "[the tunnel] ")?,
+            Netns::Sandbox(key) => write!(f, "[{key}] ")?,
+        }
+        let Self { verb, object, .. } = self;
+        dispatch!(object.print(verb, f))
+    }
+}
+
+impl Op {
+    pub fn add(netns: Netns, object: Object) -> Self {
+        Self { netns, verb: Verb::Add, object }
+    }
+
+    pub fn change(netns: Netns, object: Object) -> Self {
+        Self { netns, verb: Verb::Change, object }
+    }
+
+    pub fn remove(netns: Netns, object: Object) -> Self {
+        Self { netns, verb: Verb::Remove, object }
+    }
+}
+
+/// Returns whether an observed object matches a desired one.
+pub fn satisfies(wanted: &Object, observed: &Object) -> bool {
+    wanted.update(observed).is_none()
+}
+
+/// Inserts an object under its key.
+pub fn put(objects: &mut Objects, object: Object) {
+    objects.insert(object.key(), object);
+}
+
+/// Returns the link of that name, whatever its order.
+pub fn link<'a>(objects: &'a Objects, name: &str) -> Option<&'a Link> {
+    [LinkOrder::First, LinkOrder::Second, LinkOrder::Third].into_iter().find_map(|order| {
+        match objects.get(&Key::Link(order, name.to_owned())) {
+            Some(Object::Link(_, link)) => Some(link),
+            Some(_) | None => None,
+        }
+    })
+}
+
+/// Returns all links, with their names.
+pub fn links(objects: &Objects) -> impl Iterator<Item = (&String, &Link)> {
+    let from_first = objects.range(Key::Link(LinkOrder::First, String::new())..);
+    from_first.map_while(|(_, object)| match object {
+        Object::Link(name, link) => Some((name, link)),
+        _ => None,
+    })
+}
+
+/// Returns the names of the links that meet a condition.
+pub fn link_names(objects: &Objects, condition: impl Fn(&Link) -> bool) -> Vec<String> {
+    links(objects).filter(|(_, link)| condition(link)).map(|(name, _)| name.clone()).collect()
+}
+
+/// Returns the paths of the kernel parameters among the objects.
+pub fn parameters(objects: &Objects) -> BTreeSet<String> {
+    let paths = objects.keys().filter_map(|key| match key {
+        Key::Sysctl(path) => Some(path.clone()),
+        _ => None,
+    });
+    paths.collect()
+}
+
+/// Removes a link as the kernel does: its addresses, FDB entries, neighbours and routes are removed
+/// too, and the ports of a bridge are detached.
+pub fn remove_link(objects: &mut Objects, name: &str) {
+    objects.retain(|_, object| match object {
+        Object::Link(other, _) => other != name,
+        other => !other.rests_on(name),
+    });
+    for object in objects.values_mut() {
+        if let Object::Link(_, link) = object
+            && link.master.as_deref() == Some(name)
+        {
+            link.master = None;
+            link.port = None;
+        }
+    }
+}
