@@ -28,7 +28,7 @@ fn zones() -> Zones {
         name: "front".into(),
         subnets: vec!["10.0.0.0/8".parse().unwrap()],
         names,
-        reverse: BTreeMap::new(),
+        ..NetworkNames::default()
     };
     Zones::new([network], RemoteNameFilter::default(), Synced::Complete)
 }

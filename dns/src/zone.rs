@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
 
 use ipnet::IpNet;
 use siphasher::sip::SipHasher24;
@@ -25,6 +26,8 @@ pub struct NetworkNames {
     pub names: BTreeMap<String, Vec<IpAddr>>,
     /// Canonical `<name>.<network>` of each address.
     pub reverse: BTreeMap<IpAddr, String>,
+    /// Further names, which change less often and are reused by later zones.
+    pub shared: Arc<Names>,
 }
 
 /// Whether the node has received a complete set of names since it started.
@@ -119,7 +122,15 @@ impl Zones {
 pub(crate) struct Network {
     pub(crate) name: String,
     pub(crate) subnets: Vec<IpNet>,
-    names: BTreeMap<String, Addresses>,
+    /// A name that is in both tables has all its addresses in this one.
+    own: Names,
+    shared: Arc<Names>,
+}
+
+/// Names and their reverse records, in the form used for answers.
+#[derive(Clone, Debug, Default)]
+pub struct Names {
+    addresses: BTreeMap<String, Addresses>,
     pointers: BTreeMap<IpAddr, Vec<u8>>,
 }
 
@@ -130,33 +141,50 @@ pub(crate) struct Addresses {
     pub(crate) v6: Vec<Ipv6Addr>,
 }
 
-impl Network {
-    fn new(input: NetworkNames) -> Self {
-        let mut names: BTreeMap<String, Addresses> = BTreeMap::new();
-        for (name, addresses) in input.names {
-            names.entry(name.to_ascii_lowercase()).or_default().extend(addresses);
+impl Names {
+    /// Creates a table from values like those of [`NetworkNames`]. A name may occur repeatedly.
+    pub fn new(
+        names: impl IntoIterator<Item = (String, Vec<IpAddr>)>,
+        reverse: impl IntoIterator<Item = (IpAddr, String)>,
+    ) -> Self {
+        let mut addresses: BTreeMap<String, Addresses> = BTreeMap::new();
+        for (mut name, more) in names {
+            name.make_ascii_lowercase();
+            addresses.entry(name).or_default().extend(more);
         }
-        let pointers = input
-            .reverse
+        let pointers = reverse
             .into_iter()
             .filter_map(|(address, name)| Some((address, name::encode(&name)?)))
             .collect();
-        let name = input.name.to_ascii_lowercase();
-        Self { name, subnets: input.subnets, names, pointers }
+        Self { addresses, pointers }
+    }
+}
+
+impl Network {
+    fn new(input: NetworkNames) -> Self {
+        let (mut own, shared) = (Names::new(input.names, input.reverse), input.shared);
+        for (name, addresses) in &mut own.addresses {
+            if let Some(Addresses { v4, v6 }) = shared.addresses.get(name) {
+                let v6 = v6.iter().copied().map(IpAddr::V6);
+                addresses.extend(v4.iter().copied().map(IpAddr::V4).chain(v6));
+            }
+        }
+        Self { name: input.name.to_ascii_lowercase(), subnets: input.subnets, own, shared }
     }
 
     pub(crate) fn addresses(&self, name: &str) -> Option<&Addresses> {
-        self.names.get(name)
+        self.own.addresses.get(name).or_else(|| self.shared.addresses.get(name))
     }
 
     /// Returns the canonical name of an address, in wire form.
     pub(crate) fn pointer(&self, address: IpAddr) -> Option<&[u8]> {
-        self.pointers.get(&address).map(Vec::as_slice)
+        let pointer = self.own.pointers.get(&address);
+        pointer.or_else(|| self.shared.pointers.get(&address)).map(Vec::as_slice)
     }
 }
 
 impl Addresses {
-    fn extend(&mut self, addresses: Vec<IpAddr>) {
+    fn extend(&mut self, addresses: impl IntoIterator<Item = IpAddr>) {
         for address in addresses {
             match address {
                 IpAddr::V4(v4) => self.v4.push(v4),
@@ -167,5 +195,24 @@ impl Addresses {
         self.v4.dedup();
         self.v6.sort_unstable();
         self.v6.dedup();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_in_both_tables_has_the_addresses_of_both() {
+        let [first, second] = [1, 2].map(|host| Ipv4Addr::new(10, 0, 0, host));
+        let entry = |name: &str, address: Ipv4Addr| (name.to_owned(), vec![address.into()]);
+        let shared = Names::new([entry("Web", second), entry("db", second)], []);
+        let network = Network::new(NetworkNames {
+            names: [entry("web", first)].into(),
+            shared: Arc::new(shared),
+            ..NetworkNames::default()
+        });
+        assert_eq!(network.addresses("web").unwrap().v4, [first, second]);
+        assert_eq!(network.addresses("db").unwrap().v4, [second]);
     }
 }

@@ -69,7 +69,7 @@ pub enum Item {
     Cluster(ClusterItem),
     Node(NodeItem),
     Network(NetworkItem),
-    Service(ServiceItem),
+    Service(Arc<ServiceItem>),
     Peer(PeerItem),
     Endpoint(EndpointItem),
     Task(Arc<Task>),
@@ -276,7 +276,11 @@ pub struct Assignments {
 /// Returns the hash that stands for a name in use: `SipHash`-2-4 of the lower-cased name, keyed
 /// with the first half of the cluster's ID.
 pub fn label_hash(cluster: ClusterId, label: &str) -> u64 {
-    SipHasher24::new_with_key(&label_key(cluster)).hash(label.to_ascii_lowercase().as_bytes())
+    keyed_hash(&label_key(cluster), label)
+}
+
+fn keyed_hash(key: &[u8; 16], label: &str) -> u64 {
+    SipHasher24::new_with_key(key).hash(label.to_ascii_lowercase().as_bytes())
 }
 
 /// Returns the key of [`label_hash`].
@@ -302,7 +306,7 @@ fn service_item(service: &Service, is_known: impl Fn(NetworkId) -> bool) -> (Key
         endpoint_mode: service.spec.endpoint_mode,
         networks: networks.collect(),
     };
-    (Key::Service(service.id), Item::Service(item))
+    (Key::Service(service.id), Item::Service(Arc::new(item)))
 }
 
 fn peer_item(node: &Node) -> Option<PeerItem> {
@@ -347,12 +351,13 @@ impl State {
     fn cluster_item(&self, cluster: &crate::Cluster) -> ClusterItem {
         let labels = self.services().flat_map(|service| {
             let aliases = service.spec.networks.iter().flat_map(|usage| usage.aliases.iter());
-            std::iter::once(&service.spec.name).chain(aliases).collect::<Vec<_>>()
+            std::iter::once(&service.spec.name).chain(aliases)
         });
         let external = self
             .externals()
             .flat_map(|external| std::iter::once(&external.name).chain(&external.aliases));
         let managers = self.nodes().filter(|node| node.spec.role == Role::Manager);
+        let key = label_key(cluster.id);
         ClusterItem {
             revoked_clients: self.revoked_clients().cloned().collect(),
             id: cluster.id,
@@ -360,7 +365,7 @@ impl State {
             wireguard_port: cluster.spec.wireguard_port,
             members: self.nodes().map(|node| node.description.data_path).collect(),
             managers: managers.map(|node| node.description.address).collect(),
-            labels: labels.chain(external).map(|label| label_hash(cluster.id, label)).collect(),
+            labels: labels.chain(external).map(|label| keyed_hash(&key, label)).collect(),
             roots: cluster.roots(),
         }
     }
@@ -390,6 +395,7 @@ impl State {
         self.add_peers(node, items);
         for network in self.active_ingress_networks() {
             items.extend(self.group_items(Group::Members(network.id)));
+            items.extend(self.group_items(Group::Services(network.id)));
         }
         // The services on one network are the same for all nodes, and in its group.
         let services = here.iter().flat_map(|network| self.services_also_on(*network));

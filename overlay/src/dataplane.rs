@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -128,14 +129,17 @@ pub struct Subnet {
     pub gateway: IpAddr,
 }
 
+/// Virtual addresses and their backends. A VIP without backends refuses connections at once.
+pub type Vips = BTreeMap<IpAddr, Vec<IpAddr>>;
+
 /// Network namespace of a container, a pod or an external program.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sandbox {
     pub netns: NetnsRef,
     /// Ports by network. Without ports, VIPs and a resolver, only the loopback device is set up.
     pub attachments: BTreeMap<NetworkKey, Port>,
-    /// Virtual addresses and their backends. A VIP without backends refuses connections at once.
-    pub vips: BTreeMap<IpAddr, Vec<IpAddr>>,
+    /// Shared by the sandboxes of a network, so that copying and comparing them costs nothing.
+    pub vips: Arc<Vips>,
     /// Port on 127.0.0.11 inside the namespace where the DNS resolver listens; 127.0.0.11:53 is
     /// redirected to it.
     pub dns_port: Option<u16>,

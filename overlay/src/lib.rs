@@ -27,7 +27,7 @@ pub use dataplane::{
     Allowed, BalancedPort, Bridge, Dataplane, Engine, HostPolicy, Ingress, IngressNetwork, Ipvlan,
     IpvlanMode, Kind, Macvlan, MacvlanMode, NetnsRef, Network, NetworkKey, Opening, Overlay, Ovs,
     Plain, PointToPointEnd, PointToPointLink, Port, Protocol, Publish, Remote, Sandbox, Subnet,
-    Tunnel, Underlay,
+    Tunnel, Underlay, Vips,
 };
 pub use kernel::state::{KernelState, Netns, Object, Op, Verb};
 pub use kernel::{Kernel, linux::LinuxKernel};

@@ -4,11 +4,13 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
+    ops::Bound,
     path::PathBuf,
+    sync::Arc,
 };
 
 use ipnet::IpNet;
-use weft_dns::NetworkNames;
+use weft_dns::{Names, NetworkNames};
 use weft_model::{
     Assignments, AttachmentId, NetworkId, NodeId, ServiceId, Task, TaskId,
     assignments::{
@@ -16,7 +18,7 @@ use weft_model::{
         ServiceItem, Visibility,
     },
     object::{ExternalAttachment, Holder},
-    spec::{Driver, EndpointMode},
+    spec::Driver,
 };
 use weft_overlay::{
     Dataplane, Ipvlan, Kind, Macvlan, Netns, Network, NetworkKey, Overlay, Plain, Remote, Report,
@@ -26,9 +28,11 @@ use weft_overlay::{
 mod ingress;
 pub mod local;
 mod policy;
+mod services;
 mod tunnel;
 mod view;
 
+pub use services::ServiceTables;
 pub use view::NetworkView;
 
 /// Local properties of a sandbox, which the managers do not know.
@@ -81,6 +85,9 @@ pub fn holder_of(key: &str) -> Option<Holder> {
     }
 }
 
+const FIRST_SERVICE: Key = Key::Service(ServiceId::from_bytes([u8::MIN; 32]));
+const LAST_SERVICE: Key = Key::Service(ServiceId::from_bytes([u8::MAX; 32]));
+
 /// The assignments, indexed by type.
 #[derive(Default)]
 pub struct AssignmentIndex<'a> {
@@ -90,8 +97,6 @@ pub struct AssignmentIndex<'a> {
     pub node: Option<&'a NodeItem>,
     /// Networks of this node.
     pub networks: BTreeMap<NetworkId, &'a NetworkItem>,
-    /// Services with a name on these networks.
-    pub services: BTreeMap<ServiceId, &'a ServiceItem>,
     /// Members of these networks.
     pub endpoints: BTreeMap<AttachmentId, &'a EndpointItem>,
     /// Nodes that share an encrypted network with this one.
@@ -100,6 +105,8 @@ pub struct AssignmentIndex<'a> {
     pub tasks: BTreeMap<TaskId, &'a Task>,
     /// External namespaces on this node.
     pub externals: BTreeMap<AttachmentId, &'a ExternalAttachment>,
+    /// All items, in which services are looked up: there may be too many to index them each time.
+    items: Option<&'a BTreeMap<Key, Item>>,
     /// Addresses of the tasks that take part in DNS and VIPs.
     visible: BTreeMap<(ServiceId, NetworkId), Vec<IpAddr>>,
 }
@@ -107,16 +114,15 @@ pub struct AssignmentIndex<'a> {
 impl<'a> AssignmentIndex<'a> {
     /// Indexes the assignments. Items whose type does not match their key are ignored.
     pub fn new(assignments: &'a Assignments) -> Self {
-        let mut indexed = Self::default();
-        for (key, item) in &assignments.items {
+        let items = &assignments.items;
+        let mut indexed = Self { items: Some(items), ..Self::default() };
+        let after_services = (Bound::Excluded(LAST_SERVICE), Bound::Unbounded);
+        for (key, item) in items.range(..FIRST_SERVICE).chain(items.range(after_services)) {
             match (key, item) {
                 (Key::Cluster, Item::Cluster(item)) => indexed.cluster = Some(item),
                 (Key::Node, Item::Node(item)) => indexed.node = Some(item),
                 (Key::Network(id), Item::Network(item)) => {
                     indexed.networks.insert(*id, item);
-                }
-                (Key::Service(id), Item::Service(item)) => {
-                    indexed.services.insert(*id, item);
                 }
                 (Key::Peer(id), Item::Peer(item)) => {
                     indexed.peers.insert(*id, item);
@@ -153,6 +159,23 @@ impl<'a> AssignmentIndex<'a> {
             }
         }
         indexed
+    }
+
+    /// Returns a service with a name on one of the node's networks.
+    pub fn service(&self, id: ServiceId) -> Option<&'a ServiceItem> {
+        match self.items?.get(&Key::Service(id))? {
+            Item::Service(service) => Some(service),
+            _ => None,
+        }
+    }
+
+    /// Returns all services with a name on one of the node's networks.
+    pub fn services(&self) -> impl Iterator<Item = (ServiceId, &'a Arc<ServiceItem>)> + use<'a> {
+        let items = self.items.into_iter().flat_map(|it| it.range(FIRST_SERVICE..=LAST_SERVICE));
+        items.filter_map(|entry| match entry {
+            (Key::Service(id), Item::Service(service)) => Some((*id, service)),
+            _ => None,
+        })
     }
 
     /// Returns a member of a network, and that network.
@@ -236,24 +259,9 @@ impl<'a> AssignmentIndex<'a> {
         })
     }
 
-    fn add_vips(&self, network: NetworkId, vips: &mut BTreeMap<IpAddr, Vec<IpAddr>>) {
-        for (id, service) in &self.services {
-            let Some(names) = service.networks.get(&network) else { continue };
-            let backends = self.visible(*id, network);
-            for vip in &names.vips {
-                let same_family = |address: &&IpAddr| address.is_ipv4() == vip.is_ipv4();
-                vips.insert(*vip, backends.iter().filter(same_family).copied().collect());
-            }
-        }
-    }
-
-    fn visible(&self, service: ServiceId, network: NetworkId) -> &[IpAddr] {
-        self.visible.get(&(service, network)).map_or(&[], Vec::as_slice)
-    }
-
     /// Returns the names on a network. A name whose holders are all hidden is kept without
     /// addresses, so that it is not forwarded to other servers.
-    fn names(&self, id: NetworkId, item: &NetworkItem) -> NetworkNames {
+    fn names(&self, id: NetworkId, item: &NetworkItem, services: Arc<Names>) -> NetworkNames {
         let mut names: BTreeMap<String, Vec<IpAddr>> = BTreeMap::new();
         let mut reverse = BTreeMap::new();
         for member in self.endpoints.values().filter(|member| member.network == id) {
@@ -269,27 +277,13 @@ impl<'a> AssignmentIndex<'a> {
                 reverse.extend(member.addresses.iter().map(|address| (*address, full.clone())));
             }
         }
-        for (service, described) in &self.services {
-            let Some(here) = described.networks.get(&id) else { continue };
-            let tasks = self.visible(*service, id);
-            let answer = match described.endpoint_mode {
-                EndpointMode::Vip => &here.vips,
-                EndpointMode::Dnsrr => tasks,
-            };
-            for name in std::iter::once(&described.name).chain(&here.aliases) {
-                let name = name.to_ascii_lowercase();
-                names.entry(format!("tasks.{name}")).or_default().extend(tasks);
-                names.entry(name).or_default().extend(answer);
-            }
-            let full = format!("{}.{}", described.name, item.name);
-            reverse.extend(here.vips.iter().map(|address| (*address, full.clone())));
-        }
         NetworkNames {
             key: id.to_string(),
             name: item.name.clone(),
             subnets: item.subnets.iter().map(|(cidr, _)| *cidr).collect(),
             names,
             reverse,
+            shared: services,
         }
     }
 

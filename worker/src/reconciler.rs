@@ -17,8 +17,8 @@ use weft_overlay::{Completeness, Dataplane, FOREIGN_DROP_HINT, HostPolicy, Op, R
 
 use crate::{
     desired::{
-        AssignmentIndex, LocalSandbox, LocalSandboxes, NetworkView, holder_of, key_of,
-        sandbox_errors,
+        AssignmentIndex, LocalSandbox, LocalSandboxes, NetworkView, ServiceTables, holder_of,
+        key_of, sandbox_errors,
     },
     local::Defaults,
     metrics::DurationCounts,
@@ -236,11 +236,13 @@ struct Loop<K> {
 
 impl<K: HostKernel> Loop<K> {
     async fn run(mut self) {
-        let mut scope = Scope::Full;
+        let mut cause = Cause::Timer;
         let mut retry = RETRY;
-        let mut settled: Option<Arc<Dataplane>> = None;
+        let mut settled: Option<Settled> = None;
+        let mut services = ServiceTables::default();
         let mut dropped = false;
         loop {
+            let scope = cause.scope();
             let seen = self.read_inputs();
             let local: LocalSandboxes = seen
                 .sandboxes
@@ -250,7 +252,8 @@ impl<K: HostKernel> Loop<K> {
             let indexed = AssignmentIndex::new(&seen.assignments);
             let mut view = NetworkView { sandboxes: &local, ..NetworkView::of(&indexed) };
             view.own = seen.own.as_ref().map_or(view.own, |(state, _)| state);
-            let mut desired = view.dataplane();
+            services.update(&indexed);
+            let mut desired = view.dataplane(&services);
             desired.path_mtus = self.kernel.path_mtus();
             desired.tunnel = indexed.tunnel(&seen.end);
             if let Some((_, defaults)) = &seen.own {
@@ -261,11 +264,16 @@ impl<K: HostKernel> Loop<K> {
                 self.reserve_ports(&mut desired, &scope).await;
             }
             let desired = Arc::new(desired);
-            let same = settled.as_ref().is_some_and(|settled| *settled == desired);
+            let unchanged = settled.take().filter(|settled| settled.desired == desired);
+            let same = unchanged.is_some();
+            let known =
+                unchanged.filter(|it| cause == Cause::Assignments && it.source == seen.source);
             let began = Instant::now();
             // Without assignments, only the node's own networks and containers are applied.
             let reconciled = if seen.source == Source::None && seen.own.is_none() {
                 Ok(Report::default())
+            } else if let Some(known) = known {
+                Ok(known.report)
             } else {
                 let completeness = seen.source.completeness();
                 self.kernel.reconcile(Arc::clone(&desired), completeness, scope).await
@@ -289,14 +297,15 @@ impl<K: HostKernel> Loop<K> {
                 let first = report.executed.first().map(ToString::to_string).unwrap_or_default();
                 tracing::info!(objects = repaired, first, "restored changed kernel objects");
             }
-            self.publish_names(&seen, view);
+            self.publish_names(&seen, view, &services);
             let sandbox_errors = sandbox_errors(&desired, &report, |id| {
                 view.network_name(id.parse().ok()?).cloned()
             });
             self.note_repairs(if same { &report.executed } else { &[] });
             self.publish_status(&seen, &report, &sandbox_errors, repaired, began.elapsed());
             let wait = if report.is_settled() {
-                settled = Some(desired);
+                let report = Report { executed: Vec::new(), ..report };
+                settled = Some(Settled { desired, source: seen.source, report });
                 retry.reset();
                 if self.status_sender.borrow().unavailable_ports.is_empty() {
                     RESYNC
@@ -304,10 +313,9 @@ impl<K: HostKernel> Loop<K> {
                     RETRY_MAX
                 }
             } else {
-                settled = None;
                 retry.next_delay()
             };
-            scope = self.next_scope(wait).await;
+            cause = self.next_cause(wait).await;
         }
     }
 
@@ -346,9 +354,10 @@ impl<K: HostKernel> Loop<K> {
         Inputs { source, assignments, own, end, sandboxes, host }
     }
 
-    /// Waits for a reason to reconcile, and returns the scope.
-    async fn next_scope(&mut self, wait: Duration) -> Scope {
+    /// Waits for a reason to reconcile.
+    async fn next_cause(&mut self, wait: Duration) -> Cause {
         let at = Instant::now() + wait;
+        let sandboxes = self.wanted.clone();
         let input_changed = input_changed(
             &mut self.assigned,
             self.own.as_mut(),
@@ -357,28 +366,29 @@ impl<K: HostKernel> Loop<K> {
             &mut self.host,
         );
         tokio::pin!(input_changed);
-        tokio::select! {
-            () = &mut input_changed => {}
+        let cause = tokio::select! {
+            () = &mut input_changed => Cause::Assignments,
             () = self.kernel.changed() => {
                 let pause = tokio::time::sleep(EVENT_PAUSE.max(self.repairs.pause()));
                 tokio::select! {
                     // The pause applies only to kernel events.
-                    () = &mut input_changed => {}
-                    () = pause => return Scope::Changed(BTreeSet::new()),
+                    () = &mut input_changed => Cause::Kernel,
+                    () = pause => return Cause::Kernel,
                 }
             }
-            () = tokio::time::sleep_until(at) => return Scope::Full,
-        }
+            () = tokio::time::sleep_until(at) => return Cause::Timer,
+        };
         tokio::time::sleep(DEBOUNCE).await;
-        Scope::Changed(BTreeSet::new())
+        // A sandbox may have been replaced by one with the same configuration.
+        if sandboxes.has_changed().unwrap_or(true) { Cause::Kernel } else { cause }
     }
 
-    fn publish_names(&self, seen: &Inputs, view: NetworkView<'_>) {
+    fn publish_names(&self, seen: &Inputs, view: NetworkView<'_>, services: &ServiceTables) {
         if seen.source == Source::None && seen.own.is_none() {
             return;
         }
         let synced = if seen.source == Source::Alone { Synced::Complete } else { Synced::NotYet };
-        self.names.publish(view.zones(synced));
+        self.names.publish(view.zones(services, synced));
         // Most containers have no settings of their own.
         let (nothing_set, common) =
             (Overrides::default(), seen.host.resolving(&Overrides::default()));
@@ -452,6 +462,33 @@ async fn input_changed(
         _ = sandboxes.changed() => {}
         _ = host.changed() => {}
     }
+}
+
+/// Reason for a reconciliation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    /// The assignments or the node's own state have changed, perhaps in nothing that concerns the
+    /// kernel.
+    Assignments,
+    /// Kernel objects or namespaces have changed.
+    Kernel,
+    Timer,
+}
+
+impl Cause {
+    fn scope(self) -> Scope {
+        match self {
+            Self::Assignments | Self::Kernel => Scope::Changed(BTreeSet::new()),
+            Self::Timer => Scope::Full,
+        }
+    }
+}
+
+/// A reconciliation that left the kernel in the desired state.
+struct Settled {
+    desired: Arc<Dataplane>,
+    source: Source,
+    report: Report,
 }
 
 /// Inputs of a reconciliation.

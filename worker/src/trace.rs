@@ -91,7 +91,7 @@ impl Trace<'_> {
             .flat_map(|it| it.addresses.clone())
             .filter(|it| it.is_ipv4() == first.is_ipv4())
             .collect();
-        let name = &self.assigned.services[&service].name;
+        let name = self.assigned.service(service).map_or("", |service| &service.name);
         let text =
             format!("{first} is the virtual address of {name}; ready tasks: {}", tasks.len());
         if tasks.is_empty() {
@@ -129,8 +129,8 @@ impl Trace<'_> {
     }
 
     fn service_at(&self, own: &EndpointItem, address: IpAddr) -> Option<ServiceId> {
-        self.assigned.services.iter().find_map(|(id, service)| {
-            service.networks.get(&own.network)?.vips.contains(&address).then_some(*id)
+        self.assigned.services().find_map(|(id, service)| {
+            service.networks.get(&own.network)?.vips.contains(&address).then_some(id)
         })
     }
 

@@ -28,6 +28,7 @@ fn names(index: usize) -> impl Strategy<Value = NetworkNames> {
             subnets: vec![format!("10.{index}.0.0/24").parse().unwrap()],
             reverse: some.iter().map(|(l, n)| (address(*n), format!("{l}.{name}"))).collect(),
             names: some.iter().map(|(l, n)| (l.to_string(), vec![address(*n)])).collect(),
+            ..NetworkNames::default()
         }
     })
 }

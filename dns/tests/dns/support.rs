@@ -35,6 +35,7 @@ pub fn network(key: &str, name: &str, subnets: &[&str], names: &[(&str, &[&str])
             .map(|(host, all)| (host.to_string(), all.iter().map(|text| ip(text)).collect()))
             .collect(),
         reverse,
+        ..NetworkNames::default()
     }
 }
 

@@ -75,10 +75,15 @@ impl Seen {
         }
         self.by_node.extend(concerned.nodes.into_iter().map(|node| (node, state.revision())));
         for network in concerned.networks {
+            let (members, services) = (Group::Members(network), Group::Services(network));
             if state.network(network).is_none() {
-                self.groups.remove(&Group::Members(network));
-            } else if let Some(cached) = self.groups.get_mut(&Group::Members(network)) {
-                cached.is_current = false;
+                self.groups.remove(&members);
+                self.groups.remove(&services);
+                continue;
+            }
+            self.groups.entry(members).or_default().is_current = false;
+            if concerned.service_networks.contains(&network) {
+                self.groups.entry(services).or_default().is_current = false;
             }
         }
         self.state = state;

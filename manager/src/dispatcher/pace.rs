@@ -1,6 +1,5 @@
-//! The time for which a session collects changes. It grows with the number of sessions or of items,
-//! and while a session sends one update after the other, so that a burst cannot keep the leader from
-//! its writes.
+//! The time for which a session collects changes. It grows with the number of sessions, and while a
+//! session sends one update after the other, so that a burst cannot keep the leader from its writes.
 
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use weft_model::Backoff;
 
 /// Shortest and longest time, for each open session.
 const PER_SESSION: [Duration; 2] = [Duration::from_micros(100), Duration::from_millis(1)];
-/// Number of items that count as one session: a worker saves and compares all of them at each update.
+/// Number of items that count as one session in a burst: a worker saves all of them at each update.
 const ITEMS_PER_SESSION: usize = 10;
 /// Updates in a row without a longer time: a new task takes two.
 const BURST: u32 = 2;
@@ -31,10 +30,12 @@ impl Pace {
 
     /// Sets the pause after a change.
     pub(super) fn changed(&mut self, now: Instant, sessions: u32, minimum: Duration) {
-        if self.last_sent.is_none_or(|sent| now > sent + self.pause * 2) {
+        let usual = minimum.max(PER_SESSION[0] * sessions);
+        if self.last_sent.is_none_or(|sent| now > sent + usual * 2) {
             self.in_a_row = 0;
         }
-        let load = sessions.max((self.items / ITEMS_PER_SESSION) as u32);
+        let items = if self.in_a_row < BURST { 0 } else { self.items };
+        let load = sessions.max((items / ITEMS_PER_SESSION) as u32);
         let [first, longest] = PER_SESSION.map(|time| minimum.max(time * load));
         self.pause = Backoff::new(first, longest).delay(self.in_a_row.saturating_sub(BURST - 1));
     }
@@ -58,7 +59,7 @@ mod tests {
     #[test]
     fn only_bursts_in_large_clusters_are_slowed_down() {
         assert_eq!(pauses(5, 50), [5; 7]);
-        assert_eq!(pauses(2, 10_000), [5, 100, 200, 400, 800, 1000, 100]);
+        assert_eq!(pauses(2, 10_000), [5, 5, 200, 400, 800, 1000, 5]);
         assert_eq!(pauses(1000, 50), [100, 100, 200, 400, 800, 1000, 100]);
     }
 }

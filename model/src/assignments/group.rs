@@ -13,8 +13,10 @@ use crate::{
 pub enum Group {
     /// The settings for all nodes.
     Cluster,
-    /// The endpoints of a network, and the services that are on no other.
+    /// The endpoints of a network.
     Members(NetworkId),
+    /// The services that are on this network and no other.
+    Services(NetworkId),
 }
 
 impl State {
@@ -30,13 +32,13 @@ impl State {
         if self.node(node).is_none() {
             return BTreeSet::new();
         }
-        let networks = self.attachments_on(node).map(|it| Group::Members(it.network));
-        let mut groups: BTreeSet<_> = networks.chain([Group::Cluster]).collect();
+        let mut networks: BTreeSet<_> = self.attachments_on(node).map(|it| it.network).collect();
         // Their endpoints have different ports for each node.
         for network in self.active_ingress_networks() {
-            groups.remove(&Group::Members(network.id));
+            networks.remove(&network.id);
         }
-        groups
+        let groups = networks.into_iter().flat_map(|it| [Group::Members(it), Group::Services(it)]);
+        groups.chain([Group::Cluster]).collect()
     }
 
     pub fn group_items(&self, group: Group) -> Vec<(Key, Item)> {
@@ -50,8 +52,10 @@ impl State {
                 .filter_map(|it| {
                     Some((Key::Endpoint(it.id), Item::Endpoint(self.endpoint_item(it)?)))
                 })
-                .chain(self.services_only_on(network).map(|it| service_item(it, |_| true)))
                 .collect(),
+            Group::Services(network) => {
+                self.services_only_on(network).map(|it| service_item(it, |_| true)).collect()
+            }
         }
     }
 }

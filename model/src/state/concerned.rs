@@ -19,6 +19,8 @@ pub struct Concerned {
     pub nodes: BTreeSet<NodeId>,
     /// Networks whose members may differ.
     pub networks: BTreeSet<NetworkId>,
+    /// Those of the networks whose services may differ.
+    pub service_networks: BTreeSet<NetworkId>,
 }
 
 impl Concerned {
@@ -52,12 +54,13 @@ impl State {
             touched.networks.extend(network.any().map(|network| network.id));
         }
         for service in services.iter().flat_map(Pair::any) {
-            touched.networks.extend(service.spec.networks.iter().map(|usage| usage.network));
+            touched.service_networks.extend(service.spec.networks.iter().map(|it| it.network));
             touched.nodes.extend(next.tasks_of(service.id).filter_map(|task| task.node));
             // Older tasks may be on networks that the service has left.
             let used = next.tasks_of(service.id).flat_map(|task| task.networks.iter());
             touched.networks.extend(used.map(|usage| usage.network));
         }
+        touched.networks.extend(&touched.service_networks);
         for attachment in self.attachments.differences(&next.attachments) {
             touched.nodes.extend(attachment.any().filter_map(|attachment| attachment.node));
             touched.networks.extend(attachment.any().map(|attachment| attachment.network));

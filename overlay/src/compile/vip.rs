@@ -1,15 +1,14 @@
 //! Virtual IP addresses, as elements of two nftables maps.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use crate::dataplane::{Dataplane, Sandbox};
+use crate::dataplane::{Dataplane, Sandbox, Vips};
 use crate::kernel::state::{Element, Field, Object, Objects, Set, put};
 use crate::names::{SLOTS, stable_hash};
 
 /// Adds the elements of all VIPs. A VIP without backends stays in the set of VIPs, so that
 /// connections are refused instead of timing out.
-pub(super) fn compile(inside: &mut Objects, key: &str, vips: &BTreeMap<IpAddr, Vec<IpAddr>>) {
+pub(super) fn compile(inside: &mut Objects, key: &str, vips: &Vips) {
     for (vip, backends) in vips {
         let (all, only, map) = match vip {
             IpAddr::V4(_) => (Set::Vips4, Set::Only4, Set::Backends4),
@@ -60,6 +59,8 @@ pub(super) fn slots<'a, T: Copy>(
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     #[test]

@@ -360,7 +360,7 @@ fn attaching_one_of_200_sandboxes_only_changes_its_own_objects() {
         let sandbox = Sandbox {
             netns: NetnsRef(format!("/proc/{number}/ns/net").into()),
             attachments: [(key, port)].into(),
-            vips: BTreeMap::new(),
+            vips: Default::default(),
             dns_port: Some(5353),
         };
         desired.sandboxes.insert(format!("s{number}"), sandbox);
@@ -411,7 +411,7 @@ fn parent_devices_of_members() {
     let sandbox = Sandbox {
         netns: NetnsRef("/proc/1/ns/net".into()),
         attachments: [(key, port)].into(),
-        vips: BTreeMap::new(),
+        vips: Default::default(),
         dns_port: None,
     };
     let mode = MacvlanMode::Bridge;

@@ -40,7 +40,7 @@ fn small() -> Dataplane {
     let sandbox = Sandbox {
         netns: NetnsRef("/proc/1/ns/net".into()),
         attachments: [(NetworkKey::Vni(65536), port)].into(),
-        vips: [("10.1.0.200".parse().unwrap(), vec![far])].into(),
+        vips: std::sync::Arc::new([("10.1.0.200".parse().unwrap(), vec![far])].into()),
         dns_port: None,
     };
     state.sandboxes.insert("t".into(), sandbox);
@@ -126,7 +126,7 @@ fn removed_backend_loses_its_slots_then_its_flows() {
     let mut change = |backends: &[&str]| {
         let seen = settled(&compile(&desired, Facts::default()));
         let backends = backends.iter().map(|backend| backend.parse().unwrap()).collect();
-        let vips = &mut desired.sandboxes.get_mut("t").unwrap().vips;
+        let vips = std::sync::Arc::make_mut(&mut desired.sandboxes.get_mut("t").unwrap().vips);
         vips.insert("10.1.0.200".parse().unwrap(), backends);
         lines(&plan(&compile(&desired, Facts::default()), seen, Completeness::Complete))
     };

@@ -43,7 +43,8 @@ fn thirty_containers() {
         let (v4, v6) = (format!("10.1.0.{}/24", n + 2), format!("fd01::{}/64", n + 2));
         spaces.push(lab.attach(0, &format!("s{n}"), &[(VNI, &[&v4, &v6])]));
         let sandbox = lab.nodes[0].desired.sandboxes.get_mut(&format!("s{n}")).unwrap();
-        sandbox.vips.insert(ip("10.1.0.200"), vec![ip("10.1.0.2"), ip("10.1.0.3")]);
+        std::sync::Arc::make_mut(&mut sandbox.vips)
+            .insert(ip("10.1.0.200"), vec![ip("10.1.0.2"), ip("10.1.0.3")]);
         sandbox.dns_port = Some(5353);
     }
     let node = &mut lab.nodes[0];
@@ -65,7 +66,7 @@ fn thirty_containers() {
         drop(node.look(Completeness::Complete, Scope::Full))
     });
     for sandbox in node.desired.sandboxes.values_mut() {
-        sandbox.vips.insert(ip("10.1.0.200"), vec![ip("10.1.0.3")]);
+        std::sync::Arc::make_mut(&mut sandbox.vips).insert(ip("10.1.0.200"), vec![ip("10.1.0.3")]);
     }
     measure("a backend leaves 60 sandboxes", 60, || {
         drop(node.look(Completeness::Complete, changed()))

@@ -280,7 +280,7 @@ impl Lab {
             attachments.insert(NetworkKey::Vni(*vni), port);
         }
         let netns = NetnsRef(space.path.clone().into());
-        let sandbox = Sandbox { netns, attachments, vips: BTreeMap::new(), dns_port: None };
+        let sandbox = Sandbox { netns, attachments, vips: Default::default(), dns_port: None };
         self.nodes[on].desired.sandboxes.insert(key.to_owned(), sandbox);
         space
     }
@@ -295,7 +295,7 @@ impl Lab {
         let sandbox = Sandbox {
             netns: NetnsRef(space.path.clone().into()),
             attachments: attachments.collect(),
-            vips: BTreeMap::new(),
+            vips: Default::default(),
             dns_port: None,
         };
         self.nodes[0].desired.sandboxes.insert(key.to_owned(), sandbox);

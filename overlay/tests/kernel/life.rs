@@ -14,7 +14,7 @@ fn pair() -> (Lab, Space, Space) {
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
     let b = lab.attach(1, "b", &[(VNI, &["10.1.0.3/24", "fd01::3/64"])]);
     let sandbox = lab.nodes[0].desired.sandboxes.get_mut("a").unwrap();
-    sandbox.vips.insert(ip("10.1.0.200"), vec![ip("10.1.0.3")]);
+    std::sync::Arc::make_mut(&mut sandbox.vips).insert(ip("10.1.0.200"), vec![ip("10.1.0.3")]);
     sandbox.dns_port = Some(5353);
     lab.settle();
     (lab, a, b)

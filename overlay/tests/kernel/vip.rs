@@ -8,7 +8,8 @@ const SUBNETS: &[(&str, &str)] = &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "f
 
 fn with_vip(lab: &mut Lab, on: usize, key: &str, vip: &str, backends: &[&str]) {
     let sandbox = lab.nodes[on].desired.sandboxes.get_mut(key).unwrap();
-    sandbox.vips.insert(ip(vip), backends.iter().map(|backend| ip(backend)).collect());
+    std::sync::Arc::make_mut(&mut sandbox.vips)
+        .insert(ip(vip), backends.iter().map(|backend| ip(backend)).collect());
 }
 
 #[test]

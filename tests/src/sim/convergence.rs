@@ -14,7 +14,7 @@ use weft_overlay::{Completeness, Driver, Netns, Object, Scope};
 use weft_worker::{
     attach::{Phase, RouteOwner},
     container,
-    desired::{AssignmentIndex, LocalSandbox, LocalSandboxes, NetworkView},
+    desired::{AssignmentIndex, LocalSandbox, LocalSandboxes, NetworkView, ServiceTables},
     reconciler::Source,
     tasks,
     tunnel::{Choice, KeyStore, LocalTunnel},
@@ -188,8 +188,9 @@ fn differences(host: &Host, state: &State) -> Vec<String> {
     }
     let mut found = Vec::new();
     let assignments = AssignmentIndex::new(&wanted);
+    let services = ServiceTables::of(&assignments);
     if format!("{:?}", worker.names().zones())
-        != format!("{:?}", NetworkView::of(&assignments).zones(Default::default()))
+        != format!("{:?}", NetworkView::of(&assignments).zones(&services, Default::default()))
     {
         found.push("DNS names differ from the state".to_owned());
     }
@@ -244,7 +245,8 @@ fn differences(host: &Host, state: &State) -> Vec<String> {
         .collect();
     let kernel = host.site.machine.lock().kernel.clone();
     let mut driver = Driver::new(kernel);
-    let mut wanted = NetworkView { sandboxes: &local, ..NetworkView::of(&assignments) }.dataplane();
+    let mut wanted =
+        NetworkView { sandboxes: &local, ..NetworkView::of(&assignments) }.dataplane(&services);
     wanted.tunnel = local_tunnel(host, state).and_then(|tunnel| assignments.tunnel(&tunnel));
     let report = driver.reconcile(&wanted, Completeness::Complete, &Scope::Full);
     found.extend(report.executed.iter().map(|op| format!("missing in the kernel: {op}")));

@@ -133,7 +133,7 @@ fn shown(manager: &AttachmentManager, intent: &Intent) -> Attachment {
     let indexed = AssignmentIndex::new(&assignments);
     let external = indexed.externals.get(&intent.id);
     let service = external.and_then(|external| external.service);
-    let service = service.and_then(|service| indexed.services.get(&service));
+    let service = service.and_then(|service| indexed.service(service));
     let network = describe::network(0, intent.id, &indexed).map(|mut network| {
         network.interface.clone_from(&intent.ifname);
         if let Some(device) = &intent.device {

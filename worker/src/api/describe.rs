@@ -154,7 +154,7 @@ pub(super) fn network(
 ) -> Option<v1::ContainerNetwork> {
     let endpoint = indexed.endpoints.get(&id)?;
     let network = indexed.networks.get(&endpoint.network)?;
-    let service = endpoint.service.and_then(|id| indexed.services.get(&id));
+    let service = endpoint.service.and_then(|id| indexed.service(id));
     let names = service.and_then(|service| service.networks.get(&endpoint.network));
     let aliases = names.into_iter().flat_map(|names| names.aliases.iter());
     Some(v1::ContainerNetwork {

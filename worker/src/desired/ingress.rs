@@ -62,7 +62,7 @@ impl AssignmentIndex<'_> {
     pub(super) fn draining(&self) -> BTreeMap<IpAddr, Vec<IpAddr>> {
         let mut draining: BTreeMap<IpAddr, Vec<IpAddr>> = BTreeMap::new();
         for task in self.endpoints.values().filter(|task| task.visible == Visibility::Draining) {
-            let service = task.service.and_then(|id| self.services.get(&id));
+            let service = task.service.and_then(|id| self.service(id));
             let names = service.and_then(|service| service.networks.get(&task.network));
             for vip in names.into_iter().flat_map(|names| &names.vips) {
                 let same_family = task.addresses.iter().filter(|it| it.is_ipv4() == vip.is_ipv4());

@@ -13,7 +13,7 @@ use weft_model::{
 use weft_overlay::{Dataplane, Mac, NetnsRef, NetworkKey, Port, Sandbox};
 
 use super::{
-    AssignmentIndex, LocalSandbox, LocalSandboxes, key_of, key_without_vni,
+    AssignmentIndex, LocalSandbox, LocalSandboxes, ServiceTables, key_of, key_without_vni,
     local::{network_has_names, prefixed},
     network_key, with_prefixes,
 };
@@ -48,7 +48,7 @@ impl<'a> NetworkView<'a> {
     }
 
     /// Returns the desired state of the kernel.
-    pub fn dataplane(&self) -> Dataplane {
+    pub fn dataplane(&self, services: &ServiceTables) -> Dataplane {
         let mut plane = self.cluster.dataplane();
         for (holder, local) in self.sandboxes {
             // A sandbox whose networks are not known yet is left as it is.
@@ -57,7 +57,7 @@ impl<'a> NetworkView<'a> {
                 Holder::Task(_) | Holder::External(_) => plane.underlay.is_some(),
             };
             if is_known {
-                plane.sandboxes.insert(key_of(*holder), self.sandbox(*holder, local));
+                plane.sandboxes.insert(key_of(*holder), self.sandbox(*holder, local, services));
             }
         }
         self.add_own(&mut plane);
@@ -65,12 +65,16 @@ impl<'a> NetworkView<'a> {
     }
 
     /// Returns all DNS names. Without assignments, `synced` tells whether they are complete.
-    pub fn zones(&self, synced: Synced) -> Zones {
+    pub fn zones(&self, services: &ServiceTables, synced: Synced) -> Zones {
         let Some(cluster) = self.cluster.cluster else {
             return Zones::new(self.own_names(), RemoteNameFilter::default(), synced);
         };
         let remote_names = RemoteNameFilter::new(label_key(cluster.id), cluster.labels.clone());
-        let networks = self.cluster.networks.iter().map(|(id, item)| self.cluster.names(*id, item));
+        let networks = self
+            .cluster
+            .networks
+            .iter()
+            .map(|(id, item)| self.cluster.names(*id, item, services.names(*id)));
         Zones::new(networks.chain(self.own_names()), remote_names, Synced::Complete)
     }
 
@@ -113,14 +117,15 @@ impl<'a> NetworkView<'a> {
         shared.or_else(|| Some(&self.own.network(id)?.spec.name))
     }
 
-    fn sandbox(&self, holder: Holder, local: &LocalSandbox) -> Sandbox {
-        let (mut attachments, mut vips) = (BTreeMap::new(), BTreeMap::new());
-        for (member, ifname, rank) in self.interfaces(holder, local) {
+    fn sandbox(&self, holder: Holder, local: &LocalSandbox, services: &ServiceTables) -> Sandbox {
+        let interfaces = self.interfaces(holder, local);
+        let vips = services.vips(interfaces.iter().map(|(member, ..)| member.network));
+        let mut attachments = BTreeMap::new();
+        for (member, ifname, rank) in interfaces {
             let default_gateway = local.default_gateway && !member.internal;
             let port =
                 Port { ifname, mac: member.mac, addresses: member.prefixed, default_gateway, rank };
             attachments.insert(member.key, port);
-            self.cluster.add_vips(member.network, &mut vips);
         }
         Sandbox {
             netns: NetnsRef(local.netns.clone()),

@@ -52,6 +52,48 @@ async fn kernel_events_do_not_delay_other_changes() {
     assert!(asked.elapsed() < EVENT_PAUSE / 2, "{:?}", asked.elapsed());
 }
 
+/// A kernel without events that counts how often it is observed.
+struct Counting(watch::Sender<u32>);
+
+impl HostKernel for Counting {
+    async fn reconcile(
+        &mut self,
+        _: Arc<Dataplane>,
+        _: Completeness,
+        _: Scope,
+    ) -> Result<Report, Gone> {
+        self.0.send_modify(|count| *count += 1);
+        Ok(Report::default())
+    }
+
+    async fn changed(&mut self) {
+        std::future::pending().await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn assignments_without_effect_on_the_kernel_are_applied_without_observing_it() {
+    let (assigned, told) = watch::channel((Source::Cached, Arc::default()));
+    let names = Server::new(Zones::default(), tokio::runtime::Handle::current());
+    let (_keys, end) = end();
+    let (_changes, host) = watch::channel(Arc::default());
+    let (counter, observed) = watch::channel(0);
+    let names = (Arc::new(names), host);
+    let reconciler =
+        DataplaneReconciler::start(Counting(counter), told, None, end, names, BTreeMap::new());
+    let mut status = reconciler.status();
+    // Complete assignments allow removals, even if they are the same as the cached ones.
+    let steps = [(Source::Cached, 1, 1), (Source::Managers, 2, 2), (Source::Managers, 3, 2)];
+    for (source, revision, count) in steps {
+        assigned.send_replace((source, Arc::new(Assignments { revision, ..Default::default() })));
+        status.wait_for(|now| now.revision == revision).await.expect("the loop runs");
+        assert_eq!(*observed.borrow(), count, "revision {revision}");
+    }
+    reconciler.resync();
+    status.changed().await.expect("the loop runs");
+    assert_eq!(*observed.borrow(), 3);
+}
+
 #[tokio::test(start_paused = true)]
 async fn kernel_events_are_rate_limited() {
     let (_assigned, told) = watch::channel((Source::Managers, Arc::default()));

@@ -92,7 +92,7 @@ fn assignments(config: &mut ContainerConfig) -> Assignments {
         (Key::Network(INNER), network("back", &[("10.2.0.0/16", "10.2.0.1")], true)),
         (Key::Endpoint(ids[0]), endpoint(OUTER, &["10.1.0.7", "fd00:1::7"], 7, &config.name)),
         (Key::Endpoint(ids[2]), endpoint(INNER, &["10.2.3.4"], 8, &config.name)),
-        (Key::Service(SERVICE), Item::Service(service)),
+        (Key::Service(SERVICE), Item::Service(service.into())),
     ];
     Assignments { revision: 3, items: items.into() }
 }

@@ -266,7 +266,7 @@ fn sandbox(params: &Params, number: usize) -> Sandbox {
     Sandbox {
         netns: NetnsRef(format!("/proc/{number}/ns/net").into()),
         attachments,
-        vips: BTreeMap::from([(ip("10.0.0.200".into()), backends)]),
+        vips: BTreeMap::from([(ip("10.0.0.200".into()), backends)]).into(),
         dns_port: params.backends.is_multiple_of(2).then_some(5353),
     }
 }

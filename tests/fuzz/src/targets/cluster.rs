@@ -24,7 +24,9 @@ use weft_proto::{
     tls::{HostPort, JoinToken, Peer, issued_by, peer, pem},
     v1,
 };
-use weft_worker::desired::{AssignmentIndex, LocalSandbox, NetworkView, holder_of, key_of};
+use weft_worker::desired::{
+    AssignmentIndex, LocalSandbox, NetworkView, ServiceTables, holder_of, key_of,
+};
 
 use super::texts;
 

@@ -27,7 +27,14 @@ fn zones(synced: Synced) -> Zones {
     ]);
     let reverse = BTreeMap::from([(ip("10.0.1.10"), "web.front".to_owned())]);
     let subnets = ["10.0.1.0/24", "fd00:1::/64"].map(|net| net.parse().expect("a subnet")).into();
-    let front = NetworkNames { key: "n1".into(), name: "front".into(), subnets, names, reverse };
+    let front = NetworkNames {
+        key: "n1".into(),
+        name: "front".into(),
+        subnets,
+        names,
+        reverse,
+        shared: Default::default(),
+    };
     let elsewhere = RemoteNameFilter::new(KEY, [remote_name_hash(&KEY, "hidden")].into());
     Zones::new([front], elsewhere, synced)
 }
