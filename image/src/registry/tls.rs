@@ -4,13 +4,18 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use rustls::{
-    ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
-    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+    CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
+    client::{
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        verify_server_cert_signed_by_trust_anchor, verify_server_name,
+    },
     crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
+    server::ParsedCertificate,
 };
 
 use super::Error;
@@ -27,8 +32,8 @@ pub(super) fn system_roots() -> RootCertStore {
 }
 
 /// Returns the settings for one host. `directory` has its certificates by Docker's rules: `*.crt`
-/// are authorities, `NAME.cert` with `NAME.key` identify this client. `system` has the authorities
-/// of this machine; without them, the host's certificate is not checked.
+/// are authorities or the host's own certificate, `NAME.cert` with `NAME.key` identify this client.
+/// `system` has the authorities of this machine; without them, the host's certificate is not checked.
 pub(super) fn settings(
     directory: &Path,
     system: Option<&RootCertStore>,
@@ -38,17 +43,19 @@ pub(super) fn settings(
         .with_safe_default_protocol_versions()
         .map_err(|error| Error::Settings(error.to_string()))?;
     let own = HostCertificates::read(directory)?;
-    let builder = if let Some(system) = system {
+    let trust = if let Some(system) = system {
         let mut roots = system.clone();
-        for authority in own.authorities {
-            roots.add(authority).map_err(|error| {
+        for authority in &own.authorities {
+            roots.add(authority.clone()).map_err(|error| {
                 Error::Settings(format!("{}: invalid certificate: {error}", directory.display()))
             })?;
         }
-        builder.with_root_certificates(roots)
+        Trust::Checked { roots, listed: own.authorities }
     } else {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)))
+        Trust::Any
     };
+    let verifier = Arc::new(Verifier { provider, trust });
+    let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
     match own.client {
         None => Ok(builder.with_no_client_auth()),
         Some((chain, key)) => builder.with_client_auth_cert(chain, key).map_err(|error| {
@@ -104,19 +111,65 @@ fn unreadable(path: &Path, error: impl std::fmt::Display) -> Error {
     Error::Settings(format!("cannot read {}: {error}", path.display()))
 }
 
-/// Accepts every certificate, for hosts configured as insecure.
+/// Certificates that a host may present.
 #[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
+enum Trust {
+    /// All, for hosts configured as insecure.
+    Any,
+    /// Those that an authority has signed, and those in the host's directory.
+    Checked { roots: RootCertStore, listed: Vec<CertificateDer<'static>> },
+}
 
-impl ServerCertVerifier for AnyCertificate {
+#[derive(Debug)]
+struct Verifier {
+    provider: Arc<CryptoProvider>,
+    trust: Trust,
+}
+
+fn check_dates(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), CertificateError> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate)
+        .map_err(|_| CertificateError::BadEncoding)?;
+    let [not_before, not_after] =
+        [parsed.validity().not_before, parsed.validity().not_after].map(|time| {
+            let seconds = u64::try_from(time.timestamp()).unwrap_or(0);
+            UnixTime::since_unix_epoch(Duration::from_secs(seconds))
+        });
+    if now < not_before {
+        return Err(CertificateError::NotValidYetContext { time: now, not_before });
+    }
+    if now > not_after {
+        return Err(CertificateError::ExpiredContext { time: now, not_after });
+    }
+    Ok(())
+}
+
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
         _: &[u8],
-        _: UnixTime,
+        now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
+        let Trust::Checked { roots, listed } = &self.trust else {
+            return Ok(ServerCertVerified::assertion());
+        };
+        let parsed = ParsedCertificate::try_from(leaf)?;
+        // `openssl req -x509` marks a certificate as an authority, which no chain may end with.
+        if listed.iter().any(|one| one.as_ref() == leaf.as_ref()) {
+            check_dates(leaf, now)?;
+        } else {
+            let algorithms = self.provider.signature_verification_algorithms.all;
+            verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                roots,
+                intermediates,
+                now,
+                algorithms,
+            )?;
+        }
+        verify_server_name(&parsed, name)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -126,7 +179,7 @@ impl ServerCertVerifier for AnyCertificate {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
+        let algorithms = &self.provider.signature_verification_algorithms;
         verify_tls12_signature(message, certificate, signature, algorithms)
     }
 
@@ -136,11 +189,11 @@ impl ServerCertVerifier for AnyCertificate {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
+        let algorithms = &self.provider.signature_verification_algorithms;
         verify_tls13_signature(message, certificate, signature, algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+        self.provider.signature_verification_algorithms.supported_schemes()
     }
 }

@@ -205,16 +205,21 @@ async fn unreachable_server_is_not_retried() {
 /// Returns a certificate for `0.0.0.0`. Linux connects this address to the loopback interface, but
 /// it is not insecure by default.
 fn certificate() -> (String, Arc<rustls::ServerConfig>) {
-    let made = rcgen::generate_simple_self_signed(["0.0.0.0".to_owned()]).unwrap();
-    let key = made.signing_key.serialize_der().try_into().unwrap();
+    self_signed(&rcgen::CertificateParams::new(["0.0.0.0".to_owned()]).unwrap())
+}
+
+fn self_signed(params: &rcgen::CertificateParams) -> (String, Arc<rustls::ServerConfig>) {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let made = params.self_signed(&key).unwrap();
+    let key = key.serialize_der().try_into().unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
-        .with_single_cert(vec![made.cert.der().clone()], key)
+        .with_single_cert(vec![made.der().clone()], key)
         .unwrap();
-    (made.cert.pem(), Arc::new(config))
+    (made.pem(), Arc::new(config))
 }
 
 #[tokio::test]
@@ -243,6 +248,39 @@ async fn server_certificate_is_checked_against_the_host_directory() {
     std::fs::create_dir(directory.path().join(&host)).unwrap();
     std::fs::write(directory.path().join(&host).join("ca.crt"), pem).unwrap();
     assert_eq!(resolve(&checked).await, Ok(digest));
+}
+
+#[tokio::test]
+async fn listed_authority_may_be_the_server_within_its_names_and_dates() {
+    for (subject, years, is_listed, refusal) in [
+        ("0.0.0.0", [2000, 4000], true, None),
+        ("0.0.0.0", [2000, 4000], false, Some("not trusted")),
+        ("other.example", [2000, 4000], true, Some("not valid for name")),
+        ("0.0.0.0", [2000, 2001], true, Some("expired")),
+        ("0.0.0.0", [3999, 4000], true, Some("not valid yet")),
+    ] {
+        let mut params = rcgen::CertificateParams::new([subject.to_owned()]).unwrap();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        [params.not_before, params.not_after] = years.map(|year| rcgen::date_time_ymd(year, 1, 1));
+        let (pem, tls) = self_signed(&params);
+        let server = Server::start(Rules { tls: Some(tls), ..Rules::default() }).await;
+        let digest = server.add_image("a:1", &[]);
+        let host = format!("0.0.0.0:{}", server.address.port());
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::create_dir(directory.path().join(&host)).unwrap();
+        let listed = if is_listed { pem } else { self_signed(&params).0 };
+        std::fs::write(directory.path().join(&host).join("ca.crt"), listed).unwrap();
+        let client = Client::new(Settings { certificates: directory.path().into(), ..settings() });
+        let name = format!("{host}/a:1").parse().unwrap();
+        let resolved = client.repository(&name, None).unwrap().resolve().await;
+        match refusal {
+            None => assert_eq!(resolved, Ok(digest)),
+            Some(text) => {
+                let error = resolved.unwrap_err().to_string();
+                assert!(error.contains(text), "{text}: {error}");
+            }
+        }
+    }
 }
 
 #[tokio::test]
