@@ -99,7 +99,7 @@ fn supported_command_lines() {
         "service update --rollback web",
         "doctor --format json",
         "service create --health-cmd 'wget -q localhost' --health-interval 5s --health-timeout 2s \
-         --health-retries 3 --health-start-period 10s rootfs:/ sleep 1000",
+         --health-retries 3 --health-start-period 10s --health-start-interval 1s rootfs:/ sleep 1000",
         "service create --no-healthcheck rootfs:/ sleep 1000",
         "service update --cap-add NET_ADMIN --cap-drop CHOWN --init --read-only=false --stop-signal INT \
          --sysctl-add net.ipv4.ip_forward=0 --sysctl-rm net.core.somaxconn --health-cmd true \
@@ -377,7 +377,6 @@ fn unsupported_docker_features_have_exit_code_125() {
     let table = [
         ("service create --isolation x nginx", "unsupported: --isolation"),
         ("service create --isolation=x nginx", "unsupported: --isolation"),
-        ("service create --health-start-interval 1s nginx", "unsupported: --health-start-interval"),
         ("secret create --driver vault x -", "unsupported: --driver"),
         ("service create --mount type=npipe,target=/x x", "unsupported: type=npipe"),
         ("run --security-opt apparmor=own x", "unsupported: --security-opt apparmor=own"),

@@ -90,10 +90,9 @@ const DEPENDENCY: Shape = Object(&[
 
 const HEALTHCHECK: Shape = Object(&[
     ("test", Short(short::health_test, &TEXTS)),
-    ("interval timeout start_period", Text),
+    ("interval timeout start_period start_interval", Text),
     ("retries", Integer),
     ("disable", Boolean),
-    ("start_interval", Ignored("use `interval`")),
 ]);
 
 const ATTACHMENT: Shape = Object(&[

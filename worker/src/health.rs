@@ -26,6 +26,7 @@ pub const PROBES_KEPT: usize = 5;
 /// Defaults for settings of 0 (Docker's).
 const INTERVAL: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_secs(30);
+const START_INTERVAL: Duration = Duration::from_secs(5);
 const RETRIES: u32 = 3;
 /// Maximum bytes of a probe's output that are kept (Docker's).
 const OUTPUT_KEPT: u64 = 4096;
@@ -99,7 +100,8 @@ impl Drop for HealthChecks {
 /// Returns the command of a health check; `None` without a check.
 pub(crate) fn command(spec: Option<&Spec>) -> Option<Vec<String>> {
     match &spec?.test {
-        HealthTest::Off => None,
+        // A merged spec has the image's probe in its place.
+        HealthTest::Off | HealthTest::Image => None,
         HealthTest::Shell(line) => Some(vec!["/bin/sh".to_owned(), "-c".to_owned(), line.clone()]),
         HealthTest::Exec(args) => Some(args.clone()),
     }
@@ -130,7 +132,7 @@ impl Checks {
     async fn run(self, mut health: Health, results: watch::Sender<Option<Health>>) {
         let begun = Instant::now();
         loop {
-            sleep(or_default(self.spec.interval, INTERVAL)).await;
+            sleep(pause(&self.spec, health.state, begun.elapsed())).await;
             let Some(probe) = self.probe().await else { continue };
             let before = health.state;
             let early = begun.elapsed() < self.spec.start_period;
@@ -191,6 +193,16 @@ async fn read(from: &mut (impl AsyncRead + Unpin), into: &mut Vec<u8>) {
     let _ = tokio::io::copy(from, &mut tokio::io::sink()).await;
 }
 
+/// Returns the time until the next probe of a container that has run for `age`.
+fn pause(spec: &Spec, state: HealthState, age: Duration) -> Duration {
+    let interval = or_default(spec.interval, INTERVAL);
+    if state != HealthState::Starting || age >= spec.start_period {
+        return interval;
+    }
+    // Unlike in Docker, the default never makes a start slower.
+    or_default(spec.start_interval, START_INTERVAL.min(interval))
+}
+
 fn or_default(asked: Duration, default: Duration) -> Duration {
     if asked.is_zero() { default } else { asked }
 }
@@ -227,6 +239,29 @@ mod tests {
         }
         assert!(health.probes.len() <= PROBES_KEPT);
         (health.state, health.failing)
+    }
+
+    #[test]
+    fn start_interval_applies_until_success_or_the_end_of_the_start_period() {
+        use HealthState::{Healthy, Starting};
+        let seconds = Duration::from_secs;
+        for (interval, start_interval, state, age, expected) in [
+            (0, 0, Starting, 0, 5),
+            (1, 0, Starting, 0, 1),
+            (1, 2, Starting, 59, 2),
+            (0, 2, Starting, 60, 30),
+            (9, 2, Healthy, 0, 9),
+        ] {
+            let spec = Spec {
+                test: HealthTest::Shell("true".into()),
+                interval: seconds(interval),
+                timeout: Duration::ZERO,
+                start_period: seconds(60),
+                start_interval: seconds(start_interval),
+                retries: 0,
+            };
+            assert_eq!(pause(&spec, state, seconds(age)), seconds(expected), "{spec:?} {age}");
+        }
     }
 
     #[test]

@@ -38,7 +38,6 @@ const FLAGS: &[(&str, &str, &str)] = &[
     ("", "domainname", "--hostname NAME.DOMAIN"),
     ("", "annotation", "--label K=V"),
     ("", "attach a", "the output is shown unless --detach is given"),
-    ("", "health-start-interval", "--health-interval DURATION"),
     ("rmi", "no-prune", "weft rmi removes no parents: images have none"),
     ("secret create", "driver d", "pipe the content in: PROGRAM | weft secret create NAME -"),
     ("stop", "signal s", SIGNAL),

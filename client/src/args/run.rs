@@ -248,6 +248,9 @@ pub struct HealthFlags {
     /// Start period in which failures are not counted [default: 0s]
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     pub health_start_period: Option<Duration>,
+    /// Time between running the check during the start period [default: 5s]
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    pub health_start_interval: Option<Duration>,
     /// Disable the health check
     #[arg(long, conflicts_with = "health_cmd")]
     pub no_healthcheck: bool,

@@ -11,23 +11,14 @@ const FLAGS: &[(&str, &str)] = &[
     ("daemon", "default-gateway default-gateway-v6 fixed-cidr-v6 ip-masq ip6tables iptables ipv6"),
     ("daemon", "add-runtime default-runtime userns-remap"),
     ("network create", "config-from config-only ipam-driver ipam-opt ipv4"),
-    (
-        "service create",
-        "credential-spec generic-resource health-start-interval \
-         isolation runtime",
-    ),
-    (
-        "service update",
-        "credential-spec \
-         generic-resource-add generic-resource-rm health-start-interval \
-         isolation",
-    ),
+    ("service create", "credential-spec generic-resource isolation runtime"),
+    ("service update", "credential-spec generic-resource-add generic-resource-rm isolation"),
     ("service logs", "details"),
     (
         "run",
         "annotation attach a blkio-weight blkio-weight-device cgroup-parent cgroupns cpu-rt-period \
          cpu-rt-runtime cpuset-mems device-cgroup-rule device-read-bps device-read-iops \
-         device-write-bps device-write-iops disable-content-trust domainname health-start-interval \
+         device-write-bps device-write-iops disable-content-trust domainname \
          isolation kernel-memory link-local-ip memory-swappiness oom-kill-disable storage-opt \
          use-api-socket uts volume-driver",
     ),

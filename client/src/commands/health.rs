@@ -1,5 +1,6 @@
 //! Converts health check flags to a spec, for new and updated objects. Pure functions.
 
+use weft_model::spec::ROOTFS;
 use weft_proto::v1;
 
 use crate::{args::run::HealthFlags, error::CliError, protobuf::duration};
@@ -8,23 +9,26 @@ use crate::{args::run::HealthFlags, error::CliError, protobuf::duration};
 const NO_TEST: &str = "NONE";
 const SHELL_TEST: &str = "CMD-SHELL";
 
-fn has_test(health: &v1::Health) -> bool {
-    health.test.first().is_some_and(|word| word != NO_TEST)
+fn is_off(health: &v1::Health) -> bool {
+    health.test.first().is_some_and(|word| word == NO_TEST)
 }
 
-/// Applies the flags to `known`, the current health check of an updated object.
+/// Applies the flags to `known`, the current health check of an updated object. What they leave
+/// out comes from `image`.
 ///
 /// # Errors
 /// If flags contradict each other, or there is no command to check.
 pub fn apply(
     known: Option<v1::Health>,
     flags: &HealthFlags,
+    image: &str,
 ) -> Result<Option<v1::Health>, CliError> {
     let spans = [
         ("--health-interval", flags.health_interval.is_some()),
         ("--health-timeout", flags.health_timeout.is_some()),
         ("--health-retries", flags.health_retries.is_some()),
         ("--health-start-period", flags.health_start_period.is_some()),
+        ("--health-start-interval", flags.health_start_interval.is_some()),
     ];
     let span = spans.iter().find(|(_, given)| *given).map(|(flag, _)| *flag);
     if flags.no_healthcheck {
@@ -41,17 +45,21 @@ pub fn apply(
     if cleared && span.is_none() {
         return Ok(None);
     }
-    let mut health = known.filter(|health| has_test(health) && !cleared).unwrap_or_default();
+    let mut health = known.filter(|health| !is_off(health) && !cleared).unwrap_or_default();
     if let Some(line) = flags.health_cmd.as_ref().filter(|_| !cleared) {
         health.test = vec![SHELL_TEST.to_owned(), line.clone()];
     }
-    if let Some(flag) = span.filter(|_| health.test.is_empty()) {
-        return Err(CliError::usage(flag, "requires --health-cmd"));
+    if let Some(flag) = span.filter(|_| health.test.is_empty() && image.starts_with(ROOTFS)) {
+        return Err(CliError::usage(
+            flag,
+            "requires --health-cmd: a directory has no health check",
+        ));
     }
     let times = [
         (flags.health_interval, &mut health.interval),
         (flags.health_timeout, &mut health.timeout),
         (flags.health_start_period, &mut health.start_period),
+        (flags.health_start_interval, &mut health.start_interval),
     ];
     for (given, field) in times {
         if let Some(span) = given {
@@ -76,6 +84,21 @@ mod tests {
             health_interval: interval.map(Duration::from_secs),
             ..Default::default()
         }
+    }
+
+    fn apply(
+        known: Option<v1::Health>,
+        flags: &HealthFlags,
+    ) -> Result<Option<v1::Health>, CliError> {
+        super::apply(known, flags, "rootfs:/")
+    }
+
+    #[test]
+    fn settings_without_a_command_are_for_the_images_check() {
+        let first = super::apply(None, &flags(None, Some(7)), "web").unwrap();
+        let retries = HealthFlags { health_retries: Some(2), ..Default::default() };
+        let both = super::apply(first, &retries, "web").unwrap().unwrap();
+        assert_eq!((both.test.len(), both.interval.unwrap().seconds, both.retries), (0, 7, 2));
     }
 
     fn known() -> Option<v1::Health> {

@@ -85,7 +85,7 @@ fn container(args: &SpecArgs) -> Result<v1::ContainerSpec, CliError> {
         sysctls: security.sysctl.iter().cloned().collect(),
         read_only: args.files.read_only,
         init: process.init,
-        health: health::apply(None, &args.health)?,
+        health: health::apply(None, &args.health, image)?,
         shm_size: args.files.shm_size.unwrap_or(0),
         ulimits: process.ulimit.clone(),
         devices: args.files.device.clone(),

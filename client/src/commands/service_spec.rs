@@ -39,7 +39,7 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec, C
         name: args.name.clone().unwrap_or_else(|| name.to_owned()),
         labels: args.label.iter().cloned().collect(),
         container: Some(v1::ContainerSpec {
-            image,
+            image: image.clone(),
             args: command,
             entrypoint: args.entrypoint.clone().unwrap_or_default().0,
             groups: args.group.clone(),
@@ -59,7 +59,7 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec, C
             read_only: args.read_only,
             stop_signal: args.stop_signal.unwrap_or(0),
             sysctls: args.sysctl.iter().cloned().collect(),
-            health: health::apply(None, &args.health)?,
+            health: health::apply(None, &args.health, &image)?,
             ..Default::default()
         }),
         mode: Some(v1::ServiceMode { mode: Some(mode) }),
@@ -275,7 +275,7 @@ fn update_container(
     container.init = args.init.unwrap_or(container.init);
     container.read_only = args.read_only.unwrap_or(container.read_only);
     container.stop_signal = args.stop_signal.unwrap_or(container.stop_signal);
-    container.health = health::apply(container.health.take(), &args.health)?;
+    container.health = health::apply(container.health.take(), &args.health, &container.image)?;
     Ok(())
 }
 

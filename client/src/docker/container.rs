@@ -326,13 +326,17 @@ pub fn healthcheck(health: &v1::Health) -> Value {
     let nanos = |span: Option<&crate::protobuf::ProtoDuration>| {
         u64::try_from(crate::protobuf::nanos(span)).unwrap_or(0)
     };
-    json!({
+    let mut value = json!({
         "Test": health.test,
         "Interval": nanos(health.interval.as_ref()),
         "Timeout": nanos(health.timeout.as_ref()),
         "StartPeriod": nanos(health.start_period.as_ref()),
         "Retries": health.retries,
-    })
+    });
+    if let Some(interval) = &health.start_interval {
+        value["StartInterval"] = nanos(Some(interval)).into();
+    }
+    value
 }
 
 /// Returns the published ports by container port.

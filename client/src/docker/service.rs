@@ -408,12 +408,15 @@ pub fn pretty(service: &v1::Service) -> String {
 
 /// Formats a health check; values left to the node's defaults are omitted.
 fn health_lines(health: &v1::Health) -> Vec<String> {
-    let mut lines =
-        vec![" Healthcheck:".to_owned(), format!("  Test:\t\t{}", health.test.join(" "))];
+    let mut lines = vec![" Healthcheck:".to_owned()];
+    if !health.test.is_empty() {
+        lines.push(format!("  Test:\t\t{}", health.test.join(" ")));
+    }
     let spans = [
         ("Interval:\t", &health.interval),
         ("Timeout:\t", &health.timeout),
         ("Start period:\t", &health.start_period),
+        ("Start interval:\t", &health.start_interval),
     ];
     let set = spans.iter().filter(|(_, span)| nanos(span.as_ref()) > 0);
     lines.extend(set.map(|(name, span)| format!("  {name}{}", go_duration(nanos(span.as_ref())))));

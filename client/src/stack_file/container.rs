@@ -120,12 +120,12 @@ impl Converter<'_> {
             interval: node.parse_key("interval", duration)?,
             timeout: node.parse_key("timeout", duration)?,
             start_period: node.parse_key("start_period", duration)?,
+            start_interval: node.parse_key("start_interval", duration)?,
             retries: node.parse_key("retries", number)?.unwrap_or(0),
         };
         if node.flag("disable") {
             health.test = vec!["NONE".to_owned()];
-        } else if health.test.is_empty() {
-            self.ignore(node, "without `test`, the image's health check is used as it is");
+        } else if health == v1::Health::default() {
             return Ok(None);
         } else if let [kind, _, extra, ..] = node.items_of("test")
             && kind.text() == "CMD-SHELL"

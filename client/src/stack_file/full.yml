@@ -54,6 +54,7 @@ services:
       interval: 5s
       timeout: 1s
       start_period: 1m
+      start_interval: 2s
       retries: 2
     logging:
       driver: json-file

@@ -40,6 +40,16 @@ fn objects_get_dockers_names_and_labels() {
     }
 }
 
+#[test]
+fn health_check_without_a_test_keeps_its_settings() {
+    let file = "services: {web: {image: web, healthcheck: {retries: 2, start_interval: 1s}}}";
+    let (request, warnings) = convert(file).unwrap();
+    assert_eq!(warnings, []);
+    let health = request.services[0].container.clone().unwrap().health.unwrap();
+    assert_eq!((health.test.len(), health.retries), (0, 2));
+    assert_eq!(health.start_interval.unwrap().seconds, 1);
+}
+
 /// A wrong value must be reported, unless the key takes any text, in which case it must arrive.
 #[test]
 fn no_value_is_dropped_silently() {

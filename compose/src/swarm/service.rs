@@ -45,6 +45,7 @@ const CONTAINER: &[Field] = &[
     ("Healthcheck/Interval", "healthcheck/interval", duration),
     ("Healthcheck/Timeout", "healthcheck/timeout", duration),
     ("Healthcheck/StartPeriod", "healthcheck/start_period", duration),
+    ("Healthcheck/StartInterval", "healthcheck/start_interval", duration),
     ("Healthcheck/Retries", "healthcheck/retries", same),
 ];
 const DEPLOY: &[Field] = &[

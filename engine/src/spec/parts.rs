@@ -5,20 +5,15 @@ use weft_proto::v1;
 use crate::fields::Fields;
 
 pub fn health(parent: &mut Fields<'_>) -> Option<v1::Health> {
-    let health = parent.within("Healthcheck", |check| {
-        check.ignore("StartInterval", "checks always run at Interval");
-        v1::Health {
-            test: check.words("Test"),
-            interval: check.duration("Interval"),
-            timeout: check.duration("Timeout"),
-            start_period: check.duration("StartPeriod"),
-            retries: check.get("Retries"),
-        }
+    let health = parent.within("Healthcheck", |check| v1::Health {
+        test: check.words("Test"),
+        interval: check.nonzero_duration("Interval"),
+        timeout: check.nonzero_duration("Timeout"),
+        start_period: check.nonzero_duration("StartPeriod"),
+        start_interval: check.nonzero_duration("StartInterval"),
+        retries: check.get("Retries"),
     });
-    if health.test.is_empty() && health != v1::Health::default() {
-        parent.warn("Healthcheck", "without Test, the image's check applies as it is");
-    }
-    Some(health).filter(|health| !health.test.is_empty())
+    Some(health).filter(|health| *health != v1::Health::default())
 }
 
 pub fn ulimit(limit: &mut Fields<'_>) -> v1::Ulimit {

@@ -44,6 +44,18 @@ fn ports_on_the_host_network_cause_a_warning() {
 }
 
 #[test]
+fn health_check_without_a_test_keeps_its_settings() {
+    let health = |check: Value| {
+        let (spec, warnings) = read(json!({"Healthcheck": check}), container::create).unwrap();
+        assert!(warnings.is_empty(), "{warnings:?}");
+        spec.container.unwrap().health
+    };
+    assert_eq!(health(json!({"Test": [], "Interval": 0})), None);
+    let kept = health(json!({"Retries": 2, "StartInterval": 7})).unwrap();
+    assert_eq!((kept.test.len(), kept.retries, kept.start_interval.unwrap().nanos), (0, 2, 7));
+}
+
+#[test]
 fn keys_have_any_case_but_labels_keep_theirs() {
     let body = json!({"mode": {"replicated": {"REPLICAS": 2}}, "labels": {"a": "1", "A": "2"}});
     let spec = updated(Default::default(), body);

@@ -37,7 +37,7 @@ pub struct Limits {
     pub pids: u64,
 }
 
-/// Health check of a container.
+/// Health check of a container. Settings of 0 are the image's, or else the defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {
     /// Command that is run in the container.
@@ -48,6 +48,10 @@ pub struct Health {
     pub timeout: Duration,
     /// Time after the start during which failures do not count.
     pub start_period: Duration,
+    /// Interval during the start period, until a probe succeeds; 0: 5 s, or `interval` if that is
+    /// shorter.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub start_interval: Duration,
     /// Failures in a row until the container is unhealthy; 0: 3.
     pub retries: u32,
 }
@@ -61,15 +65,18 @@ pub enum HealthTest {
     Exec(Vec<String>),
     /// No health check, even if the image has one.
     Off,
+    /// The image's probe, if it has one.
+    Image,
 }
 
 impl HealthTest {
-    /// Returns the test in Docker's form: `["NONE"]`, `["CMD", ...]` or `["CMD-SHELL", LINE]`.
+    /// Returns the test in Docker's form: `[]`, `["NONE"]`, `["CMD", ...]` or `["CMD-SHELL", LINE]`.
     pub fn words(&self) -> Vec<String> {
         let words = |kind: &str, rest: &[String]| {
             std::iter::once(kind.to_owned()).chain(rest.iter().cloned()).collect()
         };
         match self {
+            Self::Image => Vec::new(),
             Self::Off => words("NONE", &[]),
             Self::Shell(line) => words("CMD-SHELL", std::slice::from_ref(line)),
             Self::Exec(args) => words("CMD", args),
@@ -78,7 +85,8 @@ impl HealthTest {
 
     /// Parses Docker's form.
     pub fn from_words(words: &[String]) -> Option<Self> {
-        match words.split_first().map(|(kind, rest)| (kind.as_str(), rest))? {
+        let Some((kind, rest)) = words.split_first() else { return Some(Self::Image) };
+        match (kind.as_str(), rest) {
             ("NONE", []) => Some(Self::Off),
             ("CMD-SHELL", [line]) => Some(Self::Shell(line.clone())),
             ("CMD", args) if !args.is_empty() => Some(Self::Exec(args.to_vec())),
@@ -332,6 +340,7 @@ impl Health {
             ("--health-interval", self.interval),
             ("--health-timeout", self.timeout),
             ("--health-start-period", self.start_period),
+            ("--health-start-interval", self.start_interval),
         ];
         for (field, span) in spans {
             if (!span.is_zero() && span < HEALTH_SPAN_MIN) || span > HEALTH_SPAN_MAX {
@@ -340,7 +349,7 @@ impl Health {
             }
         }
         let empty = match &self.test {
-            HealthTest::Off => false,
+            HealthTest::Off | HealthTest::Image => false,
             HealthTest::Shell(line) => line.is_empty(),
             HealthTest::Exec(args) => args.first().is_none_or(String::is_empty),
         };
@@ -357,7 +366,14 @@ mod tests {
 
     fn probe(test: HealthTest) -> Health {
         let zero = Duration::ZERO;
-        Health { test, interval: zero, timeout: zero, start_period: zero, retries: 0 }
+        Health {
+            test,
+            interval: zero,
+            timeout: zero,
+            start_period: zero,
+            start_interval: zero,
+            retries: 0,
+        }
     }
 
     #[test]

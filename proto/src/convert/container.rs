@@ -173,6 +173,8 @@ fn health(health: &Health) -> v1::Health {
         interval: Some(value::duration(health.interval)),
         timeout: Some(value::duration(health.timeout)),
         start_period: Some(value::duration(health.start_period)),
+        start_interval: (!health.start_interval.is_zero())
+            .then(|| value::duration(health.start_interval)),
         retries: health.retries,
     }
 }
@@ -190,6 +192,7 @@ fn health_of(wire: &v1::Health) -> Result<Health, Invalid> {
         interval: span("--health-interval", wire.interval.as_ref())?,
         timeout: span("--health-timeout", wire.timeout.as_ref())?,
         start_period: span("--health-start-period", wire.start_period.as_ref())?,
+        start_interval: span("--health-start-interval", wire.start_interval.as_ref())?,
         retries: wire.retries,
     })
 }
@@ -380,7 +383,9 @@ pub(super) mod tests {
     #[test]
     fn parse_error_names_the_field() {
         let cases: [(&str, fn(&mut v1::ContainerSpec)); 6] = [
-            ("--health-cmd", |s| s.health = Some(v1::Health::default())),
+            ("--health-cmd", |s| {
+                s.health = Some(v1::Health { test: vec!["CMD".into()], ..Default::default() });
+            }),
             ("--mount type", |s| s.mounts = vec![v1::Mount::default()]),
             ("--mount source", |s| {
                 s.mounts = vec![v1::Mount {

@@ -50,6 +50,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("--health-interval", "spec.container.health.interval"),
     ("--health-timeout", "spec.container.health.timeout"),
     ("--health-start-period", "spec.container.health.start_period"),
+    ("--health-start-interval", "spec.container.health.start_interval"),
     // Services
     ("--mode", "spec.mode"),
     ("--replicas", "spec.mode.replicated.replicas"),

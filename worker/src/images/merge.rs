@@ -66,7 +66,7 @@ pub(super) fn healthcheck(health: &Health) -> Healthcheck {
         interval: nanos(health.interval),
         timeout: nanos(health.timeout),
         start_period: nanos(health.start_period),
-        start_interval: 0,
+        start_interval: nanos(health.start_interval),
         retries: health.retries,
     }
 }
@@ -78,6 +78,7 @@ fn health(check: &Healthcheck) -> Option<Health> {
         interval: Duration::from_nanos(check.interval),
         timeout: Duration::from_nanos(check.timeout),
         start_period: Duration::from_nanos(check.start_period),
+        start_interval: Duration::from_nanos(check.start_interval),
         retries: check.retries,
     })
 }
@@ -132,6 +133,7 @@ mod tests {
             interval: zero,
             timeout: zero,
             start_period: zero,
+            start_interval: zero,
             retries: 0,
         };
         let spec = ContainerSpec { health: Some(off), ..ContainerSpec::new("web", &[]) };

@@ -74,5 +74,6 @@ fn max_health_check_time(health: &v1::Health) -> Duration {
     let or = |span: Duration| if span.is_zero() { SPAN } else { span };
     let retries = if health.retries == 0 { RETRIES } else { health.retries };
     let checks = (or(given(&health.interval)) + or(given(&health.timeout))).saturating_mul(retries);
-    given(&health.start_period).saturating_add(checks).min(CHECKING_MAX)
+    let starting = given(&health.start_period).saturating_add(given(&health.start_interval));
+    starting.saturating_add(checks).min(CHECKING_MAX)
 }
