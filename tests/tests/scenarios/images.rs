@@ -119,6 +119,35 @@ fn named_volume_is_filled_once_and_outlives_its_containers() {
     host.weft(&["volume", "rm", "db"]).refused(1, &["in use"]);
     host.weft(&["rm", "-f", "user"]).ok();
     host.weft(&["volume", "rm", "db"]).ok();
+
+    // A container that never runs has filled its volumes, also one on a device.
+    let device = lab.dir().join("device");
+    std::fs::create_dir(&device).unwrap();
+    let bound = format!(
+        "dst=/data,volume-opt=type=none,volume-opt=o=bind,volume-opt=device={}",
+        device.display()
+    );
+    host.weft(&["create", "--mount", &format!("src=bound,{bound}"), "web:1"]).ok();
+    assert!(device.join("seed").exists());
+    host.weft(&["create", "--name", "data", "-v", "fresh:/data", "web:1"]).ok();
+    let source = host.weft(&["inspect", "-f", "{{range .Mounts}}{{.Source}}{{end}}", "data"]).ok();
+    assert_eq!(host.weft(&["volume", "inspect", "-f", "{{.Mountpoint}}", "fresh"]).ok(), source);
+    let shared = ["run", "--rm", "--volumes-from", "data", &lab.image(), "cat", "/data/seed"];
+    assert_eq!(host.weft(&shared).ok(), "seed");
+    host.weft(&["create", "--name", "bad", "--mount", &format!("{bound}/missing"), "web:1"])
+        .refused(125, &["failed to mount"]);
+    host.weft(&["inspect", "bad"]).refused(1, &["bad"]);
+    assert_eq!(host.weft(&["volume", "ls", "-q"]).ok(), "bound\nfresh");
+
+    // Only anonymous volumes go, and only those of the containers that go.
+    host.weft(&["create", "web:1"]).ok();
+    host.weft(&["run", "-d", "web:1"]).ok();
+    let count = || host.weft(&["volume", "ls", "-q"]).ok().lines().count();
+    assert_eq!(count(), 4);
+    let pruned = host.weft(&["system", "prune", "-f", "--volumes"]).ok();
+    assert!(pruned.contains("Deleted Volumes:"), "{pruned}");
+    assert_eq!(count(), 3);
+    assert_eq!(run("fresh:/other", "cat /other/seed").ok(), "seed");
 }
 
 #[test]

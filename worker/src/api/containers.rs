@@ -195,11 +195,18 @@ impl ContainerService for Containers {
         &self,
         request: Request<v1::CreateContainerRequest>,
     ) -> Result<Response<v1::CreateContainerResponse>, Status> {
-        let v1::CreateContainerRequest { spec, request_id } = request.into_inner();
+        let v1::CreateContainerRequest { spec, starts_next, request_id } = request.into_inner();
         let (local, request) = (Arc::clone(self.sources.local()?), named(&request_id)?);
         let spec = spec.unwrap_or_default();
         let read = |spec: &v1::RunSpec, state: &State| run::spec_of(spec, &Resolver(state));
-        let made = run_detached(async move { local.create(request, spec, read).await }).await?;
+        let create = async move {
+            let made = local.create(request, spec, read).await?;
+            if !starts_next {
+                local.provide_volumes(made.id).await?;
+            }
+            Ok::<_, CallError>(made)
+        };
+        let made = run_detached(create).await?;
         let (container_id, name) = (made.id.to_string(), made.name);
         Ok(Response::new(v1::CreateContainerResponse { container_id, name, warnings: Vec::new() }))
     }

@@ -37,6 +37,7 @@ mod events;
 mod locks;
 mod options;
 mod trees;
+mod volumes;
 
 pub use config::EmbeddedConfig;
 pub use copy::Copying;

@@ -97,7 +97,7 @@ pub(super) fn renew(
 }
 
 /// Creates missing volumes. The saved configuration protects them from removal.
-fn create_volumes(config: &ContainerConfig, layout: &Layout) -> Result<(), Error> {
+pub(super) fn create_volumes(config: &ContainerConfig, layout: &Layout) -> Result<(), Error> {
     let volumes = Volumes::new(layout.node_state());
     for mount in &config.spec.mounts {
         if let Mount::Volume { name, options, labels, .. } = mount {

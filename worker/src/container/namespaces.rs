@@ -2,12 +2,13 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use std::path::Path;
+use std::thread;
 
 use nix::NixPath;
 use nix::errno::Errno;
-use nix::sched::{CloneFlags, setns};
+use nix::sched::{CloneFlags, setns, unshare};
 use serde_json::{Value, json};
 use weft_model::ContainerId;
 use weft_model::spec::{ContainerSpec, Invalid, Namespace};
@@ -39,30 +40,40 @@ fn owner(kind: &str, id: ContainerId, layout: &Layout) -> Result<i32, Invalid> {
 }
 
 /// Mounts /dev/shm of the owner of the IPC namespace at `layout.shm()`. The calling process must have
-/// one thread and its own mount namespace.
+/// its own mount namespace.
 pub(super) fn share_shm(spec: &ContainerSpec, layout: &Layout) -> Result<(), Error> {
     let Namespace::Container(id) = spec.ipc else { return Ok(()) };
     let pid = owner("ipc", id, layout)?;
-    clone_shm(pid)
+    clone_mount(pid, Path::new("/dev/shm"))
         .and_then(|tree| attach(&tree, &layout.shm()))
         .map_err(Error::os("cannot share /dev/shm of the other container"))
 }
 
-/// The kernel clones only mounts of the caller's own namespace.
-fn clone_shm(pid: i32) -> io::Result<OwnedFd> {
-    let own = File::open("/proc/self/ns/mnt")?;
-    setns(File::open(format!("/proc/{pid}/ns/mnt"))?, CloneFlags::CLONE_NEWNS)?;
-    let flags = libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC;
-    // SAFETY: the path outlives the call, and a successful result is a new descriptor.
-    let tree = unsafe {
-        let fd = libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, c"/dev/shm".as_ptr(), flags);
-        OwnedFd::from_raw_fd(Errno::result(fd)? as RawFd)
-    };
-    setns(own, CloneFlags::CLONE_NEWNS)?;
-    Ok(tree)
+/// Runs work that changes the namespaces of its thread.
+pub(super) fn on_own_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    let done = thread::scope(|scope| scope.spawn(work).join());
+    done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-fn attach(tree: &OwnedFd, target: &Path) -> io::Result<()> {
+/// Opens a copy of the mount at `path` in the mount namespace of a process.
+pub(super) fn clone_mount(pid: i32, path: &Path) -> io::Result<File> {
+    // The kernel clones only mounts of the caller's own namespace.
+    on_own_thread(|| {
+        unshare(CloneFlags::CLONE_FS)?;
+        setns(File::open(format!("/proc/{pid}/ns/mnt"))?, CloneFlags::CLONE_NEWNS)?;
+        let flags = libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC;
+        // SAFETY: the path outlives the call; the other arguments are plain values.
+        let fd = path.with_nix_path(|path| unsafe {
+            libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, path.as_ptr(), flags)
+        })?;
+        let fd = Errno::result(fd)? as RawFd;
+        // SAFETY: the descriptor is new, and has no other owner.
+        Ok(unsafe { File::from_raw_fd(fd) })
+    })
+}
+
+/// Mounts the result of [`clone_mount`].
+pub(super) fn attach(tree: &File, target: &Path) -> io::Result<()> {
     fs::create_dir_all(target)?;
     let (fd, flags) = (tree.as_raw_fd(), libc::MOVE_MOUNT_F_EMPTY_PATH);
     // SAFETY: both paths outlive the call.

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use weft_model::{
     AttachmentId, Command, ContainerId, Rejected, State,
-    command::Named,
+    command::{Force, Named},
     spec::{Protocol, RunSpec},
 };
 use weft_proto::{convert::container::spec_of, v1};
 
 use super::{Local, calls::CallError, choose, engine::Done, shared};
-use crate::{container::Image, images::Prepared};
+use crate::{container::Image, images::Prepared, volumes};
 
 /// Suffix that stands for the host's own address in an entry of the hosts file, as in Docker.
 const HOST_GATEWAY: &str = ":host-gateway";
@@ -79,6 +79,27 @@ impl Local {
         let id = applied.id.parse().unwrap_or(id);
         let name = state.container(id).map(|c| c.spec.name.clone()).unwrap_or_default();
         Ok(CreatedContainer { id, name })
+    }
+
+    /// Creates and fills the volumes of a new container. They come after the container, which
+    /// protects them from removal.
+    ///
+    /// # Errors
+    /// If a volume cannot be created or filled. The container is removed then.
+    pub async fn provide_volumes(&self, id: ContainerId) -> Result<(), CallError> {
+        let state = self.state();
+        let (Some(container), Some(runtime)) =
+            (state.container(id), self.context.runtime.embedded())
+        else {
+            return Ok(());
+        };
+        let Err(error) = runtime.provide_volumes(self.files_of(container)?).await else {
+            return Ok(());
+        };
+        self.remove(None, id, Force::Yes).await?;
+        let names = volumes::anonymous(&container.spec.container.mounts);
+        self.driver(id).remove_volumes(Some(&self.state()), names).await;
+        Err(error.into())
     }
 
     /// Merges the spec of a new container with its image. Rejects invalid options and a missing image

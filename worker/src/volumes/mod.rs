@@ -87,6 +87,11 @@ impl Volume {
         self.labels.contains_key(ANONYMOUS)
     }
 
+    /// Whether its files are in memory, and last only while a container runs.
+    pub fn is_tmpfs(&self) -> bool {
+        self.options.get("type").is_some_and(|kind| kind == "tmpfs")
+    }
+
     /// Returns the bytes of all files. Blocks.
     pub fn size(&self) -> u64 {
         copy::size(&self.mountpoint)

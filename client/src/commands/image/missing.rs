@@ -31,13 +31,18 @@ pub async fn create_container(
 ) -> Result<v1::CreateContainerResponse, CliError> {
     let image = spec.container.as_ref().map_or("", |container| &container.image);
     let refused = |status: Status| client.refused(command, &status);
+    let request = v1::CreateContainerRequest {
+        spec: Some(spec.clone()),
+        starts_next: command == "run",
+        ..Default::default()
+    };
     let is_directory = image.starts_with(ROOTFS);
     if is_directory && args.platform.is_some() {
         return Err(CliError::usage("--platform", "cannot be combined with rootfs:DIR"));
     }
     if args.pull == PullPolicy::Always && !is_directory {
         pull(client, args, image, command, context).await?;
-        return create(client, &spec).await.map_err(refused);
+        return create(client, &request).await.map_err(refused);
     }
     let other = match &args.platform {
         Some(platform) => other_platform(client, image, platform).await,
@@ -49,7 +54,7 @@ pub async fn create_container(
             return Err(CliError::refused(command, one_line(&why)));
         }
         (Some(_), _) => {}
-        (None, policy) => match create(client, &spec).await {
+        (None, policy) => match create(client, &request).await {
             Err(status) if policy == PullPolicy::Missing && is_missing(&status) => {}
             answer => return answer.map_err(refused),
         },
@@ -59,7 +64,7 @@ pub async fn create_container(
         writeln!(context.err, "Unable to find image '{name}' locally")?;
     }
     pull(client, args, image, command, context).await?;
-    create(client, &spec).await.map_err(refused)
+    create(client, &request).await.map_err(refused)
 }
 
 pub fn is_missing(status: &Status) -> bool {
@@ -68,9 +73,9 @@ pub fn is_missing(status: &Status) -> bool {
 
 async fn create(
     client: &Client,
-    spec: &v1::RunSpec,
+    request: &v1::CreateContainerRequest,
 ) -> Result<v1::CreateContainerResponse, Status> {
-    let request = v1::CreateContainerRequest { spec: Some(spec.clone()), request_id: request_id() };
+    let request = v1::CreateContainerRequest { request_id: request_id(), ..request.clone() };
     client
         .try_call(|| {
             let (mut stub, request) = (client.containers(), request.clone());

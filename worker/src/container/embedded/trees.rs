@@ -4,16 +4,15 @@
 //! its file descriptor, and is never visible on the host.
 
 use std::fs::{self, File};
-use std::os::fd::{FromRawFd as _, RawFd};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{io, thread};
 
-use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, setns, unshare};
+use nix::sched::{CloneFlags, unshare};
 use weft_image::{changes::Trees, rootfs::mount_overlay};
 
 use super::Embedded;
+use crate::container::namespaces::{clone_mount, on_own_thread};
 use crate::container::rootfs::{self, DIRS, FILES, Layer};
 use crate::container::{ContainerId, Error, Image, make};
 
@@ -31,7 +30,8 @@ impl Embedded {
             let image = rootfs::image_dirs(&image, &layout, &inner.protected)?;
             let own = [&layout.staged(), &layout].map(|layout| Layer::Disk.upper(layout));
             let own = own.into_iter().find(|upper| upper.exists());
-            let running = make::running_pid(&layout).map(|pid| on_own_thread(|| root_of(pid)));
+            // This also reaches a layer in memory.
+            let running = make::running_pid(&layout).map(|pid| clone_mount(pid, Path::new("/")));
             // The container may have ended meanwhile.
             let ended = |error: &io::Error| {
                 matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH))
@@ -50,25 +50,13 @@ impl Embedded {
     }
 }
 
-fn on_own_thread(open: impl FnOnce() -> io::Result<File> + Send) -> io::Result<File> {
-    let opened = thread::scope(|scope| scope.spawn(open).join());
-    opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-}
-
-/// Opens a copy of the root mount of a process. This also reaches a layer in memory.
-fn root_of(pid: i32) -> io::Result<File> {
-    unshare(CloneFlags::CLONE_FS)?;
-    setns(File::open(format!("/proc/{pid}/ns/mnt"))?, CloneFlags::CLONE_NEWNS)?;
-    let flags = libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC;
-    // SAFETY: the path ends with NUL; the other arguments are plain values.
-    let fd = unsafe { libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, c"/".as_ptr(), flags) };
-    let fd = Errno::result(fd)? as RawFd;
-    // SAFETY: the descriptor is new, and has no other owner.
-    Ok(unsafe { File::from_raw_fd(fd) })
-}
-
-/// Opens a read-only overlay of directories, the top one first.
 fn overlay(layers: &[PathBuf]) -> io::Result<File> {
+    File::open(mount_read_only(layers)?)
+}
+
+/// Moves this thread to a new mount namespace, and mounts an overlay of directories there, the top
+/// one first. Returns the mount point.
+pub(super) fn mount_read_only(layers: &[PathBuf]) -> io::Result<PathBuf> {
     let none = None::<&str>;
     unshare(CloneFlags::CLONE_NEWNS)?;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)?;
@@ -77,5 +65,5 @@ fn overlay(layers: &[PathBuf]) -> io::Result<File> {
     dirs.iter().try_for_each(fs::create_dir)?;
     let [upper, work, root] = &dirs;
     mount_overlay(layers, upper, work, root, MsFlags::MS_RDONLY | MsFlags::MS_NODEV, &[])?;
-    File::open(root)
+    Ok(root.clone())
 }

@@ -22,6 +22,7 @@ use weft_proto::{Message as _, v1::PathStat};
 use super::{create::private_mounts, volumes};
 use crate::container::rootfs::{self, Layer};
 use crate::container::{Error, chain, layout::Layout, mounts, spec, stored::StoredContainer};
+use crate::volumes::Volumes;
 
 pub(crate) const VERB: &str = "__container-copy";
 /// Exit code if the path does not exist.
@@ -101,7 +102,7 @@ fn mount_stopped(request: &Request, layout: &Layout) -> Result<(), Error> {
     for hidden in image.iter().flat_map(|image| rootfs::hidden(image, &request.protected)) {
         cover(&root.join(hidden.strip_prefix("/").unwrap_or(&hidden)), MsFlags::MS_RDONLY)?;
     }
-    volumes::provide(&config.spec.mounts, layout, None)?;
+    volumes::provide(&config.spec.mounts, &Volumes::new(layout.node_state()), &root, None)?;
     // They exist only while the container runs.
     config.spec.secrets.clear();
     mounts::make_all(&root, &Value::from(spec::own_mounts(&config, layout)).to_string())?;

@@ -38,6 +38,7 @@ use crate::container::{
     ContainerConfig, EXIT_NOT_STARTED, Error, Mount, cgroup, mounts, namespaces, rootfs, secrets,
     spec::is_slave, wire,
 };
+use crate::volumes::Volumes;
 
 const REPORT_FD: i32 = 3;
 /// The shim's own program.
@@ -69,7 +70,9 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
     let guarded = config.spec.privileged || applied.guard() == DeviceGuard::Cgroup;
     let flags = if guarded { MsFlags::empty() } else { MsFlags::MS_NODEV };
     rootfs::mount_overlay(&image, layer, layout, flags, config.volatile).map_err(refused)?;
-    volumes::provide(&config.spec.mounts, layout, network).map_err(refused)?;
+    let node_volumes = Volumes::new(layout.node_state());
+    volumes::provide(&config.spec.mounts, &node_volumes, &layout.root(), network)
+        .map_err(refused)?;
     let identity = user::find_in(&layout.root(), &config.spec.user, &config.groups())
         .map_err(|e| Refused { code: NOT_EXECUTABLE, reason: e.to_string() })?;
     chown_stdio(&identity);

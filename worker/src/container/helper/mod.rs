@@ -19,7 +19,7 @@ mod process;
 mod supervise;
 mod terminal;
 mod user;
-mod volumes;
+pub(super) mod volumes;
 
 /// First argument of a helper that creates a container.
 pub const CREATE: &str = "__container-create";

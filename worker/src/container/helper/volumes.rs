@@ -12,21 +12,20 @@ use nix::fcntl::OFlag;
 use nix::sched::{CloneFlags, setns};
 use serde_json::json;
 
-use crate::container::layout::Layout;
 use crate::container::{Error, Mount, mounts, rootfs};
 use crate::volumes::{self, Locked, Volumes};
 
 /// Option with the server of a network file system.
 const SERVER: &str = "addr=";
 
-/// Prepares the volumes of a container whose root file system is mounted, in this process's own mount
+/// Prepares the volumes of a container whose files are mounted at `root`, in the caller's own mount
 /// namespace. `network` is the namespace from which servers are reached.
-pub(super) fn provide(
+pub(crate) fn provide(
     mounts: &[Mount],
-    layout: &Layout,
+    volumes: &Volumes,
+    root: &Path,
     network: Option<&Path>,
 ) -> Result<(), Error> {
-    let volumes = Volumes::new(layout.node_state());
     let mut mounted = Vec::new();
     for mount in mounts {
         let Mount::Volume { name, target, nocopy, .. } = mount else { continue };
@@ -42,7 +41,7 @@ pub(super) fn provide(
             mounted.push(name);
         }
         if !nocopy {
-            fill(&volume, &layout.root(), Path::new(target)).map_err(&failed)?;
+            fill(&volume, root, Path::new(target)).map_err(&failed)?;
         }
     }
     Ok(())
