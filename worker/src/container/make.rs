@@ -46,7 +46,7 @@ pub(super) fn prepare(
     crate::failpoint!("container.create.config");
     write_etc(config, layout)?;
     crate::failpoint!("container.create.etc");
-    layer.create_on_disk(layout)?;
+    layer.create_on_disk(&kept.image, layout)?;
     crate::failpoint!("container.create.layer");
     create_volumes(config, layout)?;
     create_run_dir(&mut kept, layout, parents, protected)?;
@@ -66,7 +66,7 @@ pub(super) fn stage(
     fs::create_dir_all(&staged.state)
         .map_err(Error::io("cannot create directory", &staged.state))?;
     let layer = Layer::on(&staged.state)?;
-    layer.create_on_disk(staged)?;
+    layer.create_on_disk(&image, staged)?;
     write_etc(&config, staged)?;
     StoredContainer { config, applied: cgroup::Applied::default(), image, layer }.save(staged)
 }

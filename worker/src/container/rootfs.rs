@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;
 use super::{Error, Image};
+use crate::volumes::copy_attributes;
 
 /// Mount points in the image. They are created as plain directories in the container's own layer,
 /// so that anything in their place in the image (a symlink, a FIFO) is covered and never followed.
@@ -104,9 +105,9 @@ impl Layer {
     }
 
     /// Creates the layer once for all runs, if it is on disk.
-    pub(crate) fn create_on_disk(self, layout: &Layout) -> Result<(), Error> {
+    pub(crate) fn create_on_disk(self, image: &[PathBuf], layout: &Layout) -> Result<(), Error> {
         match self {
-            Self::Disk => self.fill(layout),
+            Self::Disk => self.fill(image, layout),
             Self::Memory => Ok(()),
         }
     }
@@ -123,20 +124,20 @@ impl Layer {
     }
 
     /// Mounts a layer in memory, in the helper's own mount namespace.
-    fn mount(self, layout: &Layout) -> Result<(), Error> {
+    fn mount(self, image: &[PathBuf], layout: &Layout) -> Result<(), Error> {
         match self {
             Self::Disk => Ok(()),
             Self::Memory => {
                 let (dir, size) = (layout.memory(), Some(MEMORY_LAYER));
                 mount(Some("tmpfs"), &dir, Some("tmpfs"), MsFlags::MS_NODEV, size)
                     .map_err(|errno| Error::io("cannot mount a layer at", dir)(errno.into()))?;
-                self.fill(layout)
+                self.fill(image, layout)
             }
         }
     }
 
     /// Creates an empty layer with only `DIRS` and `FILES`.
-    fn fill(self, layout: &Layout) -> Result<(), Error> {
+    fn fill(self, image: &[PathBuf], layout: &Layout) -> Result<(), Error> {
         let upper = self.upper(layout);
         let dir = |path: PathBuf, mode| {
             let made = DirBuilder::new().mode(0o700).create(&path);
@@ -154,8 +155,21 @@ impl Layer {
             made.map_err(Error::io("cannot create file", &path))?;
             set_mode(&path, 0o644)?;
         }
+        // An overlay shows the owner and mode of the topmost directory.
+        for name in DIRS {
+            let Some(covered) = top_directory(image, name) else { continue };
+            copy_attributes(&covered, &upper.join(name))
+                .map_err(Error::io("cannot copy the owner and mode of", covered))?;
+        }
         Ok(())
     }
+}
+
+/// Returns the topmost entry of that name in the layers' roots, if it is a directory.
+fn top_directory(image: &[PathBuf], name: &str) -> Option<PathBuf> {
+    let mut paths = image.iter().map(|layer| layer.join(name));
+    let (meta, path) = paths.find_map(|path| Some((fs::symlink_metadata(&path).ok()?, path)))?;
+    meta.is_dir().then_some(path)
 }
 
 /// Sets the mode of a file, whatever the umask of this process.
@@ -172,7 +186,7 @@ pub(crate) fn mount_overlay(
     flags: MsFlags,
     volatile: bool,
 ) -> Result<(), Error> {
-    layer.mount(layout)?;
+    layer.mount(image, layout)?;
     let (upper, work, root) = (layer.upper(layout), layer.work(layout), layout.root());
     if let Some(top) = image.first() {
         copy_root_attributes(top, &upper)?;

@@ -64,7 +64,7 @@ fn copy_file(from: &Path, to: &Path, meta: &Metadata) -> io::Result<()> {
 }
 
 /// Copies owner, mode, extended attributes and times.
-pub(super) fn attributes(from: &Path, to: &Path) -> io::Result<()> {
+pub(crate) fn attributes(from: &Path, to: &Path) -> io::Result<()> {
     let meta = fs::symlink_metadata(from)?;
     lchown(to, Some(meta.uid()), Some(meta.gid()))?;
     if !meta.is_symlink() {

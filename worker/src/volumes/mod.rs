@@ -23,6 +23,7 @@ use std::time::SystemTime;
 
 use weft_model::spec::{Invalid, Mount, check_volume_name};
 
+pub(crate) use copy::attributes as copy_attributes;
 use record::Record;
 
 /// Label of volumes that were created without a name (Docker's).
