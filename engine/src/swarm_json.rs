@@ -72,22 +72,7 @@ fn complete_template(template: &mut Value, spec: Option<&v1::ContainerSpec>) {
         *line = format!("{address} {name}").into();
     }
     for (value, mount) in items(container, "Mounts").zip(&spec.mounts) {
-        complete_mount(value, mount);
-    }
-}
-
-fn complete_mount(value: &mut Value, mount: &v1::Mount) {
-    if mount.make_source {
-        value["BindOptions"]["CreateMountpoint"] = true.into();
-    }
-    if !mount.propagation.is_empty() {
-        value["BindOptions"]["Propagation"] = mount.propagation.clone().into();
-    }
-    if mount.r#type == "tmpfs" {
-        value["TmpfsOptions"] = json!({"SizeBytes": mount.tmpfs_size, "Mode": mount.tmpfs_mode});
-        let options =
-            mount.tmpfs_options.iter().map(|option| option.splitn(2, '=').collect::<Value>());
-        value["TmpfsOptions"]["Options"] = options.collect();
+        docker::service::complete_mount(value, mount);
     }
 }
 

@@ -39,6 +39,7 @@ pub fn spec(args: &SpecArgs) -> Result<v1::RunSpec, CliError> {
         restart: args.restart.clone(),
         auto_remove: args.rm,
         volumes_from: args.files.volumes_from.clone(),
+        long_mounts: args.files.mount.iter().map(|mount| mount.target.clone()).collect(),
         links: args.network.link.clone(),
     })
 }

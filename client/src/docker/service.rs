@@ -323,7 +323,23 @@ fn add_security(container: &v1::ContainerSpec, value: &mut Value) {
     }
 }
 
-fn mount(mount: &v1::Mount) -> Value {
+/// Adds the options that a client needs to create the same mount again.
+pub fn complete_mount(value: &mut Value, mount: &v1::Mount) {
+    if mount.make_source {
+        value["BindOptions"]["CreateMountpoint"] = true.into();
+    }
+    if !mount.propagation.is_empty() {
+        value["BindOptions"]["Propagation"] = mount.propagation.clone().into();
+    }
+    if mount.r#type == "tmpfs" {
+        value["TmpfsOptions"] = json!({"SizeBytes": mount.tmpfs_size, "Mode": mount.tmpfs_mode});
+        let options =
+            mount.tmpfs_options.iter().map(|option| option.splitn(2, '=').collect::<Value>());
+        value["TmpfsOptions"]["Options"] = options.collect();
+    }
+}
+
+pub(super) fn mount(mount: &v1::Mount) -> Value {
     let mut value = json!({
         "Type": mount.r#type,
         "Source": mount.source,

@@ -29,7 +29,7 @@ pub fn read(config: &mut Fields<'_>, run: &mut v1::RunSpec, container: &mut v1::
     container.dns = config.words("Dns");
     container.dns_search = config.words("DnsSearch");
     container.dns_options = config.words("DnsOptions");
-    container.mounts = mounts(config);
+    container.mounts = mounts(config, run);
     container.shm_size = config.get("ShmSize");
     container.init = config.get("Init");
     container.ulimits = config.list("Ulimits", parts::ulimit);
@@ -90,13 +90,15 @@ fn port_bindings(by_port: &mut Fields<'_>) -> Vec<v1::PortSpec> {
     all
 }
 
-fn mounts(config: &mut Fields<'_>) -> Vec<v1::Mount> {
+fn mounts(config: &mut Fields<'_>, run: &mut v1::RunSpec) -> Vec<v1::Mount> {
     let mut mounts = config.each("Binds", |bind| match bind.starts_with('.') {
         // The client's working directory is not known here.
         true => Err("the source must be an absolute path or the name of a volume".into()),
         false => values::mount::volume(bind),
     });
-    mounts.extend(config.list("Mounts", parts::mount));
+    let long = config.list("Mounts", parts::mount);
+    run.long_mounts = long.iter().map(|mount| mount.target.clone()).collect();
+    mounts.extend(long);
     for (target, options) in config.get::<BTreeMap<String, String>>("Tmpfs") {
         mounts.extend(config.check("Tmpfs", values::mount::tmpfs(&format!("{target}:{options}"))));
     }

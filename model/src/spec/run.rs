@@ -222,6 +222,9 @@ pub struct RunSpec {
     /// Containers whose mounts were copied to this one, as given by the user.
     #[serde(default, skip_serializing_if = "is_default")]
     pub volumes_from: Vec<String>,
+    /// Targets of the mounts that were given with `--mount`, which `inspect` lists separately.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub long_mounts: Vec<String>,
 }
 
 impl RunSpec {
@@ -238,6 +241,7 @@ impl RunSpec {
             restart: Restart::No,
             auto_remove: false,
             volumes_from: Vec::new(),
+            long_mounts: Vec::new(),
         }
     }
 

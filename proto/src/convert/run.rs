@@ -83,6 +83,7 @@ pub fn spec_of<R: Resolve>(wire: &v1::RunSpec, resolve: &R) -> Result<RunSpec, R
         restart,
         auto_remove: wire.auto_remove,
         volumes_from: wire.volumes_from.clone(),
+        long_mounts: wire.long_mounts.clone(),
     })
 }
 
@@ -270,6 +271,7 @@ pub fn spec(spec: &RunSpec, names: &impl Names) -> v1::RunSpec {
         restart: spec.restart.to_string(),
         auto_remove: spec.auto_remove,
         volumes_from: spec.volumes_from.clone(),
+        long_mounts: spec.long_mounts.clone(),
         // Each endpoint contains its own links.
         links: Vec::new(),
     }
@@ -436,7 +438,7 @@ mod tests {
             let name = "web".to_owned();
             let given = RunSpec {
                 name, container, network, endpoints, publish, publish_all, expose, restart,
-                auto_remove, volumes_from: vec!["data:ro".into()],
+                auto_remove, volumes_from: vec!["data:ro".into()], long_mounts: vec!["/a".into()],
             };
             prop_assert_eq!(spec_of(&spec(&given, &Digits), &Digits), Ok(given));
         }

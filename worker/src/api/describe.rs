@@ -116,7 +116,7 @@ fn add_config(config: &ContainerConfig, out: &mut v1::Container) {
     }
     out.mounts = config.spec.mounts.iter().map(mount).collect();
     out.args = config.spec.command();
-    out.env = config.effective_env();
+    out.env.clone_from(&config.spec.env);
     out.labels = config.spec.labels.clone().into_iter().collect();
     config.effective_hostname().clone_into(&mut out.hostname);
     out.user.clone_from(&config.spec.user);

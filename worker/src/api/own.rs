@@ -165,7 +165,6 @@ pub(super) fn container(
         ..v1::Container::default()
     };
     if let Some(config) = found.and_then(|found| found.config.as_ref()) {
-        out.env = config.effective_env();
         // With the node's defaults.
         out.spec = Some(convert::container::spec(&config.spec));
     }

@@ -6,10 +6,15 @@ use serde_json::{Map, Value, json};
 use weft_proto::v1;
 
 use super::{bindings, mounts, run_specs};
-use crate::{docker::object, options};
+use crate::{
+    docker::{object, service},
+    options,
+};
 
 /// Default size of `/dev/shm` in bytes.
 const SHM_SIZE: u64 = 64 << 20;
+/// Label of volumes that were created without a name.
+const ANONYMOUS: &str = "com.docker.volume.anonymous";
 
 pub(super) fn host_config(container: &v1::Container) -> Value {
     let limits = container.limits.unwrap_or_default();
@@ -23,9 +28,11 @@ pub(super) fn host_config(container: &v1::Container) -> Value {
         None if run.restart.is_empty() => ("no", 0u32),
         None => (run.restart.as_str(), 0),
     };
-    // As in Docker, anonymous volumes are only listed in `Mounts`.
+    let (long, short): (Vec<_>, Vec<_>) =
+        spec.mounts.iter().partition(|mount| is_long(container, mount));
+    // As in Docker, the volumes of `-v /path` are listed in `Config`.
     let is_bind = |mount: &&v1::Mount| mount.r#type != "tmpfs" && !is_anonymous(mount);
-    let binds = spec.mounts.iter().filter(is_bind).map(|mount| {
+    let binds = short.iter().copied().filter(is_bind).map(|mount| {
         let mode = match (mount.read_only, mount.propagation.is_empty()) {
             (false, true) => "",
             (true, true) => ":ro",
@@ -34,14 +41,14 @@ pub(super) fn host_config(container: &v1::Container) -> Value {
         };
         format!("{}:{}{mode}", mount.source, mount.target)
     });
-    let tmpfs: Map<String, Value> = spec
-        .mounts
+    let tmpfs: Map<String, Value> = short
         .iter()
         .filter(|mount| mount.r#type == "tmpfs")
         .map(|mount| (mount.target.clone(), Value::String(tmpfs_options(mount))))
         .collect();
     let mut config = json!({
         "Binds": binds.collect::<Vec<_>>(),
+        "Mounts": long.into_iter().map(long_mount).collect::<Vec<_>>(),
         "NetworkMode": network_mode,
         "PortBindings": requested_ports(container, &run),
         "RestartPolicy": {"Name": restart, "MaximumRetryCount": most},
@@ -93,15 +100,34 @@ fn fixed() -> impl Iterator<Item = (&'static str, Value)> {
         .flat_map(|(names, value)| names.split(' ').map(move |name| (name, value.clone())))
 }
 
+/// Whether a mount was given with `--mount`. Services have no other syntax.
+fn is_long(container: &v1::Container, mount: &v1::Mount) -> bool {
+    match &container.run {
+        Some(run) => run.long_mounts.contains(&mount.target),
+        None => !is_anonymous(mount),
+    }
+}
+
+/// Formats a mount as it was given, without the name that the node chose for a volume.
+fn long_mount(mount: &v1::Mount) -> Value {
+    let mut given = mount.clone();
+    if given.volume_labels.remove(ANONYMOUS).is_some() {
+        given.source.clear();
+    }
+    let mut value = service::mount(&given);
+    service::complete_mount(&mut value, &given);
+    value
+}
+
 fn is_anonymous(mount: &v1::Mount) -> bool {
     mount.r#type == "volume"
-        && (mount.source.is_empty()
-            || mount.volume_labels.contains_key("com.docker.volume.anonymous"))
+        && (mount.source.is_empty() || mount.volume_labels.contains_key(ANONYMOUS))
 }
 
 /// Returns the paths of anonymous volumes, which Compose carries over to a replacement.
 pub(super) fn anonymous_volumes(container: &v1::Container) -> Option<Map<String, Value>> {
-    let anonymous = mounts(container).iter().filter(|mount| is_anonymous(mount));
+    let anonymous =
+        mounts(container).iter().filter(|mount| is_anonymous(mount) && !is_long(container, mount));
     let paths: Map<_, _> = anonymous.map(|mount| (mount.target.clone(), json!({}))).collect();
     (!paths.is_empty()).then_some(paths)
 }

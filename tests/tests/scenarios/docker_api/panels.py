@@ -27,6 +27,7 @@ def has(path, fields):
 
 call("POST", "/networks/create", {"Name": "panel"})
 host = {"NetworkMode": "panel", "Binds": ["kept:/data"], "PortBindings": {"80/tcp": [{"HostPort": "8090"}]}}
+host["Mounts"] = [{"Type": "volume", "Source": "kept", "Target": "/again", "VolumeOptions": {"NoCopy": True}}]
 body = {"Image": IMAGE, "ExposedPorts": {"80/tcp": {}}, "HostConfig": {"Init": True, **host}}
 old = call("POST", "/containers/create", body, name="app")["Id"]
 call("POST", f"/containers/{old}/start")
@@ -65,5 +66,7 @@ call("POST", "/networks/panel/connect", {"Container": new, "EndpointConfig": net
 call("POST", f"/containers/{new}/start")
 after = call("GET", "/containers/app/json")
 assert after["State"]["Running"] and after["Mounts"] == before["Mounts"], after
+assert after["HostConfig"]["Binds"] == ["kept:/data"], after
+assert [it["VolumeOptions"]["NoCopy"] for it in after["HostConfig"]["Mounts"]] == [True], after
 assert after["NetworkSettings"]["Ports"] == before["NetworkSettings"]["Ports"], after
 call("DELETE", f"/containers/{new}", force=1)
