@@ -90,6 +90,13 @@ fn container_runs_from_a_registry_and_keeps_its_image() {
     assert_eq!(exec("cat /kept /data/more"), "kept\nmore");
     host.weft(&["pull", &name]).refused(1, &["10.99.0.254:5000"]);
 
+    // The image is dangling while another one has its tag.
+    let id = host.weft(&["images", "-q"]).ok();
+    host.weft(&["commit", "web", &name]).ok();
+    assert_eq!(host.weft(&["images", "-q", "-f", "dangling=true"]).ok(), id);
+    host.weft(&["rmi", &name]).ok();
+    host.weft(&["tag", &id, &name]).ok();
+
     // The image's volume goes with the container, the image when nothing uses it.
     assert_eq!(host.weft(&["volume", "ls", "-q"]).ok().lines().count(), 1);
     host.weft(&["rm", "-f", "-v", "web"]).ok();

@@ -51,7 +51,8 @@ pub async fn selected(
     let mut images = all(client, "images").await?;
     images.retain(|image| {
         let created = time(image.created.as_ref());
-        let dangling = image.tags.is_empty() && image.digests.is_empty();
+        // A pulled image keeps its digest when its tag moves.
+        let dangling = image.tags.is_empty();
         before.is_none_or(|before| created < before)
             && since.is_none_or(|since| created > since)
             && filters.any("dangling", |value| boolean(value) == Ok(dangling))
