@@ -127,6 +127,32 @@ fn named_volume_is_filled_once_and_outlives_its_containers() {
     host.weft(&["rm", "-f", "user"]).ok();
     host.weft(&["volume", "rm", "db"]).ok();
 
+    // A volume in memory lasts while any of its containers runs, also without the daemon.
+    host.weft(&[
+        "volume",
+        "create",
+        "-o",
+        "type=tmpfs",
+        "-o",
+        "device=tmpfs",
+        "-o",
+        "o=size=1m",
+        "memory",
+    ])
+    .ok();
+    host.weft(&["run", "-d", "--name", "first", "-v", "memory:/data:ro", "web:1"]).ok();
+    assert_eq!(run("memory:/data", "cat /data/seed; echo new >/data/seed").ok(), "seed");
+    assert_eq!(host.weft(&["exec", "first", "cat", "/data/seed"]).ok(), "new");
+    assert_eq!(host.weft(&["exec", "first", "touch", "/data/x"]).code, 1);
+    host.stop();
+    start(host);
+    host.weft(&["run", "-d", "--name", "second", "-v", "memory:/data", "web:1"]).ok();
+    host.weft(&["rm", "-f", "first"]).ok();
+    assert_eq!(run("memory:/other", "cat /other/seed").ok(), "new");
+    host.weft(&["rm", "-f", "second"]).ok();
+    assert_eq!(run("memory:/data", "cat /data/seed").ok(), "seed");
+    host.weft(&["volume", "rm", "memory"]).ok();
+
     // A container that never runs has filled its volumes, also one on a device.
     let device = lab.dir().join("device");
     std::fs::create_dir(&device).unwrap();

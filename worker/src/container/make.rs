@@ -342,14 +342,14 @@ pub(super) fn remove_tree(path: &Path) -> Result<(), Error> {
     last
 }
 
-fn boot_id() -> String {
+pub(super) fn boot_id() -> String {
     let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     text.trim().to_owned()
 }
 
 /// Returns field 22 of proc_pid_stat(5), the start time, which together with the pid identifies a
 /// process.
-fn start_ticks(pid: i32) -> Option<u64> {
+pub(super) fn start_ticks(pid: i32) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
 }

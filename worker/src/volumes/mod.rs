@@ -4,6 +4,7 @@
 //! STATE/volumes/NAME/_data        the files
 //!                    volume.json  labels, options, time of creation
 //!                    fill         files of the image that are being moved to _data
+//!                    users.json   for a tmpfs: the processes that have it mounted
 //! ```
 //!
 //! A volume whose options name a device is mounted over `_data` by each container in its own mount
@@ -237,6 +238,10 @@ pub struct Locked {
 impl Locked {
     pub fn options(&self) -> &BTreeMap<String, String> {
         &self.volume.options
+    }
+
+    pub fn is_tmpfs(&self) -> bool {
+        self.volume.is_tmpfs()
     }
 
     /// Returns the directory with the files.

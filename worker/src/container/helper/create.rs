@@ -82,7 +82,9 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
     bind_cgroups(layout, &applied).map_err(refused)?;
     mounts::make_early(layout).map_err(refused)?;
     hide_cgroups().map_err(refused)?;
-    build(&config, layout, &applied, identity)
+    let pid = build(&config, layout, &applied, identity)?;
+    volumes::hand_over(&config.spec.mounts, &node_volumes, pid).map_err(refused)?;
+    Ok(pid)
 }
 
 /// Enters a new mount namespace whose mounts do not propagate to the host.

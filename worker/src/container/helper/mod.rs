@@ -18,6 +18,7 @@ mod exec;
 mod process;
 mod supervise;
 mod terminal;
+mod tmpfs;
 mod user;
 pub(super) mod volumes;
 

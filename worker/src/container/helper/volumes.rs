@@ -10,8 +10,10 @@ use std::path::Path;
 use libcontainer::oci_spec::runtime::Mount as BundleMount;
 use nix::fcntl::OFlag;
 use nix::sched::{CloneFlags, setns};
+use nix::unistd::getpid;
 use serde_json::json;
 
+use super::tmpfs;
 use crate::container::{Error, Mount, mounts, rootfs};
 use crate::volumes::{self, Locked, Volumes};
 
@@ -33,11 +35,11 @@ pub(crate) fn provide(
         let missing = || failed(volumes::Error::NotFound { name: name.clone() });
         let volume = volumes.lock(name).map_err(&failed)?.ok_or_else(missing)?;
         if !volume.options().is_empty() && !mounted.contains(&name) {
-            in_network(network, || mount_device(&volume)).map_err(|source| {
-                // Without the options, which may contain a password.
-                let device = volume.options().get("device").cloned().unwrap_or_default();
-                failed(volumes::Error::Mount { device, source })
-            })?;
+            let done = match volume.is_tmpfs() {
+                true => mount_tmpfs(&volume),
+                false => in_network(network, || mount_device(&volume, None)),
+            };
+            done.map_err(|source| failed(not_mounted(&volume, source)))?;
             mounted.push(name);
         }
         if !nocopy {
@@ -45,6 +47,35 @@ pub(crate) fn provide(
         }
     }
     Ok(())
+}
+
+/// Lets later containers share the volumes in memory with a container's first process. Until then
+/// they share them with this process, which is about to exit.
+pub(super) fn hand_over(mounts: &[Mount], volumes: &Volumes, pid: i32) -> Result<(), Error> {
+    for mount in mounts {
+        let Mount::Volume { name, target, .. } = mount else { continue };
+        let failed = Error::volume(name);
+        if volumes.get(name).map_err(&failed)?.is_tmpfs()
+            && let Some(volume) = volumes.lock(name).map_err(&failed)?
+        {
+            tmpfs::add_user(&volume, pid, Path::new(target))
+                .map_err(|source| failed(not_mounted(&volume, source)))?;
+        }
+    }
+    Ok(())
+}
+
+fn not_mounted(volume: &Locked, source: io::Error) -> volumes::Error {
+    // Without the options, which may contain a password.
+    let device = volume.options().get("device").cloned().unwrap_or_default();
+    volumes::Error::Mount { device, source }
+}
+
+fn mount_tmpfs(volume: &Locked) -> io::Result<()> {
+    // A copy has the flags of the other container, which may have it read-only.
+    let copy = tmpfs::join(volume)?.then(|| volume.data());
+    mount_device(volume, copy)?;
+    tmpfs::add_user(volume, getpid().as_raw(), volume.data())
 }
 
 fn fill(volume: &Locked, root: &Path, target: &Path) -> Result<(), volumes::Error> {
@@ -60,17 +91,19 @@ fn fill(volume: &Locked, root: &Path, target: &Path) -> Result<(), volumes::Erro
     }
 }
 
-/// Mounts the file system that the volume's options describe over its directory.
-fn mount_device(volume: &Locked) -> io::Result<()> {
+/// Mounts the file system that the volume's options describe over its directory, or binds `existing`
+/// there with the volume's flags.
+fn mount_device(volume: &Locked, existing: Option<&Path>) -> io::Result<()> {
     let option = |name: &str| volume.options().get(name).map_or("", String::as_str);
     let options = option("o").split(',').filter(|option| !option.is_empty());
-    let options: Vec<String> = options.map(resolved).collect::<io::Result<_>>()?;
+    let mut options: Vec<String> = options.map(resolved).collect::<io::Result<_>>()?;
+    options.extend(existing.map(|_| "bind".to_owned()));
     let directory = volume.data();
     let root = directory.parent().unwrap_or(Path::new("/"));
     let mount: BundleMount = serde_json::from_value(json!({
         "destination": Path::new("/").join(directory.file_name().unwrap_or_default()),
         "type": option("type"),
-        "source": option("device"),
+        "source": existing.unwrap_or(Path::new(option("device"))),
         "options": options,
     }))?;
     mounts::make(root, &mount)
