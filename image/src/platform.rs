@@ -69,6 +69,15 @@ impl Platform {
         })
     }
 
+    /// Whether the programs of an image for `other` need an emulator on this platform.
+    pub fn needs_emulator(&self, other: &Platform) -> bool {
+        let is_32_bit = matches!(
+            (self.architecture.as_str(), other.architecture.as_str()),
+            ("amd64", "386") | ("arm64", "arm")
+        );
+        self.os != other.os || (self.architecture != other.architecture && !is_32_bit)
+    }
+
     /// Returns the variant level of `program`, if its programs run on this platform.
     fn runs(&self, program: &Platform) -> Option<u32> {
         let same = self.os == program.os && self.architecture == program.architecture;

@@ -11,7 +11,8 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use jiff::{Timestamp, civil, tz::TimeZone};
-use weft_image::platform::Platform;
+use weft_image::{archive::LayoutPath, platform::Platform};
+use weft_model::spec::OCI_LAYOUT;
 use weft_proto::v1;
 
 use super::{
@@ -72,6 +73,22 @@ pub fn env(text: &str) -> Result<String, String> {
         None if text.is_empty() => Err("the variable name is empty".into()),
         None => Ok(std::env::var(text).map_or_else(|_| text.into(), |v| format!("{text}={v}"))),
     }
+}
+
+/// Makes the directory of `oci:DIR[:TAG]` absolute. Other images are returned as they are.
+pub fn image(text: &str) -> Result<String, String> {
+    let layout =
+        text.strip_prefix(OCI_LAYOUT).filter(|path| !path.is_empty()).map(LayoutPath::parse);
+    let Some(LayoutPath { dir, tag }) = layout.filter(|layout| layout.dir.is_relative()) else {
+        return Ok(text.to_owned());
+    };
+    let dir = mount::absolute(&dir.to_string_lossy())?;
+    Ok(match tag {
+        Some(tag) => format!("{OCI_LAYOUT}{dir}:{tag}"),
+        // The end of the directory's name must not be taken for a tag.
+        None if dir.contains(':') => format!("{OCI_LAYOUT}{dir}/"),
+        None => format!("{OCI_LAYOUT}{dir}"),
+    })
 }
 
 /// Parses a number of replicas.

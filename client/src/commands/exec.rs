@@ -54,7 +54,10 @@ async fn run(client: &Client, args: &ExecArgs, context: &mut Context<'_>) -> Res
     let start = Start {
         container: args.container.clone(),
         args: args.command.clone(),
-        env: super::run_spec::environment(&args.env_file, &args.env)?,
+        env: super::run_spec::environment(&args.env_file, &args.env)?
+            .into_iter()
+            .filter(|entry| entry.contains('='))
+            .collect(),
         tty: args.tty,
         stdin: args.interactive && !args.detach,
         workdir: args.workdir.clone().unwrap_or_default(),

@@ -56,11 +56,13 @@ fn container(args: &SpecArgs) -> Result<v1::ContainerSpec, CliError> {
     let (process, network, security) = (&args.process, &args.network, &args.security);
     let mounts = [&args.files.volume, &args.files.mount, &args.files.tmpfs];
     let (entrypoint, command) = entrypoint(image, process.entrypoint.as_deref(), command);
+    let mut env = environment(&process.env_file, &process.env)?;
+    env.retain(|entry| has_effect(entry, image));
     let mut spec = v1::ContainerSpec {
-        image: image.to_owned(),
+        image: self::image(image)?,
         args: command,
         entrypoint,
-        env: environment(&process.env_file, &process.env)?,
+        env,
         hostname: network.hostname.clone().unwrap_or_default(),
         labels: labels(process)?.into_iter().collect(),
         mounts: mounts.into_iter().flatten().cloned().collect(),
@@ -97,6 +99,17 @@ fn container(args: &SpecArgs) -> Result<v1::ContainerSpec, CliError> {
     args.sharing.apply(&mut spec);
     security.security_opt.iter().try_for_each(|option| secure(&mut spec, option))?;
     Ok(spec)
+}
+
+/// Returns the image as the daemon needs it, which has another working directory.
+pub(super) fn image(text: &str) -> Result<String, CliError> {
+    crate::args::values::image(text).map_err(|why| CliError::usage("IMAGE", why))
+}
+
+/// Whether an entry of the environment matters. A name without a value unsets the image's variable;
+/// a directory has none, and 0.1.0 rejects the entry.
+pub(super) fn has_effect(entry: &str, image: &str) -> bool {
+    entry.contains('=') || !image.starts_with(weft_model::spec::ROOTFS)
 }
 
 pub fn secure(spec: &mut v1::ContainerSpec, option: &SecurityOpt) -> Result<(), CliError> {
@@ -212,8 +225,7 @@ pub(super) fn environment(files: &[PathBuf], pairs: &[String]) -> Result<Vec<Str
             }
         }
     }
-    // Unset variables are skipped here, too.
-    all.extend(pairs.iter().filter(|pair| pair.contains('=')).cloned());
+    all.extend_from_slice(pairs);
     Ok(all)
 }
 

@@ -32,7 +32,7 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec, C
         }),
     };
     let (image, command) = match args.image_and_args.split_first() {
-        Some((image, command)) => (image.clone(), command.to_vec()),
+        Some((image, command)) => (run_spec::image(image)?, command.to_vec()),
         None => return Err(CliError::usage("IMAGE", "missing")),
     };
     let mut spec = v1::ServiceSpec {
@@ -44,7 +44,12 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec, C
             entrypoint: args.entrypoint.clone().unwrap_or_default().0,
             groups: args.group.clone(),
             ulimits: args.ulimit.clone(),
-            env: environment(Vec::new(), &run_spec::environment(&args.env_file, &args.env)?, &[]),
+            env: environment(
+                Vec::new(),
+                &run_spec::environment(&args.env_file, &args.env)?,
+                &[],
+                &image,
+            ),
             secrets: args.secrets.secret.clone(),
             configs: args.secrets.config.clone(),
             labels: args.container_label.iter().cloned().collect(),
@@ -243,7 +248,7 @@ fn update_container(
     args: &ServiceChanges,
 ) -> Result<(), CliError> {
     if let Some(image) = &args.image {
-        container.image.clone_from(image);
+        container.image = run_spec::image(image)?;
     }
     if let Some(words) = &args.args {
         container.args.clone_from(&words.0);
@@ -257,7 +262,12 @@ fn update_container(
         container.ulimits.retain(|known| known.name != limit.name);
         container.ulimits.push(limit.clone());
     }
-    container.env = environment(std::mem::take(&mut container.env), &args.env_add, &args.env_rm);
+    container.env = environment(
+        std::mem::take(&mut container.env),
+        &args.env_add,
+        &args.env_rm,
+        &container.image,
+    );
     list(&mut container.hosts, &args.host_add, &args.host_rm);
     let dns: Vec<String> = args.dns_add.iter().map(ToString::to_string).collect();
     list(&mut container.dns, &dns, &args.dns_rm);
@@ -279,11 +289,15 @@ fn update_container(
     Ok(())
 }
 
-/// Adds and removes environment variables. Variables without a value, which are not set locally,
-/// are skipped.
-fn environment(mut env: Vec<String>, add: &[String], remove: &[String]) -> Vec<String> {
+/// Adds and removes environment variables.
+fn environment(
+    mut env: Vec<String>,
+    add: &[String],
+    remove: &[String],
+    image: &str,
+) -> Vec<String> {
     replace_by_key(&mut env, add, remove, |entry| entry.split('=').next().unwrap_or(entry));
-    env.retain(|entry| entry.contains('='));
+    env.retain(|entry| run_spec::has_effect(entry, image));
     env
 }
 

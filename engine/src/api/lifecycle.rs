@@ -37,10 +37,17 @@ pub async fn create(call: &Call) -> Reply {
         return Err(Error::no_such("image", &format!("{image} for {platform}, only for {other}")));
     }
     let (spec, request_id) = (Some(spec), request_id());
-    let starts_next = false;
-    let answer =
-        rpc!(call, containers.create(CreateContainerRequest { spec, starts_next, request_id }))
-            .await;
+    let (starts_next, platform_chosen) = (false, !call.query.text("platform").is_empty());
+    let answer = rpc!(
+        call,
+        containers.create(CreateContainerRequest {
+            spec,
+            starts_next,
+            platform_chosen,
+            request_id
+        })
+    )
+    .await;
     let answer = answer.map_err(|status| match status.code() {
         // Clients take 404 for a missing image, and pull it.
         Code::NotFound if !is_missing(&status) => Error::invalid(Error::from(status).message),

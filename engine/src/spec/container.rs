@@ -35,9 +35,6 @@ fn process(body: &mut Fields<'_>) -> v1::ContainerSpec {
     body.skip(&["AttachStdin", "AttachStdout", "AttachStderr", "StdinOnce"]);
     body.skip(&["ArgsEscaped", "OnBuild", "name"]);
     body.ignore("Shell", "health checks use /bin/sh");
-    let mut env = body.words("Env");
-    // The client sends the bare name of a variable that it does not have.
-    env.retain(|variable| variable.contains('='));
     let grace = body.optional("StopTimeout").map(Duration::from_secs);
     v1::ContainerSpec {
         image: body.text("Image"),
@@ -46,7 +43,7 @@ fn process(body: &mut Fields<'_>) -> v1::ContainerSpec {
             if words.is_empty() { vec![String::new()] } else { words }
         }),
         args: body.words("Cmd"),
-        env,
+        env: body.words("Env"),
         hostname: body.text("Hostname"),
         labels: body.get("Labels"),
         workdir: body.text("WorkingDir"),

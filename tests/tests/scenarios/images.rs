@@ -3,6 +3,7 @@
 mod disk;
 mod layers;
 mod services;
+mod settings;
 
 use std::time::Duration;
 

@@ -147,6 +147,7 @@ const RUN_FAILED: &[(&str, i32, &[&str])] = &[
     ("IMAGE /etc", 126, &["/etc", "directory"]),
     ("IMAGE /etc/passwd", 126, &["/etc/passwd", "permission denied"]),
     ("--mount type=bind,source=/nowhere-x,target=/x IMAGE true", 125, &["/nowhere-x", "not exist"]),
+    ("--ulimit nofile=-1 IMAGE true", 125, &["nofile=-1", "hard limit", "CAP_SYS_RESOURCE"]),
     ("--sysctl net.nonsense=1 IMAGE true", 125, &["nonsense"]),
 ];
 

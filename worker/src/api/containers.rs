@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use tonic::{Request, Response, Status, Streaming};
+use weft_image::platform::Platform;
 use weft_model::{PointToPointEnd, State, command::Force};
 use weft_proto::{
     convert::{environment::shown_to, run, status::invalid, value},
@@ -95,6 +96,17 @@ impl Containers {
         local.remove(named(&request_id)?, own.id, force).await.map_err(own::status)?;
         Ok(v1::RemoveContainerResponse { container_id: own.id.to_string() })
     }
+}
+
+/// Returns Docker's warning if an image is for another kind of machine.
+fn platform_warning(image: &Platform) -> Option<String> {
+    let host = Platform::host();
+    host.needs_emulator(image).then(|| {
+        format!(
+            "The requested image's platform ({image}) does not match the detected host platform \
+             ({host}) and no specific platform was requested"
+        )
+    })
 }
 
 #[tonic::async_trait]
@@ -195,7 +207,8 @@ impl ContainerService for Containers {
         &self,
         request: Request<v1::CreateContainerRequest>,
     ) -> Result<Response<v1::CreateContainerResponse>, Status> {
-        let v1::CreateContainerRequest { spec, starts_next, request_id } = request.into_inner();
+        let v1::CreateContainerRequest { spec, starts_next, platform_chosen, request_id } =
+            request.into_inner();
         let (local, request) = (Arc::clone(self.sources.local()?), named(&request_id)?);
         let spec = spec.unwrap_or_default();
         let read = |spec: &v1::RunSpec, state: &State| run::spec_of(spec, &Resolver(state));
@@ -208,7 +221,9 @@ impl ContainerService for Containers {
         };
         let made = run_detached(create).await?;
         let (container_id, name) = (made.id.to_string(), made.name);
-        Ok(Response::new(v1::CreateContainerResponse { container_id, name, warnings: Vec::new() }))
+        let platform = made.platform.filter(|_| !platform_chosen);
+        let warnings = platform.iter().filter_map(platform_warning).collect();
+        Ok(Response::new(v1::CreateContainerResponse { container_id, name, warnings }))
     }
 
     async fn start(

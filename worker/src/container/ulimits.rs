@@ -1,6 +1,6 @@
 //! Limits of each process: setrlimit(2).
 
-use weft_model::spec::Ulimit;
+use weft_model::spec::{Invalid, Ulimit};
 
 const RESOURCES: [(&str, u32); 15] = [
     ("core", libc::RLIMIT_CORE),
@@ -29,6 +29,31 @@ pub(super) fn limit(ulimit: &Ulimit) -> Option<(u32, libc::rlimit)> {
     };
     let limit = libc::rlimit { rlim_cur: value(ulimit.soft)?, rlim_max: value(ulimit.hard)? };
     (limit.rlim_cur <= limit.rlim_max).then_some((*resource, limit))
+}
+
+/// Raises the hard limit of this process if a container needs a higher one. The runtime library
+/// would fail without naming the limit.
+pub(super) fn make_room(ulimit: &Ulimit) -> Result<(), Invalid> {
+    let Some((resource, wanted)) = limit(ulimit) else { return Ok(()) };
+    let mut own = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: the pointer refers to a value that outlives the call.
+    if unsafe { libc::getrlimit(resource, &raw mut own) } != 0 || wanted.rlim_max <= own.rlim_max {
+        return Ok(());
+    }
+    let raised = libc::rlimit { rlim_max: wanted.rlim_max, ..own };
+    // SAFETY: as above.
+    if unsafe { libc::setrlimit(resource, &raw const raised) } == 0 {
+        return Ok(());
+    }
+    let Ulimit { name, soft, hard } = ulimit;
+    let ceiling =
+        if resource == libc::RLIMIT_NOFILE { ", up to the sysctl fs.nr_open" } else { "" };
+    let reason = format!(
+        "the daemon's hard limit is {}, and only a daemon with CAP_SYS_RESOURCE can raise it{ceiling}; \
+         ask for less, or start the daemon with a higher limit",
+        own.rlim_max
+    );
+    Err(Invalid::new("--ulimit", format!("{name}={soft}:{hard}"), reason))
 }
 
 #[cfg(test)]

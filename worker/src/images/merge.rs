@@ -1,6 +1,6 @@
 //! Merging of a container's spec with the config of its image.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use weft_image::config::{Healthcheck, NoCommand, Options, RunConfig, signal_number};
 use weft_model::spec::{Access, ContainerSpec, Health, HealthTest, Mount, Protocol};
@@ -43,8 +43,11 @@ pub(super) fn merge(
             });
         }
     }
-    let exposed = merged.exposed_ports.keys().filter_map(|port| exposed(port)).collect();
-    Ok((out, exposed))
+    let ranges = merged.exposed_ports.keys().filter_map(|ports| exposed(ports));
+    // Ranges may overlap.
+    let mut exposed = BTreeSet::new();
+    exposed.extend(ranges.flatten());
+    Ok((out, exposed.into_iter().collect()))
 }
 
 /// Returns an absolute path without empty components.
@@ -53,10 +56,13 @@ fn clean(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-/// Parses `80/tcp`.
-fn exposed(port: &str) -> Option<(u16, Protocol)> {
-    let (port, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
-    Some((port.parse().ok().filter(|port| *port > 0)?, protocol.parse().ok()?))
+/// Parses `80/tcp` or `5000-5005/udp`.
+fn exposed(text: &str) -> Option<impl Iterator<Item = (u16, Protocol)> + use<>> {
+    let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+    let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
+    let number = |port: &str| port.parse::<u16>().ok().filter(|port| *port > 0);
+    let protocol: Protocol = protocol.parse().ok()?;
+    Some((number(first)?..=number(last)?).map(move |port| (port, protocol)))
 }
 
 pub(super) fn healthcheck(health: &Health) -> Healthcheck {

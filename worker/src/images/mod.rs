@@ -65,6 +65,8 @@ pub struct Images {
 pub struct Prepared {
     pub spec: ContainerSpec,
     pub image: Image,
+    /// `None` for a directory.
+    pub platform: Option<Platform>,
     /// Ports in the image's config.
     pub exposed: Vec<(u16, Protocol)>,
     /// Protects the image until the container's own configuration does.
@@ -117,7 +119,10 @@ impl Images {
     pub async fn prepare(&self, spec: &ContainerSpec) -> Result<Prepared, Error> {
         let mut prepared = if let Some(directory) = spec.image.strip_prefix(ROOTFS) {
             let image = Image::Rootfs(PathBuf::from(directory));
-            Prepared { spec: spec.clone(), image, exposed: Vec::new(), reserved: None }
+            let mut spec = spec.clone();
+            // A name without a value unsets a variable of the image, and a directory has none.
+            spec.env.retain(|entry| entry.contains('='));
+            Prepared { spec, image, platform: None, exposed: Vec::new(), reserved: None }
         } else {
             self.prepare_by_name(spec).await?
         };
@@ -147,7 +152,7 @@ impl Images {
             .await?;
         let (mut spec, exposed) = merge::merge(&spec, &config.config)?;
         spec.image_id = id.to_string();
-        Ok(Prepared { spec, image, exposed, reserved })
+        Ok(Prepared { spec, image, platform: Some(config.platform()), exposed, reserved })
     }
 
     /// Returns the image of a merged spec.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use weft_image::platform::Platform;
 use weft_model::{
     AttachmentId, Command, ContainerId, Rejected, State,
     command::{Force, Named},
@@ -19,6 +20,8 @@ const HOST_GATEWAY: &str = ":host-gateway";
 pub struct CreatedContainer {
     pub id: ContainerId,
     pub name: String,
+    /// Platform of the image; `None` for a directory and for a repeated request.
+    pub platform: Option<Platform>,
 }
 
 impl Local {
@@ -78,7 +81,7 @@ impl Local {
         };
         let id = applied.id.parse().unwrap_or(id);
         let name = state.container(id).map(|c| c.spec.name.clone()).unwrap_or_default();
-        Ok(CreatedContainer { id, name })
+        Ok(CreatedContainer { id, name, platform: prepared.and_then(|now| now.platform) })
     }
 
     /// Creates and fills the volumes of a new container. They come after the container, which

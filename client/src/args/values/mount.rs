@@ -143,7 +143,7 @@ pub fn driver(name: &str) -> Result<String, String> {
 }
 
 /// Returns a path of the host without `.` and `..`, relative to the current directory.
-fn absolute(path: &str) -> Result<String, String> {
+pub(super) fn absolute(path: &str) -> Result<String, String> {
     let path = Path::new(path);
     let start = if path.is_absolute() {
         PathBuf::new()

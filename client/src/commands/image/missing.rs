@@ -34,6 +34,7 @@ pub async fn create_container(
     let request = v1::CreateContainerRequest {
         spec: Some(spec.clone()),
         starts_next: command == "run",
+        platform_chosen: args.platform.is_some(),
         ..Default::default()
     };
     let is_directory = image.starts_with(ROOTFS);

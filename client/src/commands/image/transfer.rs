@@ -31,7 +31,7 @@ pub(super) async fn pull(
         }
     }
     let request = v1::PullImageRequest {
-        name: args.image.clone(),
+        name: crate::commands::run_spec::image(&args.image)?,
         platform: args.platform.clone().unwrap_or_default(),
         credentials: credentials::of_image(&args.image, context),
     };

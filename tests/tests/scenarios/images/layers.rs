@@ -53,4 +53,6 @@ fn changes_of_a_container_are_listed_exported_and_committed() {
     host.weft(&["run", "--name", "plain", &lab.image(), "sh", "-c", "echo kept >/note"]).ok();
     host.weft(&["commit", "plain", "plain"]).ok();
     assert_eq!(run("plain", "cat /note").ok(), "kept");
+
+    super::settings::check(&lab, host);
 }

@@ -87,6 +87,10 @@ fn image_that_is_loaded_on_one_node_runs_on_all_of_its_platform() {
         .ok();
     manager.weft(&["service", "create", "-d", "--name", "foreign", foreign]).ok();
     shows(manager, &["service", "ps", "--no-trunc", "foreign"], "unsupported platform on 3 nodes");
+    let warned = manager.weft(&["create", foreign]);
+    assert!(warned.code == 0 && warned.stderr.contains("(linux/s390x) does not match"), "{warned}");
+    let chosen = manager.weft(&["create", "--platform", "linux/s390x", foreign]);
+    assert!(chosen.code == 0 && chosen.stderr.is_empty(), "{chosen}");
 }
 
 #[test]

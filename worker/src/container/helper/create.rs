@@ -36,7 +36,7 @@ use crate::container::stored::StoredContainer;
 use crate::container::user::{self, Identity};
 use crate::container::{
     ContainerConfig, EXIT_NOT_STARTED, Error, Mount, cgroup, mounts, namespaces, rootfs, secrets,
-    spec::is_slave, wire,
+    spec::is_slave, ulimits, wire,
 };
 use crate::volumes::Volumes;
 
@@ -63,6 +63,7 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
             code: EXIT_NOT_STARTED,
             reason: "the container's configuration is missing".into(),
         })?;
+    config.spec.ulimits.iter().try_for_each(ulimits::make_room).map_err(|e| refused(e.into()))?;
     cgroup::join(&applied.dirs).map_err(refused)?;
     private_mounts(&config.spec.mounts).map_err(refused)?;
     namespaces::share_shm(&config.spec, layout).map_err(refused)?;
