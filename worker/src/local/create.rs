@@ -6,7 +6,7 @@ use weft_image::platform::Platform;
 use weft_model::{
     AttachmentId, Command, ContainerId, Rejected, State,
     command::{Force, Named},
-    spec::{Protocol, RunSpec},
+    spec::{Mount, Protocol, RunSpec},
 };
 use weft_proto::{convert::container::spec_of, v1};
 
@@ -96,11 +96,15 @@ impl Local {
         else {
             return Ok(());
         };
+        let mounts = &container.spec.container.mounts;
+        if !mounts.iter().any(|mount| matches!(mount, Mount::Volume { .. })) {
+            return Ok(());
+        }
         let Err(error) = runtime.provide_volumes(self.files_of(container)?).await else {
             return Ok(());
         };
         self.remove(None, id, Force::Yes).await?;
-        let names = volumes::anonymous(&container.spec.container.mounts);
+        let names = volumes::anonymous(mounts);
         self.driver(id).remove_volumes(Some(&self.state()), names).await;
         Err(error.into())
     }
