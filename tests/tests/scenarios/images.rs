@@ -3,6 +3,7 @@
 mod disk;
 mod layers;
 mod services;
+mod settings;
 
 use std::time::Duration;
 
@@ -90,6 +91,13 @@ fn container_runs_from_a_registry_and_keeps_its_image() {
     assert_eq!(exec("cat /kept /data/more"), "kept\nmore");
     host.weft(&["pull", &name]).refused(1, &["10.99.0.254:5000"]);
 
+    // The image is dangling while another one has its tag.
+    let id = host.weft(&["images", "-q"]).ok();
+    host.weft(&["commit", "web", &name]).ok();
+    assert_eq!(host.weft(&["images", "-q", "-f", "dangling=true"]).ok(), id);
+    host.weft(&["rmi", &name]).ok();
+    host.weft(&["tag", &id, &name]).ok();
+
     // The image's volume goes with the container, the image when nothing uses it.
     assert_eq!(host.weft(&["volume", "ls", "-q"]).ok().lines().count(), 1);
     host.weft(&["rm", "-f", "-v", "web"]).ok();
@@ -119,6 +127,79 @@ fn named_volume_is_filled_once_and_outlives_its_containers() {
     host.weft(&["volume", "rm", "db"]).refused(1, &["in use"]);
     host.weft(&["rm", "-f", "user"]).ok();
     host.weft(&["volume", "rm", "db"]).ok();
+
+    volume_in_memory_is_shared(host);
+    volumes_are_filled_at_create_and_pruned(&lab, host);
+}
+
+/// The volume lasts while any of its containers runs, also without the daemon.
+fn volume_in_memory_is_shared(host: &Host) {
+    let run = |mount: &str, command: &str| {
+        host.weft(&["run", "--rm", "-v", mount, "web:1", "sh", "-c", command])
+    };
+    host.weft(&[
+        "volume",
+        "create",
+        "-o",
+        "type=tmpfs",
+        "-o",
+        "device=tmpfs",
+        "-o",
+        "o=size=1m",
+        "memory",
+    ])
+    .ok();
+    host.weft(&["run", "-d", "--name", "first", "-v", "memory:/data:ro", "web:1"]).ok();
+    assert_eq!(run("memory:/data", "cat /data/seed; echo new >/data/seed").ok(), "seed");
+    assert_eq!(host.weft(&["exec", "first", "cat", "/data/seed"]).ok(), "new");
+    assert_eq!(host.weft(&["exec", "first", "touch", "/data/x"]).code, 1);
+    host.stop();
+    start(host);
+    host.weft(&["run", "-d", "--name", "second", "-v", "memory:/data", "web:1"]).ok();
+    host.weft(&["rm", "-f", "first"]).ok();
+    assert_eq!(run("memory:/other", "cat /other/seed").ok(), "new");
+    host.weft(&["rm", "-f", "second"]).ok();
+    assert_eq!(run("memory:/data", "cat /data/seed").ok(), "seed");
+    // Containers that start at once get the same one: each waits for the files of all.
+    let meet =
+        "touch /data/$0; until [ -e /data/a -a -e /data/b -a -e /data/c ]; do usleep 10000; done";
+    let one = host
+        .weft_argv(&["run", "--rm", "-v", "memory:/data", "web:1", "timeout 30 sh -c"])
+        .join(" ");
+    let met = host.sh(&format!("for n in a b c; do {one} '{meet}; echo met' $n & done; wait"));
+    assert_eq!(met.ok(), "met\nmet\nmet");
+    host.weft(&["volume", "rm", "memory"]).ok();
+}
+
+fn volumes_are_filled_at_create_and_pruned(lab: &Lab, host: &Host) {
+    // A container that never runs has filled its volumes, also one on a device.
+    let device = lab.dir().join("device");
+    std::fs::create_dir(&device).unwrap();
+    let bound = format!(
+        "dst=/data,volume-opt=type=none,volume-opt=o=bind,volume-opt=device={}",
+        device.display()
+    );
+    host.weft(&["create", "--mount", &format!("src=bound,{bound}"), "web:1"]).ok();
+    assert!(device.join("seed").exists());
+    host.weft(&["create", "--name", "data", "-v", "fresh:/data", "web:1"]).ok();
+    let source = host.weft(&["inspect", "-f", "{{range .Mounts}}{{.Source}}{{end}}", "data"]).ok();
+    assert_eq!(host.weft(&["volume", "inspect", "-f", "{{.Mountpoint}}", "fresh"]).ok(), source);
+    let shared = ["run", "--rm", "--volumes-from", "data", &lab.image(), "cat", "/data/seed"];
+    assert_eq!(host.weft(&shared).ok(), "seed");
+    host.weft(&["create", "--name", "bad", "--mount", &format!("{bound}/missing"), "web:1"])
+        .refused(1, &["failed to mount"]);
+    host.weft(&["inspect", "bad"]).refused(1, &["bad"]);
+    assert_eq!(host.weft(&["volume", "ls", "-q"]).ok(), "bound\nfresh");
+
+    // Only anonymous volumes go, and only those of the containers that go.
+    host.weft(&["create", "web:1"]).ok();
+    host.weft(&["run", "-d", "web:1"]).ok();
+    let count = || host.weft(&["volume", "ls", "-q"]).ok().lines().count();
+    assert_eq!(count(), 4);
+    let pruned = host.weft(&["system", "prune", "-f", "--volumes"]).ok();
+    assert!(pruned.contains("Deleted Volumes:"), "{pruned}");
+    assert_eq!(count(), 3);
+    host.weft(&["volume", "inspect", "bound", "fresh"]).ok();
 }
 
 #[test]

@@ -46,7 +46,7 @@ pub(super) fn prepare(
     crate::failpoint!("container.create.config");
     write_etc(config, layout)?;
     crate::failpoint!("container.create.etc");
-    layer.create_on_disk(layout)?;
+    layer.create_on_disk(&kept.image, layout)?;
     crate::failpoint!("container.create.layer");
     create_volumes(config, layout)?;
     create_run_dir(&mut kept, layout, parents, protected)?;
@@ -66,7 +66,7 @@ pub(super) fn stage(
     fs::create_dir_all(&staged.state)
         .map_err(Error::io("cannot create directory", &staged.state))?;
     let layer = Layer::on(&staged.state)?;
-    layer.create_on_disk(staged)?;
+    layer.create_on_disk(&image, staged)?;
     write_etc(&config, staged)?;
     StoredContainer { config, applied: cgroup::Applied::default(), image, layer }.save(staged)
 }
@@ -97,7 +97,7 @@ pub(super) fn renew(
 }
 
 /// Creates missing volumes. The saved configuration protects them from removal.
-fn create_volumes(config: &ContainerConfig, layout: &Layout) -> Result<(), Error> {
+pub(super) fn create_volumes(config: &ContainerConfig, layout: &Layout) -> Result<(), Error> {
     let volumes = Volumes::new(layout.node_state());
     for mount in &config.spec.mounts {
         if let Mount::Volume { name, options, labels, .. } = mount {
@@ -342,14 +342,14 @@ pub(super) fn remove_tree(path: &Path) -> Result<(), Error> {
     last
 }
 
-fn boot_id() -> String {
+pub(super) fn boot_id() -> String {
     let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     text.trim().to_owned()
 }
 
 /// Returns field 22 of proc_pid_stat(5), the start time, which together with the pid identifies a
 /// process.
-fn start_ticks(pid: i32) -> Option<u64> {
+pub(super) fn start_ticks(pid: i32) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
 }

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use weft_image::platform::Platform;
 use weft_model::{
     AttachmentId, Command, ContainerId, Rejected, State,
-    command::Named,
-    spec::{Protocol, RunSpec},
+    command::{Force, Named},
+    spec::{Mount, Protocol, RunSpec},
 };
 use weft_proto::{convert::container::spec_of, v1};
 
 use super::{Local, calls::CallError, choose, engine::Done, shared};
-use crate::{container::Image, images::Prepared};
+use crate::{container::Image, images::Prepared, volumes};
 
 /// Suffix that stands for the host's own address in an entry of the hosts file, as in Docker.
 const HOST_GATEWAY: &str = ":host-gateway";
@@ -19,6 +20,8 @@ const HOST_GATEWAY: &str = ":host-gateway";
 pub struct CreatedContainer {
     pub id: ContainerId,
     pub name: String,
+    /// Platform of the image; `None` for a directory and for a repeated request.
+    pub platform: Option<Platform>,
 }
 
 impl Local {
@@ -78,7 +81,32 @@ impl Local {
         };
         let id = applied.id.parse().unwrap_or(id);
         let name = state.container(id).map(|c| c.spec.name.clone()).unwrap_or_default();
-        Ok(CreatedContainer { id, name })
+        Ok(CreatedContainer { id, name, platform: prepared.and_then(|now| now.platform) })
+    }
+
+    /// Creates and fills the volumes of a new container. They come after the container, which
+    /// protects them from removal.
+    ///
+    /// # Errors
+    /// If a volume cannot be created or filled. The container is removed then.
+    pub async fn provide_volumes(&self, id: ContainerId) -> Result<(), CallError> {
+        let state = self.state();
+        let (Some(container), Some(runtime)) =
+            (state.container(id), self.context.runtime.embedded())
+        else {
+            return Ok(());
+        };
+        let mounts = &container.spec.container.mounts;
+        if !mounts.iter().any(|mount| matches!(mount, Mount::Volume { .. })) {
+            return Ok(());
+        }
+        let Err(error) = runtime.provide_volumes(self.files_of(container)?).await else {
+            return Ok(());
+        };
+        self.remove(None, id, Force::Yes).await?;
+        let names = volumes::anonymous(mounts);
+        self.driver(id).remove_volumes(Some(&self.state()), names).await;
+        Err(error.into())
     }
 
     /// Merges the spec of a new container with its image. Rejects invalid options and a missing image

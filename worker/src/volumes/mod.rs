@@ -4,6 +4,7 @@
 //! STATE/volumes/NAME/_data        the files
 //!                    volume.json  labels, options, time of creation
 //!                    fill         files of the image that are being moved to _data
+//!                    users.json   for a tmpfs: the processes that have it mounted
 //! ```
 //!
 //! A volume whose options name a device is mounted over `_data` by each container in its own mount
@@ -23,6 +24,7 @@ use std::time::SystemTime;
 
 use weft_model::spec::{Invalid, Mount, check_volume_name};
 
+pub(crate) use copy::attributes as copy_attributes;
 use record::Record;
 
 /// Label of volumes that were created without a name (Docker's).
@@ -85,6 +87,11 @@ impl Volume {
     /// Whether it was created without a name.
     pub fn is_anonymous(&self) -> bool {
         self.labels.contains_key(ANONYMOUS)
+    }
+
+    /// Whether its files are in memory, and last only while a container runs.
+    pub fn is_tmpfs(&self) -> bool {
+        self.options.get("type").is_some_and(|kind| kind == "tmpfs")
     }
 
     /// Returns the bytes of all files. Blocks.
@@ -231,6 +238,10 @@ pub struct Locked {
 impl Locked {
     pub fn options(&self) -> &BTreeMap<String, String> {
         &self.volume.options
+    }
+
+    pub fn is_tmpfs(&self) -> bool {
+        self.volume.is_tmpfs()
     }
 
     /// Returns the directory with the files.

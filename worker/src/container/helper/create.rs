@@ -36,8 +36,9 @@ use crate::container::stored::StoredContainer;
 use crate::container::user::{self, Identity};
 use crate::container::{
     ContainerConfig, EXIT_NOT_STARTED, Error, Mount, cgroup, mounts, namespaces, rootfs, secrets,
-    spec::is_slave, wire,
+    spec::is_slave, ulimits, wire,
 };
+use crate::volumes::Volumes;
 
 const REPORT_FD: i32 = 3;
 /// The shim's own program.
@@ -62,6 +63,7 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
             code: EXIT_NOT_STARTED,
             reason: "the container's configuration is missing".into(),
         })?;
+    config.spec.ulimits.iter().try_for_each(ulimits::make_room).map_err(|e| refused(e.into()))?;
     cgroup::join(&applied.dirs).map_err(refused)?;
     private_mounts(&config.spec.mounts).map_err(refused)?;
     namespaces::share_shm(&config.spec, layout).map_err(refused)?;
@@ -69,7 +71,9 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
     let guarded = config.spec.privileged || applied.guard() == DeviceGuard::Cgroup;
     let flags = if guarded { MsFlags::empty() } else { MsFlags::MS_NODEV };
     rootfs::mount_overlay(&image, layer, layout, flags, config.volatile).map_err(refused)?;
-    volumes::provide(&config.spec.mounts, layout, network).map_err(refused)?;
+    let node_volumes = Volumes::new(layout.node_state());
+    volumes::provide(&config.spec.mounts, &node_volumes, &layout.root(), network)
+        .map_err(refused)?;
     let identity = user::find_in(&layout.root(), &config.spec.user, &config.groups())
         .map_err(|e| Refused { code: NOT_EXECUTABLE, reason: e.to_string() })?;
     chown_stdio(&identity);
@@ -79,7 +83,9 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
     bind_cgroups(layout, &applied).map_err(refused)?;
     mounts::make_early(layout).map_err(refused)?;
     hide_cgroups().map_err(refused)?;
-    build(&config, layout, &applied, identity)
+    let pid = build(&config, layout, &applied, identity)?;
+    volumes::hand_over(&config.spec.mounts, &node_volumes, pid).map_err(refused)?;
+    Ok(pid)
 }
 
 /// Enters a new mount namespace whose mounts do not propagate to the host.

@@ -18,8 +18,9 @@ mod exec;
 mod process;
 mod supervise;
 mod terminal;
+mod tmpfs;
 mod user;
-mod volumes;
+pub(super) mod volumes;
 
 /// First argument of a helper that creates a container.
 pub const CREATE: &str = "__container-create";
