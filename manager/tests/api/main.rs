@@ -4,11 +4,15 @@
 #![allow(clippy::unwrap_used)]
 
 mod attach;
+mod ca;
 mod cluster;
+mod dispatcher;
+mod gate;
 mod join;
 mod keys;
 mod logs;
 mod networks;
+mod own;
 mod root;
 mod services;
 mod support;

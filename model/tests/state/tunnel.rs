@@ -1,9 +1,5 @@
 //! WireGuard keys: reports of the nodes, phases of a rotation, and distribution to other nodes.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::{collections::BTreeSet, time::Duration};
 
 use proptest::prelude::*;
@@ -32,7 +28,7 @@ fn new_node(number: u8, role: Role) -> NewNode {
     NewNode {
         id: id(number),
         spec: NodeSpec { role, ..NodeSpec::default() },
-        description: support::description(number),
+        description: crate::support::description(number),
     }
 }
 
@@ -55,7 +51,7 @@ fn report(keys: impl IntoIterator<Item = (u64, PublicKey)>) -> TunnelReport {
 impl World {
     fn new() -> Self {
         let mut world = Self { state: State::default(), now: Time(1_000) };
-        let cluster = support::cluster();
+        let cluster = crate::support::cluster();
         let node = new_node(1, Role::Manager);
         world.done(Command::CreateCluster { cluster: Box::new(cluster), node });
         for number in 2..=3 {

@@ -1,7 +1,5 @@
 //! Point-to-point links between containers with random commands, and rejected links.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::Arc;
 
 use proptest::prelude::*;

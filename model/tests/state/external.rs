@@ -1,9 +1,5 @@
 //! External namespaces: which networks and names they may have, and when they can be resolved.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::{net::IpAddr, sync::Arc};
 
 use weft_model::{
@@ -45,7 +41,7 @@ impl World {
     /// service on the first network.
     fn new() -> Self {
         let mut world = Self { state: State::default(), index: 0 };
-        let cluster = Cluster { id: CLUSTER, ..support::cluster() };
+        let cluster = Cluster { id: CLUSTER, ..crate::support::cluster() };
         let node = new_node(MANAGER, 1, Role::Manager);
         world.make(Command::CreateCluster { cluster: Box::new(cluster), node });
         let node = new_node(WORKER, 2, Role::Worker);
@@ -135,7 +131,7 @@ fn subnet(cidr: &str, gateway: &str) -> Subnet {
 }
 
 fn new_node(id: NodeId, host: u8, role: Role) -> NewNode {
-    let description = support::description(host);
+    let description = crate::support::description(host);
     NewNode { id, spec: NodeSpec { role, ..NodeSpec::default() }, description }
 }
 

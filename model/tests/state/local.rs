@@ -2,8 +2,6 @@
 //! nothing, a replay leads to the same state, and a snapshot restores it. Then single cases, with
 //! their error messages.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{net::IpAddr, sync::Arc};
 
 use proptest::prelude::*;

@@ -1,7 +1,6 @@
 //! A fake daemon on a real unix socket, with responses set by the test.
 
 // Each test binary uses only a part of it, and failures should panic.
-#![allow(dead_code, clippy::unwrap_used)]
 
 mod images;
 

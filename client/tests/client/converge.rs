@@ -1,11 +1,6 @@
 //! Waiting for a service: progress, success and all failures.
 
-// Helper functions panic like tests.
-#![allow(clippy::unwrap_used)]
-
-mod fake;
-
-use fake::{Daemon, NOW, Outcome};
+use crate::fake::{Daemon, NOW, Outcome};
 use tokio::sync::mpsc::UnboundedSender;
 use tonic::Status;
 use weft_proto::v1::{watch_response::Object, *};

@@ -1,7 +1,5 @@
 //! Tests of the dispatcher's core on a plain state, without Raft and gRPC, and with paused time.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{
     collections::BTreeMap,
     net::SocketAddr,

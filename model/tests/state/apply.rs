@@ -1,10 +1,6 @@
 //! `State::apply` with random commands: the invariants hold after any sequence, a rejected command
 //! changes nothing, a replay leads to the same state, and a snapshot restores it.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use proptest::prelude::*;
@@ -57,7 +53,7 @@ fn new_node(number: u8, host: u8, role: Role) -> NewNode {
 }
 
 fn description(number: u8, host: u8) -> NodeDescription {
-    NodeDescription { hostname: format!("n{number}"), ..support::description(host) }
+    NodeDescription { hostname: format!("n{number}"), ..crate::support::description(host) }
 }
 
 fn few() -> impl Strategy<Value = u8> {
@@ -367,7 +363,7 @@ fn command(state: &State, what: Try) -> Command {
 fn started() -> State {
     let mut state = State::default();
     let command = Command::CreateCluster {
-        cluster: Box::new(support::cluster()),
+        cluster: Box::new(crate::support::cluster()),
         node: new_node(0, 1, Role::Manager),
     };
     let proposal = Proposal { request: None, now: Time(1), commands: vec![command] };

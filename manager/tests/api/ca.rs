@@ -1,5 +1,4 @@
 //! Tests of the certificate authority, including invalid and malicious requests.
-#![allow(clippy::unwrap_used, reason = "a failed step fails the test")]
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

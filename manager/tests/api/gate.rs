@@ -1,12 +1,6 @@
 //! Tests of authorization: every method of the API with every kind of caller, through the real
 //! layer.
 
-#![allow(clippy::unwrap_used)]
-
-#[path = "api/support.rs"]
-#[allow(dead_code)]
-mod support;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
@@ -40,7 +34,7 @@ use weft_proto::{
     v1,
 };
 
-use support::{Node, describe};
+use crate::support::{Node, describe};
 
 /// Serial number of a revoked client certificate.
 const REVOKED: &str = "2";

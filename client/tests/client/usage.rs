@@ -1,8 +1,5 @@
 //! Command line parsing: accepted and rejected arguments, and exit codes.
 
-// Helper functions panic like tests.
-#![allow(clippy::unwrap_used)]
-
 use std::ffi::OsString;
 
 use weft_client::{

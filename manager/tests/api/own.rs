@@ -1,14 +1,9 @@
 //! Tests of managers that renew their own expired certificate, including one that was removed
 //! meanwhile.
-#![allow(clippy::unwrap_used, reason = "a failed step fails the test")]
-
-#[path = "api/support.rs"]
-#[allow(dead_code, reason = "shared with the tests of the API")]
-mod support;
 
 use std::time::{Duration, SystemTime};
 
-use support::describe;
+use crate::support::describe;
 use weft_manager::{
     ca::{Authority, OwnError, Subject, sign_own},
     clock::{model_time, system_time},

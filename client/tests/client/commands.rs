@@ -1,11 +1,6 @@
 //! Runs commands against a fake daemon and checks requests, output and errors.
 
-// Helper functions panic like tests.
-#![allow(clippy::unwrap_used)]
-
-mod fake;
-
-use fake::{Daemon, NOW};
+use crate::fake::{Daemon, NOW};
 use tonic::{
     Code, Status,
     metadata::{MetadataMap, MetadataValue},

@@ -1,7 +1,4 @@
 //! Rotation of the root certificate.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use std::time::Duration;
 
@@ -27,7 +24,7 @@ fn apply(state: &mut State, command: Command) -> Result<(), Rejected> {
 /// Returns a cluster of three nodes, the first a manager, with certificates of the first root.
 fn cluster(version: &str) -> State {
     let mut state = State::default();
-    let mut cluster = support::cluster();
+    let mut cluster = crate::support::cluster();
     cluster.root_certificate = "root 0".into();
     let secret = cluster.tokens.worker;
     let new = |number: u8, version: &str| NewNode {
@@ -35,7 +32,7 @@ fn cluster(version: &str) -> State {
         spec: Default::default(),
         description: NodeDescription {
             engine_version: version.into(),
-            ..support::description(number)
+            ..crate::support::description(number)
         },
     };
     let create = Command::CreateCluster { cluster: Box::new(cluster), node: new(1, VERSION) };

@@ -1,14 +1,9 @@
 //! Runs `run` and other container commands against a fake daemon, and checks requests, output and
 //! exit codes.
 
-// Helper functions panic like tests.
-#![allow(clippy::unwrap_used)]
-
-mod fake;
-
 use std::collections::BTreeMap;
 
-use fake::{Daemon, NOW};
+use crate::fake::{Daemon, NOW};
 use tonic::{
     Code, Status,
     metadata::{MetadataMap, MetadataValue},

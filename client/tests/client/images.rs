@@ -1,12 +1,7 @@
 //! Runs commands for images, volumes and registries against a fake daemon, and checks requests,
 //! output and exit codes.
 
-// Helper functions panic like tests.
-#![allow(clippy::unwrap_used)]
-
-mod fake;
-
-use fake::{Daemon, NOW};
+use crate::fake::{Daemon, NOW};
 use tonic::Status;
 use weft_client::commands::Terminal;
 use weft_proto::v1::*;

@@ -1,0 +1,11 @@
+//! Tests of the commands that change the state.
+#![allow(clippy::unwrap_used, reason = "helper functions panic like tests")]
+
+mod apply;
+mod external;
+mod level;
+mod local;
+mod point_to_point;
+mod root;
+mod support;
+mod tunnel;
