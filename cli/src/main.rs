@@ -119,7 +119,12 @@ fn execute(mut cli: Cli, typed: Option<String>) -> Result<(), CliError> {
                 error.report(&mut io::stderr().lock());
                 None
             }
-            (Command::Doctor(_), Err(CliError::Unreachable { .. })) => None,
+            // This host says nothing about a remote one.
+            (Command::Doctor(_), Err(CliError::Unreachable { uri, .. }))
+                if uri.starts_with("unix://") =>
+            {
+                None
+            }
             (_, Err(error)) => return Err(error),
         };
         match (client, command) {

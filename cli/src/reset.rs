@@ -32,7 +32,17 @@ pub async fn reset(
         run_dir: run_dir(connection)?,
         ..DaemonArgs::default()
     };
-    let node = Installed::find(wanted).await.map_err(refused)?;
+    let host = &connection.host;
+    let Some(node) = Installed::find(wanted).await.map_err(refused)? else {
+        let why = format!("no daemon at {host} tells its state directory");
+        return Err(CliError::refused(WHAT, why).or_hint("name it with --state-dir DIR"));
+    };
+    if let Some(asked) = args.state_dir.as_deref().filter(|asked| !node.has_state_in(asked)) {
+        let (used, asked) = (node.state_dir.display(), asked.display());
+        let why = format!("the daemon at {host} has its state in {used}, not in {asked}");
+        return Err(CliError::refused(WHAT, why)
+            .or_hint("select the socket of the other daemon with -H, or omit --state-dir"));
+    }
     if !args.force && !terminal::confirm(context, &warning(&node, args.keep_state))? {
         return Ok(());
     }

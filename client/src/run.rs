@@ -11,7 +11,8 @@ use clap::{
 };
 
 use crate::{
-    args::{Cli, boolean, connection, unsupported},
+    args::{Cli, boolean, connection, target, unsupported},
+    commands::contexts,
     error::{CliError, EXIT_DAEMON, EXIT_USAGE},
     output::escape::one_line,
 };
@@ -53,11 +54,16 @@ pub fn read(argv: &[OsString]) -> Result<Cli, ParseError> {
         let mut cli = Cli::from_arg_matches(&matches)?;
         cli.connection.refine(&matches);
         if connection::overrides_context(&matches) {
-            cli.context = Some(crate::commands::contexts::DEFAULT.to_owned());
+            cli.context = Some(contexts::DEFAULT.to_owned());
+        } else if cli.context.as_deref() == Some(contexts::DEFAULT) {
+            // The flag takes precedence over WEFT_HOST.
+            connection::DEFAULT_HOST.clone_into(&mut cli.connection.host);
         }
-        Ok(cli)
+        Ok((cli, matches))
     });
-    parsed.map_err(|error| parse_error(argv, error))
+    let (cli, matches) = parsed.map_err(|error| parse_error(argv, error))?;
+    target::check(&cli, &matches).map_err(ParseError::Unsupported)?;
+    Ok(cli)
 }
 
 /// Converts `weft help COMMAND` to `weft COMMAND --help`.

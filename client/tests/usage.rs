@@ -24,6 +24,30 @@ fn typed_command_keeps_the_node_option() {
     assert_eq!(typed("weft --node=n2 -Hunix:///x ps").unwrap(), "weft '--node=n2' ps");
 }
 
+#[test]
+fn commands_of_one_host_refuse_to_select_another() {
+    for command in [
+        "system reset --force",
+        "cluster leave --force",
+        "cluster init",
+        "doctor",
+        "info",
+        "detach vm",
+        "attach --tap tap0 --network shop",
+        "network plugin cni",
+    ] {
+        for line in [format!("--node n2 {command}"), format!("{command} --node n2")] {
+            let (code, text) = refused(&line);
+            assert!(code == 1 && text.contains("hint: run it on node n2"), "{line}: {text}");
+        }
+        assert!(parse(&format!("--node self {command}")).is_ok(), "{command}");
+    }
+    assert!(parse("--node n2 attach web").is_ok());
+    for line in ["--context prod daemon", "--context prod network plugin cni"] {
+        assert!(refused(line).1.contains("--context cannot be used"), "{line}");
+    }
+}
+
 /// Returns the exit code and message of rejected arguments.
 fn refused(line: &str) -> (u8, String) {
     match parse(line) {

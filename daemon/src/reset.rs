@@ -81,19 +81,33 @@ pub struct Remaining {
 
 impl Installed {
     /// Finds the installation. The directories are those of the running daemon, otherwise those of
-    /// `wanted` and the configuration file.
+    /// `wanted` and the configuration file. Returns `None` if none of them has the state directory
+    /// that belongs to the run directory.
     ///
     /// # Errors
     /// If the configuration file cannot be read.
-    pub async fn find(wanted: DaemonArgs) -> anyhow::Result<Self> {
+    pub async fn find(wanted: DaemonArgs) -> anyhow::Result<Option<Self>> {
         let (state_dir, run_dir) = settings::directories(&wanted)?;
         let daemon = daemon(&run_dir).await;
         let told = daemon.and_then(arguments);
         let (state_dir, run_dir) = match &told {
             Some(told) => settings::directories(told)?,
-            None => (state_dir, run_dir),
+            None if wanted.state_dir.is_some() => (state_dir, run_dir),
+            None => {
+                // The configured state directory belongs to the configured run directory only.
+                let (_, configured) = settings::directories(&DaemonArgs::default())?;
+                if !is_same(&run_dir, &configured) {
+                    return Ok(None);
+                }
+                (state_dir, run_dir)
+            }
         };
-        Ok(Self { state_dir, run_dir, daemon })
+        Ok(Some(Self { state_dir, run_dir, daemon }))
+    }
+
+    /// Returns whether this is the state directory.
+    pub fn has_state_in(&self, directory: &Path) -> bool {
+        is_same(&self.state_dir, directory)
     }
 
     /// Returns whether the daemon is running.
@@ -184,6 +198,12 @@ impl Installed {
         // A daemon started manually belongs to the unit of a login session.
         (property(&unit, "MainPID")? == pid.to_string()).then_some(unit)
     }
+}
+
+/// Whether two paths name the same directory, which need not exist.
+fn is_same(one: &Path, other: &Path) -> bool {
+    let resolved = |path: &Path| fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    resolved(one) == resolved(other)
 }
 
 /// Runs systemctl and returns its output, or `None` if it fails.

@@ -21,6 +21,7 @@ pub mod runtime;
 pub mod secret;
 pub mod service;
 pub mod stack;
+pub mod target;
 pub mod trace;
 pub mod unsupported;
 pub mod values;

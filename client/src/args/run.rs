@@ -344,7 +344,7 @@ pub struct SystemResetArgs {
     /// Keep the state directory; the next daemon restarts the containers, as after a reboot
     #[arg(long)]
     pub keep_state: bool,
-    /// State directory of the daemon [default: that of the running daemon, or as configured]
+    /// State directory of the daemon [default: that of the running daemon; for the default socket, as configured]
     #[arg(long, value_name = "DIR")]
     pub state_dir: Option<PathBuf>,
 }

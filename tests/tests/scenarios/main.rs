@@ -37,6 +37,7 @@ mod plugins;
 mod policies;
 mod publish;
 mod recovery;
+mod removal;
 mod restart;
 mod root_rotation;
 mod run;
