@@ -9,7 +9,7 @@ use ipnet::IpNet;
 
 pub use links::{addresses, is_guest_bridge, machine};
 pub use routes::{Used, used};
-pub(crate) use routes::{routes, routes_v6};
+pub(crate) use routes::{by_route, routes, routes_v6};
 
 /// Error of reading a fact.
 #[derive(Debug, thiserror::Error)]

@@ -80,7 +80,8 @@ fn is_usable(flags: &str) -> bool {
     u32::from_str_radix(flags, 16).is_ok_and(|flags| flags & REJECT == 0)
 }
 
-fn by_route(link: &str) -> String {
+/// Describes the user of a prefix that is routed to this link.
+pub(crate) fn by_route(link: &str) -> String {
     format!("the route of this host by {link}")
 }
 

@@ -24,6 +24,7 @@ use super::{
     live::Phase,
     networks::{UsedPrefixes, choose},
 };
+use crate::facts;
 
 /// Delay between attempts to apply a setting.
 const RETRY: Duration = Duration::from_secs(3);
@@ -106,6 +107,7 @@ fn pending_because(setting: &str, why: &Rejected) -> Pending {
             format!("to apply it, stop its containers: weft stop {}", names.join(" "))
         }
         Rejected::Exhausted { .. } => NO_BRIDGE_HINT.to_owned(),
+        Rejected::Overlap { .. } => "choose a subnet that this host does not use".to_owned(),
         other => other.hint().unwrap_or_default(),
     };
     Pending::new(setting, why.to_string(), hint)
@@ -232,9 +234,15 @@ fn subnets(
             let whole = |subnet: &Subnet| Subnet { range: subnet.cidr, ..subnet.clone() };
             Ok(network.subnets.iter().map(whole).collect())
         }
-        // The address given by the user may already be configured on the bridge.
-        _ if defaults.bip.is_some() || defaults.bridge.is_some() => {
-            choose(state, spec, defaults, &UsedPrefixes::default())
+        // An existing bridge keeps its subnet, which may be that of the LAN.
+        _ if defaults.bridge.is_some() => choose(state, spec, defaults, &UsedPrefixes::default()),
+        _ if defaults.bip.is_some() => {
+            // The bridge may have the subnet already, and the host's DNS server may listen there.
+            let own = facts::by_route(DEFAULT_BRIDGE);
+            let gateway = defaults.bip.map(|bip| IpNet::from(bip.addr()));
+            let mut used = used.clone();
+            used.by.retain(|(prefix, user)| *user != own && Some(*prefix) != gateway);
+            choose(state, spec, defaults, &used)
         }
         _ => {
             let own = |prefix: &IpNet| {

@@ -37,6 +37,15 @@ fn subnet_of_the_default_bridge_changes() {
     lab.run("box", &[], SLEEP);
     host.weft(&["stop", "box"]).ok();
 
+    // A part of the LAN would cut the host off from its gateway.
+    restart_with(host, &["--bip", "10.99.0.129/25"]);
+    doctor_says(host, "--bip 10.99.0.129/25", true);
+    let said = host.weft(&["doctor"]).stdout;
+    assert!(said.contains("overlaps 10.99.0.0/24 of the route of this host by eth0"), "{said}");
+    host.sh("busybox ping -c1 -W2 10.99.0.254").ok();
+
+    // The route of a VPN for a whole private range is no obstacle.
+    host.sh("ip route add 10.0.0.0/8 via 10.99.0.254").ok();
     restart_with(host, &["--bip", "10.7.0.1/24"]);
     host.weft(&["start", "box"]).ok();
     let address = || host.container_named("box").address("bridge").expect("address");
