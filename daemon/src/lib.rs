@@ -51,7 +51,7 @@ use tokio::signal::unix::{SignalKind, signal};
 pub use settings::Settings;
 
 use tokio_util::task::AbortOnDropHandle;
-use weft_worker::worker::StartError;
+use weft_worker::{doctor::platform::Platform, worker::StartError};
 
 use listen::PendingAddresses;
 use node::Node;
@@ -69,6 +69,7 @@ pub async fn run(args: DaemonArgs) -> anyhow::Result<()> {
     let settings = Settings::new(args.clone())?;
     let hangup = signal(SignalKind::hangup()).context("cannot wait for SIGHUP")?;
     settings.start_log()?;
+    Platform::read().log();
     let _only = lock::take(&settings.state_dir).await?;
     let metrics = Server::bind("metrics", "--metrics-addr", settings.metrics).await?;
     let web = Server::bind("the web page", "--web-addr", settings.web).await?;

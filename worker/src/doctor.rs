@@ -1,9 +1,9 @@
 //! `weft doctor`: diagnoses this node and its connections, and suggests commands.
 //!
 //! [`facts`] has the collected facts as values, and [`examine`] interprets them (pure: [`host`] for
-//! the host, [`member`] for the cluster, [`closed`] for ports between nodes). [`gather`] and
-//! [`ping`] collect the facts of a host without a daemon; [`ports`] and [`probe`] test the data
-//! path together with other nodes.
+//! the host, [`member`] for the cluster, [`closed`] for ports between nodes). [`gather`],
+//! [`platform`] and [`ping`] collect the facts of a host without a daemon; [`ports`] and [`probe`]
+//! test the data path together with other nodes.
 //!
 //! A finding without a fault states in one line what was checked.
 
@@ -13,6 +13,7 @@ pub mod gather;
 mod host;
 mod member;
 pub mod ping;
+pub mod platform;
 pub mod ports;
 pub mod probe;
 

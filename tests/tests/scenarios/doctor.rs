@@ -241,6 +241,8 @@ fn host_without_a_daemon_is_checked() {
     let (found, code) = faults(host);
     assert_eq!(code, 1);
     assert!(found.iter().any(|line| line.starts_with("problem daemon: ")), "{found:?}");
+    let old = host.sh(&format!("setarch --uname-2.6 {} doctor", host.weft_argv(&[])[0]));
+    assert!(old.stdout.contains("warning  kernel: Linux 2.6."), "{old}");
     host.resolvers("nameserver 10.99.0.254\n");
     host.start();
     has_no_faults(host);

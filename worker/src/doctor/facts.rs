@@ -11,6 +11,7 @@ use ipnet::IpNet;
 use weft_overlay::kernel::checkup::Checkup;
 use weft_proto::v1::NodeLinksResponse;
 
+use super::platform::Platform;
 use crate::{local::Pending, metrics::DiskSpace};
 
 /// All facts.
@@ -26,6 +27,7 @@ pub struct Facts {
 pub struct Host {
     /// Required capabilities that this process lacks.
     pub lacking: Vec<&'static str>,
+    pub platform: Platform,
     /// Kernel features and objects, or the error of reading them.
     pub kernel: Result<Checkup, String>,
     /// Error of opening /dev/net/tun, if any.

@@ -15,6 +15,7 @@ use weft_overlay::{kernel::checkup::checkup, mtu};
 use super::{
     facts::{self, Directory, Failed, FoundDirectory, Host, LargeProbe, Names, Policy, TakenPort},
     ping,
+    platform::Platform,
 };
 use crate::{
     desired::AssignmentIndex, facts as machine, metrics::DiskSpace, resolv_conf::HostConf,
@@ -66,6 +67,7 @@ pub fn host(query: &Query) -> Host {
     let state = query.state_dir.as_deref().map(|dir| directory("state", dir, STATE_ROOM));
     Host {
         lacking: lacking.map(|(_, name)| *name).collect(),
+        platform: Platform::read(),
         kernel: checkup().map_err(|error| error.to_string()),
         no_tun: open.err().map(|error| error.to_string()),
         wireguard: query.wireguard.clone(),

@@ -20,6 +20,7 @@ const LITTLE: u64 = 4;
 pub(super) fn examine(facts: &Facts) -> Vec<Finding> {
     let host = &facts.host;
     let mut findings = vec![rights(host)];
+    findings.extend(host.platform.examine());
     match &host.kernel {
         Ok(kernel) => findings.extend(kernel_has(host, kernel)),
         Err(why) => findings.push(Finding::problem(

@@ -42,6 +42,12 @@ fn healthy() -> Facts {
     };
     let host = Host {
         lacking: vec![],
+        platform: platform::Platform {
+            release: "5.10.0-28-amd64".to_owned(),
+            overlayfs: true,
+            seccomp: true,
+            missing_controllers: vec![],
+        },
         kernel: Ok(kernel),
         no_tun: None,
         wireguard: "kernel (this kernel has WireGuard)".to_owned(),
@@ -139,6 +145,14 @@ const TABLE: &[Row] = {
         (Problem, "privileges", "missing: CAP_NET_ADMIN", |f| f.host.lacking.push("CAP_NET_ADMIN")),
         (Problem, "kernel", "cannot query the kernel", |f| {
             f.host.kernel = Err("not permitted".into())
+        }),
+        (Warning, "kernel", "Linux 5.4.0-42 is older than 5.10", |f| {
+            f.host.platform.release = "5.4.0-42".into();
+        }),
+        (Problem, "kernel", "overlayfs is not available", |f| f.host.platform.overlayfs = false),
+        (Problem, "kernel", "seccomp is not available", |f| f.host.platform.seccomp = false),
+        (Warning, "kernel", "controllers are missing: memory", |f| {
+            f.host.platform.missing_controllers.push("memory");
         }),
         (Problem, "kernel", "vxlan is not available", |f| {
             let error = KernelError::Missing { what: "VXLAN", option: "CONFIG_VXLAN" };
