@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+mod daemon;
 mod doctor;
 mod reset;
 
@@ -59,14 +60,8 @@ fn execute(mut cli: Cli, typed: Option<String>) -> Result<(), CliError> {
     let command = match cli.command {
         Command::Daemon(args) => {
             weft_worker::memory::bound_heaps();
-            return runtime(None)?.block_on(weft_daemon::run(*args)).map_err(|error| {
-                // The alternate format includes the causes, on one line.
-                let refused = CliError::refused("daemon", format!("{error:#}"));
-                match weft_daemon::hint(&error) {
-                    Some(hint) => refused.or_hint(hint),
-                    None => refused,
-                }
-            });
+            let ended = runtime(None)?.block_on(weft_daemon::run(*args));
+            return ended.map_err(|failure| daemon::error(&failure));
         }
         Command::Network(NetworkCommand::Plugin(plugin)) => {
             return runtime(Some(1))?.block_on(weft_plugin::run(&cli.connection, &plugin));

@@ -58,22 +58,42 @@ use node::Node;
 use pages::Server;
 use weft_client::{args::DaemonArgs, client::Client};
 
+/// Why the daemon could not start or continue.
+#[derive(Debug)]
+pub enum Failure {
+    /// Another start with the same settings would fail in the same way.
+    Settings(anyhow::Error),
+    Other(anyhow::Error),
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        match error.downcast_ref() {
+            // Only `--wireguard kernel` leaves no other implementation to use.
+            Some(StartError::Wireguard(_)) => Self::Settings(error),
+            Some(_) | None => Self::Other(error),
+        }
+    }
+}
+
 /// Runs the daemon until it is stopped. Stopping does not change the kernel state or the
 /// containers.
 ///
 /// # Errors
 /// If the daemon cannot start.
-pub async fn run(args: DaemonArgs) -> anyhow::Result<()> {
+pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
     // Use a fixed umask instead of the inherited one: the files of the daemon need their modes.
     umask(Mode::from_bits_truncate(0o022));
-    let settings = Settings::new(args.clone())?;
+    let settings = Settings::new(args.clone()).map_err(Failure::Settings)?;
     let hangup = signal(SignalKind::hangup()).context("cannot wait for SIGHUP")?;
-    settings.start_log()?;
+    settings.start_log().map_err(Failure::Settings)?;
     Platform::read().log();
     let _only = lock::take(&settings.state_dir).await?;
-    let metrics = Server::bind("metrics", "--metrics-addr", settings.metrics).await?;
-    let web = Server::bind("the web page", "--web-addr", settings.web).await?;
-    let docker = docker_api::Sockets::bind(&settings)?;
+    let metrics = Server::bind("metrics", "--metrics-addr", settings.metrics).await;
+    let metrics = metrics.map_err(Failure::Settings)?;
+    let web = Server::bind("the web page", "--web-addr", settings.web).await;
+    let web = web.map_err(Failure::Settings)?;
+    let docker = docker_api::Sockets::bind(&settings).map_err(Failure::Settings)?;
     let waiting = PendingAddresses::default();
     let node = Node::start(settings, waiting.clone()).await?;
     let mut terminate = signal(SignalKind::terminate()).context("cannot wait for SIGTERM")?;
@@ -105,11 +125,11 @@ pub async fn run(args: DaemonArgs) -> anyhow::Result<()> {
     match reason {
         Ended::Told => Ok(()),
         Ended::Failed(why) => {
-            anyhow::bail!("the API socket failed: {}", why.unwrap_or_default())
+            Err(anyhow::anyhow!("the API socket failed: {}", why.unwrap_or_default()).into())
         }
         Ended::Fatal(why) => {
             tracing::error!(why, "Raft store failed; restarting the daemon");
-            restart(&node)
+            Ok(restart(&node)?)
         }
     }
 }

@@ -59,6 +59,7 @@ fn package_on(release: &str, package: &Path) {
     for fact in [
         "the package installs a running, enabled daemon",
         "a container keeps running while the daemon restarts",
+        "bad settings are not retried, and corrected ones start at once",
         "a container keeps running when the daemon is killed",
         "a container keeps running during an upgrade",
         "a shutdown stops containers with their own signal",

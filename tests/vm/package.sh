@@ -44,6 +44,17 @@ if [ "$BOOT" = 1 ]; then
   systemctl restart weft
   same
   echo "a container keeps running while the daemon restarts"
+  cp /etc/weft/weft.toml /root/settings
+  echo 'bipp = "10.7.0.1/24"' >>/etc/weft/weft.toml
+  if systemctl restart weft; then exit 1; fi
+  # A unit that waits for its restart is "activating".
+  [ "$(systemctl is-active weft)" = failed ]
+  [ "$(systemctl show --value --property ExecMainStatus weft)" = 78 ]
+  cp /root/settings /etc/weft/weft.toml
+  # One more than systemd's default limit.
+  for _ in 1 2 3 4 5 6; do systemctl restart weft; done
+  same
+  echo "bad settings are not retried, and corrected ones start at once"
   systemctl kill --signal KILL --kill-who main weft
   same
   echo "a container keeps running when the daemon is killed"
