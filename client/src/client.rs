@@ -149,6 +149,11 @@ impl Client {
         Self { channel, uri, typed: None, node: TargetNode::default() }
     }
 
+    /// Returns whether the daemon runs on this host.
+    pub fn is_local(&self) -> bool {
+        self.uri.starts_with("unix://")
+    }
+
     /// Sets the command line as typed, for hints that suggest running it on another node.
     #[must_use]
     pub fn with_typed(mut self, typed: Option<String>) -> Self {

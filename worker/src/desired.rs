@@ -16,11 +16,10 @@ use weft_model::{
         ServiceItem, Visibility,
     },
     object::{ExternalAttachment, Holder},
-    spec::{Driver, EndpointMode},
+    spec::EndpointMode,
 };
 use weft_overlay::{
-    Dataplane, Ipvlan, Kind, Macvlan, Netns, Network, NetworkKey, Overlay, Plain, Remote, Report,
-    Subnet, Underlay, kernel::KernelError,
+    Dataplane, Ipvlan, Kind, Macvlan, Network, NetworkKey, Overlay, Plain, Remote, Subnet, Underlay,
 };
 
 mod ingress;
@@ -297,40 +296,6 @@ impl<'a> AssignmentIndex<'a> {
     pub fn members(&self) -> BTreeSet<IpAddr> {
         self.cluster.map(|cluster| cluster.members.clone()).unwrap_or_default()
     }
-}
-
-/// Returns the errors of sandboxes by key. If a host device is missing, the error names the network
-/// that uses it; `name_of` returns the name of a network by its ID.
-pub(crate) fn sandbox_errors(
-    desired: &Dataplane,
-    report: &Report,
-    name_of: impl Fn(&str) -> Option<String>,
-) -> BTreeMap<String, String> {
-    let mut sandbox_errors = report.troubled();
-    for failure in &report.failed {
-        let (Netns::Sandbox(key), KernelError::NoLink { name: missing }) =
-            (&failure.op.netns, &failure.error)
-        else {
-            continue;
-        };
-        let on = |network: &NetworkKey| {
-            let network = desired.networks.get(network)?;
-            let (driver, parent) = match &network.kind {
-                Kind::Macvlan(macvlan) => (Driver::Macvlan, &macvlan.parent),
-                Kind::Ipvlan(ipvlan) => (Driver::Ipvlan, &ipvlan.parent),
-                Kind::Overlay(_) | Kind::Bridge(_) | Kind::Ovs(_) => return None,
-            };
-            (parent.as_ref() == Some(missing)).then(|| {
-                let name = name_of(&network.id).unwrap_or_else(|| network.id.clone());
-                format!("{} network {name}: no device {missing}", driver.word())
-            })
-        };
-        let networks = desired.sandboxes.get(key).map(|sandbox| sandbox.attachments.keys());
-        if let Some(why) = networks.and_then(|mut networks| networks.find_map(on)) {
-            sandbox_errors.insert(key.clone(), why);
-        }
-    }
-    sandbox_errors
 }
 
 /// Returns the data plane's key of a cluster network.

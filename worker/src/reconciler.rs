@@ -18,7 +18,6 @@ use weft_overlay::{Completeness, Dataplane, FOREIGN_DROP_HINT, HostPolicy, Op, R
 use crate::{
     desired::{
         AssignmentIndex, LocalSandbox, LocalSandboxes, NetworkView, holder_of, key_of,
-        sandbox_errors,
     },
     local::Defaults,
     metrics::{self, DurationCounts},
@@ -26,11 +25,13 @@ use crate::{
     tunnel::LocalTunnel,
 };
 
+mod errors;
 mod kernel;
 mod paths;
 mod ports;
 mod repairs;
 
+use errors::SandboxErrors;
 pub use kernel::{Gone, HostKernel, LiveKernel};
 pub use ports::UnavailablePorts;
 use repairs::Repairs;
@@ -69,6 +70,8 @@ pub struct ReconcileStatus {
     pub sandboxes: BTreeSet<Holder>,
     /// Sandboxes that are not configured, with the errors.
     pub troubled: BTreeMap<Holder, String>,
+    /// Those of them that lack a device of the host, which only its administrator can add.
+    pub without_device: BTreeSet<Holder>,
     /// Revision of this node's own state in the last reconciliation.
     pub own: u64,
     /// Other changes that the kernel rejected.
@@ -189,7 +192,7 @@ impl DataplaneReconciler {
     /// Cancel-safe.
     ///
     /// # Errors
-    /// The kernel's error, after `patience`.
+    /// The kernel's error, after `patience`; at once if a device of the host is missing.
     pub async fn wait_applied(
         &self,
         holder: Holder,
@@ -197,12 +200,14 @@ impl DataplaneReconciler {
         patience: Duration,
     ) -> Result<(), String> {
         let mut status = self.status();
-        let is_applied = |now: &ReconcileStatus| {
-            now.own >= own && now.sandboxes.contains(&holder) && !now.troubled.contains_key(&holder)
+        let is_decided = |now: &ReconcileStatus| {
+            now.own >= own
+                && now.sandboxes.contains(&holder)
+                && (!now.troubled.contains_key(&holder) || now.without_device.contains(&holder))
         };
-        let applied = status.wait_for(is_applied);
-        match tokio::time::timeout(patience, applied).await {
-            Ok(Ok(_)) => Ok(()),
+        let decided = status.wait_for(is_decided);
+        match tokio::time::timeout(patience, decided).await {
+            Ok(Ok(now)) => now.troubled.get(&holder).cloned().map_or(Ok(()), Err),
             Ok(Err(_)) => Err("the data plane has stopped".to_owned()),
             Err(_) => {
                 let trouble = self.status.borrow().troubled.get(&holder).cloned();
@@ -290,7 +295,7 @@ impl<K: HostKernel> Loop<K> {
                 tracing::info!(objects = repaired, first, "restored changed kernel objects");
             }
             self.publish_names(&seen, view);
-            let sandbox_errors = sandbox_errors(&desired, &report, |id| {
+            let sandbox_errors = SandboxErrors::new(&desired, &report, |id| {
                 view.network_name(id.parse().ok()?).cloned()
             });
             self.note_repairs(if same { &report.executed } else { &[] });
@@ -397,7 +402,7 @@ impl<K: HostKernel> Loop<K> {
         &self,
         seen: &Inputs,
         report: &Report,
-        troubled: &BTreeMap<String, String>,
+        errors: &SandboxErrors,
         repaired: usize,
         took: Duration,
     ) {
@@ -410,7 +415,9 @@ impl<K: HostKernel> Loop<K> {
                 status.revision = revision;
             }
             status.sandboxes = seen.sandboxes.keys().copied().collect();
-            status.troubled = troubled
+            status.without_device =
+ errors.without_device.iter().filter_map(|key| holder_of(key)).collect();
+            status.troubled = errors.reasons
                 .iter()
                 .filter_map(|(key, why)| Some((holder_of(key)?, why.clone())))
                 .collect();

@@ -77,7 +77,24 @@ async fn create(
                 .await?
         }
     };
+    // A node checks the parents of its own networks, but the managers know no devices.
+    if scope == NetworkScope::Cluster
+        && client.is_local()
+        && let Some(parent) = missing_parent(args)
+    {
+        let why = "containers of this network start only on nodes that have it";
+        writeln!(context.err, "warning: this host has no device {}; {why}", one_line(parent))?;
+    }
     context.line(&answer.network.unwrap_or_default().id)
+}
+
+/// Returns the parent device of a new network if this host lacks it. A VLAN such as `eth0.10` is
+/// created on demand.
+fn missing_parent(args: &NetworkCreateArgs) -> Option<&str> {
+    let (_, parent) = args.opt.iter().rfind(|(name, _)| name == "parent")?;
+    let vlan = parent.rsplit_once('.').filter(|(_, tag)| tag.parse::<u16>().is_ok());
+    let exists = |name: &str| nix::net::if_::if_nametoindex(name).is_ok();
+    (!exists(parent) && !vlan.is_some_and(|(device, _)| exists(device))).then_some(parent.as_str())
 }
 
 /// Where a network is managed.

@@ -5,9 +5,13 @@ use std::{
     collections::BTreeSet,
     net::Ipv4Addr,
     process::{Child, Stdio},
+    time::{Duration, Instant},
 };
 
 use weft_tests::{Container, Host, Lab};
+
+/// How long a container waits for a network that may still come.
+const NETWORK_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Command for a network on the segment of the lab, with a part of its addresses for the cluster.
 const CREATE_LAN: [&str; 16] = [
@@ -136,6 +140,14 @@ fn invalid_options_and_missing_devices_are_reported() {
     create(&["macvlan", "--subnet", "10.99.0.0/24", "x"]).refused(1, &["parent", "hint: "]);
     create(&["ipvlan", "-o", "parent=eth0", "x"]).refused(1, &["--subnet", "hint: "]);
     assert!(!host.weft(&["network", "ls", "--format", "{{.Name}}"]).ok().contains('x'));
+
+    // No node has the device.
+    let typo = ["macvlan", "--attachable", "--subnet", "10.96.0.0/24", "-o", "parent=eth9", "typo"];
+    let made = create(&typo);
+    assert!(made.code == 0 && made.stderr.contains("this host has no device eth9"), "{made}");
+    let began = Instant::now();
+    lab.try_run(&["--rm", "--network", "typo"], &["true"]).refused(125, &["no device eth9"]);
+    assert!(began.elapsed() < NETWORK_DEADLINE, "{:?}", began.elapsed());
 
     // Only one of the nodes has the device.
     host.sh("ip link add eth7 type veth peer name eth8 && ip link set eth7 up").ok();
