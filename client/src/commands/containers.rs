@@ -1,11 +1,13 @@
 //! `weft ps` and commands for existing containers.
 
+use std::collections::BTreeSet;
+
 use tonic::Status;
 use weft_proto::v1;
 
 use super::{
     Context,
-    reach::{Side, explain, reach},
+    reach::{Side, explain, reach, running_task},
     selection::Selection,
     style, volume,
 };
@@ -17,7 +19,7 @@ use crate::{
     client::{Client, request_id},
     docker::{self, Trunc},
     error::{CliError, what},
-    output::{list, size::human},
+    output::{escape::one_line, list, size::human},
     protobuf::duration,
 };
 
@@ -33,7 +35,19 @@ pub async fn ps(client: &Client, args: &PsArgs, context: &mut Context<'_>) -> Re
         })
         .await?
         .containers;
+    let here: BTreeSet<String> = containers.iter().map(|container| container.id.clone()).collect();
     containers.retain(|container| selection.matches(container));
+    if containers.is_empty() {
+        let names = args.list.filters.iter().filter(|(key, _)| key == "name");
+        for (_, pattern) in names {
+            let task = running_task(client, pattern).await;
+            if let Some(task) = task.filter(|task| !here.contains(&task.id)) {
+                let (name, node) = (one_line(&task.name), one_line(&task.node_hostname));
+                writeln!(context.err, "task {name} runs on node {node}")?;
+                writeln!(context.err, "hint: on a manager: weft --node {node} ps")?;
+            }
+        }
+    }
     // Newest first.
     containers.sort_by_key(|container| {
         let created = container.created_at.as_ref().map(|time| (time.seconds, time.nanos));

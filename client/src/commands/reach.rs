@@ -1,6 +1,8 @@
 //! Finds containers that may run on another node: asks this node first, then the managers, which
 //! forward calls for a task's container to its node.
 
+use std::time::Duration;
+
 use tonic::{Code, Status};
 use weft_proto::{
     convert::status::{elsewhere, hinted, place_of, with_place},
@@ -9,6 +11,9 @@ use weft_proto::{
 
 use super::network::{has_no_cluster, is_forbidden};
 use crate::client::Client;
+
+/// Timeout for an answer that only adds a hint to a command that needs no manager.
+const HINT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The service to call for a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,6 +99,20 @@ pub async fn task_elsewhere(client: &Client, task: &v1::Task) -> Status {
     let node = &task.node_hostname;
     let place = format!("node {node}{}", manager.unwrap_or_default());
     elsewhere(Code::FailedPrecondition, format!("task {name} runs on node {node}"), &place)
+}
+
+/// Returns the running task that a pattern such as `^web\.1$` names, if the managers answer soon.
+pub async fn running_task(client: &Client, pattern: &str) -> Option<v1::Task> {
+    let name = pattern.trim_start_matches(['^', '/']).trim_end_matches('$').replace("\\.", ".");
+    // Task names always contain a dot.
+    if !name.contains('.') {
+        return None;
+    }
+    let mut tasks = client.tasks();
+    let asked = tokio::time::timeout(HINT_TIMEOUT, tasks.get(v1::GetTaskRequest { task: name }));
+    let task = asked.await.ok()?.ok()?.into_inner().task?;
+    let runs = task.status.as_ref().is_some_and(|s| s.state() == v1::TaskState::Running);
+    runs.then_some(task)
 }
 
 /// Returns whether the status was created by [`task_elsewhere`].

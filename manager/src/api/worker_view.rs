@@ -101,7 +101,7 @@ fn check_own_node(
         || "a manager".to_owned(),
         |own| format!("manager {} ({})", own.description.hostname, own.description.address),
     );
-    let message = "workers can only inspect themselves";
+    let message = "this node is not a manager, and sees only itself and its own tasks";
     Err(elsewhere(Code::PermissionDenied, message, &place))
 }
 

@@ -162,6 +162,8 @@ fn tasks_are_reached_through_a_manager() {
         weft service create --name web -t --log-driver local --log-opt max-size=1m \
             --constraint node.role==worker --stop-grace-period 1s $IMAGE sleep 1000
         weft inspect -f '{{.HostConfig.LogConfig.Type}}' web.1 | grep local
+        test -z "$(weft ps -q -f name=web.1 2>error)"; grep 'web.1 runs on node n2' error
+        weft --node n2 ps -f name=web.1 -f label=other 2>error; test ! -s error
         weft top web.1 | grep pts/0
         echo text >file; weft cp file web.1:/; weft exec web.1 grep text /file
         weft pause web.1; weft stats --no-stream web.1 | grep web.1
@@ -177,6 +179,7 @@ fn tasks_are_reached_through_a_manager() {
         "#,
     );
     sleeper(&lab, "peer", "--network front").pings("new");
+    weft(lab.host(2), "service ps web").refused(1, &["this node is not a manager"]);
     assert!(actions(manager, "-f type=node").contains("create"));
     eventually("the task is gone", TIMEOUT, || {
         let seen =
