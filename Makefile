@@ -85,5 +85,5 @@ install: ## Install the release binary, the systemd unit, manual pages and compl
 	@[ -n "$(DESTDIR)" ] || [ ! -d /run/systemd/system ] || systemctl daemon-reload
 	@echo "start it with: systemctl enable --now weft"
 
-uninstall: ## Undo install and stop the containers (PURGE=1: remove settings and state too)
+uninstall: ## Undo install; asks before it removes settings and state (PURGE=1: yes, PURGE=0: no)
 	@DESTDIR="$(DESTDIR)" UNIT_DIR="$(UNIT_DIR)" PURGE="$(PURGE)" deploy/uninstall.sh $(PREFIX)

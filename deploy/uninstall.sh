@@ -1,18 +1,42 @@
 #!/bin/bash
-# Undoes `make install`, with the same variables.
+# Undoes `make install`, with the same variables. Settings and state are removed after a question on a terminal, or
+# with PURGE=1.
 set -euo pipefail
 prefix=${1:?usage: uninstall.sh PREFIX}
-root=${DESTDIR:-} unit_dir=${UNIT_DIR:-/etc/systemd/system}
+root=${DESTDIR:-} unit_dir=${UNIT_DIR:-/etc/systemd/system} purge=${PURGE:-}
+program=$prefix/bin/weft settings=$root/etc/weft
 
-if [ -z "$root" ]; then
-  keep=--keep-state
-  [ "${PURGE:-}" != 1 ] || keep=
-  # There may be no service to stop.
-  [ ! -d /run/systemd/system ] || systemctl disable --now weft 2>/dev/null || true
-  [ ! -x "$prefix/bin/weft" ] || "$prefix/bin/weft" system reset --force $keep
+# Whether the installation is that of this host, and not a staged one or that of a user.
+is_live() { [ -z "$root" ] && [ "$(id -u)" = 0 ]; }
+has_systemd() { is_live && [ -d /run/systemd/system ]; }
+
+if [ -z "$purge" ] && [ -t 0 ] && is_live; then
+  read -rp "Also remove all containers, images, volumes, the cluster membership and $settings? [y/N] " answer || true
+  case $answer in y | Y | yes) purge=1 ;; esac
 fi
-[ "${PURGE:-}" != 1 ] || rm -rf "$root/etc/weft"
-rm -f "$root$prefix/bin/weft" "$root$prefix"/share/man/man1/weft{,-*}.1 "$root$unit_dir/weft.service" \
+# Release 0.1.0 has no reset.
+if is_live && "$program" system reset --help >/dev/null 2>&1; then
+  flags=(--force)
+  [ "$purge" = 1 ] || flags+=(--keep-state)
+  # The daemon must still run to leave its cluster. The advice to start it again does not apply.
+  "$program" -H unix:///run/weft/weft.sock system reset "${flags[@]}" | sed '/systemctl start/d'
+elif is_live && [ "$purge" = 1 ] && [ -e /var/lib/weft ]; then
+  echo "warning: /var/lib/weft is kept, because $program cannot stop its containers" >&2
+fi
+# There may be no service to stop.
+! has_systemd || systemctl disable --now weft 2>/dev/null || true
+
+if [ "$purge" = 1 ]; then
+  rm -rf "$settings"
+else
+  # An unchanged file holds nothing of the user's.
+  ! cmp -s "$(dirname "$0")/weft.toml" "$settings/weft.toml" || rm "$settings/weft.toml"
+  rmdir "$settings" 2>/dev/null || true
+  for kept in "$settings" "$root/var/lib/weft"; do
+    [ ! -e "$kept" ] || echo "kept $kept; to remove it: rm -r $kept"
+  done
+fi
+rm -f "$root$program" "$root$prefix"/share/man/man1/weft{,-*}.1 "$root$unit_dir/weft.service" \
   "$root$prefix/share/bash-completion/completions/weft" "$root$prefix"/share/zsh/*/_weft \
   "$root$prefix/share/fish/vendor_completions.d/weft.fish"
-[ -n "$root" ] || [ ! -d /run/systemd/system ] || systemctl daemon-reload
+! has_systemd || systemctl daemon-reload

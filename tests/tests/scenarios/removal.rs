@@ -21,3 +21,27 @@ fn reset_removes_only_the_daemon_that_was_named() {
     reset(&format!("--force --state-dir {own}")).ok();
     assert!(!state.join("local").exists());
 }
+
+#[test]
+fn uninstall_asks_before_it_removes_data() {
+    let lab = Lab::new("uninstall", 1);
+    let (dir, deploy) = (lab.dir().display(), concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy"));
+    // A private /etc and /run hide the settings and the systemd of this machine, and a script that
+    // records its arguments stands for the program.
+    let script = format!(
+        r#"set -ex; cd $(mktemp -dp {dir}); mkdir bin; export PREFIX=$PWD UNIT_DIR=$PWD
+        mount -t tmpfs none /etc; mount -t tmpfs none /run
+        installed() {{
+            mkdir -p /etc/weft; cp {deploy}/weft.toml /etc/weft
+            printf '#!/bin/sh\necho "$*" >called\n' >bin/weft; chmod +x bin/weft
+        }}
+        answer() {{ echo $1 | script -qec "{deploy}/uninstall.sh $PREFIX" /dev/null; }}
+        installed; {deploy}/uninstall.sh $PREFIX </dev/null
+        grep -e --keep-state called; test ! -e /etc/weft; test ! -e bin/weft
+        installed; echo 'mtu = 1400' >>/etc/weft/weft.toml; answer n
+        grep -e --keep-state called; test -e /etc/weft/weft.toml
+        installed; echo 'mtu = 1400' >>/etc/weft/weft.toml; answer y
+        grep 'system reset --force$' called; test ! -e /etc/weft"#
+    );
+    lab.host(1).run(&["unshare", "-m", "--propagation", "private", "sh", "-c", &script]).ok();
+}
