@@ -23,7 +23,7 @@ use weft_worker::doctor::{
     ports::{self, Plan},
 };
 
-use super::node::{Joined, Node};
+use super::{listen, node::{Joined, Node}};
 
 /// Timeout for calls to a manager.
 const CALL: Duration = Duration::from_secs(2);
@@ -40,6 +40,7 @@ pub fn facts(node: Weak<Node>) -> BoxFuture<'static, Result<Facts, Status>> {
         let host = tokio::task::spawn_blocking(move || gather::host(&query));
         let mut daemon = gather::daemon(node.worker());
         daemon.pending.extend(node.waiting().list());
+        daemon.pending.extend(listen::absent(&node));
         if let Some(joined) = node.joined() {
             daemon.member = Some(member(&node, &joined).await?);
         }

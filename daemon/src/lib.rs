@@ -51,7 +51,7 @@ use tokio::signal::unix::{SignalKind, signal};
 pub use settings::Settings;
 
 use tokio_util::task::AbortOnDropHandle;
-use weft_worker::{doctor::platform::Platform, worker::StartError};
+use weft_worker::{doctor::platform::Platform, local::Pending, worker::StartError};
 
 use listen::PendingAddresses;
 use node::Node;
@@ -96,6 +96,7 @@ pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
     let docker = docker_api::Sockets::bind(&settings).map_err(Failure::Settings)?;
     let waiting = PendingAddresses::default();
     let node = Node::start(settings, waiting.clone()).await?;
+    listen::absent(&node).iter().for_each(Pending::log);
     let mut terminate = signal(SignalKind::terminate()).context("cannot wait for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot wait for SIGINT")?;
     let _reload =

@@ -471,11 +471,14 @@ fn save_identity(node: &Node, identity: &Identity) -> Result<(), Status> {
 }
 
 fn cannot_listen(error: anyhow::Error) -> Status {
-    hinted(
-        Code::FailedPrecondition,
-        format!("{error:#}"),
-        Some("stop the process that uses the port, or start the daemon with another --listen-addr"),
-    )
+    let kind = error.downcast_ref().map(std::io::Error::kind);
+    let remedy = if kind == Some(std::io::ErrorKind::AddrNotAvailable) {
+        "add the address to this host"
+    } else {
+        "stop the process that uses the port"
+    };
+    let hint = format!("{remedy}, or start the daemon with another --listen-addr");
+    hinted(Code::FailedPrecondition, format!("{error:#}"), Some(&hint))
 }
 
 fn disk_error(error: impl std::fmt::Display) -> Status {

@@ -1,6 +1,7 @@
 //! Configuration of the daemon: flags take precedence over the file.
 
 mod containers;
+mod origin;
 
 use std::{
     fs,
@@ -126,7 +127,27 @@ impl Settings {
     /// # Errors
     /// If the file cannot be read or has unknown keys, or a directory cannot be created.
     pub fn new(args: DaemonArgs) -> anyhow::Result<Self> {
-        let file = read(args.config.as_deref())?;
+        let (path, text) = load(args.config.as_deref())?;
+        let merge = |file| Self::merge(args.clone(), file);
+        let settings = merge(parse(&text).with_context(|| place(path))?).map_err(|error| {
+            match origin::line(&text, &error, merge) {
+                Some(line) => error.context(format!("line {line}")).context(place(path)),
+                None => error,
+            }
+        })?;
+        for directory in [&settings.state_dir, &settings.run_dir] {
+            create_private_dir(directory)
+                .with_context(|| format!("cannot use directory {}", directory.display()))?;
+        }
+        Ok(Self {
+            state_dir: fs::canonicalize(&settings.state_dir)?,
+            run_dir: fs::canonicalize(&settings.run_dir)?,
+            ..settings
+        })
+    }
+
+    /// Applies the flags to the keys of the file and validates the result.
+    fn merge(args: DaemonArgs, file: File) -> anyhow::Result<Self> {
         let network = network(&args.network, &file)?;
         let settings = Self {
             containers: containers::defaults(args.containers, &file)?,
@@ -170,15 +191,15 @@ impl Settings {
             clean && !name.is_empty() && name.len() <= 64,
             "node name {name:?}: must be 1 to 64 letters, digits, dots, dashes or underscores"
         );
-        for directory in [&settings.state_dir, &settings.run_dir] {
-            create_private_dir(directory)
-                .with_context(|| format!("cannot use directory {}", directory.display()))?;
-        }
-        Ok(Self {
-            state_dir: fs::canonicalize(&settings.state_dir)?,
-            run_dir: fs::canonicalize(&settings.run_dir)?,
-            ..settings
-        })
+        settings.filter()?;
+        Ok(settings)
+    }
+
+    fn filter(&self) -> anyhow::Result<EnvFilter> {
+        // Filters written for 0.1.0 name this crate `weft::daemon`.
+        let level = self.log_level.replace("weft::daemon", "weft_daemon");
+        EnvFilter::try_new(log_filter(&level))
+            .with_context(|| format!("log level {:?}", self.log_level))
     }
 
     /// Returns the worker's defaults for local networks and containers.
@@ -219,12 +240,8 @@ impl Settings {
     /// # Errors
     /// If the log filter is invalid.
     pub fn start_log(&self) -> anyhow::Result<()> {
-        // Filters written for 0.1.0 name this crate `weft::daemon`.
-        let level = self.log_level.replace("weft::daemon", "weft_daemon");
-        let filter = EnvFilter::try_new(log_filter(&level))
-            .with_context(|| format!("log level {:?}", self.log_level))?;
         let log = tracing_subscriber::fmt()
-            .with_env_filter(filter)
+            .with_env_filter(self.filter()?)
             .with_ansi(std::io::stderr().is_terminal())
             .with_writer(std::io::stderr);
         let started = if self.log_json { log.json().try_init() } else { log.try_init() };
@@ -421,13 +438,23 @@ pub fn file_settings() -> anyhow::Result<FileSettings> {
 }
 
 fn read(path: Option<&Path>) -> anyhow::Result<File> {
+    let (path, text) = load(path)?;
+    parse(&text).with_context(|| place(path))
+}
+
+fn place(path: &Path) -> String {
+    format!("configuration file {}", path.display())
+}
+
+/// Returns the path and the text of the configuration file. A missing default file is empty.
+fn load(path: Option<&Path>) -> anyhow::Result<(&Path, String)> {
     let (path, named) = match path {
         Some(path) => (path, true),
         None => (Path::new(DEFAULT_CONFIG), false),
     };
     match text_file::read(path) {
-        Ok(text) => parse(&text).with_context(|| format!("configuration file {}", path.display())),
-        Err(error) if !named && error.kind() == std::io::ErrorKind::NotFound => Ok(File::default()),
+        Ok(text) => Ok((path, text)),
+        Err(error) if !named && error.kind() == std::io::ErrorKind::NotFound => Ok((path, String::new())),
         Err(error) => {
             Err(error).with_context(|| format!("cannot read configuration file {}", path.display()))
         }

@@ -146,7 +146,7 @@ pub struct ProcessFlags {
     /// Set environment variables; K alone copies the local value
     #[arg(short, long, value_name = "K[=V]", value_parser = values::env)]
     pub env: Vec<String>,
-    /// Read environment variables from a file, one K=V or K per line; quotes are kept
+    /// Read environment variables from a file, one K=V or K per line; quotes, inline comments and trailing spaces are kept
     #[arg(long, value_name = "FILE")]
     pub env_file: Vec<PathBuf>,
     /// Set metadata on the container

@@ -122,8 +122,13 @@ fn daemon_starts_before_its_address_exists() {
     let lab = Lab::new("set-listen", 1);
     let host = lab.host(1);
     let vpn = ["--listen-addr", "10.88.0.1:2377", "--metrics-addr", "10.88.0.1:9323"];
+    let first = start_daemon(host, "022", &[&vpn[..], &["--ip", "10.88.0.1"]].concat());
+    doctor_says(host, "--listen-addr 10.88.0.1:2377", true);
+    doctor_says(host, "--ip 10.88.0.1", true);
+    let early = host.weft(&["cluster", "init", "--advertise-addr", &host.ip()]);
+    early.refused(1, &["10.88.0.1:2377", "hint: add the address to this host"]);
     host.sh("ip addr add 10.88.0.1/24 dev eth0").ok();
-    let first = start_daemon(host, "022", &vpn);
+    doctor_says(host, "--ip 10.88.0.1", false);
     host.weft(&["cluster", "init", "--advertise-addr", "10.88.0.1"]).ok();
     lab.run("box", &[], SLEEP);
     kill_daemon(first);
@@ -164,4 +169,27 @@ fn file_modes_do_not_depend_on_the_umask() {
         host.weft(&["network", "rm", "shop"]).ok();
         kill_daemon(daemon);
     }
+}
+
+#[test]
+fn invalid_values_are_named_with_their_line() {
+    let lab = Lab::new("set-invalid", 1);
+    let (host, path) = (lab.host(1), lab.dir().join("weft.toml"));
+    let start = |text: &str, environment: &str, flags: &str| {
+        std::fs::write(&path, format!("# Settings\nmtu = 1400\n{text}\nicc = false\n"))
+            .expect("writable");
+        let (state, run) = (host.state_dir(), host.run_dir());
+        let (state, run, path) = (state.display(), run.display(), path.display());
+        let program = &host.weft_argv(&[])[0];
+        host.sh(&format!(
+            "{environment} timeout 20 {program} daemon --state-dir {state} --run-dir {run} \
+             --config {path} {flags}"
+        ))
+    };
+    for text in [r#"bip = "x""#, r#"dns = ["x"]"#, r#"log-level = "x""#, r#"log-driver = "x""#] {
+        start(text, "", "").refused(1, &["weft.toml: line 3: "]);
+    }
+    let of_flag = start("", "", "--bip 10.7.0.0/24");
+    assert!(!of_flag.refused(1, &["--bip"]).stderr.contains("weft.toml"), "{of_flag}");
+    start("bipp = 1", "WEFT_SETTINGS_EXIT_CODE=78", "").refused(78, &["weft.toml: line 3: "]);
 }
