@@ -23,7 +23,10 @@ use weft_worker::doctor::{
     ports::{self, Plan},
 };
 
-use super::{listen, node::{Joined, Node}};
+use super::{
+    listen,
+    node::{Joined, Node},
+};
 
 /// Timeout for calls to a manager.
 const CALL: Duration = Duration::from_secs(2);

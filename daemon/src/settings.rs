@@ -129,12 +129,13 @@ impl Settings {
     pub fn new(args: DaemonArgs) -> anyhow::Result<Self> {
         let (path, text) = load(args.config.as_deref())?;
         let merge = |file| Self::merge(args.clone(), file);
-        let settings = merge(parse(&text).with_context(|| place(path))?).map_err(|error| {
-            match origin::line(&text, &error, merge) {
-                Some(line) => error.context(format!("line {line}")).context(place(path)),
-                None => error,
-            }
-        })?;
+        let settings =
+            merge(parse(&text).with_context(|| place(path))?).map_err(
+                |error| match origin::line(&text, &error, merge) {
+                    Some(line) => error.context(format!("line {line}")).context(place(path)),
+                    None => error,
+                },
+            )?;
         for directory in [&settings.state_dir, &settings.run_dir] {
             create_private_dir(directory)
                 .with_context(|| format!("cannot use directory {}", directory.display()))?;
@@ -454,7 +455,9 @@ fn load(path: Option<&Path>) -> anyhow::Result<(&Path, String)> {
     };
     match text_file::read(path) {
         Ok(text) => Ok((path, text)),
-        Err(error) if !named && error.kind() == std::io::ErrorKind::NotFound => Ok((path, String::new())),
+        Err(error) if !named && error.kind() == std::io::ErrorKind::NotFound => {
+            Ok((path, String::new()))
+        }
         Err(error) => {
             Err(error).with_context(|| format!("cannot read configuration file {}", path.display()))
         }

@@ -16,9 +16,7 @@ use weft_model::{Assignments, Backoff, State, object::Holder};
 use weft_overlay::{Completeness, Dataplane, FOREIGN_DROP_HINT, HostPolicy, Op, Report, Scope};
 
 use crate::{
-    desired::{
-        AssignmentIndex, LocalSandbox, LocalSandboxes, NetworkView, holder_of, key_of,
-    },
+    desired::{AssignmentIndex, LocalSandbox, LocalSandboxes, NetworkView, holder_of, key_of},
     local::Defaults,
     metrics::{self, DurationCounts},
     resolv_conf::HostConf,
@@ -416,8 +414,9 @@ impl<K: HostKernel> Loop<K> {
             }
             status.sandboxes = seen.sandboxes.keys().copied().collect();
             status.without_device =
- errors.without_device.iter().filter_map(|key| holder_of(key)).collect();
-            status.troubled = errors.reasons
+                errors.without_device.iter().filter_map(|key| holder_of(key)).collect();
+            status.troubled = errors
+                .reasons
                 .iter()
                 .filter_map(|(key, why)| Some((holder_of(key)?, why.clone())))
                 .collect();

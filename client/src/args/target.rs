@@ -2,9 +2,7 @@
 
 use clap::{ArgMatches, parser::ValueSource};
 
-use super::{
-    Cli, Command, cluster::ClusterCommand, network::NetworkCommand, run::SystemCommand,
-};
+use super::{Cli, Command, cluster::ClusterCommand, network::NetworkCommand, run::SystemCommand};
 use crate::{commands::contexts, error::CliError};
 
 /// The value of `--node` for the node of the connected daemon.
@@ -18,7 +16,8 @@ pub fn check(cli: &Cli, matches: &ArgMatches) -> Result<(), CliError> {
     let here = "the command acts only on the host that it runs on";
     if let Some(node) = cli.connection.node.as_deref().filter(|node| *node != OWN) {
         let hint = format!("run it on node {node}, without --node");
-        if is_local(&cli.command) || matches!(cli.command, Command::System(SystemCommand::Reset(_))) {
+        if is_local(&cli.command) || matches!(cli.command, Command::System(SystemCommand::Reset(_)))
+        {
             return refuse("--node", here, hint);
         }
         if is_not_forwarded(&cli.command) {
