@@ -246,6 +246,12 @@ fn host_without_a_daemon_is_checked() {
     host.resolvers("nameserver 10.99.0.254\n");
     host.start();
     has_no_faults(host);
+    // An interface in a bridge of the user differs from the wanted one after every repair.
+    let pid = lab.run("box", &[], &["sleep", "1000"]).pid().expect("the container runs");
+    let inside = format!("nsenter -t {pid} -n ip link");
+    host.sh(&format!("{inside} add br9 type bridge; {inside} set eth0 master br9")).ok();
+    reports(host, "warning data-plane: another program keeps undoing a change");
+    host.weft(&["rm", "-f", "box"]).ok();
     host.resolvers("");
     reports(host, "warning resolvers: /etc/resolv.conf of this host has no DNS server");
     host.sh(&format!("chmod 755 {}", host.state_dir().display())).ok();

@@ -141,6 +141,13 @@ fn invalid_options_and_missing_devices_are_reported() {
     create(&["ipvlan", "-o", "parent=eth0", "x"]).refused(1, &["--subnet", "hint: "]);
     assert!(!host.weft(&["network", "ls", "--format", "{{.Name}}"]).ok().contains('x'));
 
+    // A device of another program has the first identifier that the cluster assigns.
+    host.sh("ip link add leftover type vxlan id 65536 dstport 4789 dev eth0").ok();
+    lab.network("shop", "10.20.0.0/24");
+    let blocked = ["service", "create", "-d", "--name", "blocked", "--network", "shop"];
+    host.weft(&[&blocked[..], &["--constraint", "node.hostname==n1", &image, "true"]].concat())
+        .ok();
+
     // No node has the device.
     let typo = ["macvlan", "--attachable", "--subnet", "10.96.0.0/24", "-o", "parent=eth9", "typo"];
     let made = create(&typo);
@@ -173,6 +180,10 @@ fn invalid_options_and_missing_devices_are_reported() {
         let list = list.text()?;
         let told = |line: &str| line.contains("n2 ") && line.contains("dmz: no device eth7");
         if list.lines().any(told) { Ok(()) } else { Err(list) }
+    });
+    host.eventually("the cut-off error names the device in the way", 40, |host| {
+        let list = host.weft(&["service", "ps", "blocked"]).text()?;
+        if list.contains("device leftover") { Ok(()) } else { Err(list) }
     });
     let near = ["--network", "dmz", "--constraint", "node.hostname==n1"];
     lab.service("near", &near, &["sleep", "1000000"]);

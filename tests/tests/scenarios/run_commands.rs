@@ -187,3 +187,27 @@ fn tasks_are_reached_through_a_manager() {
         (seen == "create die destroy").then_some(()).ok_or(seen)
     });
 }
+
+#[test]
+fn containers_stop_in_parallel_and_logs_take_local_time() {
+    script(
+        &Lab::alone("parallel", 1),
+        r#"
+        # Each one ends only after all of them have been told to stop.
+        mkdir marks
+        for name in a b c; do
+            weft run -d --name $name -v $PWD/marks:/marks $IMAGE sh -c "
+                trap 'touch /marks/$name' TERM; echo ready
+                until cat /marks/a /marks/b /marks/c 2>/dev/null; do sleep 0.05; done"
+            until weft logs $name | grep ready; do sleep 0.05; done
+        done
+        weft stop -t 20 a b c
+        test "$(weft wait a b c | xargs)" = "0 0 0"
+
+        for zone in JST-9 PST8; do
+            since() { TZ=$zone weft logs --since $(TZ=$zone date -d "$1" +%FT%T) a; }
+            test "$(since '-1 hour')" = ready; test -z "$(since '+1 hour')"
+        done
+        "#,
+    );
+}
