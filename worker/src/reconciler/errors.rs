@@ -23,7 +23,9 @@ impl SandboxErrors {
         let turned: BTreeMap<String, String> = report
             .failed
             .iter()
-            .map(|failure| (failure.to_string(), format!("{} ({})", failure.error, failure.op)))
+            .map(|failure| {
+                (failure.to_string(), format!("{}; operation: {}", failure.error, failure.op))
+            })
             .collect();
         let mut reasons = report.troubled();
         for reason in reasons.values_mut() {
