@@ -162,6 +162,8 @@ fn tasks_are_reached_through_a_manager() {
         weft service create --name web -t --log-driver local --log-opt max-size=1m \
             --constraint node.role==worker --stop-grace-period 1s $IMAGE sleep 1000
         weft inspect -f '{{.HostConfig.LogConfig.Type}}' web.1 | grep local
+        test -z "$(weft ps -q -f name=web.1 2>error)"; grep 'web.1 runs on node n2' error
+        weft --node n2 ps -f name=web.1 -f label=other 2>error; test ! -s error
         weft top web.1 | grep pts/0
         echo text >file; weft cp file web.1:/; weft exec web.1 grep text /file
         weft pause web.1; weft stats --no-stream web.1 | grep web.1
@@ -177,10 +179,35 @@ fn tasks_are_reached_through_a_manager() {
         "#,
     );
     sleeper(&lab, "peer", "--network front").pings("new");
+    weft(lab.host(2), "service ps web").refused(1, &["this node is not a manager"]);
     assert!(actions(manager, "-f type=node").contains("create"));
     eventually("the task is gone", TIMEOUT, || {
         let seen =
             actions(lab.host(2), "-f type=container -f event=create -f event=die -f event=destroy");
         (seen == "create die destroy").then_some(()).ok_or(seen)
     });
+}
+
+#[test]
+fn containers_stop_in_parallel_and_logs_take_local_time() {
+    script(
+        &Lab::alone("parallel", 1),
+        r#"
+        # Each one ends only after all of them have been told to stop.
+        mkdir marks
+        for name in a b c; do
+            weft run -d --name $name -v $PWD/marks:/marks $IMAGE sh -c "
+                trap 'touch /marks/$name' TERM; echo ready
+                until cat /marks/a /marks/b /marks/c 2>/dev/null; do sleep 0.05; done"
+            until weft logs $name | grep ready; do sleep 0.05; done
+        done
+        weft stop -t 20 a b c
+        test "$(weft wait a b c | xargs)" = "0 0 0"
+
+        for zone in JST-9 PST8; do
+            since() { TZ=$zone weft logs --since $(TZ=$zone date -d "$1" +%FT%T) a; }
+            test "$(since '-1 hour')" = ready; test -z "$(since '+1 hour')"
+        done
+        "#,
+    );
 }
