@@ -12,7 +12,7 @@ use super::{
 };
 
 /// Returns the address to advertise to other nodes: `IP|IFACE[:PORT]`, or the only address of the
-/// machine if `text` is empty.
+/// machine if `text` is empty. A loopback address is accepted, for a cluster of one node.
 ///
 /// # Errors
 /// If the address does not belong to this machine, or there is none or more than one to choose
@@ -21,27 +21,11 @@ pub fn advertised(text: &str, port: u16) -> Result<SocketAddr, Status> {
     if text.is_empty() {
         return Ok(SocketAddr::new(only_address()?, port));
     }
-    if let Ok(address) = text.parse::<SocketAddr>() {
-        check_port(text, address.port())?;
-        return Ok(SocketAddr::new(local("--advertise-addr", address.ip())?, address.port()));
+    let address = parse("--advertise-addr", text, port)?;
+    if !address.ip().is_loopback() {
+        local("--advertise-addr", address.ip())?;
     }
-    if let Ok(ip) = text.parse::<IpAddr>() {
-        return Ok(SocketAddr::new(local("--advertise-addr", ip)?, port));
-    }
-    let (link, port) = match text.rsplit_once(':') {
-        Some((link, number)) => {
-            let number = number.parse::<u16>().map_err(|_| {
-                invalid(
-                    format!("invalid --advertise-addr {text:?}: the port must be a number"),
-                    "write it as IP, IP:PORT, INTERFACE or INTERFACE:PORT",
-                )
-            })?;
-            (link, number)
-        }
-        None => (text, port),
-    };
-    check_port(text, port)?;
-    Ok(SocketAddr::new(link_address("--advertise-addr", link)?, port))
+    Ok(SocketAddr::new(address.ip(), address.port()))
 }
 
 /// Returns this host's source address for packets to a manager, advertised by default on hosts with
@@ -90,6 +74,7 @@ pub fn data_path(text: &str, advertised: IpAddr) -> Result<IpAddr, Status> {
         return Ok(advertised);
     }
     match text.parse::<IpAddr>() {
+        Ok(ip) if ip == advertised => Ok(ip),
         Ok(ip) => local("--data-path-addr", ip),
         Err(_) => link_address("--data-path-addr", text),
     }
@@ -102,43 +87,60 @@ pub fn source(text: &str, address: IpAddr) -> AddressSource {
     AddressSource { link: link.unwrap_or_default(), by_user: !text.is_empty() }
 }
 
-/// Checks `--listen-addr` of `cluster init` and `join`, `IP|IFACE[:PORT]`, against the daemon's
-/// listen address. An empty text matches any address.
+/// Reads `--listen-addr` of `cluster init`, `join` and `restore`, `IP|IFACE[:PORT]`. Returns `None`
+/// if the daemon's setting `configured` applies.
 ///
 /// # Errors
-/// If the address or port differs.
-pub fn check_listen(text: &str, listen: SocketAddr) -> Result<(), Status> {
+/// If the address is invalid, or the daemon is restricted to another one.
+pub fn listen(text: &str, configured: SocketAddr) -> Result<Option<SocketAddr>, Status> {
     if text.is_empty() {
-        return Ok(());
+        return Ok(None);
     }
-    let with_port = text.parse::<SocketAddr>();
-    let asked = with_port.or_else(|_| text.parse().map(|ip| SocketAddr::new(ip, listen.port())));
-    let asked = match asked {
-        Ok(asked) => asked,
-        Err(_) => {
-            let (link, port) = text.rsplit_once(':').unwrap_or((text, ""));
-            let port = port.parse().unwrap_or(listen.port());
-            SocketAddr::new(link_address("--listen-addr", link)?, port)
-        }
-    };
-    let everywhere = listen.ip().is_unspecified();
-    if asked.port() == listen.port() && (everywhere || asked.ip() == listen.ip()) {
-        return Ok(());
+    let asked = parse("--listen-addr", text, configured.port())?;
+    if !configured.ip().is_unspecified() && asked.ip() != configured.ip() {
+        return Err(invalid(
+            format!("invalid --listen-addr {text:?}: the daemon is restricted to {configured}"),
+            &format!("start it with weft daemon --listen-addr {asked}"),
+        ));
     }
-    Err(invalid(
-        format!("invalid --listen-addr {text:?}: the daemon listens on {listen}"),
-        &format!("start it with weft daemon --listen-addr {asked}"),
-    ))
+    Ok(Some(asked).filter(|asked| bound(Some(*asked), configured) != configured))
 }
 
-fn check_port(text: &str, port: u16) -> Result<(), Status> {
-    if port == 0 {
+/// Returns the address of the cluster port, given the result of [`listen`].
+pub fn bound(asked: Option<SocketAddr>, configured: SocketAddr) -> SocketAddr {
+    match asked {
+        // "All addresses" are those of the setting, which may have been restricted since.
+        Some(asked) if asked.ip().is_unspecified() => {
+            SocketAddr::new(configured.ip(), asked.port())
+        }
+        Some(asked) => asked,
+        None => configured,
+    }
+}
+
+/// Parses `IP|IFACE[:PORT]`.
+fn parse(flag: &str, text: &str, port: u16) -> Result<SocketAddr, Status> {
+    let plain = text.parse().or_else(|_| text.parse().map(|ip| SocketAddr::new(ip, port)));
+    let address = match (plain, text.rsplit_once(':')) {
+        (Ok(address), _) => address,
+        (Err(_), None) => SocketAddr::new(link_address(flag, text)?, port),
+        (Err(_), Some((link, number))) => {
+            let number = number.parse::<u16>().map_err(|_| {
+                invalid(
+                    format!("invalid {flag} {text:?}: the port must be a number"),
+                    "write it as IP, IP:PORT, INTERFACE or INTERFACE:PORT",
+                )
+            })?;
+            SocketAddr::new(link_address(flag, link)?, number)
+        }
+    };
+    if address.port() == 0 {
         return Err(invalid(
-            format!("invalid --advertise-addr {text:?}: the port must be from 1 to 65535"),
+            format!("invalid {flag} {text:?}: the port must be from 1 to 65535"),
             "omit the port to use 2377",
         ));
     }
-    Ok(())
+    Ok(address)
 }
 
 fn all() -> Result<Vec<(String, IpAddr)>, Status> {

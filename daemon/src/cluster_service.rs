@@ -35,7 +35,7 @@ use super::{
     refusal::{failed, not_a_member},
     renewal,
 };
-use weft_client::protobuf::BACKUP_PART_BYTES;
+use weft_client::{docker::cluster::ONLY_NODE, protobuf::BACKUP_PART_BYTES};
 
 /// Maximum size of a backup, the same as for a snapshot.
 const BACKUP_MAX: usize = 1024 * 1024 * 1024;
@@ -279,6 +279,7 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
     info.data_path_addr = member.data_path.to_string();
     info.managers = node.known_managers().iter().map(ToString::to_string).collect();
     info.warnings.extend(contact.copy.then(|| format!("{}; {COPY_HINT}", contact.error)));
+    info.warnings.extend(member.address.ip().is_loopback().then(|| ONLY_NODE.to_owned()));
     info.session_error = contact.error;
     info.certificate_expires_at = Some(value::timestamp(renewal::expires(&joined.identity)));
     if let Some(manager) = node.manager() {

@@ -58,7 +58,7 @@ fn query(node: &Node) -> Query {
         run_dir: settings.run_dir.clone(),
         policy: Policy { nftables: defaults.nftables, ip_forward: defaults.ip_forward },
         wireguard: format!("{} ({})", wireguard.engine.word(), wireguard.reason),
-        ports: gather::ports(settings.listen.port(), &assignments),
+        ports: gather::ports(node.listen_address().port(), &assignments),
     }
 }
 

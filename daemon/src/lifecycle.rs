@@ -2,7 +2,7 @@
 //! member or no member after a crash.
 
 use std::{
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -43,6 +43,7 @@ use super::{
     node::{Joined, Node},
     recovery,
     refusal::{already_a_member, failed, invalid, not_a_member},
+    socket,
 };
 
 /// Maximum time to wait for the node's session before responding to the user.
@@ -68,9 +69,9 @@ pub async fn init(node: &Arc<Node>, request: InitRequest) -> Result<InitResponse
     spec.autolock = request.autolock.then(seal::draw);
     let availability = convert::node::availability_of(request.availability)
         .map_err(|error| convert::status::invalid(&error))?;
-    addresses::check_listen(&request.listen_addr, node.settings().listen)?;
+    let listen = addresses::listen(&request.listen_addr, node.settings().listen)?;
     let Prepared { description, listener } =
-        prepare(node, &request.advertise_addr, &request.data_path_addr).await?;
+        prepare(node, listen, &request.advertise_addr, &request.data_path_addr).await?;
     let (address, data_path) = (description.address, description.data_path);
 
     let now = SystemTime::now();
@@ -103,6 +104,7 @@ pub async fn init(node: &Arc<Node>, request: InitRequest) -> Result<InitResponse
         managers: vec![address],
         address_chosen: addresses::source(&request.advertise_addr, address.ip()),
         data_path_chosen: addresses::source(&request.data_path_addr, data_path),
+        listen,
     };
     create_manager(node, member, identity, listener, async |config| {
         Manager::bootstrap(config, cluster, new).await
@@ -161,18 +163,34 @@ pub(super) struct Prepared {
 /// is changed.
 pub(super) async fn prepare(
     node: &Arc<Node>,
+    listen: Option<SocketAddr>,
     advertised: &str,
     data_path: &str,
 ) -> Result<Prepared, Status> {
-    let address = addresses::advertised(advertised, node.settings().listen.port())?;
-    addresses::check_family(address, node.settings().listen)?;
+    let bound = addresses::bound(listen, node.settings().listen);
+    let address = match only_ip(listen) {
+        Some(ip) if advertised.is_empty() => addresses::advertised(&ip.to_string(), bound.port())?,
+        Some(_) | None => addresses::advertised(advertised, bound.port())?,
+    };
+    if only_ip(listen).is_some_and(|ip| ip != address.ip()) {
+        return Err(invalid(
+            format!("invalid --advertise-addr {address}: this node would only listen on {bound}"),
+            "give the same address to --listen-addr and --advertise-addr",
+        ));
+    }
+    addresses::check_family(address, bound)?;
     let data_path = addresses::data_path(data_path, address.ip())?;
     let description = node
         .description(address, data_path, None)
         .map_err(|error| failed("failed to read system information", &error))?;
-    let listener = node.listen().map_err(cannot_listen)?;
+    let listener = socket::listen(bound).map_err(|error| cannot_listen(bound, &error))?;
     node.membership().clear().map_err(disk_error)?;
     Ok(Prepared { description, listener })
+}
+
+/// Returns the IP address of `--listen-addr`, unless it stands for all.
+fn only_ip(listen: Option<SocketAddr>) -> Option<IpAddr> {
+    listen.map(|address| address.ip()).filter(|ip| !ip.is_unspecified())
 }
 
 /// Rejections by the cluster state keep their message.
@@ -204,14 +222,20 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
             "give a manager's address as HOST:2377",
         )
     })?;
-    addresses::check_listen(&request.listen_addr, node.settings().listen)?;
+    let listen = addresses::listen(&request.listen_addr, node.settings().listen)?;
     let advertised = match request.advertise_addr.as_str() {
-        "" => addresses::source_for_manager(&remote).await,
+        "" if only_ip(listen).is_none() => addresses::source_for_manager(&remote).await,
         given => given.to_owned(),
     };
     let Prepared { description, listener } =
-        prepare(node, &advertised, &request.data_path_addr).await?;
+        prepare(node, listen, &advertised, &request.data_path_addr).await?;
     let (address, data_path) = (description.address, description.data_path);
+    if address.ip().is_loopback() {
+        return Err(invalid(
+            format!("invalid --advertise-addr {}: other nodes cannot reach it", address.ip()),
+            "give an address of this machine that other nodes can reach",
+        ));
+    }
 
     let key = NodeKey::generate().map_err(|error| failed("failed to generate a key", &error))?;
     let csr = key.csr_der().map_err(|error| failed("failed to generate a key", &error))?;
@@ -238,6 +262,7 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
     let identity = Identity::from_pem(&issued.certificate, &key.pem(), &root)
         .map_err(|error| failed("the issued certificate is invalid", &error))?;
     let mut member = member_of(&issued, address, data_path, &request.remote_addr)?;
+    member.listen = listen;
     member.address_chosen = addresses::source(&request.advertise_addr, address.ip());
     member.data_path_chosen = addresses::source(&request.data_path_addr, data_path);
     if member.role == Role::Manager {
@@ -325,7 +350,7 @@ pub(super) fn causes(status: &Status) -> String {
 fn member_of(
     issued: &IssueCertificateResponse,
     address: SocketAddr,
-    data_path: std::net::IpAddr,
+    data_path: IpAddr,
     remote: &str,
 ) -> Result<Member, Status> {
     let unreadable = |_| Status::internal("invalid response from the manager");
@@ -347,6 +372,7 @@ fn member_of(
         managers,
         address_chosen: AddressSource::default(),
         data_path_chosen: AddressSource::default(),
+        listen: None,
     })
 }
 
@@ -470,11 +496,11 @@ fn save_identity(node: &Node, identity: &Identity) -> Result<(), Status> {
         .map_err(|error| failed("failed to save the certificate", &error))
 }
 
-fn cannot_listen(error: anyhow::Error) -> Status {
+fn cannot_listen(address: SocketAddr, error: &std::io::Error) -> Status {
     hinted(
         Code::FailedPrecondition,
-        format!("{error:#}"),
-        Some("stop the process that uses the port, or start the daemon with another --listen-addr"),
+        format!("cannot listen on {address} for the cluster: {error}"),
+        Some("stop the process that uses the port, or give another --listen-addr"),
     )
 }
 

@@ -52,6 +52,9 @@ pub struct Member {
     /// How `data_path` was chosen.
     #[serde(default)]
     pub data_path_chosen: AddressSource,
+    /// Listen address that was given when the node joined, if it is not that of the daemon.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listen: Option<SocketAddr>,
 }
 
 /// How an address was chosen, to find a replacement when the host no longer has it.

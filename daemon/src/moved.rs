@@ -43,7 +43,7 @@ impl Host {
     /// the same interface, or `None` if there is none yet. An interface chosen by the user is only
     /// abandoned when it no longer exists.
     fn next(&self, current: IpAddr, chosen: &AddressSource, link_exists: bool) -> Option<IpAddr> {
-        if self.addresses.iter().any(|(_, address)| *address == current) {
+        if current.is_loopback() || self.addresses.iter().any(|(_, address)| *address == current) {
             return Some(current);
         }
         let same_family = |ip: &IpAddr| ip.is_ipv4() == current.is_ipv4();
@@ -59,8 +59,8 @@ impl Host {
     }
 }
 
-/// Returns the control and data path addresses to announce. `listen` is the daemon's listen
-/// address.
+/// Returns the control and data path addresses to announce. `listen` is the address of the
+/// cluster port.
 fn find_addresses(member: &Member, listen: IpAddr) -> Option<(IpAddr, IpAddr)> {
     let host = match Host::look(&member.managers) {
         Ok(host) => host,
@@ -92,7 +92,7 @@ pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
         let member = joined.member();
         let present = (member.address.ip(), member.data_path);
         let next =
-            find_addresses(&member, node.settings().listen.ip()).filter(|next| *next != present);
+            find_addresses(&member, node.listen_address().ip()).filter(|next| *next != present);
         // An address can disappear briefly, for example while a lease is renewed.
         if let Some(next) = next.filter(|next| before == Some(*next)) {
             announce(&node, &joined, next).await;
@@ -183,5 +183,7 @@ mod tests {
             let host = host(&addresses, towards);
             assert_eq!(host.next(old, &by(by_user), exists), wanted.map(ip), "{host:?} {by_user}");
         }
+        let loopback = ip("127.0.0.1");
+        assert_eq!(host(&[wifi], "192.168.1.5").next(loopback, &by(true), false), Some(loopback));
     }
 }

@@ -27,12 +27,11 @@ use weft_proto::{
 use weft_worker::{Config, Worker, facts, worker::Membership};
 
 use super::{
-    Settings, autolock,
+    Settings, addresses, autolock,
     listen::PendingAddresses,
     membership::{Member, MembershipStore, StoredMember},
     moved, removed, renewal, roles, roots,
     serve::{self, ClusterListener},
-    socket,
 };
 
 /// Minimum interval between updates of the host's routes and resolvers.
@@ -147,7 +146,8 @@ impl Node {
         member: Member,
         identity: Identity,
     ) -> anyhow::Result<()> {
-        let (waiting, address) = (self.waiting.clone(), self.settings.listen);
+        let waiting = self.waiting.clone();
+        let address = addresses::bound(member.listen, self.settings.listen);
         let listener = async move { waiting.bind("--listen-addr", address).await };
         let identity = LiveIdentity::new(identity);
         let manager = match member.role {
@@ -160,11 +160,10 @@ impl Node {
         self.enter(member, identity, listener, manager).await.map_err(chain)
     }
 
-    /// Binds the cluster port.
-    pub(super) fn listen(&self) -> anyhow::Result<TcpListener> {
-        let address = self.settings.listen;
-        socket::listen(address)
-            .with_context(|| format!("cannot listen on {address} for the cluster"))
+    /// Returns the address of the cluster port.
+    pub(super) fn listen_address(&self) -> SocketAddr {
+        let asked = self.joined().and_then(|joined| joined.member.borrow().listen);
+        addresses::bound(asked, self.settings.listen)
     }
 
     /// Opens the Raft store of an existing manager.

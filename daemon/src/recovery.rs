@@ -123,9 +123,9 @@ pub(super) async fn restore(
     let incomplete = || invalid("the backup contains no cluster", "use another backup");
     let cluster = state.cluster().cloned().ok_or_else(incomplete)?;
     let number = state.node(id).ok_or_else(incomplete)?.number;
-    addresses::check_listen(&request.listen_addr, node.settings().listen)?;
+    let listen = addresses::listen(&request.listen_addr, node.settings().listen)?;
     let Prepared { description, listener } =
-        prepare(node, &request.advertise_addr, &request.data_path_addr).await?;
+        prepare(node, listen, &request.advertise_addr, &request.data_path_addr).await?;
     let (address, data_path) = (description.address, description.data_path);
     let authority = Authority::of(&cluster)
         .map_err(|error| failed("the certificate authority in the backup is invalid", &error))?;
@@ -143,6 +143,7 @@ pub(super) async fn restore(
         managers: vec![address],
         address_chosen: addresses::source(&request.advertise_addr, address.ip()),
         data_path_chosen: addresses::source(&request.data_path_addr, data_path),
+        listen,
     };
     keep_keys(node, DataKeys::new(cluster.spec.autolock, cluster.meta.version))?;
     create_manager(node, member, identity, listener, async |config| {

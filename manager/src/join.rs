@@ -284,6 +284,12 @@ fn new_node(
 /// the cluster itself runs on the loopback interface, on one machine.
 fn check_addresses(node: &NodeDescription, own: Option<IpAddr>) -> Result<(), Invalid> {
     let one_machine = own.is_some_and(|own| own.is_loopback());
+    if one_machine && !node.address.ip().is_loopback() {
+        let reason = "cannot join a cluster whose manager advertises a loopback address";
+        return Err(Invalid::new("--advertise-addr", node.address.ip(), reason).hint(
+            "create the cluster again, with an --advertise-addr that other nodes can reach",
+        ));
+    }
     let checked = [("--advertise-addr", node.address.ip()), ("--data-path-addr", node.data_path)];
     for (field, address) in checked {
         let reason = match address {

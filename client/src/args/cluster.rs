@@ -57,7 +57,7 @@ pub struct AddressArgs {
     /// Address advertised to the other nodes [default: detected]
     #[arg(long, value_name = "IP|IFACE[:PORT]", default_value = "", hide_default_value = true)]
     pub advertise_addr: String,
-    /// Listen address; must match that of weft daemon
+    /// Listen address while the node is in this cluster [default: that of weft daemon]
     #[arg(long, value_name = "IP|IFACE[:PORT]", default_value = "", hide_default_value = true)]
     pub listen_addr: String,
     /// Address for overlay network traffic [default: the advertised address]

@@ -1,6 +1,6 @@
 //! `weft cluster ...`
 
-use std::{io::Write, os::unix::fs::OpenOptionsExt, path::Path};
+use std::{io::Write, net::SocketAddr, os::unix::fs::OpenOptionsExt, path::Path};
 
 use weft_proto::{
     tls::{Identity, NodeKey, Role},
@@ -82,14 +82,18 @@ async fn init(client: &Client, args: InitArgs, context: &mut Context<'_>) -> Res
     };
     let result = client.cluster().init(request).await;
     let answer = result.map_err(|status| client.refused("cluster init", &status))?.into_inner();
-    let text = format!(
-        "Cluster initialized: current node ({}) is now a manager.\n\n\
-         To add a worker to this cluster, run the following command:\n\n    {}\n\n\
-         To add a manager to this cluster, run 'weft cluster join-token manager' and follow the \
-         instructions.\n",
-        answer.node_id,
-        join_command(&answer.worker_token, &answer.addr)
-    );
+    let mut text =
+        format!("Cluster initialized: current node ({}) is now a manager.\n", answer.node_id);
+    if answer.addr.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback()) {
+        writeln!(context.err, "warning: {}", docker::cluster::ONLY_NODE)?;
+    } else {
+        text += &format!(
+            "\nTo add a worker to this cluster, run the following command:\n\n    {}\n\n\
+             To add a manager to this cluster, run 'weft cluster join-token manager' and follow \
+             the instructions.\n",
+            join_command(&answer.worker_token, &answer.addr)
+        );
+    }
     context.line(&text)?;
     match answer.unlock_key.as_str() {
         "" => Ok(()),

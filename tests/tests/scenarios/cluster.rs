@@ -126,6 +126,42 @@ fn join_command_for_ipv6_works_as_printed() {
     other.weft(&init).refused(1, &["0.0.0.0:2377", "--listen-addr [::]:2377"]);
 }
 
+#[test]
+fn listen_and_advertise_addresses_of_init_and_join() {
+    let lab = Lab::new("listen", 2);
+    let (first, second) = (lab.host(1), lab.host(2));
+    lab.hosts().for_each(Host::start);
+    let init = |flags: &[&str]| first.weft(&[&["cluster", "init"], flags].concat());
+    let join = |flags: &[&str]| {
+        second.weft(&[&["cluster", "join", "--token", &lab.token("worker")], flags].concat())
+    };
+    let listens = |host: &Host, wanted: &str| {
+        host.eventually("the cluster port is open", 30, |host| {
+            let found = host.sh("ss -ltnH | awk '{print $4}'").text()?;
+            if found == wanted { Ok(()) } else { Err(found) }
+        });
+    };
+
+    let alone = init(&["--advertise-addr", "127.0.0.1"]);
+    assert!(!alone.ok().contains("--token") && alone.stderr.contains("no other node can join"));
+    lab.network("shop", "10.20.0.0/24");
+    lab.serve("web", &["--network", "shop"]);
+    join(&["10.99.0.1:2377"]).refused(1, &["manager advertises a loopback address"]);
+    join(&["--advertise-addr", "127.0.0.1", "10.99.0.1:2377"]).refused(1, &["cannot reach it"]);
+    first.weft(&["cluster", "leave", "--force"]).ok();
+
+    init(&["--listen-addr", "eth0:x"]).refused(1, &["--listen-addr", "must be a number"]);
+    init(&["--listen-addr", "10.99.0.1", "--advertise-addr", "fd99::1"])
+        .refused(1, &["only listen on 10.99.0.1:2377"]);
+    assert!(init(&["--listen-addr", "10.99.0.1:2400"]).ok().contains(" 10.99.0.1:2400"));
+    join(&["--listen-addr", "eth0", "10.99.0.1:2400"]).ok();
+    listens(first, "10.99.0.1:2400");
+    listens(second, "10.99.0.2:2377");
+    first.restart();
+    listens(first, "10.99.0.1:2400");
+    lab.nodes_ready(2);
+}
+
 fn renumber(host: &Host, address: &str) {
     host.sh(&format!(
         "ip addr flush dev eth0 scope global; ip addr add {address}/24 dev eth0; \
