@@ -10,6 +10,7 @@ pub mod client;
 pub mod commands;
 pub mod docker;
 pub mod error;
+pub mod lenient;
 pub mod options;
 pub mod output;
 pub mod overview;

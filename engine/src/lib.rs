@@ -21,6 +21,7 @@ macro_rules! rpc {
 }
 
 mod api;
+mod body;
 mod call;
 mod error;
 mod fields;
@@ -33,4 +34,5 @@ mod server;
 mod spec;
 mod swarm_json;
 
+pub use body::check_body;
 pub use server::{Access, serve};

@@ -20,6 +20,14 @@ pub fn hide(object: &mut Value, keys: &[&str]) {
     }
 }
 
+/// Replaces the number of the stop signal by its name, which is what clients have usually sent.
+pub fn name_stop_signal(container: &mut Value) {
+    let number = container["StopSignal"].as_str().and_then(|text| text.parse().ok());
+    if let Some(name) = number.and_then(docker::container::signal_name) {
+        container["StopSignal"] = name.into();
+    }
+}
+
 pub fn service(service: &v1::Service, networks: &[v1::Network]) -> Value {
     let mut value = docker::service::inspect(service);
     for (key, spec) in [("Spec", &service.spec), ("PreviousSpec", &service.previous_spec)] {
@@ -59,6 +67,7 @@ fn complete_template(template: &mut Value, spec: Option<&v1::ContainerSpec>) {
     let container = &mut template["ContainerSpec"];
     // Without the digest of the pin: sent back, that would be another image name.
     extend(container, json!({"Image": spec.image, "OpenStdin": spec.open_stdin}));
+    name_stop_signal(container);
     for key in ["Secrets", "Configs"] {
         items(container, key).for_each(|file| hide(file, &["ContentVersion"]));
     }

@@ -270,7 +270,7 @@ fn names(totals: &Totals) -> Vec<Family> {
 fn origin_word(origin: Origin) -> &'static str {
     match origin {
         Origin::Own => "own",
-        Origin::Cached => "cache",
+        Origin::Kept => "cache",
         Origin::Upstream => "upstream",
     }
 }

@@ -55,7 +55,14 @@ async fn create(
     args: &NetworkCreateArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    let spec = spec(args)?;
+    let mut spec = spec(args)?;
+    // Other words are refused: Swarm would encrypt even with `no`.
+    let is_yes = |value: &String| ["yes", "y", "on"].contains(&value.to_ascii_lowercase().as_str());
+    if spec.options.get("encrypted").is_some_and(is_yes)
+        && let Some(warning) = crate::lenient::encrypted(&mut spec)
+    {
+        writeln!(context.err, "warning: {warning}")?;
+    }
     let scope = NetworkScope::of(&spec);
     let request = v1::CreateNetworkRequest { spec: Some(spec), request_id: request_id() };
     let what = what("network create", &args.name);

@@ -321,6 +321,11 @@ fn config(container: &v1::Container) -> Value {
     config
 }
 
+/// Returns the name of a signal, such as `SIGINT`. Real-time signals have none.
+pub fn signal_name(number: i32) -> Option<&'static str> {
+    nix::sys::signal::Signal::try_from(number).ok().map(|signal| signal.as_str())
+}
+
 /// Formats a health check like Docker's `HealthConfig`.
 pub fn healthcheck(health: &v1::Health) -> Value {
     let nanos = |span: Option<&crate::protobuf::ProtoDuration>| {

@@ -45,8 +45,8 @@ impl Converter<'_> {
             "configs" => spec.configs = self.secret_references(key, node)?,
             "healthcheck" => spec.health = self.health(node)?,
             "logging" => self.logging(spec, node),
-            "pid" => _ = self.try_set(spec, node, |spec| spec.pid_mode = text),
-            "ipc" => _ = self.try_set(spec, node, |spec| spec.ipc_mode = text),
+            "pid" => self.try_set(spec, node, |spec| spec.pid_mode = text),
+            "ipc" => self.try_set(spec, node, |spec| spec.ipc_mode = text),
             "shm_size" => spec.shm_size = node.parse(values::bytes)?,
             "oom_score_adj" => spec.oom_score_adj = node.parse(number)?,
             "ulimits" => spec.ulimits = node.entries().map(ulimit).collect::<Result<_>>()?,
@@ -64,26 +64,26 @@ impl Converter<'_> {
         spec: &mut v1::ContainerSpec,
         node: &Node,
         change: impl FnOnce(&mut v1::ContainerSpec),
-    ) -> bool {
+    ) {
         let mut changed = v1::ServiceSpec { name: "trial".into(), ..Default::default() };
         change(changed.container.insert(spec.clone()));
-        let checked = super::service::check(&changed);
-        match &checked {
+        match super::service::check(&changed) {
             Ok(()) => *spec = changed.container.unwrap_or_default(),
             Err(error) => self.ignore(node, &error.reason),
         }
-        checked.is_ok()
     }
 
     fn logging(&mut self, spec: &mut v1::ContainerSpec, node: &Node) {
-        let log = v1::LogConfig { driver: node.text_of("driver").into(), ..Default::default() };
-        if !self.try_set(spec, node.get("driver").unwrap_or(node), |spec| spec.log = Some(log)) {
-            return;
+        let driver = node.text_of("driver");
+        if let Some(why) = crate::lenient::unknown_log_driver(driver) {
+            return self.ignore(node.get("driver").unwrap_or(node), why);
         }
+        let log = spec.log.insert(v1::LogConfig { driver: driver.into(), ..Default::default() });
         for (key, value) in node.entries_of("options") {
-            self.try_set(spec, value, |spec| {
-                spec.log.get_or_insert_default().options.insert(key.into(), value.text().into());
-            });
+            match crate::lenient::unknown_log_option(key, value.text()) {
+                Some(why) => self.ignore(value, why),
+                None => _ = log.options.insert(key.into(), value.text().into()),
+            }
         }
     }
 

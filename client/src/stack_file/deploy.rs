@@ -4,7 +4,7 @@ use weft_compose::{Node, Result};
 use weft_proto::v1::{self, service_mode};
 
 use super::{Converter, container, duration, number};
-use crate::args::values;
+use crate::{args::values, lenient};
 
 impl Converter<'_> {
     pub(super) fn deploy_key(
@@ -32,11 +32,9 @@ impl Converter<'_> {
     fn placement(&mut self, node: &Node) -> Result<v1::Placement> {
         let mut preferences = Vec::new();
         for preference in node.items_of("preferences") {
-            match preference.require("spread")?.text() {
-                label if label.starts_with("node.labels.") => {
-                    preferences.push(format!("spread={label}"))
-                }
-                _ => self.ignore(preference, "tasks are spread over nodes, or node.labels.NAME"),
+            match lenient::spread(preference.require("spread")?.text()) {
+                Ok(spread) => preferences.push(spread),
+                Err(why) => self.ignore(preference, why),
             }
         }
         let constraints = node.items_of("constraints").iter();

@@ -4,7 +4,7 @@ use weft_compose::{Node, Result};
 use weft_proto::v1;
 
 use super::{Converter, pairs};
-use crate::args::values;
+use crate::{args::values, lenient};
 
 impl Converter<'_> {
     pub(super) fn mount(&mut self, node: &Node) -> Result<v1::Mount> {
@@ -42,11 +42,7 @@ impl Converter<'_> {
         mount.volume_labels.extend(self.labels(volume));
         match volume.get("driver").filter(|driver| values::mount::driver(driver.text()).is_err()) {
             None => mount.volume_options = pairs(volume, "driver_opts"),
-            Some(driver) => self.ignore(
-                driver,
-                "there are no volume plugins, so each node has its own data; to share it, use the \
-                 driver `local` with `driver_opts` for NFS",
-            ),
+            Some(driver) => self.ignore(driver, lenient::NO_VOLUME_PLUGINS),
         }
     }
 }

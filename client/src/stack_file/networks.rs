@@ -4,7 +4,7 @@ use weft_compose::{Node, Result};
 use weft_proto::{convert, v1};
 
 use super::{Converter, Purpose, invalid, pairs};
-use crate::args::values;
+use crate::{args::values, lenient};
 
 const DEFAULT: &str = "default";
 const HOST: &str = "host";
@@ -95,9 +95,8 @@ impl Converter<'_> {
             Some((_, name)) if !name.is_empty() => spec.driver = name,
             _ => {}
         }
-        // Swarm encrypts whatever the value is, and a move must not turn that off by accident.
-        if let Some(value) = spec.options.get_mut("encrypted") {
-            *value = (!value.eq_ignore_ascii_case("false")).to_string();
+        if let Some(warning) = lenient::encrypted(&mut spec) {
+            self.warnings.push(node.get("driver_opts").unwrap_or(node).diagnostic(warning));
         }
         let pools = node.get("ipam").map_or(&[][..], |ipam| ipam.items_of("config"));
         spec.ipam = pools.iter().map(pool).collect::<Result<_>>()?;

@@ -15,6 +15,7 @@ use crate::{
     call::Call,
     error::{Error, Result},
     reply::{self, Reply},
+    swarm_json::name_stop_signal,
 };
 
 pub async fn get(call: &Call, name: &str) -> Result<v1::Container> {
@@ -125,6 +126,7 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
     let mut container = get(call, name).await?;
     add_swarm_labels(call, std::slice::from_mut(&mut container)).await?;
     let mut value = container_value(call.client(), &container).await;
+    name_stop_signal(&mut value["Config"]);
     for endpoint in container.run.iter().flat_map(|run| &run.networks) {
         // Tools that replace a container take its fixed addresses from here.
         if let Some(shown) = value["NetworkSettings"]["Networks"].get_mut(&endpoint.network)

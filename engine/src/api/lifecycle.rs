@@ -128,7 +128,20 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
         true => volume::anonymous_of(call.client(), &container.id).await?,
         false => Vec::new(),
     };
-    remove_one(call, &container.id, call.query.flag("force")).await?;
+    let force = call.query.flag("force");
+    if !force
+        && container.service_id.is_empty()
+        && container.status != "removing"
+        && !is_stopped(&container)
+    {
+        // Clients look for these words.
+        return Err(Error::conflict(format!(
+            "cannot remove container \"/{}\": container is {}: stop the container before removing or \
+             force remove",
+            container.name, container.status
+        )));
+    }
+    remove_one(call, &container.id, force).await?;
     for name in volumes {
         filter::pruned(volume::remove(call.client(), name).await)?;
     }

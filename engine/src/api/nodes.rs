@@ -49,19 +49,22 @@ pub fn availability(body: &mut Fields<'_>) -> i32 {
     body.choice("Availability", &all.map(|value| (docker::node::availability(value), value)))
 }
 
-pub async fn update(call: &Call, name: &str) -> Reply {
-    let read = |body: &mut Fields<'_>| {
-        let role = body.choice("Role", &[("worker", Role::Worker), ("manager", Role::Manager)]);
-        let availability = availability(body);
-        // A default could demote a manager, or bring tasks back to a drained node.
-        for (key, value) in [("Role", role), ("Availability", availability)] {
-            if value == 0 {
-                body.refuse(key, "a valid value is required");
-            }
+pub fn spec(body: &mut Fields<'_>) -> v1::NodeSpec {
+    // In Swarm it is only a note: nodes are known by their host names.
+    body.skip(&["Name"]);
+    let role = body.choice("Role", &[("worker", Role::Worker), ("manager", Role::Manager)]);
+    let availability = availability(body);
+    // A default could demote a manager, or bring tasks back to a drained node.
+    for (key, value) in [("Role", role), ("Availability", availability)] {
+        if value == 0 {
+            body.refuse(key, "a valid value is required");
         }
-        v1::NodeSpec { role, availability, labels: body.get("Labels") }
-    };
-    let spec = call.read(read).await?;
+    }
+    v1::NodeSpec { role, availability, labels: body.get("Labels") }
+}
+
+pub async fn update(call: &Call, name: &str) -> Reply {
+    let spec = call.read(spec).await?;
     let paths = ["role", "availability", "labels"].map(String::from).into();
     rpc!(
         call,

@@ -25,15 +25,19 @@ fn kind(call: &Call) -> i32 {
     if is_config { SecretKind::Config } else { SecretKind::Secret }.into()
 }
 
-async fn spec(call: &Call) -> Result<v1::SecretSpec> {
-    let read = |body: &mut Fields<'_>| v1::SecretSpec {
-        kind: kind(call),
+/// Reads all of a spec but its kind.
+pub fn read(body: &mut Fields<'_>) -> v1::SecretSpec {
+    v1::SecretSpec {
         name: body.text("Name"),
         labels: body.get("Labels"),
         data: body.parsed("Data", base64).unwrap_or_default(),
         template: body.within("Templating", |driver| driver.choice("Name", &[("golang", 1)]) == 1),
-    };
-    call.read(read).await
+        ..Default::default()
+    }
+}
+
+async fn spec(call: &Call) -> Result<v1::SecretSpec> {
+    Ok(v1::SecretSpec { kind: kind(call), ..call.read(read).await? })
 }
 
 async fn get(call: &Call, name: &str) -> Result<v1::Secret> {

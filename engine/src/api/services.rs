@@ -1,7 +1,7 @@
 //! `/services`
 
 use serde_json::{Value, json};
-use weft_client::{client::request_id, docker};
+use weft_client::{client::request_id, docker, output::escape::shown};
 use weft_proto::{v1, well_known::FieldMask};
 
 use crate::{
@@ -58,6 +58,10 @@ async fn apply(call: &Call, spec: &mut v1::ServiceSpec) -> Result<(bool, Vec<Str
     let before = spec.container.as_ref().map(|container| container.image.clone());
     let (force, mut warnings) =
         fields::read(call.json().await?, |body| spec::service::read(body, spec))?;
+    // `docker stack deploy` does not show the warnings for a new service.
+    for warning in &warnings {
+        tracing::warn!(service = %shown(&spec.name), "{warning}");
+    }
     // The docker command sends the ID that the network `host` has on this node.
     let host = rpc!(call, local_networks.get(GetNetworkRequest { network: "host".into() })).await?;
     let host = host.network.unwrap_or_default().id;

@@ -16,7 +16,7 @@ use crate::{
 
 /// The settings of Docker's swarm spec that Weft has.
 #[derive(Default)]
-struct Spec {
+pub struct Spec {
     task_history_limit: Option<u32>,
     cert_expiry: Option<ProtoDuration>,
     autolock: Option<bool>,
@@ -24,7 +24,7 @@ struct Spec {
     next_root: Option<(String, String)>,
 }
 
-fn spec(body: &mut Fields<'_>) -> Spec {
+pub fn spec(body: &mut Fields<'_>) -> Spec {
     body.only("Name", "default");
     let mut spec = Spec {
         task_history_limit: body
@@ -71,32 +71,30 @@ fn not_joined(status: tonic::Status) -> Error {
     Error::new(StatusCode::SERVICE_UNAVAILABLE, message)
 }
 
+pub fn init_request(body: &mut Fields<'_>) -> v1::InitRequest {
+    let spec = body.within("Spec", spec);
+    if spec.next_root.is_some() {
+        body.refuse("Spec.CAConfig", "a new cluster creates its own root; rotate it afterwards");
+    }
+    v1::InitRequest {
+        listen_addr: listen_address(body),
+        advertise_addr: body.text("AdvertiseAddr"),
+        data_path_addr: body.text("DataPathAddr"),
+        data_path_port: body.get("DataPathPort"),
+        default_addr_pools: body.words("DefaultAddrPool"),
+        default_addr_pool_mask_length: body.get("SubnetSize"),
+        force_new_cluster: body.get("ForceNewCluster"),
+        availability: availability(body),
+        autolock: body.get("AutoLockManagers") || spec.autolock == Some(true),
+        cert_expiry: spec.cert_expiry,
+        task_history_limit: spec.task_history_limit,
+        request_id: request_id(),
+        ..Default::default()
+    }
+}
+
 pub async fn init(call: &Call) -> Reply {
-    let read = |body: &mut Fields<'_>| {
-        let spec = body.within("Spec", spec);
-        if spec.next_root.is_some() {
-            body.refuse(
-                "Spec.CAConfig",
-                "a new cluster creates its own root; rotate it afterwards",
-            );
-        }
-        v1::InitRequest {
-            listen_addr: listen_address(body),
-            advertise_addr: body.text("AdvertiseAddr"),
-            data_path_addr: body.text("DataPathAddr"),
-            data_path_port: body.get("DataPathPort"),
-            default_addr_pools: body.words("DefaultAddrPool"),
-            default_addr_pool_mask_length: body.get("SubnetSize"),
-            force_new_cluster: body.get("ForceNewCluster"),
-            availability: availability(body),
-            autolock: body.get("AutoLockManagers") || spec.autolock == Some(true),
-            cert_expiry: spec.cert_expiry,
-            task_history_limit: spec.task_history_limit,
-            request_id: request_id(),
-            ..Default::default()
-        }
-    };
-    let request = call.read(read).await?;
+    let request = call.read(init_request).await?;
     let answer = call.client().cluster().init(request).await.map_err(not_joined)?;
     reply::json(answer.into_inner().node_id)
 }
@@ -127,7 +125,14 @@ pub async fn join(call: &Call) -> Reply {
 
 pub async fn leave(call: &Call) -> Reply {
     let (force, request_id) = (call.query.flag("force"), request_id());
-    rpc!(call, cluster.leave(LeaveRequest { force, request_id })).await?;
+    let left = rpc!(call, cluster.leave(LeaveRequest { force, request_id })).await;
+    left.map_err(|status| match status.code() {
+        // Docker's status for a manager that needs `force`.
+        tonic::Code::FailedPrecondition => {
+            Error::new(StatusCode::SERVICE_UNAVAILABLE, Error::from(status).message)
+        }
+        _ => status.into(),
+    })?;
     reply::ok()
 }
 

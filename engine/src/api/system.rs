@@ -5,6 +5,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use weft_client::docker;
 use weft_image::platform::Platform;
+use weft_proto::v1;
 
 use crate::{
     call::Call,
@@ -47,6 +48,17 @@ pub async fn info(call: &Call) -> Reply {
         && let Ok(cluster) = rpc!(call, cluster.inspect(InspectClusterRequest {})).await
     {
         value["Swarm"]["Cluster"] = docker::cluster::inspect(&cluster);
+        if let Ok(answer) = rpc!(call, nodes.list(ListNodesRequest {})).await {
+            value["Swarm"]["RemoteManagers"] = managers(&answer.nodes);
+        }
     }
     reply::json(value)
+}
+
+fn managers(nodes: &[v1::Node]) -> Value {
+    let nodes = nodes.iter().map(|node| docker::node::inspect(node, None));
+    nodes
+        .filter(|node| node["ManagerStatus"].is_object())
+        .map(|node| json!({"NodeID": node["ID"], "Addr": node["ManagerStatus"]["Addr"]}))
+        .collect()
 }

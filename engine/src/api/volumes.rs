@@ -1,5 +1,7 @@
 //! `/volumes`
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 use weft_client::docker;
 use weft_proto::v1;
@@ -44,11 +46,15 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
     reply::json(docker::volume::inspect(&call.visible(volume).unwrap_or_default()))
 }
 
+type Pairs = BTreeMap<String, String>;
+
+/// Reads the name, labels and options of a new volume.
+pub fn read(body: &mut Fields<'_>) -> (String, Pairs, Pairs) {
+    body.only("Driver", "local");
+    (body.text("Name"), body.get("Labels"), body.get("DriverOpts"))
+}
+
 pub async fn create(call: &Call) -> Reply {
-    let read = |body: &mut Fields<'_>| {
-        body.only("Driver", "local");
-        (body.text("Name"), body.get("Labels"), body.get("DriverOpts"))
-    };
     let (name, labels, options) = call.read(read).await?;
     let answer = rpc!(call, volumes.create(CreateVolumeRequest { name, labels, options })).await?;
     reply::created(docker::volume::inspect(&answer.volume.unwrap_or_default()))

@@ -1,6 +1,6 @@
 //! Networks, and the endpoints of containers in them.
 
-use weft_client::args::values;
+use weft_client::{args::values, lenient};
 use weft_proto::v1;
 
 use crate::fields::Fields;
@@ -12,7 +12,7 @@ pub fn network(body: &mut Fields<'_>) -> v1::NetworkSpec {
         body.refuse("EnableIPv4", "every network of Weft has IPv4");
     }
     let (driver, scope) = (body.text("Driver"), body.text("Scope"));
-    v1::NetworkSpec {
+    let mut spec = v1::NetworkSpec {
         name: body.text("Name"),
         driver: if driver.is_empty() { "bridge".into() } else { driver },
         scope: if matches!(scope.as_str(), "swarm" | "global") { "cluster".into() } else { scope },
@@ -26,7 +26,11 @@ pub fn network(body: &mut Fields<'_>) -> v1::NetworkSpec {
             ipam.only("Driver", "default");
             ipam.list("Config", subnet)
         }),
+    };
+    if let Some(warning) = lenient::encrypted(&mut spec) {
+        body.remark(warning);
     }
+    spec
 }
 
 fn subnet(config: &mut Fields<'_>) -> v1::IpamConfig {

@@ -1,5 +1,8 @@
 //! Bodies of `/services/create` and `/services/ID/update`.
 
+use std::collections::BTreeSet;
+
+use weft_client::{lenient, output::escape::shown};
 use weft_proto::v1::{
     self, EndpointMode, FailureAction, RestartCondition, UpdateOrder,
     service_mode::{self, Mode},
@@ -38,10 +41,7 @@ fn template(fields: &mut Fields<'_>, spec: &mut v1::ServiceSpec) -> bool {
     fields.only("Runtime", "container");
     let container = spec.container.get_or_insert_default();
     fields.within("ContainerSpec", |fields| task::container(fields, container));
-    container.log = fields.object("LogDriver", |log| v1::LogConfig {
-        driver: log.text("Name"),
-        options: log.get("Options"),
-    });
+    container.log = fields.object("LogDriver", log).flatten();
     fields.within("Resources", |resources| {
         container.limits = resources.object("Limits", |limits| v1::Limits {
             memory_bytes: limits.get("MemoryBytes"),
@@ -58,6 +58,19 @@ fn template(fields: &mut Fields<'_>, spec: &mut v1::ServiceSpec) -> bool {
     spec.networks = fields.list("Networks", network);
     // Clients add 1 to the counter, which is always shown as 0.
     fields.get::<u64>("ForceUpdate") > 0
+}
+
+fn log(fields: &mut Fields<'_>) -> Option<v1::LogConfig> {
+    let mut log = v1::LogConfig { driver: fields.text("Name"), options: fields.get("Options") };
+    if let Some(why) = lenient::unknown_log_driver(&log.driver) {
+        fields.warn("Name", &why);
+        return None;
+    }
+    log.options.retain(|key, value| {
+        let why = lenient::unknown_log_option(key, value);
+        why.inspect(|why| fields.warn(&format!("Options.{}", shown(key)), why)).is_none()
+    });
+    Some(log)
 }
 
 fn mode(modes: &mut Fields<'_>) -> Mode {
@@ -83,7 +96,11 @@ fn mode(modes: &mut Fields<'_>) -> Mode {
 }
 
 fn network(fields: &mut Fields<'_>) -> v1::NetworkAttachmentSpec {
-    v1::NetworkAttachmentSpec { network: fields.text("Target"), aliases: fields.words("Aliases") }
+    let mut aliases = fields.words("Aliases");
+    // `docker stack deploy` appends the name of the service, even if the file has it.
+    let mut seen = BTreeSet::new();
+    aliases.retain(|alias| seen.insert(alias.clone()));
+    v1::NetworkAttachmentSpec { network: fields.text("Target"), aliases }
 }
 
 fn restart_policy(fields: &mut Fields<'_>) -> v1::RestartPolicy {
@@ -106,11 +123,13 @@ fn placement(fields: &mut Fields<'_>) -> v1::Placement {
     v1::Placement {
         constraints: fields.words("Constraints"),
         max_replicas_per_node: fields.get("MaxReplicas"),
-        preferences: fields.list("Preferences", |preference| {
-            preference
-                .within("Spread", |spread| format!("spread={}", spread.text("SpreadDescriptor")))
-        }),
+        preferences: fields.list("Preferences", preference).into_iter().flatten().collect(),
     }
+}
+
+fn preference(fields: &mut Fields<'_>) -> Option<String> {
+    let descriptor = fields.within("Spread", |spread| spread.text("SpreadDescriptor"));
+    lenient::spread(&descriptor).map_err(|why| fields.warn("Spread", &why)).ok()
 }
 
 fn update_config(fields: &mut Fields<'_>) -> v1::UpdateConfig {

@@ -154,7 +154,7 @@ pub(super) fn container(
             pids: spec.limits.pids,
         }),
         created_at: Some(value::timestamp(container.meta.created)),
-        run: Some(run::spec(&container.spec, &namer)),
+        run: Some(run_spec(container, &namer)),
         networks: networks(container, &state, indexed),
         exposed: unpublished(container)
             .into_iter()
@@ -172,6 +172,19 @@ pub(super) fn container(
     describe::add_own_paths(&out.id.clone(), found, state_dir, &mut out);
     add_status(container, &live, found.is_some_and(|found| found.paused), &mut out);
     out
+}
+
+/// Returns the spec, with the settings of the networks that were connected later.
+fn run_spec(container: &Container, names: &impl run::Names) -> v1::RunSpec {
+    let mut spec = run::spec(&container.spec, names);
+    for endpoint in &container.endpoints {
+        let present = run::endpoint(&endpoint.spec, names);
+        match spec.networks.iter_mut().find(|first| first.network == present.network) {
+            Some(first) => *first = present,
+            None => spec.networks.push(present),
+        }
+    }
+    spec
 }
 
 fn add_status(container: &Container, live: &Live, paused: bool, out: &mut v1::Container) {

@@ -5,7 +5,7 @@ use std::io;
 use super::logs::{self, LogRecord};
 use super::ports::HostPort;
 use super::status::ShimStatus;
-use super::{AttachRecord, Status, attach, cgroup, kept, user, wire};
+use super::{AttachRecord, Status, attach, cgroup, stored, user, wire};
 
 /// Returns the fields of each frame in the pieces read from a socket.
 ///

@@ -21,7 +21,7 @@ prints '' docker ps -aq
 # Networks.
 docker network create --subnet 10.7.0.0/24 --label team=a shop
 docker run -d --name web --init --network shop --network-alias www --ip 10.7.0.9 -p 8080:80 -v files:/data \
-  -e PASSWORD=hidden --memory 64m "$IMAGE" sh -c 'echo one; echo two; exec httpd -f -h /data'
+  -e PASSWORD=hidden --memory 64m --stop-signal SIGTERM "$IMAGE" sh -c 'echo one; echo two; exec httpd -f -h /data'
 eventually prints seed fetch 127.0.0.1:8080/seed
 prints 'web Up * 0.0.0.0:8080->80/tcp*' docker ps -f network=shop --format '{{.Names}} {{.Status}} {{.Ports}}'
 prints '0.0.0.0:8080*' docker port web 80
@@ -33,11 +33,16 @@ prints lo docker run --rm --network none "$IMAGE" ls /sys/class/net
 docker network connect bridge web
 prints seed docker run --rm --link web:db "$IMAGE" wget -qO- db/seed
 docker network disconnect bridge web
+docker network disconnect shop web
+docker network connect --ip 10.7.0.10 shop web
+prints 10.7.0.10 docker inspect -f '{{.NetworkSettings.Networks.shop.IPAMConfig.IPv4Address}}' web
 docker network create -d macvlan --subnet 10.8.0.0/24 -o parent=eth0 lan
 prints '*10.8.0.2/24*' docker run --rm --network lan "$IMAGE" ip address
 gives 1 '*web*' docker network rm shop
 
 # A running container.
+prints SIGTERM docker inspect -f '{{.Config.StopSignal}}' web
+gives 1 '*stop the container before removing*' docker rm web
 gives 3 'hidden' docker exec web sh -c 'env | sed -n s/PASSWORD=//p; exit 3'
 head -c 3000000 /dev/urandom >random
 docker exec -i web cat <random >copy

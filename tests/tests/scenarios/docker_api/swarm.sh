@@ -16,6 +16,7 @@ prints '' reader swarm join-token -q manager
 docker node update --label-add zone=b n2
 docker swarm update --task-history-limit 3
 prints '*Retention Limit: 3*' docker info
+prints "$(docker node inspect -f '{{.ID}}' self)" docker info -f '{{range .Swarm.RemoteManagers}}{{.NodeID}}{{end}}'
 
 echo first >token
 echo settings >site.conf
@@ -92,6 +93,8 @@ prints '*PASSWORD=hidden*' docker service inspect app_web
 docker service create --name job --mode replicated-job --replicas 2 --network host "$IMAGE" true
 prints '*2/2 completed*' docker service ls -f mode=replicated-job
 gives 1 '*GenericResources: not supported*' docker service create -d --generic-resource ssd=1 "$IMAGE"
+prints '*LogDriver.Name has no effect*' docker service update -d --log-driver gelf app_web
+prints '*read as true*' "$WEFT" network create -d overlay -o encrypted=yes secure
 docker service rm job
 docker stack rm app
 prints '' docker secret ls -q
