@@ -51,9 +51,16 @@ pub(crate) fn hosts(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
 }
 
 /// Splits a command line. A later file replaces a command instead of appending to it.
-pub(crate) fn command(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
+pub(crate) fn command(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
     node.tag = Tag::Override;
     if node.is_scalar() {
+        // They come with text that was copied from a web page, and look like spaces.
+        if let Some(space) = node.text().chars().find(|c| c.is_whitespace() && !c.is_ascii()) {
+            checker.warnings.push(node.diagnostic(format!(
+                "U+{:04X} looks like a space, but does not separate words: replace it with one",
+                u32::from(space)
+            )));
+        }
         let words = split(node.text()).ok_or_else(|| node.diagnostic("missing closing quote"))?;
         node.value = Value::List(words.into_iter().map(|word| node.with_text(word)).collect());
     }

@@ -143,6 +143,7 @@ fn warnings_name_file_line_and_key() {
         ("user: $UNSET", "1.yml:3: services.web.user: the variable UNSET is not set"),
         ("depends_on:\n- db", "1.yml:4: services.web.depends_on[0]: ignored: the stack has no"),
         ("depends_on: [web]", "depend on each other"),
+        ("command: sleep\u{a0}1", "1.yml:3: services.web.command: U+00A0 looks like a space"),
         ("profiles: [debug]", "1.yml:2: services.web: ignored: deployed only with --profile debug"),
         ("volumes: [{type: tmpfs, tmpfs: {mode: 444}}]", "mode 0674: did you mean 0444?"),
     ] {

@@ -48,6 +48,12 @@ const FLAGS: &[(&str, &str, &str)] = &[
         "--ca-cert FILE --ca-key FILE: the managers sign certificates themselves",
     ),
     ("restart", "signal s", SIGNAL),
+    (
+        "daemon",
+        "add-runtime default-runtime",
+        "Weft has only its built-in runtime; for GPUs, use weft run --gpus",
+    ),
+    ("daemon", "userns-remap", "Weft has no user namespaces; run containers with --user"),
     ("", "ipv4 config-from config-only", "--subnet CIDR"),
 ];
 

@@ -103,5 +103,8 @@ mod tests {
         assert!(!known("node ls", "--isolation"));
         assert!(known("container run", "--uts") && known("container inspect", "-s"));
         assert!(known("image pull", "--all-tags") && known("image ls", "--tree"));
+        for name in ["add-runtime", "default-runtime", "userns-remap"] {
+            assert!(nearest::to_flag("daemon", name).is_some_and(|hint| hint.contains("Weft has")));
+        }
     }
 }
