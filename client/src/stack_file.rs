@@ -56,15 +56,35 @@ pub struct Converter<'a> {
 }
 
 impl<'a> Converter<'a> {
-    pub fn convert(mut self) -> Result<()> {
+    pub fn convert(self) -> Result<()> {
+        self.convert_all().into_iter().next().map_or(Ok(()), Err)
+    }
+
+    /// Goes on after an error. Returns the first error of each service and of each other section.
+    pub fn convert_all(mut self) -> Vec<Diagnostic> {
+        let mut errors = Vec::new();
         for (key, node) in self.project.root.entries_of("services") {
-            let spec = self.service(key, node)?;
-            self.register("service", &spec.name, node)?;
-            self.deployment.request.services.push(spec);
+            errors.extend(self.add_service(key, node).err());
         }
-        self.networks()?;
-        self.secrets("secret", v1::SecretKind::Secret)?;
-        self.secrets("config", v1::SecretKind::Config)
+        let known = self.warnings.len();
+        let others = [
+            self.networks(),
+            self.secrets("secret", v1::SecretKind::Secret),
+            self.secrets("config", v1::SecretKind::Config),
+        ];
+        // Without all services, objects would be reported as unused.
+        if !errors.is_empty() {
+            self.warnings.truncate(known);
+        }
+        errors.extend(others.into_iter().filter_map(Result::err));
+        errors
+    }
+
+    fn add_service(&mut self, key: &str, node: &Node) -> Result<()> {
+        let spec = self.service(key, node)?;
+        self.register("service", &spec.name, node)?;
+        self.deployment.request.services.push(spec);
+        Ok(())
     }
 
     fn register(&mut self, kind: &str, name: &str, node: &Node) -> Result<()> {

@@ -61,6 +61,11 @@ impl Project {
         load(&options, warnings)
     }
 
+    /// Leaves the line numbers out of later messages, for a text that the user cannot open.
+    pub fn forget_lines(&mut self) {
+        self.root.forget_lines();
+    }
+
     /// Returns a stack file with the same meaning.
     pub fn to_yaml(&self) -> String {
         let mut root = self.root.clone();

@@ -178,6 +178,15 @@ impl Node {
         self.diagnostic(format!("ignored: {why}"))
     }
 
+    pub(crate) fn forget_lines(&mut self) {
+        self.line = 0;
+        match &mut self.value {
+            Value::List(items) => items.iter_mut().for_each(Node::forget_lines),
+            Value::Map(map) => map.values_mut().for_each(Node::forget_lines),
+            Value::Null | Value::Text(_) | Value::Literal(_) => {}
+        }
+    }
+
     /// Returns another value at the same place.
     pub(crate) fn with(&self, value: Value) -> Node {
         let (file, path) = (self.file.clone(), self.path.clone());

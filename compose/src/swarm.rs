@@ -15,6 +15,8 @@ use self::fields::{Field, items, same, text, transfer};
 use crate::{BASE64, STANDALONE, print};
 
 const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The default network of each node.
+const BRIDGE: &str = "bridge";
 /// Driver option that Swarm sets itself.
 const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
@@ -149,7 +151,7 @@ impl Writer<'_> {
 
     fn network(&mut self, network: &Value) {
         let (name, driver) = (text(&network["Name"]), text(&network["Driver"]));
-        if driver == "host" {
+        if driver == "host" || name == BRIDGE {
             return;
         } else if driver != "overlay" {
             return self.warn(format!(

@@ -8,7 +8,7 @@ use std::{
 
 use ipnet::IpNet;
 use weft_compose::{
-    Project,
+    Diagnostic, Project,
     swarm::{self, Export, Swarm},
 };
 use weft_proto::v1;
@@ -29,12 +29,18 @@ use crate::{
 };
 
 const WHAT: &str = "import swarm";
+const EDIT: &str =
+    "write the files with --output DIR, edit them, and deploy each with weft stack deploy -c FILE";
 
 /// Prints or writes the stack files. Needs no daemon.
 pub async fn print(args: &ImportSwarmArgs, context: &mut Context<'_>) -> Result<(), CliError> {
     let swarm = docker::read(&args.from).await?;
     let files = export(&swarm, args, &[], context)?.files;
+    let (_, errors) = convert(&files, args.output.is_some(), context)?;
     let Some(directory) = &args.output else {
+        if errors > 0 {
+            writeln!(context.err, "hint: {EDIT}")?;
+        }
         return files.values().try_for_each(|text| Ok(write!(context.out, "---\n{text}")?));
     };
     let paths: Vec<_> = files.keys().map(|stack| directory.join(file_name(stack))).collect();
@@ -71,19 +77,53 @@ pub async fn run(
     let nodes = node::list(client).await?;
     let networks = network::all(client, WHAT, context).await?;
     let export = export(&swarm, args, &networks, context)?;
+    let (all, errors) = convert(&export.files, false, context)?;
+    if errors > 0 {
+        let why = "the Swarm has settings that cannot be deployed, as listed above";
+        return Err(CliError::refused(WHAT, why).or_hint(EDIT));
+    }
     check_secrets(client, &export).await?;
-    let mut all = Deployment::default();
-    with_warnings(context, |warnings| {
-        export.files.iter().try_for_each(|(name, text)| {
-            let project = &Project::from_text(&file_name(name), text, warnings)?;
-            let (stack, deployment) = ((!name.is_empty()).then_some(name.as_str()), &mut all);
-            Ok(Converter { project, stack, purpose: Purpose::Import, deployment, warnings }
-                .convert()?)
-        })
-    })?;
     let deployed = deploy(client, WHAT, all, &args.flags, context).await?;
     copy_node_labels(client, &swarm, &nodes, args.flags.plan, context).await?;
     deployed.wait(client, WHAT, &args.flags, context).await
+}
+
+/// Converts the files, and reports all that cannot be deployed. Returns the number of these errors.
+/// Messages name a file and a line only if the files get `written`.
+fn convert(
+    files: &BTreeMap<String, String>,
+    written: bool,
+    context: &mut Context<'_>,
+) -> Result<(Deployment, usize), CliError> {
+    let (mut all, mut errors) = (Deployment::default(), Vec::new());
+    let place = |message: &mut Diagnostic| message.line = if written { message.line } else { 0 };
+    with_warnings(context, |warnings| {
+        for (name, text) in files {
+            let stack = (!name.is_empty()).then_some(name.as_str());
+            let source = match stack {
+                _ if written => file_name(name),
+                Some(name) => format!("stack {}", name.replace('/', "_")),
+                None => "outside of stacks".to_owned(),
+            };
+            match Project::from_text(&source, text, warnings) {
+                Ok(mut project) => {
+                    if !written {
+                        project.forget_lines();
+                    }
+                    let (project, purpose, deployment) = (&project, Purpose::Import, &mut all);
+                    let converter = Converter { project, stack, purpose, deployment, warnings };
+                    errors.extend(converter.convert_all());
+                }
+                Err(error) => errors.push(error),
+            }
+        }
+        warnings.iter_mut().chain(&mut errors).for_each(place);
+        Ok(())
+    })?;
+    for error in &errors {
+        warn(&format!("cannot be deployed: {error}"), context)?;
+    }
+    Ok((all, errors.len()))
 }
 
 fn export(

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{
-    Writer,
+    BRIDGE, Writer,
     fields::{
         Field, cpus, duration, each, items, octal, remaining, same, set, size, take, text, transfer,
     },
@@ -165,7 +165,14 @@ impl Writer<'_> {
         set(&mut entry, "ports", each(spec, "EndpointSpec/Ports", |port| self.port(port)));
         // Clients before API 1.25 put them at the top.
         for path in ["Networks", "TaskTemplate/Networks"] {
-            each(spec, path, |attachment| self.attach(stack, &mut entry, attachment));
+            let networks =
+                each(spec, path, |attachment| self.attach(stack, &mut entry, attachment));
+            if items(&networks).iter().any(|network| network == BRIDGE) {
+                self.warn(format!(
+                    "service {name}: the network bridge is left out, because tasks cannot join it; \
+                     to reach them from its containers, publish a port or use an attachable overlay"
+                ));
+            }
         }
         *self.entry(stack, "services", key) = entry;
         for path in GENERATED.into_iter().chain(["Name"]) {
@@ -228,6 +235,9 @@ impl Writer<'_> {
         let target = take(attachment, "Target");
         let found = self.swarm.networks.iter().find(|network| network["Id"] == target);
         let name = text(found.map_or(&target, |network| &network["Name"]));
+        if name == BRIDGE {
+            return name.into();
+        }
         if let Some(network) = found {
             self.network(network);
         }

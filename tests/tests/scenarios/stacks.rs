@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use serde_json::{Value, json};
 use weft_tests::{Host, Lab, eventually};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -105,8 +106,28 @@ fn stack_is_deployed_in_order_updated_pruned_and_removed() {
 /// Serves answers that were recorded from a Swarm of Docker 20.10, and returns the socket.
 fn recorded_swarm(lab: &Lab) -> String {
     let text = include_str!("stacks/swarm.json").replace("127.0.0.1:1/lab:1", &lab.image());
-    let answers: serde_json::Value = serde_json::from_str(&text).expect("the answers are JSON");
-    let path = lab.dir().join("docker.sock");
+    serve_swarm(lab, "docker.sock", serde_json::from_str(&text).expect("the answers are JSON"))
+}
+
+/// Serves a Swarm with two services that Weft cannot run, and one on the network `bridge`.
+fn odd_swarm(lab: &Lab) -> String {
+    let service = |name: &str, mounts: Value, mut template: Value| {
+        template["ContainerSpec"] = json!({"Image": lab.image(), "Mounts": mounts});
+        json!({"Spec": {"Name": name, "TaskTemplate": template}})
+    };
+    let shared = json!({"Propagation": "rshared"});
+    let bind = json!([{"Type": "bind", "Source": "/a", "Target": "/a", "BindOptions": shared}]);
+    let services = [
+        service("engine", json!([]), json!({"Placement": {"Constraints": ["engine.labels.a==b"]}})),
+        service("shared", bind, json!({})),
+        service("bridged", json!([]), json!({"Networks": [{"Target": "b1"}]})),
+    ];
+    let bridge = json!({"Id": "b1", "Name": "bridge", "Driver": "bridge", "Scope": "swarm"});
+    serve_swarm(lab, "odd.sock", json!({"/services": services, "/networks/b1": bridge}))
+}
+
+fn serve_swarm(lab: &Lab, socket: &str, answers: Value) -> String {
+    let path = lab.dir().join(socket);
     let listener = UnixListener::bind(&path).expect("the lab's directory can be written");
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
@@ -137,6 +158,20 @@ fn swarm_is_imported() {
     assert!(!import(&["probe"]).ok().contains("shop"));
     import(&["none"]).refused(1, &["no stack or service none"]);
     import(&["--apply"]).refused(1, &["missing: shop_password"]);
+    let odd = odd_swarm(&lab);
+    let import_odd =
+        |more: &[&str]| host.weft(&[&["import", "swarm", "--from", &odd], more].concat());
+    let problems =
+        ["stacks: services.engine.deploy", "stacks: services.shared.volumes", "--output DIR"];
+    let printed = import_odd(&[]);
+    assert!(printed.ok().contains("rshared"), "{printed}");
+    assert!(problems.iter().all(|problem| printed.stderr.contains(problem)), "{printed}");
+    let planned = import_odd(&["--plan"]);
+    assert!(planned.text().is_err() && !planned.stderr.contains(".yml"), "{planned}");
+    assert!(problems.iter().all(|problem| planned.stderr.contains(problem)), "{planned}");
+    let bridged = import_odd(&["--plan", "bridged"]);
+    assert_eq!(bridged.ok(), "+ service bridged");
+    assert!(bridged.stderr.contains("the network bridge is left out"), "{bridged}");
     assert_eq!(objects(host), "");
 
     // The service needs the label that its node has in the Swarm.

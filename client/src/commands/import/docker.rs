@@ -1,9 +1,9 @@
 //! Reads the objects of a Swarm from Docker's Engine API.
 
-use std::{error::Error, time::Duration};
+use std::{collections::BTreeSet, error::Error, time::Duration};
 
 use http_body_util::{BodyExt as _, Limited};
-use hyper::{Request, client::conn::http1, header::HOST};
+use hyper::{Request, StatusCode, client::conn::http1, header::HOST};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::net::UnixStream;
@@ -22,34 +22,59 @@ pub(super) async fn read(uri: &str) -> Result<Swarm, CliError> {
     if socket.contains("://") {
         return Err(failed("expected unix://PATH".to_owned()));
     }
-    let list = async |path| match tokio::time::timeout(TIMEOUT, get(socket, path)).await {
+    let fetch = async |path: &str| match tokio::time::timeout(TIMEOUT, get(socket, path)).await {
         Ok(answer) => answer.map_err(|error| failed(error.to_string())),
         Err(_) => Err(failed(format!("no answer within {TIMEOUT:?}"))),
     };
-    Ok(Swarm {
+    let list = async |path: &str| match fetch(path).await? {
+        (_, Some(Value::Array(objects))) if objects.iter().all(Value::is_object) => Ok(objects),
+        (status, Some(Value::Null)) if status.is_success() => Ok(Vec::new()),
+        (status, other) => {
+            let other = other.unwrap_or_default();
+            let message = other["message"].as_str().unwrap_or("the answer is not a list");
+            Err(failed(format!("GET {path}: {status}: {message}")))
+        }
+    };
+    let mut swarm = Swarm {
         services: list("/services").await?,
         networks: list("/networks").await?,
         secrets: list("/secrets").await?,
         configs: list("/configs").await?,
         nodes: list("/nodes").await?,
-    })
+    };
+    for id in unlisted_networks(&swarm) {
+        let (_, network) = fetch(&format!("/networks/{id}")).await?;
+        swarm.networks.extend(network.filter(|network| network["Id"] == id));
+    }
+    Ok(swarm)
 }
 
-/// Without a version in the path, each release of Docker answers with all fields that it has.
-async fn get(socket: &str, path: &str) -> Result<Vec<Value>, Box<dyn Error + Send + Sync>> {
+/// Returns the networks of services that are not in the list. Swarm has IDs of its own for `host` and
+/// `bridge`, and hides them.
+fn unlisted_networks(swarm: &Swarm) -> BTreeSet<String> {
+    let specs = swarm.services.iter().map(|service| &service["Spec"]);
+    specs
+        .flat_map(|spec| [&spec["Networks"], &spec["TaskTemplate"]["Networks"]])
+        .filter_map(Value::as_array)
+        .flatten()
+        .filter_map(|attachment| attachment["Target"].as_str())
+        .filter(|id| id.bytes().all(|byte| byte.is_ascii_alphanumeric()))
+        .filter(|id| !swarm.networks.iter().any(|network| network["Id"] == *id))
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Returns the status, and the body if it is JSON. Without a version in the path, each release of
+/// Docker answers with all fields that it has.
+async fn get(
+    socket: &str,
+    path: &str,
+) -> Result<(StatusCode, Option<Value>), Box<dyn Error + Send + Sync>> {
     let stream = TokioIo::new(UnixStream::connect(socket).await?);
     let (mut sender, connection) = http1::handshake(stream).await?;
     tokio::spawn(connection);
     let request = Request::get(path).header(HOST, "docker").body(String::new())?;
     let (head, body) = sender.send_request(request).await?.into_parts();
     let body = Limited::new(body, ANSWER_MAX).collect().await?.to_bytes();
-    match serde_json::from_slice(&body) {
-        Ok(Value::Array(objects)) if objects.iter().all(Value::is_object) => Ok(objects),
-        Ok(Value::Null) if head.status.is_success() => Ok(Vec::new()),
-        other => {
-            let other = other.unwrap_or_default();
-            let message = other["message"].as_str().unwrap_or("the answer is not a list");
-            Err(format!("GET {path}: {}: {message}", head.status).into())
-        }
-    }
+    Ok((head.status, serde_json::from_slice(&body).ok()))
 }
