@@ -49,7 +49,7 @@ test: setup-lab ## Run all tests (as root)
 soak: setup-lab setup-deb ## Run all tests, including the long ones
 	@WEFT_SOAK=1 deploy/test.sh
 
-interop: setup-lab ## Test with Traefik, Podman, Nomad, libvirt and a real Swarm (needs micromamba)
+interop: setup-lab ## Test with docker-py, Traefik, Podman, Nomad, libvirt and a real Swarm (needs micromamba)
 	@deploy/interop.sh
 
 check: setup ## Check formatting, lints and dependencies between the crates

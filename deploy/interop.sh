@@ -1,5 +1,6 @@
 #!/bin/bash
-# Tests Weft with current releases of other programs. STACKS names a directory of stack files to deploy as well.
+# Tests Weft with current releases of other programs. STACKS names a directory of stack files to deploy as well,
+# and REQUESTS a recording of requests to the Engine API.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -13,11 +14,13 @@ if [ ! -d "$clients" ]; then
   micromamba create -qy -p "$clients" -c conda-forge cni docker-cli docker-compose netavark nomad podman traefik
 fi
 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
-  libvirt-clients libvirt-daemon-driver-qemu python3-yaml </dev/null >/dev/null
+  libvirt-clients libvirt-daemon-driver-qemu python3-venv python3-yaml </dev/null >/dev/null
 deploy/lab/vm fetch
+deploy/docker-py.sh
 
 skipped=()
 [ -n "${STACKS:-}" ] || skipped=(--skip stack_files)
 cargo build --workspace
+[ -z "${REQUESTS:-}" ] || REQUESTS=$(realpath "$REQUESTS") cargo test --workspace --test requests -- --ignored
 STACKS=$(realpath "${STACKS:-.}") WEFT_TEST_CLIENTS=$clients/bin cargo test --workspace --test scenarios -- \
   --include-ignored --test-threads 2 "${skipped[@]}" interop:: docker_api:: </dev/null

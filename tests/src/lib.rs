@@ -16,6 +16,7 @@ pub use lab::{
     docker::Docker,
     host::Host,
     registry::ARCHITECTURE,
+    registry::Registry,
     snapshot::Snapshot,
     teardown,
     wait::{eventually, stays},

@@ -1,6 +1,6 @@
 //! Docker's own clients on the Engine API. Each test runs a script of `docker_api/` on host 1.
 
-use weft_tests::{Host, Lab, weft_binary};
+use weft_tests::{Host, Lab, Registry, weft_binary};
 
 /// Debian's docker and prometheus, as `make test` unpacks them.
 const CLIENTS: &str = "/usr/local/lib/weft-tests/usr/bin";
@@ -11,49 +11,64 @@ fn socket(host: &Host, name: &str) -> String {
     format!("unix://{}/{name}.sock", host.run_dir().display())
 }
 
-/// Runs `NAME.sh`, a path below this directory.
+/// Runs `NAME.sh`, a path below this directory, in a new lab.
 pub fn run_script(name: &str, hosts: usize) {
-    let lab = Lab::new(&name.replace(['/', '_'], "-"), hosts);
-    for host in lab.hosts() {
-        host.start_with(&[
-            // Beside a Swarm, the usual port is taken.
-            if name.ends_with("migration") {
-                "--listen-addr=[::]:2477"
-            } else {
-                "--listen-addr=[::]:2377"
-            },
-            &format!("--docker-socket={}", socket(host, "docker")),
-            &format!("--docker-read-socket={}", socket(host, "read")),
-            "--docker-read-group=4242",
-            "--insecure-registry=10.99.0.0/24",
-        ]);
-        host.eventually("the daemon answers", 60, |host| host.weft(&["info"]).text());
+    ScriptLab::new(name, hosts, &[]).run(name);
+}
+
+/// Hosts that serve the Engine API, and a registry.
+pub struct ScriptLab {
+    registry: Registry,
+    pub lab: Lab,
+    hosts: usize,
+}
+
+/// Starts a daemon with the read-only socket, and waits until it answers.
+pub fn start_daemon(host: &Host, flags: &[&str]) {
+    let read = format!("--docker-read-socket={}", socket(host, "read"));
+    let usual = [read.as_str(), "--docker-read-group=4242", "--insecure-registry=10.99.0.0/24"];
+    host.start_with(&[&usual, flags].concat());
+    host.eventually("the daemon answers", 60, |host| host.weft(&["info"]).text());
+}
+
+impl ScriptLab {
+    pub fn new(name: &str, hosts: usize, flags: &[&str]) -> Self {
+        let lab = Lab::new(&name.replace(['/', '_'], "-"), hosts);
+        for host in lab.hosts() {
+            let docker = format!("--docker-socket={}", socket(host, "docker"));
+            start_daemon(host, &[&[docker.as_str()], flags].concat());
+        }
+        Self { registry: lab.registry(5000), lab, hosts }
     }
-    let (host, registry) = (lab.host(1), lab.registry(5000));
-    let image = format!("{}/team/web:1", registry.address);
-    let clients = std::env::var(OTHER_CLIENTS).unwrap_or_else(|_| CLIENTS.to_owned());
-    let script = host.run(&[
-        "env",
-        "--ignore-environment",
-        &format!("PATH={clients}:{CLIENTS}:/usr/sbin:/usr/bin:/sbin:/bin"),
-        &format!("HOME={}", lab.dir().display()),
-        &format!("DOCKER_HOST={}", socket(host, "docker")),
-        &format!("READ_HOST={}", socket(host, "read")),
-        &format!("LAST_HOST={}", socket(lab.host(hosts), "docker")),
-        &format!("WEFT={}", weft_binary().display()),
-        &format!("WEFT_HOST={}", host.uri()),
-        &format!("LAST_WEFT_HOST={}", lab.host(hosts).uri()),
-        &format!("LAST_PID={}", lab.host(hosts).holder()),
-        &format!("STACKS={}", std::env::var("STACKS").unwrap_or_default()),
-        &format!("IMAGE={image}"),
-        &format!("ARCHIVE={}", lab.image_archive(&image).display()),
-        // The clients wait without end for a service that does not converge.
-        "timeout",
-        "600",
-        "bash",
-        &format!("{}/tests/scenarios/{name}.sh", env!("CARGO_MANIFEST_DIR")),
-    ]);
-    println!("{}", script.ok());
+
+    /// Runs `NAME.sh`, a path below this directory.
+    pub fn run(&self, name: &str) {
+        let (lab, host, hosts) = (&self.lab, self.lab.host(1), self.hosts);
+        let image = format!("{}/team/web:1", self.registry.address);
+        let clients = std::env::var(OTHER_CLIENTS).unwrap_or_else(|_| CLIENTS.to_owned());
+        let script = host.run(&[
+            "env",
+            "--ignore-environment",
+            &format!("PATH={clients}:{CLIENTS}:/usr/sbin:/usr/bin:/sbin:/bin"),
+            &format!("HOME={}", lab.dir().display()),
+            &format!("DOCKER_HOST={}", socket(host, "docker")),
+            &format!("READ_HOST={}", socket(host, "read")),
+            &format!("LAST_HOST={}", socket(lab.host(hosts), "docker")),
+            &format!("WEFT={}", weft_binary().display()),
+            &format!("WEFT_HOST={}", host.uri()),
+            &format!("LAST_WEFT_HOST={}", lab.host(hosts).uri()),
+            &format!("LAST_PID={}", lab.host(hosts).holder()),
+            &format!("STACKS={}", std::env::var("STACKS").unwrap_or_default()),
+            &format!("IMAGE={image}"),
+            &format!("ARCHIVE={}", lab.image_archive(&image).display()),
+            // The clients wait without end for a service that does not converge.
+            "timeout",
+            if name.starts_with("interop/") { "1500" } else { "600" },
+            "bash",
+            &format!("{}/tests/scenarios/{name}.sh", env!("CARGO_MANIFEST_DIR")),
+        ]);
+        println!("{}", script.ok());
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Programs that are too large for `make test`. Each test runs a script of `interop/`.
 
-use crate::docker_api::run_script;
+use crate::docker_api::{ScriptLab, run_script, start_daemon};
 
 #[test]
 #[ignore = "make interop"]
@@ -29,11 +29,35 @@ fn machines_of_qemu_and_libvirt_join_a_network() {
 #[test]
 #[ignore = "make interop"]
 fn running_swarm_is_moved_node_by_node() {
-    run_script("interop/migration", 2);
+    // Beside a Swarm, the usual port is taken.
+    let listen = "--listen-addr=[::]:2477";
+    let scripts = ScriptLab::new("interop/migration", 2, &[listen]);
+    scripts.run("interop/migration");
+    for host in scripts.lab.hosts() {
+        host.stop();
+        start_daemon(host, &[listen, "--docker-socket=/run/docker.sock", "--docker-group=docker"]);
+    }
+    scripts.run("interop/migration_tools");
 }
 
 #[test]
 #[ignore = "make interop"]
 fn stack_files_are_deployed() {
     run_script("interop/stacks", 2);
+}
+
+fn run_docker_py(name: &str) {
+    ScriptLab::new(name, 1, &["--registry-mirror=http://10.99.0.254:5000"]).run(name);
+}
+
+#[test]
+#[ignore = "make interop"]
+fn suite_of_docker_py_on_one_host() {
+    run_docker_py("interop/docker_py_host");
+}
+
+#[test]
+#[ignore = "make interop"]
+fn suite_of_docker_py_in_a_swarm() {
+    run_docker_py("interop/docker_py_swarm");
 }

@@ -1,7 +1,8 @@
 #!/bin/bash
-# Follows docs/migrating.md with a Swarm of two real Docker engines.
+# Follows steps 1 to 4 of docs/migrating.md with a Swarm of two real Docker engines.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/common.sh"
+source "$(dirname "$0")/prometheus.sh"
 
 export DOCKER_HOST=unix:///run/docker.sock
 for node in n1 n2; do
@@ -33,10 +34,15 @@ docker stack deploy -c shop.yml shop
 eventually prints hunter2 fetch 10.99.0.2:8080/run/secrets/password
 container=$(n2 docker ps -q)
 n2 docker exec "$container" sh -c 'echo orders >/data/seed'
+discovers 10.99.0.2:8080
 
 weft cluster init --advertise-addr 10.99.0.1 --data-path-port 4790
 n2 "$WEFT" cluster join --token "$(weft cluster join-token -q worker)" 10.99.0.1:2477
 prints '*shop_password*' weft import swarm
+# Swarm does not list these networks under the IDs that its services have.
+for network in host bridge; do docker service create -d --name "on-$network" --replicas 0 --network $network "$IMAGE"; done
+prints '*the network bridge is left out*+ service on-bridge*+ service on-host*' weft import swarm --plan on-host on-bridge
+docker service rm on-host on-bridge
 mkdir secrets
 n2 docker exec "$container" cat /run/secrets/password >secrets/shop_password
 weft import swarm --plan --secrets secrets --port-offset 10000 shop
@@ -60,6 +66,3 @@ for node in n2 n1; do
   weft node update --availability active $node
   eventually prints orders fetch 10.99.0.2:8080/data/seed
 done
-weft stack deploy -c shop.yml --plan shop
-weft stack deploy -c shop.yml shop
-prints hunter2 fetch 10.99.0.2:8080/run/secrets/password

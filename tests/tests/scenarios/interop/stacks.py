@@ -1,4 +1,4 @@
-"""Deploys other people's stack files with the image of the lab.
+"""Deploys other people's stack files with the image of the lab, and compares the readers of Weft and Docker.
 
 Variables, files and external objects are made up. An override file replaces what needs the author's programs or hosts.
 """
@@ -16,9 +16,23 @@ IMAGE = os.environ["IMAGE"]
 # Values of variables, by their names. Others get their own name.
 VALUES = {"PORT|REPLICAS|_NUM|COUNT": "1", "DIR|PATH|FILE|STOREBASE|VOL": "./{}", "CONSTRAINT": "node.id!={}", "": "{}"}
 
+# The lines of `weft stack deploy --plan` after `docker stack deploy` that docs/stacks.md explains.
+MEANT = re.compile(
+    r"""No[ ]changes | ~[ ]service[ ].*
+    | [ ]+\+[ ]labels\.weft\.depends-on:.*
+    | [ ]+~[ ]container\.shm_size:.*
+    | [ ]+-[ ]container\.env:[^=]*  # Variables without any value.
+    """,
+    re.VERBOSE,
+)
+
+
+def run(*args, env=None):
+    return subprocess.run(args, input="x", capture_output=True, text=True, check=False, env=env)
+
 
 def weft(*args):
-    return subprocess.run([os.environ["WEFT"], *args], input="x", capture_output=True, text=True, check=False)
+    return run(os.environ["WEFT"], *args)
 
 
 def ok(*args):
@@ -38,6 +52,8 @@ def read(text):
     Path("stack.yml").write_text(text)
     names = set(re.findall(r"(?<!\$)\$\{?([A-Za-z_]\w*)\b(?!:?-)", text))
     values = {name: next(value for key, value in VALUES.items() if re.search(key, name)) for name in names}
+    # The source of a mount is a path, whatever the variable is called.
+    values.update({name: "./{}" for name in re.findall(r"(?m)^\s*- [\"']?\$\{?(\w+)\}?:/", text)})
     Path(".env").write_text("".join(f"{name}={value.format(name.lower().replace('_', ''))}\n" for name, value in values.items()))
     images = {name: {"image": IMAGE} for name in yaml.safe_load(text)["services"]}
     Path("lab.yml").write_text(json.dumps({"services": images}))
@@ -63,20 +79,42 @@ def service_for_the_lab(service):
     }
 
 
-def deploy(text):
-    stack = read(text)
-    lab = {"services": {name: service_for_the_lab(it) for name, it in stack["services"].items()}}
-    touch("content")
+def create_external(stack):
     for kind in ("network", "secret", "config", "volume"):
         for key, item in stack.get(kind + "s", {}).items():
-            item = item or {}
-            if item.get("external"):
+            if item and item.get("external"):
                 more = {"network": ["-d", "overlay"], "volume": []}.get(kind, ["-"])
                 weft(kind, "create", item.get("name", key), *more)
-            elif "file" in item:
-                lab.setdefault(kind + "s", {})[key] = {"file": "content"}
-            elif kind == "volume":
-                lab.setdefault("volumes", {})[key] = {"driver_opts": "!reset"}
+
+
+def compare(text, stack):
+    """Deploys with the docker command, and checks that Weft's reader would change only what is meant."""
+    # One file with changed lines: Docker merges files differently, and parsing would change unquoted values.
+    text = re.sub(r"(?m)^(\s+image:) .*$", rf"\1 {IMAGE}", text)
+    Path("same.yml").write_text(re.sub(r"(?m)^(\s+file:) .*$", r"\1 ./content", text))
+    files = ["-c", "same.yml"]
+    written = yaml.safe_load(text)
+    if any("image" not in service for service in written["services"].values()):
+        images = {name: {"image": IMAGE} for name in stack["services"]}
+        Path("images.yml").write_text(json.dumps({"version": written.get("version", "3.13"), "services": images}))
+        files += ["-c", "images.yml"]
+    variables = dict(line.split("=", 1) for line in Path(".env").read_text().splitlines())
+    done = run("docker", "stack", "deploy", "--resolve-image=never", *files, "app", env={**variables, **os.environ})
+    assert done.returncode == 0, f"docker stack deploy: {done.stderr[-600:]}"
+    plan = ok("stack", "deploy", "--plan", *files, "app").splitlines()
+    assert all(map(MEANT.fullmatch, plan)), "the readers differ:\n" + "\n".join(plan)
+
+
+def deploy(_, stack):
+    lab = {"services": {name: service_for_the_lab(it) for name, it in stack["services"].items()}}
+    for kind in ("secrets", "configs", "volumes"):
+        for key, item in stack.get(kind, {}).items():
+            if item and item.get("external"):
+                continue
+            if item and "file" in item:
+                lab.setdefault(kind, {})[key] = {"file": "content"}
+            elif kind == "volumes":
+                lab.setdefault(kind, {})[key] = {"driver_opts": "!reset"}
     Path("lab.yml").write_text(json.dumps(lab).replace('"!reset"', "!reset null").replace('!":', '": !override'))
     command = ["stack", "deploy", "-c", "stack.yml", "-c", "lab.yml", "app"]
     ok(*command)
@@ -84,19 +122,32 @@ def deploy(text):
     assert ok(*command, "--plan") == "No changes\n"
 
 
-failed = 0
-for file in map(Path, sys.argv[1:]):
+def passes(check, file):
     # Files may refer to the directories above them.
-    directory = Path.home() / file.stem / "a/b/c"
+    directory = Path.home() / check.__name__ / file.stem / "a/b/c"
     directory.mkdir(parents=True)
     os.chdir(directory)
     try:
-        deploy(file.read_text())
-        print(f"{file.name}: deployed", flush=True)
+        text = file.read_text()
+        stack = read(text)
+        touch("content")
+        create_external(stack)
+        check(text, stack)
+        print(f"{file.name}: {check.__name__}: ok", flush=True)
+        return True
     except AssertionError as error:
-        failed += 1
-        print(f"{file.name}: {error}", flush=True)
-    weft("stack", "rm", "app")
-    for kind in ("network", "secret", "config"):
-        ok(kind, "prune", "-f")
-sys.exit(failed)
+        print(f"{file.name}: {check.__name__}: {error}", flush=True)
+        return False
+    finally:
+        weft("stack", "rm", "app")
+        for kind in ("network", "secret", "config"):
+            ok(kind, "prune", "-f")
+
+
+results = []
+# The compared services keep the author's mounts and commands, so they must not run.
+for check, availability in ((compare, "drain"), (deploy, "active")):
+    for node in ok("node", "ls", "-q").split():
+        ok("node", "update", "--availability", availability, node)
+    results += [passes(check, Path(file)) for file in sys.argv[1:]]
+sys.exit(not all(results))

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Deploys each file of the directory $STACKS.
+# Deploys each file of the directory $STACKS, with the docker command and with weft.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/common.sh"
 
