@@ -97,12 +97,15 @@ pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
 /// If a file cannot be written. All files stay readable, and the next call continues.
 pub async fn apply(node: &Node, joined: &Joined) -> io::Result<()> {
     let membership = node.membership();
-    let encrypt_rest = || node.worker().encrypt(membership.data_keys().unlock().is_some());
+    let encrypt_rest = async {
+        let _encrypting = node.encrypting.lock().await;
+        node.worker().encrypt(membership.data_keys().unlock().is_some())
+    };
     let is_done =
         || next(node, joined).is_none() && membership.data_keys().without_former().is_none();
     // Without a running manager, the role may be changing.
     if node.manager().is_some() && is_done() {
-        return encrypt_rest();
+        return encrypt_rest.await;
     }
     let _changing = node.changing.lock().await;
     if let Some(next) = next(node, joined) {
@@ -116,7 +119,7 @@ pub async fn apply(node: &Node, joined: &Joined) -> io::Result<()> {
         membership.set_data_keys(settled)?;
         tracing::info!("rotated the data key of this node's files");
     }
-    encrypt_rest()
+    encrypt_rest.await
 }
 
 /// Returns the new data keys of this node, or `None` if they are up to date.

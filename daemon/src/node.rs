@@ -53,6 +53,8 @@ pub struct Node {
     joined: watch::Sender<Option<Arc<Joined>>>,
     /// Held while the node joins or leaves a cluster or changes its role.
     pub(super) changing: Mutex<()>,
+    /// Held while the worker's files are encrypted, which calls and a background task both do.
+    pub(super) encrypting: Mutex<()>,
     stopping: AtomicBool,
     /// Whether this is a manager with locked files: a member that has not joined yet.
     locked: AtomicBool,
@@ -123,6 +125,7 @@ impl Node {
             managers: watch::Sender::new(None),
             joined: watch::Sender::new(None),
             changing: Mutex::new(()),
+            encrypting: Mutex::new(()),
             stopping: AtomicBool::new(false),
             locked: AtomicBool::new(false),
         });
