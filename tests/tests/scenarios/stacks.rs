@@ -112,7 +112,8 @@ fn recorded_swarm(lab: &Lab) -> String {
 /// Serves a Swarm with two services that Weft cannot run, and one on the network `bridge`.
 fn odd_swarm(lab: &Lab) -> String {
     let service = |name: &str, mounts: Value, mut template: Value| {
-        template["ContainerSpec"] = json!({"Image": lab.image(), "Mounts": mounts});
+        template["ContainerSpec"] =
+            json!({"Image": lab.image(), "Args": ["true"], "Mounts": mounts});
         json!({"Spec": {"Name": name, "TaskTemplate": template}})
     };
     let shared = json!({"Propagation": "rshared"});
