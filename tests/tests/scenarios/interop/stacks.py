@@ -87,6 +87,11 @@ def create_external(stack):
                 weft(kind, "create", item.get("name", key), *more)
 
 
+def only_reorders_mounts(line):
+    lists = re.fullmatch(r" +~ container\.mounts: (.*) -> (.*)", line)
+    return lists and sorted(lists[1].split()) == sorted(lists[2].split())
+
+
 def compare(text, stack):
     """Deploys with the docker command, and checks that Weft's reader would change only what is meant."""
     # One file with changed lines: Docker merges files differently, and parsing would change unquoted values.
@@ -102,6 +107,9 @@ def compare(text, stack):
     done = run("docker", "stack", "deploy", "--resolve-image=never", *files, "app", env={**variables, **os.environ})
     assert done.returncode == 0, f"docker stack deploy: {done.stderr[-600:]}"
     plan = ok("stack", "deploy", "--plan", *files, "app").splitlines()
+    if "images.yml" in files:
+        # Docker sorts the mounts when it merges files.
+        plan = [line for line in plan if not only_reorders_mounts(line)]
     assert all(map(MEANT.fullmatch, plan)), "the readers differ:\n" + "\n".join(plan)
 
 
