@@ -15,7 +15,7 @@ pub use lab::{
     container::Container,
     docker::Docker,
     host::Host,
-    registry::ARCHITECTURE,
+    registry::{ARCHITECTURE, Registry},
     snapshot::Snapshot,
     teardown,
     wait::{eventually, stays},
