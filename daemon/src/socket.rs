@@ -7,6 +7,7 @@ use std::{
 
 use nix::sys::socket::{setsockopt, sockopt::Ipv6V6Only};
 use tokio::net::{TcpListener, TcpSocket};
+use weft_proto::tls::connect::limit_segments;
 
 /// Maximum number of pending connections, as in tokio's own listeners.
 const BACKLOG: u32 = 1024;
@@ -30,6 +31,7 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
             Err(error) => return Err(error),
         },
     };
+    limit_segments(&socket)?;
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)

@@ -4,6 +4,7 @@
 //! Each connection attempt uses the identity at that time.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig, OtherError};
 use thiserror::Error;
 use time::OffsetDateTime;
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -31,6 +32,8 @@ use super::token::JoinToken;
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of addresses tried for one name.
 const MAX_ADDRESSES: usize = 4;
+/// Largest TCP segment of a control connection. It fits a path of 1280 bytes over IPv6.
+const MAX_SEGMENT: u32 = 1200;
 /// Interval of the keep-alive pings on a silent connection.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout of a keep-alive ping.
@@ -172,7 +175,7 @@ async fn connect_any(address: &HostPort) -> io::Result<TcpStream> {
     // One share is left for TLS. At most MAX_ADDRESSES are tried, so the count fits.
     let part = CONNECT_TIMEOUT / (found.len() as u32 + 1);
     for socket in &found {
-        match tokio::time::timeout(part, TcpStream::connect(socket)).await {
+        match tokio::time::timeout(part, connect(*socket)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => last = error,
             Err(_) => last = io::ErrorKind::TimedOut.into(),
@@ -180,6 +183,21 @@ async fn connect_any(address: &HostPort) -> io::Result<TcpStream> {
         debug!(%address, %socket, error = %last, "failed to connect to an address");
     }
     Err(last)
+}
+
+async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    limit_segments(&socket)?;
+    socket.connect(address).await
+}
+
+/// Limits the segments in both directions, so that connections also work on a narrow path that
+/// sends no ICMP. Must be called before the socket connects or listens.
+///
+/// # Errors
+/// If the kernel rejects the option.
+pub fn limit_segments(socket: &TcpSocket) -> io::Result<()> {
+    socket2::SockRef::from(socket).set_tcp_mss(MAX_SEGMENT)
 }
 
 /// Returns readable messages for Weft's own reasons to reject a certificate, which rustls would

@@ -38,10 +38,6 @@ fn tcp_follows_the_mtu_of_each_path() {
         narrow(&lab, n, mtu);
         lab.host(n).start();
     }
-    // The control connections do not use the overlay.
-    let clamp = "add table bridge control; add chain bridge control clamp { type filter hook forward priority 0; }; \
-                 add rule bridge control clamp tcp flags syn tcp option maxseg size set 1200";
-    lab.outside(&format!("nft '{clamp}'")).ok();
     lab.found(1, PATHS.len());
     for (name, options, overhead) in [("plain", "", 50), ("sealed", "-o encrypted", 110)] {
         weft(&lab, &format!("network create -d overlay {options} {name}")).ok();
