@@ -39,10 +39,18 @@ fn tcp_follows_the_mtu_of_each_path() {
         lab.host(n).start();
     }
     lab.found(1, PATHS.len());
-    for (name, options, overhead) in [("plain", "", 50), ("sealed", "-o encrypted", 110)] {
+    // The encrypted network is first, so that no other network causes the probes.
+    for (name, options, overhead) in [("sealed", "-o encrypted", 110), ("plain", "", 50)] {
         weft(&lab, &format!("network create -d overlay {options} {name}")).ok();
         lab.serve(name, &words(&format!("--mode global --network {name}")));
         (2..).zip(PATHS).for_each(|(n, mtu)| transfers(&lab, name, n, mtu - overhead));
+    }
+    lab.serve("edge", &words("--constraint node.hostname==n6 -p 8080:80"));
+    for to in ["10.99.0.1:8080", "[fd99::1]:8080"] {
+        eventually("a megabyte passes through a published port", PATIENCE, || {
+            let echoed = connect(lab.outside_pid(), to).echo(&"x".repeat(1 << 20));
+            echoed.map_err(|error| format!("{to}: {error}"))
+        });
     }
     narrow(&lab, 2, 1400);
     narrow(&lab, 6, 9000);
