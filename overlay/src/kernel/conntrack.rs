@@ -11,11 +11,15 @@ use crate::dataplane::Protocol;
 
 /// Length of `struct nfgenmsg`.
 const FIXED: usize = 4;
+/// Attribute with the status of an entry, and its bit for a seen reply (nf_conntrack_common.h).
+const CTA_STATUS: u16 = 3;
+const IPS_SEEN_REPLY: u32 = 1 << 1;
 
 /// Selects the connections to delete.
 #[derive(Debug, Default)]
 pub(crate) struct Departed {
-    /// VIP, backend, and whether only UDP is meant, as in `Flows::Balanced`.
+    /// VIP, backend, and whether the backend drains, and so keeps the connections that it has
+    /// answered, except those of UDP.
     pub(crate) backends: Vec<(IpAddr, IpAddr, bool)>,
     /// UDP flows to this port of the host at this address, or at any address in `own` if it is the
     /// unspecified one.
@@ -24,18 +28,86 @@ pub(crate) struct Departed {
     pub(crate) own: BTreeSet<IpAddr>,
 }
 
+/// Reason to delete an entry.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stale {
+    /// Its backend drains and has not answered. If the node is dead, every repeated SYN is lost.
+    Unanswered,
+    Departed,
+}
+
 impl Departed {
-    fn contains(&self, destination: IpAddr, answers: IpAddr, original: &[u8]) -> bool {
+    fn judge(&self, entry: &Entry) -> Option<Stale> {
+        let (destination, udp_port) = (entry.destination, udp_port(&entry.original));
         let bound = |(host, port): &(IpAddr, u16)| {
             let address = *host == destination
                 || host.is_unspecified() && host.is_ipv4() == destination.is_ipv4();
-            address && self.own.contains(&destination) && udp_port(original) == Some(*port)
+            address && self.own.contains(&destination) && udp_port == Some(*port)
         };
-        let balanced = |(vip, backend, udp_only): &(IpAddr, IpAddr, bool)| {
-            let translated = *vip == destination || vip.is_unspecified() && destination != answers;
-            *backend == answers && translated && (!udp_only || udp_port(original).is_some())
+        let balanced = |(vip, backend, drains): &(IpAddr, IpAddr, bool)| {
+            let translated =
+                *vip == destination || vip.is_unspecified() && destination != entry.backend;
+            if *backend != entry.backend || !translated {
+                None
+            } else if !drains || udp_port.is_some() {
+                Some(Stale::Departed)
+            } else {
+                (!entry.is_answered).then_some(Stale::Unanswered)
+            }
         };
-        self.backends.iter().any(balanced) || self.bindings.iter().any(bound)
+        let unbound = self.bindings.iter().any(bound).then_some(Stale::Departed);
+        self.backends.iter().filter_map(balanced).chain(unbound).max()
+    }
+}
+
+/// A tracked connection.
+struct Entry {
+    /// Tuple of the client's packets, as the kernel encodes it.
+    original: Vec<u8>,
+    /// Address that the client sends to.
+    destination: IpAddr,
+    /// Address that the replies come from.
+    backend: IpAddr,
+    /// Distinguishes the entry from a new connection with the same ports.
+    id: Option<Vec<u8>>,
+    is_answered: bool,
+}
+
+impl Entry {
+    fn parse(body: &[u8]) -> Option<Self> {
+        let get = |which| attribute(body, FIXED, which);
+        let original = get(CTA_TUPLE_ORIG)?;
+        let status = get(CTA_STATUS).and_then(|value| get_u32(value, 0)).map(u32::from_be);
+        Some(Self {
+            destination: end(original, End::Destination)?,
+            backend: end(get(CTA_TUPLE_REPLY)?, End::Source)?,
+            original: original.to_vec(),
+            id: get(CTA_ID).map(<[u8]>::to_vec),
+            is_answered: status.is_none_or(|status| status & IPS_SEEN_REPLY != 0),
+        })
+    }
+
+    fn request(&self, verb: u16) -> Message {
+        let fixed = [family_byte(self.destination), 0, 0, 0];
+        let mut message = Message::new(kind(verb), NLM_F_REQUEST | NLM_F_ACK, &fixed);
+        message.put(CTA_TUPLE_ORIG | NLA_F_NESTED, &self.original);
+        message
+    }
+
+    fn deletion(&self) -> Message {
+        let mut message = self.request(IPCTNL_MSG_CT_DELETE);
+        if let Some(id) = &self.id {
+            message.put(CTA_ID, id);
+        }
+        message
+    }
+
+    /// Reads the entry again, and returns whether it still exists without a reply.
+    fn is_still_unanswered(&self, socket: &mut Socket) -> bool {
+        let mut now = None;
+        let question = self.request(IPCTNL_MSG_CT_GET);
+        let asked = socket.ask("conntrack entry", question, |it| now = Self::parse(it.body));
+        asked.is_ok() && now.is_some_and(|now| !now.is_answered)
     }
 }
 
@@ -58,25 +130,22 @@ pub(crate) fn forget(socket: &mut Socket, departed: &Departed) -> Result<(), Ker
     }
     let question = Message::new(kind(IPCTNL_MSG_CT_GET), NLM_F_REQUEST | NLM_F_DUMP, &[0; FIXED]);
     let found = socket.dump("conntrack", &question, |message, rows| {
-        let tuple = |which| attribute(message.body, FIXED, which);
-        let vip = tuple(CTA_TUPLE_ORIG).and_then(|tuple| end(tuple, End::Destination));
-        let backend = tuple(CTA_TUPLE_REPLY).and_then(|tuple| end(tuple, End::Source));
-        if let (Some(vip), Some(backend), Some(tuple)) = (vip, backend, tuple(CTA_TUPLE_ORIG))
-            && departed.contains(vip, backend, tuple)
-        {
-            rows.push((family_byte(vip), tuple.to_vec(), tuple_id(message.body)));
-        }
+        rows.extend(Entry::parse(message.body).and_then(|it| Some((departed.judge(&it)?, it))));
     })?;
-    let deletions = found.into_iter().map(|(family, tuple, id)| {
-        let flags = NLM_F_REQUEST | NLM_F_ACK;
-        let mut message = Message::new(kind(IPCTNL_MSG_CT_DELETE), flags, &[family, 0, 0, 0]);
-        message.put(CTA_TUPLE_ORIG | NLA_F_NESTED, &tuple);
-        if let Some(id) = id {
-            message.put(CTA_ID, &id);
+    let having = |reason| found.iter().filter(move |(it, _)| *it == reason).map(|(_, entry)| entry);
+    delete(socket, having(Stale::Departed).map(Entry::deletion).collect())?;
+    // A healthy backend may have answered since the dump, and the deletion would reset that
+    // connection. So each entry is read again right before it is deleted.
+    for entry in having(Stale::Unanswered) {
+        if entry.is_still_unanswered(socket) {
+            delete(socket, vec![entry.deletion()])?;
         }
-        message
-    });
-    let answers = socket.request(deletions.collect());
+    }
+    Ok(())
+}
+
+fn delete(socket: &mut Socket, deletions: Vec<Message>) -> Result<(), KernelError> {
+    let answers = socket.request(deletions);
     let answers = answers.map_err(|error| KernelError::io("deleting conntrack entries", &error))?;
     let failed = answers.into_iter().filter_map(Result::err).find(|errno| *errno != libc::ENOENT);
     failed.map_or(Ok(()), |errno| Err(KernelError::errno("deleting conntrack entries", errno)))
@@ -96,11 +165,6 @@ fn count(socket: &mut Socket) -> Result<Option<u32>, KernelError> {
         entries = value.and_then(|value| get_u32(value, 0)).map(u32::from_be);
     })?;
     Ok(entries)
-}
-
-/// Returns the entry's ID, which distinguishes it from a new connection with the same ports.
-fn tuple_id(body: &[u8]) -> Option<Vec<u8>> {
-    attribute(body, FIXED, CTA_ID).map(<[u8]>::to_vec)
 }
 
 enum End {

@@ -14,7 +14,7 @@ enum Backend {
 }
 
 /// Returns the connections to backends that have left. A backend that begins to drain loses only
-/// its UDP flows, which have no end to wait for.
+/// its UDP flows, which have no end to wait for, and the connections that it has not answered.
 pub(super) fn stale_connections(
     netns: &Netns,
     want: &Objects,

@@ -6,14 +6,14 @@ use std::{
         Arc, Mutex, Weak,
         atomic::{AtomicUsize, Ordering},
     },
-    thread::{sleep, spawn},
+    thread::{self, sleep, spawn},
     time::{Duration, Instant},
 };
 
 use weft_tests::{Lab, TIMEOUT, eventually};
 
 use super::{
-    client::{Connection, Datagrams},
+    client::{Connection, Datagrams, tcp},
     connect, tasks_behind, weft, words,
 };
 use crate::encrypted_traffic::capture::enter;
@@ -139,6 +139,14 @@ fn flows_of_a_dead_node_end_and_draining_has_a_limit() {
     });
 
     lab.cut(2);
+    // One of them goes to the dead node. It must move on while that node is only silent.
+    thread::scope(|scope| {
+        let attempts = [(); 2].map(|()| scope.spawn(|| tcp(outside, to)));
+        for attempt in attempts {
+            attempt.join().expect("no client panics").expect("a repeated SYN reaches another task");
+        }
+    });
+    assert!(!weft(&lab, "node ls").ok().contains("Down"), "a SYN waited until the node was down");
     eventually("UDP moves on", TIMEOUT, || datagrams.ask(to));
     eventually("the connection is reset", TIMEOUT, || match lost.echo("line") {
         Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Ok(()),
