@@ -71,7 +71,7 @@ pub struct Settings {
     #[arg(long, value_enum)]
     pub endpoint_mode: Option<EndpointModeArg>,
     /// Time for open connections to end before a task is stopped [default: 10s with published
-    /// ports, otherwise 0s]
+    /// ports or a virtual IP, otherwise 0s]
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     pub drain_timeout: Option<Duration>,
     /// Container hostname

@@ -69,7 +69,7 @@ impl State {
     pub(super) fn keeps_connections(&self, holder: Holder, node: &Node) -> bool {
         let Holder::Task(task) = holder else { return false };
         let Some(task) = self.task(task) else { return false };
-        let drains = self.service(task.service).is_some_and(|it| it.spec.drains_for().is_some());
+        let drains = self.drain_timeout(task.service).is_some();
         let runs = task.status.state == TaskState::Running && node.state != NodeState::Down;
         runs && (drains || task.drain.is_some())
     }

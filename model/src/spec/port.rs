@@ -10,7 +10,7 @@ use super::{Invalid, Protocol, ServiceSpec};
 pub const SERVICE_PORTS_MAX: usize = 1_024;
 /// Maximum length of a port's name.
 const NAME_MAX: usize = 64;
-/// Default drain timeout of a service with published ports.
+/// Default drain timeout of a service with published ports or a VIP.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum drain timeout.
 const DRAIN_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -107,8 +107,10 @@ impl ServiceSpec {
     }
 
     /// Returns the time for the connections of a stopping task to end; `None` if it stops at once.
-    pub fn drains_for(&self) -> Option<Duration> {
-        let timeout = self.drain_timeout.or(self.needs_ingress().then_some(DRAIN_TIMEOUT));
+    /// `for_vips` says whether the default also applies without published ports.
+    pub fn drains_for(&self, for_vips: bool) -> Option<Duration> {
+        let default = (for_vips || self.needs_ingress()).then_some(DRAIN_TIMEOUT);
+        let timeout = self.drain_timeout.or(default);
         timeout.filter(|timeout| !timeout.is_zero() && !self.container.host_network)
     }
 

@@ -51,6 +51,10 @@ impl State {
         for network in self.changed_networks(next) {
             touched.networks.extend(network.any().map(|network| network.id));
         }
+        // The level decides which hidden tasks keep their connections.
+        if self.level != next.level {
+            touched.networks.extend(next.networks().map(|network| network.id));
+        }
         for service in services.iter().flat_map(Pair::any) {
             touched.networks.extend(service.spec.networks.iter().map(|usage| usage.network));
             touched.nodes.extend(next.tasks_of(service.id).filter_map(|task| task.node));

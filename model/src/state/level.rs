@@ -4,7 +4,7 @@
 use super::State;
 use crate::{
     command::{Applied, Command, Proposal},
-    object::{Node, NodeDescription},
+    object::{Node, NodeDescription, Service},
     rejected::Rejected,
     schema::{self, Level, level_of, release},
 };
@@ -15,11 +15,19 @@ const ADDRESSES_OUTSIDE_RANGE: Level = 1;
 const ROOT_ROTATION: Level = 1;
 /// Level that allows secrets and configs.
 const SECRETS: Level = 1;
+/// Level from which the tasks behind every VIP drain, and their replacements wait for a listener.
+const VIP_HANDOVER: Level = 1;
 
 impl State {
     /// Returns the schema level of the cluster.
     pub fn level(&self) -> Level {
         self.level
+    }
+
+    /// Returns whether the tasks of a service hand the connections to its VIPs over when they are
+    /// replaced. Nobody asks for that, so it follows the level and never raises it.
+    pub(crate) fn hands_over(&self, service: &Service) -> bool {
+        self.level >= VIP_HANDOVER && !service.vips.is_empty()
     }
 
     /// Returns the command that must precede `proposal` in the log, if there is one.

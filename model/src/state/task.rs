@@ -1,13 +1,13 @@
 //! Tasks and their attachments.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use super::{State, not_found};
 use crate::{
     command::{Applied, NewAttachment, TaskReport},
     id::{NodeId, ServiceId, TaskId},
     mac,
-    object::{Attachment, Drain, Holder, Meta, PendingReason, Slot, Task, TaskStatus},
+    object::{Attachment, Drain, Holder, Meta, PendingReason, Service, Slot, Task, TaskStatus},
     rejected::Rejected,
     task_state::{Desired, TaskState},
     time::Time,
@@ -49,6 +49,7 @@ impl State {
             networks: Arc::new(self.task_networks(&service.spec)?),
             ports: Arc::new(service.spec.ports.clone()),
             drain: None,
+            takes_over: self.takes_over(service, slot),
             spec_version: service.spec_version,
             node: None,
             desired: Desired::Running,
@@ -63,6 +64,16 @@ impl State {
         };
         self.tasks.insert_mut(id, Arc::new(task));
         Ok(Applied::of(id))
+    }
+
+    /// Returns whether a new task in this slot follows one that has served the service's VIPs.
+    fn takes_over(&self, service: &Service, slot: Slot) -> bool {
+        let served = |task: &Arc<Task>| {
+            task.slot == slot && task.ran_since.is_some() && task.desired != Desired::Remove
+        };
+        self.hands_over(service)
+            && !service.spec.mode.is_job()
+            && self.tasks_of(service.id).any(served)
     }
 
     pub(super) fn attach(
@@ -155,9 +166,16 @@ impl State {
         Ok(Applied::of(id))
     }
 
+    /// Returns the time for the connections of a service's stopping tasks to end; `None` if they
+    /// stop at once.
+    pub(crate) fn drain_timeout(&self, service: ServiceId) -> Option<Duration> {
+        let service = self.service(service)?;
+        service.spec.drains_for(self.hands_over(service))
+    }
+
     /// Returns how a task drains if it is told to stop now.
     fn drain_of(&self, task: &Task) -> Option<Drain> {
-        let timeout = self.service(task.service)?.spec.drains_for()?;
+        let timeout = self.drain_timeout(task.service)?;
         let serves = task.is_live() && task.status.state == TaskState::Running;
         task.drain.or(serves.then_some(Drain {
             timeout,

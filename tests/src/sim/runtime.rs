@@ -6,6 +6,7 @@ use std::{io, time::Duration};
 use async_trait::async_trait;
 use rand::RngExt as _;
 use tokio::sync::{broadcast, watch};
+use weft_model::spec::Protocol;
 use weft_worker::container::{
     AttachConfig, AttachSession, ContainerConfig, ContainerId, Created, DnsSockets, Ended, Error,
     EtcFile, ExecConfig, ExecSession, Exit, Found, HostPort, LogQuery, LogStream, Phase, Runtime,
@@ -203,6 +204,12 @@ impl Runtime for FakeRuntime {
 
     async fn dns_sockets(&self, id: &ContainerId) -> Result<DnsSockets, Error> {
         Err(Error::NoDns { id: id.clone() })
+    }
+
+    /// Every container listens on a port, and has no clients.
+    async fn socket_table(&self, _pid: i32, protocol: Protocol) -> Option<String> {
+        let listener = "0: 00000000:0050 00000000:0000 0A";
+        Some(if protocol == Protocol::Tcp { listener } else { "" }.to_owned())
     }
 }
 

@@ -575,6 +575,13 @@ impl Runtime for Embedded {
     async fn dns_sockets(&self, id: &ContainerId) -> Result<DnsSockets, Error> {
         self.shim(id).await?.dns().await
     }
+
+    async fn socket_table(&self, pid: i32, protocol: weft_model::spec::Protocol) -> Option<String> {
+        let read = move |end| std::fs::read_to_string(format!("/proc/{pid}/net/{protocol}{end}"));
+        // A kernel without IPv6 lacks the second file.
+        let both = move || Some(read("").ok()? + read("6").unwrap_or_default().as_str());
+        tokio::task::spawn_blocking(both).await.ok()?
+    }
 }
 
 /// Whether an error leaves nothing of ours to remove, or something that belongs to others.

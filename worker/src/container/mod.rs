@@ -222,4 +222,8 @@ pub trait Runtime: Send + Sync + 'static {
     async fn exec(&self, id: &ContainerId, config: ExecConfig) -> Result<ExecSession, Error>;
 
     async fn dns_sockets(&self, id: &ContainerId) -> Result<DnsSockets, Error>;
+
+    /// Returns the sockets of a protocol in the network namespace of a container's process, as the
+    /// lines of `/proc/net/tcp` for both families; `None` if the process has ended.
+    async fn socket_table(&self, pid: i32, protocol: weft_model::spec::Protocol) -> Option<String>;
 }

@@ -202,7 +202,7 @@ impl TaskOwner<'_> {
     async fn supervise(&mut self, pid: i32) -> TaskOutcome {
         self.running.pid = u32::try_from(pid).unwrap_or(0);
         self.running.error = self.unavailable_port(PublishMode::Ingress).unwrap_or_default();
-        traffic::wait_listening(&self.task, pid).await;
+        traffic::wait_listening(&*self.driver.context.runtime, &self.task, pid).await;
         // A container that was healthy under an earlier daemon stays healthy until a check fails.
         let was_healthy = self.task.status.state == TaskState::Running;
         let initial = if was_healthy { HealthState::Healthy } else { HealthState::Starting };
@@ -298,7 +298,8 @@ impl Owner for TaskOwner<'_> {
         let is_wanted = self.is_wanted();
         self.stopped = Some(match health {
             _ if !is_wanted => {
-                traffic::drain(&mut self.wanted, self.running.pid.cast_signed()).await;
+                let pid = self.running.pid.cast_signed();
+                traffic::drain(&*context.runtime, &mut self.wanted, pid).await;
                 TaskOutcome::shutdown()
             }
             Some(Health { state: HealthState::Unhealthy, probes, .. }) => {

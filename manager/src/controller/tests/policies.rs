@@ -241,3 +241,26 @@ fn a_secret_reaches_only_starting_tasks_and_keeps_only_versions_in_use() {
     world.end(0, TaskState::Failed);
     assert_eq!(world.update_state(), UpdateState::Paused);
 }
+
+#[test]
+fn tasks_behind_a_vip_hand_over_only_above_the_first_level() {
+    for is_raised in [false, true] {
+        let mut world = World::new(1, "10.0.0.0/24");
+        if is_raised {
+            let engine_version = weft_model::schema::VERSION.to_owned();
+            let description =
+                NodeDescription { engine_version, ..new_node(1, Role::Manager).description };
+            let id = node_id(1);
+            world.apply(Command::DescribeNode { id, description, raft_incarnation: None });
+            world.apply(Command::RaiseLevel { level: weft_model::schema::LEVEL });
+        }
+        world.web(1, |_| {});
+        world.settle();
+        let first = world.live().remove(0);
+        world.update(|spec| (spec.mode, spec.force_update) = (Mode::Replicated { replicas: 2 }, 1));
+        world.settle();
+        let takes_over: Vec<_> = world.live().iter().map(|task| task.takes_over).collect();
+        assert_eq!((first.takes_over, takes_over), (false, vec![is_raised, false]));
+        assert_eq!(world.state.task(first.id).unwrap().drain.is_some(), is_raised);
+    }
+}

@@ -18,10 +18,10 @@ use super::{
 };
 use crate::encrypted_traffic::capture::enter;
 
-/// Pause of each of the three clients with short connections: together 200 a second.
-const PAUSE: Duration = Duration::from_millis(15);
-/// Long connections to each of the three addresses.
-const LONG: usize = 17;
+/// Pause of each of the four clients with short connections: together 200 a second.
+const PAUSE: Duration = Duration::from_millis(20);
+/// Long connections to each of the four addresses.
+const LONG: usize = 13;
 /// Lines of a long connection, which outlasts the stop timeout of the tasks.
 const LINES: usize = 5;
 const LINE_PAUSE: Duration = Duration::from_millis(200);
@@ -34,7 +34,7 @@ struct Load {
 }
 
 impl Load {
-    fn start(targets: [(u32, String); 3]) -> Arc<Self> {
+    fn start(targets: [(u32, String); 4]) -> Arc<Self> {
         let load = Arc::default();
         for (pid, to) in targets {
             tasks_behind(pid, &to, 4);
@@ -62,7 +62,7 @@ impl Load {
     /// Lets the open connections end, and checks that none has failed.
     #[track_caller]
     fn assert_no_failure(&self, during: &str) {
-        let enough = self.long_done.load(Ordering::Relaxed) + 3 * LONG;
+        let enough = self.long_done.load(Ordering::Relaxed) + 4 * LONG;
         eventually("the clients make progress", TIMEOUT, || {
             let done = self.long_done.load(Ordering::Relaxed);
             if done >= enough { Ok(()) } else { Err(format!("{done} of {enough}")) }
@@ -88,17 +88,24 @@ fn no_request_is_lost() {
     // The server starts late and ignores SIGTERM, so only the product can prevent failures.
     let command = ["sh", "-c", "sleep 0.3; exec peer serve 80"];
     lab.service("web", &words("--network shop --replicas 4 -p 8080:80"), &command);
+    lab.service("api", &words("--network shop --replicas 4"), &command);
     let client = &lab.clients("shop")[1];
-    let vip = client.lookup("web").expect("the VIP").remove(0);
+    let vip_of = |name| {
+        let vip = client.lookup(name).expect("the VIP").remove(0);
+        (client.pid().expect("a process") as u32, format!("{vip}:80"))
+    };
     let load = Load::start([
-        (client.pid().expect("a process") as u32, format!("{vip}:80")),
+        vip_of("web"),
+        vip_of("api"),
         (lab.outside_pid(), "10.99.0.1:8080".to_owned()),
         (lab.outside_pid(), "[fd99::3]:8080".to_owned()),
     ]);
     for change in [
         "service update --force --update-parallelism 2 --update-order stop-first web",
         "service update --force --update-parallelism 0 --update-order start-first web",
-        "service scale web=1",
+        "service update --force --update-parallelism 2 --update-order stop-first api",
+        "service update --force --update-parallelism 0 --update-order start-first api",
+        "service scale web=1 api=2",
         "service scale web=4",
         "node update --availability drain n3",
     ] {
