@@ -73,7 +73,8 @@ pub enum NodeState {
     Unknown,
     /// Connected.
     Ready,
-    /// Unreachable for a few seconds: its tasks are hidden from DNS and VIPs.
+    /// Unreachable for a few seconds: its tasks are hidden from DNS and VIPs, if their services
+    /// have others.
     Silent,
     /// Unreachable for longer: its tasks are replaced.
     Down,
@@ -466,6 +467,11 @@ impl Task {
     /// Returns whether the task should run and does not yet.
     pub fn is_starting(&self) -> bool {
         self.is_live() && self.status.state < TaskState::Running
+    }
+
+    /// Returns whether the task should run, runs and is healthy.
+    pub fn is_ready(&self) -> bool {
+        self.is_live() && self.status.state == TaskState::Running && !self.status.unhealthy
     }
 
     /// Returns whether the task should run and still can.

@@ -44,7 +44,7 @@ use crate::{
     },
     object::{
         Attachment, ClientCertificate, Cluster, Container, ExternalAttachment, Holder, Network,
-        Node, RemovedNode, Service, Task, Wanted,
+        Node, NodeState, RemovedNode, Service, Task, Wanted,
     },
     point_to_point::PointToPointLink,
     rejected::Rejected,
@@ -410,15 +410,18 @@ impl State {
     }
 
     /// Returns whether DNS and VIPs include the holder of an attachment: it is running, healthy and
-    /// wanted, and its node is reachable.
+    /// wanted, and its node is reachable. A service without such a task keeps those on silent
+    /// nodes: only their daemons may be away, and no other task could answer.
     pub fn is_visible(&self, holder: Holder) -> bool {
         let in_touch = |node| self.node(node).is_some_and(|node| node.in_touch());
+        let is_silent = |node| self.node(node).is_some_and(|it| it.state == NodeState::Silent);
+        let is_reachable = |task: &Arc<Task>| task.is_ready() && task.node.is_some_and(in_touch);
         match holder {
             Holder::Task(task) => self.task(task).is_some_and(|task| {
-                task.is_live()
-                    && task.status.state == crate::TaskState::Running
-                    && !task.status.unhealthy
-                    && task.node.is_some_and(in_touch)
+                is_reachable(task)
+                    || task.is_ready()
+                        && task.node.is_some_and(is_silent)
+                        && !self.tasks_of(task.service).any(is_reachable)
             }),
             Holder::External(id) => {
                 self.external(id).is_some_and(|external| external.ready && in_touch(external.node))

@@ -335,6 +335,25 @@ fn an_unhealthy_task_is_hidden_and_replaced_once_it_has_ended() {
 }
 
 #[test]
+fn the_last_tasks_of_a_service_are_visible_until_their_nodes_are_down() {
+    use NodeState::{Down, Ready, Silent};
+    let mut world = World::new(2, "10.0.0.0/24");
+    world.web(2, |_| {});
+    world.settle();
+    let tasks = [1, 2].map(|number| world.state.tasks_on(node_id(number)).next().unwrap().id);
+    for (states, expected) in [
+        ([Ready, Silent], [true, false]),
+        ([Silent, Silent], [true, true]),
+        ([Down, Silent], [false, true]),
+        ([Down, Down], [false, false]),
+    ] {
+        (1..).zip(states).for_each(|(number, state)| world.set_node(number, state));
+        let visible = tasks.map(|id| world.state.is_visible(weft_model::object::Holder::Task(id)));
+        assert_eq!(visible, expected, "{states:?}");
+    }
+}
+
+#[test]
 fn a_node_that_returns_keeps_its_tasks_and_addresses() {
     let mut world = World::new(3, "10.0.0.0/24");
     world.web(3, |_| {});

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     id::{NetworkId, NodeId},
-    object::{Node, Service},
+    object::{Node, NodeState, Service},
 };
 
 /// The nodes whose [assignments](crate::Assignments) may differ between two states.
@@ -66,11 +66,22 @@ impl State {
             touched.nodes.extend(attachment.any().filter_map(|attachment| attachment.node));
             touched.networks.extend(attachment.any().map(|attachment| attachment.network));
         }
+        let on_changed_nodes = nodes.iter().flat_map(Pair::any).flat_map(|it| next.tasks_on(it.id));
+        let mut with_changed_tasks: BTreeSet<_> = on_changed_nodes.map(|it| it.service).collect();
         for task in self.changed_tasks(next) {
             for task in task.any() {
+                with_changed_tasks.insert(task.service);
                 touched.nodes.extend(task.node);
                 let attachments = task.attachments.iter().filter_map(|id| next.attachment(*id));
                 touched.networks.extend(attachments.map(|attachment| attachment.network));
+            }
+        }
+        // A task on a silent node is visible depending on the other tasks of its service, which
+        // may be on other networks during an update.
+        let silent = next.nodes().filter(|node| node.state == NodeState::Silent);
+        for task in silent.flat_map(|node| next.tasks_on(node.id)) {
+            if with_changed_tasks.contains(&task.service) {
+                touched.networks.extend(task.networks.iter().map(|usage| usage.network));
             }
         }
         for external in externals.iter().flat_map(Pair::any) {

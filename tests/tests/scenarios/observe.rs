@@ -82,4 +82,7 @@ fn top_and_the_web_page_show_traffic_and_problems() {
     }
     lab.host(2).kill9();
     shows(&["problem: node n2"], top);
+    // Only the daemon is away, and the service has no other task.
+    let answer = manager.container("db").tcp("web", 80);
+    assert!(answer.is_ok() || top().contains("node n2 is down"), "{answer:?}");
 }
