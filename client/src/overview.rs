@@ -181,7 +181,8 @@ fn service_problem(name: &str, service: &v1::Service, tasks: &[&v1::Task]) -> Op
         let last = last.map(|status| format!("; last error: {}", status.error)).unwrap_or_default();
         format!("{} of {} tasks run{last}", service.running_tasks, service.desired_tasks)
     } else {
-        return None;
+        let text = format!("service {name}: {}", service.warnings.first()?);
+        return Some(Problem { text, hint: "on that node: weft doctor".to_owned() });
     };
     Some(Problem {
         text: format!("service {name}: {why}"),

@@ -307,6 +307,7 @@ async fn global_service_without_eligible_node() {
     let found = daemon.run(&["service", "create", "--mode", "global", "rootfs:/"]).await;
     assert_eq!(found.code, 0, "{found:?}");
     assert!(found.err.contains("overall progress: 0 out of 0 tasks"), "{}", found.err);
+    assert!(found.err.contains("warning: no node is suitable"), "{}", found.err);
 }
 
 #[tokio::test]

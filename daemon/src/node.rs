@@ -309,6 +309,7 @@ impl Node {
             machine: self.machine.clone(),
             certificate_root: root(Identity::certificate_root),
             trusted_root: root(Identity::trusted_root),
+            unavailable_ports: self.worker.unavailable_ports(),
         })
     }
 
@@ -435,13 +436,20 @@ impl Node {
 }
 
 /// Reports changed routes and resolvers to the leader, which must not choose overlapping subnets.
+/// Ports that cannot be published are reported at once, while the user waits for the service.
 async fn refresh_facts(node: std::sync::Weak<Node>, joined: Arc<Joined>) {
     loop {
         let Some(node) = node.upgrade() else { return };
         let began = Instant::now();
+        let mut status = node.worker.dataplane_status();
+        let ports = status.borrow().unavailable_ports.clone();
         node.refresh_description(&joined).await;
         drop(node);
-        tokio::time::sleep(FACTS_EVERY.max(began.elapsed() * FACTS_SHARE)).await;
+        let changed = async { status.wait_for(|it| it.unavailable_ports != ports).await.is_ok() };
+        tokio::select! {
+            true = changed => {}
+            () = tokio::time::sleep(FACTS_EVERY.max(began.elapsed() * FACTS_SHARE)) => {}
+        }
     }
 }
 

@@ -47,6 +47,7 @@ pub(crate) fn new_node(number: u8, role: Role) -> NewNode {
             machine: String::new(),
             certificate_root: String::new(),
             trusted_root: String::new(),
+            unavailable_ports: Default::default(),
         },
     }
 }

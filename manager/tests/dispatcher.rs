@@ -119,6 +119,7 @@ fn description(id: NodeId) -> NodeDescription {
         machine: String::new(),
         certificate_root: String::new(),
         trusted_root: String::new(),
+        unavailable_ports: Default::default(),
     }
 }
 

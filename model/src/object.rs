@@ -131,6 +131,9 @@ pub struct NodeDescription {
     /// ID of the root certificate that the node trusts.
     #[serde(default, skip_serializing_if = "is_default")]
     pub trusted_root: String,
+    /// Published ports in ingress mode that the node cannot bind, such as `8080/tcp`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unavailable_ports: BTreeSet<String>,
 }
 
 /// A node that was removed while its tasks may still have been running. Its addresses stay reserved

@@ -3,13 +3,14 @@
 mod membership;
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use tokio::{sync::watch, task::JoinSet};
 use weft_dns::{RemoteNameFilter, Server, Synced, Zones};
-use weft_model::Assignments;
+use weft_model::{Assignments, spec::PublishMode};
 use weft_overlay::Reconciler;
 
 pub use self::membership::Membership;
@@ -20,6 +21,7 @@ use crate::{
     },
     cache::Cache,
     container::{self, Embedded, EmbeddedConfig, Holders, Runtime},
+    desired::AssignmentIndex,
     health::HealthRegistry,
     images::{self, Images},
     local::{self, Defaults, Local},
@@ -274,6 +276,22 @@ impl Worker {
     /// Subscribes to the status of the data plane.
     pub fn dataplane_status(&self) -> watch::Receiver<ReconcileStatus> {
         self.context.reconciler.status()
+    }
+
+    /// Returns the published ports in ingress mode that this node cannot bind. A port in host mode
+    /// fails its task instead.
+    pub fn unavailable_ports(&self) -> BTreeSet<String> {
+        let unavailable = self.dataplane_status().borrow().unavailable_ports.clone();
+        if unavailable.is_empty() {
+            return BTreeSet::new();
+        }
+        let assigned = Arc::clone(&self.assigned.borrow().1);
+        let endpoints = AssignmentIndex::new(&assigned).endpoints;
+        let ports = endpoints.values().flat_map(|endpoint| &endpoint.ports);
+        ports
+            .filter(|it| it.mode == PublishMode::Ingress && unavailable.contains_key(&it.key()))
+            .map(ToString::to_string)
+            .collect()
     }
 
     /// Subscribes to the assignments.

@@ -22,6 +22,7 @@ use super::Context;
 use crate::{
     client::Client,
     error::{CliError, what},
+    output::escape::one_line,
 };
 
 /// How long all tasks must run before the service counts as stable. A command that fails at once
@@ -56,6 +57,9 @@ pub async fn wait(
     match verdict {
         Verdict::Converged => {
             waiting.printer.done(waiting.tracker.is_job(), context.err)?;
+            for warning in waiting.warnings().await {
+                writeln!(context.err, "warning: {}", one_line(&warning))?;
+            }
             Ok(())
         }
         Verdict::Failed { why, hint } => Err(CliError::Refused { what, why, hint: Some(hint) }),
@@ -164,6 +168,22 @@ impl Waiter<'_> {
                 failed @ Verdict::Failed { .. } => return Ok(Ok(failed)),
             }
         }
+    }
+
+    /// Returns what is wrong with a service that has converged.
+    async fn warnings(&self) -> Vec<String> {
+        if self.tracker.has_no_node() {
+            let text = "no node is suitable, so the service has no tasks; compare its constraints \
+                        with: weft node inspect NODE";
+            return vec![text.to_owned()];
+        }
+        if self.tracker.service().ports.is_empty() {
+            return Vec::new();
+        }
+        // The nodes report their ports without changing the service, so the stream lacks them.
+        let request = v1::GetServiceRequest { service: self.id.clone() };
+        let answer = self.client.services().get(request).await.ok();
+        answer.and_then(|it| it.into_inner().service).map(|it| it.warnings).unwrap_or_default()
     }
 
     /// Reads a global service without tasks again; after this time, no tasks are expected.

@@ -164,6 +164,9 @@ pub fn inspect(service: &v1::Service) -> Value {
         value["ServiceStatus"]["CompletedTasks"] = service.completed_tasks.into();
         value["JobStatus"] = json!({"JobIteration": {"Index": service.spec_version}});
     }
+    if !service.warnings.is_empty() {
+        value["Warnings"] = json!(service.warnings);
+    }
     if let Some(stuck) = &service.stuck {
         value["Stuck"] = json!({"Reason": stuck.reason, "Hint": stuck.hint});
     }

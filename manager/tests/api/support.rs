@@ -219,6 +219,7 @@ pub fn describe(name: &str, address: SocketAddr) -> NodeDescription {
         machine: format!("machine of {name}"),
         certificate_root: String::new(),
         trusted_root: String::new(),
+        unavailable_ports: Default::default(),
     }
 }
 

@@ -305,6 +305,7 @@ fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
         machine: String::new(),
         certificate_root: String::new(),
         trusted_root: String::new(),
+        unavailable_ports: Default::default(),
         ..description.clone()
     }
 }

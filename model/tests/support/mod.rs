@@ -37,5 +37,6 @@ pub fn description(number: u8) -> NodeDescription {
         machine: String::new(),
         certificate_root: String::new(),
         trusted_root: String::new(),
+        unavailable_ports: Default::default(),
     }
 }

@@ -16,6 +16,8 @@ use crate::v1;
 const HOSTNAME_MAX: usize = 64;
 /// Maximum number of prefixes that the routes of a node may reserve.
 const USED_PREFIXES_MAX: usize = 1_024;
+/// Maximum number of unavailable ports that are stored for a node.
+const UNAVAILABLE_PORTS_MAX: usize = 1_024;
 
 /// Converts a role to its protobuf value.
 pub fn role(role: Role) -> v1::Role {
@@ -151,6 +153,7 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         machine: description.machine.clone(),
         certificate_root: description.certificate_root.clone(),
         trusted_root: description.trusted_root.clone(),
+        unavailable_ports: description.unavailable_ports.iter().cloned().collect(),
     }
 }
 
@@ -170,6 +173,7 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         return Err(Invalid::new("used prefixes", wire.used_prefixes.len(), reason));
     }
     let prefixes = wire.used_prefixes.iter();
+    let ports = wire.unavailable_ports.iter().take(UNAVAILABLE_PORTS_MAX);
     let address: SocketAddr = value::parse("--advertise-addr", &wire.addr, "ADDRESS:PORT")?;
     if address.port() == 0 {
         return Err(Invalid::new("--advertise-addr", address, "the port may not be 0"));
@@ -191,6 +195,9 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         machine: word("machine", &wire.machine)?,
         certificate_root: word("root of the certificate", &wire.certificate_root)?,
         trusted_root: word("trusted root", &wire.trusted_root)?,
+        unavailable_ports: ports
+            .map(|port| word("unavailable port", port))
+            .collect::<Result<_, _>>()?,
     })
 }
 
@@ -224,6 +231,7 @@ mod tests {
             machine: "0123456789abcdef".into(),
             certificate_root: "ab".repeat(32),
             trusted_root: "cd".repeat(32),
+            unavailable_ports: ["8080/tcp".to_owned()].into(),
         }
     }
 

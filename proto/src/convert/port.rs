@@ -1,15 +1,17 @@
 //! Conversion of the published ports of services.
 
-use std::net::IpAddr;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use weft_model::{
-    State, Task, TaskState,
+    Node, State, Task, TaskState,
     spec::{Invalid, InvalidWord, Protocol, PublishMode, ServicePort},
 };
 
 use crate::v1;
 
 const FIELD: &str = "published port";
+/// Maximum number of ports, and of nodes for each, that are named as unavailable.
+const NAMED_MAX: usize = 5;
 
 /// Converts a port to its message, with the number that was chosen.
 pub fn port(port: &ServicePort) -> v1::ServicePort {
@@ -41,6 +43,29 @@ pub fn of_task(state: &State, task: &Task) -> Vec<v1::ServicePort> {
     let node = task.node.filter(|_| task.status.state == TaskState::Running);
     let ports = node.map(|node| state.ports_of(task, node)).unwrap_or_default();
     ports.iter().filter(|it| it.mode == PublishMode::Host).map(port).collect()
+}
+
+/// Returns a message for each of the ports that some of the nodes cannot publish.
+pub fn conflicts<'a>(ports: &[ServicePort], nodes: impl Iterator<Item = &'a Node>) -> Vec<String> {
+    let shared = || ports.iter().filter(|port| port.mode == PublishMode::Ingress);
+    if shared().next().is_none() {
+        return Vec::new();
+    }
+    let mut hosts: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for node in nodes.map(|node| &node.description).filter(|it| !it.unavailable_ports.is_empty()) {
+        let names = shared().map(ToString::to_string);
+        for port in names.filter(|port| node.unavailable_ports.contains(port)) {
+            hosts.entry(port).or_default().push(&node.hostname);
+        }
+    }
+    let message = |(port, mut names): (String, Vec<&str>)| {
+        names.sort_unstable();
+        names.dedup();
+        let more = if names.len() > NAMED_MAX { " and other nodes" } else { "" };
+        names.truncate(NAMED_MAX);
+        format!("port {port} is in use or cannot be bound on {}{more}", names.join(", "))
+    };
+    hosts.into_iter().take(NAMED_MAX).map(message).collect()
 }
 
 /// Parses a port from its message.

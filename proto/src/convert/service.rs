@@ -262,6 +262,7 @@ pub fn service(state: &State, service: &Service) -> v1::Service {
         completed_tasks: u32::try_from(completed).unwrap_or(u32::MAX),
         spec_version: service.spec_version,
         stuck: None,
+        warnings: port::conflicts(&service.spec.ports, state.nodes().map(|node| &**node)),
         defaults: Some(defaults(&service.spec)),
     }
 }

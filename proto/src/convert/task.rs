@@ -18,6 +18,11 @@ pub fn task(state: &State, task: &Task) -> v1::Task {
     };
     // A task with a later start time is retried then.
     let retry = (task.start_at > state.now()).then_some(task.start_at);
+    let mut status = status(&task.status);
+    if task.is_ready() {
+        let conflicts = port::conflicts(&task.ports, node.map(|node| &**node).into_iter());
+        status.error = conflicts.join("; ");
+    }
     v1::Task {
         id: task.id.to_string(),
         meta: Some(value::meta(&task.meta)),
@@ -29,7 +34,7 @@ pub fn task(state: &State, task: &Task) -> v1::Task {
         node_hostname: node.map(|node| node.description.hostname.clone()).unwrap_or_default(),
         container: Some(container::spec(&task.container)),
         desired_state: desired(task.desired).into(),
-        status: Some(status(&task.status)),
+        status: Some(status),
         attachments: attachments(state, task),
         ports: port::of_task(state, task),
         stuck: task.stuck.as_ref().map(|stuck| value::stuck(stuck, retry)),

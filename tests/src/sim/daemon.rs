@@ -142,6 +142,7 @@ pub(super) fn description(host: HostId, level: Level) -> NodeDescription {
         machine: host_name(host),
         certificate_root: String::new(),
         trusted_root: String::new(),
+        unavailable_ports: Default::default(),
     }
 }
 

@@ -1,6 +1,10 @@
 //! `weft trace`, `weft top` and the web page.
 
+use std::net::TcpListener;
+
 use weft_tests::{Host, Lab, eventually};
+
+use crate::publish::client::inside;
 
 const PAGE: &str = "http://127.0.0.1:9324/";
 
@@ -68,6 +72,16 @@ fn top_and_the_web_page_show_traffic_and_problems() {
     shows(&["are healthy"], top);
     manager.weft(&["exec", "-d", "web.1", "ping", "-i", "0.1", "-s", "1000", "db"]).ok();
     shows(&["are healthy", "leader", "1/1", "kB/s", "10.20.0.0/24"], top);
+
+    // The node of the other program has no task of the service.
+    let program = inside(lab.host(2).holder(), || TcpListener::bind("0.0.0.0:8080")).expect("free");
+    lab.serve("edge", &["--constraint", "node.hostname==n1", "-p", "8080:80"]);
+    let taken = "port 8080/tcp is in use or cannot be bound on n2";
+    shows(&["problem: service edge", taken], top);
+    shows(&[taken], || fetch("", "overview.json").ok());
+    shows(&[taken], || manager.weft(&["service", "update", "edge"]).stderr);
+    drop(program);
+    shows(&["are healthy"], top);
 
     let create = "service create -d --name stuck -e PASSWORD=tulip --constraint node.labels.disk==<b>ssd</b>";
     manager.weft(&create.split(' ').chain([lab.image().as_str(), "true"]).collect::<Vec<_>>()).ok();

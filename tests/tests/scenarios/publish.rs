@@ -213,6 +213,11 @@ fn port_of_another_program_is_named_and_left_alone() {
     });
     drop(program);
     connect(lab.outside_pid(), "10.99.0.1:8080");
+    eventually("the port is no longer named", TIMEOUT, || {
+        let shown = ["service ps --no-trunc web", "service inspect web"];
+        let shown = shown.map(|line| weft(&lab, line).ok()).concat();
+        if shown.contains("is in use") { Err(shown) } else { Ok(()) }
+    });
 }
 
 #[test]

@@ -7,7 +7,7 @@ use weft_model::{
     Desired, Task, TaskId, TaskState,
     command::TaskReport,
     object::{HealthState, Holder},
-    spec::{ContainerSpec, PublishMode},
+    spec::ContainerSpec,
 };
 
 use super::{Context, make, secrets, traffic, unhealthy};
@@ -201,7 +201,6 @@ impl TaskOwner<'_> {
 
     async fn supervise(&mut self, pid: i32) -> TaskOutcome {
         self.running.pid = u32::try_from(pid).unwrap_or(0);
-        self.running.error = self.unavailable_port(PublishMode::Ingress).unwrap_or_default();
         traffic::wait_listening(&*self.driver.context.runtime, &self.task, pid).await;
         // A container that was healthy under an earlier daemon stays healthy until a check fails.
         let was_healthy = self.task.status.state == TaskState::Running;
@@ -213,10 +212,6 @@ impl TaskOwner<'_> {
             (Some(Err(error)), _) => TaskOutcome::failed(chain(&error)),
             (None, _) => TaskOutcome::shutdown(),
         }
-    }
-
-    fn unavailable_port(&self, mode: PublishMode) -> Option<String> {
-        traffic::unavailable_port(&self.driver.context.reconciler, &self.task, mode)
     }
 
     /// Reports the container's end, releases its networks, and reports the release.
@@ -283,7 +278,7 @@ impl Owner for TaskOwner<'_> {
     }
 
     async fn starting(&mut self) -> Result<(), Abort> {
-        if let Some(why) = self.unavailable_port(PublishMode::Host) {
+        if let Some(why) = traffic::unavailable_port(&self.driver.context.reconciler, &self.task) {
             return Err(Abort::failed(why));
         }
         report(&self.driver.context, task_report(self.task.id, TaskState::Starting, "starting"));

@@ -24,15 +24,11 @@ const TAKE_OVER_DEADLINE: Duration = Duration::from_secs(2);
 /// Longest wait for the other nodes to stop sending new connections. It covers an election.
 const WITHDRAWAL_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Returns why one of the task's ports in this mode is not published on this node.
-pub(super) fn unavailable_port(
-    reconciler: &DataplaneReconciler,
-    task: &Task,
-    mode: PublishMode,
-) -> Option<String> {
+/// Returns why one of the task's ports in host mode is not published on this node.
+pub(super) fn unavailable_port(reconciler: &DataplaneReconciler, task: &Task) -> Option<String> {
     let status = reconciler.status();
     let unavailable = &status.borrow().unavailable_ports;
-    let mut ports = task.ports.iter().filter(|port| port.mode == mode);
+    let mut ports = task.ports.iter().filter(|port| port.mode == PublishMode::Host);
     ports.find_map(|port| unavailable.get(&port.key()).cloned())
 }
 

@@ -178,6 +178,12 @@ impl Tracker {
             && self.finished_tasks().is_empty()
     }
 
+    /// Returns whether a global service needs no task at all.
+    pub fn has_no_node(&self) -> bool {
+        let global = self.spec_of(self.service()).is_some_and(|spec| replicas(spec).is_none());
+        global && self.view().is_some_and(|view| view.wanted == 0)
+    }
+
     /// Returns how long to wait without any change.
     pub fn time_limit(&self) -> Duration {
         time_limit::of(self.service(), self.tasks.values(), &self.current().collect::<Vec<_>>())
@@ -193,7 +199,8 @@ impl Tracker {
         self.current().any(|task| pull_progress(task).is_some())
     }
 
-    fn service(&self) -> &v1::Service {
+    /// Returns the newest known version of the service.
+    pub fn service(&self) -> &v1::Service {
         self.service.as_ref().unwrap_or(&self.target.service)
     }
 
