@@ -156,12 +156,21 @@ impl Trace<'_> {
             let text = format!("no policy allows this connection to {name}");
             return vec![passed("link", link), failed("policy", text, "weft policy ls")];
         }
-        if silent && !self.is_here(peer) && self.inside(|| pinged(to)).is_err() {
-            let why = match pinged(peer.vtep) {
-                Ok(()) => format!(
+        // Unlike a task, an attachment is a member even while nothing has its address.
+        let (is_here, is_attachment) = (self.is_here(peer), peer.service.is_none());
+        if silent && (!is_here || is_attachment) && self.inside(|| pinged(to)).is_err() {
+            let why = if !is_here && pinged(peer.vtep).is_err() {
+                format!("the node of {name} does not answer")
+            } else if is_attachment {
+                let text = format!(
+                    "{name} at {to} ({link}) does not answer; its machine may be off, or not have the address"
+                );
+                let hint = "start the machine and let it use DHCP; if it runs: weft doctor";
+                return vec![failed("target", text, hint)];
+            } else {
+                format!(
                     "the node answers, but {name} does not; a firewall may drop the tunnel's packets"
-                ),
-                Err(_) => format!("the node of {name} does not answer"),
+                )
             };
             return vec![failed("link", format!("{link}: {why}"), "weft doctor")];
         }

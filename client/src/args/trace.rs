@@ -6,7 +6,7 @@ use clap::Args;
 
 #[derive(Debug, Args)]
 pub struct TraceArgs {
-    /// Container or task that opens the connection
+    /// Container or task that opens the connection, or a service for its first running task
     pub container: String,
     /// Name or address, with a TCP port; without a port, ping is used
     #[arg(value_name = "NAME[:PORT]", value_parser = destination)]

@@ -145,11 +145,16 @@ pub(super) fn explain(reasons: &BTreeMap<FilterReason, usize>) -> String {
     }
 }
 
-/// Returns a hint for the first of the reasons; empty if it passes by itself.
-pub(super) fn hint(reasons: &BTreeMap<FilterReason, usize>) -> &'static str {
-    let can_help = |reason: &&FilterReason| **reason != FilterReason::NotItsNode;
-    match reasons.keys().find(can_help) {
+/// Returns a hint for the first of the reasons; empty if it passes by itself. A constraint comes
+/// last, because it excludes nodes on purpose. `overlaps` says whether the task has to start beside
+/// the one that it replaces.
+pub(super) fn hint(reasons: &BTreeMap<FilterReason, usize>, overlaps: bool) -> &'static str {
+    let helpful = reasons.keys().filter(|reason| **reason != FilterReason::NotItsNode);
+    match helpful.min_by_key(|reason| matches!(reason, FilterReason::Constraint(_))) {
         Some(FilterReason::Releasing) => "",
+        Some(FilterReason::Insufficient(_)) if overlaps => {
+            "use --update-order stop-first, lower --reserve-memory or --reserve-cpu, or add nodes"
+        }
         Some(FilterReason::Insufficient(_)) => {
             "lower --reserve-memory or --reserve-cpu, scale down, or add nodes"
         }
@@ -165,5 +170,19 @@ pub(super) fn hint(reasons: &BTreeMap<FilterReason, usize>) -> &'static str {
             "scale down, add nodes, or raise --replicas-max-per-node"
         }
         Some(FilterReason::NotItsNode) | None => "add a node: weft cluster join-token worker",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hint_is_about_the_nodes_that_satisfy_the_constraints() {
+        let mut reasons = BTreeMap::from([(FilterReason::Constraint("a==b".to_owned()), 2)]);
+        assert!(hint(&reasons, true).contains("--label-add"));
+        reasons.insert(FilterReason::Insufficient("CPUs"), 1);
+        assert!(hint(&reasons, false).starts_with("lower --reserve-memory"));
+        assert!(hint(&reasons, true).contains("stop-first"));
     }
 }

@@ -68,6 +68,10 @@ fn machine_is_configured_by_dhcp_on_two_networks() {
     let list = weft(host, "attach ls --format {{.Name}},{{.Network}},{{.Type}},{{.Interface}}");
     assert_eq!(list.ok(), "vm,back,tap,tap1\nvm,shop,tap,tap0\nvmbr9,shop,bridge,vmbr9");
 
+    let task = lab.host(1).container("web");
+    let trace = weft(lab.host(1), &format!("trace {} 10.20.0.77:80", task.id()));
+    trace.refused(1, &["vm at 10.20.0.77", "its machine may be off"]);
+
     let (vm, other) = (ExternalNetns::new(host, "vm"), ExternalNetns::new(host, "other"));
     plug(host, "tap0", &vm, "ens0");
     plug(host, "tap1", &vm, "ens1");

@@ -34,6 +34,7 @@ fn trace_names_the_hop_at_which_a_connection_stops() {
         let hops = ["db is 10.20.0.", "on network shop", "ready tasks: 1", "VXLAN", "db.1 at"];
         shows(&hops, || trace(to).text().unwrap_or_default());
     }
+    assert!(manager.weft(&["trace", "web", "db:80"]).ok().contains("db.1 at"));
     trace("db:81").refused(1, &["db.1", "refuses the connection", "listens on port 81"]);
     trace("nobody:80").refused(1, &["nobody", "share a network"]);
     manager.weft(&["trace", "nobody", "db"]).refused(1, &["no such container"]);
