@@ -174,6 +174,13 @@ fn metrics_of_a_cluster_follow_its_state() {
     let text = scrape(lab.host(1)).expect("the daemon serves metrics");
     let secret = lab.token("worker");
     assert!(!text.contains(secret.rsplit('-').next().expect("a secret")), "{text}");
+    // The dashboard uses only metrics that exist.
+    let dashboard = include_str!("../../../deploy/grafana.json");
+    let words = dashboard.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    for name in words.filter(|word| word.starts_with("weft_")) {
+        let family = name.trim_end_matches("_total").trim_end_matches("_bucket");
+        assert!(text.contains(&format!("# TYPE {family} ")), "{name} is not in {text}");
+    }
     assert!(get(lab.host(1), "/").expect("an answer").starts_with("HTTP/1.1 404"));
 
     // The endpoint is closed when the daemon stops.

@@ -34,6 +34,8 @@ pub struct Host {
     pub wireguard: String,
     /// Whether IPv4 forwarding is enabled.
     pub forwards: Option<bool>,
+    /// Seconds after which connection tracking forgets an idle TCP connection.
+    pub idle_seconds: Option<u64>,
     /// Daemon settings for the host's firewall and forwarding.
     pub policy: Policy,
     /// Required ports that other processes use.

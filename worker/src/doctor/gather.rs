@@ -62,6 +62,7 @@ pub fn host(query: &Query) -> Host {
     let lacking = CAPABILITIES.iter().filter(|(capability, _)| !held.contains(capability));
     let open = fs::OpenOptions::new().read(true).write(true).open("/dev/net/tun");
     let forwards = fs::read_to_string("/proc/sys/net/ipv4/ip_forward").ok();
+    let idle = fs::read_to_string("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_established");
     let resolver = HostConf::read();
     let state = query.state_dir.as_deref().map(|dir| directory("state", dir, STATE_ROOM));
     Host {
@@ -70,6 +71,7 @@ pub fn host(query: &Query) -> Host {
         no_tun: open.err().map(|error| error.to_string()),
         wireguard: query.wireguard.clone(),
         forwards: forwards.map(|text| text.trim() != "0"),
+        idle_seconds: idle.ok().and_then(|text| text.trim().parse().ok()),
         policy: query.policy,
         taken: taken(&query.ports),
         directories: state

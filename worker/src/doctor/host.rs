@@ -15,6 +15,8 @@ use super::{
 const OTHERS: u32 = 0o077;
 /// Multiple of the required space below which a warning is given.
 const LITTLE: u64 = 4;
+/// Seconds before the first keep-alive of TCP, by default.
+const KEEPALIVE_SECONDS: u64 = 7200;
 
 /// Returns all findings about the host.
 pub(super) fn examine(facts: &Facts) -> Vec<Finding> {
@@ -63,6 +65,7 @@ fn kernel_has(host: &Host, kernel: &Checkup) -> Vec<Finding> {
         findings.extend(tables(kernel));
     }
     findings.extend(forwarding(host, used));
+    findings.extend(idle_connections(host));
     findings.push(dropping(kernel, used));
     findings
 }
@@ -116,6 +119,16 @@ fn forwarding(host: &Host, used: bool) -> Option<Finding> {
         Some(true) => Some(Finding::ok("forwarding", "on")),
         Some(false) | None => None,
     }
+}
+
+fn idle_connections(host: &Host) -> Option<Finding> {
+    let seconds = host.idle_seconds.filter(|seconds| *seconds < KEEPALIVE_SECONDS)?;
+    Some(Finding::warning(
+        "conntrack",
+        format!("this host forgets idle TCP connections after {seconds} s"),
+        "connections through published ports and to the outside break if they are idle for longer",
+        "sysctl -w net.netfilter.nf_conntrack_tcp_timeout_established=432000",
+    ))
 }
 
 /// Checks for firewalls that drop forwarded packets. In the chains of iptables, the daemon adds an

@@ -44,6 +44,7 @@ fn healthy() -> Facts {
         no_tun: None,
         wireguard: "kernel (this kernel has WireGuard)".to_owned(),
         forwards: Some(true),
+        idle_seconds: Some(7200),
         policy: Policy { nftables: true, ip_forward: true },
         taken: vec![],
         directories: vec![directory("state"), directory("run")],
@@ -153,6 +154,7 @@ const TABLE: &[Row] = {
             kernel(f).tables.insert(Table::Bridge, Some(Integrity::Damaged));
         }),
         (Problem, "forwarding", "does not forward packets", |f| f.host.forwards = Some(false)),
+        (Warning, "conntrack", "after 600 s", |f| f.host.idle_seconds = Some(600)),
         (Warning, "forwarding", "as configured", |f| {
             f.host.forwards = Some(false);
             f.host.policy.ip_forward = false;
