@@ -314,6 +314,9 @@ pub enum Command {
         attempt: u32,
         /// Earliest start time.
         start_at: Time,
+        /// See [`crate::Task::takes_over`].
+        #[serde(default, skip_serializing_if = "crate::schema::is_default")]
+        takes_over: bool,
     },
     /// Assigns addresses to a new task.
     Attach {

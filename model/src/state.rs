@@ -181,8 +181,8 @@ impl State {
                 self.update_secret(*id, *expect, labels, data.as_ref(), services)
             }
             Command::RemoveSecret { id } => self.remove_secret(*id),
-            Command::CreateTask { id, service, slot, attempt, start_at } => {
-                self.create_task(*id, *service, *slot, *attempt, *start_at)
+            Command::CreateTask { id, service, slot, attempt, start_at, takes_over } => {
+                self.create_task(*id, *service, *slot, *attempt, *start_at, *takes_over)
             }
             Command::Attach { task, attachments } => self.attach(*task, attachments),
             Command::Assign { task, node } => self.assign(*task, *node),

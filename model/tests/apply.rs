@@ -259,6 +259,7 @@ fn tries() -> impl Strategy<Value = Try> {
     ];
     let tasks = prop_oneof![
         (0u8..12, few(), 1u32..4).prop_map(|(id, of, slot)| Command::CreateTask {
+            takes_over: false,
             id: task(id),
             service: service(of),
             slot: Slot::Replica(slot),

@@ -88,7 +88,14 @@ impl World {
     fn occupy_worker(&mut self) -> Vec<IpAddr> {
         let task = TaskId::from_bytes([9; 32]);
         let (slot, start_at) = (Slot::Replica(1), Time(0));
-        self.make(Command::CreateTask { id: task, service: WEB, slot, attempt: 0, start_at });
+        self.make(Command::CreateTask {
+            id: task,
+            service: WEB,
+            slot,
+            attempt: 0,
+            start_at,
+            takes_over: false,
+        });
         let addresses = self.state.choose_addresses(OPEN).unwrap();
         let attachment = NewAttachment { id: id(9), network: OPEN, addresses };
         self.make(Command::Attach { task, attachments: vec![attachment] });

@@ -131,7 +131,18 @@ pub(super) fn fill(
     };
     let Some((attempt, start_at)) = start else { return false };
     let id = TaskId::from_bytes(ids.bytes());
-    draft.decide(Command::CreateTask { id, service: service.id, slot, attempt, start_at });
+    let has_served = |task: &Arc<Task>| task.ran_since.is_some() && task.desired != Desired::Remove;
+    let takes_over = draft.state().hands_over(service)
+        && !service.spec.mode.is_job()
+        && tasks.iter().any(has_served);
+    draft.decide(Command::CreateTask {
+        id,
+        service: service.id,
+        slot,
+        attempt,
+        start_at,
+        takes_over,
+    });
     true
 }
 

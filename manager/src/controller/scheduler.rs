@@ -8,6 +8,7 @@ use std::{
 use weft_model::{
     Command, Desired, Node, NodeId, Service, ServiceId, State, Task, TaskState,
     object::{PendingReason, Slot},
+    spec::UpdateOrder,
 };
 
 use super::{
@@ -150,15 +151,11 @@ fn by_value<'a>(
 }
 
 fn explain(draft: &mut Draft, task: &Task, reasons: &Reasons) {
-    let reason = filter::explain(reasons);
-    if task.stuck.as_ref().is_some_and(|stuck| stuck.reason == reason) {
-        return;
-    }
-    let is_replaced = |other: &Arc<Task>| {
-        other.slot == task.slot && other.spec_version != task.spec_version && other.is_live()
-    };
-    let overlaps = draft.state().tasks_of(task.service).any(is_replaced);
-    set_pending(draft, task, reason, filter::hint(reasons, overlaps));
+    let overlaps = draft.state().service(task.service).is_some_and(|service| {
+        service.update.as_ref().is_some_and(|update| update.completed.is_none())
+            && service.update_config().order == UpdateOrder::StartFirst
+    });
+    set_pending(draft, task, filter::explain(reasons), filter::hint(reasons, overlaps));
 }
 
 fn set_pending(draft: &mut Draft, task: &Task, reason: String, hint: &str) {

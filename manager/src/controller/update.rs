@@ -101,12 +101,14 @@ fn replace(draft: &mut Draft, service: &Service, former: &Task, ids: &mut dyn Id
         UpdateOrder::StartFirst => {
             let id = TaskId::from_bytes(ids.bytes());
             let (slot, start_at) = (former.slot, draft.now());
+            let takes_over = draft.state().hands_over(service);
             draft.decide(Command::CreateTask {
                 id,
                 service: service.id,
                 slot,
                 attempt: 0,
                 start_at,
+                takes_over,
             });
         }
     }

@@ -26,7 +26,7 @@ impl State {
 
     /// Returns whether the tasks of a service hand the connections to its VIPs over when they are
     /// replaced. Nobody asks for that, so it follows the level and never raises it.
-    pub(crate) fn hands_over(&self, service: &Service) -> bool {
+    pub fn hands_over(&self, service: &Service) -> bool {
         self.level >= VIP_HANDOVER && !service.vips.is_empty()
     }
 

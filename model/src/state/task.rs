@@ -7,7 +7,7 @@ use crate::{
     command::{Applied, NewAttachment, TaskReport},
     id::{NodeId, ServiceId, TaskId},
     mac,
-    object::{Attachment, Drain, Holder, Meta, PendingReason, Service, Slot, Task, TaskStatus},
+    object::{Attachment, Drain, Holder, Meta, PendingReason, Slot, Task, TaskStatus},
     rejected::Rejected,
     task_state::{Desired, TaskState},
     time::Time,
@@ -24,6 +24,7 @@ impl State {
         slot: Slot,
         attempt: u32,
         start_at: Time,
+        takes_over: bool,
     ) -> Result<Applied, Rejected> {
         let service = self.service(service).ok_or_else(|| not_found("service", service))?;
         if self.tasks.contains_key(&id) {
@@ -49,7 +50,7 @@ impl State {
             networks: Arc::new(self.task_networks(&service.spec)?),
             ports: Arc::new(service.spec.ports.clone()),
             drain: None,
-            takes_over: self.takes_over(service, slot),
+            takes_over,
             spec_version: service.spec_version,
             node: None,
             desired: Desired::Running,
@@ -64,16 +65,6 @@ impl State {
         };
         self.tasks.insert_mut(id, Arc::new(task));
         Ok(Applied::of(id))
-    }
-
-    /// Returns whether a new task in this slot follows one that has served the service's VIPs.
-    fn takes_over(&self, service: &Service, slot: Slot) -> bool {
-        let served = |task: &Arc<Task>| {
-            task.slot == slot && task.ran_since.is_some() && task.desired != Desired::Remove
-        };
-        self.hands_over(service)
-            && !service.spec.mode.is_job()
-            && self.tasks_of(service.id).any(served)
     }
 
     pub(super) fn attach(
