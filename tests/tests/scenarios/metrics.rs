@@ -117,7 +117,7 @@ fn metrics_of_a_cluster_follow_its_state() {
     }
     lab.host(1).weft(&["cluster", "init", "--advertise-addr", &lab.host(1).ip()]).ok();
     lab.join(2, "worker");
-    lab.join(3, "worker");
+    lab.join(3, "manager");
     lab.nodes_ready(3);
     let read = |n: usize| parse(&python, &scrape(lab.host(n)).expect("the daemon serves metrics"));
 

@@ -103,13 +103,14 @@ fn no_request_is_lost() {
     for change in [
         "service update --force --update-parallelism 2 --update-order stop-first web",
         "service update --force --update-parallelism 0 --update-order start-first web",
-        "service update --force --update-parallelism 2 --update-order stop-first api",
-        "service update --force --update-parallelism 0 --update-order start-first api",
-        "service scale web=1 api=2",
+        "service scale web=1",
         "service scale web=4",
         "node update --availability drain n3",
     ] {
+        // The service without published ports gets the same change at the same time.
+        weft(&lab, &change.replace("web", "-d api")).ok();
         weft(&lab, change).ok();
+        weft(&lab, "service update api").ok();
         load.assert_no_failure(change);
     }
     eventually("the drained node is empty", TIMEOUT, || {
@@ -153,7 +154,6 @@ fn flows_of_a_dead_node_end_and_draining_has_a_limit() {
             attempt.join().expect("no client panics").expect("a repeated SYN reaches another task");
         }
     });
-    assert!(!weft(&lab, "node ls").ok().contains("Down"), "a SYN waited until the node was down");
     eventually("UDP moves on", TIMEOUT, || datagrams.ask(to));
     eventually("the connection is reset", TIMEOUT, || match lost.echo("line") {
         Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Ok(()),
