@@ -1,8 +1,12 @@
 //! Connection tracking entries, and how to delete them.
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
+mod abort;
 
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+use self::abort::Connections;
+pub(crate) use self::abort::abort;
 use super::KernelError;
 use super::socket::Socket;
 use super::uapi::*;
@@ -14,6 +18,7 @@ const FIXED: usize = 4;
 /// Attribute with the status of an entry, and its bit for a seen reply (nf_conntrack_common.h).
 const CTA_STATUS: u16 = 3;
 const IPS_SEEN_REPLY: u32 = 1 << 1;
+const CTA_PROTO_SRC_PORT: u16 = 2;
 
 /// Selects the connections to delete.
 #[derive(Debug, Default)]
@@ -38,7 +43,8 @@ enum Stale {
 
 impl Departed {
     fn judge(&self, entry: &Entry) -> Option<Stale> {
-        let (destination, udp_port) = (entry.destination, udp_port(&entry.original));
+        let (destination, udp_port) =
+            (entry.destination, entry.port(Protocol::Udp, CTA_PROTO_DST_PORT));
         let bound = |(host, port): &(IpAddr, u16)| {
             let address = *host == destination
                 || host.is_unspecified() && host.is_ipv4() == destination.is_ipv4();
@@ -87,6 +93,20 @@ impl Entry {
         })
     }
 
+    /// Returns one of the ports in the client's packets, if they are of this protocol.
+    fn port(&self, protocol: Protocol, which: u16) -> Option<u16> {
+        let ports = attribute(&self.original, 0, CTA_TUPLE_PROTO)?;
+        let port = u16::from_be_bytes(attribute(ports, 0, which)?.try_into().ok()?);
+        (attribute(ports, 0, CTA_PROTO_NUM)? == [protocol.number()]).then_some(port)
+    }
+
+    /// Returns the source and destination of the client's packets, for TCP.
+    fn tcp_ends(&self) -> Option<(SocketAddr, SocketAddr)> {
+        let at = |address, which| Some(SocketAddr::new(address, self.port(Protocol::Tcp, which)?));
+        let client = end(&self.original, End::Source)?;
+        at(client, CTA_PROTO_SRC_PORT).zip(at(self.destination, CTA_PROTO_DST_PORT))
+    }
+
     fn request(&self, verb: u16) -> Message {
         let fixed = [family_byte(self.destination), 0, 0, 0];
         let mut message = Message::new(kind(verb), NLM_F_REQUEST | NLM_F_ACK, &fixed);
@@ -111,22 +131,14 @@ impl Entry {
     }
 }
 
-/// Returns the destination port of a UDP tuple.
-fn udp_port(tuple: &[u8]) -> Option<u16> {
-    let protocol = attribute(tuple, 0, CTA_TUPLE_PROTO)?;
-    let number = attribute(protocol, 0, CTA_PROTO_NUM)?;
-    let port = attribute(protocol, 0, CTA_PROTO_DST_PORT)?;
-    (number == [Protocol::Udp.number()]).then(|| port.try_into().ok().map(u16::from_be_bytes))?
-}
-
 /// Deletes connection tracking entries, so that the next packet of each flow is translated anew.
-/// Entries that are already gone are ignored.
+/// Entries that are already gone are ignored. Returns the TCP connections that this has broken.
 ///
 /// A single dump serves all, because the kernel walks the table of the whole machine for each
 /// (about 10 ms for 256 Ki buckets). A namespace without connections is not dumped at all.
-pub(crate) fn forget(socket: &mut Socket, departed: &Departed) -> Result<(), KernelError> {
+pub(crate) fn forget(socket: &mut Socket, departed: &Departed) -> Result<Connections, KernelError> {
     if count(socket)? == Some(0) {
-        return Ok(());
+        return Ok(Connections::new());
     }
     let question = Message::new(kind(IPCTNL_MSG_CT_GET), NLM_F_REQUEST | NLM_F_DUMP, &[0; FIXED]);
     let found = socket.dump("conntrack", &question, |message, rows| {
@@ -141,7 +153,7 @@ pub(crate) fn forget(socket: &mut Socket, departed: &Departed) -> Result<(), Ker
             delete(socket, vec![entry.deletion()])?;
         }
     }
-    Ok(())
+    Ok(having(Stale::Departed).filter_map(Entry::tcp_ends).collect())
 }
 
 fn delete(socket: &mut Socket, deletions: Vec<Message>) -> Result<(), KernelError> {

@@ -103,7 +103,13 @@ fn flows(kernel: &mut LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results
         let addresses = address::dump(&mut sockets.route)?;
         departed.own = addresses.into_iter().map(|(_, net)| net.addr()).collect();
     }
-    conntrack::forget(&mut sockets.netfilter, &departed)?;
+    let broken = conntrack::forget(&mut sockets.netfilter, &departed)?;
+    if let Netns::Sandbox(key) = netns
+        && !broken.is_empty()
+    {
+        // If the kernel cannot do this, a client gets its reset when it next sends.
+        let _ = sandbox(kernel, key)?.netns.enter(&kernel.home, || conntrack::abort(&broken))?;
+    }
     Ok(vec![Ok(()); ops.len()])
 }
 

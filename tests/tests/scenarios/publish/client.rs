@@ -60,6 +60,11 @@ impl Connection {
         getsockopt(&self.stream, TcpMaxSeg).expect("a TCP socket")
     }
 
+    /// Waits for data without sending any.
+    pub fn receive(&mut self) -> io::Result<usize> {
+        self.stream.read(&mut [0])
+    }
+
     /// Sends a line and checks that it comes back.
     pub fn echo(&mut self, text: &str) -> io::Result<()> {
         let sent = format!("{text}\n").into_bytes();

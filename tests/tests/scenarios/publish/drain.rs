@@ -133,13 +133,21 @@ fn no_request_is_lost() {
 fn flows_of_a_dead_node_end_and_draining_has_a_limit() {
     let lab = Lab::cluster("drain-dead", 1, 1);
     let (outside, to) = (lab.outside_pid(), "10.99.0.1:8080");
-    lab.serve("web", &words("--mode global -p 8080:80 -p 8080:80/udp --drain-timeout 2s"));
+    lab.network("shop", "10.20.0.0/24");
+    let flags = "--mode global --network shop -p 8080:80 -p 8080:80/udp --drain-timeout 2s";
+    lab.serve("web", &words(flags));
     tasks_behind(outside, to, 2);
     let doomed = lab.host(2).container("web");
     let is_doomed = |task: &str| doomed.id().starts_with(task);
     let mut connections = [connect(outside, to), connect(outside, to)];
     connections.sort_by_key(|connection| is_doomed(&connection.greeting.task));
     let [mut kept, mut lost] = connections;
+    let near = lab.host(1).container("web");
+    let vip = format!("{}:80", near.lookup("web").expect("the VIP").remove(0));
+    let mut reader = eventually("a connection to the VIP ends on host 2", TIMEOUT, || {
+        let connection = tcp(near.pid().expect("a process") as u32, &vip)?;
+        if is_doomed(&connection.greeting.task) { Ok(connection) } else { Err(vip.clone()) }
+    });
     let datagrams = eventually("a UDP flow ends on host 2", TIMEOUT, || {
         let datagrams = Datagrams::new(outside);
         let task = datagrams.ask(to)?.task;
@@ -159,6 +167,8 @@ fn flows_of_a_dead_node_end_and_draining_has_a_limit() {
         Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Ok(()),
         other => Err(format!("{other:?}")),
     });
+    let error = reader.receive().expect_err("a container that only reads is told, too");
+    assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
     kept.echo("line").expect("other connections are not affected");
 
     let start = Instant::now();
