@@ -73,7 +73,8 @@ pub enum NodeState {
     Unknown,
     /// Connected.
     Ready,
-    /// Unreachable for a few seconds: its tasks are hidden from DNS and VIPs.
+    /// Unreachable for a few seconds: its tasks are hidden from DNS and VIPs, if their services
+    /// have others.
     Silent,
     /// Unreachable for longer: its tasks are replaced.
     Down,
@@ -130,6 +131,9 @@ pub struct NodeDescription {
     /// ID of the root certificate that the node trusts.
     #[serde(default, skip_serializing_if = "is_default")]
     pub trusted_root: String,
+    /// Published ports in ingress mode that the node cannot bind, such as `8080/tcp`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unavailable_ports: BTreeSet<String>,
 }
 
 /// A node that was removed while its tasks may still have been running. Its addresses stay reserved
@@ -411,6 +415,9 @@ pub struct Task {
     /// Set when a running task of a service with a drain timeout is told to stop.
     #[serde(default, skip_serializing_if = "is_default")]
     pub drain: Option<Drain>,
+    /// Whether the task replaces another behind a VIP, and so gets connections only once it listens.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub takes_over: bool,
     /// `Service::spec_version` at the creation of the task.
     pub spec_version: u64,
     pub node: Option<NodeId>,
@@ -463,6 +470,11 @@ impl Task {
     /// Returns whether the task should run and does not yet.
     pub fn is_starting(&self) -> bool {
         self.is_live() && self.status.state < TaskState::Running
+    }
+
+    /// Returns whether the task should run, runs and is healthy.
+    pub fn is_ready(&self) -> bool {
+        self.is_live() && self.status.state == TaskState::Running && !self.status.unhealthy
     }
 
     /// Returns whether the task should run and still can.

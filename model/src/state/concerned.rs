@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     id::{NetworkId, NodeId},
-    object::{Node, Service},
+    object::{Node, NodeState, Service},
 };
 
 /// The nodes whose [assignments](crate::Assignments) may differ between two states.
@@ -53,6 +53,10 @@ impl State {
         for network in self.changed_networks(next) {
             touched.networks.extend(network.any().map(|network| network.id));
         }
+        // The level decides which hidden tasks keep their connections.
+        if self.level != next.level {
+            touched.networks.extend(next.networks().map(|network| network.id));
+        }
         for service in services.iter().flat_map(Pair::any) {
             touched.service_networks.extend(service.spec.networks.iter().map(|it| it.network));
             touched.nodes.extend(next.tasks_of(service.id).filter_map(|task| task.node));
@@ -65,11 +69,22 @@ impl State {
             touched.nodes.extend(attachment.any().filter_map(|attachment| attachment.node));
             touched.networks.extend(attachment.any().map(|attachment| attachment.network));
         }
+        let on_changed_nodes = nodes.iter().flat_map(Pair::any).flat_map(|it| next.tasks_on(it.id));
+        let mut with_changed_tasks: BTreeSet<_> = on_changed_nodes.map(|it| it.service).collect();
         for task in self.changed_tasks(next) {
             for task in task.any() {
+                with_changed_tasks.insert(task.service);
                 touched.nodes.extend(task.node);
                 let attachments = task.attachments.iter().filter_map(|id| next.attachment(*id));
                 touched.networks.extend(attachments.map(|attachment| attachment.network));
+            }
+        }
+        // A task on a silent node is visible depending on the other tasks of its service, which
+        // may be on other networks during an update.
+        let silent = next.nodes().filter(|node| node.state == NodeState::Silent);
+        for task in silent.flat_map(|node| next.tasks_on(node.id)) {
+            if with_changed_tasks.contains(&task.service) {
+                touched.networks.extend(task.networks.iter().map(|usage| usage.network));
             }
         }
         for external in externals.iter().flat_map(Pair::any) {

@@ -1,6 +1,6 @@
 //! Tasks and their attachments.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use super::{State, not_found};
 use crate::{
@@ -24,6 +24,7 @@ impl State {
         slot: Slot,
         attempt: u32,
         start_at: Time,
+        takes_over: bool,
     ) -> Result<Applied, Rejected> {
         let service = self.service(service).ok_or_else(|| not_found("service", service))?;
         if self.tasks.contains_key(&id) {
@@ -49,6 +50,7 @@ impl State {
             networks: Arc::new(self.task_networks(&service.spec)?),
             ports: Arc::new(service.spec.ports.clone()),
             drain: None,
+            takes_over,
             spec_version: service.spec_version,
             node: None,
             desired: Desired::Running,
@@ -155,9 +157,16 @@ impl State {
         Ok(Applied::of(id))
     }
 
+    /// Returns the time for the connections of a service's stopping tasks to end; `None` if they
+    /// stop at once.
+    pub(crate) fn drain_timeout(&self, service: ServiceId) -> Option<Duration> {
+        let service = self.service(service)?;
+        service.spec.drains_for(self.hands_over(service))
+    }
+
     /// Returns how a task drains if it is told to stop now.
     fn drain_of(&self, task: &Task) -> Option<Drain> {
-        let timeout = self.service(task.service)?.spec.drains_for()?;
+        let timeout = self.drain_timeout(task.service)?;
         let serves = task.is_live() && task.status.state == TaskState::Running;
         task.drain.or(serves.then_some(Drain {
             timeout,

@@ -1,6 +1,10 @@
 //! `weft trace`, `weft top` and the web page.
 
+use std::net::TcpListener;
+
 use weft_tests::{Host, Lab, eventually};
+
+use crate::publish::client::inside;
 
 const PAGE: &str = "http://127.0.0.1:9324/";
 
@@ -30,6 +34,7 @@ fn trace_names_the_hop_at_which_a_connection_stops() {
         let hops = ["db is 10.20.0.", "on network shop", "ready tasks: 1", "VXLAN", "db.1 at"];
         shows(&hops, || trace(to).text().unwrap_or_default());
     }
+    assert!(manager.weft(&["trace", "web", "db:80"]).ok().contains("db.1 at"));
     trace("db:81").refused(1, &["db.1", "refuses the connection", "listens on port 81"]);
     trace("nobody:80").refused(1, &["nobody", "share a network"]);
     manager.weft(&["trace", "nobody", "db"]).refused(1, &["no such container"]);
@@ -69,6 +74,16 @@ fn top_and_the_web_page_show_traffic_and_problems() {
     manager.weft(&["exec", "-d", "web.1", "ping", "-i", "0.1", "-s", "1000", "db"]).ok();
     shows(&["are healthy", "leader", "1/1", "kB/s", "10.20.0.0/24"], top);
 
+    // The node of the other program has no task of the service.
+    let program = inside(lab.host(2).holder(), || TcpListener::bind("0.0.0.0:8080")).expect("free");
+    lab.serve("edge", &["--constraint", "node.hostname==n1", "-p", "8080:80"]);
+    let taken = "port 8080/tcp is in use or cannot be bound on n2";
+    shows(&["problem: service edge", taken], top);
+    shows(&[taken], || fetch("", "overview.json").ok());
+    shows(&[taken], || manager.weft(&["service", "update", "edge"]).stderr);
+    drop(program);
+    shows(&["are healthy"], top);
+
     let create = "service create -d --name stuck -e PASSWORD=tulip --constraint node.labels.disk==<b>ssd</b>";
     manager.weft(&create.split(' ').chain([lab.image().as_str(), "true"]).collect::<Vec<_>>()).ok();
     shows(&["problem: service stuck", "node.labels.disk"], top);
@@ -82,4 +97,7 @@ fn top_and_the_web_page_show_traffic_and_problems() {
     }
     lab.host(2).kill9();
     shows(&["problem: node n2"], top);
+    // Only the daemon is away, and the service has no other task.
+    let answer = manager.container("db").tcp("web", 80);
+    assert!(answer.is_ok() || top().contains("node n2 is down"), "{answer:?}");
 }

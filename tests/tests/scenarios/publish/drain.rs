@@ -6,22 +6,22 @@ use std::{
         Arc, Mutex, Weak,
         atomic::{AtomicUsize, Ordering},
     },
-    thread::{sleep, spawn},
+    thread::{self, sleep, spawn},
     time::{Duration, Instant},
 };
 
 use weft_tests::{Lab, TIMEOUT, eventually};
 
 use super::{
-    client::{Connection, Datagrams},
+    client::{Connection, Datagrams, tcp},
     connect, tasks_behind, weft, words,
 };
 use crate::encrypted_traffic::capture::enter;
 
-/// Pause of each of the three clients with short connections: together 200 a second.
-const PAUSE: Duration = Duration::from_millis(15);
-/// Long connections to each of the three addresses.
-const LONG: usize = 17;
+/// Pause of each of the four clients with short connections: together 200 a second.
+const PAUSE: Duration = Duration::from_millis(20);
+/// Long connections to each of the four addresses.
+const LONG: usize = 13;
 /// Lines of a long connection, which outlasts the stop timeout of the tasks.
 const LINES: usize = 5;
 const LINE_PAUSE: Duration = Duration::from_millis(200);
@@ -34,7 +34,7 @@ struct Load {
 }
 
 impl Load {
-    fn start(targets: [(u32, String); 3]) -> Arc<Self> {
+    fn start(targets: [(u32, String); 4]) -> Arc<Self> {
         let load = Arc::default();
         for (pid, to) in targets {
             tasks_behind(pid, &to, 4);
@@ -62,7 +62,7 @@ impl Load {
     /// Lets the open connections end, and checks that none has failed.
     #[track_caller]
     fn assert_no_failure(&self, during: &str) {
-        let enough = self.long_done.load(Ordering::Relaxed) + 3 * LONG;
+        let enough = self.long_done.load(Ordering::Relaxed) + 4 * LONG;
         eventually("the clients make progress", TIMEOUT, || {
             let done = self.long_done.load(Ordering::Relaxed);
             if done >= enough { Ok(()) } else { Err(format!("{done} of {enough}")) }
@@ -88,10 +88,15 @@ fn no_request_is_lost() {
     // The server starts late and ignores SIGTERM, so only the product can prevent failures.
     let command = ["sh", "-c", "sleep 0.3; exec peer serve 80"];
     lab.service("web", &words("--network shop --replicas 4 -p 8080:80"), &command);
+    lab.service("api", &words("--network shop --replicas 4"), &command);
     let client = &lab.clients("shop")[1];
-    let vip = client.lookup("web").expect("the VIP").remove(0);
+    let vip_of = |name| {
+        let vip = client.lookup(name).expect("the VIP").remove(0);
+        (client.pid().expect("a process") as u32, format!("{vip}:80"))
+    };
     let load = Load::start([
-        (client.pid().expect("a process") as u32, format!("{vip}:80")),
+        vip_of("web"),
+        vip_of("api"),
         (lab.outside_pid(), "10.99.0.1:8080".to_owned()),
         (lab.outside_pid(), "[fd99::3]:8080".to_owned()),
     ]);
@@ -102,7 +107,10 @@ fn no_request_is_lost() {
         "service scale web=4",
         "node update --availability drain n3",
     ] {
+        // The service without published ports gets the same change at the same time.
+        weft(&lab, &change.replace("web", "-d api")).ok();
         weft(&lab, change).ok();
+        weft(&lab, "service update api").ok();
         load.assert_no_failure(change);
     }
     eventually("the drained node is empty", TIMEOUT, || {
@@ -125,13 +133,21 @@ fn no_request_is_lost() {
 fn flows_of_a_dead_node_end_and_draining_has_a_limit() {
     let lab = Lab::cluster("drain-dead", 1, 1);
     let (outside, to) = (lab.outside_pid(), "10.99.0.1:8080");
-    lab.serve("web", &words("--mode global -p 8080:80 -p 8080:80/udp --drain-timeout 2s"));
+    lab.network("shop", "10.20.0.0/24");
+    let flags = "--mode global --network shop -p 8080:80 -p 8080:80/udp --drain-timeout 2s";
+    lab.serve("web", &words(flags));
     tasks_behind(outside, to, 2);
     let doomed = lab.host(2).container("web");
     let is_doomed = |task: &str| doomed.id().starts_with(task);
     let mut connections = [connect(outside, to), connect(outside, to)];
     connections.sort_by_key(|connection| is_doomed(&connection.greeting.task));
     let [mut kept, mut lost] = connections;
+    let near = lab.host(1).container("web");
+    let vip = format!("{}:80", near.lookup("web").expect("the VIP").remove(0));
+    let mut reader = eventually("a connection to the VIP ends on host 2", TIMEOUT, || {
+        let connection = tcp(near.pid().expect("a process") as u32, &vip)?;
+        if is_doomed(&connection.greeting.task) { Ok(connection) } else { Err(vip.clone()) }
+    });
     let datagrams = eventually("a UDP flow ends on host 2", TIMEOUT, || {
         let datagrams = Datagrams::new(outside);
         let task = datagrams.ask(to)?.task;
@@ -139,11 +155,20 @@ fn flows_of_a_dead_node_end_and_draining_has_a_limit() {
     });
 
     lab.cut(2);
+    // One of them goes to the dead node. It must move on while that node is only silent.
+    thread::scope(|scope| {
+        let attempts = [(); 2].map(|()| scope.spawn(|| tcp(outside, to)));
+        for attempt in attempts {
+            attempt.join().expect("no client panics").expect("a repeated SYN reaches another task");
+        }
+    });
     eventually("UDP moves on", TIMEOUT, || datagrams.ask(to));
     eventually("the connection is reset", TIMEOUT, || match lost.echo("line") {
         Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Ok(()),
         other => Err(format!("{other:?}")),
     });
+    let error = reader.receive().expect_err("a container that only reads is told, too");
+    assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
     kept.echo("line").expect("other connections are not affected");
 
     let start = Instant::now();
