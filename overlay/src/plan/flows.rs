@@ -24,13 +24,13 @@ pub(super) fn stale_connections(
     let want = backends(want);
     let vips: BTreeSet<IpAddr> = want.keys().map(|(vip, _)| *vip).collect();
     let stale = backends(seen).into_iter().filter_map(|((vip, backend), before)| {
-        let udp_only = match want.get(&(vip, backend)) {
+        let draining = match want.get(&(vip, backend)) {
             None => false,
             Some(Backend::Draining) if before == Backend::Serving => true,
             Some(_) => return None,
         };
         let known = completeness == Completeness::Complete || vips.contains(&vip);
-        let flows = Object::Flows(Flows::Balanced { vip, backend, udp_only });
+        let flows = Object::Flows(Flows::Balanced { vip, backend, draining });
         known.then(|| Op::remove(netns.clone(), flows))
     });
     stale.collect()

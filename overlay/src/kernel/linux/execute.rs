@@ -91,8 +91,8 @@ fn flows(kernel: &mut LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results
     let mut departed = conntrack::Departed::default();
     for op in ops {
         match op.object {
-            Object::Flows(Flows::Balanced { vip, backend, udp_only }) => {
-                departed.backends.push((vip, backend, udp_only))
+            Object::Flows(Flows::Balanced { vip, backend, draining }) => {
+                departed.backends.push((vip, backend, draining))
             }
             Object::Flows(Flows::Datagrams { host, port }) => departed.bindings.push((host, port)),
             _ => {}

@@ -12,8 +12,8 @@ pub enum Flows {
         /// The unspecified address stands for all published ports.
         vip: IpAddr,
         backend: IpAddr,
-        /// Whether other protocols keep their connections, because the backend drains.
-        udp_only: bool,
+        /// Whether the backend drains: it keeps the connections that it has answered, except UDP.
+        draining: bool,
     },
     /// UDP flows to a port of the host whose binding has changed.
     Datagrams {
@@ -33,8 +33,8 @@ impl ObjectKind<'_> for &Flows {
 
     fn print(self, _: &Verb, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Flows::Balanced { vip, backend, udp_only } => {
-                let protocol = if *udp_only { " -p udp" } else { "" };
+            Flows::Balanced { vip, backend, draining } => {
+                let protocol = if *draining { " -p udp" } else { "" };
                 let to = if vip.is_unspecified() {
                     "--dst-nat".to_owned()
                 } else {
