@@ -11,7 +11,7 @@ use super::disk_space::{DiskSpace, Space};
 use super::fence::{Boot, Fence, Incarnation, Known, Refusal, compare};
 use super::high_water_mark::DurableMark;
 use super::identity::succeeds;
-use super::types::StoredMembership;
+use super::types::{LogId, StoredMembership};
 use super::wire::{Body, Request};
 
 /// Shared by the sending and the receiving side of a store.
@@ -77,6 +77,7 @@ impl RaftContext {
             shown: self.shown(),
             expected,
             remembered: self.remembered(),
+            member_at: self.member_at(),
             body,
         }
     }
@@ -101,7 +102,14 @@ impl RaftContext {
         if let Some(refusal) = self.condemned.borrow().clone() {
             return Err(refusal);
         }
-        self.admit(request.from, request.shown)?;
+        // A membership that is behind may have the sender's previous store, and only the sender may
+        // be able to bring it up to date. A wiped store is in no membership, so members refuse it.
+        let own_at = self.member_at();
+        let expected = match own_at.is_none() || own_at < request.member_at {
+            true => Some(request.shown.boot.incarnation),
+            false => self.expected(request.from),
+        };
+        self.admit_as(request.from, request.shown, expected)?;
         self.check_self(request.expected, request.remembered.get(&self.number))?;
         self.hear(&request.remembered);
         Ok(())
@@ -131,7 +139,15 @@ impl RaftContext {
 
     /// Checks the boot and mark that a manager sent in a message or an answer, and remembers them.
     pub(crate) fn admit(&self, number: u64, shown: Known) -> Result<(), Refusal> {
-        let expected = self.expected(number);
+        self.admit_as(number, shown, self.expected(number))
+    }
+
+    fn admit_as(
+        &self,
+        number: u64,
+        shown: Known,
+        expected: Option<Incarnation>,
+    ) -> Result<(), Refusal> {
         let verdict = lock(&self.fence).admit(number, shown, expected);
         if let Err(refusal) = &verdict {
             self.note_refusal(number, refusal);
@@ -221,6 +237,14 @@ impl RaftContext {
         named && self.condemned.borrow().is_none()
     }
 
+    /// Returns the entry of the membership, if that has this store. Until then a new store replays
+    /// the memberships of the past.
+    fn member_at(&self) -> Option<LogId> {
+        let membership = lock(&self.membership).clone();
+        let own = membership.get_node(&self.number)?;
+        membership.log_id().filter(|_| own.incarnation == self.boot.incarnation)
+    }
+
     /// Returns the incarnation that the membership has for a manager.
     fn expected(&self, number: u64) -> Option<Incarnation> {
         let membership = lock(&self.membership).clone();
@@ -299,7 +323,9 @@ impl RaftContext {
             return;
         }
         self.condemned.send_if_modified(|condemned| {
-            if condemned.is_some() {
+            // A recovery makes every other reason obsolete.
+            let superseded = |refusal: &Refusal| matches!(refusal, Refusal::Superseded { .. });
+            if condemned.as_ref().is_some_and(|old| superseded(old) || !superseded(refusal)) {
                 return false;
             }
             tracing::error!(refusal = %refusal, "this store is excluded from the cluster");

@@ -56,7 +56,10 @@ impl<M: Machine> Engine<M> {
             return Err(MemberError::Refused { number, source: refusal.clone() });
         }
         let follower = status.followers.get(&number).copied().unwrap_or_default();
-        let limit = self.config.limits.promote_lag;
+        // A learner must have the membership that names it, or it could never stand for election.
+        let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let named_at = membership.log_id().map_or(0, |id| id.index);
+        let limit = self.config.limits.promote_lag.min(status.last_log.saturating_sub(named_at));
         let lag = if follower.matched.is_some() { follower.lag } else { status.last_log };
         if follower.matched.is_none() || lag > limit {
             return Err(MemberError::NotCaughtUp { number, lag, limit });

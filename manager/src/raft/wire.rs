@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::disk_space::Space;
 use super::fence::{Incarnation, Known, Refusal};
-use super::types::{Blob, TypeConfig, Vote};
+use super::types::{Blob, LogId, TypeConfig, Vote};
 
 /// Maximum size of a message for the transport. gRPC accepts up to 4 MiB by default.
 pub const MAX_MESSAGE_BYTES: usize = 3 * 1024 * 1024;
@@ -34,6 +34,9 @@ pub(crate) struct Request {
     pub(crate) expected: Incarnation,
     /// What the sender remembers of all managers, including the recipient.
     pub(crate) remembered: BTreeMap<u64, Known>,
+    /// Entry of the sender's membership, if that has the sender's incarnation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) member_at: Option<LogId>,
     pub(crate) body: Body,
 }
 

@@ -1,8 +1,10 @@
 //! Membership changes and leadership transfer.
 
+use std::time::Duration;
+
 use weft_manager::store::{MemberError, Role};
 
-use crate::support::{Cluster, eventually};
+use crate::support::{Cluster, Distance, eventually};
 
 fn numbers(members: &[weft_manager::store::Member]) -> Vec<u64> {
     members.iter().map(|member| member.number).collect()
@@ -125,4 +127,70 @@ async fn a_cluster_is_initialized_once() {
     assert_eq!(store.initialize("again").await, Err(MemberError::AlreadyInitialized));
     cluster.close().await;
     assert_eq!(store.initialize("again").await, Err(MemberError::Closed));
+}
+
+/// Gives a follower a new store, as a demotion and a promotion do.
+async fn replace_store(cluster: &mut Cluster, number: u64) {
+    cluster.leader().await.remove(number).await.expect("removes");
+    cluster.kill(number).await;
+    cluster.disks.remove(&number);
+    cluster.join(number).await;
+}
+
+async fn make_leader(cluster: &Cluster, number: u64) {
+    let last = cluster.write("before the transfer").await;
+    let applied = cluster.store(number).watch();
+    eventually("it is up to date", || *applied.borrow() >= last).await;
+    cluster.leader().await.transfer_leadership(Some(number)).await.expect("hands over");
+    assert_eq!(cluster.leader().await.status().number, number);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_store_replays_memberships_with_the_previous_store_of_its_leader() {
+    let mut cluster = Cluster::in_memory(|_| {});
+    cluster.grow(3).await;
+    // More than one message holds, so that the past arrives before the present.
+    for n in 0..400 {
+        cluster.write(&format!("line {n}")).await;
+    }
+    make_leader(&cluster, 2).await;
+    replace_store(&mut cluster, 1).await;
+    make_leader(&cluster, 1).await;
+    cluster.net.set_distance(Distance { delay: Duration::from_millis(5), rate: 0 });
+    replace_store(&mut cluster, 3).await;
+    let last = cluster.write("after").await;
+    cluster.settled(last).await;
+    cluster.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_that_was_away_follows_a_leader_with_a_new_store() {
+    let mut cluster = Cluster::in_memory(|_| {});
+    cluster.grow(4).await;
+    make_leader(&cluster, 2).await;
+    let last = cluster.write("seen by all").await;
+    cluster.settled(last).await;
+    cluster.kill(4).await;
+    replace_store(&mut cluster, 1).await;
+    make_leader(&cluster, 1).await;
+    cluster.start(4).await;
+    let last = cluster.write("after").await;
+    cluster.settled(last).await;
+    cluster.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_learner_without_the_current_membership_is_not_promoted() {
+    let mut cluster = Cluster::in_memory(|_| {});
+    cluster.grow(1).await;
+    cluster.learn(2).await;
+    let last = cluster.write("line").await;
+    cluster.settled(last).await;
+    cluster.net.isolate(2);
+    let leader = cluster.leader().await;
+    leader.set_address(2, "moved".into()).await.expect("changes");
+    cluster.write("after").await;
+    let refused = leader.promote(2).await;
+    assert!(matches!(refused, Err(MemberError::NotCaughtUp { number: 2, .. })), "{refused:?}");
+    cluster.close().await;
 }
