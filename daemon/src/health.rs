@@ -1,44 +1,30 @@
 //! gRPC health service. Services that depend on managers are serving while there is a leader.
 
-use std::{future::pending, sync::Weak};
+use std::{collections::BTreeMap, future::pending, sync::Weak};
 
 use tonic_health::{ServingStatus, server::HealthReporter};
-use weft_proto::v1::{
-    attachment_service_server, cluster_service_server, container_service_server,
-    local_network_service_server, network_service_server, node_service_server,
-    policy_service_server, secret_service_server, service_service_server, stack_service_server,
-    task_container_service_server, task_service_server, watch_service_server,
-};
+use weft_manager::gate::{CallTarget, RULES};
 
 use super::node::Node;
 
 /// Stands for the server as a whole.
 const ALL: &str = "";
-/// Services that every node provides.
-const OF_NODE: [&str; 4] = [
-    attachment_service_server::SERVICE_NAME,
-    cluster_service_server::SERVICE_NAME,
-    container_service_server::SERVICE_NAME,
-    local_network_service_server::SERVICE_NAME,
-];
-/// Services that depend on a manager.
-const OF_CLUSTER: [&str; 9] = [
-    network_service_server::SERVICE_NAME,
-    node_service_server::SERVICE_NAME,
-    secret_service_server::SERVICE_NAME,
-    policy_service_server::SERVICE_NAME,
-    service_service_server::SERVICE_NAME,
-    stack_service_server::SERVICE_NAME,
-    task_container_service_server::SERVICE_NAME,
-    task_service_server::SERVICE_NAME,
-    watch_service_server::SERVICE_NAME,
-];
+
+/// Returns the name of each service of Weft, and whether all its methods need a manager.
+fn services() -> BTreeMap<&'static str, bool> {
+    let mut services = BTreeMap::new();
+    for rule in RULES {
+        let name = rule.path.split('/').nth(1).filter(|name| name.starts_with("weft."));
+        let Some(name) = name else { continue };
+        let managed = matches!(rule.place, CallTarget::Manager | CallTarget::Leader);
+        *services.entry(name).or_insert(true) &= managed;
+    }
+    services
+}
 
 /// Updates the health of all services until the node is dropped.
 pub(super) async fn report(node: Weak<Node>, reporter: HealthReporter) {
-    for name in OF_NODE {
-        reporter.set_service_status(name, ServingStatus::Serving).await;
-    }
+    let services = services();
     loop {
         let Some(present) = node.upgrade() else { return };
         let (mut managers, mut joined) = (present.watch_managers(), present.watch_joined());
@@ -57,8 +43,8 @@ pub(super) async fn report(node: Weak<Node>, reporter: HealthReporter) {
         let status =
             |serves| if serves { ServingStatus::Serving } else { ServingStatus::NotServing };
         reporter.set_service_status(ALL, status(led || !member)).await;
-        for name in OF_CLUSTER {
-            reporter.set_service_status(name, status(led && member)).await;
+        for (name, managed) in &services {
+            reporter.set_service_status(name, status(!managed || (led && member))).await;
         }
         let elected = async {
             match &mut leadership {

@@ -23,7 +23,7 @@ use crate::{
         HistoryArgs, ImageCommand, ImageInspectArgs, ImagePruneArgs, ImageRmArgs, ImageVerb,
         ImagesArgs, TagArgs,
     },
-    client::Client,
+    client::{Client, request_id},
     docker::{self, Trunc, image::familiar},
     error::{CliError, what},
     output::{
@@ -142,7 +142,8 @@ async fn history(
 
 async fn tag(client: &Client, args: TagArgs) -> Result<(), CliError> {
     let what = what("tag", &args.source);
-    let request = v1::TagImageRequest { image: args.source, name: args.target };
+    let request =
+        v1::TagImageRequest { image: args.source, name: args.target, request_id: request_id() };
     let answer = client.images().tag(request).await;
     answer.map(drop).map_err(|status| client.refused(&what, &status))
 }
@@ -155,7 +156,11 @@ pub async fn rm(
 ) -> Result<(), CliError> {
     let mut failed = None;
     for name in &args.images {
-        let request = v1::RemoveImageRequest { image: name.clone(), force: args.force };
+        let request = v1::RemoveImageRequest {
+            image: name.clone(),
+            force: args.force,
+            request_id: request_id(),
+        };
         match client.images().remove(request).await {
             Ok(answer) => {
                 let answer = answer.into_inner();
@@ -194,7 +199,7 @@ async fn prune(
         Some(only) => only.images(client, args.all).await,
         None => client
             .images()
-            .prune(v1::PruneImagesRequest { all: args.all })
+            .prune(v1::PruneImagesRequest { all: args.all, request_id: request_id() })
             .await
             .map(tonic::Response::into_inner),
     };
@@ -205,7 +210,7 @@ async fn prune(
 
 /// Removes unused images for `system prune`. A client that may not change images removes none.
 pub async fn prune_all(client: &Client, all: bool) -> Result<v1::PruneImagesResponse, Status> {
-    match client.images().prune(v1::PruneImagesRequest { all }).await {
+    match client.images().prune(v1::PruneImagesRequest { all, request_id: request_id() }).await {
         Ok(answer) => Ok(answer.into_inner()),
         Err(status) if is_forbidden(&status) => Ok(v1::PruneImagesResponse::default()),
         Err(status) => Err(status),

@@ -14,7 +14,7 @@ use crate::{
             VolumeCommand, VolumeCreateArgs, VolumeInspectArgs, VolumePruneArgs, VolumeRmArgs,
         },
     },
-    client::Client,
+    client::{Client, request_id},
     docker,
     error::{CliError, what},
     output::{escape::one_line, list, size::human},
@@ -52,7 +52,10 @@ async fn create(
         name => what("volume create", name),
     };
     let (labels, options) = (args.label.into_iter().collect(), args.opt.into_iter().collect());
-    let answer = client.volumes().create(v1::CreateVolumeRequest { name, labels, options }).await;
+    let answer = client
+        .volumes()
+        .create(v1::CreateVolumeRequest { name, labels, options, request_id: request_id() })
+        .await;
     let answer = answer.map_err(|status| client.refused(&what, &status))?.into_inner();
     context.line(&one_line(&answer.volume.unwrap_or_default().name))
 }
@@ -115,7 +118,8 @@ async fn rm(
     let force = args.force;
     context
         .each(&args.volumes, |name| async move {
-            let request = v1::RemoveVolumeRequest { name: name.to_owned(), force };
+            let request =
+                v1::RemoveVolumeRequest { name: name.to_owned(), force, request_id: request_id() };
             let answer = client.volumes().remove(request).await;
             answer.map_err(|status| client.refused(&what("volume rm", name), &status))?;
             Ok(name.to_owned())
@@ -137,7 +141,7 @@ async fn prune(
         Some(only) => only.volumes(client, args.all).await,
         None => client
             .volumes()
-            .prune(v1::PruneVolumesRequest { all: args.all })
+            .prune(v1::PruneVolumesRequest { all: args.all, request_id: request_id() })
             .await
             .map(tonic::Response::into_inner),
     };
@@ -149,7 +153,11 @@ async fn prune(
 /// Removes unused anonymous volumes for `system prune`. A client that may not change volumes
 /// removes none.
 pub async fn prune_anonymous(client: &Client) -> Result<v1::PruneVolumesResponse, Status> {
-    match client.volumes().prune(v1::PruneVolumesRequest { all: false }).await {
+    match client
+        .volumes()
+        .prune(v1::PruneVolumesRequest { all: false, request_id: request_id() })
+        .await
+    {
         Ok(answer) => Ok(answer.into_inner()),
         Err(status) if is_forbidden(&status) => Ok(v1::PruneVolumesResponse::default()),
         Err(status) => Err(status),
@@ -169,7 +177,7 @@ pub async fn anonymous_of(client: &Client, container: &str) -> Result<Vec<String
 
 /// Removes a volume that may be gone.
 pub async fn remove(client: &Client, name: String) -> Result<(), Status> {
-    let request = v1::RemoveVolumeRequest { name, force: true };
+    let request = v1::RemoveVolumeRequest { name, force: true, request_id: request_id() };
     match client.volumes().remove(request).await {
         Err(status) if status.code() != Code::NotFound => Err(status),
         _ => Ok(()),

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::Code;
 use weft_client::{
+    client::request_id,
     commands::image::selected,
     docker::{self, image::familiar},
 };
@@ -116,7 +117,8 @@ pub async fn history(call: &Call, name: &str) -> Reply {
 
 pub async fn tag(call: &Call, image: &str) -> Reply {
     let name = tagged(call, call.query.text("repo"));
-    rpc!(call, images.tag(TagImageRequest { image: image.into(), name })).await?;
+    rpc!(call, images.tag(TagImageRequest { image: image.into(), name, request_id: request_id() }))
+        .await?;
     reply::empty(StatusCode::CREATED)
 }
 
@@ -127,8 +129,11 @@ fn removals(answer: &v1::RemoveImageResponse) -> Vec<Value> {
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
     let force = call.query.flag("force");
-    let answer =
-        rpc!(call, images.remove(RemoveImageRequest { image: name.into(), force })).await?;
+    let answer = rpc!(
+        call,
+        images.remove(RemoveImageRequest { image: name.into(), force, request_id: request_id() })
+    )
+    .await?;
     reply::json(removals(&answer))
 }
 
@@ -146,7 +151,11 @@ pub async fn prune(call: &Call) -> Reply {
     let mut removed = Vec::new();
     for image in filter::select(call, &rules, unused)? {
         let image = text(&image, "/Id").to_owned();
-        let removal = rpc!(call, images.remove(RemoveImageRequest { image, force: true })).await;
+        let removal = rpc!(
+            call,
+            images.remove(RemoveImageRequest { image, force: true, request_id: request_id() })
+        )
+        .await;
         removed.extend(filter::pruned(removal)?.iter().flat_map(removals));
     }
     let reclaimed = before.saturating_sub(Sizes::measure(call).await?.of_images());

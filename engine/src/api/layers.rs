@@ -2,6 +2,7 @@
 
 use futures::TryStreamExt as _;
 use serde_json::{Value, json};
+use weft_client::client::request_id;
 use weft_proto::v1;
 
 use super::{
@@ -99,6 +100,7 @@ pub async fn commit(call: &Call) -> Reply {
             message: query.text("comment").into(),
             changes,
             pause: query.flag_or_true("pause"),
+            request_id: request_id(),
         })
     )
     .await?;

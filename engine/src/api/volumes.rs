@@ -1,7 +1,7 @@
 //! `/volumes`
 
 use serde_json::{Value, json};
-use weft_client::docker;
+use weft_client::{client::request_id, docker};
 use weft_proto::v1;
 
 use crate::{
@@ -50,13 +50,21 @@ pub async fn create(call: &Call) -> Reply {
         (body.text("Name"), body.get("Labels"), body.get("DriverOpts"))
     };
     let (name, labels, options) = call.read(read).await?;
-    let answer = rpc!(call, volumes.create(CreateVolumeRequest { name, labels, options })).await?;
+    let answer = rpc!(
+        call,
+        volumes.create(CreateVolumeRequest { name, labels, options, request_id: request_id() })
+    )
+    .await?;
     reply::created(docker::volume::inspect(&answer.volume.unwrap_or_default()))
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
     let force = call.query.flag("force");
-    rpc!(call, volumes.remove(RemoveVolumeRequest { name: name.into(), force })).await?;
+    rpc!(
+        call,
+        volumes.remove(RemoveVolumeRequest { name: name.into(), force, request_id: request_id() })
+    )
+    .await?;
     reply::no_content()
 }
 
@@ -70,7 +78,11 @@ pub async fn prune(call: &Call) -> Reply {
     let (mut removed, mut reclaimed) = (Vec::new(), 0);
     for volume in filter::select(call, &rules, volumes.iter().map(with_usage).collect())? {
         let name = text(&volume, "/Name");
-        let removal = rpc!(call, volumes.remove(RemoveVolumeRequest { name: name.into() })).await;
+        let removal = rpc!(
+            call,
+            volumes.remove(RemoveVolumeRequest { name: name.into(), request_id: request_id() })
+        )
+        .await;
         if filter::pruned(removal)?.is_some() {
             removed.push(name.to_owned());
             reclaimed += volume["UsageData"]["Size"].as_u64().unwrap_or(0);

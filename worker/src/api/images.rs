@@ -25,7 +25,7 @@ use weft_proto::{
 };
 
 use super::{
-    Sources,
+    RetryCache, Sources,
     parts::{self, Answers, QUEUE},
     refusal::image_status,
 };
@@ -41,12 +41,13 @@ const SHORT: usize = 12;
 /// The service.
 pub struct Images {
     sources: Sources,
+    retries: RetryCache,
 }
 
 impl Images {
     /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
-        Self { sources: worker.into() }
+        Self { sources: worker.into(), retries: RetryCache::default() }
     }
 
     fn images(&self) -> &Arc<ImageStore> {
@@ -175,36 +176,47 @@ impl ImageService for Images {
         &self,
         request: Request<v1::TagImageRequest>,
     ) -> Result<Response<v1::TagImageResponse>, Status> {
-        let v1::TagImageRequest { image, name } = request.into_inner();
-        let name = parse_tag(&name)?;
-        let id = self.images().find(&image).await.map_err(image_status)?;
-        let tagged = name.to_string();
-        let tag = move |store: &Store| Ok(store.tag(&name, &id)?);
-        self.images().blocking(tag).await.map_err(image_status)?;
-        announce("tag", &tagged);
-        Ok(Response::new(v1::TagImageResponse {}))
+        let request = request.into_inner();
+        let tag = async {
+            let name = parse_tag(&request.name)?;
+            let id = self.images().find(&request.image).await.map_err(image_status)?;
+            let tagged = name.to_string();
+            let tag = move |store: &Store| Ok(store.tag(&name, &id)?);
+            self.images().blocking(tag).await.map_err(image_status)?;
+            announce("tag", &tagged);
+            Ok(v1::TagImageResponse {})
+        };
+        self.retries.once(&request.request_id, &request, tag).await.map(Response::new)
     }
 
     async fn remove(
         &self,
         request: Request<v1::RemoveImageRequest>,
     ) -> Result<Response<v1::RemoveImageResponse>, Status> {
-        let v1::RemoveImageRequest { image, force } = request.into_inner();
-        // Reports a missing image with its whole name.
-        self.images().find(&image).await.map_err(image_status)?;
-        let remove = self.remove_by(move |store, used| Ok(store.remove(&image, force, used)?));
-        let (untagged, deleted, _) = removed(remove.await?);
-        Ok(Response::new(v1::RemoveImageResponse { untagged, deleted }))
+        let request = request.into_inner();
+        let (image, force) = (request.image.clone(), request.force);
+        let remove = async {
+            // Reports a missing image with its whole name.
+            self.images().find(&image).await.map_err(image_status)?;
+            let remove = self.remove_by(move |store, used| Ok(store.remove(&image, force, used)?));
+            let (untagged, deleted, _) = removed(remove.await?);
+            Ok(v1::RemoveImageResponse { untagged, deleted })
+        };
+        self.retries.once(&request.request_id, &request, remove).await.map(Response::new)
     }
 
     async fn prune(
         &self,
         request: Request<v1::PruneImagesRequest>,
     ) -> Result<Response<v1::PruneImagesResponse>, Status> {
-        let all = request.get_ref().all;
-        let prune = self.remove_by(move |store, used| Ok(store.prune(all, used)?));
-        let (untagged, deleted, reclaimed) = removed(prune.await?);
-        Ok(Response::new(v1::PruneImagesResponse { untagged, deleted, reclaimed }))
+        let request = request.into_inner();
+        let all = request.all;
+        let prune = async {
+            let prune = self.remove_by(move |store, used| Ok(store.prune(all, used)?));
+            let (untagged, deleted, reclaimed) = removed(prune.await?);
+            Ok(v1::PruneImagesResponse { untagged, deleted, reclaimed })
+        };
+        self.retries.once(&request.request_id, &request, prune).await.map(Response::new)
     }
 
     async fn load(

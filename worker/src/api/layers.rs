@@ -15,7 +15,7 @@ use weft_proto::{
 };
 
 use super::{
-    Sources,
+    RetryCache, Sources,
     images::parse_tag,
     parts::{self, Answers},
     refusal::{image_status, status},
@@ -30,12 +30,13 @@ use crate::{
 #[derive(Clone)]
 pub struct Layers {
     sources: Sources,
+    retries: Arc<RetryCache>,
 }
 
 impl Layers {
     /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
-        Self { sources: worker.into() }
+        Self { sources: worker.into(), retries: Arc::default() }
     }
 
     async fn trees(&self, config: &ContainerConfig) -> Result<Trees, Status> {
@@ -70,7 +71,7 @@ impl Layers {
         Ok(Commit { config, step, name })
     }
 
-    async fn create_image(self, request: v1::CommitContainerRequest) -> Result<Digest, Status> {
+    async fn create_image(&self, request: v1::CommitContainerRequest) -> Result<Digest, Status> {
         let (runtime, images) = (self.sources.embedded()?, &self.sources.images);
         let container = self.sources.config(&request.container).await?;
         let (pause, commit) = (request.pause, self.describe(&container, request)?);
@@ -122,9 +123,15 @@ impl ContainerLayerService for Layers {
         request: Request<v1::CommitContainerRequest>,
     ) -> Result<Response<v1::CommitContainerResponse>, Status> {
         // A client that disconnects must not leave the container paused.
-        let created = tokio::spawn(self.clone().create_image(request.into_inner())).await;
-        let id = created.map_err(|_| image_status(Error::Panicked))??.to_string();
-        Ok(Response::new(v1::CommitContainerResponse { id }))
+        let (layers, request) = (self.clone(), request.into_inner());
+        let created = tokio::spawn(async move {
+            let commit = async {
+                let id = layers.create_image(request.clone()).await?.to_string();
+                Ok(v1::CommitContainerResponse { id })
+            };
+            layers.retries.once(&request.request_id, &request, commit).await
+        });
+        created.await.map_err(|_| image_status(Error::Panicked))?.map(Response::new)
     }
 
     async fn disk_usage(

@@ -9,7 +9,7 @@ use weft_proto::{
     v1::{self, volume_service_server::VolumeService},
 };
 
-use super::Sources;
+use super::{RetryCache, Sources};
 use crate::{
     container::chain,
     usage::{Usage, Use},
@@ -20,6 +20,7 @@ use crate::{
 /// The service.
 pub struct Volumes {
     sources: Sources,
+    retries: RetryCache,
 }
 
 /// Whether to count the bytes of each volume.
@@ -32,7 +33,7 @@ enum Sizes {
 impl Volumes {
     /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
-        Self { sources: worker.into() }
+        Self { sources: worker.into(), retries: RetryCache::default() }
     }
 
     /// Runs work that blocks.
@@ -65,6 +66,29 @@ impl Volumes {
         };
         self.blocking(remove).await
     }
+
+    /// Removes the anonymous volumes that no container uses, and with `all` the named ones.
+    async fn remove_unused(&self, all: bool) -> Result<v1::PruneVolumesResponse, Status> {
+        let usage = self.sources.usage().await?;
+        let (mut removed, mut reclaimed) = (Vec::new(), 0);
+        for volume in self.blocking(volumes::Volumes::list).await? {
+            let unused = usage.of_volume(&volume.name).next().is_none();
+            // The files of a volume with options are elsewhere.
+            if !unused || !volume.options.is_empty() || !(all || volume.is_anonymous()) {
+                continue;
+            }
+            match self.remove_one(&volume.name).await {
+                Ok(size) => {
+                    reclaimed += size.unwrap_or(0);
+                    removed.push(volume.name);
+                }
+                // A new container uses it.
+                Err(status) if status.code() == Code::FailedPrecondition => {}
+                Err(status) => return Err(status),
+            }
+        }
+        Ok(v1::PruneVolumesResponse { removed, reclaimed })
+    }
 }
 
 #[tonic::async_trait]
@@ -73,15 +97,19 @@ impl VolumeService for Volumes {
         &self,
         request: Request<v1::CreateVolumeRequest>,
     ) -> Result<Response<v1::CreateVolumeResponse>, Status> {
-        let v1::CreateVolumeRequest { mut name, mut labels, options } = request.into_inner();
+        let request = request.into_inner();
+        let v1::CreateVolumeRequest { mut name, mut labels, options, .. } = request.clone();
         if name.is_empty() {
             name = volumes::random_name();
             labels.insert(volumes::ANONYMOUS.to_owned(), String::new());
         }
-        let create = move |volumes: &volumes::Volumes| volumes.create(&name, &labels, &options);
-        let volume = self.blocking(create).await?;
-        let volume = Some(shown(volume, &self.sources.usage().await?, 0));
-        Ok(Response::new(v1::CreateVolumeResponse { volume }))
+        let create = async {
+            let create = move |volumes: &volumes::Volumes| volumes.create(&name, &labels, &options);
+            let volume = self.blocking(create).await?;
+            let volume = Some(shown(volume, &self.sources.usage().await?, 0));
+            Ok(v1::CreateVolumeResponse { volume })
+        };
+        self.retries.once(&request.request_id, &request, create).await.map(Response::new)
     }
 
     async fn list(
@@ -118,37 +146,25 @@ impl VolumeService for Volumes {
         &self,
         request: Request<v1::RemoveVolumeRequest>,
     ) -> Result<Response<v1::RemoveVolumeResponse>, Status> {
-        let v1::RemoveVolumeRequest { name, force } = request.into_inner();
-        match self.remove_one(&name).await? {
-            None if !force => Err(status(Error::NotFound { name })),
-            _ => Ok(Response::new(v1::RemoveVolumeResponse {})),
-        }
+        let request = request.into_inner();
+        let remove = async {
+            match self.remove_one(&request.name).await? {
+                None if !request.force => {
+                    Err(status(Error::NotFound { name: request.name.clone() }))
+                }
+                _ => Ok(v1::RemoveVolumeResponse {}),
+            }
+        };
+        self.retries.once(&request.request_id, &request, remove).await.map(Response::new)
     }
 
     async fn prune(
         &self,
         request: Request<v1::PruneVolumesRequest>,
     ) -> Result<Response<v1::PruneVolumesResponse>, Status> {
-        let all = request.get_ref().all;
-        let usage = self.sources.usage().await?;
-        let (mut removed, mut reclaimed) = (Vec::new(), 0);
-        for volume in self.blocking(volumes::Volumes::list).await? {
-            let unused = usage.of_volume(&volume.name).next().is_none();
-            // The files of a volume with options are elsewhere.
-            if !unused || !volume.options.is_empty() || !(all || volume.is_anonymous()) {
-                continue;
-            }
-            match self.remove_one(&volume.name).await {
-                Ok(size) => {
-                    reclaimed += size.unwrap_or(0);
-                    removed.push(volume.name);
-                }
-                // A new container uses it.
-                Err(status) if status.code() == Code::FailedPrecondition => {}
-                Err(status) => return Err(status),
-            }
-        }
-        Ok(Response::new(v1::PruneVolumesResponse { removed, reclaimed }))
+        let request = request.into_inner();
+        let prune = self.remove_unused(request.all);
+        self.retries.once(&request.request_id, &request, prune).await.map(Response::new)
     }
 }
 

@@ -5,7 +5,7 @@ use weft_proto::v1;
 use super::archive;
 use crate::{
     args::layer::{CommitArgs, LayerVerb},
-    client::Client,
+    client::{Client, request_id},
     commands::Context,
     error::{CliError, what},
     output::escape::one_line,
@@ -41,6 +41,7 @@ async fn commit(
         message: args.message.unwrap_or_default(),
         changes: args.change,
         pause: args.pause && !args.no_pause,
+        request_id: request_id(),
     };
     let answer = client.layers().commit(request).await;
     context.line(&answer.map_err(|status| client.refused(&what, &status))?.into_inner().id)

@@ -121,7 +121,11 @@ impl Matching {
             .into_inner()
             .volumes
         {
-            let request = v1::RemoveVolumeRequest { name: one.name.clone(), force: false };
+            let request = v1::RemoveVolumeRequest {
+                name: one.name.clone(),
+                force: false,
+                request_id: request_id(),
+            };
             if (all || one.anonymous)
                 && one.options.is_empty()
                 && self.matches(&one.labels, one.created)
@@ -157,7 +161,8 @@ impl Matching {
             let labels =
                 serde_json::from_value(config["config"]["Labels"].clone()).unwrap_or_default();
             // Force is needed for an image with several names.
-            let request = v1::RemoveImageRequest { image: one.id, force: true };
+            let request =
+                v1::RemoveImageRequest { image: one.id, force: true, request_id: request_id() };
             if self.matches(&labels, one.created)
                 && let Some(removed) = unless_used(client.images().remove(request).await)?
             {

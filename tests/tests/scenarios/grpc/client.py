@@ -25,6 +25,18 @@ def main() -> None:
 
     health = method("grpc.health.v1.Health", "Check")()
     assert health.status == 1, f"not serving: {health}"
+    for name in names:
+        if name.startswith("weft."):
+            health = method("grpc.health.v1.Health", "Check")(service=name)
+            assert health.status == 1, f"{name} is not serving: {health}"
+
+    # A volume without a name gets a random one, and a second removal would not find it.
+    once = {"request_id": uuid.uuid4().hex}
+    volume = method("weft.v1.VolumeService", "Create")(**once).volume.name
+    assert method("weft.v1.VolumeService", "Create")(**once).volume.name == volume
+    once = {"name": volume, "request_id": uuid.uuid4().hex}
+    for _ in range(2):
+        method("weft.v1.VolumeService", "Remove")(**once)
 
     create = method("weft.v1.NetworkService", "Create")
     first = uuid.uuid4().hex
