@@ -19,6 +19,7 @@ mod docker_api;
 mod doctor;
 mod events;
 mod health;
+mod hint;
 mod lifecycle;
 mod listen;
 mod lock;
@@ -48,10 +49,10 @@ use nix::sys::stat::{Mode, umask};
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
 
+pub use hint::hint;
 pub use settings::Settings;
 
 use tokio_util::task::AbortOnDropHandle;
-use weft_worker::worker::StartError;
 
 use listen::PendingAddresses;
 use node::Node;
@@ -110,40 +111,6 @@ pub async fn run(args: DaemonArgs) -> anyhow::Result<()> {
             tracing::error!(why, "Raft store failed; restarting the daemon");
             restart(&node)
         }
-    }
-}
-
-/// Returns a hint for an error of the daemon, if there is one.
-pub fn hint(error: &anyhow::Error) -> Option<&'static str> {
-    let denied = error
-        .downcast_ref::<std::io::Error>()
-        .is_some_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied);
-    if denied && !nix::unistd::geteuid().is_root() {
-        return Some("the daemon needs root: sudo weft daemon");
-    }
-    if let Some(weft_manager::manager::StartError::Open(_)) = error.downcast_ref() {
-        let text = format!("{error:#}");
-        if text.contains("a later release") {
-            return Some("install the release that wrote it, or a later one");
-        }
-        let damaged = ["damaged", "corrupt", "is missing"].iter().any(|word| text.contains(word));
-        return damaged.then_some(
-            "if other managers are running: move the directory `raft` out of the state directory, start the daemon, then \
-             on another manager: weft node demote NODE, weft node promote NODE; otherwise: weft cluster restore FILE",
-        );
-    }
-    match error.downcast_ref::<StartError>()? {
-        StartError::Wireguard(_) => Some(
-            "start it with --wireguard userspace, or load the kernel module: modprobe wireguard",
-        ),
-        StartError::Runtime(_)
-        | StartError::AttachmentStore(_)
-        | StartError::Names(_)
-        | StartError::Local(_)
-        | StartError::RunKey(_)
-        | StartError::Keys(_)
-        | StartError::Images(_)
-        | StartError::DataPlane(_) => None,
     }
 }
 

@@ -138,8 +138,10 @@ impl MembershipStore {
         };
         self.cipher.set(keys.keys());
         *self.stored() = Stored { member: Some(member.clone()), keys };
-        let identity = store::load(&self.identity(), &self.cipher)?
-            .ok_or_else(|| anyhow::anyhow!("the node's certificate is missing"))?;
+        let identity = store::load(&self.identity(), &self.cipher)?.ok_or_else(|| {
+            let path = self.identity().join(store::FILE);
+            StoreError::Io { action: "read", path, source: io::ErrorKind::NotFound.into() }
+        })?;
         Ok(Some(StoredMember::Open(member, identity)))
     }
 

@@ -27,7 +27,8 @@ pub use crate::raft::log::memory::{MemoryDisk, SyncFails};
 pub use crate::raft::wire::{MAX_MESSAGE_BYTES, MAX_PROPOSAL_BYTES};
 pub use config::{Backend, ConfigError, LogLimits, StoreConfig, Timings};
 pub use error::{
-    FatalError, MemberError, OpenError, ProposeError, ReadError, RecoverError, TransportError,
+    FatalError, FileFault, MemberError, OpenError, ProposeError, ReadError, RecoverError,
+    TransportError,
 };
 pub use handle::Store;
 pub use status::{Follower, Leadership, Member, Proposals, Role, Status};

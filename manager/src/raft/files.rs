@@ -101,6 +101,20 @@ impl Files {
         }
     }
 
+    /// Reads a file's twin: its content before the last [`Self::write_over_twin`], or a copy.
+    pub(crate) fn read_twin(&self, name: &str) -> io::Result<Option<Bytes>> {
+        self.read(&twin_of(name))
+    }
+
+    /// Like [`Self::write`], for a change that the twin must never undo.
+    pub(crate) fn write_with_twin(&self, name: &str, bytes: &Bytes) -> io::Result<()> {
+        if let Files::Disk(_) = self {
+            self.remove(&twin_of(name))?;
+        }
+        self.write(name, bytes)?;
+        self.keep_twin(name)
+    }
+
     /// Removes a file if it exists.
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
         match self {
@@ -165,7 +179,7 @@ fn twin_of(name: &str) -> String {
     format!("{name}{TWIN}")
 }
 
-/// The twin is never read, so a power failure may leave it damaged.
+/// A power failure may leave the twin damaged, but not the file.
 fn write_and_swap(dir: &Path, name: &str, bytes: &Bytes) -> io::Result<()> {
     let twin = dir.join(twin_of(name));
     let mut file = OpenOptions::new().write(true).open(&twin)?;

@@ -19,6 +19,8 @@ pub enum IdentityError {
     Io { path: String, source: std::io::Error },
     #[error("{path}: {reason}")]
     Damaged { path: String, reason: String },
+    #[error("{path}: {reason}")]
+    LaterRelease { path: String, reason: String },
     #[error("{path} belongs to {what} {found}, not to {what} {asked}")]
     Foreign { path: String, what: &'static str, found: String, asked: String },
     #[error("{path} is missing: there is no store, or its files were modified")]
@@ -71,7 +73,7 @@ pub(crate) fn start(
     draws: RandomIds,
 ) -> Result<(String, Boot), IdentityError> {
     let path = files.place(IDENTITY_FILE);
-    let mut identity = match read_sealed::<Identity>(files, IDENTITY_FILE, IDENTITY)? {
+    let mut identity = match load(files)? {
         Some(identity) => identity,
         None => Identity {
             cluster_id: cluster_id.to_owned(),
@@ -110,7 +112,30 @@ pub(crate) fn move_to(files: &Files, cluster_id: &str, number: u64) -> Result<()
     let old = read(files, number)?;
     write_peers(files, &Fence::default())?;
     let identity = Identity { cluster_id: cluster_id.to_owned(), ..old };
-    write_sealed(files, IDENTITY_FILE, IDENTITY, &identity)
+    write_both(files, &identity)
+}
+
+/// Reads the identity, and restores a damaged one from its twin.
+fn load(files: &Files) -> Result<Option<Identity>, IdentityError> {
+    let error = match read_sealed(files, IDENTITY_FILE, IDENTITY) {
+        Err(error @ IdentityError::Damaged { .. }) => error,
+        read => return read,
+    };
+    let twin = files.read_twin(IDENTITY_FILE).ok().flatten();
+    let twin = twin.and_then(|bytes| unsealed::<Identity>(IDENTITY, &bytes).ok());
+    let Some(mut identity) = twin else { return Err(error) };
+    // The twin may be one start behind, whose number must not be used again.
+    identity.generation += 1;
+    write_both(files, &identity)?;
+    tracing::error!(%error, "file was damaged; restored it from its copy");
+    Ok(Some(identity))
+}
+
+fn write_both(files: &Files, identity: &Identity) -> Result<(), IdentityError> {
+    let sealed = sealed(files, IDENTITY_FILE, IDENTITY, identity)?;
+    files
+        .write_with_twin(IDENTITY_FILE, &sealed)
+        .map_err(|source| io_error(files, IDENTITY_FILE, source))
 }
 
 /// Returns the group and incarnation of manager `number`'s store.
@@ -127,7 +152,7 @@ pub(crate) fn belongs_to(
 
 fn read(files: &Files, number: u64) -> Result<Identity, IdentityError> {
     let path = files.place(IDENTITY_FILE);
-    let Some(identity) = read_sealed::<Identity>(files, IDENTITY_FILE, IDENTITY)? else {
+    let Some(identity) = load(files)? else {
         return Err(IdentityError::Missing { path });
     };
     if identity.number != number {
@@ -148,7 +173,9 @@ pub(crate) fn exists(files: &Files) -> Result<bool, IdentityError> {
 pub(crate) fn read_peers(files: &Files) -> Result<Fence, IdentityError> {
     match read_sealed(files, PEERS_FILE, PEERS) {
         Ok(fence) => Ok(fence.unwrap_or_default()),
-        Err(IdentityError::Damaged { path, reason }) => {
+        Err(
+            IdentityError::Damaged { path, reason } | IdentityError::LaterRelease { path, reason },
+        ) => {
             tracing::warn!(path, reason, "ignoring the damaged peers file");
             Ok(Fence::default())
         }
@@ -169,10 +196,11 @@ fn read_sealed<T: serde::de::DeserializeOwned>(
     let Some(bytes) = files.read(name).map_err(|source| io_error(files, name, source))? else {
         return Ok(None);
     };
-    codec::unseal(kind, &bytes)
-        .and_then(|body| codec::decode(kind.what, body))
-        .map(Some)
-        .map_err(|error| damaged(files, name, &error))
+    unsealed(kind, &bytes).map(Some).map_err(|error| damaged(files, name, &error))
+}
+
+fn unsealed<T: serde::de::DeserializeOwned>(kind: Kind, bytes: &[u8]) -> Result<T, CodecError> {
+    codec::unseal(kind, bytes).and_then(|body| codec::decode(kind.what, body))
 }
 
 fn write_sealed<T: Serialize>(
@@ -200,7 +228,11 @@ fn io_error(files: &Files, name: &str, source: std::io::Error) -> IdentityError 
 }
 
 fn damaged(files: &Files, name: &str, error: &CodecError) -> IdentityError {
-    IdentityError::Damaged { path: files.place(name), reason: error.to_string() }
+    let (path, reason) = (files.place(name), error.to_string());
+    if matches!(error, CodecError::WrongFormat { .. }) {
+        return IdentityError::LaterRelease { path, reason };
+    }
+    IdentityError::Damaged { path, reason }
 }
 
 #[cfg(test)]
@@ -245,9 +277,25 @@ mod tests {
     }
 
     #[test]
+    fn a_damaged_identity_is_restored_from_its_twin() {
+        let (dir, files) = files();
+        start(&files, "c", 1, DRAWS).expect("starts");
+        move_to(&files, "c+5", 1).expect("moves");
+        for _ in 0..2 {
+            std::fs::write(dir.path().join(IDENTITY_FILE), "damaged").expect("writes");
+            let (group, restored) = start(&files, "c", 1, DRAWS).expect("starts");
+            let (_, last) = start(&files, "c", 1, DRAWS).expect("starts");
+            assert_eq!((group.as_str(), restored.incarnation), ("c+5", Incarnation(7)));
+            std::fs::write(dir.path().join(IDENTITY_FILE), "damaged").expect("writes");
+            assert!(start(&files, "c", 1, DRAWS).expect("starts").1.generation > last.generation);
+        }
+    }
+
+    #[test]
     fn a_flipped_bit_in_the_identity_is_detected() {
         let (dir, files) = files();
         start(&files, "c", 1, DRAWS).expect("starts");
+        files.remove("identity.twin").expect("removes");
         let path = dir.path().join(IDENTITY_FILE);
         let good = std::fs::read(&path).expect("reads");
         for at in 0..good.len() {

@@ -31,6 +31,43 @@ pub enum OpenError {
     Raft { reason: String },
 }
 
+/// What is wrong with the files of a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileFault {
+    /// They are damaged, incomplete or those of another store.
+    Damaged,
+    /// A later release has written them.
+    LaterRelease,
+}
+
+impl OpenError {
+    /// Returns what is wrong with the files, if their content is the cause.
+    pub fn file_fault(&self) -> Option<FileFault> {
+        match self {
+            Self::Identity(IdentityError::LaterRelease { .. }) => Some(FileFault::LaterRelease),
+            Self::Identity(
+                IdentityError::Damaged { .. }
+                | IdentityError::Missing { .. }
+                | IdentityError::Foreign { .. },
+            ) => Some(FileFault::Damaged),
+            Self::Storage { source, .. } => storage_fault(source),
+            Self::Identity(IdentityError::Io { .. }) | Self::Config(_) | Self::Raft { .. } => None,
+        }
+    }
+}
+
+/// Every error that does not come from the system is about the content. The Raft library turns the
+/// errors that it passes on into text, so only that tells them apart.
+fn storage_fault(error: &io::Error) -> Option<FileFault> {
+    use io::ErrorKind::{InvalidData, InvalidInput, Other, UnexpectedEof};
+    let text = error.to_string();
+    if text.contains("a later release") || text.contains("this version supports") {
+        return Some(FileFault::LaterRelease);
+    }
+    let content = matches!(error.kind(), InvalidData | InvalidInput | UnexpectedEof | Other);
+    (content && !text.contains("(os error ")).then_some(FileFault::Damaged)
+}
+
 /// A store could not be made the start of a new cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {

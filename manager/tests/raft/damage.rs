@@ -105,6 +105,7 @@ async fn a_damaged_snapshot_is_named_and_not_loaded() {
         bad[at] ^= 0x80;
         fs::write(&snapshot, bad).expect("writes");
         let error = reopen(&dir).await.expect_err("damaged");
+        assert_eq!(error.file_fault(), Some(weft_manager::store::FileFault::Damaged), "{error:?}");
         let chain = format!("{error:?}");
         assert!(chain.contains("snapshot-"), "byte {at}: names the file: {chain}");
     }
@@ -127,6 +128,7 @@ async fn a_directory_cannot_be_opened_twice() {
     let dir = cluster.home.as_ref().expect("on disk").path().join("1");
     let error = reopen(&dir).await.expect_err("in use");
     assert!(matches!(error, OpenError::Storage { .. }), "{error:?}");
+    assert_eq!(error.file_fault(), None, "{error:?}");
     cluster.write("the first one goes on").await;
     cluster.close().await;
 }

@@ -154,9 +154,10 @@ fn read(path: &Path) -> Result<Option<String>, StoreError> {
         let reason = "it is too large for an identity";
         return Err(StoreError::Damaged { path: path.to_owned(), reason });
     }
-    let mut text = String::new();
-    file.take(MAX_BYTES).read_to_string(&mut text).map_err(failed("read", path))?;
-    Ok(Some(text))
+    let mut bytes = Vec::new();
+    file.take(MAX_BYTES).read_to_end(&mut bytes).map_err(failed("read", path))?;
+    let damaged = |_| StoreError::Damaged { path: path.to_owned(), reason: "it is not text" };
+    String::from_utf8(bytes).map(Some).map_err(damaged)
 }
 
 fn encode(identity: &Identity, cipher: &Cipher) -> String {
