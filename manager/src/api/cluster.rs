@@ -359,5 +359,5 @@ pub async fn backup(manager: &Manager) -> Result<(Bytes, Option<String>), Status
 pub fn leaderless(manager: &Manager) -> Option<String> {
     let status = manager.store().status();
     let led = status.leadership.leader.is_some();
-    (!led).then(|| no_leader(&status).message().to_owned())
+    (!led).then(|| no_leader(&manager.core).message().to_owned())
 }

@@ -182,7 +182,7 @@ impl OpenWatch {
         match leadership.leader {
             _ if leadership.is_leader() => self.manager.current().await.map(drop),
             Some(_) => Ok(()),
-            None => Err(no_leader(&self.manager.store().status())),
+            None => Err(no_leader(&self.manager.core)),
         }
     }
 

@@ -61,7 +61,7 @@ pub(super) enum Leader {
 pub(super) async fn leader(core: &Core) -> Result<Leader, Status> {
     if core.store.voters().is_empty() {
         // Not added to the cluster yet: the caller can ask other managers.
-        return Err(no_leader(&core.store.status()));
+        return Err(no_leader(core));
     }
     let mut leadership = core.store.leadership();
     let known = leadership.wait_for(|now| now.is_leader() || now.leader.is_some());
@@ -74,7 +74,7 @@ pub(super) async fn leader(core: &Core) -> Result<Leader, Status> {
     };
     let known = tokio::select! {
         known = known => known,
-        () = patience => return Err(no_leader(&core.store.status())),
+        () = patience => return Err(no_leader(core)),
     };
     match known {
         Ok(now) if now.is_leader() => Ok(Leader::Own),

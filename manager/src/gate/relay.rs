@@ -4,12 +4,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use http::{Request, Response, Uri, request::Parts};
 use http_body_util::{BodyExt as _, Full, Limited};
 use tonic::{Code, Status, body::Body};
 use tower::{Service as _, ServiceExt as _};
 use weft_proto::{
-    convert::status::{elsewhere, hinted},
+    convert::status::{elsewhere, hinted, is_no_quorum},
     tls::{HostPort, LiveIdentity, channel},
 };
 
@@ -17,10 +18,12 @@ use weft_proto::{
 const REQUEST_MAX: usize = 64 << 10;
 /// Timeout per manager; a manager without a leader answers after two seconds.
 const MANAGER_TIMEOUT: Duration = Duration::from_millis(2500);
-/// Timeout for all managers together.
-const TOTAL_TIMEOUT: Duration = Duration::from_secs(6);
+/// Time that the first manager has before the others are asked too.
+const HEAD_START: Duration = Duration::from_millis(200);
 
-/// Calls the managers in turn until one answers.
+/// Returns the first answer of a manager. All relayed methods only read, so several may run. A
+/// manager reports a lost quorum only after it has waited for a leader, so one that has a leader
+/// answers earlier.
 pub(super) async fn ask(
     identity: &LiveIdentity,
     managers: &[String],
@@ -32,20 +35,25 @@ pub(super) async fn ask(
         Ok(body) => body.to_bytes(),
         Err(error) => return Status::invalid_argument(error.to_string()).into_http(),
     };
-    let mut refused = Vec::new();
-    let asking = async {
-        for manager in managers {
-            let asked = ask_one(identity, manager, method, &head, body.clone());
-            match tokio::time::timeout(MANAGER_TIMEOUT, asked).await {
-                Ok(Ok(response)) => return Some(response),
-                Ok(Err(why)) => refused.push((manager, why)),
-                Err(_) => {}
+    let asking = managers.iter().enumerate().map(|(place, manager)| {
+        let asked = ask_one(identity, manager, method, &head, body.clone());
+        async move {
+            if place > 0 {
+                tokio::time::sleep(HEAD_START).await;
             }
+            (manager, tokio::time::timeout(MANAGER_TIMEOUT, asked).await)
         }
-        None
-    };
-    let answer = tokio::time::timeout(TOTAL_TIMEOUT, asking).await;
-    answer.ok().flatten().unwrap_or_else(|| no_answer(managers, &refused).into_http())
+    });
+    let mut asking: FuturesUnordered<_> = asking.collect();
+    let mut refused = Vec::new();
+    while let Some((manager, answer)) = asking.next().await {
+        match answer {
+            Ok(Ok(response)) => return response,
+            Ok(Err(why)) => refused.push((manager, why)),
+            Err(_) => {}
+        }
+    }
+    no_answer(managers, &refused).into_http()
 }
 
 /// Why a manager did not answer.
@@ -74,7 +82,7 @@ async fn ask_one(
     let ready = channel.ready().await.map_err(|error| unavailable(&error))?;
     let response = ready.call(request).await.map_err(|error| unavailable(&error))?;
     match Status::from_header_map(response.headers()) {
-        Some(status) if status.code() == Code::Unavailable => {
+        Some(status) if status.code() == Code::Unavailable && !is_no_quorum(&status) => {
             Err(Refused::Unavailable(status.message().to_owned()))
         }
         Some(status) if status.code() == Code::Unimplemented => Err(Refused::Outdated),

@@ -7,7 +7,9 @@ use std::{
 
 use tonic::transport::Channel;
 use weft_model::NodeId;
-use weft_proto::tls::{HostPort, LiveIdentity, address::HostPortError, channel, member_channel};
+use weft_proto::tls::{
+    CHECK_CLOCKS, HostPort, LiveIdentity, address::HostPortError, channel, member_channel,
+};
 
 /// Maximum number of addresses with connections; above it all connections are dropped and dialled
 /// again when needed.
@@ -26,6 +28,8 @@ pub(crate) struct Channels(Arc<Inner>);
 struct Inner {
     identity: LiveIdentity,
     open: Mutex<Open>,
+    /// Errors of the managers whose last Raft message failed because of a clock, by address.
+    wrong_clocks: Mutex<BTreeMap<String, String>>,
 }
 
 #[derive(Default)]
@@ -54,7 +58,21 @@ pub(crate) struct Stream {
 
 impl Channels {
     pub(crate) fn new(identity: LiveIdentity) -> Self {
-        Self(Arc::new(Inner { identity, open: Mutex::default() }))
+        Self(Arc::new(Inner { identity, open: Mutex::default(), wrong_clocks: Mutex::default() }))
+    }
+
+    /// Records the error of the last Raft message to `address`, if it had one.
+    pub(crate) fn note_raft_error(&self, address: &str, error: Option<&str>) {
+        let mut wrong = self.0.wrong_clocks.lock().expect("lock is not poisoned");
+        match error.filter(|error| error.contains(CHECK_CLOCKS)) {
+            Some(error) => wrong.insert(address.to_owned(), error.to_owned()),
+            None => wrong.remove(address),
+        };
+    }
+
+    /// Returns the error of the last Raft message to `address`, if a clock has caused it.
+    pub(crate) fn wrong_clock(&self, address: &str) -> Option<String> {
+        self.0.wrong_clocks.lock().expect("lock is not poisoned").get(address).cloned()
     }
 
     /// Returns the connection for Raft messages of `size` bytes to the manager at `address`. Large

@@ -1,12 +1,16 @@
 //! gRPC statuses for errors of the store.
 
 use tonic::{Code, Status};
-use weft_proto::convert::status::{RETRY, hinted, no_quorum, outcome_unknown};
+use weft_proto::convert::status::{RETRY, hinted, no_quorum, no_quorum_with_hint, outcome_unknown};
 
-use crate::store::{ProposeError, ReadError, Status as StoreStatus};
+use super::Core;
+use crate::store::{ProposeError, ReadError};
 
 /// Hint if a disk is full.
 const MAKE_ROOM: &str = "free disk space for the managers' state directories, and retry";
+
+/// Hint if managers refuse each other's certificates because of the time.
+const SET_CLOCKS: &str = "on both hosts: timedatectl set-ntp true";
 
 /// Returns the status for a write that failed, or whose outcome is unknown.
 pub(crate) fn write_failed(error: &ProposeError) -> Status {
@@ -43,7 +47,8 @@ pub(crate) fn read_failed(error: &ReadError) -> Status {
 }
 
 /// Returns the status for a cluster without a leader, with the managers that are missing.
-pub(crate) fn no_leader(status: &StoreStatus) -> Status {
+pub(crate) fn no_leader(core: &Core) -> Status {
+    let status = core.store.status();
     if let Some(refusal) = &status.condemned {
         return hinted(
             Code::FailedPrecondition,
@@ -58,10 +63,15 @@ pub(crate) fn no_leader(status: &StoreStatus) -> Status {
         let missing: Vec<_> = status.missing().iter().map(|voter| voter.address.as_str()).collect();
         if !missing.is_empty() {
             let needed = voters / 2 + 1;
+            let clock = missing.iter().find_map(|address| core.channels.wrong_clock(address));
             let missing = missing.join(", ");
-            return no_quorum(format!(
+            let lost = format!(
                 "the quorum is lost: {needed} of {voters} managers are needed, and these do not answer: {missing}"
-            ));
+            );
+            return match clock {
+                Some(why) => no_quorum_with_hint(format!("{lost}; {why}"), SET_CLOCKS),
+                None => no_quorum(lost),
+            };
         }
         "no leader: an election is in progress".to_owned()
     };

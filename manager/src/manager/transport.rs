@@ -31,6 +31,7 @@ impl Transport for RaftTransport {
     ) -> impl Future<Output = Result<Bytes, TransportError>> + Send {
         let (own, address) = (self.own, to.address.clone());
         let channel = self.channels.raft(&address, request.len());
+        let channels = self.channels.clone();
         async move {
             let channel = channel.map_err(|error| TransportError::Unreachable {
                 address: address.clone(),
@@ -39,7 +40,11 @@ impl Transport for RaftTransport {
             let message = RaftCallRequest { message: request.into(), from: own };
             let mut client = RaftServiceClient::new(channel);
             let call = client.call(Request::new(message));
-            match tokio::time::timeout(deadline, call).await {
+            let answer = tokio::time::timeout(deadline, call).await;
+            if let Ok(answer) = &answer {
+                channels.note_raft_error(&address, answer.as_ref().err().map(Status::message));
+            }
+            match answer {
                 Ok(Ok(response)) => Ok(response.into_inner().message.into()),
                 Ok(Err(status)) => Err(failed(address, deadline, &status)),
                 Err(_) => Err(TransportError::Timeout { after: deadline }),

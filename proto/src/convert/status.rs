@@ -39,7 +39,13 @@ pub fn outcome_unknown(message: impl Into<String>) -> Status {
 
 /// Returns the error for a cluster without a quorum, where an immediate retry does not help.
 pub fn no_quorum(message: impl Into<String>) -> Status {
-    let hint = "start the daemon on these hosts: systemctl start weft";
+    let hint = "start the daemon on these hosts: systemctl start weft; if they are lost for good, on a \
+                remaining manager: weft cluster init --force-new-cluster";
+    no_quorum_with_hint(message, hint)
+}
+
+/// Like [`no_quorum`], for managers that are missing for a known reason.
+pub fn no_quorum_with_hint(message: impl Into<String>, hint: &str) -> Status {
     let mut status = hinted(Code::Unavailable, message, Some(hint));
     status.metadata_mut().insert(REFUSED, MetadataValue::from_static(NO_QUORUM));
     with_reason(status, "NO_QUORUM")

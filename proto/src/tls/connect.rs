@@ -61,6 +61,16 @@ pub enum ConnectError {
         /// Error of the handshake.
         source: io::Error,
     },
+    /// The server's certificate has expired or is not valid yet, usually because a clock is wrong.
+    #[error(
+        "connected to {address}, but its certificate is not valid at this host's time ({now}): {CHECK_CLOCKS}"
+    )]
+    Clock {
+        /// Target address.
+        address: HostPort,
+        /// Time of this host.
+        now: String,
+    },
     /// The attempt took too long.
     #[error("no connection to {address} within {CONNECT_TIMEOUT:?}")]
     Timeout {
@@ -157,10 +167,7 @@ async fn dial_without_timeout(
     // Managers are identified by their role, not by their address: addresses change, and are not in
     // certificates.
     let name = ServerName::try_from(Role::Manager.name()).expect("the role is a valid DNS name");
-    connector.connect(name, stream).await.map_err(|error| ConnectError::Tls {
-        address: address.clone(),
-        source: with_readable_message(error),
-    })
+    connector.connect(name, stream).await.map_err(|error| handshake_failed(address.clone(), error))
 }
 
 /// Tries every address of a name in turn, each with its share of the time, so that one that drops
@@ -184,11 +191,11 @@ async fn connect_any(address: &HostPort) -> io::Result<TcpStream> {
 
 /// Returns readable messages for Weft's own reasons to reject a certificate, which rustls would
 /// print in debug format.
-fn with_readable_message(error: io::Error) -> io::Error {
+fn handshake_failed(address: HostPort, error: io::Error) -> ConnectError {
     let reason = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     match reason {
         Some(rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(refused)))) => {
-            io::Error::new(error.kind(), refused.to_string())
+            ConnectError::Tls { address, source: io::Error::new(error.kind(), refused.to_string()) }
         }
         Some(rustls::Error::InvalidCertificate(
             CertificateError::NotValidYet
@@ -198,12 +205,9 @@ fn with_readable_message(error: io::Error) -> io::Error {
         )) => {
             let now = OffsetDateTime::now_utc();
             let (date, hour, minute) = (now.date(), now.hour(), now.minute());
-            let text = format!(
-                "its certificate is not valid at this host's time ({date} {hour:02}:{minute:02} UTC): {CHECK_CLOCKS}"
-            );
-            io::Error::new(error.kind(), text)
+            ConnectError::Clock { address, now: format!("{date} {hour:02}:{minute:02} UTC") }
         }
         // rustls has readable messages for the other reasons.
-        _ => error,
+        _ => ConnectError::Tls { address, source: error },
     }
 }

@@ -87,4 +87,16 @@ fn certificates_are_renewed_before_and_after_they_expire() {
         let name = format!("net{}", &offset[1..]);
         lab.host(3).weft(&["network", "create", "-d", "overlay", &name]).ok();
     }
+
+    // A manager whose clock alone is wrong blames the clock, not the other managers.
+    let wrong = lab.host(2);
+    wrong.kill9();
+    wrong.clock("+3d");
+    wrong.start();
+    for args in [&["node", "ls"][..], &["info"]] {
+        eventually("the clock is named", PATIENCE, || {
+            let said = wrong.weft(args).to_string();
+            if said.contains("compare the clocks") { Ok(()) } else { Err(said) }
+        });
+    }
 }
