@@ -294,6 +294,7 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
             condemned.map(|refusal| format!("this manager is excluded from Raft: {refusal}")),
         );
         info.warnings.extend(api::cluster::leaderless(&manager));
+        info.warnings.extend(api::votes::warnings(&manager));
         info.warnings.extend(manager.store().no_room().map(|(free, reserve)| {
             format!("this manager's disk is nearly full: {free} bytes free, {reserve} required")
         }));

@@ -11,10 +11,13 @@ use std::{
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use tonic::Status;
 use weft_manager::{api, manager::Manager};
-use weft_model::{State, Time, object::NodeState};
+use weft_model::{State, Time, object::NodeState, spec::Role};
 use weft_proto::{
     tls::{self, HostPort, LiveIdentity},
-    v1::{ProbeNodesResponse, dispatcher_service_client::DispatcherServiceClient},
+    v1::{
+        GetNodeRequest, ProbeNodesResponse, dispatcher_service_client::DispatcherServiceClient,
+        node_service_client::NodeServiceClient,
+    },
 };
 use weft_worker::doctor::{
     Facts,
@@ -73,7 +76,8 @@ async fn member(node: &Arc<Node>, joined: &Joined) -> Result<Member, Status> {
             Called { address, own: address == own.address, clock }
         }
     }));
-    let (mut member, called) = tokio::join!(gather::member(node.worker()), called);
+    let (mut member, called, excluded) =
+        tokio::join!(gather::member(node.worker()), called, excluded_by_leader(node));
     let subject = joined.identity.subject();
     let life = subject.not_after.duration_since(subject.not_before).unwrap_or_default();
     member.certificate = Some((seconds_until(subject.not_after), life));
@@ -82,7 +86,7 @@ async fn member(node: &Arc<Node>, joined: &Joined) -> Result<Member, Status> {
     if let Some(manager) = node.manager() {
         let state = manager.view();
         addresses = other_nodes(&state, &mut names, &mut down, own.data_path);
-        member.quorum = Some(quorum(&manager, &state, &called));
+        member.quorum = Some(quorum(&manager, &state, &called, excluded));
     }
     member.managers = called;
     let present = weft_worker::facts::addresses().unwrap_or_default();
@@ -162,18 +166,50 @@ fn other_nodes(
     all
 }
 
-fn quorum(manager: &Manager, state: &State, called: &[Called]) -> Quorum {
+/// Reasons why the stores of managers are excluded, by their numbers.
+type Excluded = BTreeMap<u64, String>;
+
+/// Asks the leader which stores it excludes: followers exchange no messages with each other.
+/// Returns `None` on the leader, and if none answers.
+async fn excluded_by_leader(node: &Node) -> Option<Excluded> {
+    let manager = node.manager().filter(|manager| !manager.is_leader())?;
+    manager.store().status().leadership.leader?;
+    let client = NodeServiceClient::new(tls::unix_channel(&node.settings().socket()));
+    let state = manager.view();
+    let managers = state.nodes().filter(|node| node.spec.role == Role::Manager);
+    let asked = join_all(managers.map(|node| {
+        let (mut client, request) = (client.clone(), GetNodeRequest { node: node.id.to_string() });
+        async move {
+            let status = client.get(request).await.ok()?.into_inner().node?.manager?;
+            Some((node.number, status.excluded))
+        }
+    }));
+    let answers = tokio::time::timeout(CALL, asked).await.ok()?;
+    let mut excluded = answers.into_iter().collect::<Option<Excluded>>()?;
+    excluded.retain(|_, why| !why.is_empty());
+    Some(excluded)
+}
+
+fn quorum(
+    manager: &Manager,
+    state: &State,
+    called: &[Called],
+    by_leader: Option<Excluded>,
+) -> Quorum {
     let status = manager.store().status();
+    let excluded = by_leader.unwrap_or_else(|| {
+        let own = status.refusals.iter().filter(|(number, why)| why.condemns(**number));
+        own.map(|(number, why)| (*number, why.to_string())).collect()
+    });
     let answered: BTreeMap<String, bool> =
         called.iter().map(|called| (called.address.to_string(), called.clock.is_ok())).collect();
     let voters = status.voters.iter().map(|voter| {
         let name = name_of(state, voter.number);
         let own = voter.number == status.number;
         let answers = own || answered.get(&voter.address) == Some(&true);
-        (name, voter.address.clone(), answers && !status.is_refused(voter.number))
+        (name, voter.address.clone(), answers && !excluded.contains_key(&voter.number))
     });
-    let refused = status.refusals.iter().filter(|(number, why)| why.condemns(**number));
-    let refused = refused.map(|(number, why)| (name_of(state, *number), why.to_string()));
+    let refused = excluded.iter().map(|(number, why)| (name_of(state, *number), why.clone()));
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let now = Time::default() + now;
     let away = state.nodes().filter(|node| {
@@ -190,6 +226,8 @@ fn quorum(manager: &Manager, state: &State, called: &[Called]) -> Quorum {
             })
             .collect(),
         refused: refused.collect(),
+        without_vote: api::votes::without_vote(manager),
+        joint: status.joint,
         condemned: status.condemned.map(|refusal| refusal.to_string()),
         no_room: manager.store().no_room(),
         full: nearly_full(state),

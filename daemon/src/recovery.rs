@@ -152,7 +152,7 @@ pub(super) async fn restore(
     Ok(RestoreResponse { node_id: id.to_string(), cluster_id: cluster.id.to_string() })
 }
 
-/// Service through which a leader contacts nodes that have no session with a manager.
+/// Service through which a leader contacts nodes that may belong to earlier managers.
 pub(super) struct Recovery(pub(super) Weak<Node>);
 
 #[tonic::async_trait]
@@ -163,10 +163,14 @@ impl RecoveryService for Recovery {
     ) -> Result<Response<FollowResponse>, Status> {
         let node = self.0.upgrade().ok_or_else(|| Status::unavailable("the daemon is stopping"))?;
         let FollowRequest { managers, group } = request.into_inner();
+        let mut answer = FollowResponse::default();
         if let Some(manager) = node.manager() {
             manager.store().superseded_by(&group);
+            if !manager.is_superseded() {
+                answer.raft_incarnation = manager.raft_incarnation();
+            }
         }
         node.worker().follow(managers.iter().filter_map(|address| address.parse().ok()).collect());
-        Ok(Response::new(FollowResponse {}))
+        Ok(Response::new(answer))
     }
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use weft_model::spec::Role;
+use weft_proto::tls;
 
 use super::{
     node::{Joined, Node},
@@ -30,6 +31,10 @@ pub async fn run(node: Weak<Node>) {
         {
             tracing::warn!(%error, "failed to save the managers' addresses");
         }
+        // A node that was promoted again while it was away is a worker first, to get a new store.
+        let superseded = strong.manager().is_some_and(|manager| manager.is_superseded());
+        let in_session = contact.borrow().manager.is_some();
+        let wanted = if superseded && in_session { Some(Role::Worker) } else { wanted };
         let done = match wanted {
             Some(role) if role != joined.member().role => change(&strong, &joined, role).await,
             Some(_) | None => Ok(()),
@@ -62,6 +67,10 @@ async fn change(node: &Arc<Node>, joined: &Arc<Joined>, role: Role) -> anyhow::R
                 node.membership().set_data_keys(keys.rotated(None, 0))?;
             }
             renewal::renew(node, joined).await?;
+            anyhow::ensure!(
+                joined.identity.subject().role == tls::Role::Manager,
+                "the managers have issued the certificate of a worker"
+            );
             // A store from a previous promotion contains votes of another Raft node ID.
             node.membership().erase_raft()?;
             let manager = node.open_manager(&joined.member(), &joined.identity).await?;
@@ -80,8 +89,10 @@ async fn change(node: &Arc<Node>, joined: &Arc<Joined>, role: Role) -> anyhow::R
                         }
                     }
                 };
-                // The other managers can continue without this one.
-                let _ = tokio::time::timeout(REMOVAL_DEADLINE, removed).await;
+                if !manager.is_superseded() {
+                    // The other managers can continue without this one.
+                    let _ = tokio::time::timeout(REMOVAL_DEADLINE, removed).await;
+                }
                 node.set_manager(None);
                 manager.shutdown().await;
             }

@@ -26,6 +26,7 @@ mod services;
 mod stacks;
 mod task_containers;
 mod tasks;
+pub mod votes;
 mod watch;
 pub(crate) mod worker_view;
 

@@ -38,7 +38,7 @@ use crate::{
     recovery,
     store::{
         Backend, FatalError, Incarnation, Leadership, MemberError, OpenError, ProposeError,
-        RecoverError, Store, StoreConfig, Transport,
+        RecoverError, Refusal, Store, StoreConfig, Transport,
     },
 };
 
@@ -291,6 +291,11 @@ impl Manager {
     /// leader adds the store to the Raft group.
     pub fn raft_incarnation(&self) -> String {
         self.core.store.boot().incarnation.to_string()
+    }
+
+    /// Returns whether the cluster was recovered without this manager's store.
+    pub fn is_superseded(&self) -> bool {
+        matches!(*self.core.store.condemned().borrow(), Some(Refusal::Superseded { .. }))
     }
 
     /// Returns the revision of the assignments that `node` has applied, as far as this leader

@@ -8,7 +8,10 @@ use weft_model::{
     object::NodeState,
     spec::{NodeSpec, Role},
 };
-use weft_proto::v1::{FollowRequest, recovery_service_client::RecoveryServiceClient};
+use weft_proto::{
+    session::Hello,
+    v1::{FollowRequest, FollowResponse, recovery_service_client::RecoveryServiceClient},
+};
 
 use crate::{
     dispatcher::{managers, move_aside},
@@ -58,21 +61,36 @@ pub(crate) async fn notify_nodes(core: Arc<Core>) {
             continue;
         }
         let state = core.store.view();
-        let request = FollowRequest {
-            managers: managers(&state).into_iter().map(|(_, _, address)| address).collect(),
-            group: core.store.group(),
-        };
         let away = state.nodes().filter(|node| node.id != core.node && !node.in_touch());
-        join_all(away.map(|node| {
-            let channel = core.channels.node(&node.description.address.to_string(), node.id);
-            let request = request.clone();
-            async move {
-                let Ok(channel) = channel else { return };
-                let mut client = RecoveryServiceClient::new(channel);
-                // Nodes that do not answer are called again.
-                let _ = tokio::time::timeout(TIMEOUT, client.follow(request)).await;
-            }
-        }))
-        .await;
+        // Nodes that do not answer are called again.
+        join_all(away.map(|node| notify(&core, node.id, node.description.address))).await;
     }
+}
+
+/// Removes a store from `hello` that belongs to the managers before a recovery. Once the state has
+/// it, the store that replaces it would be rejected as wiped.
+pub(crate) async fn drop_superseded_store(core: &Core, node: NodeId, hello: &mut Hello) {
+    let Some(shown) = &hello.raft_incarnation else { return };
+    let recovered = core.store.group() != core.cluster.to_string();
+    let state = core.store.view();
+    let known = state.node(node).and_then(|node| node.raft_incarnation.as_ref());
+    if !recovered || known == Some(shown) {
+        return;
+    }
+    let answer = notify(core, node, hello.description.address).await;
+    if answer.is_some_and(|answer| answer.raft_incarnation != *shown) {
+        hello.raft_incarnation = None;
+    }
+}
+
+/// Sends the managers' addresses and their group to a node.
+async fn notify(core: &Core, node: NodeId, address: SocketAddr) -> Option<FollowResponse> {
+    let request = FollowRequest {
+        managers: managers(&core.store.view()).into_iter().map(|(_, _, address)| address).collect(),
+        group: core.store.group(),
+    };
+    let mut client =
+        RecoveryServiceClient::new(core.channels.node(&address.to_string(), node).ok()?);
+    let answer = tokio::time::timeout(TIMEOUT, client.follow(request)).await;
+    Some(answer.ok()?.ok()?.into_inner())
 }

@@ -20,6 +20,8 @@ use crate::{
 
 /// Timeout for a promoted node to become a voter.
 const VOTE_WAIT: Duration = Duration::from_secs(20);
+/// Time for a node that is down to connect; a rejected manager does so right after its demotion.
+const RETURN_WAIT: Duration = Duration::from_secs(3);
 const VOTE_POLL: Duration = Duration::from_millis(100);
 
 /// Runs a node command.
@@ -242,40 +244,45 @@ async fn change_role(
         .each(nodes, |name| async move {
             let node = inspect::get_node(client, name).await?;
             let already = node.spec.as_ref().is_some_and(|spec| spec.role() == role);
-            if already {
-                return Ok(format!("Node {name} is already a {}.", docker::node::role(role)));
+            if !already {
+                let request = v1::UpdateNodeRequest {
+                    node: name.to_owned(),
+                    role: Some(role.into()),
+                    request_id: request_id(),
+                    ..Default::default()
+                };
+                update(client, command, request).await?;
             }
-            let request = v1::UpdateNodeRequest {
-                node: name.to_owned(),
-                role: Some(role.into()),
-                request_id: request_id(),
-                ..Default::default()
+            let promoted = role == v1::Role::Manager;
+            let said = match (already, promoted) {
+                (true, _) => format!("Node {name} is already a {}", docker::node::role(role)),
+                (false, true) => format!("Node {name} {done}"),
+                (false, false) => format!("Manager {name} {done}"),
             };
-            update(client, command, request).await?;
-            Ok(match role {
-                v1::Role::Manager => match becomes_voter(client, name).await? {
-                    true => format!("Node {name} {done}."),
-                    false => {
-                        format!("Node {name} {done}, but does not vote yet: run weft doctor.")
-                    }
-                },
-                v1::Role::Worker | v1::Role::Unspecified => {
-                    format!("Manager {name} {done}.")
-                }
-            })
+            if promoted && !wait_for_vote(client, command, name).await? {
+                return Ok(format!("{said}; it gets its vote when it is connected."));
+            }
+            Ok(format!("{said}."))
         })
         .await
 }
 
-/// Waits until a new manager is a voter; returns false after a timeout.
-async fn becomes_voter(client: &Client, name: &str) -> Result<bool, CliError> {
-    let until = Instant::now() + VOTE_WAIT;
+/// Waits until a manager is a voter. Returns false if it is not connected, and fails if it is
+/// connected and gets no vote.
+async fn wait_for_vote(client: &Client, command: &str, name: &str) -> Result<bool, CliError> {
+    let began = Instant::now();
     loop {
         let node = inspect::get_node(client, name).await?;
+        let (state, waited) = (node.state(), began.elapsed());
         if node.manager.is_some_and(|manager| manager.voter) {
             return Ok(true);
         }
-        if Instant::now() > until {
+        if state == v1::NodeState::Ready && waited > VOTE_WAIT {
+            let why = format!("the node is a manager, but has no vote after {VOTE_WAIT:?}");
+            let hint = format!("weft doctor, here and on {name}");
+            return Err(CliError::refused(what(command, name), why).or_hint(hint));
+        }
+        if waited > if state == v1::NodeState::Down { RETURN_WAIT } else { VOTE_WAIT } {
             return Ok(false);
         }
         tokio::time::sleep(VOTE_POLL).await;

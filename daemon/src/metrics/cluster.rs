@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use weft_manager::{
+    api::votes,
     manager::Manager,
     store::{Proposals, Role, Status},
 };
@@ -35,6 +36,8 @@ pub fn membership(node: &Node) -> Vec<Family> {
 pub fn families(manager: &Manager) -> Vec<Family> {
     let (state, store) = (manager.view(), manager.store());
     let mut all = raft(&store.status(), &state);
+    let help = "Number of managers that should have a vote and have none";
+    all.push(gauge("raft_managers_without_vote", help, votes::without_vote(manager).len()));
     all.extend(proposals(store.proposals()));
     if let Some((free, reserve)) = store.no_room() {
         let help = "Free disk space of the Raft store, if less than required";
@@ -77,6 +80,7 @@ fn raft(status: &Status, state: &State) -> Vec<Family> {
             "Number of voters excluded because their store was wiped, rolled back or copied",
             status.voters.iter().filter(|voter| status.is_refused(voter.number)).count(),
         ),
+        gauge("raft_joint", "Whether a change of the voters is not complete", status.joint),
         gauge("raft_learners", "Number of Raft learners", status.learners.len()),
         gauge(
             "raft_last_log_index",

@@ -25,7 +25,7 @@ use weft_proto::{
     },
 };
 
-use super::{Api, changes, origin_of, pages, resolve};
+use super::{Api, changes, origin_of, pages, resolve, votes};
 use crate::{
     controller::keys,
     manager::{Manager, named},
@@ -76,6 +76,11 @@ impl NodeService for Api {
         let request = request.into_inner();
         let name = named(&request)?;
         let recovered = manager.store().group() != manager.cluster().to_string();
+        if let Ok(node) = resolve::node(&manager.view(), &request.node, asked)
+            && changes::node(&node.spec, &request).is_ok_and(|spec| demotes(&node, &spec))
+        {
+            votes::wait_for_successors(&manager, &node).await;
+        }
         let choice = |state: &State, _: &mut dyn crate::ids::IdSource| {
             let node = resolve::node(state, &request.node, asked)?;
             let expect = (request.version != 0).then_some(request.version);
@@ -87,6 +92,10 @@ impl NodeService for Api {
                     "it runs Weft 0.1.0, which cannot join the managers of a recovered cluster";
                 let hint = "upgrade Weft there first".to_owned();
                 return Err(refused(&Rejected::Forbidden { what, why: why.to_owned(), hint }));
+            }
+            if demotes(&node, &spec) {
+                let checked = votes::check_demotion(state, &manager.store().status(), &node);
+                checked.map_err(|rejected| refused(&rejected))?;
             }
             Ok(Command::UpdateNode { id: node.id, expect, spec })
         };
@@ -157,6 +166,10 @@ impl NodeService for Api {
     }
 }
 
+fn demotes(node: &Node, spec: &NodeSpec) -> bool {
+    node.spec.role == Role::Manager && spec.role == Role::Worker
+}
+
 /// Reads the encrypted links from the node.
 async fn links(manager: &Manager, node: &Node) -> Result<NodeLinksResponse, Status> {
     let name = &node.description.hostname;
@@ -211,12 +224,14 @@ fn as_manager(node: &Node, status: &StoreStatus) -> ManagerStatus {
     // The leader knows all nodes by their sessions; it may not have a session with itself.
     let reachable = !refused && (leads || node.in_touch());
     let reachability = if reachable { Reachability::Reachable } else { Reachability::Unreachable };
+    let excluded = votes::exclusion(node, status);
     ManagerStatus {
         leader: leads,
         reachability: reachability.into(),
         addr: node.description.address.to_string(),
-        voter: status.settled && status.voters.iter().any(|voter| voter.number == node.number),
+        voter: status.settled && votes::is_voter(node, status) && excluded.is_none(),
         raft_incarnation: node.raft_incarnation.clone().unwrap_or_default(),
+        excluded: excluded.unwrap_or_default(),
     }
 }
 
@@ -228,7 +243,9 @@ async fn demote_absent(manager: &Manager, node: &str, asked: Option<NodeId>) -> 
         return Ok(());
     }
     let (id, spec) = (found.id, NodeSpec { role: Role::Worker, ..found.spec.clone() });
-    let demote = |_: &State, _: &mut dyn crate::ids::IdSource| {
+    let demote = |state: &State, _: &mut dyn crate::ids::IdSource| {
+        let checked = votes::check_demotion(state, &manager.store().status(), &found);
+        checked.map_err(|rejected| refused(&rejected))?;
         Ok(Command::UpdateNode { id, expect: None, spec: spec.clone() })
     };
     manager.decide(None, demote).await.map(drop)

@@ -24,6 +24,7 @@ use super::{FromWorker, SessionEnd, Start, ToWorker};
 use crate::{
     api::{Api, caller_of, cluster, external, origin_of, probe, root, secrets, worker_view},
     manager::{Core, Manager, write_failed},
+    recovery,
 };
 
 /// Maximum number of queued messages from a worker; more wait in its connection.
@@ -202,7 +203,7 @@ async fn run(
     let (outbound, from_handler) = mpsc::channel(OUTBOUND_MAX);
     let status = tokio::select! {
         end = core.session(node, inbound, outbound) => status_of(&end),
-        status = read(requests, to_handler) => status,
+        status = read(&core, node, requests, to_handler) => status,
         () = write(from_handler, seen_from, &answers) => None,
     };
     if let Some(status) = status {
@@ -215,14 +216,19 @@ async fn run(
 /// Passes on the worker's messages, until one cannot be parsed. The handler notices if the worker
 /// disconnects.
 async fn read(
+    core: &Core,
+    node: NodeId,
     mut requests: Streaming<SessionRequest>,
     to_handler: mpsc::Sender<FromWorker>,
 ) -> Option<Status> {
     while let Some(request) = requests.next().await {
-        let message = match request.and_then(|request| FromWorker::from_wire(&request)) {
+        let mut message = match request.and_then(|request| FromWorker::from_wire(&request)) {
             Ok(message) => message,
             Err(status) => return Some(status),
         };
+        if let FromWorker::Hello(hello) = &mut message {
+            recovery::drop_superseded_store(core, node, hello).await;
+        }
         if to_handler.send(message).await.is_err() {
             return None;
         }

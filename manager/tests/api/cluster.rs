@@ -145,6 +145,36 @@ async fn a_demoted_manager_loses_its_vote_and_a_promoted_worker_gets_one() {
 }
 
 #[tokio::test]
+async fn the_only_voter_is_not_demoted() {
+    let first = Node::first().await;
+    // Without a session the second manager never reports its store.
+    let _second = first.join("n2", Role::Manager).await;
+    let request = UpdateNodeRequest {
+        node: first.id.to_string(),
+        role: Some(WireRole::Worker.into()),
+        ..Default::default()
+    };
+    let demoted = NodeServiceClient::new(first.local()).update(request).await;
+    let (what, _) = refused(demoted, Code::FailedPrecondition);
+    assert!(what.contains("without a vote: n2"), "{what}");
+}
+
+#[tokio::test]
+async fn the_leader_completes_an_interrupted_change_of_the_voters() {
+    let Cluster { nodes, _sessions } = three().await;
+    let store = nodes[0].manager().store().clone();
+    wait_for("the last vote", || async { store.status().settled.then_some(()) }).await;
+    let before = store.status().last_log;
+    // The caller writes the second of the two entries, so dropping the call leaves the first.
+    assert!(futures::FutureExt::now_or_never(store.demote(nodes[2].number)).is_none());
+    wait_for("the demotion to complete, and the manager to get its vote back", || async {
+        let status = store.status();
+        (status.last_log >= before + 4 && status.settled && status.voters.len() == 3).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_demoted_leader_transfers_its_leadership_first() {
     let Cluster { nodes, mut _sessions } = three().await;
     let leader = nodes.iter().position(|node| node.manager().is_leader()).unwrap();

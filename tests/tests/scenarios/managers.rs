@@ -127,6 +127,33 @@ fn cluster_recovers_after_a_crash_of_all_managers() {
         if now == before { Ok(()) } else { Err(format!("{now:?}, previously {before:?}")) }
     });
     lab.host(3).weft(&["service", "scale", "web=4"]).ok();
+
+    // A new store replays memberships that have the previous stores of the others. In the third
+    // round at the latest, its leader is one of those.
+    for _ in 0..3 {
+        let leader = eventually("there is a leader", PATIENCE, || lab.leader(1));
+        let (demoted, other) = (lab.host(leader), lab.host(leader % 3 + 1));
+        other.weft(&["node", "demote", &demoted.name()]).ok();
+        eventually("the former leader is a worker", PATIENCE, || {
+            let info = demoted.weft(&["info"]).text()?;
+            if info.contains("Is Manager: false") { Ok(()) } else { Err(info) }
+        });
+        let said = other.weft(&["node", "promote", &demoted.name()]).ok();
+        assert!(said.ends_with("in the cluster."), "{said}");
+    }
+
+    // Only the leader exchanges messages with a manager whose store was wiped.
+    let leader = eventually("there is a leader", PATIENCE, || lab.leader(1));
+    let (wiped, follower) = (lab.host(leader % 3 + 1), lab.host((leader + 1) % 3 + 1));
+    wiped.kill9();
+    std::fs::remove_dir_all(wiped.state_dir().join("raft")).expect("the store can be removed");
+    wiped.start();
+    eventually("a follower reports the missing vote", PATIENCE, || {
+        let said = follower.weft(&["doctor"]).stdout;
+        let named = said.contains(&format!("the vote of manager {} is missing", wiped.name()));
+        if named { Ok(()) } else { Err(said) }
+    });
+    follower.weft(&["node", "demote", "self"]).refused(1, &["no quorum", &wiped.name()]);
 }
 
 #[test]

@@ -1,6 +1,9 @@
 //! Recovery after a permanent loss of managers, with a remaining manager or from a backup.
 
-use std::time::{Duration, Instant};
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use tonic_health::pb::{
     HealthCheckRequest,
@@ -61,6 +64,10 @@ fn remaining_manager_recovers_the_cluster_and_lost_ones_return_as_workers() {
     });
     quick(&["service", "ls"], &["the quorum is lost", &lab.host(2).ip(), &lab.host(3).ip()]);
     assert_eq!(health(alone), [NotServing, Serving, NotServing]);
+    let start = Instant::now();
+    let said = lab.host(4).weft(&["cluster", "inspect"]);
+    said.refused(1, &["the quorum is lost", "--force-new-cluster"]);
+    assert!(start.elapsed() < Duration::from_secs(6), "on a worker: {:?}", start.elapsed());
 
     alone.weft(&["cluster", "init", "--force-new-cluster"]).ok();
     assert_eq!(managers(alone), Ok(vec!["n1".to_owned()]));
@@ -74,20 +81,84 @@ fn remaining_manager_recovers_the_cluster_and_lost_ones_return_as_workers() {
     });
     assert_eq!(running(), before, "a healthy task was replaced");
 
+    // One of the lost managers is promoted before it returns with its old store.
+    alone.weft(&["node", "update", "--role", "manager", "n2"]).ok();
+    alone.weft(&["node", "demote", "n1"]).refused(1, &["without a vote: n2"]);
+    eventually("the missing vote is reported", PATIENCE, || {
+        let info = alone.weft(&["info"]).to_string();
+        if info.contains("manager n2 does not vote") { Ok(()) } else { Err(info) }
+    });
+
     // The two old managers would be a majority of the former cluster.
     lab.host(2).start();
     lab.host(3).start();
     lab.nodes_ready(4);
-    eventually("the former managers are workers", PATIENCE, || {
+    eventually("the other former manager is a worker", PATIENCE, || {
         let info = lab.host(3).weft(&["info"]).text()?;
         if info.contains("Is Manager: false") { Ok(()) } else { Err(info) }
     });
-    assert_eq!(managers(alone), Ok(vec!["n1".to_owned()]));
-    alone.weft(&["node", "promote", "n2", "n3"]).ok();
+    assert_eq!(managers(alone), Ok(vec!["n1".to_owned(), "n2".to_owned()]));
+    let said = alone.weft(&["node", "promote", "n2", "n3"]).ok();
+    assert_eq!(
+        said,
+        "Node n2 is already a manager.\nNode n3 promoted to a manager in the cluster."
+    );
     alone.kill9();
     eventually("the cluster works without the first manager", PATIENCE, || {
         lab.host(2).weft(&["service", "scale", "web=3"]).text()
     });
+}
+
+/// Starts the daemon, which must fail, and returns its hint.
+fn hint_at_start(host: &Host) -> String {
+    host.start_with(&[]);
+    eventually("the daemon ends", PATIENCE, || {
+        if host.has_died() { Ok(()) } else { Err("it runs".to_owned()) }
+    });
+    let log = std::fs::read_to_string(host.log()).expect("the log can be read");
+    let (_, error) = log.rsplit_once("error: daemon: ").expect("the daemon reports an error");
+    error.lines().find_map(|line| line.strip_prefix("hint: ")).expect(error).to_owned()
+}
+
+/// Damages the files of a manager one at a time: the daemon starts, or names the way out. Leaves it
+/// stopped.
+fn damage_each_file(host: &Host) {
+    host.kill9();
+    let state = host.state_dir();
+    let log = std::fs::read_dir(state.join("raft/log")).expect("a manager has a log");
+    let mut log = log.map(|entry| entry.expect("the directory can be read").path());
+    let log = log.find(|path| path.extension().is_some_and(|end| end == "wal")).expect("a chunk");
+    let damage = |path: &Path| {
+        let whole = std::fs::read(path).expect("the file exists");
+        std::fs::write(path, vec![0xa5; whole.len()]).expect("the file can be written");
+        whole
+    };
+    for name in ["raft/identity", "raft/identity.twin", "member.json", "assignments"] {
+        damage(&state.join(name));
+        host.start();
+        eventually(name, PATIENCE, || host.weft(&["service", "ls"]).text());
+        host.kill9();
+    }
+    let certificate = state.join("identity/identity.pem");
+    for (path, way_out) in [(&log, "move `raft`"), (&certificate, "move `member.json`")] {
+        let whole = damage(path);
+        let hint = hint_at_start(host);
+        assert!(hint.starts_with(way_out), "{}: {hint}", path.display());
+        std::fs::write(path, whole).expect("the file can be written");
+    }
+    let aside = state.join("aside");
+    std::fs::rename(&certificate, &aside).expect("the file can be moved");
+    assert!(hint_at_start(host).starts_with("move `member.json`"));
+    std::fs::rename(&aside, &certificate).expect("the file can be moved");
+}
+
+/// Follows the hint for the only manager, whose store is damaged.
+fn restore_in_place(host: &Host, backup: &str) {
+    std::fs::remove_dir_all(host.state_dir().join("raft")).expect("the store can be removed");
+    host.start();
+    host.weft(&["cluster", "leave", "--force"]).ok();
+    host.weft(&["cluster", "restore", backup, "--advertise-addr", &host.ip()]).ok();
+    assert!(host.weft(&["service", "ls"]).ok().contains("web"));
 }
 
 #[test]
@@ -105,6 +176,10 @@ fn backup_is_restored_on_another_machine() {
     let before: Vec<String> =
         lab.host(2).containers("web").iter().map(|task| task.id().to_owned()).collect();
     lab.host(1).weft(&["cluster", "restore", file]).refused(1, &["already"]);
+    damage_each_file(lab.host(1));
+    restore_in_place(lab.host(1), file);
+    lab.nodes_ready(2);
+    lab.host(1).weft(&["cluster", "backup", file]).ok();
     lab.host(1).kill9();
 
     let new = &lab.more_hosts(3, 1)[0];

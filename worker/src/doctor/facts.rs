@@ -248,6 +248,10 @@ pub struct Quorum {
     pub condemned: Option<String>,
     /// Managers whose stores were rejected by the others, with the reason.
     pub refused: Vec<(String, String)>,
+    /// Managers that have not become voters, with the reason.
+    pub without_vote: Vec<(String, String)>,
+    /// Whether a change of the voters is not complete.
+    pub joint: bool,
     /// Free and required bytes, if the store is short of disk space.
     pub no_room: Option<(u64, u64)>,
     /// Networks with few free addresses: network, free, total.

@@ -226,7 +226,15 @@ fn quorum(quorum: &Quorum) -> Vec<Finding> {
         .collect();
     let silent = silent.join(", ");
     let mut findings = Vec::new();
-    if alive < majority {
+    if voters == 0 {
+        findings.push(Finding::problem(
+            "quorum",
+            "this manager's store is empty",
+            "it is new or was wiped, and no leader has added it",
+            "on another manager: weft node demote NODE, then weft node promote NODE; if there is none: \
+             weft cluster leave --force, then weft cluster restore FILE",
+        ));
+    } else if alive < majority {
         findings.push(Finding::problem(
             "quorum",
             format!(
@@ -235,7 +243,8 @@ fn quorum(quorum: &Quorum) -> Vec<Finding> {
             format!(
                 "not responding: {silent}; the cluster cannot be changed, but containers keep running"
             ),
-            "start the daemons of those managers: systemctl start weft",
+            "start the daemons of those managers: systemctl start weft; if they are lost for good: \
+             weft cluster init --force-new-cluster",
         ));
     } else if !quorum.leader {
         findings.push(Finding::problem(
@@ -275,6 +284,24 @@ fn quorum(quorum: &Quorum) -> Vec<Finding> {
             format!("the vote of manager {name} is missing"),
             why,
             format!("weft node demote {name}, then weft node promote {name}"),
+        )
+    }));
+    findings.extend(quorum.without_vote.iter().map(|(name, why)| {
+        Finding::problem(
+            "quorum",
+            format!("manager {name} does not vote"),
+            why,
+            format!(
+                "on {name}: weft doctor; for a new store: weft node demote {name}, then weft node promote {name}"
+            ),
+        )
+    }));
+    findings.extend(quorum.joint.then(|| {
+        Finding::warning(
+            "quorum",
+            "a change of the managers is not complete",
+            "until the leader completes it, a majority of the former and of the new managers is required",
+            "start the daemons of all managers, including those that were just demoted",
         )
     }));
     findings.extend(quorum.no_room.map(|(free, needed)| {

@@ -239,6 +239,11 @@ const TABLE: &[Row] = {
         (Problem, "quorum", "there is no leader", |f| quorum(f).leader = false),
         (Warning, "quorum", "one more manager", |f| quorum(f).voters[2].2 = false),
         (Warning, "quorum", "one more manager", |f| drop(quorum(f).voters.pop())),
+        (Problem, "quorum", "store is empty", |f| quorum(f).voters.clear()),
+        (Problem, "quorum", "manager n4 does not vote", |f| {
+            quorum(f).without_vote.push(("n4".into(), "it is down".into()));
+        }),
+        (Warning, "quorum", "is not complete", |f| quorum(f).joint = true),
         (Problem, "store", "does not take part", |f| quorum(f).condemned = Some("wiped".into())),
         (Problem, "store", "disk has 1 MiB free", |f| quorum(f).no_room = Some((1 << 20, 1 << 26))),
         (Problem, "nodes", "node n2 is down for 1 h 0 min", |f| {
