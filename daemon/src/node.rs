@@ -78,6 +78,11 @@ impl Joined {
         self.member.borrow().clone()
     }
 
+    /// Stops reporting the Raft store to the managers.
+    pub fn withdraw_store(&self) {
+        self.incarnation.send_replace(None);
+    }
+
     /// Closes connections authenticated with certificates of a replaced root.
     pub fn end_former_connections(&self) {
         self.listening.close_connections(|info| self.identity.is_former_root(&info.signer.root));

@@ -80,6 +80,9 @@ async fn change(node: &Arc<Node>, joined: &Arc<Joined>, role: Role) -> anyhow::R
         }
         Role::Worker => {
             if let Some(manager) = node.manager() {
+                // If the node is promoted during the wait, the leader must not add this store
+                // again: it would reject the next one as wiped.
+                joined.withdraw_store();
                 let number = joined.member().number;
                 let mut watch = manager.store().watch();
                 let removed = async {

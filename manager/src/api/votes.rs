@@ -6,7 +6,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weft_model::{Node, Rejected, State, object::NodeState, spec::Role};
 
-use crate::{manager::Manager, store::Status};
+use crate::{
+    manager::Manager,
+    store::{Member, Status},
+};
 
 /// Time in which a new manager normally gets its vote.
 const CATCHING_UP: Duration = Duration::from_secs(10);
@@ -17,11 +20,16 @@ const DEMOTION_POLL: Duration = Duration::from_millis(50);
 /// Describes a change of the voters that was begun and not completed.
 const JOINT: &str = "a change of the managers is not complete: a majority of the former and of the new ones is required";
 
-/// Returns whether the current store of a node is a voter.
+/// Returns whether the current store of a node is a voter. After a demotion and a promotion, Raft
+/// may still have the previous one, which is about to be deleted.
 pub(super) fn is_voter(node: &Node, status: &Status) -> bool {
-    let voter = status.voters.iter().find(|voter| voter.number == node.number);
-    let store = node.raft_incarnation.as_ref();
-    voter.is_some_and(|voter| store.is_none_or(|store| *store == voter.incarnation.to_string()))
+    let store = seat(node, status).map(|voter| voter.incarnation.to_string());
+    store.is_some() && store == node.raft_incarnation
+}
+
+/// Returns the voter with the number of a node, which counts towards the size of a majority.
+fn seat<'s>(node: &Node, status: &'s Status) -> Option<&'s Member> {
+    status.voters.iter().find(|voter| voter.number == node.number)
 }
 
 /// Returns why the vote of a voter is missing, if its store is excluded.
@@ -70,13 +78,13 @@ pub(super) fn check_demotion(
 ) -> Result<(), Rejected> {
     let others = || managers(state).filter(|node| node.id != leaving.id);
     // The state refuses to demote the last manager.
-    if !is_voter(leaving, status) || others().next().is_none() {
+    if seat(leaving, status).is_none() || others().next().is_none() {
         return Ok(());
     }
     let votes = |node: &&Node| {
         is_voter(node, status) && !is_away(node) && !status.refusals.contains_key(&node.number)
     };
-    let voters = others().filter(|node| is_voter(node, status)).count();
+    let voters = others().filter(|node| seat(node, status).is_some()).count();
     if others().filter(votes).count() > voters / 2 {
         return Ok(());
     }

@@ -296,6 +296,7 @@ impl MemberDaemon {
 
     async fn become_worker(&mut self, member: &Member) {
         if let Some(manager) = self.slots.manager.load_full() {
+            self.incarnation.send_replace(None);
             let mut changes = manager.store().watch();
             let removed = async {
                 while manager.store().voters().iter().any(|voter| voter.number == member.number) {
@@ -307,7 +308,6 @@ impl MemberDaemon {
             // If the timeout expires, the other managers remove this one without its help.
             let _ = tokio::time::timeout(REMOVAL_TIMEOUT, removed).await;
             self.slots.manager.store(None);
-            self.incarnation.send_replace(None);
             self.running.shutdown().await;
             manager.shutdown().await;
         }

@@ -134,12 +134,9 @@ fn cluster_recovers_after_a_crash_of_all_managers() {
         let leader = eventually("there is a leader", PATIENCE, || lab.leader(1));
         let (demoted, other) = (lab.host(leader), lab.host(leader % 3 + 1));
         other.weft(&["node", "demote", &demoted.name()]).ok();
-        eventually("the former leader is a worker", PATIENCE, || {
-            let info = demoted.weft(&["info"]).text()?;
-            if info.contains("Is Manager: false") { Ok(()) } else { Err(info) }
-        });
         let said = other.weft(&["node", "promote", &demoted.name()]).ok();
         assert!(said.ends_with("in the cluster."), "{said}");
+        lab.nodes_ready(3);
     }
 
     // Only the leader exchanges messages with a manager whose store was wiped.
