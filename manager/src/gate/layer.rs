@@ -199,7 +199,14 @@ impl AuthorizationLayer {
                 caller
             }
             (CallTarget::Manager | CallTarget::Node, Some(manager)) => {
-                self.by_state(rule, &sender, manager).map_err(answer)?
+                match self.by_state(rule, &sender, manager) {
+                    // The state of the past may not have the leader that sends the rest of the log.
+                    Err(_) if rule.path == super::rules::RAFT_CALL && is_replaying(manager) => {
+                        self.by_certificate(rule, &sender, Some(manager))
+                    }
+                    judged => judged,
+                }
+                .map_err(answer)?
             }
             (_, None) => {
                 let caller = self.by_certificate(rule, &sender, None).map_err(answer)?;
@@ -415,4 +422,11 @@ fn sender_of(request: &mut Request<Body>, manager: Option<&Manager>) -> Result<S
     let asked = manager.map(Manager::node);
     let origin = Origin { credential, source, asked, detour: false };
     Ok(Sender { origin, forwarder: None })
+}
+
+/// Returns whether a new store has yet to receive the entry that added it.
+fn is_replaying(manager: &Manager) -> bool {
+    let status = manager.store().status();
+    let mut members = status.voters.iter().chain(&status.learners);
+    !members.any(|member| member.incarnation == status.boot.incarnation)
 }

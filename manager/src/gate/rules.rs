@@ -99,6 +99,9 @@ const fn stream(path: &'static str, callers: Callers, place: CallTarget) -> Rule
 
 use CallTarget::{Leader, Manager, Named, Node};
 
+/// The method for Raft messages.
+pub(super) const RAFT_CALL: &str = "/weft.v1.RaftService/Call";
+
 /// The rules of all methods.
 pub const RULES: &[Rule] = &[
     call("/weft.v1.ClusterService/Init", Callers::LOCAL, Node),
@@ -232,7 +235,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.JoinService/RenewCertificate", Callers::NODE, Leader),
     // A node with an expired certificate proves its identity with its key.
     call("/weft.v1.JoinService/RenewExpiredCertificate", Callers::NODE_OR_ANONYMOUS, Leader),
-    call("/weft.v1.RaftService/Call", Callers::MANAGER, Manager),
+    call(RAFT_CALL, Callers::MANAGER, Manager),
     stream("/weft.v1.DispatcherService/Session", Callers::NODE, Leader),
     // A removed node uses it to confirm that it has cleaned up.
     call("/weft.v1.DispatcherService/Leave", Callers::NODE_OR_REMOVED, Leader),
