@@ -43,7 +43,7 @@ lab-vms: setup-lab build ## Start a cluster of virtual machines (VMS=3)
 lab-shell: setup-lab build ## The same, then open a shell on the first machine
 	@deploy/lab/vm shell --vms $(or $(VMS),3) deploy/lab/cluster.sh
 
-test: setup-lab ## Run all tests (as root)
+test: setup-lab setup-deb ## Run all tests (as root)
 	@deploy/test.sh
 
 soak: setup-lab setup-deb ## Run all tests, including the long ones

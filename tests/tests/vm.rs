@@ -53,8 +53,10 @@ fn build_package(command: &mut Command) -> PathBuf {
 fn package_on(release: &str, package: &Path) {
     let add = format!("{}:/lab/weft.deb", package.display());
     // The script boots systemd twice on an emulated processor.
-    let options = ["--timeout", "900", "--debian", release, "--memory", "1024", "--add", &add];
-    let output = run("package", &options);
+    let options = ["--timeout", "1700", "--debian", release, "--memory", "1024", "--add", &add];
+    let mut command = command(&options, &script("package"));
+    // The only program named weft must be that of the package.
+    let output = Output::of(command.env("WEFT", "/bin/false"), &["vm", "run", "package", release]);
     assert_eq!(output.code, 0, "{output}");
     for fact in [
         "the package installs a running, enabled daemon",
@@ -201,7 +203,9 @@ fn volume_is_mounted_from_an_nfs_server() {
 fn package_installs_and_purges_on_debian_13() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut build = Command::new(tests_dir().join("../deploy/deb.sh"));
-    build.arg(weft_binary()).arg("--fast").arg("--output").arg(dir.path().join("weft.deb"));
+    // An emulated processor takes minutes to unpack xz.
+    build.arg(weft_binary()).args(["--fast", "--compress-type", "gz", "--compress-system"]);
+    build.arg("--output").arg(dir.path().join("weft.deb"));
     package_on("13", &build_package(&mut build));
 }
 
