@@ -174,7 +174,7 @@ fn volume_in_memory_is_shared(host: &Host) {
 fn volumes_are_filled_at_create_and_pruned(lab: &Lab, host: &Host) {
     // A container that never runs has filled its volumes, also one on a device.
     let device = lab.dir().join("device");
-    std::fs::create_dir(&device).unwrap();
+    std::fs::create_dir(&device).expect("the directory is writable");
     let bound = format!(
         "dst=/data,volume-opt=type=none,volume-opt=o=bind,volume-opt=device={}",
         device.display()

@@ -131,16 +131,17 @@ fn apply_assignments(assignments: &Assignments) {
     let mut again = Assignments::default();
     again.take(changes, assignments.revision);
     assert_eq!(again, *assignments);
-    let sorted = AssignmentIndex::new(assignments);
-    NetworkView::of(&sorted).zones(Default::default());
+    let indexed = AssignmentIndex::new(assignments);
+    let services = ServiceTables::of(&indexed);
+    NetworkView::of(&indexed).zones(&services, Default::default());
     let mut sandboxes = BTreeMap::new();
-    let attachments: Vec<AttachmentId> = sorted
+    let attachments: Vec<AttachmentId> = indexed
         .externals
         .keys()
         .copied()
         .chain((0..3).map(|n| AttachmentId::from_bytes([n; 32])))
         .collect();
-    for task in sorted.tasks.values() {
+    for task in indexed.tasks.values() {
         let holder = weft_model::object::Holder::Task(task.id);
         assert_eq!(holder_of(&key_of(holder)), Some(holder));
         let local = LocalSandbox {
@@ -152,11 +153,12 @@ fn apply_assignments(assignments: &Assignments) {
         };
         sandboxes.insert(holder, local);
     }
-    let dataplane = NetworkView { sandboxes: &sandboxes, ..NetworkView::of(&sorted) }.dataplane();
+    let dataplane =
+        NetworkView { sandboxes: &sandboxes, ..NetworkView::of(&indexed) }.dataplane(&services);
     let (first, second) =
         (compile(&dataplane, Facts::default()), compile(&dataplane, Facts::default()));
     assert_eq!(first, second);
-    sorted.members();
+    indexed.members();
 }
 
 /// Resolver for names that consist of digits, which become the ID. All networks are local.

@@ -13,12 +13,12 @@ const TYPE: &str = "application/vnd.oci.image";
 /// Writes a layout with one image, whose /etc is in the lower of two layers.
 fn write_layout(lab: &Lab, dir: &Path) {
     let blobs = dir.join("blobs/sha256");
-    fs::create_dir_all(&blobs).unwrap();
+    fs::create_dir_all(&blobs).expect("the directory is writable");
     let blob = |kind: &str, script: &str| {
         let script = format!("set -e; cd {}; {script} >new; sha256sum new", dir.display());
         let hex = lab.outside(&script).ok()[..64].to_owned();
-        fs::rename(dir.join("new"), blobs.join(&hex)).unwrap();
-        let size = fs::metadata(blobs.join(&hex)).unwrap().len();
+        fs::rename(dir.join("new"), blobs.join(&hex)).expect("the directory is writable");
+        let size = fs::metadata(blobs.join(&hex)).expect("the directory is writable").len();
         json!({"mediaType": format!("{TYPE}.{kind}"), "digest": format!("sha256:{hex}"), "size": size})
     };
     let document = |kind: &str, value: Value| blob(kind, &format!("echo '{value}'"));
@@ -46,8 +46,9 @@ fn write_layout(lab: &Lab, dir: &Path) {
     let config = document("config.v1+json", config);
     let manifest = json!({"schemaVersion": 2, "config": config, "layers": layers});
     let index = json!({"schemaVersion": 2, "manifests": [document("manifest.v1+json", manifest)]});
-    fs::write(dir.join("index.json"), index.to_string()).unwrap();
-    fs::write(dir.join("oci-layout"), r#"{"imageLayoutVersion": "1.0.0"}"#).unwrap();
+    fs::write(dir.join("index.json"), index.to_string()).expect("the directory is writable");
+    fs::write(dir.join("oci-layout"), r#"{"imageLayoutVersion": "1.0.0"}"#)
+        .expect("the directory is writable");
 }
 
 pub(super) fn check(lab: &Lab, host: &Host) {
@@ -62,7 +63,8 @@ pub(super) fn check(lab: &Lab, host: &Host) {
     shows(host, &["inspect", "-f", "{{.State.Health.Status}}", "oci"], "healthy");
 
     let inspect = |name: &str| {
-        serde_json::from_str::<Value>(&host.weft(&["inspect", name]).ok()).unwrap()[0].take()
+        serde_json::from_str::<Value>(&host.weft(&["inspect", name]).ok()).expect("valid JSON")[0]
+            .take()
     };
     let shown = inspect("oci");
     assert_eq!(shown["Config"]["Env"], json!(["PATH=/bin"]));
