@@ -10,19 +10,13 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::watch, task::JoinHandle, time::Instant};
-use weft_dns::{Server, Synced, files::Overrides};
-use weft_model::{Assignments, Backoff, State, object::Holder};
-use weft_overlay::{Completeness, Dataplane, FOREIGN_DROP_HINT, HostPolicy, Op, Report, Scope};
+use tokio::{sync::watch, task::JoinHandle};
+use weft_dns::{Server, files::Overrides};
+use weft_model::{Assignments, State, object::Holder};
+use weft_overlay::Completeness;
 
 use crate::{
-    desired::{
-        AssignmentIndex, LocalSandbox, LocalSandboxes, NetworkView, ServiceTables, holder_of,
-        key_of,
-    },
-    local::Defaults,
-    metrics::DurationCounts,
-    resolv_conf::HostConf,
+    desired::LocalSandbox, local::Defaults, metrics::DurationCounts, resolv_conf::HostConf,
     tunnel::LocalTunnel,
 };
 
@@ -31,23 +25,12 @@ mod kernel;
 mod paths;
 mod ports;
 mod repairs;
+mod rounds;
 
-use errors::SandboxErrors;
 pub use kernel::{Gone, HostKernel, LiveKernel};
 pub use ports::UnavailablePorts;
 use repairs::Repairs;
-
-/// Delay in which changes are collected, so that a burst of tasks costs one reconciliation.
-const DEBOUNCE: Duration = Duration::from_millis(2);
-/// Interval of full reconciliations without any change.
-const RESYNC: Duration = Duration::from_secs(30);
-/// Delays after the kernel has rejected a change.
-const RETRY: Backoff = Backoff::new(Duration::from_millis(200), RETRY_MAX);
-/// Maximum delay between retries.
-const RETRY_MAX: Duration = Duration::from_secs(5);
-/// Minimum time between reconciliations caused by kernel events, so that frequent changes do not
-/// keep the loop busy.
-const EVENT_PAUSE: Duration = Duration::from_millis(20);
+use rounds::Loop;
 
 /// Configuration of a sandbox on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -226,288 +209,6 @@ impl DataplaneReconciler {
         let gone = status.wait_for(|status| !status.sandboxes.contains(&holder));
         let _ = tokio::time::timeout(patience, gone).await;
     }
-}
-
-struct Loop<K> {
-    kernel: K,
-    assigned: watch::Receiver<Assigned>,
-    own: Option<Own>,
-    end: watch::Receiver<Arc<LocalTunnel>>,
-    wanted: watch::Receiver<BTreeMap<Holder, SandboxConfig>>,
-    names: Arc<Server>,
-    host: watch::Receiver<Arc<HostConf>>,
-    status_sender: watch::Sender<ReconcileStatus>,
-    repairs: Repairs,
-}
-
-impl<K: HostKernel> Loop<K> {
-    async fn run(mut self) {
-        let mut cause = Cause::Timer;
-        let mut retry = RETRY;
-        let mut settled: Option<Settled> = None;
-        let mut services = ServiceTables::default();
-        let mut dropped = false;
-        loop {
-            let scope = cause.scope();
-            let seen = self.read_inputs();
-            let local: LocalSandboxes = seen
-                .sandboxes
-                .iter()
-                .map(|(holder, sandbox_config)| (*holder, sandbox_config.local.clone()))
-                .collect();
-            let indexed = AssignmentIndex::new(&seen.assignments);
-            let mut view = NetworkView { sandboxes: &local, ..NetworkView::of(&indexed) };
-            view.own = seen.own.as_ref().map_or(view.own, |(state, _)| state);
-            services.update(&indexed);
-            let mut desired = view.dataplane(&services);
-            desired.path_mtus = self.kernel.path_mtus();
-            desired.tunnel = indexed.tunnel(&seen.end);
-            if let Some((_, defaults)) = &seen.own {
-                let Defaults { ip_forward, nftables, respects_firewall, .. } = **defaults;
-                desired.host = HostPolicy { ip_forward, nftables, respects_firewall };
-            }
-            if seen.source != Source::None {
-                self.reserve_ports(&mut desired, &scope).await;
-            }
-            let desired = Arc::new(desired);
-            let unchanged = settled.take().filter(|settled| settled.desired == desired);
-            let same = unchanged.is_some();
-            let known =
-                unchanged.filter(|it| cause == Cause::Assignments && it.source == seen.source);
-            let began = Instant::now();
-            // Without assignments, only the node's own networks and containers are applied.
-            let reconciled = if seen.source == Source::None && seen.own.is_none() {
-                Ok(Report::default())
-            } else if let Some(known) = known {
-                Ok(known.report)
-            } else {
-                let completeness = seen.source.completeness();
-                self.kernel.reconcile(Arc::clone(&desired), completeness, scope).await
-            };
-            let report = match reconciled {
-                Ok(report) => report,
-                Err(error) => return tracing::error!(%error, "the data plane has stopped"),
-            };
-            for failure in &report.failed {
-                tracing::warn!(op = %failure.op, error = %failure.error, "the kernel rejected a change");
-            }
-            if report.foreign_drop && !dropped {
-                tracing::warn!(
-                    hint = FOREIGN_DROP_HINT,
-                    "another firewall drops forwarded packets"
-                );
-            }
-            dropped = report.foreign_drop;
-            let repaired = if same { report.executed.len() } else { 0 };
-            if repaired > 0 {
-                let first = report.executed.first().map(ToString::to_string).unwrap_or_default();
-                tracing::info!(objects = repaired, first, "restored changed kernel objects");
-            }
-            self.publish_names(&seen, view, &services);
-            let sandbox_errors = SandboxErrors::new(&desired, &report, |id| {
-                view.network_name(id.parse().ok()?).cloned()
-            });
-            self.note_repairs(if same { &report.executed } else { &[] });
-            self.publish_status(&seen, &report, &sandbox_errors, repaired, began.elapsed());
-            let wait = if report.is_settled() {
-                let report = Report { executed: Vec::new(), ..report };
-                settled = Some(Settled { desired, source: seen.source, report });
-                retry.reset();
-                if self.status_sender.borrow().unavailable_ports.is_empty() {
-                    RESYNC
-                } else {
-                    RETRY_MAX
-                }
-            } else {
-                retry.next_delay()
-            };
-            cause = self.next_cause(wait).await;
-        }
-    }
-
-    /// Binds the ports of services, and leaves those of other programs alone.
-    async fn reserve_ports(&mut self, desired: &mut Dataplane, scope: &Scope) {
-        let unavailable = self.kernel.reserve(&desired.ingress, scope).await;
-        desired.ingress.ports.retain(|port, _| !unavailable.contains_key(port));
-        // Subscribers are woken at the end of the round.
-        self.status_sender.send_if_modified(|status| {
-            status.unavailable_ports = unavailable;
-            false
-        });
-    }
-
-    /// Records restored objects, and warns when another program keeps changing the same one.
-    fn note_repairs(&mut self, repaired: &[Op]) {
-        let before = self.repairs.contested().is_some();
-        let repaired = repaired.iter().map(ToString::to_string).collect();
-        self.repairs.record(repaired, Instant::now().into_std());
-        if let Some(change) = self.repairs.contested().filter(|_| !before) {
-            tracing::warn!(change, "another program keeps undoing a change; repairing less often");
-        }
-    }
-
-    /// Reads the current inputs.
-    fn read_inputs(&mut self) -> Inputs {
-        let (source, assignments) = self.assigned.borrow_and_update().clone();
-        let own = self.own.as_mut().map(|own| {
-            let state = own.state.borrow_and_update().clone();
-            (state, Arc::clone(&own.defaults))
-        });
-        let sandboxes = self.wanted.borrow_and_update().clone();
-        // Read after the assignments, since requested keys exist before they are assigned.
-        let end = Arc::clone(&self.end.borrow_and_update());
-        let host = Arc::clone(&self.host.borrow_and_update());
-        Inputs { source, assignments, own, end, sandboxes, host }
-    }
-
-    /// Waits for a reason to reconcile.
-    async fn next_cause(&mut self, wait: Duration) -> Cause {
-        let at = Instant::now() + wait;
-        let sandboxes = self.wanted.clone();
-        let input_changed = input_changed(
-            &mut self.assigned,
-            self.own.as_mut(),
-            &mut self.end,
-            &mut self.wanted,
-            &mut self.host,
-        );
-        tokio::pin!(input_changed);
-        let cause = tokio::select! {
-            () = &mut input_changed => Cause::Assignments,
-            () = self.kernel.changed() => {
-                let pause = tokio::time::sleep(EVENT_PAUSE.max(self.repairs.pause()));
-                tokio::select! {
-                    // The pause applies only to kernel events.
-                    () = &mut input_changed => Cause::Kernel,
-                    () = pause => return Cause::Kernel,
-                }
-            }
-            () = tokio::time::sleep_until(at) => return Cause::Timer,
-        };
-        tokio::time::sleep(DEBOUNCE).await;
-        // A sandbox may have been replaced by one with the same configuration.
-        if sandboxes.has_changed().unwrap_or(true) { Cause::Kernel } else { cause }
-    }
-
-    fn publish_names(&self, seen: &Inputs, view: NetworkView<'_>, services: &ServiceTables) {
-        if seen.source == Source::None && seen.own.is_none() {
-            return;
-        }
-        let synced = if seen.source == Source::Alone { Synced::Complete } else { Synced::NotYet };
-        self.names.publish(view.zones(services, synced));
-        // Most containers have no settings of their own.
-        let (nothing_set, common) =
-            (Overrides::default(), seen.host.resolving(&Overrides::default()));
-        for (holder, sandbox_config) in &seen.sandboxes {
-            let resolving = match sandbox_config.dns == nothing_set {
-                true => common.clone(),
-                false => seen.host.resolving(&sandbox_config.dns),
-            };
-            let dns_client = view.dns_client(*holder, &sandbox_config.local, resolving);
-            // Fails for a sandbox that is not served; it gets the settings when it is added.
-            let _ = self.names.update(&key_of(*holder), dns_client);
-        }
-    }
-
-    fn publish_status(
-        &self,
-        seen: &Inputs,
-        report: &Report,
-        errors: &SandboxErrors,
-        repaired: usize,
-        took: Duration,
-    ) {
-        let revision = seen.assignments.revision;
-        self.status_sender.send_modify(|status| {
-            status.rounds += 1;
-            status.seen = revision;
-            status.own = seen.own.as_ref().map_or(0, |(state, _)| state.revision());
-            if report.is_settled() {
-                status.revision = revision;
-            }
-            status.sandboxes = seen.sandboxes.keys().copied().collect();
-            status.without_device =
-                errors.without_device.iter().filter_map(|key| holder_of(key)).collect();
-            status.troubled = errors
-                .reasons
-                .iter()
-                .filter_map(|(key, why)| Some((holder_of(key)?, why.clone())))
-                .collect();
-            status.errors = report.failed.iter().map(ToString::to_string).collect();
-            status.repairs += repaired as u64;
-            for failure in &report.failed {
-                *status.failures.entry(failure.op.object.kind_name()).or_default() += 1;
-            }
-            status.applying.record(took);
-            status.foreign_drop = report.foreign_drop;
-            status.underlay_mtu = report.underlay_mtu;
-            status.contested = self.repairs.contested().map(ToOwned::to_owned);
-        });
-    }
-}
-
-/// Waits until an input has changed since the last reconciliation.
-async fn input_changed(
-    assigned: &mut watch::Receiver<Assigned>,
-    own: Option<&mut Own>,
-    end: &mut watch::Receiver<Arc<LocalTunnel>>,
-    sandboxes: &mut watch::Receiver<BTreeMap<Holder, SandboxConfig>>,
-    host: &mut watch::Receiver<Arc<HostConf>>,
-) {
-    let own = async {
-        let changed = match own {
-            Some(own) => own.state.changed().await.is_ok(),
-            None => false,
-        };
-        if !changed {
-            // There is no local engine, or it ends with the worker.
-            std::future::pending::<()>().await;
-        }
-    };
-    tokio::select! {
-        () = own => {}
-        _ = assigned.changed() => {}
-        _ = end.changed() => {}
-        _ = sandboxes.changed() => {}
-        _ = host.changed() => {}
-    }
-}
-
-/// Reason for a reconciliation.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Cause {
-    /// The assignments or the node's own state have changed, perhaps in nothing that concerns the
-    /// kernel.
-    Assignments,
-    /// Kernel objects or namespaces have changed.
-    Kernel,
-    Timer,
-}
-
-impl Cause {
-    fn scope(self) -> Scope {
-        match self {
-            Self::Assignments | Self::Kernel => Scope::Changed(BTreeSet::new()),
-            Self::Timer => Scope::Full,
-        }
-    }
-}
-
-/// A reconciliation that left the kernel in the desired state.
-struct Settled {
-    desired: Arc<Dataplane>,
-    source: Source,
-    report: Report,
-}
-
-/// Inputs of a reconciliation.
-struct Inputs {
-    source: Source,
-    assignments: Arc<Assignments>,
-    own: Option<(Arc<State>, Arc<Defaults>)>,
-    end: Arc<LocalTunnel>,
-    sandboxes: BTreeMap<Holder, SandboxConfig>,
-    host: Arc<HostConf>,
 }
 
 #[cfg(test)]

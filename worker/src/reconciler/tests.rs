@@ -1,9 +1,11 @@
-//! Tests of the loop's timing with a kernel that changes constantly.
+//! Tests of when the loop observes the kernel.
 
+use tokio::time::Instant;
 use weft_dns::Zones;
 use weft_model::TaskId;
+use weft_overlay::{Dataplane, Report, Scope};
 
-use super::*;
+use super::{rounds::EVENT_PAUSE, *};
 use crate::tunnel::Choice;
 
 /// A kernel with constant events that is always in the desired state.
