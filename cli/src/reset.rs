@@ -34,8 +34,8 @@ pub async fn reset(
     };
     let host = &connection.host;
     let Some(node) = Installed::find(wanted).await.map_err(refused)? else {
-        let why = format!("no daemon at {host} tells its state directory");
-        return Err(CliError::refused(WHAT, why).or_hint("name it with --state-dir DIR"));
+        let why = format!("cannot determine the state directory of the daemon at {host}");
+        return Err(CliError::refused(WHAT, why).or_hint("specify it with --state-dir DIR"));
     };
     if let Some(asked) = args.state_dir.as_deref().filter(|asked| !node.has_state_in(asked)) {
         let (used, asked) = (node.state_dir.display(), asked.display());

@@ -68,6 +68,17 @@ pub enum Failure {
     Other(anyhow::Error),
 }
 
+impl Failure {
+    /// Blames the settings, unless a system call has failed: a full disk, for example, may pass.
+    fn of_settings(error: anyhow::Error) -> Self {
+        let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
+        match causes.any(|cause| cause.raw_os_error().is_some()) {
+            true => Self::Other(error),
+            false => Self::Settings(error),
+        }
+    }
+}
+
 impl From<anyhow::Error> for Failure {
     fn from(error: anyhow::Error) -> Self {
         match error.downcast_ref() {
@@ -86,16 +97,14 @@ impl From<anyhow::Error> for Failure {
 pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
     // Use a fixed umask instead of the inherited one: the files of the daemon need their modes.
     umask(Mode::from_bits_truncate(0o022));
-    let settings = Settings::new(args.clone()).map_err(Failure::Settings)?;
+    let settings = Settings::new(args.clone()).map_err(Failure::of_settings)?;
     let hangup = signal(SignalKind::hangup()).context("cannot wait for SIGHUP")?;
     settings.start_log().map_err(Failure::Settings)?;
     Platform::read().log();
     let _only = lock::take(&settings.state_dir).await?;
-    let metrics = Server::bind("metrics", "--metrics-addr", settings.metrics).await;
-    let metrics = metrics.map_err(Failure::Settings)?;
-    let web = Server::bind("the web page", "--web-addr", settings.web).await;
-    let web = web.map_err(Failure::Settings)?;
-    let docker = docker_api::Sockets::bind(&settings).map_err(Failure::Settings)?;
+    let metrics = Server::bind("metrics", "--metrics-addr", settings.metrics).await?;
+    let web = Server::bind("the web page", "--web-addr", settings.web).await?;
+    let docker = docker_api::Sockets::bind(&settings).map_err(Failure::of_settings)?;
     let waiting = PendingAddresses::default();
     let node = Node::start(settings, waiting.clone()).await?;
     listen::absent(&node).iter().for_each(Pending::log);

@@ -26,7 +26,7 @@ impl<'ast> Visit<'ast> for Types {
             Item::Enum(item) if is_encoded(&item.attrs) => {
                 let parts = self.0.entry(encoded_name(&item.ident, &item.attrs)).or_default();
                 for variant in &item.variants {
-                    let name = variant.ident.to_string();
+                    let name = encoded_name(&variant.ident, &variant.attrs);
                     parts.extend(names(&variant.fields, &format!("{name}.")));
                     parts.insert(name);
                 }
@@ -37,7 +37,7 @@ impl<'ast> Visit<'ast> for Types {
     }
 }
 
-/// Returns the name that serde gives to a type: `#[serde(rename = "...")]`, or its own.
+/// Returns the name that serde gives to a type, variant or field: `#[serde(rename = "...")]`, or its own.
 fn encoded_name(ident: &syn::Ident, attributes: &[Attribute]) -> String {
     let mut name = ident.to_string();
     for attribute in attributes.iter().filter(|attribute| attribute.path().is_ident("serde")) {
@@ -71,7 +71,8 @@ fn is_encoded(attributes: &[Attribute]) -> bool {
 }
 
 fn names(fields: &Fields, prefix: &str) -> Vec<String> {
-    let named = fields.iter().filter_map(|field| field.ident.as_ref());
+    let named =
+        fields.iter().filter_map(|field| Some(encoded_name(field.ident.as_ref()?, &field.attrs)));
     named.map(|name| format!("{prefix}{name}")).collect()
 }
 

@@ -173,8 +173,8 @@ impl Waiter<'_> {
     /// Returns what is wrong with a service that has converged.
     async fn warnings(&self) -> Vec<String> {
         if self.tracker.has_no_node() {
-            let text = "no node is suitable, so the service has no tasks; compare its constraints \
-                        with: weft node inspect NODE";
+            let text = "no node is suitable, so the service has no tasks; check its constraints \
+                        against weft node inspect NODE";
             return vec![text.to_owned()];
         }
         if self.tracker.service().ports.is_empty() {

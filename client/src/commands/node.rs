@@ -260,7 +260,7 @@ async fn change_role(
                 (false, false) => format!("Manager {name} {done}"),
             };
             if promoted && !wait_for_vote(client, command, name).await? {
-                return Ok(format!("{said}; it gets its vote when it is connected."));
+                return Ok(format!("{said}; it will become a voter once it connects."));
             }
             Ok(format!("{said}."))
         })
@@ -279,7 +279,7 @@ async fn wait_for_vote(client: &Client, command: &str, name: &str) -> Result<boo
         }
         if state == v1::NodeState::Ready && waited > VOTE_WAIT {
             let why = format!("the node is a manager, but has no vote after {VOTE_WAIT:?}");
-            let hint = format!("weft doctor, here and on {name}");
+            let hint = format!("run weft doctor here and on {name}");
             return Err(CliError::refused(what(command, name), why).or_hint(hint));
         }
         if waited > if state == v1::NodeState::Down { RETURN_WAIT } else { VOTE_WAIT } {

@@ -204,8 +204,6 @@ pub fn inspect(container: &v1::Container) -> Value {
         Some((path, args)) => (path.clone(), args.to_vec()),
         None => (String::new(), Vec::new()),
     };
-    // Programs that read this path expect Docker's format.
-    let json_log = Some(container.log_path.as_str()).filter(|path| path.ends_with("/json.log"));
     let mut value = json!({
         "Id": container.id,
         "Created": rfc3339(container.created_at.as_ref()),
@@ -216,7 +214,7 @@ pub fn inspect(container: &v1::Container) -> Value {
         "ResolvConfPath": container.resolv_conf_path,
         "HostnamePath": container.hostname_path,
         "HostsPath": container.hosts_path,
-        "LogPath": json_log.unwrap_or_default(),
+        "LogPath": container.log_path,
         "Name": format!("/{}", container.name),
         "RestartCount": container.restart_count,
         "Driver": "overlayfs",

@@ -18,7 +18,7 @@ const DEMOTION_WAIT: Duration = Duration::from_secs(3);
 const DEMOTION_POLL: Duration = Duration::from_millis(50);
 
 /// Describes a change of the voters that was begun and not completed.
-const JOINT: &str = "a change of the managers is not complete: a majority of the former and of the new ones is required";
+const JOINT: &str = "a change of the managers is not complete: a majority of both the old and the new ones is required";
 
 /// Returns whether the current store of a node is a voter. After a demotion and a promotion, Raft
 /// may still have the previous one, which is about to be deleted.

@@ -45,15 +45,21 @@ pub(super) async fn ask(
         }
     });
     let mut asking: FuturesUnordered<_> = asking.collect();
-    let mut refused = Vec::new();
+    let (mut refused, mut last_resort) = (Vec::new(), None);
+    // A former manager says at once that it is none.
+    let is_precondition = |response: &Response<Body>| {
+        let status = Status::from_header_map(response.headers());
+        status.is_some_and(|status| status.code() == Code::FailedPrecondition)
+    };
     while let Some((manager, answer)) = asking.next().await {
         match answer {
+            Ok(Ok(response)) if is_precondition(&response) => last_resort = Some(response),
             Ok(Ok(response)) => return response,
             Ok(Err(why)) => refused.push((manager, why)),
             Err(_) => {}
         }
     }
-    no_answer(managers, &refused).into_http()
+    last_resort.unwrap_or_else(|| no_answer(managers, &refused).into_http())
 }
 
 /// Why a manager did not answer.

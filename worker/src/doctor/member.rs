@@ -300,7 +300,7 @@ fn quorum(quorum: &Quorum) -> Vec<Finding> {
         Finding::warning(
             "quorum",
             "a change of the managers is not complete",
-            "until the leader completes it, a majority of the former and of the new managers is required",
+            "until the leader completes it, a majority of both the old and the new managers is required",
             "start the daemons of all managers, including those that were just demoted",
         )
     }));

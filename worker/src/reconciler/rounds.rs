@@ -25,8 +25,8 @@ use crate::{
 
 /// Delay in which changes are collected, so that a burst of tasks costs one reconciliation.
 const DEBOUNCE: Duration = Duration::from_millis(2);
-/// Interval of full reconciliations without any change.
-const RESYNC: Duration = Duration::from_secs(30);
+/// Interval of full reconciliations.
+pub(super) const RESYNC: Duration = Duration::from_secs(30);
 /// Delays after the kernel has rejected a change.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(200), RETRY_MAX);
 /// Maximum delay between retries.
@@ -49,7 +49,7 @@ pub(super) struct Loop<K> {
 
 impl<K: HostKernel> Loop<K> {
     pub(super) async fn run(mut self) {
-        let mut cause = Cause::Timer;
+        let (mut cause, mut due) = (Cause::Timer, Instant::now());
         let mut retry = RETRY;
         let mut settled: Option<Settled> = None;
         let mut services = ServiceTables::default();
@@ -128,7 +128,10 @@ impl<K: HostKernel> Loop<K> {
             } else {
                 retry.next_delay()
             };
-            cause = self.next_cause(wait).await;
+            // Frequent changes must not postpone the full reconciliation.
+            let next = Instant::now() + wait;
+            due = if cause == Cause::Timer { next } else { due.min(next) };
+            cause = self.next_cause(due).await;
         }
     }
 
@@ -168,8 +171,7 @@ impl<K: HostKernel> Loop<K> {
     }
 
     /// Waits for a reason to reconcile.
-    async fn next_cause(&mut self, wait: Duration) -> Cause {
-        let at = Instant::now() + wait;
+    async fn next_cause(&mut self, due: Instant) -> Cause {
         let sandboxes = self.wanted.clone();
         let input_changed = input_changed(
             &mut self.assigned,
@@ -189,7 +191,7 @@ impl<K: HostKernel> Loop<K> {
                     () = pause => return Cause::Kernel,
                 }
             }
-            () = tokio::time::sleep_until(at) => return Cause::Timer,
+            () = tokio::time::sleep_until(due) => return Cause::Timer,
         };
         tokio::time::sleep(DEBOUNCE).await;
         // A sandbox may have been replaced by one with the same configuration.

@@ -5,7 +5,10 @@ use weft_dns::Zones;
 use weft_model::TaskId;
 use weft_overlay::{Dataplane, Report, Scope};
 
-use super::{rounds::EVENT_PAUSE, *};
+use super::{
+    rounds::{EVENT_PAUSE, RESYNC},
+    *,
+};
 use crate::tunnel::Choice;
 
 /// A kernel with constant events that is always in the desired state.
@@ -94,6 +97,11 @@ async fn assignments_without_effect_on_the_kernel_are_applied_without_observing_
     reconciler.resync();
     status.changed().await.expect("the loop runs");
     assert_eq!(*observed.borrow(), 3);
+    for _ in 0..5 {
+        assigned.send_modify(|_| {});
+        tokio::time::sleep(RESYNC / 4).await;
+    }
+    assert_eq!(*observed.borrow(), 4, "changes have postponed the full reconciliation");
 }
 
 #[tokio::test(start_paused = true)]

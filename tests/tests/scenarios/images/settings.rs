@@ -69,7 +69,7 @@ pub(super) fn check(lab: &Lab, host: &Host) {
     let shown = inspect("oci");
     assert_eq!(shown["Config"]["Env"], json!(["PATH=/bin"]));
     assert_eq!(shown["Config"]["ExposedPorts"], json!({"70/udp": {}, "71/udp": {}}));
-    assert_eq!(shown["LogPath"], "");
+    assert!(shown["LogPath"].as_str().is_some_and(|path| path.ends_with("/log")), "{shown}");
     let (binds, mounts) = (&shown["HostConfig"]["Binds"], &shown["HostConfig"]["Mounts"]);
     assert_eq!((binds, &shown["HostConfig"]["Tmpfs"]), (&json!(["short:/short"]), &json!({})));
     assert_eq!([&mounts[0]["Source"], &mounts[1]["Target"]], ["long", "/memory"]);
