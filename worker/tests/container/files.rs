@@ -209,7 +209,11 @@ fn file_modes_do_not_depend_on_the_daemons_umask() {
             missing: Missing::Make,
             propagation: Default::default(),
         }];
-        fs::set_permissions(lab.rootfs(), fs::Permissions::from_mode(0o755)).expect("chmod");
+        // The image was made with this umask too, and a container keeps its modes.
+        for dir in [".", "etc"] {
+            let mode = fs::Permissions::from_mode(0o755);
+            fs::set_permissions(lab.rootfs().join(dir), mode).expect("chmod");
+        }
         let (id, _) = lab.started(config).await;
         let wanted = "0022\n755\n755\n644\n755\n755\n755\n644\n";
         let mut out = String::new();

@@ -23,11 +23,14 @@ const FLOW: usize = 4 << 20;
 
 /// Returns two connected nodes, whose underlay is IPv4 or, with `fd77::`, IPv6.
 fn world(underlay: &str) -> World {
-    let world = World::new(2, 1);
+    // An engine follows its peer, so one packet to an IPv4 endpoint could keep both on IPv4.
+    let mut world = World::without_engines(2, 1);
+    for host in &mut world.hosts {
+        host.host.sh(&format!("ip address add fd77::{}/64 dev u0 nodad", host.number));
+        host.start();
+    }
     for host in &world.hosts {
-        let number = host.number;
-        host.host.sh(&format!("ip address add fd77::{number}/64 dev u0 nodad"));
-        let mut config = world.config(number);
+        let mut config = world.config(host.number);
         for (number, node) in &mut config.nodes {
             node.endpoint = format!("{underlay}{number}").parse().unwrap();
         }
