@@ -415,7 +415,7 @@ pub struct Task {
     /// Set when a running task of a service with a drain timeout is told to stop.
     #[serde(default, skip_serializing_if = "is_default")]
     pub drain: Option<Drain>,
-    /// Whether the task replaces another behind a VIP, and so gets connections only once it listens.
+    /// Whether the task joins a VIP that is in use, and so gets connections only once it listens.
     #[serde(default, skip_serializing_if = "is_default")]
     pub takes_over: bool,
     /// `Service::spec_version` at the creation of the task.

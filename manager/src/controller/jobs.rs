@@ -26,7 +26,7 @@ pub(super) fn run(draft: &mut Draft, service: &Service, ids: &mut dyn IdSource) 
         let tasks = slots.remove(&slot).unwrap_or_default();
         let is_done = tasks.iter().any(|task| service.is_completed_by(task));
         let may_run = room > 0 || tasks.iter().any(|task| is_active(task));
-        if !is_done && may_run && fill(draft, service, slot, &tasks, ids) {
+        if !is_done && may_run && fill(draft, service, slot, &tasks, false, ids) {
             room = room.saturating_sub(1);
         }
     }

@@ -30,8 +30,11 @@ pub(super) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
         } else {
             // Filling one slot does not change the others.
             let mut tasks = slots::of(draft.state(), &service);
+            let has_served = tasks.values().flatten().any(|task| task.ran_since.is_some());
+            let takes_over = has_served && draft.state().hands_over(&service);
             for slot in wanted_slots(draft.state(), &service) {
-                fill(draft, &service, slot, &tasks.remove(&slot).unwrap_or_default(), ids);
+                let tasks = tasks.remove(&slot).unwrap_or_default();
+                fill(draft, &service, slot, &tasks, takes_over, ids);
             }
         }
         stop_unwanted(draft, &service);
@@ -108,6 +111,7 @@ pub(super) fn fill(
     service: &Service,
     slot: Slot,
     tasks: &[Arc<Task>],
+    takes_over: bool,
     ids: &mut dyn IdSource,
 ) -> bool {
     let filling: Vec<_> =
@@ -131,10 +135,6 @@ pub(super) fn fill(
     };
     let Some((attempt, start_at)) = start else { return false };
     let id = TaskId::from_bytes(ids.bytes());
-    let has_served = |task: &Arc<Task>| task.ran_since.is_some() && task.desired != Desired::Remove;
-    let takes_over = draft.state().hands_over(service)
-        && !service.spec.mode.is_job()
-        && tasks.iter().any(has_served);
     draft.decide(Command::CreateTask {
         id,
         service: service.id,

@@ -19,7 +19,7 @@ use crate::{container::Runtime, health, reconciler::DataplaneReconciler};
 const POLL: Duration = Duration::from_millis(100);
 /// Longest wait for a new task to listen on a published port.
 const LISTEN_DEADLINE: Duration = Duration::from_secs(5);
-/// Longest wait for a replacement to listen on any port. Short, because many programs never do.
+/// Longest wait for a later task to listen on any port. Short, because many programs never do.
 const TAKE_OVER_DEADLINE: Duration = Duration::from_secs(2);
 /// Longest wait for the other nodes to stop sending new connections. It covers an election.
 const WITHDRAWAL_DEADLINE: Duration = Duration::from_secs(10);
@@ -33,7 +33,7 @@ pub(super) fn unavailable_port(reconciler: &DataplaneReconciler, task: &Task) ->
 }
 
 /// Waits until a new task without a health check listens on one of its published TCP ports. Without
-/// such ports only a replacement waits, for any port.
+/// such ports it waits for any port, unless it is one of the first tasks of its service.
 pub(super) async fn wait_listening(runtime: &dyn Runtime, task: &Task, pid: i32) {
     let tcp = task.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
     let targets: Vec<u16> = tcp.map(|port| port.target).collect();

@@ -260,7 +260,7 @@ fn tasks_behind_a_vip_hand_over_only_above_the_first_level() {
         world.update(|spec| (spec.mode, spec.force_update) = (Mode::Replicated { replicas: 2 }, 1));
         world.settle();
         let takes_over: Vec<_> = world.live().iter().map(|task| task.takes_over).collect();
-        assert_eq!((first.takes_over, takes_over), (false, vec![is_raised, false]));
+        assert_eq!((first.takes_over, takes_over), (false, vec![is_raised, is_raised]));
         assert_eq!(world.state.task(first.id).unwrap().drain.is_some(), is_raised);
     }
 }
