@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 use weft_overlay::{
-    Dataplane,
+    Dataplane, Overlay,
     kernel::{
         KernelError,
         probe::{PathMtus, Paths, ProbeReader},
@@ -18,7 +18,7 @@ const SEND: Duration = Duration::from_secs(10);
 
 pub(super) struct PathMonitor {
     reader: ProbeReader,
-    /// `None` while this node shares no overlay with another.
+    /// `None` while this node shares no plain overlay with another.
     paths: Option<Paths>,
     known: PathMtus,
     next_read: Instant,
@@ -37,12 +37,12 @@ impl PathMonitor {
         self.known.clone()
     }
 
-    /// Sets the paths to those that the overlays of `desired` use.
+    /// Sets the paths to those that the plain overlays of `desired` use.
     pub(super) fn follow(&mut self, desired: &Dataplane, mtu: Option<u32>) {
         let overlays = desired.networks.values().filter_map(|network| network.kind.overlay());
-        // Encrypted overlays count too: a probe is a constant header and zeros, and a forged one
-        // can only change the segment size.
-        let members = overlays.flat_map(|overlay| desired.remote_members(overlay));
+        // Probes are neither encrypted nor authenticated.
+        let plain = overlays.filter(|overlay| !matches!(overlay, Overlay::Encrypted(_)));
+        let members = plain.flat_map(|overlay| desired.remote_members(overlay));
         let paths = desired.underlay.as_ref().zip(mtu).map(|(underlay, mtu)| Paths {
             vtep: underlay.vtep,
             port: underlay.port,
