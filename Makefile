@@ -52,7 +52,8 @@ soak: setup-lab setup-deb ## Run all tests, including the long ones
 interop: setup-lab ## Test with docker-py, Traefik, Podman, Nomad, libvirt and a real Swarm (needs micromamba)
 	@deploy/interop.sh
 
-check: setup ## Check formatting, lints and dependencies between the crates
+check: setup ## Check scripts (shellcheck, ruff, mypy), formatting, lints and dependencies between the crates
+	@deploy/lint.sh
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	$(CARGO) test -q --workspace --test architecture

@@ -3,6 +3,7 @@
 #
 #   setup.sh        tools for the build and the demo
 #   setup.sh deb    only tools for the Debian package
+#   setup.sh lint   tools for the demo and for lint.sh
 #   setup.sh lab    tools for the demo, the VM lab and the tests
 set -euo pipefail
 
@@ -23,8 +24,9 @@ needs=(gcc:gcc make:make)
 )
 # Ubuntu has Chromium only as a snap, which cannot run in the lab.
 if [ "$what" = lab ] && grep -qx ID=debian /etc/os-release; then needs+=(chromium:chromium); fi
+[ "$what" != lint ] || needs+=(shellcheck:shellcheck git:git)
 # cargo-deb uses dpkg-shlibdeps to find the packages of shared libraries.
-[ "$what" = demo ] || needs+=(dpkg-shlibdeps:dpkg-dev strip:binutils)
+[ "$what" = demo ] || [ "$what" = lint ] || needs+=(dpkg-shlibdeps:dpkg-dev strip:binutils)
 missing=()
 for need in "${needs[@]}"; do
   command -v "${need%%:*}" >/dev/null || missing+=("${need##*:}")

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Creates a cluster of all VMs, an overlay network and a service with a replica on each. Then each container pings the
 # others by name.
+# shellcheck source=deploy/lab/guest/lab.sh
 . /lab/lab.sh
 
 cluster

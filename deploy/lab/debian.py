@@ -3,6 +3,7 @@ this host."""
 
 import os
 import shutil
+from pathlib import Path
 
 import initramfs
 import packages
@@ -38,7 +39,7 @@ SERVICES = ("systemd-networkd", "systemd-resolved")
 MASKED = ("serial-getty@ttyS0.service", "apt-daily.timer", "apt-daily-upgrade.timer")
 
 
-def installed(release, kernel, cache):
+def installed(release: str, kernel: str, cache: Path) -> tuple[Path, Path, Path]:
     """Returns the kernel image, the directory of its modules, and the disk image of a Debian release."""
     tree = packages.unpacked(
         f"debian-{release}-{kernel}",
@@ -49,7 +50,7 @@ def installed(release, kernel, cache):
     return tree / "vmlinuz", modules, tree / "disk"
 
 
-def install(release, kernel, into):
+def install(release: str, kernel: str, into: Path) -> None:
     if os.geteuid() != 0:
         raise Failure(
             "installing Debian needs root",
@@ -86,7 +87,7 @@ def install(release, kernel, into):
     shutil.rmtree(root)
 
 
-def add_kernel(name, root, into):
+def add_kernel(name: str, root: Path, into: Path) -> None:
     """Stores the kernel image and modules next to the disk image, and the modules on the disk as well."""
     unpacked = into / "kernel"
     unpacked.mkdir()
@@ -119,7 +120,7 @@ def add_kernel(name, root, into):
     said("chroot", root, "depmod", modules.name)
 
 
-def mirror():
+def mirror() -> str:
     """Returns the URL of the Debian archive in this host's apt sources."""
     lines = said(
         "apt-get",

@@ -2,6 +2,6 @@
 
 
 class Failure(Exception):
-    def __init__(self, what, hint=None):
+    def __init__(self, what: str, hint: str | None = None) -> None:
         super().__init__(what)
         self.hint = hint

@@ -5,7 +5,9 @@ import os
 import re
 import stat
 import subprocess
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
+from typing import BinaryIO
 
 from failure import Failure
 from packages import program, said
@@ -103,11 +105,11 @@ DIRECTORIES = "dev proc sys run tmp root etc bin sbin lib lib64 usr usr/bin usr/
 class Archive:
     """A cpio archive in the format "newc". If a path is added twice, the first content is kept."""
 
-    def __init__(self, file):
+    def __init__(self, file: BinaryIO) -> None:
         self.file = file
-        self.paths = set()
+        self.paths: set[str] = set()
 
-    def add(self, path, mode, content=b""):
+    def add(self, path: str, mode: int, content: bytes = b"") -> None:
         path = str(path).strip("/")
         if path in self.paths:
             return
@@ -115,12 +117,12 @@ class Archive:
         self.paths.add(path)
         self.entry(path, mode, content)
 
-    def parents(self, path):
+    def parents(self, path: str) -> None:
         parent = os.path.dirname(path)
         if parent and parent not in self.paths:
             self.add(parent, stat.S_IFDIR | 0o755)
 
-    def entry(self, path, mode, content):
+    def entry(self, path: str, mode: int, content: bytes) -> None:
         name = path.encode() + b"\0"
         # ino mode uid gid nlink mtime size, device and special device as major and minor, name, check
         fields = (
@@ -143,23 +145,23 @@ class Archive:
         self.file.write(content)
         self.file.write(padding(len(content)))
 
-    def directory(self, path, mode=0o755):
+    def directory(self, path: str, mode: int = 0o755) -> None:
         self.add(path, stat.S_IFDIR | mode)
 
-    def link(self, path, target):
+    def link(self, path: str, target: str) -> None:
         self.add(path, stat.S_IFLNK | 0o777, target.encode())
 
-    def text(self, path, text, mode=0o644):
+    def text(self, path: str, text: str, mode: int = 0o644) -> None:
         self.add(path, stat.S_IFREG | mode, text.encode())
 
-    def copy(self, path, source):
+    def copy(self, path: str, source: str | Path) -> None:
         mode = 0o755 if os.access(source, os.X_OK) else 0o644
         try:
             self.add(path, stat.S_IFREG | mode, Path(source).read_bytes())
         except OSError as error:
             raise Failure(f"{source}: {error.strerror}") from None
 
-    def program(self, path, source, trees=()):
+    def program(self, path: str, source: Path, trees: Sequence[Path] = ()) -> None:
         """Adds a program and its shared libraries, which are also searched below `trees`."""
         self.copy(path, source)
         for name, library in libraries(source, trees):
@@ -168,16 +170,16 @@ class Archive:
                 library if name.startswith("/") else f"{LIBRARIES}/{name}", library
             )
 
-    def end(self):
+    def end(self) -> None:
         self.entry("TRAILER!!!", 0, b"")
         self.file.flush()
 
 
-def padding(length):
+def padding(length: int) -> bytes:
     return b"\0" * (-length % 4)
 
 
-def libraries(source, trees):
+def libraries(source: Path, trees: Sequence[Path]) -> list[tuple[str, str]]:
     """Returns (name, path) of each shared library; nothing for a static program or a script."""
     below = [
         str(tree / place) for tree in trees for place in (f"usr/{LIBRARIES}", LIBRARIES)
@@ -196,11 +198,13 @@ def libraries(source, trees):
     return named + [(path, path) for path in linker]
 
 
-def add_modules(archive, modules, patterns):
+def add_modules(archive: Archive, modules: Path, patterns: Iterable[str]) -> None:
     """Adds the modules that match, their dependencies, and the index files for modprobe."""
     base = f"lib/modules/{modules.name}"
     files = {module_name(path): path for path in modules.rglob("*.ko*")}
-    content, depends, aliases = {}, {}, []
+    content: dict[str, bytes] = {}
+    depends: dict[str, list[str]] = {}
+    aliases: list[str] = []
     wanted = [name for pattern in patterns for name in matching(pattern, files)]
     while wanted:
         name = wanted.pop()
@@ -234,17 +238,17 @@ def add_modules(archive, modules, patterns):
         archive.copy(f"{base}/{known}", modules / known)
 
 
-def module_name(path):
+def module_name(path: Path) -> str:
     # The kernel treats - and _ in module names as equal.
     return path.name.split(".ko")[0].replace("-", "_")
 
 
-def matching(pattern, names):
+def matching(pattern: str, names: Iterable[str]) -> list[str]:
     shape = re.compile(pattern.replace("-", "_").replace("*", ".*"))
     return [name for name in names if shape.fullmatch(name)]
 
 
-def closure(name, depends):
+def closure(name: str, depends: Mapping[str, list[str]]) -> list[str]:
     """Returns all dependencies of a module in the order of depmod: each before its own dependencies."""
     found = []
     for need in depends.get(name, []):
@@ -252,7 +256,7 @@ def closure(name, depends):
     return [one for i, one in enumerate(found) if one not in found[i + 1 :]]
 
 
-def plain_module(path):
+def plain_module(path: Path) -> bytes:
     """Returns a module without compression and signature, which are slow to process on an emulated CPU."""
     content = decompressed(path)
     if not content.endswith(SIGNED):
@@ -262,7 +266,7 @@ def plain_module(path):
     return content[: end - 12 - signature]
 
 
-def decompressed(path):
+def decompressed(path: Path) -> bytes:
     if path.suffix == ".xz":
         return lzma.decompress(path.read_bytes())
     if path.suffix == ".zst":
@@ -272,7 +276,7 @@ def decompressed(path):
     return path.read_bytes()
 
 
-def add_busybox(archive, *roots):
+def add_busybox(archive: Archive, *roots: str) -> None:
     """Adds busybox and its links below each of `roots`. /srv/busybox is the container image."""
     busybox = program("busybox")
     if libraries(busybox, ()):
@@ -289,7 +293,7 @@ def add_busybox(archive, *roots):
             archive.directory(f"{root}{below}")
 
 
-def add_open_vswitch(archive, tree):
+def add_open_vswitch(archive: Archive, tree: Path) -> None:
     for name in OVS_PROGRAMS:
         archive.program(f"usr/bin/{name}", program(name, tree), [tree])
     schema = next(
@@ -305,7 +309,15 @@ def add_open_vswitch(archive, tree):
     archive.copy(OVS_SCHEMA, schema)
 
 
-def make(file, modules, weft, script, guest, more, ovs):
+def make(
+    file: BinaryIO,
+    modules: Path,
+    weft: Path,
+    script: Path | None,
+    guest: Path,
+    more: Iterable[tuple[Path, str]],
+    ovs: Path | None,
+) -> None:
     """Writes the archive to `file`. `more` has pairs of a file on the host and its path in the VM. `ovs` is the
     directory with Open vSwitch, or None."""
     archive = Archive(file)
@@ -330,7 +342,14 @@ def make(file, modules, weft, script, guest, more, ovs):
     archive.end()
 
 
-def make_for_disk(file, modules, weft, script, guest, more):
+def make_for_disk(
+    file: BinaryIO,
+    modules: Path,
+    weft: Path,
+    script: Path | None,
+    guest: Path,
+    more: Iterable[tuple[Path, str]],
+) -> None:
     """The same for a VM with a disk, to which everything below `disk` is copied."""
     archive = Archive(file)
     archive.copy("init", guest / "init-disk")
@@ -349,7 +368,7 @@ def make_for_disk(file, modules, weft, script, guest, more):
     archive.end()
 
 
-def add_guest(archive, directory, guest, script):
+def add_guest(archive: Archive, directory: str, guest: Path, script: Path | None) -> None:
     """Adds the lab's own files and the user's script."""
     for name in ("lab.sh", "run"):
         archive.copy(f"{directory}/{name}", guest / name)

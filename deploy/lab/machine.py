@@ -5,6 +5,7 @@ import os
 import signal
 import socket
 import subprocess
+from argparse import Namespace
 from collections import deque
 from pathlib import Path
 from typing import NamedTuple
@@ -19,14 +20,22 @@ CONSOLE_BYTES = 64 * 1024
 FRAME_BUFFER = 1024 * 1024
 
 
+class Boot(NamedTuple):
+    """What a VM boots from. `disk` is a read-only disk image, or None."""
+
+    kernel: Path
+    initrd: int
+    disk: Path | None
+
+
 class Machine:
     """VM `number` of `options.vms`. With `terminal`, its console is this terminal."""
 
-    def __init__(self, number, options, boot, terminal=False):
+    def __init__(self, number: int, options: Namespace, boot: Boot, terminal: bool = False) -> None:
         self.number = number
         # Exit code of the script; None while it runs.
-        self.code = None
-        self.frames = deque(maxlen=WAITING_FRAMES)
+        self.code: int | None = None
+        self.frames: deque[bytes] = deque(maxlen=WAITING_FRAMES)
         self.console_text = b""
         self.line = b""
         self.told = b""
@@ -51,15 +60,15 @@ class Machine:
             end.close()
 
     @property
-    def name(self):
+    def name(self) -> str:
         return f"vm{self.number}"
 
-    def send(self, frame):
+    def send(self, frame: bytes) -> None:
         """Sends a frame to the VM, or queues it."""
         self.frames.append(frame)
         self.flush()
 
-    def flush(self):
+    def flush(self) -> None:
         try:
             while self.frames:
                 self.net.send(self.frames[0])
@@ -67,12 +76,13 @@ class Machine:
         except (BlockingIOError, ConnectionError):
             pass
 
-    def keep_console(self, data):
+    def keep_console(self, data: bytes) -> None:
         self.console_text = (self.console_text + data)[-CONSOLE_BYTES:]
 
-    def end(self):
+    def end(self) -> str:
         """Kills the VM and returns the error output of qemu."""
         self.qemu.kill()
+        assert self.qemu.stderr is not None  # It is a pipe.
         said = self.qemu.stderr.read().decode(errors="replace").strip()
         self.qemu.wait()
         for end in (self.net, self.output, self.control, self.console):
@@ -80,15 +90,7 @@ class Machine:
         return said
 
 
-class Boot(NamedTuple):
-    """What a VM boots from. `disk` is a read-only disk image, or None."""
-
-    kernel: Path
-    initrd: int
-    disk: Path | None
-
-
-def arguments(number, options, boot, fds, terminal):
+def arguments(number: int, options: Namespace, boot: Boot, fds: dict[str, int], terminal: bool) -> list[str | Path]:
     console = "stdio,signal=off" if terminal else f"socket,fd={fds['console']}"
     size = os.get_terminal_size() if terminal else os.terminal_size((80, 24))
     # The kernel passes unknown parameters to init as environment variables.
@@ -136,7 +138,7 @@ def arguments(number, options, boot, fds, terminal):
     ]
 
 
-def disk(image):
+def disk(image: Path | None) -> list[str]:
     if not image:
         return ["-no-reboot"]
     # With snapshot=on, writes go to a temporary file that is deleted with the VM.

@@ -5,17 +5,18 @@ import os
 import re
 import shutil
 import subprocess
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from failure import Failure
 
 
-def kernel(name, cache):
+def kernel(name: str, cache: Path) -> tuple[Path, Path]:
     """Returns the kernel image and the directory of its modules, for a kernel package or metapackage."""
     return kernel_of(unpacked(name, cache, kernel_packages), name)
 
 
-def kernel_of(tree, name):
+def kernel_of(tree: Path, name: str) -> tuple[Path, Path]:
     images = sorted(tree.glob("boot/vmlinuz-*"))
     if not images:
         raise Failure(
@@ -31,12 +32,12 @@ def kernel_of(tree, name):
     )
 
 
-def open_vswitch(cache):
+def open_vswitch(cache: Path) -> Path:
     """Returns a directory with Open vSwitch and the libraries that are not installed on this host."""
     return unpacked("openvswitch-switch", cache, missing_packages)
 
 
-def unpacked(name, cache, fetch):
+def unpacked(name: str, cache: Path, fetch: Callable[[str, Path], None]) -> Path:
     tree = cache / name
     if not tree.exists():
         print(f"downloading {name} to {cache}", flush=True)
@@ -52,7 +53,7 @@ def unpacked(name, cache, fetch):
     return tree
 
 
-def kernel_packages(name, into, options=()):
+def kernel_packages(name: str, into: Path, options: Sequence[str] = ()) -> None:
     """Downloads a kernel package with its dependencies: a metapackage depends on the kernel, which may depend on a
     package with its modules. `options` are passed to apt."""
     wanted, seen = [name], set()
@@ -66,13 +67,13 @@ def kernel_packages(name, into, options=()):
         wanted += [one for one in depends if re.match(r"linux-(image|modules)-", one)]
 
 
-def missing_packages(name, into):
+def missing_packages(name: str, into: Path) -> None:
     planned = apt("install", "--simulate", "--no-install-recommends", name)
     for package in re.findall(r"^Inst (\S+)", planned, re.MULTILINE) or [name]:
         download(package, into)
 
 
-def download(package, into, options=()):
+def download(package: str, into: Path, options: Sequence[str] = ()) -> str:
     """Downloads and unpacks one package, and returns the field Depends of its control file."""
     apt(*options, "download", package, cwd=into)
     file = next(into.glob("*.deb"))
@@ -82,7 +83,7 @@ def download(package, into, options=()):
     return depends.strip()
 
 
-def apt(*words, cwd=None):
+def apt(*words: str, cwd: Path | None = None) -> str:
     # The user _apt may not be allowed to write to the cache.
     command = ["apt-get", "-qq", "-o", "APT::Sandbox::User=root", *words]
     try:
@@ -99,7 +100,7 @@ def apt(*words, cwd=None):
             ) from None
 
 
-def said(*command, cwd=None):
+def said(*command: str | Path, cwd: Path | None = None) -> str:
     """Runs a command that must succeed, and returns its standard output."""
     words = [str(word) for word in command]
     try:
@@ -117,7 +118,7 @@ def said(*command, cwd=None):
     return done.stdout
 
 
-def program(name, tree=None):
+def program(name: str, tree: Path | None = None) -> Path:
     """Returns the path of a program on this host, or else in an unpacked package."""
     found = shutil.which(name, path=os.environ.get("PATH", "") + ":/usr/sbin:/sbin")
     if found:

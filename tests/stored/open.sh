@@ -55,8 +55,7 @@ for _ in $(seq 600); do
 done
 echo "services $(services)"
 show() {
-  # Names have no spaces.
-  # shellcheck disable=SC2046
+  # shellcheck disable=SC2046 # one argument for each name; names have no spaces
   on_first weft "$1" inspect --format "$3" $(on_first sh -c "$2")
 }
 show network 'weft network ls -q' 'network {{.Name}} {{.Id}}{{range .IPAM.Config}} {{.Subnet}}{{end}}'

@@ -1,6 +1,7 @@
 #!/bin/sh
 # The second VM receives a value from the first one, writes to both outputs, and fails. The first one waits for a value
 # that is never sent.
+# shellcheck source=deploy/lab/guest/lab.sh
 . /lab/lab.sh
 if [ "$VM" = 1 ]; then
   tell word "vm$VM of $VMS"

@@ -1,6 +1,6 @@
 #!/bin/sh
 # A service with a secret and a published port, on a distribution's kernel with cgroup v2 and its own WireGuard.
-# shellcheck disable=SC1091,SC2154 # lab.sh exists only in the VM, and sets $image
+# shellcheck source=deploy/lab/guest/lab.sh
 . /lab/lab.sh
 
 cluster --wireguard kernel

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Networks on Open vSwitch with its kernel module: on a bridge of the administrator, which remains, and on one that Weft
 # creates and deletes with its network. Manually deleted ports are restored.
+# shellcheck source=deploy/lab/guest/lab.sh
 . /lab/lab.sh
 
 member() { # NAME NETWORK IP
@@ -57,5 +58,6 @@ weft exec c sh -c 'echo served | nc -l -p 80' &
 wait_for 60 sh -c 'weft exec d nc -w 2 192.168.71.10 80 | grep -q served'
 weft rm -f c d >/dev/null
 weft network rm ours >/dev/null
+# shellcheck disable=SC2016 # expanded by the inner shell, at each attempt
 wait_for 60 sh -c '[ "$(ovs-vsctl list-br)" = ovs0 ]'
 echo "Weft creates and deletes the bridge of a network"

@@ -1,5 +1,6 @@
 #!/bin/sh
 # Installation, upgrade, reboot, removal and purge of the Debian package.
+# shellcheck source=deploy/lab/guest/lab.sh
 . /lab/lab.sh
 
 package=/lab/weft.deb
@@ -20,6 +21,7 @@ host() {
   ip -4 rule; ip -6 rule; ip route show table all | grep -v ' dev eth0 '
   nft list ruleset
   grep -i weft /proc/self/mountinfo || true
+  # shellcheck disable=SC2009 # lists names without process IDs, which differ between calls
   ps -eo comm | grep -i weft || true
   find / -xdev -iname '*weft*' -not -path '/proc/*' -not -path '/lab/*' -not -path '/var/log/*'
   find /sys/fs/cgroup /run -iname '*weft*'

@@ -1,5 +1,6 @@
 #!/bin/sh
 # A service manager restarts the daemon several times in the same cgroup, as systemd does.
+# shellcheck source=deploy/lab/guest/lab.sh
 . /lab/lab.sh
 
 unit=/sys/fs/cgroup/system.slice/weft.service
@@ -19,7 +20,7 @@ limits() { weft exec web cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/pids.max |
 start
 weft run -d --name web -m 64m --pids-limit 50 --cpus 0.5 "$image" sleep 1000000
 [ "$(limits)" = "67108864 50" ]
-for n in 1 2; do
+for _ in 1 2; do
   crash
   start
 done

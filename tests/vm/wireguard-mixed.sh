@@ -1,7 +1,9 @@
 #!/bin/sh
 # Encrypted network of a machine with the kernel's WireGuard and one that uses the userspace process; then with a link
 # that delays, drops, reorders and duplicates packets.
+# shellcheck source=deploy/lab/guest/lab.sh
 . /lab/lab.sh
+# shellcheck source=tests/vm/wireguard.sh
 . /lab/wireguard.sh
 
 if [ "$VM" = 1 ]; then cluster --wireguard kernel; else cluster --wireguard userspace; fi

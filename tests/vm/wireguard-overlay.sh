@@ -4,6 +4,7 @@
 #   cargo test -p weft-overlay --test kernel --no-run
 #   deploy/lab/vm run --vms 1 --memory 1024 --timeout 900 \
 #     --add target/debug/deps/kernel-HASH:/lab/kernel tests/vm/wireguard-overlay.sh
+# shellcheck source=deploy/lab/guest/lab.sh
 . /lab/lab.sh
 
 export WEFT_WIREGUARD=required

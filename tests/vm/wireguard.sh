@@ -1,4 +1,5 @@
 # Functions for scripts with encrypted networks, in addition to lab.sh: `. /lab/wireguard.sh`.
+# shellcheck shell=dash
 
 # Starts a task on each of two machines, on an encrypted network, and waits until they reach each other. $own is the
 # container on this machine, task$other the name of the other task.
@@ -7,6 +8,7 @@ encrypted_pair() {
   if [ "$VM" = 1 ]; then
     weft network create -d overlay --subnet 10.20.0.0/24 -o encrypted shop >/dev/null
     for n in 1 2; do
+      # shellcheck disable=SC2154 # lab.sh sets $image
       weft service create -d --name "task$n" --constraint "node.hostname==vm$n" --network shop \
         "$image" sleep 1000000 >/dev/null
     done
@@ -67,6 +69,7 @@ transfer_files() {
 
 # Starts a transfer from each machine to the other that takes 20 seconds: 40 pieces of 16 KiB, two per second.
 start_slow_transfer() {
+  # shellcheck disable=SC2016 # expanded by the shell of the container
   weft exec "$own" sh -c '
     mkdir -p /www/cgi-bin
     head -c 16384 /www/file >/www/piece

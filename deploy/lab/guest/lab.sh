@@ -1,8 +1,10 @@
 # Functions for scripts in VMs: `. /lab/lab.sh`. VM is the number of this VM, VMS the number of all. VM N is called vmN
 # and has the address 10.99.0.N on eth0.
+# shellcheck shell=dash
 set -eu
 
 # Container image with busybox.
+# shellcheck disable=SC2034 # for the scripts that source this file
 image=rootfs:/srv/busybox
 
 say() { printf '\n== %s\n' "$*"; }
@@ -50,6 +52,7 @@ daemon() { # [OPTION...]
 crash() { kill -9 "$daemon_pid"; wait "$daemon_pid" || true; }
 
 # Creates a cluster of all VMs, with vm1 as the manager.
+# shellcheck disable=SC2120 # the options are optional
 cluster() { # [OPTION OF THE DAEMON...]
   daemon "$@"
   if [ "$VM" = 1 ]; then
@@ -68,6 +71,7 @@ nodes_ready() { [ "$(weft node ls --format '{{.Status}}' | grep -ci ready)" = "$
 container() { wait_for 120 only_container "$1"; } # SERVICE
 
 only_container() {
+  # shellcheck disable=SC2046 # one argument for each container
   set -- $(weft ps -q --no-trunc --filter "service=$1" --filter status=running)
   [ $# = 1 ] && echo "$1"
 }

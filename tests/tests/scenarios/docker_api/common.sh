@@ -11,7 +11,7 @@ gives() {
   local output code=0
   output=$("${@:3}" 2>&1) || code=$?
   output=${output//$'\n'/ }
-  # shellcheck disable=SC2053
+  # shellcheck disable=SC2053 # $2 is a pattern
   [[ $code == "$1" && $output == $2 ]] && return
   echo "${*:3}: expected $1 '$2', got $code '$output'" >&2
   return 1
