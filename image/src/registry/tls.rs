@@ -116,7 +116,7 @@ fn unreadable(path: &Path, error: impl std::fmt::Display) -> Error {
 enum Trust {
     /// All, for hosts configured as insecure.
     Any,
-    /// Those that an authority has signed, and those in the host's directory.
+    /// Certificates that an authority has signed, and those in the host's directory.
     Checked { roots: RootCertStore, listed: Vec<CertificateDer<'static>> },
 }
 

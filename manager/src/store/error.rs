@@ -31,10 +31,10 @@ pub enum OpenError {
     Raft { reason: String },
 }
 
-/// What is wrong with the files of a store.
+/// Fault in the files of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileFault {
-    /// They are damaged, incomplete or those of another store.
+    /// The files are damaged or incomplete, or belong to another store.
     Damaged,
     /// A later release has written them.
     LaterRelease,

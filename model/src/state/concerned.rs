@@ -19,7 +19,7 @@ pub struct Concerned {
     pub nodes: BTreeSet<NodeId>,
     /// Networks whose members may differ.
     pub networks: BTreeSet<NetworkId>,
-    /// Those of the networks whose services may differ.
+    /// Networks whose services may differ; a subset of `networks`.
     pub service_networks: BTreeSet<NetworkId>,
 }
 

@@ -36,7 +36,7 @@ pub(crate) struct Departed {
 /// Reason to delete an entry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stale {
-    /// Its backend drains and has not answered. If the node is dead, every repeated SYN is lost.
+    /// The backend drains and has not answered. If the node is dead, every repeated SYN is lost.
     Unanswered,
     Departed,
 }

@@ -1,4 +1,4 @@
-//! What a container gets from the config and the directories of its image, here an OCI layout.
+//! Settings and directories that a container inherits from its image, here an OCI layout.
 
 use std::{fs, path::Path};
 
