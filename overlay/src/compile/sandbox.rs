@@ -11,8 +11,8 @@ use super::{
 };
 use crate::dataplane::{Bridge, Dataplane, IpvlanMode, Kind, Network, NetworkKey, Port, Sandbox};
 use crate::kernel::state::{
-    Element, Family, Fdb, Field, Integrity, Link, LinkKind, Neighbour, Object, Objects, PortFlags,
-    Route, Set, Setting, SwitchPort, Table, put,
+    Element, Family, Fdb, Field, Integrity, Key, Link, LinkKind, Neighbour, Object, Objects,
+    PortFlags, Route, Set, Setting, SwitchPort, Table, put,
 };
 use crate::names::{self, DNS_PORT};
 
@@ -110,6 +110,11 @@ pub(super) fn inside(key: &str, sandbox: &Sandbox, dataplane: &Dataplane, facts:
         let set = by_family(vip, Set::DrainingBackends4, Set::DrainingBackends6);
         put(&mut inside, element(set, vec![vip.into(), backend.into()]));
     }
+    let is_balancing =
+        |key: &Key| matches!(key, Key::Element(set, _) if set.table() == Table::Sandbox);
+    if inside.keys().any(is_balancing) {
+        put(&mut inside, Object::Table(Table::Sandbox, Integrity::Intact));
+    }
     inside
 }
 
@@ -139,11 +144,11 @@ fn basics(sandbox: &Sandbox) -> Objects {
     if bare && sandbox.dns_port.is_none() {
         return inside;
     }
-    put(&mut inside, Object::Table(Table::Sandbox, Integrity::Intact));
     // As in Docker: any user may ping, and bind any port.
     put(&mut inside, setting("net/ipv4/ping_group_range".to_owned(), "0 2147483647"));
     put(&mut inside, setting("net/ipv4/ip_unprivileged_port_start".to_owned(), "0"));
     if let Some(port) = sandbox.dns_port {
+        put(&mut inside, Object::Table(Table::Resolver, Integrity::Intact));
         let [standard, own] = [DNS_PORT, port].map(|port| vec![Field::Port(port)]);
         let asked = Element { set: Set::Asked, key: standard.clone(), value: own.clone() };
         let answered = Element { set: Set::Answered, key: own, value: standard };
@@ -193,7 +198,11 @@ fn outer_end(
             put(host, element(set, vec![Field::Name(bridge.to_owned()), address.clone()]));
         }
         match net {
-            IpNet::V4(_) => put(host, element(Set::Addresses4, vec![field(), address])),
+            IpNet::V4(_) => {
+                let source = vec![field(), Field::Mac(port.mac), address.clone()];
+                put(host, element(Set::Sources4, source));
+                put(host, element(Set::Addresses4, vec![field(), address]));
+            }
             IpNet::V6(net) => {
                 put(host, element(Set::Addresses6, vec![field(), address]));
                 let words = net.addr().octets();

@@ -224,7 +224,7 @@ impl LinuxKernel {
         let (mut objects, indexes) =
             route::observe_sandbox(&mut inside.sockets.route, &netns, &look.links, &host.indexes)?;
         inside.sockets.indexes = indexes;
-        inside.sockets.tables(&[Table::Sandbox], skeletons, &mut objects)?;
+        inside.sockets.tables(&[Table::Resolver, Table::Sandbox], skeletons, &mut objects)?;
         if !look.sysctls.is_empty() {
             let read = inside.netns.enter(home, || sysctl::read(&look.sysctls))?;
             read.into_iter().for_each(|object| put(&mut objects, object));

@@ -55,9 +55,9 @@ fn manual_changes_are_reported_and_repaired() {
         "ip route del default",
         "nft flush ruleset",
         "nft flush map inet weft only4",
-        "nft flush map inet weft asked",
-        "nft flush map inet weft answered",
-        "nft flush chain inet weft names",
+        "nft flush map ip weft asked",
+        "nft flush map ip weft answered",
+        "nft flush chain ip weft names",
     ];
     let broken = in_host.iter().map(|command| (&node.space, command));
     for (space, command) in broken.chain(in_sandbox.iter().map(|command| (&a, command))) {

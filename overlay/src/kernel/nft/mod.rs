@@ -14,7 +14,7 @@ pub(crate) mod skeleton;
 pub(crate) mod transaction;
 
 use crate::kernel::state::Table;
-use crate::kernel::uapi::{NFNL_SUBSYS_NFTABLES, NFPROTO_BRIDGE, NFPROTO_INET};
+use crate::kernel::uapi::{NFNL_SUBSYS_NFTABLES, NFPROTO_BRIDGE, NFPROTO_INET, NFPROTO_IPV4};
 use crate::kernel::wire::Message;
 
 /// Name of each of our tables.
@@ -27,6 +27,7 @@ pub(crate) const FIXED: usize = 4;
 pub(crate) fn family(table: Table) -> u8 {
     match table {
         Table::Host | Table::Sandbox | Table::Tunnel => NFPROTO_INET,
+        Table::Resolver => NFPROTO_IPV4,
         Table::Bridge => NFPROTO_BRIDGE,
     }
 }

@@ -10,9 +10,10 @@ use crate::kernel::socket::Socket;
 use crate::kernel::state::Table;
 use crate::kernel::{KernelError, netns};
 
-const RULES: [(Table, &str); 4] = [
+const RULES: [(Table, &str); 5] = [
     (Table::Host, include_str!("skeleton/host.rules")),
     (Table::Bridge, include_str!("skeleton/bridge.rules")),
+    (Table::Resolver, include_str!("skeleton/resolver.rules")),
     (Table::Sandbox, include_str!("skeleton/sandbox.rules")),
     (Table::Tunnel, include_str!("skeleton/tunnel.rules")),
 ];
@@ -55,9 +56,10 @@ mod tests {
     use super::*;
     use crate::kernel::nft::ruleset::Ruleset;
 
-    const NAMES: [(Table, &str); 4] = [
+    const NAMES: [(Table, &str); 5] = [
         (Table::Host, "host"),
         (Table::Bridge, "bridge"),
+        (Table::Resolver, "resolver"),
         (Table::Sandbox, "sandbox"),
         (Table::Tunnel, "tunnel"),
     ];

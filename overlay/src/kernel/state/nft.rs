@@ -16,7 +16,9 @@ pub enum Table {
     Host,
     /// `bridge weft` in the host: source addresses that a port may use.
     Bridge,
-    /// `inet weft` in a sandbox: VIPs and the resolver.
+    /// `ip weft` in a sandbox: the port of the resolver.
+    Resolver,
+    /// `inet weft` in a sandbox: VIPs, and the return paths of published ports.
     Sandbox,
     /// `inet weft` in the tunnel: networks and source addresses that a node may use.
     Tunnel,
@@ -222,6 +224,8 @@ sets! {
     Addresses4 = Bridge "addresses4" [Name V4] => [];
     /// The same, IPv6.
     Addresses6 = Bridge "addresses6" [Name V6] => [];
+    /// Each port with its MAC and each of its IPv4 addresses, to check both in one lookup.
+    Sources4 = Bridge "sources4" [Name Mac V4] => [];
     /// First 32 bits of the IPv6 addresses a port may advertise as its own.
     Target1 = Bridge "target1" [Name Word] => [];
     /// The next 32 bits.
@@ -269,9 +273,9 @@ sets! {
     /// MAC of a node to the mark of the connections that entered there.
     Entries = Sandbox "entries" [Mac] => [Number];
     /// Port of DNS queries to the port that the resolver listens on.
-    Asked = Sandbox "asked" [Port] => [Port];
+    Asked = Resolver "asked" [Port] => [Port];
     /// The reverse mapping, for the resolver's answers.
-    Answered = Sandbox "answered" [Port] => [Port];
+    Answered = Resolver "answered" [Port] => [Port];
     /// Tunnel address of a node, network, and the MAC of an interface of that node on it.
     Senders = Tunnel "senders" [V4 Vni Mac] => [];
     /// Tunnel address of a node, and a network that it shares with this one.
@@ -285,6 +289,7 @@ impl Table {
     pub fn spelled(self) -> &'static str {
         match self {
             Table::Host | Table::Sandbox | Table::Tunnel => "inet weft",
+            Table::Resolver => "ip weft",
             Table::Bridge => "bridge weft",
         }
     }
