@@ -29,8 +29,10 @@ const SYSTEMD: &str = "/run/systemd/system";
 const END_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 /// Files of the daemon in directories that may contain other files.
-const IN_STATE_DIR: [&str; 19] = [
+const IN_STATE_DIR: [&str; 21] = [
     "assignments",
+    "assignments.changes",
+    "assignments.changes.new",
     "assignments.new",
     "attachments",
     "attachments.json",

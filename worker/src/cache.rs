@@ -1,22 +1,33 @@
 //! The last complete assignments, saved on disk. Without a manager, DNS names, virtual IPs and
 //! links keep working, even after a restart of the daemon.
+//!
+//! Large assignments are written once; a second file has the changes since then.
 
 use std::{
     borrow::Cow,
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use weft_model::{Assignments, assignments::Item};
+use serde::{Deserialize, Serialize};
+use weft_model::{Assignments, Change, assignments::Item};
 use weft_proto::file;
 use weft_proto::tls::Cipher;
 
 /// Name of the file. A new version is written to a second file and renamed, so that a crash leaves
 /// either the old or the new one.
 const FILE: &str = "assignments";
-/// Magic bytes of the file, which change with its format. A file of an unknown format is ignored.
-const MAGIC: &[u8; 8] = b"weftasg1";
+const CHANGES_FILE: &str = "assignments.changes";
+/// Magic bytes of the files, which change with their format. A file of an unknown format is ignored,
+/// so release 0.1.0 does not use large assignments without their changes.
+const SMALL: &[u8; 8] = b"weftasg1";
+const LARGE: &[u8; 8] = b"weftasg2";
+const CHANGES: &[u8; 8] = b"weftchg1";
+/// Encoded size from which assignments count as large.
+const LARGE_BYTES: usize = 64 * 1024;
+/// Large assignments are written again once their changes have this fraction of their size.
+const CHANGES_PART: usize = 8;
 
 /// Error of saving the assignments.
 #[derive(Debug, thiserror::Error)]
@@ -27,36 +38,66 @@ pub struct CacheError {
     pub source: io::Error,
 }
 
-/// The saved assignments. Clones share the file.
+/// The saved assignments. Clones share the files.
 #[derive(Clone, Debug)]
 pub struct Cache {
-    path: PathBuf,
+    directory: PathBuf,
     cipher: Cipher,
-    /// Held while the file is written.
-    writing: Arc<Mutex<()>>,
+    /// Locked while a file is written.
+    base: Arc<Mutex<Option<Base>>>,
+}
+
+/// The large assignments that were written last.
+#[derive(Debug)]
+struct Base {
+    assignments: Assignments,
+    checksum: u32,
+    bytes: usize,
+}
+
+#[derive(Serialize, Deserialize)]
+struct SavedChanges {
+    /// Revision and checksum of the base. After a crash, the file may belong to an earlier one.
+    base: (u64, u32),
+    revision: u64,
+    changes: Vec<Change>,
 }
 
 impl Cache {
     /// Uses an existing directory.
     pub fn new(directory: &Path, cipher: Cipher) -> Self {
-        Self { path: directory.join(FILE), cipher, writing: Arc::default() }
+        Self { directory: directory.to_owned(), cipher, base: Arc::default() }
     }
 
     /// Loads the assignments. Returns `None` if they are missing or damaged; the managers send them
     /// again.
     pub fn load(&self) -> Option<Assignments> {
-        let stored = fs::read(&self.path).ok()?;
-        let Ok(bytes) = self.cipher.open(FILE, &stored) else {
-            tracing::warn!(path = %self.path.display(), "ignoring saved assignments: their key was lost with the last reboot");
+        let body = self.read(FILE, &[SMALL, LARGE])?;
+        let mut assignments: Assignments = rmp_serde::from_slice(&body).ok()?;
+        if self.directory.join(CHANGES_FILE).exists() {
+            let saved: SavedChanges =
+                rmp_serde::from_slice(&self.read(CHANGES_FILE, &[CHANGES])?).ok()?;
+            if saved.base == (assignments.revision, crc32fast::hash(&body)) {
+                assignments.take(saved.changes, saved.revision);
+            }
+        }
+        Some(assignments)
+    }
+
+    fn read(&self, name: &str, formats: &[&[u8; 8]]) -> Option<Vec<u8>> {
+        let path = self.directory.join(name);
+        let stored = fs::read(&path).ok()?;
+        let Ok(bytes) = self.cipher.open(name, &stored) else {
+            tracing::warn!(path = %path.display(), "ignoring saved assignments: their key was lost with the last reboot");
             return None;
         };
-        let rest = bytes.strip_prefix(MAGIC)?;
+        let rest = formats.iter().find_map(|magic| bytes.strip_prefix(*magic))?;
         let (sum, body) = rest.split_first_chunk::<4>()?;
         if crc32fast::hash(body) != u32::from_be_bytes(*sum) {
-            tracing::warn!(path = %self.path.display(), "ignoring saved assignments: the file is damaged");
+            tracing::warn!(path = %path.display(), "ignoring saved assignments: the file is damaged");
             return None;
         }
-        rmp_serde::from_slice(body).ok()
+        Some(body.to_vec())
     }
 
     /// Replaces the saved assignments.
@@ -64,19 +105,37 @@ impl Cache {
     /// # Errors
     /// If the disk fails; the previous assignments are then kept.
     pub fn save(&self, assignments: &Assignments) -> Result<(), CacheError> {
-        self.write(assignments).map_err(|source| CacheError { path: self.path.clone(), source })
+        let saved = self.save_all_or_changes(without_secrets(assignments));
+        saved.map_err(|source| CacheError { path: self.directory.join(FILE), source })
     }
 
-    fn write(&self, assignments: &Assignments) -> io::Result<()> {
-        let body =
-            rmp_serde::to_vec_named(&without_secrets(assignments)).map_err(io::Error::other)?;
-        let sum = crc32fast::hash(&body).to_be_bytes();
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        self.replace(&[&MAGIC[..], &sum, &body].concat())
+    fn save_all_or_changes(&self, assignments: Cow<'_, Assignments>) -> io::Result<()> {
+        let mut base = self.lock();
+        if let Some(base) = base.as_ref().filter(|_| self.directory.join(FILE).exists()) {
+            let body = encode(&base.changes_to(&assignments))?;
+            if body.len() < base.bytes / CHANGES_PART {
+                return self.write(CHANGES_FILE, CHANGES, &body);
+            }
+        }
+        *base = None;
+        let body = encode(&assignments)?;
+        let is_large = body.len() >= LARGE_BYTES;
+        self.write(FILE, if is_large { LARGE } else { SMALL }, &body)?;
+        self.remove(CHANGES_FILE);
+        *base = is_large.then(|| Base {
+            assignments: assignments.into_owned(),
+            checksum: crc32fast::hash(&body),
+            bytes: body.len(),
+        });
+        Ok(())
     }
 
-    fn replace(&self, bytes: &[u8]) -> io::Result<()> {
-        file::replace(&self.path, &self.cipher.seal(FILE, bytes))
+    fn write(&self, name: &str, magic: &[u8; 8], body: &[u8]) -> io::Result<()> {
+        self.replace(name, &[&magic[..], &crc32fast::hash(body).to_be_bytes(), body].concat())
+    }
+
+    fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        file::replace(&self.directory.join(name), &self.cipher.seal(name, bytes))
     }
 
     /// Writes the assignments again with the current key.
@@ -84,17 +143,49 @@ impl Cache {
     /// # Errors
     /// If the disk fails; the previous file is then kept.
     pub fn encrypt(&self) -> io::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let Ok(stored) = fs::read(&self.path) else { return Ok(()) };
-        // Unreadable contents count as missing.
-        self.cipher.open(FILE, &stored).map_or(Ok(()), |bytes| self.replace(&bytes))
+        let _writing = self.lock();
+        [FILE, CHANGES_FILE].into_iter().try_for_each(|name| {
+            let Ok(stored) = fs::read(self.directory.join(name)) else { return Ok(()) };
+            // Unreadable contents count as missing.
+            self.cipher.open(name, &stored).map_or(Ok(()), |bytes| self.replace(name, &bytes))
+        })
     }
 
     /// Deletes the assignments after the node has left its cluster.
     pub fn erase(&self) {
-        // Fails if there is no file. Any other file is replaced by the next save.
-        let _ = fs::remove_file(&self.path);
+        let mut base = self.lock();
+        *base = None;
+        self.remove(FILE);
+        self.remove(CHANGES_FILE);
     }
+
+    fn remove(&self, name: &str) {
+        // Fails if there is no file. Any other file is replaced by the next save.
+        let _ = fs::remove_file(self.directory.join(name));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Base>> {
+        self.base.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Base {
+    fn changes_to(&self, next: &Assignments) -> SavedChanges {
+        let patch = |change: &Change| {
+            let Change::Set(key, new) = change else { return None };
+            Change::patch(self.assignments.items.get(key)?, new)
+        };
+        let changes = self.assignments.changes_to(next).into_iter();
+        SavedChanges {
+            base: (self.assignments.revision, self.checksum),
+            revision: next.revision,
+            changes: changes.map(|change| patch(&change).unwrap_or(change)).collect(),
+        }
+    }
+}
+
+fn encode(value: &impl Serialize) -> io::Result<Vec<u8>> {
+    rmp_serde::to_vec_named(value).map_err(io::Error::other)
 }
 
 /// Running containers have their secrets; the managers send those of starting tasks again.
@@ -109,9 +200,49 @@ fn without_secrets(assignments: &Assignments) -> Cow<'_, Assignments> {
 
 #[cfg(test)]
 mod tests {
-    use weft_model::{TaskId, assignments::Key};
+    use weft_model::{
+        ServiceId, TaskId,
+        assignments::{Key, ServiceItem},
+        spec::EndpointMode,
+    };
 
     use super::*;
+
+    fn services(revision: u64, numbers: std::ops::Range<u16>) -> Assignments {
+        let service = |number: u16| {
+            let mut id = [0; 32];
+            id[..2].copy_from_slice(&number.to_be_bytes());
+            let (name, endpoint_mode) = (format!("s{number}"), EndpointMode::Vip);
+            let item = ServiceItem { name, endpoint_mode, networks: [].into() };
+            (Key::Service(ServiceId::from_bytes(id)), Item::Service(item.into()))
+        };
+        Assignments { revision, items: numbers.map(service).collect() }
+    }
+
+    #[test]
+    fn small_changes_to_large_assignments_are_saved_alone() {
+        let directory = tempfile::tempdir().unwrap();
+        let [all, changes] = [FILE, CHANGES_FILE].map(|name| directory.path().join(name));
+        let cache = Cache::new(directory.path(), Cipher::default());
+        let save = |assignments: Assignments| {
+            cache.save(&assignments).unwrap();
+            assert_eq!(cache.load(), Some(assignments));
+            fs::read(&all).unwrap()
+        };
+        let base = save(services(1, 0..1000));
+        assert_eq!(save(services(2, 1..1001)), base);
+        assert_eq!(save(services(3, 0..1002)), base);
+        let earlier = fs::read(&changes).unwrap();
+        assert_ne!(save(services(4, 500..1500)), base);
+        // A crash has left the changes to the earlier base.
+        fs::write(&changes, &earlier).unwrap();
+        assert_eq!(cache.load(), Some(services(4, 500..1500)));
+        // Without its changes, the base may be older than what was acknowledged.
+        fs::write(&changes, &earlier[..earlier.len() - 1]).unwrap();
+        assert_eq!(cache.load(), None);
+        fs::remove_file(&all).unwrap();
+        save(services(5, 500..1501));
+    }
 
     #[test]
     fn saved_assignments_are_loaded_without_secrets_and_damage_is_detected() {

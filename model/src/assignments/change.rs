@@ -66,11 +66,16 @@ impl Change {
 impl Assignments {
     /// Returns the changes that turn this into `next`.
     pub fn changes_to(&self, next: &Self) -> Vec<Change> {
-        let gone = self.items.keys().filter(|key| !next.items.contains_key(key));
-        let new = next.items.iter().filter(|(key, item)| self.items.get(key) != Some(item));
-        gone.map(|key| Change::Drop(*key))
-            .chain(new.map(|(key, item)| Change::Set(*key, item.clone())))
-            .collect()
+        let (mut old, mut gone, mut new) = (self.items.iter().peekable(), Vec::new(), Vec::new());
+        for (key, item) in &next.items {
+            while let Some((key, _)) = old.next_if(|(old, _)| *old < key) {
+                gone.push(*key);
+            }
+            if old.next_if(|(old, _)| *old == key).is_none_or(|(_, old)| old != item) {
+                new.push(Change::Set(*key, item.clone()));
+            }
+        }
+        gone.into_iter().chain(old.map(|(key, _)| *key)).map(Change::Drop).chain(new).collect()
     }
 
     /// Applies changes that lead to `revision`.
