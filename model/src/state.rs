@@ -129,6 +129,10 @@ impl State {
     pub fn attempt(&self, proposal: &Proposal) -> Result<(State, Applied), Rejected> {
         proposal.commands.iter().try_for_each(Command::check)?;
         let mut next = self.clone();
+        // The leader raises the level before it writes such a command.
+        if proposal.commands.iter().any(|command| self.demotes_one_of_many_unreachable(command)) {
+            next.level = next.level.max(level::DEMOTION_OF_UNREACHABLE);
+        }
         let applied = next.apply(self.revision + 1, proposal).into_result()?;
         Ok((next, applied))
     }

@@ -15,6 +15,8 @@ const ADDRESSES_OUTSIDE_RANGE: Level = 1;
 const ROOT_ROTATION: Level = 1;
 /// Level that allows secrets and configs.
 const SECRETS: Level = 1;
+/// Level from which an unreachable manager can be demoted however many others are unreachable.
+pub(super) const DEMOTION_OF_UNREACHABLE: Level = 1;
 /// Level from which the tasks behind every VIP drain, and their replacements wait for a listener.
 const VIP_HANDOVER: Level = 1;
 
@@ -64,6 +66,10 @@ impl State {
         }
         if proposal.commands.iter().any(|command| matches!(command, Command::CreateSecret { .. })) {
             return Some((SECRETS, "a secret or config".to_owned()));
+        }
+        if proposal.commands.iter().any(|command| self.demotes_one_of_many_unreachable(command)) {
+            let what = "the demotion of one of several unreachable managers";
+            return Some((DEMOTION_OF_UNREACHABLE, what.to_owned()));
         }
         let named =
             schema::needs(&proposal.commands).map(|(level, part)| (level, part.to_string()));

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{State, expect_version, not_found};
+use super::{State, expect_version, level::DEMOTION_OF_UNREACHABLE, not_found};
 use crate::{
-    command::{Applied, Force, NewNode},
+    command::{Applied, Command, Force, NewNode},
     id::{NodeId, TaskId},
     object::{Meta, Node, NodeDescription, NodeState, RemovedNode, Secret},
     rejected::Rejected,
@@ -83,7 +83,7 @@ impl State {
         if demoted && self.managers() == 1 {
             return Err(last_manager("demoted", &node.description.hostname));
         }
-        if demoted {
+        if demoted && !(is_away(node) && self.level >= DEMOTION_OF_UNREACHABLE) {
             self.check_quorum_without(node)?;
         }
         self.change_node(id, |node| {
@@ -95,13 +95,22 @@ impl State {
         })
     }
 
+    /// Returns whether a command demotes an unreachable manager while most others are unreachable,
+    /// too. The cluster still has a quorum then if those managers never got their votes.
+    pub(super) fn demotes_one_of_many_unreachable(&self, command: &Command) -> bool {
+        let Command::UpdateNode { id, spec, .. } = command else { return false };
+        self.node(*id).is_some_and(|node| {
+            (node.spec.role, spec.role) == (Role::Manager, Role::Worker)
+                && is_away(node)
+                && self.check_quorum_without(node).is_err()
+        })
+    }
+
     /// Checks that the remaining managers have a quorum without the unreachable ones.
     fn check_quorum_without(&self, leaving: &Node) -> Result<(), Rejected> {
         let staying =
             || self.nodes().filter(|node| node.spec.role == Role::Manager && node.id != leaving.id);
-        // A manager that has never connected does not count as unreachable.
-        let missed = |state| matches!(state, NodeState::Silent | NodeState::Down);
-        let away: Vec<_> = staying().filter(|node| missed(node.state)).collect();
+        let away: Vec<_> = staying().filter(|node| is_away(node)).collect();
         let (all, present) = (staying().count(), staying().count() - away.len());
         if present > all / 2 {
             return Ok(());
@@ -316,4 +325,9 @@ fn last_manager(verb: &str, name: &str) -> Rejected {
         why: "it is the last manager".to_owned(),
         hint: "promote another node first: weft node promote NODE".to_owned(),
     }
+}
+
+/// A node that has never connected does not count as unreachable.
+fn is_away(node: &Node) -> bool {
+    matches!(node.state, NodeState::Silent | NodeState::Down)
 }
