@@ -17,7 +17,7 @@ if [ "${PEER:-1}" != 0 ]; then
   needs+=(/usr/sbin/dockerd:docker.io /usr/bin/docker:docker.io iptables:iptables)
   if wanted writes; then needs+=(etcd:etcd-server); fi
   if wanted encrypted; then
-    needs+=(wireguard-go:wireguard-go wg:wireguard-tools nebula:nebula nebula-cert:nebula)
+    needs+=(wg:wireguard-tools nebula:nebula nebula-cert:nebula)
   fi
 fi
 missing=()
@@ -35,6 +35,11 @@ if [ "${PEER:-1}" != 0 ] && wanted encrypted && [ ! -x target/peers/bin/boringtu
   echo "building: boringtun-cli"
   # If this fails, the benchmark runs without boringtun-cli and reports that.
   cargo install --quiet --locked --version 0.7.1 --root target/peers boringtun-cli || true
+fi
+if [ "${PEER:-1}" != 0 ] && wanted encrypted && [ ! -d target/peers/testing ]; then
+  # The version of stable releases is older than its segmentation offloads.
+  echo "downloading: wireguard-go of Debian testing"
+  deploy/unpack.sh testing target/peers/testing wireguard-go || true
 fi
 
 cargo build --release -p weft --bins --examples

@@ -12,13 +12,10 @@ use crate::{
     stats::Sample,
 };
 
-const NETWORK: &str = "flow";
-const SUBNET: &str = "10.31.0.0/24";
-const SUBNET_PREFIX: &str = "10.31.0.";
-const SERVICE: &str = "iperf";
-/// Runs per path. The paths take turns, so that other load affects all of them.
-const RUNS: usize = 5;
-/// Duration of a run in seconds, and the seconds before it that are not counted, because the TCP
+/// Runs per path, and the bytes of each. Many short runs in turns cancel out changes of the load.
+const RUNS: usize = 31;
+const BYTES: &str = "1G";
+/// Duration of the timed runs of other figures in seconds, and the seconds before it that are not counted, because the TCP
 /// window still grows.
 pub const SECONDS: &str = "3";
 pub const OMITTED: &str = "1";
@@ -32,37 +29,42 @@ pub fn run(bench: &Bench) {
     let ours = bench.ours("bench-flow", 1, 1);
     let peer = bench.peer("bench-flow-peer", 1, 1);
     let manual = ManualPath::new();
-    let mut paths: Vec<Measure<'_>> = vec![Box::new(|| manual.measure()), prepare(&*ours)];
-    paths.extend(peer.as_deref().map(prepare));
-    let mut found = vec![Sample::default(); 3];
+    let mut paths: Vec<Measure<'_>> =
+        vec![Box::new(|| manual.measure()), prepare(&*ours, 0), prepare(&*ours, 1)];
+    let create = ["service", "create", "-d", "--replicas", "0", "--network", "flow1"];
+    ours.cli(1, &[&create[..], &["--name", "vip", &ours.image(), "true"]].concat()).ok();
+    paths.extend(peer.as_deref().map(|peer| prepare(peer, 0)));
+    let mut found = vec![Sample::default(); 4];
     for _ in 0..RUNS {
         for (measure, sample) in paths.iter().zip(&mut found) {
             sample.add(measure() / 1e9);
         }
     }
-    let [manual, ours, peer] = &found[..] else { unreachable!("there are three paths") };
+    let [manual, ours, with_vip, peer] = &found[..] else { unreachable!("there are four paths") };
     bench.page.put(
         "flow",
         &[
             Row::ratio("against the same path, created manually", "Gbit/s", ours, manual, Goal::AtLeast(0.97)),
+            Row::ratio("the same on a network with a VIP", "Gbit/s", with_vip, manual, Goal::AtLeast(0.97)),
             Row::ratio("against Docker Swarm's overlay", "Gbit/s", ours, peer, Goal::AtLeast(1.0)),
         ],
         &[format!(
-            "{RUNS} runs of each path, in turns: `iperf3 -c <address in n1> -t {SECONDS} -O {OMITTED}` in n2; load {load} at the start."
+            "{RUNS} runs of each path, in turns: `iperf3 -c <address in n1> -n {BYTES}` in n2; load {load} at the start."
         )],
     );
 }
 
-/// Starts a server on n1 and returns the measurement from n2.
-fn prepare(cluster: &dyn Cluster) -> Measure<'_> {
-    cluster.network(NETWORK, SUBNET);
-    cluster.create(SERVICE, NETWORK, &["--mode", "global"], &["iperf3", "-s"]);
-    cluster.wait_running(SERVICE);
-    let target = cluster.address(1, SERVICE, SUBNET_PREFIX);
+/// Creates the network `flowNUMBER` with a server on n1, and returns the measurement from n2.
+fn prepare(cluster: &dyn Cluster, number: u8) -> Measure<'_> {
+    let (name, prefix) = (format!("flow{number}"), format!("10.31.{number}."));
+    cluster.network(&name, &format!("{prefix}0/24"));
+    cluster.create(&name, &name, &["--mode", "global"], &["iperf3", "-s"]);
+    cluster.wait_running(&name);
+    let target = cluster.address(1, &name, &prefix);
     Box::new(move || {
         eventually("iperf3 succeeds", PATIENCE, || {
             let argv = client(&target);
-            let said = weft_tests::Output::of(&mut cluster.exec_command(2, SERVICE, &argv), &argv);
+            let said = weft_tests::Output::of(&mut cluster.exec_command(2, &name, &argv), &argv);
             rate(&said.text()?)
         })
     })
@@ -98,8 +100,8 @@ impl Drop for ManualPath {
     }
 }
 
-fn client(target: &str) -> [&str; 8] {
-    ["iperf3", "-c", target, "-t", SECONDS, "-O", OMITTED, "-J"]
+fn client(target: &str) -> [&str; 6] {
+    ["iperf3", "-c", target, "-n", BYTES, "-J"]
 }
 
 /// Reads the received bit/s from the JSON output of iperf3.

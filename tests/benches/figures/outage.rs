@@ -24,9 +24,12 @@ const REPLICAS: usize = 6;
 const KILLS: usize = 3;
 
 pub fn run(bench: &Bench) {
-    let [mut own, mut others] = [(); 2].map(|()| Sample::default());
+    let [mut own, mut others, mut refused] = [(); 2].map(|()| Sample::default());
     for _ in 0..KILLS {
-        own.add(kill_leader(&*bench.ours("bench-leader", NODES, 0)).as_secs_f64());
+        let ours = bench.ours("bench-leader", NODES, 0);
+        own.add(kill_leader(&*ours).as_secs_f64());
+        refused.add(lose_quorum(&*ours).as_secs_f64());
+        drop(ours);
         if let Some(peer) = bench.peer("bench-leader-peer", NODES, 0) {
             others.add(kill_leader(&*peer).as_secs_f64());
         }
@@ -38,6 +41,7 @@ pub fn run(bench: &Bench) {
         "outage",
         &[
             Row::ratio("leader killed, until the next successful write", "s", &own, &others, Goal::None),
+            Row::bound("no quorum, until a command names the missing managers", "s", &refused, &Sample::default(), Goal::AtMost(2.0)),
             Row::ratio("node disconnected, until its addresses are removed", "s", &own_hidden, &hidden, Goal::None),
             Row::ratio("node disconnected, until its tasks are replaced", "s", &own_replaced, &replaced, Goal::None),
         ],
@@ -69,6 +73,19 @@ fn kill_leader(cluster: &dyn Cluster) -> Duration {
         assert!(start.elapsed() < PATIENCE, "no write is accepted: {said}");
     }
     start.elapsed()
+}
+
+/// Kills a second manager, and returns the time of a write once the last one has noticed.
+fn lose_quorum(cluster: &dyn Cluster) -> Duration {
+    let write = || {
+        let start = Instant::now();
+        let said = cluster.cli(2, &["network", "create", "-d", "overlay", "never"]);
+        let named = said.stderr.contains("the quorum is lost");
+        if named { Ok(start.elapsed()) } else { Err(said.to_string()) }
+    };
+    cluster.kill9(3);
+    weft_tests::eventually("the quorum is lost", PATIENCE, write);
+    write().expect("the quorum stays lost")
 }
 
 /// Returns the seconds until the addresses of a disconnected node are removed from the name, and

@@ -18,6 +18,8 @@ use crate::{
 const NETWORK: &str = "shop";
 const SUBNET: &str = "10.33.0.0/16";
 const RUNS: usize = 5;
+/// Runs of a flow, each of 500 MB. Many short runs in turns cancel out changes of the load.
+const FLOWS: usize = 25;
 const NODES: usize = 20;
 const CHANGES: usize = 10;
 
@@ -43,7 +45,8 @@ pub fn balancing(bench: &Bench) {
     };
 
     let direct = || flow(inside, task);
-    let (ours, peer) = in_turns(|| flow(|line| lab.outside(line), &lab.host(2).ip()), direct);
+    let (ours, peer) =
+        in_turns(FLOWS, || flow(|line| lab.outside(line), &lab.host(2).ip()), direct);
     let what = "one flow through a published port of another node";
     let mut rows = vec![Row::ratio(what, "Gbit/s", &ours, &peer, Goal::AtLeast(0.8))];
     let (mut costs, mut present) = (Vec::new(), 2);
@@ -53,14 +56,18 @@ pub fn balancing(bench: &Bench) {
         present = count;
         cluster.watch(2, "client", &format!("s{}", count - 1)).until("a VIP", |all| all.len() == 1);
         costs.push(container_cost(cluster, count));
-        let (ours, peer) = in_turns(|| flow(inside, vip), direct);
+        let (ours, peer) = in_turns(FLOWS, || flow(inside, vip), direct);
         let what = format!("one flow through a VIP, {count} services");
         rows.push(Row::ratio(&what, "Gbit/s", &ours, &peer, Goal::AtLeast(0.97)));
-        let (ours, peer) = in_turns(|| dial(vip), || dial(task));
+        let (ours, peer) = in_turns(RUNS, || dial(vip), || dial(task));
         let what = format!("new connections through a VIP, {count} services");
         rows.push(Row::ratio(&what, "thousand/s", &ours, &peer, Goal::AtLeast(0.9)));
     }
-    bench.page.put("balancing", &rows, &[format!("{RUNS} runs of 1 s, in turns.")]);
+    bench.page.put(
+        "balancing",
+        &rows,
+        &[format!("{FLOWS} flows of 500 MB and {RUNS} runs of connections for 1 s, in turns.")],
+    );
     let head = ["services on the network", "`run --rm IMAGE true`", "worker's daemon, RSS"];
     bench.page.put_table("many-services", &head, &costs, &[]);
 }
@@ -117,12 +124,12 @@ pub fn propagation(bench: &Bench) {
 
 /// Returns the Gbit/s of one flow.
 fn flow(run: impl Fn(&str) -> Output, target: &str) -> f64 {
-    let line = format!("iperf3 -J -t 1 -c {target}");
+    let line = format!("iperf3 -J -n 500M -c {target}");
     eventually("iperf3 succeeds", PATIENCE, || rate(&run(&line).text()?)) / 1e9
 }
 
-fn in_turns(first: impl Fn() -> f64, second: impl Fn() -> f64) -> (Sample, Sample) {
-    let (first, second): (Vec<_>, Vec<_>) = (0..RUNS).map(|_| (first(), second())).unzip();
+fn in_turns(runs: usize, first: impl Fn() -> f64, second: impl Fn() -> f64) -> (Sample, Sample) {
+    let (first, second): (Vec<_>, Vec<_>) = (0..runs).map(|_| (first(), second())).unzip();
     (Sample::from_iter(first), Sample::from_iter(second))
 }
 

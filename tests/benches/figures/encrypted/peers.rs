@@ -231,11 +231,12 @@ pub fn lab(name: &str) -> Lab {
     lab
 }
 
-/// Returns the path of a program from PATH or from the directory where `deploy/bench.sh` builds.
+/// Returns the path of a program that `deploy/bench.sh` has built or unpacked, or else from PATH.
 fn program(name: &str) -> Result<String, String> {
-    let built = image::built().with_file_name("peers").join("bin");
+    let peers = image::built().with_file_name("peers");
+    let own = ["bin", "testing/usr/bin"].map(|dir| peers.join(dir));
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut places = std::env::split_paths(&path).chain([built]).map(|dir| dir.join(name));
+    let mut places = own.into_iter().chain(std::env::split_paths(&path)).map(|dir| dir.join(name));
     let found: Option<PathBuf> = places.find(|at| at.exists());
     found.map(|at| at.display().to_string()).ok_or_else(|| format!("{name} is not installed"))
 }
