@@ -25,6 +25,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::write(out.join("weft.v1.bin"), descriptors.encode_to_vec())?;
     // Ordered maps: a message that is decoded and encoded again has the same bytes.
     let builder = tonic_prost_build::configure().btree_map(".");
+    let builder = builder.bytes(".weft.v1.RaftCallRequest").bytes(".weft.v1.RaftCallResponse");
     // The content of secrets must not reach a log.
     builder
         .skip_debug([".weft.v1.SecretSpec", ".weft.v1.UpdateSecretRequest"])

@@ -62,7 +62,7 @@ pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
     let Some(mut managers) = node.upgrade().map(|node| node.watch_managers()) else { return };
     loop {
         let manager = managers.borrow_and_update().clone();
-        let mut changes = manager.as_ref().map(|manager| manager.store().watch());
+        let mut changes = manager.as_ref().map(|manager| manager.store().watch_cluster());
         drop(manager);
         if let Some(changes) = &mut changes {
             changes.mark_unchanged();

@@ -10,6 +10,7 @@ mod config;
 mod decide;
 mod founding;
 mod named;
+mod raft_line;
 mod state_store;
 mod status;
 mod transport;
@@ -47,6 +48,7 @@ pub use config::{ManagerConfig, ManagerTimings};
 pub(crate) use decide::parse_request_id;
 pub use founding::new_cluster;
 pub(crate) use named::named;
+pub(crate) use raft_line::STREAM_LIFETIME;
 pub use state_store::StateStore;
 pub(crate) use status::{no_leader, read_failed, write_failed};
 

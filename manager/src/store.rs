@@ -54,6 +54,12 @@ pub trait Machine:
         Ok(None)
     }
 
+    /// Returns whether `proposal` changes only services and tasks. Most do, and readers that do not
+    /// depend on those are not woken for them.
+    fn is_workload(_proposal: &Self::Proposal) -> bool {
+        false
+    }
+
     /// Applies the log entry at `index`.
     fn apply(&mut self, index: u64, proposal: &Self::Proposal) -> Self::Outcome;
 }
@@ -71,6 +77,10 @@ impl Machine for weft_model::State {
         })?;
         let now = proposal.now;
         Ok(raise.map(|raise| weft_model::Proposal { request: None, now, commands: vec![raise] }))
+    }
+
+    fn is_workload(proposal: &weft_model::Proposal) -> bool {
+        proposal.commands.iter().all(weft_model::Command::is_workload)
     }
 
     fn apply(&mut self, index: u64, proposal: &weft_model::Proposal) -> weft_model::Outcome {

@@ -446,6 +446,25 @@ pub enum Command {
 }
 
 impl Command {
+    /// Returns whether the command changes only services, tasks and their addresses.
+    pub fn is_workload(&self) -> bool {
+        matches!(
+            self,
+            Self::CreateService { .. }
+                | Self::UpdateService { .. }
+                | Self::SetUpdateStatus { .. }
+                | Self::RemoveService { .. }
+                | Self::CreateTask { .. }
+                | Self::Attach { .. }
+                | Self::Assign { .. }
+                | Self::Explain { .. }
+                | Self::Stop { .. }
+                | Self::Withdrawn { .. }
+                | Self::Report { .. }
+                | Self::Forget { .. }
+        )
+    }
+
     /// Validates user input. Only called when a command is proposed: entries of the log were
     /// checked by the rules of their time.
     ///

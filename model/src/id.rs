@@ -2,7 +2,7 @@
 
 use std::{cmp::Ordering, fmt, str::FromStr};
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// Length of an identifier in bytes.
 pub const LENGTH: usize = 32;
@@ -41,19 +41,19 @@ macro_rules! id {
 
             /// Returns the short form: the first 12 hex digits.
             pub fn short(&self) -> String {
-                self.to_string()[..SHORT].to_owned()
+                with_hex(&self.0[..SHORT / 2], str::to_owned)
             }
         }
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write_hex(&self.0, f)
+                with_hex(&self.0, |text| f.write_str(text))
             }
         }
 
         impl fmt::Debug for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write_hex(&self.0[..SHORT / 2], f)
+                with_hex(&self.0[..SHORT / 2], |text| f.write_str(text))
             }
         }
 
@@ -67,14 +67,13 @@ macro_rules! id {
 
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.collect_str(self)
+                with_hex(&self.0, |text| serializer.serialize_str(text))
             }
         }
 
         impl<'de> Deserialize<'de> for $name {
             fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                let text = String::deserialize(deserializer)?;
-                text.parse().map_err(D::Error::custom)
+                deserializer.deserialize_str(HexVisitor).map(Self)
             }
         }
     };
@@ -124,14 +123,28 @@ fn halves(bytes: &[u8; LENGTH]) -> (u128, u128) {
     (u128::from_be_bytes(parts[0]), u128::from_be_bytes(parts[1]))
 }
 
-fn write_hex(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn with_hex<T>(bytes: &[u8], take: impl FnOnce(&str) -> T) -> T {
     // IDs fill most of every log entry and assignment, so avoid one `write!` for each byte.
     let mut text = [0; 2 * LENGTH];
     for (pair, byte) in text.chunks_exact_mut(2).zip(bytes) {
         pair[0] = b"0123456789abcdef"[usize::from(byte >> 4)];
         pair[1] = b"0123456789abcdef"[usize::from(byte & 15)];
     }
-    f.write_str(str::from_utf8(&text[..2 * bytes.len()]).map_err(|_| fmt::Error)?)
+    take(str::from_utf8(&text[..2 * bytes.len()]).expect("hex digits are ASCII"))
+}
+
+struct HexVisitor;
+
+impl de::Visitor<'_> for HexVisitor {
+    type Value = [u8; LENGTH];
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Self::Value, E> {
+        parse_hex(text).map_err(E::custom)
+    }
 }
 
 fn parse_hex(text: &str) -> Result<[u8; LENGTH], InvalidId> {
@@ -139,11 +152,25 @@ fn parse_hex(text: &str) -> Result<[u8; LENGTH], InvalidId> {
     if digits.len() != LENGTH * 2 {
         return Err(InvalidId);
     }
-    let digit = |byte: u8| (byte as char).to_digit(16).ok_or(InvalidId);
+    // A table, because branches on random digits are mispredicted.
+    const INVALID: u8 = u8::MAX;
+    const VALUES: [u8; 256] = {
+        let (mut values, mut byte) = ([INVALID; 256], 0);
+        while byte < 256 {
+            if let Some(value) = (byte as u8 as char).to_digit(16) {
+                values[byte] = value as u8;
+            }
+            byte += 1;
+        }
+        values
+    };
     let mut bytes = [0; LENGTH];
     for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        // Two hex digits fit in a byte.
-        *byte = (digit(pair[0])? * 16 + digit(pair[1])?) as u8;
+        let [high, low] = [pair[0], pair[1]].map(|digit| VALUES[usize::from(digit)]);
+        if high | low == INVALID {
+            return Err(InvalidId);
+        }
+        *byte = high << 4 | low;
     }
     Ok(bytes)
 }

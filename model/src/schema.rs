@@ -6,6 +6,7 @@
 //! development.
 
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     fmt,
     sync::LazyLock,
@@ -69,7 +70,7 @@ impl fmt::Display for Part {
 pub fn needs(value: &impl Serialize) -> Option<(Level, Part)> {
     let mut newest: Option<(Level, Part)> = None;
     let mut see = |part: Part| {
-        let level = level_of_part(&part);
+        let level = cached_level(&part);
         if level > newest.map_or(0, |(level, _)| level) {
             newest = Some((level, part));
         }
@@ -98,6 +99,16 @@ fn parse(text: &'static str) -> Schema {
         Some((words.next()?, words.map(parts).collect()))
     };
     text.lines().filter_map(line).collect()
+}
+
+/// Returns the level of a part. Every proposal has dozens, so they are looked up by the addresses
+/// and lengths of their static names instead of by their texts.
+fn cached_level(part: &Part) -> Level {
+    thread_local! {
+        static LEVELS: RefCell<BTreeMap<[(usize, usize); 3], Level>> = RefCell::default();
+    }
+    let key = [part.name, part.type_name, part.variant].map(|it| (it.as_ptr().addr(), it.len()));
+    LEVELS.with_borrow_mut(|levels| *levels.entry(key).or_insert_with(|| level_of_part(part)))
 }
 
 fn level_of_part(part: &Part) -> Level {

@@ -16,12 +16,12 @@ pub(super) fn service(
     present: &ServiceSpec,
     request: &UpdateServiceRequest,
 ) -> Result<v1::ServiceSpec, Invalid> {
-    let present = service::spec(present);
+    let current = || service::spec(present);
     let mut next = match (given(request.update_mask.as_ref()), request.spec.clone()) {
         (Some(mask), new) => {
             let mut merged = new.unwrap_or_default();
             if mask.paths != ["*"] {
-                merged = merge("ServiceSpec", &present, &merged, mask)?;
+                merged = merge("ServiceSpec", &current(), &merged, mask)?;
             }
             // Clients that use masks can send 0 explicitly, so a missing value means the default.
             if let Some(update) = &mut merged.update {
@@ -29,13 +29,13 @@ pub(super) fn service(
             }
             merged
         }
-        (None, Some(new)) => with_unknown(new, &present)?,
+        (None, Some(new)) => with_unknown(new, &current())?,
         // Replacing the tasks does not need a spec.
-        (None, None) if request.force => present.clone(),
+        (None, None) if request.force => current(),
         (None, None) => v1::ServiceSpec::default(),
     };
     if next.mode.as_ref().is_none_or(|mode| mode.mode.is_none()) {
-        next.mode = present.mode;
+        next.mode = current().mode;
     }
     Ok(next)
 }

@@ -163,6 +163,10 @@ impl<L: StateStore> Session<'_, L> {
                         permit.send(ToWorker::ReportsTaken(number));
                     } else {
                         self.dirty_since = None;
+                        // The update has the changes made during the pause. Waking for them again
+                        // would look like a burst.
+                        changes.mark_unchanged();
+                        self.write_tunnel().await?;
                         if let Some(update) = self.update()? {
                             permit.send(ToWorker::Assignments(update));
                             let items = self.sent.as_ref().map_or(0, |(_, groups)| groups.item_count());

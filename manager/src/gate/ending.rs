@@ -58,9 +58,17 @@ pub(super) fn end_signal(
 
 /// Signals the changes that may end streams, so that a write does not wake a thousand of them.
 pub(crate) async fn signal_restrictions(core: Arc<Core>) {
-    let (mut changes, mut before) = (core.store.watch(), core.store.view());
+    let (mut cluster, mut all) = (core.store.watch_cluster(), core.store.watch());
+    let mut before = core.store.view();
     let mut signalled = Time::default();
-    while changes.changed().await.is_ok() {
+    loop {
+        // Workloads restrict nobody, but they advance the state's time.
+        let later = tokio::time::sleep(RECHECK).then(|()| all.changed());
+        tokio::select! {
+            Ok(()) = cluster.changed() => {}
+            Ok(()) = later => {}
+            else => return,
+        }
         let after = core.store.view();
         if before.may_restrict_access(&after) || after.now().since(signalled) >= RECHECK {
             core.restrictions.send_replace(());

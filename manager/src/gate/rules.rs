@@ -236,6 +236,7 @@ pub const RULES: &[Rule] = &[
     // A node with an expired certificate proves its identity with its key.
     call("/weft.v1.JoinService/RenewExpiredCertificate", Callers::NODE_OR_ANONYMOUS, Leader),
     call(RAFT_CALL, Callers::MANAGER, Manager),
+    stream("/weft.v1.RaftService/Exchange", Callers::MANAGER, Manager),
     stream("/weft.v1.DispatcherService/Session", Callers::NODE, Leader),
     // A removed node uses it to confirm that it has cleaned up.
     call("/weft.v1.DispatcherService/Leave", Callers::NODE_OR_REMOVED, Leader),

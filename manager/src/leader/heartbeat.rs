@@ -11,7 +11,7 @@ use crate::{dispatcher::liveness::Liveness, manager::Core};
 
 pub(super) async fn run(core: Arc<Core>) {
     let mut liveness = Liveness::new(core.timings.silent, core.timings.down);
-    let mut changes = core.store.watch();
+    let mut changes = core.store.watch_cluster();
     loop {
         changes.mark_unchanged();
         let heard = core.sessions.heard();

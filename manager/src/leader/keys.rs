@@ -7,9 +7,10 @@ use super::control::{RESYNC, write};
 use crate::{controller::keys, manager::Core};
 
 pub(super) async fn run(core: Arc<Core>) {
-    let mut changes = core.store.watch();
+    let (mut changes, mut tasks) = (core.store.watch_cluster(), core.store.watch());
     loop {
         changes.mark_unchanged();
+        tasks.mark_unchanged();
         let state = core.store.view();
         let now = core.clock.now().max(state.now());
         let step = keys::step(&state, &core.sessions.all_applied(), now);
@@ -21,6 +22,8 @@ pub(super) async fn run(core: Arc<Core>) {
             changed = changes.changed() => if changed.is_err() {
                 return;
             },
+            // The tasks decide which nodes a rotation waits for.
+            Ok(()) = tasks.changed(), if keys::awaits_nodes(&state) => {}
             () = core.sessions.progress(), if keys::awaits_nodes(&state) => {}
             () = tokio::time::sleep(wait) => {}
         }

@@ -25,7 +25,7 @@ enum Change {
 }
 
 pub(super) async fn run(core: Arc<Core>) {
-    let mut changes = core.store.watch();
+    let mut changes = core.store.watch_cluster();
     loop {
         changes.mark_unchanged();
         let wanted = plan(&core.store.view(), &core.store.status());

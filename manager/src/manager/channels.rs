@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use tonic::transport::Channel;
@@ -10,6 +10,8 @@ use weft_model::NodeId;
 use weft_proto::tls::{
     CHECK_CLOCKS, HostPort, LiveIdentity, address::HostPortError, channel, member_channel,
 };
+
+use super::raft_line::RaftLine;
 
 /// Maximum number of addresses with connections; above it all connections are dropped and dialled
 /// again when needed.
@@ -37,6 +39,8 @@ struct Open {
     /// Serial number of the certificate that the connections were opened with.
     serial: String,
     by_address: BTreeMap<String, Vec<Connection>>,
+    /// Connections for Raft messages, by address and by whether they carry the large ones.
+    raft: BTreeMap<(String, bool), Arc<RaftLine>>,
 }
 
 struct Connection {
@@ -79,9 +83,14 @@ impl Channels {
     /// messages have a connection of their own, because on a slow line they would delay heartbeats.
     /// The connection is dialled on first use, and again after the certificate was renewed, so that
     /// a new role takes effect at once.
-    pub(crate) fn raft(&self, address: &str, size: usize) -> Result<Channel, HostPortError> {
-        let lane = if size > LARGE_MESSAGE { "bulk" } else { "raft" };
-        self.get(format!("{lane}@{address}"), address, channel).map(|reserved| reserved.channel)
+    pub(crate) fn raft(&self, address: &str, size: usize) -> Result<Arc<RaftLine>, HostPortError> {
+        let (mut open, key) = (self.open(), (address.to_owned(), size > LARGE_MESSAGE));
+        if let Some(line) = open.raft.get(&key) {
+            return Ok(Arc::clone(line));
+        }
+        let line = Arc::new(RaftLine::new(channel(&self.0.identity, &address.parse()?)));
+        open.raft.insert(key, Arc::clone(&line));
+        Ok(line)
     }
 
     /// Reserves a stream to the manager at `address`.
@@ -105,6 +114,15 @@ impl Channels {
         self.get(key, address, dial)
     }
 
+    fn open(&self) -> MutexGuard<'_, Open> {
+        let serial = self.0.identity.subject().serial;
+        let mut open = self.0.open.lock().expect("lock is not poisoned");
+        if open.serial != serial || open.by_address.len() + open.raft.len() >= ADDRESSES_MAX {
+            *open = Open { serial, ..Open::default() };
+        }
+        open
+    }
+
     fn get(
         &self,
         key: String,
@@ -112,11 +130,7 @@ impl Channels {
         dial: impl FnOnce(&LiveIdentity, &HostPort) -> Channel,
     ) -> Result<Reserved, HostPortError> {
         let host_port: HostPort = address.parse()?;
-        let serial = self.0.identity.subject().serial;
-        let mut open = self.0.open.lock().expect("lock is not poisoned");
-        if open.serial != serial || open.by_address.len() >= ADDRESSES_MAX {
-            *open = Open { serial, by_address: BTreeMap::new() };
-        }
+        let mut open = self.open();
         let connections = open.by_address.entry(key).or_default();
         let streams = |connection: &Connection| Arc::strong_count(&connection.streams) - 1;
         // Connections beyond the first are closed once they are idle.

@@ -3,8 +3,8 @@
 use std::{future::Future, time::Duration};
 
 use bytes::Bytes;
-use tonic::{Code, Request, Status};
-use weft_proto::v1::{RaftCallRequest, raft_service_client::RaftServiceClient};
+use tonic::{Code, Status};
+use weft_proto::v1::RaftCallRequest;
 
 use super::Channels;
 use crate::store::{Peer, Transport, TransportError};
@@ -30,22 +30,20 @@ impl Transport for RaftTransport {
         deadline: Duration,
     ) -> impl Future<Output = Result<Bytes, TransportError>> + Send {
         let (own, address) = (self.own, to.address.clone());
-        let channel = self.channels.raft(&address, request.len());
+        let line = self.channels.raft(&address, request.len());
         let channels = self.channels.clone();
         async move {
-            let channel = channel.map_err(|error| TransportError::Unreachable {
+            let line = line.map_err(|error| TransportError::Unreachable {
                 address: address.clone(),
                 reason: error.to_string(),
             })?;
-            let message = RaftCallRequest { message: request.into(), from: own };
-            let mut client = RaftServiceClient::new(channel);
-            let call = client.call(Request::new(message));
+            let call = line.call(RaftCallRequest { message: request, from: own });
             let answer = tokio::time::timeout(deadline, call).await;
             if let Ok(answer) = &answer {
                 channels.note_raft_error(&address, answer.as_ref().err().map(Status::message));
             }
             match answer {
-                Ok(Ok(response)) => Ok(response.into_inner().message.into()),
+                Ok(Ok(response)) => Ok(response.message),
                 Ok(Err(status)) => Err(failed(address, deadline, &status)),
                 Err(_) => Err(TransportError::Timeout { after: deadline }),
             }

@@ -12,6 +12,8 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
@@ -28,6 +30,8 @@ const FLOOR_PART: u64 = 4;
 const AHEAD_BYTES: u64 = 1024 * 1024;
 /// Unit of `st_blocks`, regardless of the file system's block size (stat(2)).
 const STAT_BLOCK_BYTES: u64 = 512;
+/// Time for which the free space is remembered: every proposal and message asks for it.
+const REMEMBERED: Duration = Duration::from_millis(10);
 /// Extension of the log's chunk files.
 const CHUNK: &str = ".wal";
 
@@ -53,7 +57,7 @@ pub(crate) struct DiskSpace {
 
 #[derive(Clone, Debug)]
 enum SpaceSource {
-    Disk { dir: PathBuf, log: PathBuf },
+    Disk { dir: PathBuf, log: PathBuf, last: Arc<Mutex<Option<(Instant, u64)>>> },
     Memory(MemoryDisk),
 }
 
@@ -61,7 +65,9 @@ impl DiskSpace {
     /// Creates the disk of `backend`, whose log is in the directory `log`.
     pub(crate) fn new(backend: &Backend, log: &str, reserve: u64) -> Self {
         let place = match backend {
-            Backend::Disk(dir) => SpaceSource::Disk { dir: dir.clone(), log: dir.join(log) },
+            Backend::Disk(dir) => {
+                SpaceSource::Disk { dir: dir.clone(), log: dir.join(log), last: Arc::default() }
+            }
             Backend::Memory(disk) => SpaceSource::Memory(disk.clone()),
         };
         DiskSpace { place, reserve }
@@ -71,9 +77,11 @@ impl DiskSpace {
     /// errors are more precise.
     pub(crate) fn free(&self) -> u64 {
         match &self.place {
-            SpaceSource::Disk { dir, .. } => statvfs(dir).map_or(u64::MAX, |found| {
-                found.blocks_available().saturating_mul(found.fragment_size())
-            }),
+            SpaceSource::Disk { dir, last, .. } => {
+                let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
+                last.take_if(|(at, _)| at.elapsed() > REMEMBERED);
+                last.get_or_insert_with(|| (Instant::now(), free_bytes(dir))).1
+            }
             SpaceSource::Memory(disk) => disk.free(),
         }
     }
@@ -95,6 +103,10 @@ impl DiskSpace {
             SpaceSource::Memory(_) => Ok(()),
         }
     }
+}
+
+fn free_bytes(dir: &Path) -> u64 {
+    statvfs(dir).map_or(u64::MAX, |it| it.blocks_available().saturating_mul(it.fragment_size()))
 }
 
 /// Returns the chunk file that is written to: the one with the highest number.

@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::batches::{Queue, WriteError};
 use super::codec;
 use super::context::RaftContext;
 use super::disk_space::{DiskSpace, Space, majority_has_room};
@@ -50,6 +51,7 @@ pub(crate) struct Engine<M: Machine> {
     pub(super) view: Arc<View<M>>,
     pub(super) signals: Arc<Signals>,
     inbox: Inbox<M>,
+    queue: Queue,
     slots: Semaphore,
     closed: AtomicBool,
     /// Number of proposals made here, and of those that failed.
@@ -113,8 +115,11 @@ impl<M: Machine> Engine<M> {
         let about = (config.number, config.timings);
         let store_files = files.clone();
         supervise::start(&mut tasks, &raft, &context, &signals, (files, work), about);
+        let (queue, writer) = Queue::new(raft.clone(), signals.leadership.subscribe());
+        tasks.spawn(writer);
         Ok(Engine {
-            inbox: Inbox::new(raft.clone(), context.clone(), store_files),
+            inbox: Inbox::new(raft.clone(), context.clone(), view.clone(), store_files),
+            queue,
             slots: Semaphore::new(config.proposals_in_flight),
             closed: AtomicBool::new(false),
             proposed: Default::default(),
@@ -139,6 +144,10 @@ impl<M: Machine> Engine<M> {
 
     pub(crate) fn applied(&self) -> watch::Receiver<u64> {
         self.view.applied.subscribe()
+    }
+
+    pub(crate) fn applied_cluster_changes(&self) -> watch::Receiver<()> {
+        self.view.cluster_changes.subscribe()
     }
 
     pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
@@ -215,18 +224,21 @@ impl<M: Machine> Engine<M> {
             .await
             .map_err(|_| overloaded)?
             .map_err(|_| ProposeError::Closed)?;
-        let writing = self.raft.client_write(Blob(Bytes::from(bytes)));
+        let writing = self.queue.write(Blob(Bytes::from(bytes)));
         let written = tokio::time::timeout_at(until, writing).await;
         drop(slot);
         let answer = match written {
             Ok(Ok(answer)) => answer,
-            Ok(Err(error)) => return Err(errors::propose(error, &self.lead(), waited)),
-            Err(_) => {
+            Ok(Err(WriteError::Raft(error))) => {
+                return Err(errors::propose(error, &self.lead(), waited));
+            }
+            Ok(Err(WriteError::QuorumLost)) | Err(_) => {
+                let waited = waited - until.saturating_duration_since(Instant::now());
                 let reason = "the majority did not answer in time".to_owned();
                 return Err(ProposeError::Unknown { waited, reason });
             }
         };
-        let outcome = codec::decode("an outcome", &answer.data.0)
+        let outcome = codec::decode("an outcome", &answer.response.0)
             .map_err(|error| ProposeError::Unknown { waited, reason: error.to_string() })?;
         Ok((answer.log_id.index, outcome))
     }
@@ -361,6 +373,8 @@ fn options(config: &StoreConfig) -> Result<Config, OpenError> {
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.limits.snapshot_after),
         max_in_snapshot_log_to_keep: config.limits.keep,
         replication_lag_threshold: config.limits.keep.max(config.limits.snapshot_after) + 1,
+        // Replicated entries prove the same as a heartbeat.
+        heartbeat_min_interval: Some(millis(config.timings.heartbeat / 2)),
         max_payload_entries: ENTRIES_PER_MESSAGE,
         purge_batch_size: PURGE_BATCH,
         ..Config::default()

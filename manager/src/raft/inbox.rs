@@ -9,10 +9,12 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use super::assembly::Assembly;
 use super::codec;
 use super::context::RaftContext;
+use super::decoded::Decoded;
 use super::disk_space::Space;
 use super::fence::Refusal;
 use super::files::Files;
 use super::identity;
+use super::machine::View;
 use super::snapshot;
 use super::types::{Raft, Snapshot, TypeConfig};
 use super::wire::{Answer, Body, Request, Response, SnapshotPiece};
@@ -22,13 +24,19 @@ use crate::store::Machine;
 pub(crate) struct Inbox<M: Machine> {
     raft: Raft<M>,
     context: Arc<RaftContext>,
+    view: Arc<View<M>>,
     files: Files,
     arriving: Mutex<Assembly>,
 }
 
 impl<M: Machine> Inbox<M> {
-    pub(crate) fn new(raft: Raft<M>, context: Arc<RaftContext>, files: Files) -> Self {
-        Inbox { raft, context, files, arriving: Mutex::default() }
+    pub(crate) fn new(
+        raft: Raft<M>,
+        context: Arc<RaftContext>,
+        view: Arc<View<M>>,
+        files: Files,
+    ) -> Self {
+        Inbox { raft, context, view, files, arriving: Mutex::default() }
     }
 
     /// Handles a message from manager `proved` and returns the encoded answer.
@@ -63,7 +71,7 @@ impl<M: Machine> Inbox<M> {
         let raft = &self.raft;
         match request.body {
             Body::Append(rpc) => {
-                check_commands::<M>(&rpc)?;
+                check_commands::<M>(&rpc, &self.view.decoded)?;
                 if !rpc.entries.is_empty() {
                     self.check_room(0)?;
                 }
@@ -113,11 +121,15 @@ impl<M: Machine> Inbox<M> {
 
 /// Refuses commands that this version cannot decode. Once in the log they would stop this manager
 /// when they are applied; if refused, they arrive again after its upgrade.
-fn check_commands<M: Machine>(rpc: &AppendEntriesRequest<TypeConfig>) -> Result<(), Refusal> {
+fn check_commands<M: Machine>(
+    rpc: &AppendEntriesRequest<TypeConfig>,
+    decoded: &Decoded<M::Proposal>,
+) -> Result<(), Refusal> {
     for entry in &rpc.entries {
         if let EntryPayload::Normal(command) = &entry.payload {
-            codec::decode_whole::<M::Proposal>("a command", &command.0)
+            let proposal = codec::decode_whole("a command", &command.0)
                 .map_err(|error| Refusal::UnknownCommand { reason: error.to_string() })?;
+            decoded.keep(entry.log_id.index, command.0.clone(), proposal);
         }
     }
     Ok(())
@@ -170,8 +182,9 @@ mod tests {
 
     #[test]
     fn a_command_of_a_later_version_is_not_acknowledged() {
-        assert_eq!(check_commands::<Old>(&append(&NewCommand::Known)), Ok(()));
-        let refused = check_commands::<Old>(&append(&NewCommand::Added { by: 2 }));
+        let check = |command| check_commands::<Old>(&append(&command), &Decoded::default());
+        assert_eq!(check(NewCommand::Known), Ok(()));
+        let refused = check(NewCommand::Added { by: 2 });
         assert!(matches!(refused, Err(Refusal::UnknownCommand { .. })), "{refused:?}");
     }
 }

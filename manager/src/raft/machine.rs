@@ -16,6 +16,7 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::watch;
 
 use super::codec;
+use super::decoded::Decoded;
 use super::log::invalid;
 use super::snapshot::{self, Snapshots};
 use super::types::{Blob, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
@@ -23,10 +24,13 @@ use crate::store::Machine;
 
 /// State shared with readers.
 #[derive(Debug)]
-pub(crate) struct View<M> {
+pub(crate) struct View<M: Machine> {
     pub(crate) state: ArcSwap<M>,
     /// Index of the last applied entry; updated after `state`.
     pub(crate) applied: watch::Sender<u64>,
+    /// Changes with `applied`, unless the entries have only changed workloads.
+    pub(crate) cluster_changes: watch::Sender<()>,
+    pub(super) decoded: Decoded<M::Proposal>,
     /// States after each entry since the last [`Self::take_applied_states`], so that watches on all managers
     /// see the same changes.
     trail: Mutex<VecDeque<Arc<M>>>,
@@ -35,7 +39,7 @@ pub(crate) struct View<M> {
 /// Maximum number of states in the trail, in case they are not taken, or too slowly.
 const TRAIL_MAX: usize = 1_024;
 
-impl<M> View<M> {
+impl<M: Machine> View<M> {
     /// Returns and removes the states after each entry, oldest first.
     pub(crate) fn take_applied_states(&self) -> Vec<Arc<M>> {
         let mut trail = self.trail.lock().unwrap_or_else(PoisonError::into_inner);
@@ -54,15 +58,18 @@ impl<M> View<M> {
 impl<M: Machine> Default for View<M> {
     fn default() -> Self {
         let (state, applied) = (ArcSwap::from_pointee(M::default()), watch::Sender::new(0));
-        View { state, applied, trail: Mutex::default() }
+        let (cluster_changes, decoded, trail) = Default::default();
+        View { state, applied, cluster_changes, decoded, trail }
     }
 }
 
 /// The state machine for the Raft library.
 #[derive(Clone, Debug)]
-pub(crate) struct MachineStore<M> {
+pub(crate) struct MachineStore<M: Machine> {
     state: M,
     applied: Option<LogId>,
+    /// Whether the entries since the last publication have only changed workloads.
+    only_workloads: bool,
     membership: StoredMembership,
     snapshots: Snapshots,
     view: Arc<View<M>>,
@@ -96,6 +103,7 @@ impl<M: Machine> MachineStore<M> {
         MachineStore {
             state: M::default(),
             applied: None,
+            only_workloads: false,
             membership: StoredMembership::default(),
             snapshots,
             view,
@@ -107,11 +115,15 @@ impl<M: Machine> MachineStore<M> {
     fn apply_entry(&mut self, entry: &Entry, wanted: Wanted) -> io::Result<Blob> {
         let log_id = entry.log_id;
         let mut outcome = Blob::default();
+        let mut is_workload = false;
         match &entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(command) => {
-                let proposal: M::Proposal =
-                    codec::decode_whole("a command", &command.0).map_err(invalid)?;
+                let proposal = match self.view.decoded.take(log_id.index, &command.0) {
+                    Some(proposal) => proposal,
+                    None => codec::decode_whole("a command", &command.0).map_err(invalid)?,
+                };
+                is_workload = M::is_workload(&proposal);
                 let result = self.apply_proposal(log_id.index, &proposal)?;
                 self.view.note(Arc::new(self.state.clone()));
                 if wanted == Wanted::Yes {
@@ -124,6 +136,7 @@ impl<M: Machine> MachineStore<M> {
             }
         }
         self.applied = Some(log_id);
+        self.only_workloads &= is_workload;
         Ok(outcome)
     }
 
@@ -136,7 +149,7 @@ impl<M: Machine> MachineStore<M> {
     }
 
     /// Publishes the current state to readers.
-    fn publish(&self) {
+    fn publish(&mut self) {
         self.view.state.store(Arc::new(self.state.clone()));
         let applied = self.applied.map_or(0, |id| id.index);
         self.view.applied.send_if_modified(|seen| {
@@ -144,6 +157,9 @@ impl<M: Machine> MachineStore<M> {
             *seen = applied;
             moved
         });
+        if !std::mem::replace(&mut self.only_workloads, true) {
+            self.view.cluster_changes.send_replace(());
+        }
     }
 }
 
@@ -215,6 +231,7 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for MachineStore<M> {
         self.state = state;
         self.view.note(Arc::new(self.state.clone()));
         self.applied = meta.last_log_id;
+        self.only_workloads = false;
         self.membership = meta.last_membership.clone();
         self.publish();
         Ok(())

@@ -6,12 +6,15 @@
 //! Reading order: `types` (type parameters of the library), `runtime` (seeded randomness), `codec`
 //! (encoding with a checksum), `files` and `log` (storage), `identity` and `fence` (who may take
 //! part), `machine` and `snapshot` (the state and its snapshots), `wire` (messages), `context`
-//! (state shared by all messages), `network` (sending) and `inbox` (receiving), `disk_space`,
-//! `parts`, `engine`, `members` and `supervise` (the running store), `recover`.
+//! (state shared by all messages), `network` (sending) and `inbox` (receiving), `decoded`,
+//! `disk_space`, `batches` (group commit), `parts`, `engine`, `members` and `supervise` (the running
+//! store), `recover`.
 
 mod assembly;
+mod batches;
 pub(crate) mod codec;
 pub(crate) mod context;
+mod decoded;
 pub(crate) mod disk_space;
 pub(crate) mod engine;
 mod errors;

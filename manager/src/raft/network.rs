@@ -40,7 +40,7 @@ const SLOWEST_LINE: u64 = 100_000;
 
 /// Time for which a new commit point waits for entries to travel with. Sent alone, it would delay
 /// the next write by a round trip.
-const COMMIT_DELAY: Duration = Duration::from_millis(1);
+const COMMIT_DELAY: Duration = Duration::from_millis(5);
 
 type Sent<T> = Result<T, RPCError<TypeConfig>>;
 

@@ -184,16 +184,11 @@ fn role(state: ServerState) -> Role {
 
 /// Signals a failure of the engine.
 async fn watch_health<M: Machine>(raft: Raft<M>, signals: Arc<Signals>) {
-    let mut metrics = raft.metrics();
-    loop {
-        let state = metrics.borrow_and_update().running_state.clone();
-        if let Err(error) = state {
-            return signals.died(error.to_string());
-        }
-        if metrics.changed().await.is_err() {
-            return signals.died("its task has ended".to_owned());
-        }
-    }
+    // These metrics close with the engine, and unlike the others do not change with every entry.
+    let mut server = raft.server_metrics();
+    while server.changed().await.is_ok() {}
+    let state = raft.metrics().borrow_watched().running_state.clone();
+    signals.died(state.err().map_or("its task has ended".to_owned(), |error| error.to_string()));
 }
 
 /// Prevents an excluded store from standing for election. It cannot vote either, because it refuses

@@ -139,6 +139,11 @@ impl<M: Machine> Store<M> {
         self.engine.applied()
     }
 
+    /// Like [`Self::watch`], but ignores entries that [only change workloads](Machine::is_workload).
+    pub fn watch_cluster(&self) -> watch::Receiver<()> {
+        self.engine.applied_cluster_changes()
+    }
+
     /// Watches the leadership.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.engine.leadership()

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::{State, not_found};
+use super::{State, indexed::Referent, not_found};
 use crate::{
     command::{Applied, NewExternalAttachment},
     id::{AttachmentId, NetworkId, NodeId, ServiceId},
@@ -106,7 +106,7 @@ impl State {
 
     /// Returns the service that has this name or alias on the network.
     fn owner_of_name(&self, network: NetworkId, name: &str) -> Option<(String, ServiceId)> {
-        self.services().find_map(|service| {
+        self.services.of(Referent::name(name)).find_map(|service| {
             let usage = service.spec.networks.iter().find(|usage| usage.network == network)?;
             let mut aliases = usage.aliases.iter();
             let kind = if service.spec.name.eq_ignore_ascii_case(name) {

@@ -27,7 +27,7 @@ pub(super) enum Referent {
     Address(NetworkId, IpAddr),
     /// One of several networks of a service.
     OneOfNetworks(NetworkId),
-    /// Hash of a name in lower case. Different names may have the same.
+    /// Hash of a name or alias in lower case. Different names may have the same.
     Name(u64),
     /// Services with published ports, and the ingress networks.
     Ingress,
@@ -90,7 +90,9 @@ impl Refers for Service {
             _ => Referent::OneOfNetworks(usage.network),
         });
         let ingress = self.spec.ports.first().map(|_| Referent::Ingress);
-        vips.chain(networks).chain(ingress).chain([Referent::name(&self.spec.name)]).collect()
+        let aliases = self.spec.networks.iter().flat_map(|usage| &usage.aliases);
+        let names = aliases.chain([&self.spec.name]).map(|name| Referent::name(name));
+        vips.chain(networks).chain(ingress).chain(names).collect()
     }
 }
 

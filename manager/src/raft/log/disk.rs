@@ -9,6 +9,7 @@ use std::cmp::Ordering;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::time::Duration;
 
@@ -33,9 +34,11 @@ const CHUNK_BYTES: usize = 16 * 1024 * 1024;
 const READ_BUFFER_BYTES: usize = 1024 * 1024;
 /// Maximum size of unsynced data; writers wait above it.
 const QUEUE_BYTES: usize = 16 * 1024 * 1024;
-/// Time for which a sync waits for further writes. Zero would disable grouping (measured: 131,000
-/// appends per second at 50 µs, 4,700 at zero).
-const GROUP_WAIT: Duration = Duration::from_micros(50);
+/// Time for which a sync collects further writes: enough for those that are queued. Proposals are
+/// batched before they get here, and a timed sleep would take at least 50 µs.
+const GROUP_WAIT: Duration = Duration::from_micros(2);
+/// Time for which a new commit point waits for entries to be written with.
+const COMMIT_DELAY: Duration = Duration::from_millis(20);
 /// Maximum size of a payload when reading: a damaged length must not allocate all memory.
 const MAX_PAYLOAD_BYTES: u32 = 64 * 1024 * 1024;
 /// Extensions of the directory while a log is rewritten: for the new log and for the former one.
@@ -44,7 +47,31 @@ const FORMER: &str = "former";
 
 /// The log in one directory, shared by all clones.
 #[derive(Clone, Debug)]
-pub(crate) struct DiskLog(Arc<Mutex<RaftLog<Records>>>);
+pub(crate) struct DiskLog(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    log: Mutex<RaftLog<Records>>,
+    /// Whether a timer will write the commit point.
+    commit_due: AtomicBool,
+}
+
+impl Shared {
+    fn write_commit(&self) {
+        if self.commit_due.swap(false, Relaxed)
+            && let Ok(mut log) = self.log.lock()
+        {
+            // After an error the log refuses the next append, which stops the engine.
+            let _ = log.flush(false, None);
+        }
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        self.write_commit();
+    }
+}
 
 impl DiskLog {
     /// Opens or creates the log in `dir`.
@@ -59,7 +86,7 @@ impl DiskLog {
         }
         files::remove_dir(&next)?;
         files::remove_dir(&former)?;
-        Ok(DiskLog(Arc::new(Mutex::new(open(dir)?))))
+        Ok(DiskLog(Arc::new(Shared { log: Mutex::new(open(dir)?), commit_due: false.into() })))
     }
 
     /// Rewrites the log with the payload that `change` returns for each entry, and locks it
@@ -147,7 +174,14 @@ impl DiskLog {
             return Ok(());
         }
         log.commit(raw)?;
-        log.flush(false, None)
+        if !self.0.commit_due.swap(true, Relaxed) {
+            let shared = Arc::downgrade(&self.0);
+            tokio::spawn(async move {
+                tokio::time::sleep(COMMIT_DELAY).await;
+                shared.upgrade().inspect(|shared| shared.write_commit());
+            });
+        }
+        Ok(())
     }
 
     pub(super) fn append(&self, entries: Vec<(LogId, Bytes)>, done: Done) -> io::Result<()> {
@@ -187,7 +221,7 @@ impl DiskLog {
 
     fn lock(&self) -> io::Result<MutexGuard<'_, RaftLog<Records>>> {
         // A panic inside the library can leave its tables inconsistent.
-        self.0.lock().map_err(|_: PoisonError<_>| io::Error::other("the log writer panicked"))
+        self.0.log.lock().map_err(|_: PoisonError<_>| io::Error::other("the log writer panicked"))
     }
 }
 
@@ -229,7 +263,7 @@ fn copy(
 
 /// A handle that does not keep the log open.
 #[derive(Clone, Debug)]
-pub(crate) struct WeakLog(Weak<Mutex<RaftLog<Records>>>);
+pub(crate) struct WeakLog(Weak<Shared>);
 
 impl WeakLog {
     pub(crate) fn is_in_use(&self) -> bool {

@@ -5,9 +5,11 @@ use std::collections::VecDeque;
 
 use crate::raft::types::Entry;
 
-/// Maximum size of the entries, less than one replication message may have. Large entries take long
-/// to apply; reading them from the log lets other tasks run in between.
-const BYTES_MAX: usize = super::REPLICATION_READ_BYTES / 8;
+/// Maximum size of the entries, less than one replication message may have.
+const BYTES_MAX: usize = super::REPLICATION_READ_BYTES / 2;
+/// Maximum size of one entry. Large entries take long to apply; reading them from the log lets other
+/// tasks run in between.
+const ENTRY_MAX: usize = BYTES_MAX / 4;
 
 /// Consecutive entries with their stored sizes.
 #[derive(Debug, Default)]
@@ -21,6 +23,9 @@ impl Tail {
         if self.entries.back().is_some_and(|(last, _)| last.log_id.index + 1 != entry.log_id.index)
         {
             *self = Self::default();
+        }
+        if bytes > ENTRY_MAX {
+            return;
         }
         self.entries.push_back((entry, bytes));
         self.bytes += bytes;
@@ -50,9 +55,10 @@ mod tests {
     fn only_complete_ranges_of_recent_entries_are_returned() {
         let entry = |index| Entry { log_id: log_id(1, index), payload: Payload::Blank };
         let mut tail = Tail::default();
-        (1..=3).for_each(|index| tail.push(entry(index), BYTES_MAX / 2));
+        (1..=5).for_each(|index| tail.push(entry(index), ENTRY_MAX));
+        tail.push(entry(6), ENTRY_MAX + 1);
         assert_eq!(tail.read(2, 4), Some(vec![entry(2), entry(3)]));
-        assert_eq!((tail.read(1, 4), tail.read(2, 5)), (None, None));
+        assert_eq!((tail.read(1, 4), tail.read(2, 7)), (None, None));
         tail.push(entry(9), 1);
         assert_eq!((tail.read(3, 4), tail.read(9, 10)), (None, Some(vec![entry(9)])));
     }
