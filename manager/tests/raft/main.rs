@@ -10,6 +10,7 @@ mod limits;
 mod members;
 mod model;
 mod partition;
+mod recorded;
 mod recovery;
 mod simulation;
 mod support;
