@@ -15,8 +15,8 @@ use weft_client::{
     args::{
         Cli, Command,
         network::NetworkCommand,
-        run::SystemCommand,
         stack::{ImportCommand, StackCommand},
+        system::SystemCommand,
     },
     client::Client,
     commands::{self, Context, Terminal},

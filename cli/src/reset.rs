@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use weft_client::{
-    args::{Connection, DaemonArgs, connection::DEFAULT_HOST, run::SystemResetArgs},
+    args::{Connection, DaemonArgs, connection::DEFAULT_HOST, system::SystemResetArgs},
     client::Client,
     commands::{Context, terminal},
     error::CliError,

@@ -6,14 +6,24 @@ mod mounts;
 mod networks;
 mod secrets;
 mod service;
+
+/// Checks what the managers can check without their state.
+pub(super) fn check(spec: &v1::ServiceSpec) -> std::result::Result<(), Invalid> {
+    let mut count = 0_u8;
+    let spec = convert::service::spec_of(spec, |_| {
+        count = count.wrapping_add(1);
+        Ok::<_, Invalid>(NetworkId::from_bytes([count; 32]))
+    });
+    spec?.check()
+}
 #[cfg(test)]
 mod tests;
 
 use std::{collections::BTreeMap, str::FromStr};
 
 use weft_compose::{Diagnostic, Node, Project, Result};
-use weft_model::{spec::Invalid, stack};
-use weft_proto::v1;
+use weft_model::{NetworkId, spec::Invalid, stack};
+use weft_proto::{convert, v1};
 
 use crate::{
     args::values,

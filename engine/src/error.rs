@@ -4,7 +4,7 @@ use http::StatusCode;
 use serde_json::json;
 use tonic::{Code, Status};
 use weft_client::{
-    commands::{network::has_no_cluster, reach::is_not_manager},
+    commands::reach::{has_no_cluster, is_not_manager},
     error::CliError,
 };
 use weft_proto::convert::status::{LOCKED, RETRY, hint_of};

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use weft_client::{
-    args::{container::Since, values},
+    args::values::{self, Since},
     output::escape::shown,
 };
 

@@ -1,11 +1,11 @@
 //! Container commands, and `inspect` for objects of any kind.
 
-use std::time::Duration;
-
 use clap::{Args, Subcommand, ValueEnum};
-use jiff::Timestamp;
 
-use super::{ListArgs, WithLongHelp, run, runtime, values};
+use super::{
+    ListArgs, WithLongHelp, run, runtime,
+    values::{self, Since, Tail},
+};
 use crate::commands::escape::Keys;
 
 /// Container commands that exist both as `weft VERB` and as `weft container VERB`.
@@ -189,30 +189,6 @@ pub struct LogFlags {
     /// Show timestamps
     #[arg(short, long)]
     pub timestamps: bool,
-}
-
-/// Number of existing lines to show.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Tail {
-    All,
-    Lines(u64),
-}
-
-/// A point in time, absolute or relative.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Since {
-    At(Timestamp),
-    Ago(Duration),
-}
-
-impl Since {
-    pub fn at(self, now: Timestamp) -> Timestamp {
-        match self {
-            Self::At(time) => time,
-            // Durations that exceed the range start at the earliest time.
-            Self::Ago(span) => now.checked_sub(span).unwrap_or(Timestamp::MIN),
-        }
-    }
 }
 
 #[derive(Debug, Args)]

@@ -9,6 +9,8 @@ use std::{
 use clap::{Args, ValueEnum};
 use ipnet::IpNet;
 
+use super::values::AddressPool;
+
 /// Default configuration file. It may be missing; a file given with `--config` may not.
 pub const DEFAULT_CONFIG: &str = "/etc/weft/weft.toml";
 
@@ -149,11 +151,4 @@ pub struct NetworkDefaults {
     /// Apply the host's own firewall rules to published ports
     #[arg(long)]
     pub publish_respects_host_firewall: Option<bool>,
-}
-
-/// An address pool: `base` is divided into subnets with a prefix length of `size`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AddressPool {
-    pub base: IpNet,
-    pub size: u8,
 }

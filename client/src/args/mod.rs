@@ -21,6 +21,7 @@ pub mod runtime;
 pub mod secret;
 pub mod service;
 pub mod stack;
+pub mod system;
 pub mod target;
 pub mod trace;
 pub mod unsupported;
@@ -109,7 +110,7 @@ pub enum Command {
     P2p(run::P2pArgs),
     /// Manage Weft on this node
     #[command(subcommand)]
-    System(run::SystemCommand),
+    System(system::SystemCommand),
     /// List containers
     Ps(container::PsArgs),
     /// Show each hop of a connection from a container, and where it stops

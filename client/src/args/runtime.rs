@@ -2,7 +2,10 @@
 
 use clap::{Args, Subcommand};
 
-use super::{container::Since, run::WaitArgs as Containers, values};
+use super::{
+    run::WaitArgs as Containers,
+    values::{self, Since},
+};
 use crate::options::resources::ResourceFlags;
 
 #[derive(Debug, Subcommand)]

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use weft_proto::v1;
 
-use super::{ListArgs, service::WaitArgs, values};
+use super::{ListArgs, rollout::WaitArgs, values};
 use crate::output::escape::shown;
 
 #[derive(Debug, Subcommand)]

@@ -9,7 +9,7 @@ use weft_proto::v1;
 use super::{
     ListArgs,
     container::LogFlags,
-    rollout::RolloutFlags,
+    rollout::{RolloutFlags, WaitArgs},
     run::HealthFlags,
     secret::{SecretChanges, SecretFlags},
     values,
@@ -126,17 +126,6 @@ pub struct Settings {
     pub memory_swap: Option<i64>,
     #[command(flatten)]
     pub log: LogDriverFlags,
-}
-
-/// Whether to wait for the service to converge.
-#[derive(Debug, Clone, Copy, Default, Args)]
-pub struct WaitArgs {
-    /// Exit immediately instead of waiting for the service to converge
-    #[arg(short, long)]
-    pub detach: bool,
-    /// Suppress progress output
-    #[arg(short, long)]
-    pub quiet: bool,
 }
 
 #[derive(Debug, Args)]

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{ListArgs, service::WaitArgs};
+use super::{ListArgs, rollout::WaitArgs};
 
 #[derive(Debug, Subcommand)]
 pub enum StackCommand {

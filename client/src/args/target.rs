@@ -2,7 +2,9 @@
 
 use clap::{ArgMatches, parser::ValueSource};
 
-use super::{Cli, Command, cluster::ClusterCommand, network::NetworkCommand, run::SystemCommand};
+use super::{
+    Cli, Command, cluster::ClusterCommand, network::NetworkCommand, system::SystemCommand,
+};
 use crate::{commands::contexts, error::CliError};
 
 /// The value of `--node` for the node of the connected daemon.

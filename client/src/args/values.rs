@@ -4,10 +4,41 @@ pub mod mount;
 pub mod port;
 mod quantity;
 pub mod run;
+
+/// Number of existing lines to show.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tail {
+    All,
+    Lines(u64),
+}
+
+/// A point in time, absolute or relative.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Since {
+    At(Timestamp),
+    Ago(Duration),
+}
+
+impl Since {
+    pub fn at(self, now: Timestamp) -> Timestamp {
+        match self {
+            Self::At(time) => time,
+            // Durations that exceed the range start at the earliest time.
+            Self::Ago(span) => now.checked_sub(span).unwrap_or(Timestamp::MIN),
+        }
+    }
+}
+
+/// An address pool: `base` is divided into subnets with a prefix length of `size`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AddressPool {
+    pub base: IpNet,
+    pub size: u8,
+}
 #[cfg(test)]
 mod tests;
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use ipnet::IpNet;
 use jiff::{Timestamp, civil, tz::TimeZone};
@@ -15,11 +46,7 @@ use weft_image::{archive::LayoutPath, platform::Platform};
 use weft_model::spec::OCI_LAYOUT;
 use weft_proto::v1;
 
-use super::{
-    boolean::boolean,
-    container::{Since, Tail},
-    daemon::AddressPool,
-};
+use super::boolean::boolean;
 use crate::output::escape::shown;
 pub use mount::mount;
 pub use quantity::{bytes, duration, nano_cpus, ulimit};

@@ -10,7 +10,7 @@ use weft_proto::{
 use super::{
     Context, autolock, availability,
     backup::{backup, restore},
-    ca, inspect, role, style,
+    ca, details, role, style,
 };
 use crate::{
     args::{
@@ -47,7 +47,7 @@ pub async fn run(
         }
         ClusterCommand::Inspect(args) => {
             let name = ["cluster".to_owned()];
-            inspect::print(&name, args.format.as_deref(), context, async |_| {
+            details::print(&name, args.format.as_deref(), context, async |_| {
                 Ok(docker::cluster::inspect(&get(client).await?))
             })
             .await

@@ -289,3 +289,20 @@ pub async fn p2p(
     }
     Ok(())
 }
+
+/// Calls `work` with a client for the container's node, and the container's ID.
+pub(super) async fn on_node<T>(
+    client: &Client,
+    command: &str,
+    name: &str,
+    work: impl AsyncFnOnce(Client, String) -> Result<T, Status>,
+) -> Result<T, CliError> {
+    let refused = |status| client.refused(&what(command, name), &status);
+    let container = get(client, name).await.map_err(refused)?;
+    let node = if container.node_id.is_empty() {
+        client.clone()
+    } else {
+        client.on_node(&container.node_id)
+    };
+    work(node, container.id).await.map_err(refused)
+}

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use weft_model::spec::check_name;
 
-use super::{Context, inspect};
+use super::{Context, details};
 use crate::{
     args::{Connection, connection::DEFAULT_HOST, context::ContextCommand},
     error::{CliError, what},
@@ -76,7 +76,7 @@ pub async fn run(
         ContextCommand::Inspect { names, format } => {
             let names = if names.is_empty() { vec![current] } else { names };
             let get = async |name: &str| Ok(json!({"Name": name, "Endpoint": saved.get(name)?}));
-            return inspect::print(&names, format.format.as_deref(), context, get).await;
+            return details::print(&names, format.format.as_deref(), context, get).await;
         }
         ContextCommand::Create { name, endpoint, description } => {
             let description = description.unwrap_or_default();

@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 use weft_image::copy::{Owners, entry_name, pack, unpack};
 use weft_proto::v1;
 
-use super::{Context, runtime::on_node};
+use super::{Context, containers::on_node};
 use crate::{args::runtime::CpArgs, client::Client, error::CliError, output::escape::one_line};
 
 /// Stands for a tar archive on standard input or output.

@@ -17,7 +17,12 @@ use weft_proto::v1;
 pub use list::selected;
 pub use missing::{create_container, is_missing, other_platform};
 
-use super::{Context, inspect, network::is_forbidden, prune::print_removed, terminal};
+use super::{
+    Context, details,
+    prune_filter::{Matching, print_removed},
+    reach::is_forbidden,
+    terminal,
+};
 use crate::{
     args::image::{
         HistoryArgs, ImageCommand, ImageInspectArgs, ImagePruneArgs, ImageRmArgs, ImageVerb,
@@ -119,7 +124,7 @@ async fn inspect_images(
     args: &ImageInspectArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    inspect::print(&args.images, args.format.as_deref(), context, async |name| {
+    details::print(&args.images, args.format.as_deref(), context, async |name| {
         let (image, config) = get(client, &what("image inspect", name), name).await?;
         Ok(docker::image::inspect(&image, &config))
     })
@@ -190,7 +195,7 @@ async fn prune(
     args: &ImagePruneArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    let only = super::prune::Matching::new(&args.only, context)?;
+    let only = Matching::new(&args.only, context)?;
     let warning = if args.all { WARNING_ALL } else { WARNING };
     if !args.force && !terminal::confirm(context, warning)? {
         return Ok(());

@@ -8,6 +8,8 @@ use weft_proto::v1;
 
 use super::{
     Context,
+    details::print,
+    network::network_value,
     reach::{Side, is_task_elsewhere, preferred_side, task_elsewhere},
 };
 use crate::{
@@ -15,7 +17,7 @@ use crate::{
     client::Client,
     docker,
     error::{CliError, what},
-    output::{escape::shown, list},
+    output::escape::shown,
 };
 
 /// Order in which object types are searched.
@@ -53,56 +55,6 @@ pub async fn containers(
         find(client, name, Some(ObjectKind::Container)).await
     })
     .await
-}
-
-/// Prints the objects found by `get`, even if others are not found.
-pub async fn print(
-    names: &[String],
-    format: Option<&str>,
-    context: &mut Context<'_>,
-    get: impl AsyncFn(&str) -> Result<Value, CliError>,
-) -> Result<(), CliError> {
-    let template = match format.map(str::trim).filter(|format| !format.is_empty()) {
-        None => None,
-        Some("json") => Some(None),
-        Some(format) => Some(Some(list::compile(format)?)),
-    };
-    let (mut found, mut failed) = (Vec::new(), None);
-    for name in names {
-        match get(name).await {
-            Ok(value) => found.push(value),
-            Err(error) => {
-                if let Some(earlier) = failed.replace(error) {
-                    CliError::report(&earlier, context.err);
-                }
-            }
-        }
-    }
-    match template {
-        None => context.line(&pretty(&Value::Array(found))?)?,
-        Some(None) => {
-            for value in found {
-                context.line(&value.to_string())?;
-            }
-        }
-        Some(Some(template)) => {
-            for value in found {
-                let text = list::apply(&template, &value)?;
-                context.line(&text)?;
-            }
-        }
-    }
-    failed.map_or(Ok(()), Err)
-}
-
-/// Formats JSON with an indent of four spaces, as Docker does.
-fn pretty(value: &Value) -> Result<String, CliError> {
-    use serde::Serialize;
-    let mut out = Vec::new();
-    let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
-    let mut serializer = serde_json::Serializer::with_formatter(&mut out, formatter);
-    value.serialize(&mut serializer).map_err(|error| CliError::refused("inspect", error))?;
-    Ok(String::from_utf8_lossy(&out).into_owned())
 }
 
 /// Returns the first object with this exact name or ID, otherwise the first one whose ID starts
@@ -186,7 +138,7 @@ fn is_not_found(status: &Status) -> bool {
     matches!(status.code(), Code::NotFound | Code::Unimplemented)
 }
 
-async fn get(client: &Client, name: &str, kind: ObjectKind) -> Result<Value, Status> {
+pub(super) async fn get(client: &Client, name: &str, kind: ObjectKind) -> Result<Value, Status> {
     let name = name.to_owned();
     match kind {
         ObjectKind::Container => {
@@ -264,48 +216,6 @@ async fn task_container(client: &Client, name: &str) -> Result<Value, Status> {
     let answer = client.task_containers().get(request).await;
     let container = answer.ok().and_then(|answer| answer.into_inner().container);
     Ok(container.map_or(task, |container| docker::container::inspect(&container)))
-}
-
-async fn network_value(
-    client: &Client,
-    name: &str,
-    verbose: bool,
-) -> Result<(v1::Network, Value), Status> {
-    let (_, network) = super::network::find(client, name).await?;
-    // 0.1.0 managers do not send node names. They are optional here.
-    let unnamed =
-        |endpoint: &v1::Endpoint| !endpoint.node_id.is_empty() && endpoint.node_hostname.is_empty();
-    let nodes = if network.endpoints.iter().any(unnamed) {
-        let answer = client.nodes().list(v1::ListNodesRequest::default()).await;
-        answer.map(|answer| answer.into_inner().nodes).unwrap_or_default()
-    } else {
-        Vec::new()
-    };
-    let value = docker::network::inspect(&network, &nodes, verbose);
-    Ok((network, value))
-}
-
-/// Returns a network with its details.
-pub async fn network(
-    client: &Client,
-    name: &str,
-    verbose: bool,
-) -> Result<(v1::Network, Value), CliError> {
-    network_value(client, name, verbose)
-        .await
-        .map_err(|status| client.refused(&what("network inspect", name), &status))
-}
-
-/// Returns a node by name.
-pub async fn get_node(client: &Client, name: &str) -> Result<v1::Node, CliError> {
-    let answer = client
-        .call(&what("node inspect", name), || {
-            let request = v1::GetNodeRequest { node: name.to_owned() };
-            let mut stub = client.nodes();
-            async move { stub.get(request).await }
-        })
-        .await?;
-    Ok(answer.node.unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -12,8 +12,9 @@ use super::{
 };
 use crate::{
     args::{
-        container::{LogFlags, LogsArgs, Tail},
+        container::{LogFlags, LogsArgs},
         service::ServiceLogsArgs,
+        values::Tail,
     },
     client::Client,
     docker::{SHORT_ID, Trunc},

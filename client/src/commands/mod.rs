@@ -12,6 +12,7 @@ pub mod containers;
 pub mod contexts;
 pub mod converge;
 pub mod copy;
+pub mod details;
 pub mod doctor;
 pub mod escape;
 pub mod events;
@@ -30,6 +31,7 @@ pub mod node;
 pub mod overview;
 pub mod policy;
 pub mod prune;
+pub mod prune_filter;
 pub mod publish;
 pub mod reach;
 mod rollout;
@@ -62,8 +64,8 @@ use crate::{
         cluster::{AvailabilityArg, ClusterCommand, RoleArg},
         container::{ContainerCommand, Verb},
         nearest,
-        run::SystemCommand,
         stack::ImportCommand,
+        system::SystemCommand,
     },
     client::Client,
     error::CliError,

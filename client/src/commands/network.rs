@@ -1,23 +1,31 @@
 //! `weft network ...`
 
 mod find;
+mod options;
 
 use std::{cell::RefCell, collections::HashMap};
 
-use ipnet::IpNet;
+use serde_json::Value;
 use tonic::{Code, Status};
 use weft_proto::v1;
 
 pub use find::find;
+pub use options::spec;
 
-use super::{Context, filter::Filters, inspect, style};
+use super::{
+    Context, details,
+    filter::Filters,
+    prune_filter::{Matching, print_removed},
+    reach::{has_no_cluster, is_forbidden},
+    style,
+};
 use crate::{
     args::{
         ListArgs,
         boolean::boolean,
         network::{
             NetworkCommand, NetworkConnectArgs, NetworkCreateArgs, NetworkDisconnectArgs,
-            NetworkInspectArgs, NetworkPruneArgs, NetworkRmArgs, ScopeArg,
+            NetworkInspectArgs, NetworkPruneArgs, NetworkRmArgs,
         },
     },
     client::{Client, request_id},
@@ -25,6 +33,7 @@ use crate::{
     error::{CliError, what},
     output::{escape::one_line, list},
 };
+use options::missing_parent;
 
 /// Runs a network command.
 pub async fn run(
@@ -95,15 +104,6 @@ async fn create(
     context.line(&answer.network.unwrap_or_default().id)
 }
 
-/// Returns the parent device of a new network if this host lacks it. A VLAN such as `eth0.10` is
-/// created on demand.
-fn missing_parent(args: &NetworkCreateArgs) -> Option<&str> {
-    let (_, parent) = args.opt.iter().rfind(|(name, _)| name == "parent")?;
-    let vlan = parent.rsplit_once('.').filter(|(_, tag)| tag.parse::<u16>().is_ok());
-    let exists = |name: &str| nix::net::if_::if_nametoindex(name).is_ok();
-    (!exists(parent) && !vlan.is_some_and(|(device, _)| exists(device))).then_some(parent.as_str())
-}
-
 /// Where a network is managed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NetworkScope {
@@ -124,71 +124,6 @@ impl NetworkScope {
             Self::Cluster => "the cluster",
         }
     }
-}
-
-/// Builds the network spec from the flags.
-pub fn spec(args: &NetworkCreateArgs) -> Result<v1::NetworkSpec, CliError> {
-    let scope = match (args.scope, args.driver.as_str()) {
-        (Some(ScopeArg::Local), "overlay") => {
-            return Err(CliError::usage("--scope", "overlay networks always have cluster scope"));
-        }
-        (Some(ScopeArg::Local), _) => "local",
-        (Some(ScopeArg::Cluster), _) => "cluster",
-        (None, _) => "",
-    };
-    Ok(v1::NetworkSpec {
-        name: args.name.clone(),
-        driver: args.driver.clone(),
-        labels: args.label.iter().cloned().collect(),
-        options: args.opt.iter().cloned().collect(),
-        internal: args.internal,
-        attachable: args.attachable,
-        ipv6: args.ipv6,
-        ipam: ipam(args)?,
-        scope: scope.to_owned(),
-        ingress: args.ingress,
-    })
-}
-
-/// Assigns ranges, gateways and auxiliary addresses to the subnets that contain them.
-fn ipam(args: &NetworkCreateArgs) -> Result<Vec<v1::IpamConfig>, CliError> {
-    let mut configs: Vec<(IpNet, v1::IpamConfig)> = Vec::new();
-    for subnet in &args.subnet {
-        if let Some((other, _)) =
-            configs.iter().find(|(other, _)| other.contains(subnet) || subnet.contains(other))
-        {
-            return Err(CliError::usage("--subnet", format!("{subnet} overlaps {other}")));
-        }
-        let config = v1::IpamConfig { subnet: subnet.to_string(), ..Default::default() };
-        configs.push((*subnet, config));
-    }
-    let none = |flag: &str, value: &dyn std::fmt::Display| {
-        let why =
-            if args.subnet.is_empty() { "no --subnet is given" } else { "not in any --subnet" };
-        CliError::usage(flag, format!("{value}: {why}"))
-    };
-    for range in &args.ip_range {
-        let found = configs.iter_mut().find(|(subnet, _)| subnet.contains(range));
-        let (subnet, config) = found.ok_or_else(|| none("--ip-range", range))?;
-        if !config.ip_range.is_empty() {
-            return Err(CliError::usage("--ip-range", format!("more than one for {subnet}")));
-        }
-        config.ip_range = range.to_string();
-    }
-    for gateway in &args.gateway {
-        let found = configs.iter_mut().find(|(subnet, _)| subnet.contains(gateway));
-        let (subnet, config) = found.ok_or_else(|| none("--gateway", gateway))?;
-        if !config.gateway.is_empty() {
-            return Err(CliError::usage("--gateway", format!("more than one for {subnet}")));
-        }
-        config.gateway = gateway.to_string();
-    }
-    for (name, address) in &args.aux_address {
-        let found = configs.iter_mut().find(|(subnet, _)| subnet.contains(address));
-        let (_, config) = found.ok_or_else(|| none("--aux-address", address))?;
-        config.aux_addresses.insert(name.clone(), address.to_string());
-    }
-    Ok(configs.into_iter().map(|(_, config)| config).collect())
 }
 
 async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
@@ -229,8 +164,8 @@ async fn inspect_networks(
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
     let (verbose, omitted) = (args.verbose, RefCell::<Vec<String>>::default());
-    let result = inspect::print(&args.networks, args.format.as_deref(), context, async |name| {
-        let (network, value) = inspect::network(client, name, verbose).await?;
+    let result = details::print(&args.networks, args.format.as_deref(), context, async |name| {
+        let (network, value) = with_details(client, name, verbose).await?;
         if network.members_omitted {
             omitted.borrow_mut().push(network.spec.unwrap_or_default().name);
         }
@@ -274,16 +209,6 @@ pub async fn all(
         (Err(status), Ok(shared)) if is_forbidden(&status) => Ok(shared.networks),
         (Err(status), _) => Err(client.refused(what, &status)),
     }
-}
-
-/// Returns whether the status of a cluster call means that there is no cluster.
-pub fn has_no_cluster(status: &Status) -> bool {
-    status.code() == Code::FailedPrecondition && status.message().contains("not part of a cluster")
-}
-
-/// Returns whether the node's own networks are not available to this client.
-pub fn is_forbidden(status: &Status) -> bool {
-    matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated | Code::Unimplemented)
 }
 
 async fn connect(
@@ -377,7 +302,7 @@ async fn prune(
     args: &NetworkPruneArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    let only = super::prune::Matching::new(&args.only, context)?;
+    let only = Matching::new(&args.only, context)?;
     if !args.force
         && !super::terminal::confirm(
             context,
@@ -387,14 +312,14 @@ async fn prune(
         return Ok(());
     }
     let removed = prune_all(client, "network prune", only.as_ref(), context).await?;
-    super::prune::print_removed("Deleted Networks:", &removed, context)
+    print_removed("Deleted Networks:", &removed, context)
 }
 
 /// Removes unused networks on the node and in the cluster; returns their names.
 pub async fn prune_all(
     client: &Client,
     what: &str,
-    only: Option<&super::prune::Matching>,
+    only: Option<&Matching>,
     context: &mut Context<'_>,
 ) -> Result<Vec<String>, CliError> {
     if let Some(only) = only {
@@ -443,4 +368,34 @@ pub async fn names(client: &Client) -> HashMap<String, String> {
         .into_iter()
         .map(|network| (network.id, network.spec.unwrap_or_default().name))
         .collect()
+}
+
+pub(super) async fn network_value(
+    client: &Client,
+    name: &str,
+    verbose: bool,
+) -> Result<(v1::Network, Value), Status> {
+    let (_, network) = find(client, name).await?;
+    // 0.1.0 managers do not send node names. They are optional here.
+    let unnamed =
+        |endpoint: &v1::Endpoint| !endpoint.node_id.is_empty() && endpoint.node_hostname.is_empty();
+    let nodes = if network.endpoints.iter().any(unnamed) {
+        let answer = client.nodes().list(v1::ListNodesRequest::default()).await;
+        answer.map(|answer| answer.into_inner().nodes).unwrap_or_default()
+    } else {
+        Vec::new()
+    };
+    let value = docker::network::inspect(&network, &nodes, verbose);
+    Ok((network, value))
+}
+
+/// Returns a network with its details.
+async fn with_details(
+    client: &Client,
+    name: &str,
+    verbose: bool,
+) -> Result<(v1::Network, Value), CliError> {
+    network_value(client, name, verbose)
+        .await
+        .map_err(|status| client.refused(&what("network inspect", name), &status))
 }

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use tonic::Status;
 use weft_proto::v1;
 
-use super::{Context, availability, filter::Filters, inspect, role, service, style};
+use super::{Context, availability, details, filter::Filters, role, service, style};
 use crate::{
     args::{
         ListArgs,
@@ -117,7 +117,7 @@ async fn inspect_nodes(
         return pretty(client, &args.nodes, context).await;
     }
     let notes = RefCell::default();
-    let result = inspect::print(&args.nodes, args.format.as_deref(), context, async |name| {
+    let result = details::print(&args.nodes, args.format.as_deref(), context, async |name| {
         let (node, links) = with_links(client, name, &notes).await?;
         Ok(docker::node::inspect(&node, links.as_ref()))
     })
@@ -147,7 +147,7 @@ async fn with_links(
     name: &str,
     notes: &RefCell<Vec<String>>,
 ) -> Result<(v1::Node, Option<v1::NodeLinksResponse>), CliError> {
-    let node = inspect::get_node(client, name).await?;
+    let node = get_node(client, name).await?;
     match links(client, &node).await {
         Ok(links) => Ok((node, links)),
         Err(status) => {
@@ -181,7 +181,7 @@ pub async fn links(
 async fn ps(client: &Client, args: &NodePsArgs, context: &mut Context<'_>) -> Result<(), CliError> {
     let mut tasks = Vec::new();
     for name in &args.nodes {
-        let node = inspect::get_node(client, name).await?;
+        let node = get_node(client, name).await?;
         let request = v1::ListTasksRequest { node: node.id, ..Default::default() };
         tasks.extend(service::tasks(client, &what("node ps", name), request).await?);
     }
@@ -242,7 +242,7 @@ async fn change_role(
 ) -> Result<(), CliError> {
     context
         .each(nodes, |name| async move {
-            let node = inspect::get_node(client, name).await?;
+            let node = get_node(client, name).await?;
             let already = node.spec.as_ref().is_some_and(|spec| spec.role() == role);
             if !already {
                 let request = v1::UpdateNodeRequest {
@@ -272,7 +272,7 @@ async fn change_role(
 async fn wait_for_vote(client: &Client, command: &str, name: &str) -> Result<bool, CliError> {
     let began = Instant::now();
     loop {
-        let node = inspect::get_node(client, name).await?;
+        let node = get_node(client, name).await?;
         let (state, waited) = (node.state(), began.elapsed());
         if node.manager.is_some_and(|manager| manager.voter) {
             return Ok(true);
@@ -317,4 +317,16 @@ async fn remove(client: &Client, name: &str, force: bool) -> Result<Option<Strin
         answer.held, answer.node_id
     );
     Ok((answer.held > 0).then_some(warning))
+}
+
+/// Returns a node by name.
+pub async fn get_node(client: &Client, name: &str) -> Result<v1::Node, CliError> {
+    let answer = client
+        .call(&what("node inspect", name), || {
+            let request = v1::GetNodeRequest { node: name.to_owned() };
+            let mut stub = client.nodes();
+            async move { stub.get(request).await }
+        })
+        .await?;
+    Ok(answer.node.unwrap_or_default())
 }

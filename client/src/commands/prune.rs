@@ -1,18 +1,18 @@
 //! `weft system prune` and `weft container prune`.
 
-mod matching;
-
 use tonic::Status;
 use weft_proto::v1;
 
-pub use matching::Matching;
-
-use super::{Context, terminal};
+use super::{
+    Context,
+    prune_filter::{Matching, print_removed},
+    terminal,
+};
 use crate::{
-    args::{container::ContainerPruneArgs, run::SystemPruneArgs},
+    args::{container::ContainerPruneArgs, system::SystemPruneArgs},
     client::{Client, request_id},
     error::CliError,
-    output::{escape::one_line, size::human},
+    output::size::human,
 };
 
 /// Shown before the confirmation prompt.
@@ -98,20 +98,4 @@ async fn prune_containers(
         })
         .await?;
     print_removed("Deleted Containers:", &containers.removed, context)
-}
-
-/// Prints the names under a heading; nothing if there are none.
-pub fn print_removed(
-    heading: &str,
-    names: &[String],
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
-    if names.is_empty() {
-        return Ok(());
-    }
-    context.line(heading)?;
-    for name in names {
-        context.line(&one_line(name))?;
-    }
-    context.line("")
 }

@@ -9,7 +9,6 @@ use weft_proto::{
     v1,
 };
 
-use super::network::{has_no_cluster, is_forbidden};
 use crate::client::Client;
 
 /// Timeout for an answer that only adds a hint to a command that needs no manager.
@@ -149,4 +148,14 @@ fn with_place_of(status: Status, other: &Status) -> Status {
         Some(place) => with_place(status, &place),
         None => status,
     }
+}
+
+/// Returns whether the status of a cluster call means that there is no cluster.
+pub fn has_no_cluster(status: &Status) -> bool {
+    status.code() == Code::FailedPrecondition && status.message().contains("not part of a cluster")
+}
+
+/// Returns whether the node's own networks are not available to this client.
+pub fn is_forbidden(status: &Status) -> bool {
+    matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated | Code::Unimplemented)
 }

@@ -1,13 +1,12 @@
 //! `weft pause`, `unpause`, `rename`, `update` and `top`.
 
-use tonic::Status;
 use weft_proto::v1;
 
-use super::{Context, containers, copy, stats};
+use super::{Context, containers::on_node, copy, stats};
 use crate::{
     args::runtime::{RuntimeVerb, TopArgs, UpdateArgs},
     client::{Client, request_id},
-    error::{CliError, what},
+    error::CliError,
     options::resources::ResourceFlags,
     output::{escape::one_line, table},
 };
@@ -47,23 +46,6 @@ pub async fn run(
             on_node(client, "rename", &container, rename).await.map(drop)
         }
     }
-}
-
-/// Calls `work` with a client for the container's node, and the container's ID.
-pub(super) async fn on_node<T>(
-    client: &Client,
-    command: &str,
-    name: &str,
-    work: impl AsyncFnOnce(Client, String) -> Result<T, Status>,
-) -> Result<T, CliError> {
-    let refused = |status| client.refused(&what(command, name), &status);
-    let container = containers::get(client, name).await.map_err(refused)?;
-    let node = if container.node_id.is_empty() {
-        client.clone()
-    } else {
-        client.on_node(&container.node_id)
-    };
-    work(node, container.id).await.map_err(refused)
 }
 
 async fn set_paused(client: &Client, name: &str, paused: bool) -> Result<String, CliError> {

@@ -11,16 +11,14 @@ use weft_model::secret::SecretKind;
 use weft_proto::{convert::secret as convert, v1};
 
 use super::{
-    Context, converge::Goal, filter::Filters, inspect, prune::print_removed, service, style,
+    Context, converge::Goal, details, filter::Filters, prune_filter::print_removed, service, style,
     terminal,
 };
 use crate::{
     args::{
         ListArgs,
-        secret::{
-            SecretChanges, SecretCommand, SecretCreateArgs, SecretInspectArgs, SecretUpdateArgs,
-        },
-        service::WaitArgs,
+        rollout::WaitArgs,
+        secret::{SecretCommand, SecretCreateArgs, SecretInspectArgs, SecretUpdateArgs},
     },
     client::{Client, request_id},
     docker::{self, Trunc, node::capitalize},
@@ -149,7 +147,7 @@ impl Secrets<'_> {
                 |name| async move { Ok(docker::secret::pretty(&self.get("inspect", name).await?)) };
             return context.each(&args.names, pretty).await;
         }
-        inspect::print(&args.names, args.format.as_deref(), context, async |name| {
+        details::print(&args.names, args.format.as_deref(), context, async |name| {
             Ok(docker::secret::inspect(&self.get("inspect", name).await?))
         })
         .await
@@ -220,33 +218,4 @@ impl Secrets<'_> {
         let answer = self.client.call(&self.command("prune"), call).await?;
         print_removed(&format!("Deleted {}s:", capitalize(word)), &answer.removed, context)
     }
-}
-
-/// Applies the changes of `service update`.
-pub(super) fn change(
-    container: &mut v1::ContainerSpec,
-    changes: &SecretChanges,
-) -> Result<(), CliError> {
-    for (kind, list, add, remove) in [
-        (SecretKind::Secret, &mut container.secrets, &changes.secret_add, &changes.secret_rm),
-        (SecretKind::Config, &mut container.configs, &changes.config_add, &changes.config_rm),
-    ] {
-        for name in remove {
-            let before = list.len();
-            list.retain(|known| !known.source.eq_ignore_ascii_case(name) && known.id != *name);
-            if list.len() == before {
-                let flag = what(&format!("{}-rm", kind.flag()), name);
-                return Err(CliError::refused(flag, "the service does not use it")
-                    .or_hint("weft service inspect --pretty SERVICE"));
-            }
-        }
-        let path = |one: &v1::SecretReference| convert::use_of(kind, &one.source, one).path();
-        for new in add {
-            match list.iter_mut().find(|known| path(known) == path(new)) {
-                Some(known) => known.clone_from(new),
-                None => list.push(new.clone()),
-            }
-        }
-    }
-    Ok(())
 }

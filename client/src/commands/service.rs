@@ -6,16 +6,18 @@ use weft_proto::{v1, well_known::FieldMask};
 use super::{
     Context,
     converge::{self, Goal},
+    details,
     filter::Filters,
     image::{credentials, pin},
-    inspect, logs, network, service_plan, service_spec, style,
+    logs, network, service_plan, service_spec, style,
 };
 use crate::{
     args::{
         ListArgs,
+        rollout::WaitArgs,
         service::{
             ServiceChanges, ServiceCommand, ServiceCreateArgs, ServiceInspectArgs, ServicePsArgs,
-            ServiceRollbackArgs, ServiceScaleArgs, ServiceUpdateArgs, WaitArgs,
+            ServiceRollbackArgs, ServiceScaleArgs, ServiceUpdateArgs,
         },
     },
     client::{Client, request_id},
@@ -240,7 +242,7 @@ async fn inspect_services(
         }
         return Ok(());
     }
-    inspect::print(&args.services, args.format.as_deref(), context, async |name| {
+    details::print(&args.services, args.format.as_deref(), context, async |name| {
         Ok(docker::service::inspect(&get(client, "service inspect", name).await?))
     })
     .await

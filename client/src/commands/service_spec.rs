@@ -1,15 +1,19 @@
 //! Converts flags to a service spec: a complete one for `create`, changes for `update`.
 
-use weft_model::spec::RESTART_DELAY;
-use weft_proto::v1::{self, service_mode::Mode};
+use weft_model::{secret::SecretKind, spec::RESTART_DELAY};
+use weft_proto::{
+    convert::secret as convert,
+    v1::{self, service_mode::Mode},
+};
 
-use super::{capabilities, health, publish, rollout, run_spec, secret};
+use super::{capabilities, health, publish, rollout, run_spec};
 use crate::{
     args::{
+        secret::SecretChanges,
         service::{EndpointModeArg, RestartArg, ServiceChanges, ServiceCreateArgs, Settings},
         values::ModeArg,
     },
-    error::CliError,
+    error::{CliError, what},
     options::resources,
     protobuf::duration,
 };
@@ -239,7 +243,7 @@ pub fn update(
     labels(&mut spec.labels, &args.label_add, &args.label_rm);
     let container = spec.container.get_or_insert_default();
     update_container(container, args)?;
-    secret::change(container, &args.secrets)?;
+    change_secrets(container, &args.secrets)?;
     settings(spec, &args.settings)
 }
 
@@ -329,4 +333,33 @@ fn replace_by_key(
             None => list.push(entry.clone()),
         }
     }
+}
+
+/// Applies the changes of `service update`.
+fn change_secrets(
+    container: &mut v1::ContainerSpec,
+    changes: &SecretChanges,
+) -> Result<(), CliError> {
+    for (kind, list, add, remove) in [
+        (SecretKind::Secret, &mut container.secrets, &changes.secret_add, &changes.secret_rm),
+        (SecretKind::Config, &mut container.configs, &changes.config_add, &changes.config_rm),
+    ] {
+        for name in remove {
+            let before = list.len();
+            list.retain(|known| !known.source.eq_ignore_ascii_case(name) && known.id != *name);
+            if list.len() == before {
+                let flag = what(&format!("{}-rm", kind.flag()), name);
+                return Err(CliError::refused(flag, "the service does not use it")
+                    .or_hint("weft service inspect --pretty SERVICE"));
+            }
+        }
+        let path = |one: &v1::SecretReference| convert::use_of(kind, &one.source, one).path();
+        for new in add {
+            match list.iter_mut().find(|known| path(known) == path(new)) {
+                Some(known) => known.clone_from(new),
+                None => list.push(new.clone()),
+            }
+        }
+    }
+    Ok(())
 }

@@ -7,7 +7,7 @@ mod remove;
 use std::collections::BTreeMap;
 
 use weft_model::stack;
-use weft_proto::v1;
+use weft_proto::v1::{self, StackAction};
 
 use super::{Context, filter::Filters, service, style};
 use crate::{
@@ -108,4 +108,24 @@ async fn ps(
         return Err(CliError::refused(what, why).or_hint("weft stack ls"));
     }
     service::print_tasks(tasks, &args.of.list, Resolve::unless(args.no_resolve), context)
+}
+
+/// Prints the changes that were made, and returns the objects that are still in use.
+pub(super) fn print_made(
+    changes: Vec<v1::StackChange>,
+    context: &mut Context<'_>,
+) -> Result<Vec<v1::StackChange>, CliError> {
+    let mut in_use = Vec::new();
+    for change in changes {
+        let v1::StackChange { kind, name, id, .. } = &change;
+        match change.action() {
+            StackAction::Create => context.line(&format!("Creating {kind} {name}"))?,
+            StackAction::Update => context.line(&format!("Updating {kind} {name} (id: {id})"))?,
+            StackAction::Remove => context.line(&format!("Removing {kind} {name}"))?,
+            StackAction::InUse => in_use.push(change),
+            StackAction::Unspecified => {}
+        }
+    }
+    context.out.flush()?;
+    Ok(in_use)
 }

@@ -6,7 +6,7 @@ use futures::future::try_join_all;
 use tonic::Status;
 use weft_proto::v1::{self, ContainerStats};
 
-use super::{Context, runtime::on_node};
+use super::{Context, containers::on_node};
 use crate::{
     args::runtime::StatsArgs,
     client::Client,

@@ -2,7 +2,10 @@
 
 use weft_proto::v1;
 
-use super::{Context, containers, runtime::on_node};
+use super::{
+    Context,
+    containers::{self, on_node},
+};
 use crate::{
     args::trace::TraceArgs,
     client::Client,

@@ -4,7 +4,11 @@ use tonic::{Code, Status};
 use weft_proto::v1;
 
 use super::{
-    Context, filter::Filters, inspect, network::is_forbidden, prune::print_removed, style, terminal,
+    Context, details,
+    filter::Filters,
+    prune_filter::{Matching, print_removed},
+    reach::is_forbidden,
+    style, terminal,
 };
 use crate::{
     args::{
@@ -101,7 +105,7 @@ async fn inspect_volumes(
     args: &VolumeInspectArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    inspect::print(&args.volumes, args.format.as_deref(), context, async |name| {
+    details::print(&args.volumes, args.format.as_deref(), context, async |name| {
         let volume = get(client, name).await;
         let volume =
             volume.map_err(|status| client.refused(&what("volume inspect", name), &status))?;
@@ -132,7 +136,7 @@ async fn prune(
     args: &VolumePruneArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    let only = super::prune::Matching::new(&args.only, context)?;
+    let only = Matching::new(&args.only, context)?;
     let warning = if args.all { WARNING_ALL } else { WARNING };
     if !args.force && !terminal::confirm(context, warning)? {
         return Ok(());

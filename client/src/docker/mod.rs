@@ -6,6 +6,7 @@ pub mod cluster;
 pub mod container;
 mod host;
 pub mod image;
+mod mount;
 pub mod network;
 pub mod node;
 pub mod port;
@@ -21,7 +22,10 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 use weft_proto::v1;
 
-use crate::output::time::rfc3339;
+use crate::{
+    output::time::rfc3339,
+    protobuf::{ProtoDuration, nanos},
+};
 
 /// Length of a truncated ID.
 pub const SHORT_ID: usize = 12;
@@ -82,4 +86,15 @@ pub(crate) fn meta(meta: Option<&v1::Meta>) -> (Value, String, String) {
     let created = rfc3339(meta.and_then(|meta| meta.created_at.as_ref()));
     let updated = rfc3339(meta.and_then(|meta| meta.updated_at.as_ref()));
     (version, created, updated)
+}
+
+pub(super) fn nanos_value(span: Option<&ProtoDuration>) -> Value {
+    // Protobuf durations can exceed 64 bits of nanoseconds (292 years).
+    i64::try_from(nanos(span)).unwrap_or(i64::MAX).into()
+}
+
+/// Escapes control characters in a line, except for its own tabs.
+pub(super) fn printable(line: &str) -> String {
+    let parts: Vec<String> = line.split('\t').map(crate::output::escape::one_line).collect();
+    parts.join("\t")
 }

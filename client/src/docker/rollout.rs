@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use weft_proto::{convert::service::parallelism, v1};
 
-use super::service::nanos_value;
+use super::nanos_value;
 use crate::{output::time::go_duration, protobuf::nanos};
 
 fn configs(spec: &v1::ServiceSpec) -> impl Iterator<Item = (&str, v1::UpdateConfig)> {

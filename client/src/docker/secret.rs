@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use weft_model::secret::SecretKind;
 use weft_proto::v1;
 
-use super::{Trunc, label_text, meta, object, service::printable};
+use super::{Trunc, label_text, meta, object, printable};
 use crate::output::{
     list::{Columns, Row},
     time::ago,

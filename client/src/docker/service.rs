@@ -3,13 +3,15 @@
 use serde_json::{Value, json};
 use weft_proto::v1::{self, service_mode::Mode};
 
-use super::{Trunc, label_text, meta, object, port, rollout, secret};
+use super::{
+    Trunc, label_text, meta, mount::mount, nanos_value, object, port, printable, rollout, secret,
+};
 use crate::{
     output::{
         list::{Columns, Row},
         time::{go_duration, rfc3339},
     },
-    protobuf::{ProtoDuration, nanos},
+    protobuf::nanos,
 };
 
 /// `weft service ls`
@@ -326,44 +328,6 @@ fn add_security(container: &v1::ContainerSpec, value: &mut Value) {
     }
 }
 
-/// Adds the options that a client needs to create the same mount again.
-pub fn complete_mount(value: &mut Value, mount: &v1::Mount) {
-    if mount.make_source {
-        value["BindOptions"]["CreateMountpoint"] = true.into();
-    }
-    if !mount.propagation.is_empty() {
-        value["BindOptions"]["Propagation"] = mount.propagation.clone().into();
-    }
-    if mount.r#type == "tmpfs" {
-        value["TmpfsOptions"] = json!({"SizeBytes": mount.tmpfs_size, "Mode": mount.tmpfs_mode});
-        let options =
-            mount.tmpfs_options.iter().map(|option| option.splitn(2, '=').collect::<Value>());
-        value["TmpfsOptions"]["Options"] = options.collect();
-    }
-}
-
-pub(super) fn mount(mount: &v1::Mount) -> Value {
-    let mut value = json!({
-        "Type": mount.r#type,
-        "Source": mount.source,
-        "Target": mount.target,
-        "ReadOnly": mount.read_only,
-    });
-    if mount.r#type == "volume" {
-        value["VolumeOptions"] = json!({
-            "NoCopy": mount.volume_nocopy,
-            "Labels": object(&mount.volume_labels),
-            "DriverConfig": {"Name": "local", "Options": object(&mount.volume_options)},
-        });
-    }
-    value
-}
-
-pub(super) fn nanos_value(span: Option<&ProtoDuration>) -> Value {
-    // Protobuf durations can exceed 64 bits of nanoseconds (292 years).
-    i64::try_from(nanos(span)).unwrap_or(i64::MAX).into()
-}
-
 fn condition(condition: v1::RestartCondition) -> &'static str {
     match condition {
         v1::RestartCondition::Unspecified | v1::RestartCondition::Any => "any",
@@ -443,10 +407,4 @@ fn health_lines(health: &v1::Health) -> Vec<String> {
         lines.push(format!("  Retries:\t{}", health.retries));
     }
     lines
-}
-
-/// Escapes control characters in a line, except for its own tabs.
-pub(super) fn printable(line: &str) -> String {
-    let parts: Vec<String> = line.split('\t').map(crate::output::escape::one_line).collect();
-    parts.join("\t")
 }

@@ -67,7 +67,7 @@ impl Converter<'_> {
     ) {
         let mut changed = v1::ServiceSpec { name: "trial".into(), ..Default::default() };
         change(changed.container.insert(spec.clone()));
-        match super::service::check(&changed) {
+        match super::check(&changed) {
             Ok(()) => *spec = changed.container.unwrap_or_default(),
             Err(error) => self.ignore(node, &error.reason),
         }

@@ -1,10 +1,10 @@
 //! A service of a stack file. The spec is validated after each key, so that an error names the key.
 
 use weft_compose::{Node, Result};
-use weft_model::{NetworkId, spec::Invalid, stack};
-use weft_proto::{convert, v1};
+use weft_model::stack;
+use weft_proto::v1;
 
-use super::{Converter, Purpose, deploy, invalid};
+use super::{Converter, Purpose, check, deploy, invalid};
 use crate::args::values;
 
 impl Converter<'_> {
@@ -90,16 +90,6 @@ impl Converter<'_> {
 
 fn validate(spec: &v1::ServiceSpec, node: &Node) -> Result<()> {
     check(spec).map_err(|error| invalid(node, error))
-}
-
-/// Checks what the managers can check without their state.
-pub(super) fn check(spec: &v1::ServiceSpec) -> std::result::Result<(), Invalid> {
-    let mut count = 0_u8;
-    let spec = convert::service::spec_of(spec, |_| {
-        count = count.wrapping_add(1);
-        Ok::<_, Invalid>(NetworkId::from_bytes([count; 32]))
-    });
-    spec?.check()
 }
 
 /// Converts an item of `ports`, which may be a range.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use weft_proto::v1::{self, DesiredState, RestartCondition, TaskState};
 
-use super::track::{since, slot};
 use crate::{
     docker::{service::is_job, task::state_of},
     protobuf::nanos,
@@ -62,4 +61,14 @@ fn will_restart(spec: &v1::ServiceSpec, task: &v1::Task, ended: usize) -> bool {
             RestartCondition::OnFailure => has_failed(task),
             RestartCondition::None => false,
         }
+}
+
+/// Identifies the slot of a task; tasks of global services are identified by node.
+pub(super) fn slot(task: &v1::Task) -> (u32, &str) {
+    (task.slot, if task.slot == 0 { &task.node_id } else { "" })
+}
+
+pub(super) fn since(task: &v1::Task) -> (i64, i32) {
+    let time = task.status.as_ref().and_then(|status| status.since.as_ref());
+    time.map_or((0, 0), |time| (time.seconds, time.nanos))
 }

@@ -8,7 +8,7 @@ use std::{
 use weft_proto::v1::{self, TaskState, watch_response::Object};
 
 use super::{
-    ends::{self, has_ended, has_failed},
+    ends::{self, has_ended, has_failed, since, slot},
     time_limit,
 };
 use crate::docker::{
@@ -381,16 +381,6 @@ impl Tracker {
 
 fn failed(why: &str, hint: String) -> Verdict {
     Verdict::Failed { why: why.to_owned(), hint }
-}
-
-/// Identifies the slot of a task; tasks of global services are identified by node.
-pub(super) fn slot(task: &v1::Task) -> (u32, &str) {
-    (task.slot, if task.slot == 0 { &task.node_id } else { "" })
-}
-
-pub(super) fn since(task: &v1::Task) -> (i64, i32) {
-    let time = task.status.as_ref().and_then(|status| status.since.as_ref());
-    time.map_or((0, 0), |time| (time.seconds, time.nanos))
 }
 
 /// The error of a finished task, or how it ended.

@@ -3,9 +3,10 @@
 use tonic::{Code, Status};
 use weft_proto::v1;
 
-use super::{NetworkScope, has_no_cluster, is_forbidden};
+use super::NetworkScope;
 use crate::{
     client::Client,
+    commands::reach::{has_no_cluster, is_forbidden},
     docker::{SHORT_ID, Trunc},
 };
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, btree_map::Entry};
 use weft_model::stack;
 use weft_proto::v1::{self, StackAction};
 
-use super::remove;
+use super::{print_made, remove};
 use crate::{
     args::{
         image::PinArgs,
@@ -136,26 +136,6 @@ async fn pin_images(
         pinned.apply(spec);
     }
     Ok(())
-}
-
-/// Prints the changes that were made, and returns the objects that are still in use.
-pub(super) fn print_made(
-    changes: Vec<v1::StackChange>,
-    context: &mut Context<'_>,
-) -> Result<Vec<v1::StackChange>, CliError> {
-    let mut in_use = Vec::new();
-    for change in changes {
-        let v1::StackChange { kind, name, id, .. } = &change;
-        match change.action() {
-            StackAction::Create => context.line(&format!("Creating {kind} {name}"))?,
-            StackAction::Update => context.line(&format!("Updating {kind} {name} (id: {id})"))?,
-            StackAction::Remove => context.line(&format!("Removing {kind} {name}"))?,
-            StackAction::InUse => in_use.push(change),
-            StackAction::Unspecified => {}
-        }
-    }
-    context.out.flush()?;
-    Ok(in_use)
 }
 
 fn print_planned(change: &v1::StackChange, context: &mut Context<'_>) -> Result<(), CliError> {

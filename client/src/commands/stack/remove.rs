@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use weft_proto::v1;
 
-use super::{deploy::print_made, files::warn, nothing_found};
+use super::{files::warn, nothing_found, print_made};
 use crate::{
     args::stack::StackRmArgs,
     client::{Client, request_id},

@@ -7,7 +7,7 @@ use weft_proto::v1;
 
 use super::{bindings, mounts, run_specs};
 use crate::{
-    docker::{object, service},
+    docker::{mount, object},
     options,
 };
 
@@ -114,8 +114,8 @@ fn long_mount(mount: &v1::Mount) -> Value {
     if given.volume_labels.remove(ANONYMOUS).is_some() {
         given.source.clear();
     }
-    let mut value = service::mount(&given);
-    service::complete_mount(&mut value, &given);
+    let mut value = mount::mount(&given);
+    mount::complete_mount(&mut value, &given);
     value
 }
 

@@ -1,5 +1,5 @@
-//! `prune --filter`. The client selects the objects: a daemon of 0.1.0 would ignore a filter in the
-//! request, and remove everything.
+//! Selects and reports the objects that `prune` removes. The client applies `--filter`: a daemon of
+//! 0.1.0 would ignore a filter in the request, and remove everything.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::{
     client::{Client, request_id},
     commands::{Context, filter::Filters},
     error::CliError,
-    output::time::timestamp,
+    output::{escape::one_line, time::timestamp},
     protobuf::ProtoTimestamp,
 };
 
@@ -183,4 +183,20 @@ fn unless_used<T>(answer: Result<tonic::Response<T>, Status>) -> Result<Option<T
         }
         other => Ok(Some(other?.into_inner())),
     }
+}
+
+/// Prints the names under a heading; nothing if there are none.
+pub fn print_removed(
+    heading: &str,
+    names: &[String],
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    context.line(heading)?;
+    for name in names {
+        context.line(&one_line(name))?;
+    }
+    context.line("")
 }
