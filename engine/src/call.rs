@@ -7,15 +7,15 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::{body::Incoming, upgrade::OnUpgrade};
 use serde_json::Value;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedSemaphorePermit};
 use weft_client::client::Client;
 use weft_proto::convert::environment::Environment;
 
 use crate::{
     error::{Error, Result},
+    execs::Execs,
     fields::{self, Fields},
     query::{self, Query},
-    server::{Access, Connection},
 };
 
 /// Maximum size of a JSON body; the largest config fits, in base64.
@@ -112,4 +112,20 @@ impl Call {
         // After the timeout, the connection is closed with the response.
         let _ = tokio::time::timeout(DRAIN_TIME, drain).await;
     }
+}
+
+/// Permissions of everybody who can open a socket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Access {
+    Full,
+    /// Objects, logs and events, without files, keys and the values of environment variables.
+    Read,
+}
+
+/// State that the requests of a connection share.
+pub struct Connection {
+    pub client: Arc<Client>,
+    pub access: Access,
+    pub execs: Arc<Execs>,
+    pub(crate) _permit: OwnedSemaphorePermit,
 }

@@ -1,15 +1,12 @@
 //! Errors with Docker's status codes.
 
 use http::StatusCode;
-use serde_json::json;
 use tonic::{Code, Status};
 use weft_client::{
     commands::reach::{has_no_cluster, is_not_manager},
     error::CliError,
 };
 use weft_proto::convert::status::{LOCKED, RETRY, hint_of};
-
-use crate::reply::{self, Response};
 
 pub type Result<T> = std::result::Result<T, Error>;
 
@@ -39,10 +36,6 @@ impl Error {
 
     pub fn unsupported(feature: &str) -> Self {
         Self::new(StatusCode::NOT_IMPLEMENTED, format!("Weft does not support {feature}"))
-    }
-
-    pub fn into_response(self) -> Response {
-        reply::with_status(self.status, &json!({"message": self.message}))
     }
 }
 

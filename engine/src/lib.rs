@@ -24,6 +24,7 @@ mod api;
 mod body;
 mod call;
 mod error;
+mod execs;
 mod fields;
 mod filter;
 mod hijack;
@@ -35,4 +36,5 @@ mod spec;
 mod swarm_json;
 
 pub use body::check_body;
-pub use server::{Access, serve};
+pub use call::Access;
+pub use server::serve;

@@ -8,8 +8,10 @@ use hyper::body::Frame;
 use serde_json::Value;
 use tonic::Status;
 
+use crate::error::Error;
+
 pub type Response = http::Response<UnsyncBoxBody<Bytes, Status>>;
-pub type Reply = crate::error::Result<Response>;
+pub type Reply = Result<Response, Error>;
 
 const JSON: &str = "application/json";
 pub const TAR: &str = "application/x-tar";
@@ -117,5 +119,11 @@ impl Output {
         }
         frame.put_slice(data);
         frame.freeze()
+    }
+}
+
+impl Error {
+    pub fn into_response(self) -> Response {
+        with_status(self.status, &json!({"message": self.message}))
     }
 }

@@ -7,12 +7,19 @@ use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use tokio::{
     net::{UnixListener, UnixStream},
-    sync::{OwnedSemaphorePermit, Semaphore},
+    sync::Semaphore,
     task::JoinSet,
 };
 use weft_client::client::Client;
 
-use crate::{api::exec::Execs, call::Call, error::Error, query::VERSION, reply::Response, routes};
+use crate::{
+    call::{Access, Call, Connection},
+    error::Error,
+    execs::Execs,
+    query::VERSION,
+    reply::Response,
+    routes,
+};
 
 /// Maximum concurrent connections to one socket; more wait in the kernel's queue.
 const MAX_CONNECTIONS: usize = 1024;
@@ -21,22 +28,6 @@ const MAX_CONNECTIONS: usize = 1024;
 const CONNECTIONS_PER_CLIENT: usize = 32;
 /// Pause after a failed `accept`, which would fail again at once without free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// Permissions of everybody who can open a socket.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Access {
-    Full,
-    /// Objects, logs and events, without files, keys and the values of environment variables.
-    Read,
-}
-
-/// State that the requests of a connection share.
-pub struct Connection {
-    pub client: Arc<Client>,
-    pub access: Access,
-    pub execs: Arc<Execs>,
-    _permit: OwnedSemaphorePermit,
-}
 
 /// Serves the Engine API until the future is dropped. `api` is the daemon's gRPC socket.
 pub async fn serve(listener: UnixListener, api: PathBuf, access: Access) {

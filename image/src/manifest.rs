@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{digest::Digest, platform::Platform};
+use crate::{
+    digest::Digest,
+    platform::{Platform, PlatformError},
+};
 
 pub const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
 pub const OCI_MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -49,6 +52,29 @@ pub struct Index {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub media_type: Option<String>,
     pub manifests: Vec<Descriptor>,
+}
+
+impl Index {
+    /// Returns the entry with the highest variant that runs on the platform `wanted`.
+    ///
+    /// # Errors
+    /// `NoMatch` with the platforms of the index.
+    pub fn select(&self, wanted: &Platform) -> Result<&Descriptor, PlatformError> {
+        let runs = self.manifests.iter().filter_map(|entry| {
+            let level = entry.platform.as_ref().and_then(|platform| wanted.runs(platform))?;
+            Some((level, entry))
+        });
+        // The first of equal entries is taken; `max_by_key` would take the last.
+        let best = runs.reduce(|best, next| if next.0 > best.0 { next } else { best });
+        // Some tools write an index of one image and leave out its platform.
+        let unnamed = || self.manifests.iter().find(|entry| entry.platform.is_none());
+        best.map(|(_, entry)| entry).or_else(unnamed).ok_or_else(|| {
+            let offered = self.manifests.iter().filter_map(|entry| entry.platform.clone());
+            // Attestations have the platform unknown/unknown.
+            let offered = offered.filter(|platform| platform.os != "unknown").collect();
+            PlatformError::NoMatch { wanted: wanted.clone(), offered }
+        })
+    }
 }
 
 impl Default for Index {

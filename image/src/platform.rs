@@ -1,10 +1,8 @@
-//! Platforms, and the selection of an image from an index.
+//! Platforms, and the programs that each can run.
 
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
-
-use crate::manifest::{Descriptor, Index};
 
 /// Operating system and architecture, with Go's names: `linux/arm64/v8`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -48,27 +46,6 @@ impl Platform {
         Platform { os: "linux".to_owned(), architecture: architecture.to_owned(), variant }
     }
 
-    /// Returns the entry with the highest variant that runs on this platform.
-    ///
-    /// # Errors
-    /// `NoMatch` with the platforms of the index.
-    pub fn select<'a>(&self, index: &'a Index) -> Result<&'a Descriptor, PlatformError> {
-        let runs = index.manifests.iter().filter_map(|entry| {
-            let level = entry.platform.as_ref().and_then(|platform| self.runs(platform))?;
-            Some((level, entry))
-        });
-        // The first of equal entries is taken; `max_by_key` would take the last.
-        let best = runs.reduce(|best, next| if next.0 > best.0 { next } else { best });
-        // Some tools write an index of one image and leave out its platform.
-        let unnamed = || index.manifests.iter().find(|entry| entry.platform.is_none());
-        best.map(|(_, entry)| entry).or_else(unnamed).ok_or_else(|| {
-            let offered = index.manifests.iter().filter_map(|entry| entry.platform.clone());
-            // Attestations have the platform unknown/unknown.
-            let offered = offered.filter(|platform| platform.os != "unknown").collect();
-            PlatformError::NoMatch { wanted: self.clone(), offered }
-        })
-    }
-
     /// Whether the programs of an image for `other` need an emulator on this platform.
     pub fn needs_emulator(&self, other: &Platform) -> bool {
         let is_32_bit = matches!(
@@ -79,7 +56,7 @@ impl Platform {
     }
 
     /// Returns the variant level of `program`, if its programs run on this platform.
-    fn runs(&self, program: &Platform) -> Option<u32> {
+    pub(crate) fn runs(&self, program: &Platform) -> Option<u32> {
         let same = self.os == program.os && self.architecture == program.architecture;
         let level = program.level();
         (same && level <= self.level()).then_some(level)
@@ -153,6 +130,8 @@ impl fmt::Display for Platform {
 mod tests {
     use super::*;
     use crate::digest::Digest;
+    use crate::manifest::Descriptor;
+    use crate::manifest::Index;
 
     fn index(platforms: &[&str]) -> Index {
         let entries = platforms.iter().map(|platform| Descriptor {
@@ -164,7 +143,7 @@ mod tests {
 
     fn selected(wanted: &str, platforms: &[&str]) -> Option<Digest> {
         let wanted: Platform = wanted.parse().unwrap();
-        wanted.select(&index(platforms)).ok().map(|entry| entry.digest)
+        index(platforms).select(&wanted).ok().map(|entry| entry.digest)
     }
 
     #[test]
@@ -193,7 +172,7 @@ mod tests {
     #[test]
     fn missing_platform_is_reported_with_the_available_ones() {
         let index = index(&["linux/arm64", "unknown/unknown"]);
-        let error = "linux/s390x".parse::<Platform>().unwrap().select(&index).unwrap_err();
+        let error = index.select(&"linux/s390x".parse().unwrap()).unwrap_err();
         assert_eq!(
             error.to_string(),
             "no matching manifest for linux/s390x in the manifest list entries; available \

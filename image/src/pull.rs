@@ -122,7 +122,7 @@ pub async fn find(
         Document::Manifest(manifest) => return Ok((top.digest, top.bytes, manifest)),
         Document::Index(index) => index,
     };
-    let (bytes, manifest) = manifest_of(repository, platform.select(&index)?).await?;
+    let (bytes, manifest) = manifest_of(repository, index.select(platform)?).await?;
     Ok((top.digest, bytes, manifest))
 }
 

@@ -35,13 +35,24 @@ pub mod roots;
 pub mod seal;
 pub mod serve;
 pub mod store;
+
+/// Returns the cryptography provider of the whole program. It is always given explicitly, because
+/// the automatic choice panics if a process has two.
+pub(super) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod tests;
 pub mod token;
+mod trust;
 pub mod unix;
 mod verify;
+
+use std::sync::Arc;
+
+use rustls::crypto::CryptoProvider;
 
 pub use accept::{AcceptLimits, Incoming, Listener, incoming};
 pub use address::HostPort;
@@ -51,19 +62,19 @@ pub use connect::{
     CHECK_CLOCKS, ConnectError, anonymous_channel, bootstrap_channel, channel, channel_to_node,
     session_channel,
 };
-pub use connection::{Connection, ConnectionInfo, peer_of};
+pub use connection::{Connection, peer_of};
 pub use identity::{Identity, IdentityError};
 pub use live::LiveIdentity;
 pub use member::member_channel;
 pub use peer::{Peer, PeerError, Role};
-pub use registry::Registry;
+pub use registry::{ConnectionInfo, Registry};
 pub use renewal::renew_at;
 pub use request::NodeKey;
 pub use roots::{Signer, root_id};
 pub use seal::{Cipher, NotOpened};
 pub use token::{JoinToken, TokenFormatError, ca_digest};
+pub use trust::{IssuedError, OTHER_ROOT, issued_by};
 pub use unix::{UnixConnected, bind_unix, stream_channel, unix_channel, unix_incoming};
-pub use verify::{IssuedError, OTHER_ROOT, issued_by};
 
 /// ALPN name of HTTP/2, the only protocol inside TLS (RFC 7301, RFC 9113 section 3.1).
 pub const ALPN_H2: &[u8] = b"h2";

@@ -81,7 +81,7 @@ pub async fn list(call: &Call) -> Reply {
     containers.truncate(limit.map_or(usize::MAX, isize::unsigned_abs));
     let mut values: Vec<_> = containers.iter().map(summary).collect();
     if call.query.flag("size") {
-        super::layers::Sizes::measure(call).await?.add_to(&mut values);
+        super::sizes::Sizes::measure(call).await?.add_to(&mut values);
     }
     reply::json(values)
 }
@@ -137,7 +137,7 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
         }
     }
     if call.query.flag("size") {
-        super::layers::Sizes::measure(call).await?.add_to(std::slice::from_mut(&mut value));
+        super::sizes::Sizes::measure(call).await?.add_to(std::slice::from_mut(&mut value));
     }
     reply::json(value)
 }

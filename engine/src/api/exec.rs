@@ -1,19 +1,14 @@
 //! `/exec`. Docker creates, starts and inspects a command in three requests; gRPC has one call.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
-};
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use http::StatusCode;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
-use weft_client::{client::request_id, commands::escape::Keys};
+use weft_client::client::request_id;
 use weft_proto::v1::{
     ExecRequest, ExecResponse,
     exec_request::{Request, Start, WindowSize},
@@ -23,63 +18,14 @@ use weft_proto::v1::{
 use super::{attach::window_size, containers};
 use crate::{
     call::Call,
-    error::{Error, Result},
+    error::Error,
+    execs::{Exec, State},
     fields::Fields,
     hijack::{self, Input, QUEUE},
     reply::{self, Output, Reply},
 };
-
-/// Time for which a command that does not run is remembered.
-const KEEP: Duration = Duration::from_secs(300);
-const MAX_EXECS: usize = 4096;
 /// Docker's exit code for a command that could not be started.
 const NOT_STARTED: i32 = 126;
-
-#[derive(Clone)]
-struct Exec {
-    start: Start,
-    output: Output,
-    detach_keys: Keys,
-    state: State,
-    changed: Instant,
-}
-
-#[derive(Clone)]
-enum State {
-    Created,
-    Running(mpsc::Sender<ExecRequest>),
-    /// The exit code of a detached command is not known.
-    Ended(Option<i32>),
-}
-
-/// The commands of a socket, by ID.
-#[derive(Default)]
-pub struct Execs(Mutex<HashMap<String, Exec>>);
-
-impl Execs {
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Exec>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn insert(&self, exec: Exec) -> Result<String> {
-        let mut all = self.lock();
-        let is_idle = |exec: &Exec| !matches!(exec.state, State::Running(_));
-        all.retain(|_, exec| !is_idle(exec) || exec.changed.elapsed() < KEEP);
-        if all.len() >= MAX_EXECS {
-            let idle = all.iter().filter(|(_, exec)| is_idle(exec));
-            let oldest = idle.min_by_key(|(_, exec)| exec.changed).map(|(id, _)| id.clone());
-            let message = format!("{MAX_EXECS} exec commands are running already");
-            all.remove(&oldest.ok_or(Error::new(StatusCode::TOO_MANY_REQUESTS, message))?);
-        }
-        let id = request_id() + &request_id();
-        all.insert(id.clone(), exec);
-        Ok(id)
-    }
-
-    fn with<T>(&self, id: &str, change: impl FnOnce(&mut Exec) -> Result<T>) -> Result<T> {
-        change(self.lock().get_mut(id).ok_or_else(|| Error::no_such("exec instance", id))?)
-    }
-}
 
 /// A started command. Dropping it records its end, whatever the reason.
 struct Run {

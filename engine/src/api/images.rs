@@ -13,7 +13,7 @@ use weft_client::{
 use weft_image::config::ImageConfig;
 use weft_proto::v1;
 
-use super::layers::Sizes;
+use super::sizes::Sizes;
 use crate::{
     call::Call,
     error::{Error, Result},

@@ -7,53 +7,14 @@ use weft_proto::v1;
 
 use super::{
     containers::{self, get},
-    images, volumes,
+    images,
+    sizes::Sizes,
+    volumes,
 };
 use crate::{
     call::Call,
-    error::Result,
-    filter::text,
-    reply::{self, Reply, TAR, extend},
+    reply::{self, Reply, TAR},
 };
-
-pub struct Sizes {
-    usage: v1::DiskUsageResponse,
-    images: Vec<v1::Image>,
-}
-
-impl Sizes {
-    pub async fn measure(call: &Call) -> Result<Self> {
-        let usage = rpc!(call, layers.disk_usage(DiskUsageRequest {})).await?;
-        Ok(Self { usage, images: rpc!(call, images.list(ListImagesRequest {})).await?.images })
-    }
-
-    /// Adds the sizes to summaries or details of containers.
-    pub fn add_to(&self, containers: &mut [Value]) {
-        for container in containers {
-            let own = self.usage.containers.get(text(container, "/Id")).copied().unwrap_or(0);
-            let id = container.get("ImageID").unwrap_or(&container["Image"]);
-            let image =
-                self.images.iter().find(|image| *id == image.id).map_or(0, |image| image.size);
-            extend(container, json!({"SizeRw": own, "SizeRootFs": own + image}));
-        }
-    }
-
-    /// Returns the size of all layers of images.
-    pub fn of_images(&self) -> u64 {
-        self.usage.image_layers.values().sum()
-    }
-
-    fn image(&self, image: &v1::Image) -> Value {
-        let is_shared = |layer: &&String| {
-            self.images.iter().any(|other| other.id != image.id && other.layers.contains(layer))
-        };
-        let shared = image.layers.iter().filter(is_shared);
-        let mut value = images::summary(image);
-        value["SharedSize"] =
-            shared.filter_map(|layer| self.usage.image_layers.get(layer)).sum::<u64>().into();
-        value
-    }
-}
 
 pub async fn disk_usage(call: &Call) -> Reply {
     let sizes = Sizes::measure(call).await?;
@@ -105,4 +66,17 @@ pub async fn commit(call: &Call) -> Reply {
     )
     .await?;
     reply::created(json!({"Id": answer.id}))
+}
+
+impl Sizes {
+    pub(super) fn image(&self, image: &v1::Image) -> Value {
+        let is_shared = |layer: &&String| {
+            self.images.iter().any(|other| other.id != image.id && other.layers.contains(layer))
+        };
+        let shared = image.layers.iter().filter(is_shared);
+        let mut value = images::summary(image);
+        value["SharedSize"] =
+            shared.filter_map(|layer| self.usage.image_layers.get(layer)).sum::<u64>().into();
+        value
+    }
 }

@@ -164,7 +164,7 @@ pub async fn prune(call: &Call) -> Reply {
     let stopped = stopped.iter().map(docker::container::inspect).collect();
     let mut selected =
         filter::select(call, &filter::prune_rules("/Config/Labels", "/Created"), stopped)?;
-    super::layers::Sizes::measure(call).await?.add_to(&mut selected);
+    super::sizes::Sizes::measure(call).await?.add_to(&mut selected);
     let (mut removed, mut reclaimed) = (Vec::new(), 0);
     for container in &selected {
         let id = text(container, "/Id");

@@ -15,6 +15,7 @@ pub mod registry;
 pub mod runtime;
 pub mod secrets;
 pub mod services;
+mod sizes;
 pub mod swarm;
 pub mod system;
 pub mod tasks;

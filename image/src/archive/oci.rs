@@ -33,7 +33,7 @@ pub(super) fn load(
         let bytes = checked(blobs, &descriptor.digest)?;
         let manifest = match Document::parse(&bytes)? {
             Document::Index(index) => {
-                descriptor = platform.select(&index)?.clone();
+                descriptor = index.select(platform)?.clone();
                 continue;
             }
             Document::Manifest(manifest) => manifest,
@@ -75,7 +75,7 @@ pub(super) fn roots<'a>(
     let entries: Vec<&Descriptor> = index.manifests.iter().filter(named).collect();
     match (&entries[..], &index.manifests[..]) {
         ([], [only]) => Ok(vec![only]),
-        ([], _) => Ok(vec![platform.select(index)?]),
+        ([], _) => Ok(vec![index.select(platform)?]),
         _ => Ok(entries),
     }
 }

@@ -31,7 +31,7 @@ pub async fn resolve(repository: &Repository) -> Result<Resolved, Error> {
             let mut entries = index.manifests.clone();
             entries.retain(|entry| entry.platform.as_ref().is_none_or(is_supported));
             if entries.is_empty() {
-                entries.push(Platform::host().select(&index)?.clone());
+                entries.push(index.select(&Platform::host())?.clone());
             }
             for entry in entries.into_iter().take(ENTRIES_MAX) {
                 let (_, manifest) = manifest_of(repository, &entry).await?;

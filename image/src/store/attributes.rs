@@ -16,10 +16,9 @@ use nix::sys::stat::{Mode, futimens, mkdirat};
 use nix::sys::time::TimeSpec;
 
 use super::{Error, Store};
-use crate::digest::Digest;
 use crate::tar::dir::{open_plain, split};
-use crate::tar::unpack::IMPLIED_MODE;
 use crate::tar::{is_opaque, xattr};
+use crate::{digest::Digest, tar::attributes::IMPLIED_MODE};
 
 struct Layer {
     files: OwnedFd,

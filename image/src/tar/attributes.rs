@@ -9,7 +9,6 @@ use nix::sys::stat::{FchmodatFlags, Mode, UtimensatFlags, fchmod, fchmodat, futi
 use nix::unistd::{Gid, Uid, fchown, fchownat};
 
 use super::dir::open_plain;
-use super::unpack::IMPLIED_MODE;
 use super::{Kind, Member, xattr};
 
 /// Sets the attributes of a directory to those of its entry.
@@ -58,3 +57,6 @@ pub(super) fn set_special_attributes(
     let time = &member.mtime;
     Ok(utimensat(dir, name, time, time, UtimensatFlags::NoFollowSymlink)?)
 }
+
+/// Mode of directories without an entry.
+pub(crate) const IMPLIED_MODE: u32 = 0o755;

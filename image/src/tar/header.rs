@@ -121,6 +121,10 @@ pub(crate) fn write_header(path: &str, size: u64) -> [u8; BLOCK] {
     block
 }
 
+/// Maximum length of an extended header in bytes. Paths and extended attributes take some
+/// kilobytes.
+pub(super) const MAX_EXTENSION: usize = 1 << 20;
+
 #[cfg(test)]
 mod tests {
     use super::*;

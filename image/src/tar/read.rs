@@ -4,14 +4,10 @@ use std::io::{self, Read, Write};
 
 use nix::sys::time::TimeSpec;
 
-use super::header::{BLOCK, Header, until_nul};
+use super::header::{BLOCK, Header, MAX_EXTENSION, until_nul};
 use super::pax::Pax;
 use super::sparse::Sparse;
 use super::{Error, Limits};
-
-/// Maximum length of an extended header in bytes. Paths and extended attributes take some
-/// kilobytes.
-pub(super) const MAX_EXTENSION: usize = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -123,8 +119,8 @@ impl<R: Read, W: Write> Reader<R, W> {
         }
         self.padding = size.next_multiple_of(BLOCK as u64) - size;
         let sparse = match flag {
-            b'S' => Some(Sparse::gnu(header, self)?),
-            _ if kind == Kind::File => Sparse::pax(&pax, &mut size, self)?,
+            b'S' => Some(Sparse::gnu(header, || self.block())?),
+            _ if kind == Kind::File => Sparse::pax(&pax, &mut size, || self.block())?,
             _ => None,
         };
         if let Some(sparse) = &sparse {
@@ -156,7 +152,7 @@ impl<R: Read, W: Write> Reader<R, W> {
     }
 
     /// Returns the next header block, or `None` at the end of the input.
-    pub(super) fn block(&mut self) -> Result<Option<[u8; BLOCK]>, Error> {
+    fn block(&mut self) -> Result<Option<[u8; BLOCK]>, Error> {
         let mut block = [0; BLOCK];
         let mut length = 0;
         while length < BLOCK {

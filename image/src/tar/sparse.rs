@@ -1,11 +1,8 @@
 //! Sparse files: the pieces of content that an archive has of them.
 
-use std::io::{Read, Write};
-
-use super::Error;
 use super::header::{BLOCK, Header, unsigned};
 use super::pax::{Pax, parse};
-use super::read::{MAX_EXTENSION, Reader};
+use super::{Error, header::MAX_EXTENSION};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Piece {
@@ -20,13 +17,16 @@ pub(crate) struct Sparse {
     pub length: u64,
 }
 
+/// The next block of the archive, or `None` at its end.
+type NextBlock = Result<Option<[u8; BLOCK]>, Error>;
+
 const BAD: Error = Error::Header("bad map of a sparse file");
 
 impl Sparse {
     /// Reads GNU's old format, with the map in the header and in blocks after it.
     pub(super) fn gnu(
         header: &Header<'_>,
-        reader: &mut Reader<impl Read, impl Write>,
+        mut blocks: impl FnMut() -> NextBlock,
     ) -> Result<Sparse, Error> {
         let (first, mut more, length) = header.gnu_sparse()?;
         let mut numbers = Vec::new();
@@ -39,7 +39,7 @@ impl Sparse {
         };
         add(first)?;
         while more {
-            let block = reader.block()?.ok_or(Error::Truncated)?;
+            let block = blocks()?.ok_or(Error::Truncated)?;
             add(&block[..504])?;
             more = block[504] != 0;
         }
@@ -51,7 +51,7 @@ impl Sparse {
     pub(super) fn pax(
         pax: &Pax,
         size: &mut u64,
-        reader: &mut Reader<impl Read, impl Write>,
+        blocks: impl FnMut() -> NextBlock,
     ) -> Result<Option<Sparse>, Error> {
         let length = match pax.number("GNU.sparse.realsize")? {
             None => pax.number("GNU.sparse.size")?,
@@ -61,7 +61,7 @@ impl Sparse {
         let numbers: Option<Vec<u64>> = match pax.get("GNU.sparse.map") {
             Some(b"") => Some(Vec::new()),
             Some(map) => map.split(|byte| *byte == b',').map(parse).collect(),
-            None => Some(read_leading_map(size, reader)?),
+            None => Some(read_leading_map(size, blocks)?),
         };
         Ok(Some(Sparse { pieces: pair(&numbers.ok_or(BAD)?)?, length }))
     }
@@ -81,12 +81,12 @@ impl Sparse {
 /// blocks.
 fn read_leading_map(
     size: &mut u64,
-    reader: &mut Reader<impl Read, impl Write>,
+    mut blocks: impl FnMut() -> NextBlock,
 ) -> Result<Vec<u64>, Error> {
     let (mut numbers, mut line): (Vec<u64>, Vec<u8>) = Default::default();
     loop {
         *size = size.checked_sub(BLOCK as u64).ok_or(BAD)?;
-        for byte in reader.block()?.ok_or(Error::Truncated)? {
+        for byte in blocks()?.ok_or(Error::Truncated)? {
             if byte != b'\n' {
                 line.push(byte);
                 continue;

@@ -14,7 +14,9 @@ use nix::sys::stat::{Mode, SFlag, fstatat, makedev, mkdirat, mknodat};
 use nix::sys::statvfs::fstatvfs;
 use nix::unistd::{linkat, symlinkat};
 
-use super::attributes::{set_attributes, set_directory_attributes, set_special_attributes};
+use super::attributes::{
+    IMPLIED_MODE, set_attributes, set_directory_attributes, set_special_attributes,
+};
 use super::dir::{clean, is_within, join, open_in, open_plain, split};
 use super::overlay::{Whiteouts, make_opaque};
 use super::recipe::{Content, Writer, kept};
@@ -25,8 +27,6 @@ use super::{Error, Kind, Limits, Member, Reader, lossy};
 const LARGE_FILE: u64 = 64 << 20;
 /// Maximum number of symbolic links to follow, as in the kernel.
 const MAX_LINKS: u32 = 40;
-/// Mode of directories without an entry.
-pub(crate) const IMPLIED_MODE: u32 = 0o755;
 const WHITEOUT: &[u8] = b".wh.";
 const OPAQUE: &[u8] = b".wh..wh..opq";
 

@@ -11,9 +11,9 @@ use weft_model::{
 
 use super::{
     draft::Draft,
-    orchestrator::{is_misplaced, is_unwanted, wanted_slots},
+    orchestrator::{is_misplaced, is_unwanted},
     run_rounds,
-    slots::{fills, runs},
+    slots::{fills, runs, wanted_slots},
 };
 use crate::ids::IdSource;
 

@@ -4,8 +4,8 @@ use weft_model::{Command, Desired, Service, Task, spec::Mode};
 
 use super::{
     draft::Draft,
-    orchestrator::{fill, wanted_slots},
-    slots::{self, fills, is_ending},
+    fill::fill,
+    slots::{self, fills, is_ending, wanted_slots},
 };
 use crate::ids::IdSource;
 

@@ -7,6 +7,7 @@
 
 mod allocator;
 mod draft;
+mod fill;
 mod filter;
 pub(crate) mod forecast;
 pub(crate) mod ingress;

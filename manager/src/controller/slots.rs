@@ -3,9 +3,12 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use weft_model::{
-    Service, State, Task, TaskState,
+    Node, Service, State, Task, TaskState,
     object::{NodeState, Slot},
+    spec::Availability,
 };
+
+use super::filter::{carries_networks, runs_image};
 
 /// Tasks by slot, newest first.
 pub(super) type Slots = BTreeMap<Slot, Vec<Arc<Task>>>;
@@ -60,4 +63,24 @@ pub(super) fn ended_by_itself(task: &Task) -> bool {
 
 pub(super) fn runs(task: &Task) -> bool {
     task.status.state == TaskState::Running
+}
+
+/// Returns the slots that should have a task.
+pub(super) fn wanted_slots(state: &State, service: &Service) -> Vec<Slot> {
+    if let Some(replicas) = service.spec.mode.replicas() {
+        return (1..=replicas).map(Slot::Replica).collect();
+    }
+    let eligible = |node: &&Arc<Node>| {
+        is_suitable(state, service, node)
+            && runs_image(service, node)
+            && node.spec.availability == Availability::Active
+    };
+    state.nodes().filter(eligible).map(|node| Slot::Node(node.id)).collect()
+}
+
+/// Returns whether the node is suitable for tasks of the service.
+pub(super) fn is_suitable(state: &State, service: &Service, node: &Node) -> bool {
+    node.spec.availability != Availability::Drain
+        && carries_networks(state, service, node)
+        && service.spec.placement.constraints.iter().all(|constraint| constraint.allows(node))
 }

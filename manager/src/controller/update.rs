@@ -11,8 +11,7 @@ use weft_model::{
 
 use super::{
     draft::Draft,
-    orchestrator::wanted_slots,
-    slots::{self, ended_by_itself, fills, is_ending, runs},
+    slots::{self, ended_by_itself, fills, is_ending, runs, wanted_slots},
 };
 use crate::ids::IdSource;
 

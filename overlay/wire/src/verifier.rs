@@ -3,7 +3,6 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    net::SocketAddr,
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
 };
 
@@ -14,8 +13,11 @@ use boringtun::{
 
 use crate::{
     Key, Reason,
-    lane::{Counters, Handle, Order, Pair},
-    sys::{Sending, Udp},
+    lane::{
+        Counters, Pair,
+        order::{Handle, Initiation, Order},
+    },
+    sys::Sending,
     tables::Tables,
 };
 
@@ -27,24 +29,6 @@ const INITIATIONS: u64 = 2_000;
 pub const RESPONSES: u64 = 10_000;
 /// Most queued initiations of one origin; further ones are dropped, and their senders repeat them.
 const WAITING: usize = 1_024;
-
-/// The first message of a handshake.
-#[derive(Debug)]
-pub struct Initiation {
-    /// Identity of this node that it was sent to.
-    pub own: Key,
-    /// Lane that it arrived on.
-    pub lane: usize,
-    pub source: SocketAddr,
-    pub packet: [u8; Initiation::LEN],
-    /// Socket from which a cookie is sent.
-    pub socket: Arc<Udp>,
-}
-
-impl Initiation {
-    /// Length of the message.
-    pub const LEN: usize = 148;
-}
 
 /// Origin of an initiation. A flood from elsewhere does not affect nodes that use their configured
 /// address.

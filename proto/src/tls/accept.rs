@@ -24,15 +24,15 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{debug, warn};
 
-use super::ALPN_H2;
 use super::backoff::AcceptBackoff;
 use super::budget::{AuthLevel, Budget, Permit, Shares};
 use super::config::server_config;
-use super::connection::{Connection, ConnectionInfo, Timeouts};
+use super::connection::{Connection, Timeouts};
 use super::live::LiveIdentity;
 use super::peer::{Peer, PeerError};
 use super::registry::Registry;
 use super::roots::Signer;
+use super::{ALPN_H2, registry::ConnectionInfo};
 
 /// Number of established connections that may wait for the server.
 const READY_CONNECTIONS: usize = 64;

@@ -13,11 +13,13 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 use rustls::{ClientConfig, Error};
 
-use super::checked::{Checked, ServerCheck};
 use super::config::{RING_SPEAKS_TLS13, finish};
-use super::identity::provider;
 use super::token::ca_digest_of_der;
-use super::verify::{Refused, Trust, refuse};
+use super::{
+    checked::{Checked, ServerCheck},
+    provider,
+    trust::{Refused, Trust, refuse},
+};
 
 /// Returns the client configuration for a node without a certificate, which only trusts the root
 /// with this digest.

@@ -7,7 +7,7 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_t
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 
-use super::identity::provider;
+use super::provider;
 
 /// Decides which servers are trusted.
 pub(super) trait ServerCheck: fmt::Debug + Send + Sync {

@@ -9,11 +9,10 @@ use rustls::client::{Resumption, WantsClientCert};
 use rustls::server::NoServerSessionStorage;
 use rustls::{ClientConfig, ConfigBuilder, ServerConfig};
 
-use super::ALPN_H2;
 use super::checked::Checked;
-use super::identity::provider;
 use super::live::LiveIdentity;
 use super::verify::{ClientVerifier, ServerVerifier};
+use super::{ALPN_H2, provider};
 
 /// Reason why building a configuration cannot fail: the provider is ring, which implements every
 /// TLS 1.3 suite it lists.

@@ -20,13 +20,16 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 use tracing::debug;
 
-use super::address::HostPort;
 use super::bootstrap::bootstrap_client_config;
 use super::config::{anonymous_client_config, client_config, client_config_to_node};
 use super::live::LiveIdentity;
 use super::peer::Role;
 use super::serve::{CONNECTION_WINDOW, STREAM_WINDOW};
 use super::token::JoinToken;
+use super::{
+    address::HostPort,
+    serve::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT},
+};
 
 /// Timeout of a connection attempt, including name resolution, TCP and TLS.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,10 +37,6 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_ADDRESSES: usize = 4;
 /// Largest TCP segment of a control connection. It fits a path of 1280 bytes over IPv6.
 const MAX_SEGMENT: u32 = 1200;
-/// Interval of the keep-alive pings on a silent connection.
-pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// Timeout of a keep-alive ping.
-pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Part of an error that is caused by a wrong clock.
 pub const CHECK_CLOCKS: &str = "compare the clocks of both hosts";

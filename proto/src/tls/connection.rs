@@ -1,7 +1,6 @@
 //! An accepted connection after its handshake, as served by tonic, and its data in requests.
 
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -11,26 +10,14 @@ use tokio::time::Sleep;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
-use super::budget::Permit;
 use super::peer::Peer;
 use super::registry::Registration;
-use super::roots::Signer;
+use super::{budget::Permit, registry::ConnectionInfo};
 
 /// Number of bytes that show that a client speaks HTTP/2: the preface and the header of its
 /// SETTINGS frame (RFC 9113 sections 3.4 and 4.1). From then on, HTTP/2 keep-alive monitors the
 /// connection.
 const PROLOGUE_BYTES: usize = 24 + 9;
-
-/// Origin of a connection. Each request has it as an extension, see [`peer_of`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConnectionInfo {
-    /// Holder of the verified client certificate; `None` if there was none.
-    pub peer: Option<Peer>,
-    /// Remote address.
-    pub remote: SocketAddr,
-    /// Root that signed the certificate.
-    pub signer: Signer,
-}
 
 /// Returns the verified sender of a request, if it came over TLS with a certificate.
 pub fn peer_of<T>(request: &tonic::Request<T>) -> Option<&Peer> {

@@ -3,15 +3,16 @@
 use std::fmt;
 use std::sync::Arc;
 
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use thiserror::Error;
 
-use super::peer::{Peer, PeerError};
 use super::pem;
 use super::roots::{id_of, signer_among};
-use super::verify::{Trust, TrustError};
+use super::{
+    peer::{Peer, PeerError},
+    trust::{Trust, TrustError},
+};
 
 /// A certificate chain with its private key, and the roots that the node trusts. Cheap to clone.
 ///
@@ -144,12 +145,6 @@ impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Identity").field("subject", &self.0.subject).finish_non_exhaustive()
     }
-}
-
-/// Returns the cryptography provider of the whole program. It is always given explicitly, because
-/// the automatic choice panics if a process has two.
-pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn certified_key(

@@ -13,10 +13,12 @@ use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 use thiserror::Error;
 use tokio::sync::watch;
 
-use super::identity::Identity;
 use super::peer::Peer;
 use super::roots::{FormerRoots, Signer, has_signed, signer_among};
-use super::verify::{IssuedError, Trust};
+use super::{
+    identity::Identity,
+    trust::{IssuedError, Trust},
+};
 
 /// Identity for the next handshake. Clones share it.
 #[derive(Clone)]

@@ -11,14 +11,12 @@ use rustls::{ClientConfig, Error};
 use thiserror::Error as ThisError;
 use tonic::transport::Channel;
 
-use super::address::HostPort;
 use super::checked::{Checked, ServerCheck};
 use super::config::{RING_SPEAKS_TLS13, finish};
 use super::connect::channel_with;
-use super::identity::provider;
 use super::live::LiveIdentity;
 use super::peer::{Peer, Role};
-use super::verify::refuse;
+use super::{address::HostPort, provider, trust::refuse};
 
 /// Returns a channel to the node `node_id` of the same cluster, in any role, with the node's own
 /// certificate.

@@ -1,13 +1,13 @@
 //! Registry of open connections, so that those of a removed or demoted node can be closed at once.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
+use std::{collections::BTreeMap, net::SocketAddr};
 
 use futures::task::AtomicWaker;
 
-use super::connection::ConnectionInfo;
+use super::{peer::Peer, roots::Signer};
 
 /// All connections of a listener with a completed handshake. Clones share the table.
 #[derive(Debug, Clone, Default)]
@@ -91,4 +91,15 @@ impl Drop for Registration {
     fn drop(&mut self) {
         self.registry.lock().open.remove(&self.number);
     }
+}
+
+/// Origin of a connection. Each request has it as an extension, see [`peer_of`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConnectionInfo {
+    /// Holder of the verified client certificate; `None` if there was none.
+    pub peer: Option<Peer>,
+    /// Remote address.
+    pub remote: SocketAddr,
+    /// Root that signed the certificate.
+    pub signer: Signer,
 }

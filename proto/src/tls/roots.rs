@@ -8,9 +8,11 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerified;
 use sha2::{Digest as _, Sha256};
 
-use super::peer::{Peer, PeerError};
 use super::pem;
-use super::verify::{IssuedError, Trust};
+use super::{
+    peer::{Peer, PeerError},
+    trust::{IssuedError, Trust},
+};
 
 /// Root that signed the certificate of a connection's peer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

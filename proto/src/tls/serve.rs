@@ -1,8 +1,8 @@
 //! Limits of all HTTP/2 servers, set one by one because tonic leaves some of them unlimited.
 
-use tonic::transport::Server;
+use std::time::Duration;
 
-use super::connect::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
+use tonic::transport::Server;
 
 /// Maximum concurrent requests on a connection. (The default of tonic is unlimited, which also
 /// removes hyper's own limit.)
@@ -42,3 +42,8 @@ pub fn unix_server() -> Server {
         .initial_stream_window_size(Some(STREAM_WINDOW))
         .initial_connection_window_size(Some(CONNECTION_WINDOW))
 }
+
+/// Interval of the keep-alive pings on a silent connection.
+pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
+/// Timeout of a keep-alive ping.
+pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);

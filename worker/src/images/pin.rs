@@ -20,7 +20,7 @@ pub(super) fn own_id(pin: &ImagePin) -> Result<Digest, Error> {
         Some(Descriptor { platform, ..Descriptor::new("", id.parse().ok()?, 0) })
     });
     let index = Index { manifests: entries.collect(), ..Index::default() };
-    Ok(Platform::host().select(&index)?.digest)
+    Ok(index.select(&Platform::host())?.digest)
 }
 
 impl Images {

@@ -13,8 +13,9 @@ use super::{
     Lane,
     link::{HANDSHAKE, Pair, is_data, reason},
     link_context,
+    order::Initiation,
 };
-use crate::{Node, verifier::Initiation};
+use crate::Node;
 
 /// Shortest time between two handshakes with a node that sends packets of unknown sessions.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(1);

@@ -9,6 +9,7 @@ mod counters;
 mod handshake;
 mod link;
 mod links;
+pub mod order;
 mod outbox;
 mod receive;
 mod send;
@@ -16,7 +17,7 @@ mod send;
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     io,
     net::SocketAddr,
     sync::{
@@ -27,10 +28,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use boringtun::noise::rate_limiter::RateLimiter;
-
 pub use counters::{Counters, youngest};
 pub use link::Pair;
+pub use order::{Handle, Order, Report, Setup};
 
 use self::{
     link::Link,
@@ -39,84 +39,22 @@ use self::{
     receive::Arena,
 };
 use crate::{
-    Key, Reason,
+    Reason,
     packet::{Coalescer, Merging},
-    sys::{Poller, Sending, Tap, Udp, Wake},
+    sys::{Poller, Sending, Tap, Wake},
     tables::Tables,
-    verifier::{Initiation, Shared},
+    verifier::Shared,
 };
 
 /// Interval of session maintenance: handshakes are repeated, keepalives sent, old keys removed.
 const TICK: Duration = Duration::from_millis(250);
 /// Most that is added to a tick, so that nodes that started together do not stay synchronised.
 const JITTER_MS: u64 = 25;
-/// Most queued orders that were caused by packets.
-const WAITING: usize = 1024;
 /// Most orders that are handled before packets are processed again: a handshake takes 0.2 ms.
 const ORDERS: usize = 8;
 /// Longest frame of a TAP device: a packet of 64 KB, its Ethernet header, and the virtio-net
 /// header.
 const FRAME: usize = 65_536 + 64;
-
-/// Message to a lane.
-pub enum Order {
-    /// Apply this setup.
-    Configure(Box<Setup>),
-    /// Answer an authentic initiation of a configured node.
-    Initiation(Initiation, Pair),
-    /// Send a frame, with its virtio-net header, to a node that does not have the other lane.
-    Frame { vni: u32, node: u64, bytes: Vec<u8> },
-    /// Send a report.
-    Report(mpsc::SyncSender<Report>),
-    /// Stop.
-    Stop,
-}
-
-/// Configuration of a lane.
-pub struct Setup {
-    pub tables: Arc<Tables>,
-    /// Sockets of the lane, by port.
-    pub sockets: BTreeMap<u16, Arc<Udp>>,
-    /// Rate limiters, by identity of this node.
-    pub limiters: BTreeMap<Key, Arc<RateLimiter>>,
-    /// All lanes, in order.
-    pub lanes: Vec<Handle>,
-}
-
-/// Status of a lane.
-pub struct Report {
-    pub counters: Counters,
-    /// Why TAP devices are not open, by network.
-    pub devices: BTreeMap<u32, String>,
-    /// Nodes whose packets still use former keys.
-    pub moving: BTreeSet<u64>,
-}
-
-/// Sender of orders to a lane.
-#[derive(Clone, Debug)]
-pub struct Handle {
-    orders: mpsc::Sender<Order>,
-    wake: Arc<Wake>,
-    waiting: Arc<AtomicUsize>,
-}
-
-impl Handle {
-    /// Sends an order; returns false if the lane has ended.
-    pub fn send_order(&self, order: Order) -> bool {
-        let told = self.orders.send(order).is_ok();
-        self.wake.wake();
-        told
-    }
-
-    /// Sends an order that a packet has caused; returns false if too many are queued.
-    pub fn enqueue(&self, order: Order) -> bool {
-        if self.waiting.fetch_add(1, Ordering::Relaxed) >= WAITING {
-            self.waiting.fetch_sub(1, Ordering::Relaxed);
-            return false;
-        }
-        self.send_order(order)
-    }
-}
 
 /// A network's TAP queue on this lane.
 struct Port {

@@ -10,12 +10,12 @@ use std::{
 
 use boringtun::noise::TunnResult;
 
-use super::{Lane, link::reason};
+use super::{Lane, link::reason, order::Initiation};
 use crate::{
     Mac, Member, Reason,
     packet::{self, Claims, Ecn, claims, leave_tunnel},
     sys::{Received, VNET_HEADER},
-    verifier::{Initiation, Origin},
+    verifier::Origin,
 };
 
 /// Most receive calls before the frames are delivered: each returns up to 64 KB.

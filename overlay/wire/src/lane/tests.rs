@@ -5,7 +5,7 @@ use std::{net::UdpSocket, process::Command};
 use nix::sched::{CloneFlags, unshare};
 
 use super::*;
-use crate::{Config, Identity};
+use crate::{Config, Identity, Key, sys::Udp};
 
 /// The port of generation 0.
 const PORT: u16 = 51_820;

@@ -116,7 +116,7 @@ fn trusting(live: &LiveIdentity) -> Arc<ClientConfig> {
     let roots = crate::tls::pem::certificates(&live.current().roots_pem()).unwrap();
     let mut store = rustls::RootCertStore::empty();
     roots.into_iter().for_each(|root| store.add(root).unwrap());
-    let mut config = ClientConfig::builder_with_provider(crate::tls::identity::provider())
+    let mut config = ClientConfig::builder_with_provider(crate::tls::provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .with_root_certificates(store)
@@ -210,7 +210,7 @@ async fn other_protocols_are_rejected() {
     refused_by_server(&handshake(manager.clone(), Arc::new(http1)).await, "known protocol");
     let mut roots = rustls::RootCertStore::empty();
     roots.add(crate::tls::pem::certificates(&ca.root_pem).unwrap()[0].clone()).unwrap();
-    let tls12 = ClientConfig::builder_with_provider(crate::tls::identity::provider())
+    let tls12 = ClientConfig::builder_with_provider(crate::tls::provider())
         .with_protocol_versions(&[&rustls::version::TLS12])
         .unwrap()
         .with_root_certificates(roots)

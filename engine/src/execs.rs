@@ -1,0 +1,71 @@
+//! The `exec` commands that clients have created, kept between their requests.
+
+use std::{
+    collections::HashMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+use http::StatusCode;
+use tokio::sync::mpsc;
+use weft_client::{client::request_id, commands::escape::Keys};
+use weft_proto::v1::{ExecRequest, exec_request::Start};
+
+use crate::{
+    error::{Error, Result},
+    reply::Output,
+};
+
+/// Time for which a command that does not run is remembered.
+const KEEP: Duration = Duration::from_secs(300);
+const MAX_EXECS: usize = 4096;
+
+#[derive(Clone)]
+pub(crate) struct Exec {
+    pub(crate) start: Start,
+    pub(crate) output: Output,
+    pub(crate) detach_keys: Keys,
+    pub(crate) state: State,
+    pub(crate) changed: Instant,
+}
+
+#[derive(Clone)]
+pub(crate) enum State {
+    Created,
+    Running(mpsc::Sender<ExecRequest>),
+    /// The exit code of a detached command is not known.
+    Ended(Option<i32>),
+}
+
+/// The commands of a socket, by ID.
+#[derive(Default)]
+pub struct Execs(Mutex<HashMap<String, Exec>>);
+
+impl Execs {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, HashMap<String, Exec>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn insert(&self, exec: Exec) -> Result<String> {
+        let mut all = self.lock();
+        let is_idle = |exec: &Exec| !matches!(exec.state, State::Running(_));
+        all.retain(|_, exec| !is_idle(exec) || exec.changed.elapsed() < KEEP);
+        if all.len() >= MAX_EXECS {
+            let idle = all.iter().filter(|(_, exec)| is_idle(exec));
+            let oldest = idle.min_by_key(|(_, exec)| exec.changed).map(|(id, _)| id.clone());
+            let message = format!("{MAX_EXECS} exec commands are running already");
+            all.remove(&oldest.ok_or(Error::new(StatusCode::TOO_MANY_REQUESTS, message))?);
+        }
+        let id = request_id() + &request_id();
+        all.insert(id.clone(), exec);
+        Ok(id)
+    }
+
+    pub(crate) fn with<T>(
+        &self,
+        id: &str,
+        change: impl FnOnce(&mut Exec) -> Result<T>,
+    ) -> Result<T> {
+        change(self.lock().get_mut(id).ok_or_else(|| Error::no_such("exec instance", id))?)
+    }
+}
