@@ -30,10 +30,9 @@ use weft_worker::{api::RetryCache, container::Phase, facts};
 
 use super::{
     autolock, lifecycle,
-    node::Node,
+    node::{self, Node},
     recovery,
     refusal::{failed, not_a_member},
-    renewal,
 };
 use weft_client::{docker::cluster::ONLY_NODE, protobuf::BACKUP_PART_BYTES};
 
@@ -104,7 +103,13 @@ impl ClusterService for ClusterApi {
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitResponse>, Status> {
         let node = self.node()?;
         let (asked, request) = (request.get_ref().clone(), request.into_inner());
-        let made = run_to_completion(async move { lifecycle::init(&node, request).await });
+        let made = run_to_completion(async move {
+            if request.force_new_cluster {
+                recovery::force_new_cluster(&node).await
+            } else {
+                lifecycle::init(&node, request).await
+            }
+        });
         self.retries.once(&asked.request_id, &asked, made).await.map(Response::new)
     }
 
@@ -281,7 +286,7 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
     info.warnings.extend(contact.copy.then(|| format!("{}; {COPY_HINT}", contact.error)));
     info.warnings.extend(member.address.ip().is_loopback().then(|| ONLY_NODE.to_owned()));
     info.session_error = contact.error;
-    info.certificate_expires_at = Some(value::timestamp(renewal::expires(&joined.identity)));
+    info.certificate_expires_at = Some(value::timestamp(node::expires(&joined.identity)));
     if let Some(manager) = node.manager() {
         let state = manager.view();
         info.node_count = count(state.nodes().count());

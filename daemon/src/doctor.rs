@@ -3,7 +3,8 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
+    io::ErrorKind,
+    net::{IpAddr, SocketAddr, UdpSocket},
     sync::{Arc, Weak},
     time::{Duration, SystemTime},
 };
@@ -19,15 +20,19 @@ use weft_proto::{
         node_service_client::NodeServiceClient,
     },
 };
-use weft_worker::doctor::{
-    Facts,
-    facts::{Called, Member, Names, Policy, Port, Quorum},
-    gather::{self, Query},
-    ports::{self, Plan},
+use weft_worker::{
+    doctor::{
+        Facts,
+        facts::{Called, Member, Names, Policy, Port, Quorum},
+        gather::{self, Query},
+        ports::{self, Plan},
+    },
+    local::Pending,
 };
 
 use super::{
-    listen,
+    Settings,
+    listen::not_own,
     node::{Joined, Node},
 };
 
@@ -46,7 +51,7 @@ pub fn facts(node: Weak<Node>) -> BoxFuture<'static, Result<Facts, Status>> {
         let host = tokio::task::spawn_blocking(move || gather::host(&query));
         let mut daemon = gather::daemon(node.worker());
         daemon.pending.extend(node.waiting().list());
-        daemon.pending.extend(listen::absent(&node));
+        daemon.pending.extend(absent(&node));
         if let Some(joined) = node.joined() {
             daemon.member = Some(member(&node, &joined).await?);
         }
@@ -142,7 +147,7 @@ async fn clock_offset(identity: &LiveIdentity, address: SocketAddr) -> Result<f6
         tonic_health::pb::health_client::HealthClient::new(tls::channel(identity, &target));
     let asked = health.check(tonic_health::pb::HealthCheckRequest::default());
     let answer = tokio::time::timeout(CALL, asked).await.map_err(|_| "no answer".to_owned())?;
-    let answer = answer.map_err(|status| super::lifecycle::causes(&status))?;
+    let answer = answer.map_err(|status| super::refusal::causes(&status))?;
     let now = jiff::Timestamp::now();
     let date = answer.metadata().get("date").and_then(|date| date.to_str().ok());
     let date = date.ok_or_else(|| "the response has no date".to_owned())?;
@@ -252,4 +257,21 @@ fn nearly_full(state: &State) -> Vec<(String, u128, u128)> {
         few.then(|| (network.spec.name.clone(), found.free(), found.size))
     });
     found.collect()
+}
+
+/// Returns the settings with an address that the host lacks and that nothing waits for: `--ip`, and
+/// outside of a cluster `--listen-addr`.
+pub fn absent(node: &Node) -> Vec<Pending> {
+    let Settings { listen, network, .. } = node.settings();
+    let listen = node.joined().is_none().then(|| (format!("--listen-addr {listen}"), *listen));
+    let ip = network.ip.map(|ip| (format!("--ip {ip}"), SocketAddr::new(ip, 0)));
+    let absent = listen.into_iter().chain(ip).filter_map(|(setting, mut address)| {
+        address.set_port(0);
+        let error = UdpSocket::bind(address).err()?;
+        (error.kind() == ErrorKind::AddrNotAvailable).then(|| {
+            let (why, hint) = not_own(address.ip());
+            Pending { setting, why, hint }
+        })
+    });
+    absent.collect()
 }

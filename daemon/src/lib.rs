@@ -13,6 +13,7 @@
 
 mod addresses;
 mod autolock;
+mod cluster_port;
 mod cluster_service;
 mod datakeys;
 mod docker_api;
@@ -107,7 +108,7 @@ pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
     let docker = docker_api::Sockets::bind(&settings).map_err(Failure::of_settings)?;
     let waiting = PendingAddresses::default();
     let node = Node::start(settings, waiting.clone()).await?;
-    listen::absent(&node).iter().for_each(Pending::log);
+    doctor::absent(&node).iter().for_each(Pending::log);
     let mut terminate = signal(SignalKind::terminate()).context("cannot wait for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot wait for SIGINT")?;
     let _reload =

@@ -1,5 +1,8 @@
-//! Joining and leaving a cluster. Files are written in an order that makes the node either a full
-//! member or no member after a crash.
+//! Creating, joining and leaving a cluster. Files are written in an order that makes the node
+//! either a full member or no member after a crash.
+
+mod join;
+mod leave;
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -22,46 +25,29 @@ use weft_model::{
 use weft_proto::{
     convert::{
         self,
-        status::{self, LOCKED, hinted},
+        status::{self, hinted},
     },
-    tls::{
-        self, HostPort, Identity, JoinToken, LiveIdentity, NodeKey, OTHER_ROOT, bootstrap_channel,
-        seal,
-    },
-    v1::{
-        self, InitRequest, InitResponse, IssueCertificateRequest, IssueCertificateResponse,
-        JoinRequest, JoinResponse, RootCertificateRequest, UpdateNodeRequest,
-        dispatcher_service_client::DispatcherServiceClient, join_service_client::JoinServiceClient,
-        node_service_client::NodeServiceClient,
-    },
+    tls::{self, Identity, LiveIdentity, seal},
+    v1::{InitRequest, InitResponse},
 };
 
 use super::{
     addresses,
     datakeys::DataKeys,
-    membership::{AddressSource, Member},
-    node::{Joined, Node},
-    recovery,
-    refusal::{already_a_member, failed, invalid, not_a_member},
+    membership::Member,
+    node::Node,
+    refusal::{already_a_member, failed, invalid},
     socket,
 };
 
+pub use join::join;
+pub use leave::leave;
+
 /// Maximum time to wait for the node's session before responding to the user.
 const SESSION_DEADLINE: Duration = Duration::from_secs(10);
-/// Timeout for each call to the manager when joining.
-const JOIN_DEADLINE: Duration = Duration::from_secs(10);
-/// Number of attempts per joining step, with the same request ID.
-const JOIN_TRIES: u32 = 3;
-/// Maximum time to wait for the other managers to remove this one from Raft.
-const DEMOTION_DEADLINE: Duration = Duration::from_secs(15);
-/// Timeout for notifying the managers about leaving; the node leaves without them.
-const NOTIFY_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Creates a cluster with this node as its first manager.
 pub async fn init(node: &Arc<Node>, request: InitRequest) -> Result<InitResponse, Status> {
-    if request.force_new_cluster {
-        return recovery::force_new_cluster(node).await;
-    }
     let _changing = node.changing.lock().await;
     check_free(node)?;
     let mut spec = convert::cluster::spec_of_init(&request)
@@ -203,277 +189,6 @@ pub(super) fn refused_start(error: StartError) -> Status {
         | StartError::Initialize(_)
         | StartError::Write(_)
         | StartError::Stopped => failed("failed to create the cluster", &error),
-    }
-}
-
-/// Joins an existing cluster.
-pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse, Status> {
-    let _changing = node.changing.lock().await;
-    check_free(node)?;
-    let token: JoinToken = request.token.parse().map_err(|error| {
-        invalid(
-            format!("invalid join token: {error}"),
-            "get one on a manager: weft cluster join-token worker|manager",
-        )
-    })?;
-    let remote: HostPort = request.remote_addr.parse().map_err(|error| {
-        invalid(
-            format!("invalid address {:?}: {error}", request.remote_addr),
-            "give a manager's address as HOST:2377",
-        )
-    })?;
-    let listen = addresses::listen(&request.listen_addr, node.settings().listen)?;
-    let advertised = match request.advertise_addr.as_str() {
-        "" if only_ip(listen).is_none() => addresses::source_for_manager(&remote).await,
-        given => given.to_owned(),
-    };
-    let Prepared { description, listener } =
-        prepare(node, listen, &advertised, &request.data_path_addr).await?;
-    let (address, data_path) = (description.address, description.data_path);
-    if address.ip().is_loopback() {
-        return Err(invalid(
-            format!("invalid --advertise-addr {}: other nodes cannot reach it", address.ip()),
-            "give an address of this machine that other nodes can reach",
-        ));
-    }
-
-    let key = NodeKey::generate().map_err(|error| failed("failed to generate a key", &error))?;
-    let csr = key.csr_der().map_err(|error| failed("failed to generate a key", &error))?;
-    let channel = bootstrap_channel(&token, &remote);
-    let mut client = JoinServiceClient::new(channel);
-    let root = with_deadline(&remote, client.root_certificate(RootCertificateRequest {})).await?;
-    let root = root.into_inner().certificate;
-    // The TLS connection has verified that the manager belongs to the cluster of the token.
-    if !token.pins(&root) {
-        return Err(invalid(
-            "the join token is older than the last rotation of the cluster's root certificate"
-                .to_owned(),
-            "get a new one on a manager: weft cluster join-token worker|manager",
-        ));
-    }
-    let ask = IssueCertificateRequest {
-        token: request.token,
-        csr,
-        description: Some(convert::node::description(&description)),
-        availability: request.availability,
-        request_id: format!("join-{:032x}", rand::random::<u128>()),
-    };
-    let issued = request_certificate(&mut client, &remote, ask).await?;
-    let identity = Identity::from_pem(&issued.certificate, &key.pem(), &root)
-        .map_err(|error| failed("the issued certificate is invalid", &error))?;
-    let mut member = member_of(&issued, address, data_path, &request.remote_addr)?;
-    member.listen = listen;
-    member.address_chosen = addresses::source(&request.advertise_addr, address.ip());
-    member.data_path_chosen = addresses::source(&request.data_path_addr, data_path);
-    if member.role == Role::Manager {
-        keep_keys(node, DataKeys::new(None, 0))?;
-    }
-    save_identity(node, &identity)?;
-    let live = LiveIdentity::new(identity);
-    let manager = match member.role {
-        Role::Manager => Some(node.open_manager(&member, &live).await.map_err(|error| {
-            Status::failed_precondition(format!("failed to start the manager: {error:#}"))
-        })?),
-        Role::Worker => None,
-    };
-    node.membership().save(&member).map_err(disk_error)?;
-    let (node_id, role) = (member.node, member.role);
-    node.enter(member, live, std::future::ready(listener), manager)
-        .await
-        .map_err(|error| failed("failed to read system information", &error))?;
-    wait_for_session(node).await;
-    Ok(JoinResponse { node_id: node_id.to_string(), role: convert::node::role(role).into() })
-}
-
-type JoinClient = JoinServiceClient<tonic::transport::Channel>;
-
-/// Retries with the same request ID after a lost response, so that the node joins only once.
-async fn request_certificate(
-    client: &mut JoinClient,
-    remote: &HostPort,
-    ask: IssueCertificateRequest,
-) -> Result<IssueCertificateResponse, Status> {
-    let mut tries = 1;
-    loop {
-        match with_deadline(remote, client.issue_certificate(ask.clone())).await {
-            Ok(response) => return Ok(response.into_inner()),
-            Err(status) if status.code() == Code::Unavailable && tries < JOIN_TRIES => tries += 1,
-            Err(status) => return Err(status),
-        }
-    }
-}
-
-async fn with_deadline<T>(
-    remote: &HostPort,
-    call: impl Future<Output = Result<tonic::Response<T>, Status>>,
-) -> Result<tonic::Response<T>, Status> {
-    let unreachable = |why: String| {
-        hinted(
-            Code::Unavailable,
-            format!("cannot reach a manager at {remote}: {why}"),
-            Some(
-                "check that the daemon runs there, that it is a manager, and that its port is open",
-            ),
-        )
-    };
-    match tokio::time::timeout(JOIN_DEADLINE, call).await {
-        Ok(Err(status)) if causes(&status) == OTHER_ROOT => Err(invalid(
-            format!(
-                "the root certificate of the cluster at {remote} does not match the join token"
-            ),
-            "the token belongs to another cluster or is older than the last root certificate rotation; get a new one on \
-             a manager: weft cluster join-token worker|manager",
-        )),
-        Ok(Err(status)) if status.code() == Code::Unavailable || status.code() == Code::Unknown => {
-            Err(unreachable(causes(&status)))
-        }
-        Ok(result) => result,
-        Err(_) => Err(unreachable("no answer".to_owned())),
-    }
-}
-
-/// Returns the message of the innermost cause, because tonic only says "transport error". Each
-/// layer repeats the text of the next one, so only the last part is used.
-pub(super) fn causes(status: &Status) -> String {
-    let mut texts = vec![status.message().to_owned()];
-    let mut cause = std::error::Error::source(status);
-    while let Some(error) = cause {
-        texts.push(error.to_string());
-        cause = error.source();
-    }
-    texts.retain(|text| !text.is_empty() && text != "transport error");
-    let innermost = texts.pop().unwrap_or_default();
-    let said = innermost.rsplit(": ").next().unwrap_or(&innermost);
-    said.to_owned()
-}
-
-fn member_of(
-    issued: &IssueCertificateResponse,
-    address: SocketAddr,
-    data_path: IpAddr,
-    remote: &str,
-) -> Result<Member, Status> {
-    let unreadable = |_| Status::internal("invalid response from the manager");
-    let role = convert::node::role_of(issued.role)
-        .map_err(|error| convert::status::invalid(&error))?
-        .unwrap_or_default();
-    let mut managers: Vec<SocketAddr> =
-        issued.managers.iter().filter_map(|peer| peer.addr.parse().ok()).collect();
-    if managers.is_empty() {
-        managers.extend(remote.parse::<SocketAddr>().ok());
-    }
-    Ok(Member {
-        node: issued.node_id.parse().map_err(unreadable)?,
-        cluster: issued.cluster_id.parse().map_err(unreadable)?,
-        number: issued.number,
-        role,
-        address,
-        data_path,
-        managers,
-        address_chosen: AddressSource::default(),
-        data_path_chosen: AddressSource::default(),
-        listen: None,
-    })
-}
-
-/// Leaves the cluster and removes all its data from this machine.
-pub async fn leave(node: &Arc<Node>, force: bool) -> Result<(), Status> {
-    let _changing = node.changing.lock().await;
-    let Some(joined) = node.joined() else { return leave_locked(node, force).await };
-    let is_copy = node.worker().contact().borrow().copy;
-    if let Some(manager) = node.manager() {
-        let managers = manager.view();
-        let count = managers.nodes().filter(|node| node.spec.role == Role::Manager).count();
-        if !force {
-            let (what, hint) = if count > 1 {
-                (
-                    "this node is a manager",
-                    "weft node demote self first, or weft cluster leave --force",
-                )
-            } else {
-                (
-                    "this node is the last manager: leaving deletes the cluster and its state",
-                    "weft cluster leave --force",
-                )
-            };
-            return Err(hinted(Code::FailedPrecondition, what, Some(hint)));
-        }
-        if count > 1 && !is_copy {
-            step_down(node, &manager, &joined.member()).await;
-        }
-    }
-    let managers = node.known_managers();
-    node.exit().await;
-    node.worker().leave().await;
-    // The original of this copied node is still running.
-    if !is_copy {
-        notify_leave(&joined, managers, force).await;
-    }
-    node.membership().erase().map_err(disk_error)
-}
-
-/// Removes the cluster data of a locked manager. Without its certificate, it cannot notify the
-/// other managers.
-async fn leave_locked(node: &Arc<Node>, force: bool) -> Result<(), Status> {
-    if !node.is_locked() {
-        return Err(not_a_member());
-    }
-    if !force {
-        let hint = "if the key is lost: weft cluster leave --force, then weft node rm --force on another manager";
-        return Err(hinted(Code::FailedPrecondition, LOCKED, Some(hint)));
-    }
-    node.worker().leave().await;
-    node.membership().erase().map_err(disk_error)?;
-    node.set_locked(false);
-    Ok(())
-}
-
-/// Asks the other managers to remove this one from Raft and waits for it. Fails without a quorum,
-/// but then the user has forced the leave.
-async fn step_down(node: &Arc<Node>, manager: &Manager, member: &Member) {
-    let channel = tls::unix_channel(&node.settings().socket());
-    let demote = UpdateNodeRequest {
-        node: member.node.to_string(),
-        role: Some(v1::Role::Worker.into()),
-        request_id: format!("leave-{:032x}", rand::random::<u128>()),
-        ..UpdateNodeRequest::default()
-    };
-    let mut watch = manager.store().watch();
-    let out = async {
-        if let Err(status) = NodeServiceClient::new(channel).update(demote).await {
-            tracing::warn!(
-                error = status.message(),
-                "failed to demote this manager before leaving"
-            );
-            return;
-        }
-        let number = member.number;
-        while manager.store().voters().iter().any(|voter| voter.number == number) {
-            if watch.changed().await.is_err() {
-                return;
-            }
-        }
-    };
-    if tokio::time::timeout(DEMOTION_DEADLINE, out).await.is_err() {
-        tracing::warn!("leaving the cluster while this manager is still a Raft voter");
-    }
-}
-
-/// Notifies the managers that no cluster data is left on this node, so that they can release its
-/// addresses.
-async fn notify_leave(joined: &Joined, managers: Vec<SocketAddr>, force: bool) {
-    let own = joined.member().address;
-    for manager in managers.into_iter().filter(|manager| *manager != own) {
-        let Ok(address) = manager.to_string().parse::<HostPort>() else { continue };
-        let mut client = DispatcherServiceClient::new(tls::channel(&joined.identity, &address));
-        let told = client.leave(joined.leave_request(force));
-        match tokio::time::timeout(NOTIFY_DEADLINE, told).await {
-            Ok(Ok(_)) => return,
-            Ok(Err(status)) => {
-                tracing::warn!(%manager, error = status.message(), "failed to notify the manager before leaving");
-            }
-            Err(_) => tracing::warn!(%manager, "timed out notifying the manager before leaving"),
-        }
     }
 }
 

@@ -4,7 +4,7 @@
 use std::{
     collections::BTreeMap,
     io::{self, ErrorKind},
-    net::{IpAddr, SocketAddr, UdpSocket},
+    net::{IpAddr, SocketAddr},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -12,7 +12,7 @@ use std::{
 use tokio::net::TcpListener;
 use weft_worker::{facts, local::Pending};
 
-use super::{Settings, node::Node, socket};
+use super::socket;
 
 /// Interval between attempts to bind an address.
 const RETRY: Duration = Duration::from_secs(1);
@@ -68,25 +68,8 @@ impl Drop for Entry<'_> {
     }
 }
 
-/// Returns the settings with an address that the host lacks and that nothing waits for: `--ip`, and
-/// outside of a cluster `--listen-addr`.
-pub fn absent(node: &Node) -> Vec<Pending> {
-    let Settings { listen, network, .. } = node.settings();
-    let listen = node.joined().is_none().then(|| (format!("--listen-addr {listen}"), *listen));
-    let ip = network.ip.map(|ip| (format!("--ip {ip}"), SocketAddr::new(ip, 0)));
-    let absent = listen.into_iter().chain(ip).filter_map(|(setting, mut address)| {
-        address.set_port(0);
-        let error = UdpSocket::bind(address).err()?;
-        (error.kind() == ErrorKind::AddrNotAvailable).then(|| {
-            let (why, hint) = not_own(address.ip());
-            Pending { setting, why, hint }
-        })
-    });
-    absent.collect()
-}
-
 /// Returns the reason and the hint for an address that the host lacks.
-fn not_own(address: IpAddr) -> (String, String) {
+pub(super) fn not_own(address: IpAddr) -> (String, String) {
     let own = facts::addresses().unwrap_or_default();
     let own: Vec<_> = own.iter().map(|(link, ip)| format!("{ip} on {link}")).collect();
     let why = format!("this host does not have the address {address} yet");

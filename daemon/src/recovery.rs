@@ -14,7 +14,7 @@ use weft_manager::{
 };
 use weft_model::{State, spec::Role};
 use weft_proto::{
-    convert::status::hinted,
+    convert::status::{hinted, locked},
     tls::{self, seal},
     v1::{
         FollowRequest, FollowResponse, InitResponse, RestoreRequest, RestoreResponse,
@@ -28,7 +28,7 @@ use super::{
     lifecycle::{Prepared, check_free, create_manager, keep_keys, prepare, refused_start},
     membership::Member,
     node::Node,
-    refusal::{failed, invalid, not_a_member, not_available},
+    refusal::{failed, invalid, not_a_member},
 };
 
 /// Maximum time that a closed store's files may still be in use.
@@ -174,4 +174,9 @@ impl RecoveryService for Recovery {
         node.worker().follow(managers.iter().filter_map(|address| address.parse().ok()).collect());
         Ok(Response::new(answer))
     }
+}
+
+/// Error for a node that is locked or not in a cluster.
+fn not_available(node: &Node) -> Status {
+    if node.is_locked() { locked() } else { not_a_member() }
 }

@@ -1,9 +1,7 @@
 //! Errors of the daemon with hints for the user.
 
 use tonic::{Code, Status};
-use weft_proto::convert::status::{hinted, locked};
-
-use super::node::Node;
+use weft_proto::convert::status::hinted;
 
 /// Error for a node outside a cluster.
 pub fn not_a_member() -> Status {
@@ -12,11 +10,6 @@ pub fn not_a_member() -> Status {
         "this node is not part of a cluster",
         Some("weft cluster init, or weft cluster join --token TOKEN HOST:2377"),
     )
-}
-
-/// Error for a node that is locked or not in a cluster.
-pub fn not_available(node: &Node) -> Status {
-    if node.is_locked() { locked() } else { not_a_member() }
 }
 
 /// Error for a node that is already in a cluster.
@@ -36,4 +29,19 @@ pub fn invalid(message: impl Into<String>, hint: &str) -> Status {
 /// Error caused by the state of this machine, with its causes.
 pub fn failed(what: &str, error: &dyn std::error::Error) -> Status {
     Status::failed_precondition(format!("{what}: {}", weft_model::error::chain(error)))
+}
+
+/// Returns the message of the innermost cause, because tonic only says "transport error". Each
+/// layer repeats the text of the next one, so only the last part is used.
+pub(super) fn causes(status: &Status) -> String {
+    let mut texts = vec![status.message().to_owned()];
+    let mut cause = std::error::Error::source(status);
+    while let Some(error) = cause {
+        texts.push(error.to_string());
+        cause = error.source();
+    }
+    texts.retain(|text| !text.is_empty() && text != "transport error");
+    let innermost = texts.pop().unwrap_or_default();
+    let said = innermost.rsplit(": ").next().unwrap_or(&innermost);
+    said.to_owned()
 }

@@ -8,7 +8,6 @@ use std::{
 use anyhow::Context as _;
 use tonic::Status;
 use weft_manager::{ca::sign_own, manager::Manager};
-use weft_model::Time;
 use weft_proto::{
     convert::status::is_not_member,
     tls::{HostPort, Identity, LiveIdentity, NodeKey, anonymous_channel, channel, renew_at},
@@ -30,12 +29,6 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// Maximum sleep between checks of the wall clock. A single long sleep would be wrong after a
 /// suspend or a clock change, because timers do not follow the wall clock.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-
-/// Returns the expiry time of the current certificate.
-pub fn expires(identity: &LiveIdentity) -> Time {
-    let end = identity.subject().not_after.duration_since(SystemTime::UNIX_EPOCH);
-    Time::default() + end.unwrap_or_default()
-}
 
 /// Renews the certificate at a random time in the second half of its validity period.
 pub async fn run(node: Arc<Node>, joined: Arc<Joined>) {

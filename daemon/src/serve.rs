@@ -4,14 +4,12 @@
 use std::{
     collections::BTreeSet,
     sync::{Arc, OnceLock, Weak},
-    time::Duration,
 };
 
 use anyhow::Context as _;
 use tokio::{
     net::{TcpListener, UnixListener},
     sync::{Mutex, oneshot},
-    task::JoinHandle,
 };
 use tonic::service::Routes;
 use weft_manager::{
@@ -23,7 +21,7 @@ use weft_proto::v1::container_layer_service_server::ContainerLayerServiceServer;
 use weft_proto::v1::image_peer_service_server::ImagePeerServiceServer;
 use weft_proto::{
     tls::{
-        AcceptLimits, ConnectionInfo, LiveIdentity, Registry, bind_unix, incoming,
+        AcceptLimits, LiveIdentity, bind_unix, incoming,
         serve::{server, unix_server},
         unix_incoming,
     },
@@ -44,10 +42,10 @@ use weft_worker::api::{
     Sources, Volumes,
 };
 
-use super::{cluster_service::ClusterApi, doctor, health, node::Node, recovery::Recovery};
-
-/// Maximum time for open calls to end when a listener closes.
-const CLOSING: Duration = Duration::from_millis(500);
+use super::{
+    cluster_port::ClusterListener, cluster_service::ClusterApi, doctor, health, node::Node,
+    recovery::Recovery,
+};
 
 /// The bound unix socket.
 pub struct UnixServer {
@@ -81,14 +79,6 @@ impl UnixServer {
     }
 }
 
-/// The open cluster port.
-pub struct ClusterListener {
-    stop: Mutex<Option<oneshot::Sender<()>>>,
-    running: Mutex<Option<JoinHandle<()>>>,
-    /// Open connections, set when the port is bound.
-    registry: Arc<OnceLock<Registry>>,
-}
-
 /// Serves the cluster port once `listener` is bound.
 pub fn tcp(
     node: &Arc<Node>,
@@ -117,30 +107,6 @@ pub fn tcp(
         }
     });
     ClusterListener { stop: Mutex::new(Some(stop)), running: Mutex::new(Some(running)), registry }
-}
-
-impl ClusterListener {
-    /// Closes the connections selected by `which`.
-    pub fn close_connections(&self, which: impl Fn(&ConnectionInfo) -> bool) {
-        if let Some(connections) = self.registry.get() {
-            connections.cut(which);
-        }
-    }
-
-    /// Closes the port and all its connections.
-    pub async fn stop(&self) {
-        if let Some(stop) = self.stop.lock().await.take() {
-            // The receiver is gone if the server has failed.
-            let _ = stop.send(());
-        }
-        let Some(mut running) = self.running.lock().await.take() else { return };
-        if tokio::time::timeout(CLOSING, &mut running).await.is_err() {
-            if let Some(connections) = self.registry.get() {
-                connections.cut(|_| true);
-            }
-            running.abort();
-        }
-    }
 }
 
 /// Returns the authorization layer and the services. They hold weak references, because the node

@@ -1,6 +1,8 @@
 //! Configuration of the daemon: flags take precedence over the file.
 
 mod containers;
+mod file;
+mod network;
 mod origin;
 
 use std::{
@@ -12,7 +14,6 @@ use std::{
 };
 
 use anyhow::Context as _;
-use serde::Deserialize;
 use tracing_subscriber::EnvFilter;
 use weft_model::Engine;
 use weft_worker::{
@@ -21,14 +22,14 @@ use weft_worker::{
     tunnel::WireguardConfig,
 };
 
-use weft_client::{
-    args::{
-        DaemonArgs,
-        daemon::{DEFAULT_CONFIG, DockerApi, LogFormat, NetworkDefaults, WireguardKind},
-        values,
-    },
-    text_file,
+use weft_client::args::{
+    DaemonArgs,
+    daemon::{DockerApi, LogFormat, NetworkDefaults, WireguardKind},
+    values,
 };
+
+use file::{File, load, parse, place, read};
+use network::{network, parsed};
 
 /// Default directories.
 pub const STATE_DIR: &str = "/var/lib/weft";
@@ -37,59 +38,6 @@ pub const RUN_DIR: &str = "/run/weft";
 const LANES: &str = "WEFT_WIREGUARD_LANES";
 /// Default listen address, for IPv4 and IPv6.
 const LISTEN: &str = "[::]:2377";
-/// Typographic quotes and the no-break space, as in text copied from web pages or word processors.
-const TYPOGRAPHIC: [char; 5] = ['“', '”', '‘', '’', '\u{a0}'];
-
-/// Keys of `weft.toml`. Each is also a flag.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
-struct File {
-    state_dir: Option<PathBuf>,
-    run_dir: Option<PathBuf>,
-    node_name: Option<String>,
-    #[serde(default)]
-    label: Vec<String>,
-    listen_addr: Option<SocketAddr>,
-    metrics_addr: Option<SocketAddr>,
-    docker_socket: Option<String>,
-    docker_group: Option<String>,
-    docker_read_socket: Option<String>,
-    docker_read_group: Option<String>,
-    web_addr: Option<SocketAddr>,
-    log_level: Option<String>,
-    log_format: Option<String>,
-    log_driver: Option<String>,
-    #[serde(default)]
-    log_opt: Vec<String>,
-    #[serde(default)]
-    default_ulimit: Vec<String>,
-    #[serde(default)]
-    cdi_spec_dir: Vec<String>,
-    // Defaults for new networks and containers, parsed like the flags.
-    bridge: Option<String>,
-    bip: Option<String>,
-    fixed_cidr: Option<String>,
-    mtu: Option<u32>,
-    icc: Option<bool>,
-    ip: Option<String>,
-    ip_forward: Option<bool>,
-    nftables: Option<bool>,
-    #[serde(default)]
-    dns: Vec<String>,
-    #[serde(default)]
-    dns_search: Vec<String>,
-    #[serde(default)]
-    dns_opt: Vec<String>,
-    #[serde(default)]
-    default_address_pool: Vec<String>,
-    publish_respects_host_firewall: Option<bool>,
-    wireguard: Option<String>,
-    #[serde(default)]
-    insecure_registry: Vec<String>,
-    image_gc_threshold: Option<u8>,
-    #[serde(default)]
-    registry_mirror: Vec<String>,
-}
 
 #[derive(Debug, Clone)]
 pub struct Settings {
@@ -317,83 +265,6 @@ fn wireguard(flag: Option<WireguardKind>, key: Option<&str>) -> anyhow::Result<W
     Ok(WireguardConfig { engine, lanes: lanes.transpose()? })
 }
 
-/// Merges the flags with the keys of the file and validates the result.
-fn network(flags: &NetworkDefaults, file: &File) -> anyhow::Result<NetworkDefaults> {
-    let mut all = flags.clone();
-    all.bridge = all.bridge.or_else(|| file.bridge.clone());
-    if let (None, Some(text)) = (all.bip, &file.bip) {
-        all.bip = Some(parsed("bip", text, values::cidr)?);
-    }
-    if let (None, Some(text)) = (all.fixed_cidr, &file.fixed_cidr) {
-        all.fixed_cidr = Some(parsed("fixed-cidr", text, values::cidr)?);
-    }
-    if let (None, Some(text)) = (all.ip, &file.ip) {
-        all.ip = Some(parsed("ip", text, values::address)?);
-    }
-    all.mtu = all.mtu.or(file.mtu);
-    all.icc = all.icc.or(file.icc);
-    all.ip_forward = all.ip_forward.or(file.ip_forward);
-    all.nftables = all.nftables.or(file.nftables);
-    all.publish_respects_host_firewall =
-        all.publish_respects_host_firewall.or(file.publish_respects_host_firewall);
-    if all.dns.is_empty() {
-        let servers = file.dns.iter().map(|text| parsed("dns", text, values::address));
-        all.dns = servers.collect::<Result<_, _>>()?;
-    }
-    if all.dns_search.is_empty() {
-        all.dns_search.clone_from(&file.dns_search);
-    }
-    if all.dns_opt.is_empty() {
-        all.dns_opt.clone_from(&file.dns_opt);
-    }
-    if all.default_address_pool.is_empty() {
-        let pools = file.default_address_pool.iter();
-        let pools = pools.map(|text| parsed("default-address-pool", text, values::address_pool));
-        all.default_address_pool = pools.collect::<Result<_, _>>()?;
-    }
-    check(&all)?;
-    Ok(all)
-}
-
-fn parsed<T>(
-    key: &str,
-    text: &str,
-    read: impl FnOnce(&str) -> Result<T, String>,
-) -> anyhow::Result<T> {
-    read(text).map_err(|why| anyhow::anyhow!("{key} {text:?}: {why}"))
-}
-
-/// Maximum length of an interface name (`IFNAMSIZ` without the NUL).
-const DEVICE_NAME_MAX: usize = 15;
-
-fn check(network: &NetworkDefaults) -> anyhow::Result<()> {
-    if let Some(bridge) = &network.bridge {
-        anyhow::ensure!(
-            network.bip.is_none() || bridge == "weft0",
-            "--bip cannot be combined with --bridge: an existing bridge keeps its address"
-        );
-        let clean = !bridge.is_empty()
-            && bridge.len() <= DEVICE_NAME_MAX
-            && !matches!(bridge.as_str(), "." | "..")
-            && bridge.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/' && byte != b':');
-        anyhow::ensure!(clean, "--bridge {bridge:?}: not a valid interface name");
-    }
-    if let Some(bip) = network.bip {
-        anyhow::ensure!(
-            bip.addr() != bip.network() && (bip.addr().is_ipv6() || bip.addr() != bip.broadcast()),
-            "--bip {bip}: must be the address of the bridge in its subnet, such as 192.168.5.1/24"
-        );
-    }
-    if let (Some(bip), Some(part)) = (network.bip, network.fixed_cidr) {
-        anyhow::ensure!(
-            bip.trunc().contains(&part),
-            "--fixed-cidr {part}: not within --bip {}",
-            bip.trunc()
-        );
-    }
-    Ok(())
-}
-
 /// Checks a configuration file like [`Settings::new`], and returns its network defaults.
 ///
 /// # Errors
@@ -435,59 +306,6 @@ pub fn file_settings() -> anyhow::Result<FileSettings> {
         },
         nftables: file.nftables.unwrap_or(plain.nftables),
         ip_forward: file.ip_forward.unwrap_or(plain.ip_forward),
-    })
-}
-
-fn read(path: Option<&Path>) -> anyhow::Result<File> {
-    let (path, text) = load(path)?;
-    parse(&text).with_context(|| place(path))
-}
-
-fn place(path: &Path) -> String {
-    format!("configuration file {}", path.display())
-}
-
-/// Returns the path and the text of the configuration file. A missing default file is empty.
-fn load(path: Option<&Path>) -> anyhow::Result<(&Path, String)> {
-    let (path, named) = match path {
-        Some(path) => (path, true),
-        None => (Path::new(DEFAULT_CONFIG), false),
-    };
-    match text_file::read(path) {
-        Ok(text) => Ok((path, text)),
-        Err(error) if !named && error.kind() == std::io::ErrorKind::NotFound => {
-            Ok((path, String::new()))
-        }
-        Err(error) => {
-            Err(error).with_context(|| format!("cannot read configuration file {}", path.display()))
-        }
-    }
-}
-
-/// Parses a configuration file. Errors are a single line with the line number.
-fn parse(text: &str) -> anyhow::Result<File> {
-    toml::from_str(text).map_err(|error: toml::de::Error| {
-        let message = error.message().trim_end().replace('\n', ", ");
-        // Replace the names of Rust types.
-        let message = message
-            .replace("expected u32", "expected a number without quotes")
-            .replace("expected a boolean", "expected true or false")
-            .replace("expected a sequence", "expected a list: [\"...\"]");
-        let Some(before) = error.span().and_then(|span| text.get(..span.start)) else {
-            return anyhow::anyhow!(message);
-        };
-        let number = before.matches('\n').count();
-        let line = text.lines().nth(number).unwrap_or_default();
-        let typeset = match line.chars().find(|typed| TYPOGRAPHIC.contains(typed)) {
-            Some(typed) => {
-                format!(
-                    " (the line contains U+{:04X}, not a plain quote or space)",
-                    u32::from(typed)
-                )
-            }
-            None => String::new(),
-        };
-        anyhow::anyhow!("line {}: {message}{typeset}", number + 1)
     })
 }
 

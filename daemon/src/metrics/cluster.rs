@@ -14,7 +14,7 @@ use weft_worker::metrics::{
     family::{counter, gauge, gauges},
 };
 
-use crate::{node::Node, renewal};
+use crate::node::{self, Node};
 
 /// Metrics of the node's membership and certificate.
 pub fn membership(node: &Node) -> Vec<Family> {
@@ -26,7 +26,7 @@ pub fn membership(node: &Node) -> Vec<Family> {
     ];
     all.extend(joined.map(|joined| {
         let help = "Expiry time of this node's certificate, in seconds since the epoch";
-        gauge("certificate_expiry_timestamp", help, seconds(renewal::expires(&joined.identity)))
+        gauge("certificate_expiry_timestamp", help, seconds(node::expires(&joined.identity)))
             .in_unit(Unit::Seconds)
     }));
     all

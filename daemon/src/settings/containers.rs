@@ -5,7 +5,7 @@ use weft_model::spec::LogConfig;
 use weft_proto::convert::container::ulimit_of;
 use weft_worker::container::Defaults;
 
-use super::{File, given, parsed};
+use super::{file::File, given, network::parsed};
 
 const CDI_DIRS: [&str; 2] = ["/etc/cdi", "/var/run/cdi"];
 

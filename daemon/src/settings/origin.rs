@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use toml::{Spanned, Table, Value};
 
-use super::File;
+use super::file::File;
 
 /// Returns the number of the last line without which `check` no longer fails with `error`. There is
 /// none if flags alone cause the error.

@@ -1,0 +1,128 @@
+//! Leaving a cluster.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use tonic::{Code, Status};
+use weft_manager::manager::Manager;
+use weft_model::spec::Role;
+use weft_proto::{
+    convert::status::{LOCKED, hinted},
+    tls::{self, HostPort},
+    v1::{
+        self, UpdateNodeRequest, dispatcher_service_client::DispatcherServiceClient,
+        node_service_client::NodeServiceClient,
+    },
+};
+
+use super::disk_error;
+use crate::{
+    membership::Member,
+    node::{Joined, Node},
+    refusal::not_a_member,
+};
+
+/// Maximum time to wait for the other managers to remove this one from Raft.
+const DEMOTION_DEADLINE: Duration = Duration::from_secs(15);
+/// Timeout for notifying the managers about leaving; the node leaves without them.
+const NOTIFY_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Leaves the cluster and removes all its data from this machine.
+pub async fn leave(node: &Arc<Node>, force: bool) -> Result<(), Status> {
+    let _changing = node.changing.lock().await;
+    let Some(joined) = node.joined() else { return leave_locked(node, force).await };
+    let is_copy = node.worker().contact().borrow().copy;
+    if let Some(manager) = node.manager() {
+        let managers = manager.view();
+        let count = managers.nodes().filter(|node| node.spec.role == Role::Manager).count();
+        if !force {
+            let (what, hint) = if count > 1 {
+                (
+                    "this node is a manager",
+                    "weft node demote self first, or weft cluster leave --force",
+                )
+            } else {
+                (
+                    "this node is the last manager: leaving deletes the cluster and its state",
+                    "weft cluster leave --force",
+                )
+            };
+            return Err(hinted(Code::FailedPrecondition, what, Some(hint)));
+        }
+        if count > 1 && !is_copy {
+            step_down(node, &manager, &joined.member()).await;
+        }
+    }
+    let managers = node.known_managers();
+    node.exit().await;
+    node.worker().leave().await;
+    // The original of this copied node is still running.
+    if !is_copy {
+        notify_leave(&joined, managers, force).await;
+    }
+    node.membership().erase().map_err(disk_error)
+}
+
+/// Removes the cluster data of a locked manager. Without its certificate, it cannot notify the
+/// other managers.
+async fn leave_locked(node: &Arc<Node>, force: bool) -> Result<(), Status> {
+    if !node.is_locked() {
+        return Err(not_a_member());
+    }
+    if !force {
+        let hint = "if the key is lost: weft cluster leave --force, then weft node rm --force on another manager";
+        return Err(hinted(Code::FailedPrecondition, LOCKED, Some(hint)));
+    }
+    node.worker().leave().await;
+    node.membership().erase().map_err(disk_error)?;
+    node.set_locked(false);
+    Ok(())
+}
+
+/// Asks the other managers to remove this one from Raft and waits for it. Fails without a quorum,
+/// but then the user has forced the leave.
+async fn step_down(node: &Arc<Node>, manager: &Manager, member: &Member) {
+    let channel = tls::unix_channel(&node.settings().socket());
+    let demote = UpdateNodeRequest {
+        node: member.node.to_string(),
+        role: Some(v1::Role::Worker.into()),
+        request_id: format!("leave-{:032x}", rand::random::<u128>()),
+        ..UpdateNodeRequest::default()
+    };
+    let mut watch = manager.store().watch();
+    let out = async {
+        if let Err(status) = NodeServiceClient::new(channel).update(demote).await {
+            tracing::warn!(
+                error = status.message(),
+                "failed to demote this manager before leaving"
+            );
+            return;
+        }
+        let number = member.number;
+        while manager.store().voters().iter().any(|voter| voter.number == number) {
+            if watch.changed().await.is_err() {
+                return;
+            }
+        }
+    };
+    if tokio::time::timeout(DEMOTION_DEADLINE, out).await.is_err() {
+        tracing::warn!("leaving the cluster while this manager is still a Raft voter");
+    }
+}
+
+/// Notifies the managers that no cluster data is left on this node, so that they can release its
+/// addresses.
+async fn notify_leave(joined: &Joined, managers: Vec<SocketAddr>, force: bool) {
+    let own = joined.member().address;
+    for manager in managers.into_iter().filter(|manager| *manager != own) {
+        let Ok(address) = manager.to_string().parse::<HostPort>() else { continue };
+        let mut client = DispatcherServiceClient::new(tls::channel(&joined.identity, &address));
+        let told = client.leave(joined.leave_request(force));
+        match tokio::time::timeout(NOTIFY_DEADLINE, told).await {
+            Ok(Ok(_)) => return,
+            Ok(Err(status)) => {
+                tracing::warn!(%manager, error = status.message(), "failed to notify the manager before leaving");
+            }
+            Err(_) => tracing::warn!(%manager, "timed out notifying the manager before leaving"),
+        }
+    }
+}
