@@ -24,7 +24,6 @@ use weft_model::AttachmentId;
 pub use backend::{AttachmentBackend, Held, LiveBackend};
 pub use leader::{Leader, LeaderRequest};
 pub use manager::AttachmentManager;
-pub(crate) use member::is_host_router;
 pub use netns::{Identity, NetnsError, RouteOwner};
 pub(crate) use netns::{check_ifname, is_there, way_out};
 pub use router::Routers;

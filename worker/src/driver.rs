@@ -17,10 +17,10 @@ use crate::{
     container::{
         ContainerConfig, ContainerId, Created, DnsSockets, EXIT_NOT_STARTED, Error, Exit, Found,
     },
+    context::Context,
     desired::key_of,
     health::{self, Health},
     reconciler::SandboxConfig,
-    tasks::Context,
     usage,
 };
 

@@ -9,7 +9,6 @@
 
 pub mod family;
 mod of_local;
-mod spread;
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
@@ -17,9 +16,9 @@ use weft_dns::server::{Origin, Outcome, Totals, WAITS};
 use weft_model::{Assignments, Engine, State};
 use weft_proto::v1::NodeLinksResponse;
 
+pub use crate::durations::{DurationCounts, Histogram};
 pub use family::{Family, Labels, SERIES_MAX, Series, Unit, text};
 pub use of_local::address_use;
-pub use spread::{DurationCounts, Histogram};
 
 use crate::{
     container::{Found, Phase},

@@ -4,20 +4,14 @@
 //! start a new reconciliation. DNS names are published only after the kernel can reach their
 //! addresses.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::{sync::watch, task::JoinHandle};
 use weft_dns::{Server, files::Overrides};
-use weft_model::{Assignments, State, object::Holder};
-use weft_overlay::Completeness;
+use weft_model::{State, object::Holder};
 
 use crate::{
-    desired::LocalSandbox, local::Defaults, metrics::DurationCounts, resolv_conf::HostConf,
-    tunnel::LocalTunnel,
+    desired::LocalSandbox, local::defaults::Defaults, resolv_conf::HostConf, tunnel::LocalTunnel,
 };
 
 mod errors;
@@ -26,11 +20,13 @@ mod paths;
 mod ports;
 mod repairs;
 mod rounds;
+pub(crate) mod status;
 
 pub use kernel::{Gone, HostKernel, LiveKernel};
 pub use ports::UnavailablePorts;
 use repairs::Repairs;
 use rounds::Loop;
+pub use status::{Assigned, ReconcileStatus, Source};
 
 /// Configuration of a sandbox on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,41 +35,6 @@ pub struct SandboxConfig {
     pub local: LocalSandbox,
     /// The user's DNS settings; the rest comes from the host.
     pub dns: Overrides,
-}
-
-/// Status of the reconciliation.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ReconcileStatus {
-    /// Number of finished reconciliations.
-    pub rounds: u64,
-    /// Revision of the assignments that the kernel has applied.
-    pub revision: u64,
-    /// Revision of the assignments in the last reconciliation, whatever its result.
-    pub seen: u64,
-    /// Sandboxes in the last reconciliation.
-    pub sandboxes: BTreeSet<Holder>,
-    /// Sandboxes that are not configured, with the errors.
-    pub troubled: BTreeMap<Holder, String>,
-    /// Those of them that lack a device of the host, which only its administrator can add.
-    pub without_device: BTreeSet<Holder>,
-    /// Revision of this node's own state in the last reconciliation.
-    pub own: u64,
-    /// Other changes that the kernel rejected.
-    pub errors: Vec<String>,
-    /// Objects that were restored after they were found missing or changed.
-    pub repairs: u64,
-    /// Changes that the kernel rejected since the start, by type of object.
-    pub failures: BTreeMap<&'static str, u64>,
-    /// Durations of the reconciliations, including changes.
-    pub applying: DurationCounts,
-    /// Whether another firewall drops forwarded packets and no exception can be added.
-    pub foreign_drop: bool,
-    /// MTU of the path to the other nodes, in bytes.
-    pub underlay_mtu: Option<u32>,
-    /// A change that another program keeps undoing.
-    pub contested: Option<String>,
-    /// Ports of services that are not published on this node.
-    pub unavailable_ports: UnavailablePorts,
 }
 
 /// Handle of the loop. Dropping it ends the loop without any change to the kernel.
@@ -89,32 +50,6 @@ impl Drop for DataplaneReconciler {
         self.task.abort();
     }
 }
-
-/// Origin of the assignments, which determines how complete they are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
-    /// No assignments, though the node may be in a cluster.
-    None,
-    /// No assignments, because the node is not in a cluster. Objects of clusters are removed.
-    Alone,
-    /// Loaded from disk. Objects that are not assigned are kept.
-    Cached,
-    /// Received from a manager since the start. Objects that are not assigned are removed.
-    Managers,
-}
-
-impl Source {
-    /// Whether objects that are not assigned are removed.
-    fn completeness(self) -> Completeness {
-        match self {
-            Self::None | Self::Cached => Completeness::Partial,
-            Self::Alone | Self::Managers => Completeness::Complete,
-        }
-    }
-}
-
-/// The assignments and their origin.
-pub type Assigned = (Source, Arc<Assignments>);
 
 /// This node's own networks and containers, as input for the loop.
 #[derive(Clone, Debug)]

@@ -1,6 +1,12 @@
 //! The host's resolv.conf: its contents for containers, and its changes.
 
-use std::{fs, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    fs,
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use nix::net::if_::if_nametoindex;
 use tokio::sync::watch;
@@ -59,7 +65,7 @@ impl HostConf {
         let conf = self.with(overrides);
         let mut upstreams = conf.upstreams(|name| if_nametoindex(name).ok());
         // The names of exposed networks are for the host, not for its containers.
-        upstreams.servers.retain(|server| !crate::attach::is_host_router(server.ip()));
+        upstreams.servers.retain(|server| !is_host_router(server.ip()));
         Resolving { upstreams, ndots: conf.ndots() }
     }
 
@@ -169,6 +175,14 @@ fn log(conf: &HostConf) {
             "using the host's DNS servers"
         );
     }
+}
+
+/// Address range of the routers of networks that are exposed to the host.
+pub(crate) const HOST_ROUTERS: [u8; 3] = [169, 254, 54];
+
+/// Whether this is the DNS server of a network that is exposed to the host.
+fn is_host_router(address: IpAddr) -> bool {
+    matches!(address, IpAddr::V4(address) if address.octets().starts_with(&HOST_ROUTERS))
 }
 
 #[cfg(test)]

@@ -6,20 +6,16 @@
 
 mod acks;
 pub mod grpc;
+pub(crate) mod status;
 
-use std::{
-    future::Future,
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::{
     sync::{mpsc, watch},
     time::Instant,
 };
-use weft_model::{Assignments, object::NodeDescription, spec::Role};
+use weft_model::{Assignments, object::NodeDescription};
 use weft_proto::{
     convert::{session::Reports, status::COPY_HINT},
     session::{FromWorker, Hello, ToWorker, Welcome},
@@ -32,6 +28,8 @@ use crate::{
     tunnel::LocalTunnel,
 };
 use acks::AckTracker;
+
+pub use status::SessionStatus;
 
 /// Queued messages in one direction. A session that lags further behind is closed.
 pub const QUEUE: usize = 64;
@@ -78,29 +76,6 @@ pub trait Dial: Send + Sync + 'static {
     /// # Errors
     /// If the manager cannot be reached, or rejects the session.
     fn dial(&mut self, manager: SocketAddr) -> impl Future<Output = Result<Pipe, Ended>> + Send;
-}
-
-/// Status of the session, for the rest of the worker.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SessionStatus {
-    /// Manager of the session.
-    pub manager: Option<SocketAddr>,
-    /// Reason why there is no session, if so.
-    pub error: String,
-    /// Known addresses of managers.
-    pub managers: Vec<SocketAddr>,
-    /// Desired role of this node.
-    pub role: Option<Role>,
-    /// Whether a manager reported that this node was removed from the cluster.
-    pub removed: bool,
-    /// Whether this host has a copy of another node's state directory.
-    pub copy: bool,
-    /// Whether this node is a locked manager, which has no access to its certificate.
-    pub locked: bool,
-    /// Source address of this node's connections, as seen by the manager of the last session.
-    pub seen_from: Option<IpAddr>,
-    /// Time since which there has been no session, after the first attempt.
-    pub lost: Option<Instant>,
 }
 
 /// Configuration of the session.

@@ -21,37 +21,13 @@ use weft_dns::files::Overrides;
 use weft_model::{Assignments, Task, TaskId, object::Holder};
 
 use crate::{
-    container::{Found, NetNamespace, Phase, Runtime},
+    container::{Found, NetNamespace, Phase},
+    context::Context,
     desired::{AssignmentIndex, LocalSandbox},
-    health::HealthRegistry,
-    images::Images,
-    reconciler::{Assigned, DataplaneReconciler, SandboxConfig, Source},
-    report::ReportQueue,
-    resolv_conf::HostResolver,
-    volumes::Volumes,
+    reconciler::{Assigned, SandboxConfig, Source},
 };
 
-pub use make::{attachments_label, labels};
-
-/// Services that the drivers use.
-pub struct Context {
-    pub runtime: Arc<dyn Runtime>,
-    /// Configures the containers' networks.
-    pub reconciler: DataplaneReconciler,
-    /// Serves the containers' DNS queries.
-    pub names: Arc<weft_dns::Server>,
-    /// Resolver configuration of the host.
-    pub host: Arc<HostResolver>,
-    /// Images of the containers.
-    pub images: Arc<Images>,
-    pub volumes: Volumes,
-    /// Receives reports about the tasks.
-    pub reports: Arc<ReportQueue>,
-    /// Health of the tasks' containers.
-    pub health: Arc<HealthRegistry>,
-    /// Assignments of this node.
-    pub assigned: watch::Receiver<Assigned>,
-}
+pub use make::attachments_label;
 
 /// Containers that an earlier run left, by task.
 pub type Leftovers = BTreeMap<TaskId, Found>;

@@ -25,8 +25,8 @@ pub use process::Process;
 
 use crate::{
     desired::AssignmentIndex,
-    reconciler::{Assigned, ReconcileStatus, Source},
-    session::SessionStatus,
+    reconciler::status::{Assigned, ReconcileStatus, Source},
+    session::status::SessionStatus,
 };
 
 /// Generation of a node's first key.

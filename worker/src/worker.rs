@@ -21,6 +21,7 @@ use crate::{
     },
     cache::Cache,
     container::{self, Embedded, EmbeddedConfig, Holders, Runtime},
+    context::Context,
     desired::AssignmentIndex,
     health::HealthRegistry,
     images::{self, Images},
@@ -30,7 +31,7 @@ use crate::{
     resolv_conf::HostResolver,
     run_key::RunKey,
     session::SessionStatus,
-    tasks::{self, Context},
+    tasks,
     tunnel::{Choice, KeyError, KeyStore, Links, NoWireguard, WireguardConfig},
     volumes::Volumes,
 };

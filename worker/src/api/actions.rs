@@ -16,7 +16,7 @@ use weft_proto::v1::{self, ExecRequest, exec_request::Start};
 
 use super::{
     Sources, describe,
-    exec::{self, Answers},
+    exec::{self, Answers, signal},
     own, refusal,
 };
 use crate::{
@@ -26,8 +26,6 @@ use crate::{
 
 /// Maximum number of concurrent `exec` commands.
 const EXEC_SESSIONS_MAX: usize = 256;
-/// Highest signal number of Linux (SIGRTMAX).
-const SIGNAL_MAX: u32 = 64;
 
 /// Runs the actions. Dropping it kills detached commands and cancels pending stops.
 pub(super) struct Actions {
@@ -151,15 +149,4 @@ pub(super) fn has_ended(found: &Found) -> bool {
 /// Returns the signal of a kill request; 0 means SIGKILL.
 pub(super) fn kill_signal(number: u32) -> Result<i32, Status> {
     if number == 0 { Ok(libc::SIGKILL) } else { signal(number) }
-}
-
-/// Converts a signal number from a request.
-pub(super) fn signal(number: u32) -> Result<i32, Status> {
-    match i32::try_from(number) {
-        Ok(known) if (1..=SIGNAL_MAX).contains(&number) => Ok(known),
-        Ok(_) | Err(_) => {
-            let text = format!("invalid signal {number}: must be from 1 to {SIGNAL_MAX}");
-            Err(Status::invalid_argument(text))
-        }
-    }
 }

@@ -153,7 +153,7 @@ async fn feed(
                     let _ = terminal.resize(window(&size)).await;
                 }
             }
-            Some(Request::Signal(number)) => match super::actions::signal(number) {
+            Some(Request::Signal(number)) => match super::exec::signal(number) {
                 Ok(signal) => {
                     // Fails if the container has ended.
                     let _ = local.kill(id, signal).await;

@@ -13,7 +13,8 @@ use weft_proto::{
 use crate::{
     container::{ContainerConfig, Found, Image, Phase},
     desired::{AssignmentIndex, with_prefixes},
-    tasks::{attachments_label, labels},
+    labels,
+    tasks::attachments_label,
 };
 
 /// Describes a container for the API. `state_dir` is the absolute path of the runtime's state.

@@ -271,5 +271,19 @@ impl SessionIo {
     }
 }
 
+/// Highest signal number of Linux (SIGRTMAX).
+const SIGNAL_MAX: u32 = 64;
+
+/// Converts a signal number from a request.
+pub(super) fn signal(number: u32) -> Result<i32, Status> {
+    match i32::try_from(number) {
+        Ok(known) if (1..=SIGNAL_MAX).contains(&number) => Ok(known),
+        Ok(_) | Err(_) => {
+            let text = format!("invalid signal {number}: must be from 1 to {SIGNAL_MAX}");
+            Err(Status::invalid_argument(text))
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests;

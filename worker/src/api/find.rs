@@ -7,7 +7,7 @@ use weft_proto::convert::status::hinted;
 
 use crate::{
     container::{Found, Phase},
-    tasks::labels,
+    labels,
 };
 
 /// Maximum number of names in the error for an ambiguous name.

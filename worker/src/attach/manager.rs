@@ -17,7 +17,7 @@ use super::{
     Intent, LeaderRequest, Phase, RouteOwner,
     store::{INTENTS_MAX, Intents},
 };
-use crate::{desired::AssignmentIndex, local::Local, reconciler::Assigned, tasks::Context};
+use crate::{context::Context, desired::AssignmentIndex, local::Local, reconciler::Assigned};
 
 /// How long the managers and the kernel may take until an attachment is ready.
 const READY_DEADLINE: Duration = Duration::from_secs(20);

@@ -1,22 +1,16 @@
 //! Members: namespaces, machines or the host, each with one attachment for each of its networks.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 
 use weft_model::{AttachmentId, object::Holder};
 
 use super::{AttachError, DeviceKind, Intent, Phase, RouteOwner, store::Intents};
-use crate::desired::AssignmentIndex;
+use crate::{desired::AssignmentIndex, resolv_conf::HOST_ROUTERS};
 
 /// Maximum number of networks of one member.
 pub(super) const NETWORKS_MAX: u8 = 64;
-/// Address ranges of routers. The host has its own, because it may be a guest itself.
+/// Address range of the routers of guests. The host has its own, because it may be a guest itself.
 const GUEST_ROUTERS: [u8; 3] = [169, 254, 53];
-const HOST_ROUTERS: [u8; 3] = [169, 254, 54];
-
-/// Whether this is the DNS server of a network that is exposed to the host.
-pub(crate) fn is_host_router(address: IpAddr) -> bool {
-    matches!(address, IpAddr::V4(address) if address.octets().starts_with(&HOST_ROUTERS))
-}
 
 impl Intent {
     /// Returns the ID of the sandbox, which the attachments of one namespace share.

@@ -24,10 +24,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use weft_image::config::merge_env;
 
-use super::confinement::Confinement;
 use super::stored::StoredContainer;
 use super::wire::{Connection, Fields};
-use super::{ContainerId, EXIT_NOT_STARTED, Error, Ulimit, helper};
+use super::{ContainerId, EXIT_NOT_STARTED, Error, Ulimit};
+use super::{confinement::Confinement, helper::verbs};
 
 /// Queued signals for one command.
 const SIGNAL_QUEUE: usize = 16;
@@ -139,7 +139,7 @@ pub(super) async fn start(
     let child = tokio::process::Command::new(program)
         .arg0("weft")
         .args(program_args)
-        .arg(helper::EXEC)
+        .arg(verbs::EXEC)
         .stdin(Stdio::from(OwnedFd::from(theirs)))
         .stdout(Stdio::null())
         .stderr(Stdio::null())

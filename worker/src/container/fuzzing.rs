@@ -2,10 +2,10 @@
 
 use std::io;
 
-use super::logs::{self, LogRecord};
 use super::ports::HostPort;
 use super::status::ShimStatus;
 use super::{AttachRecord, Status, attach, cgroup, stored, user, wire};
+use super::{lines::LogRecord, logs};
 
 /// Returns the fields of each frame in the pieces read from a socket.
 ///

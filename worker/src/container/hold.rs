@@ -19,7 +19,7 @@ use super::{
     ContainerId, DnsSockets, Error, HostPort,
     cgroup::Parents,
     layout::Layout,
-    make, ports,
+    pid, ports,
     shim::{self, Shim},
 };
 
@@ -168,7 +168,7 @@ impl Holders {
             // It may have exited already.
             let _ = kill(pid, Signal::SIGKILL);
         }
-        let report = make::saved_status(&layout);
+        let report = pid::saved_status(&layout);
         // Missing directories are fine, and remaining ones are overwritten.
         let _ = fs::remove_dir_all(&layout.run);
         let _ = fs::remove_dir_all(&layout.state);

@@ -1,5 +1,7 @@
 //! Assembly of lines from output that was read in pieces.
 
+use std::time::SystemTime;
+
 use bytes::{Bytes, BytesMut};
 
 use super::LogRecord;
@@ -64,6 +66,21 @@ fn joined(first: &[u8], second: &[u8]) -> Bytes {
     whole.extend_from_slice(first);
     whole.extend_from_slice(second);
     whole.freeze()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OutputStream {
+    Stdout,
+    Stderr,
+}
+
+/// Output of one stream. The log files contain it as read from the container's pipe; a reader gets
+/// whole lines, or a part of a very long one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogRecord {
+    pub time: SystemTime,
+    pub stream: OutputStream,
+    pub data: Bytes,
 }
 
 #[cfg(test)]

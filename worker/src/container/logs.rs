@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use super::lines::Lines;
+use super::lines::{Lines, LogRecord, OutputStream};
 
 const HEADER: usize = 16;
 /// Maximum length of a record: one read of the shim.
@@ -22,21 +22,6 @@ const FOLLOW_POLL: Duration = Duration::from_millis(50);
 const QUEUE: usize = 64;
 /// Bytes read from a file at once.
 const CHUNK: usize = 256 << 10;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OutputStream {
-    Stdout,
-    Stderr,
-}
-
-/// Output of one stream. The log files contain it as read from the container's pipe; a reader gets
-/// whole lines, or a part of a very long one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogRecord {
-    pub time: SystemTime,
-    pub stream: OutputStream,
-    pub data: Bytes,
-}
 
 /// Selection of log records.
 #[derive(Clone, Copy, Debug, Default)]

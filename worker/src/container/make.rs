@@ -9,14 +9,16 @@ use std::path::{Path, PathBuf};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::cgroup::{self, Parents};
 use super::layout::{Layout, containers};
 use super::rootfs::Layer;
-use super::status::ShimStatus;
 use super::stored::StoredContainer;
 use super::{
     ContainerConfig, ContainerId, Error, Missing, Mount, capabilities, devices, mounts, namespaces,
     rootfs, spec,
+};
+use super::{
+    cgroup::{self, Parents},
+    pid::{boot_id, saved_status, start_ticks},
 };
 use crate::volumes::Volumes;
 
@@ -263,17 +265,6 @@ pub(super) fn ids(run_root: &Path, state_root: &Path) -> Result<Vec<ContainerId>
     Ok(ids.into_iter().collect())
 }
 
-/// Returns the status that the shim has saved.
-pub(super) fn saved_status(layout: &Layout) -> Option<ShimStatus> {
-    ShimStatus::parse(&fs::read_to_string(layout.status()).ok()?)
-}
-
-/// Returns the first process of a running container.
-pub(super) fn running_pid(layout: &Layout) -> Option<i32> {
-    let report = saved_status(layout).filter(|report| report.boot == boot_id())?;
-    report.status.pid.filter(|pid| start_ticks(*pid) == Some(report.pid_start))
-}
-
 /// Kills what a shim that has exited left running: the first process, if its start time still
 /// matches, and everything in the container's cgroups.
 pub(super) fn kill_leftovers(layout: &Layout) -> Result<(), Error> {
@@ -340,16 +331,4 @@ pub(super) fn remove_tree(path: &Path) -> Result<(), Error> {
         }
     }
     last
-}
-
-pub(super) fn boot_id() -> String {
-    let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-    text.trim().to_owned()
-}
-
-/// Returns field 22 of proc_pid_stat(5), the start time, which together with the pid identifies a
-/// process.
-pub(super) fn start_ticks(pid: i32) -> Option<u64> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
 }

@@ -17,10 +17,9 @@ use nix::mount::{MsFlags, mount};
 use nix::sys::stat::Mode;
 use serde_json::{Value, json};
 
-use super::helper::MOUNT;
-use super::layout::Layout;
 use super::rootfs::{make_dirs_inside, open_inside};
 use super::{Error, chain};
+use super::{helper::verbs::MOUNT, layout::Layout};
 
 /// File systems that show the namespaces of the process that mounts them.
 const NAMESPACED: [&str; 2] = ["proc", "mqueue"];

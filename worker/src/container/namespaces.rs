@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use weft_model::ContainerId;
 use weft_model::spec::{ContainerSpec, Invalid, Namespace};
 
-use super::layout::Layout;
-use super::{Error, make};
+use super::Error;
+use super::{layout::Layout, pid};
 
 /// Returns the namespaces of a bundle. The network namespace is that of the shim.
 pub(super) fn entries(spec: &ContainerSpec, layout: &Layout) -> Result<Value, Error> {
@@ -33,7 +33,7 @@ pub(super) fn entries(spec: &ContainerSpec, layout: &Layout) -> Result<Value, Er
 }
 
 fn owner(kind: &str, id: ContainerId, layout: &Layout) -> Result<i32, Invalid> {
-    make::running_pid(&layout.sibling(&id.to_string())).ok_or_else(|| {
+    pid::running_pid(&layout.sibling(&id.to_string())).ok_or_else(|| {
         let value = format!("container:{}", id.short());
         Invalid::new(&format!("--{kind}"), value, "that container is not running")
     })

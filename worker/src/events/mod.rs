@@ -36,7 +36,7 @@ pub(crate) fn container(
     more: &[(&str, &str)],
 ) {
     let labels = spec.labels.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-    let mut attributes: Vec<_> = labels.filter(|(key, _)| *key != crate::local::LABEL).collect();
+    let mut attributes: Vec<_> = labels.filter(|(key, _)| *key != crate::labels::RUN).collect();
     attributes.extend([("name", name), ("image", &spec.image)]);
     attributes.extend(more);
     publish("container", action, id, &attributes);

@@ -4,7 +4,7 @@ use std::{error::Error, sync::Arc, time::Duration};
 
 use tokio::time::{sleep, timeout};
 
-use crate::{container::chain, local::Local, reconciler::Source, tasks::Context, usage::Usage};
+use crate::{container::chain, context::Context, local::Local, reconciler::Source, usage::Usage};
 
 /// Default use of the disk, in percent, above which images are removed.
 pub const GC_THRESHOLD: u8 = 85;

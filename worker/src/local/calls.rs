@@ -6,7 +6,6 @@ use std::{
 };
 
 use tokio::sync::{oneshot, watch};
-use tonic::Status;
 use weft_model::{
     AttachmentId, Command, Container, ContainerId, NetworkId, Rejected, State,
     command::{Force, Named},
@@ -18,7 +17,8 @@ use weft_proto::v1;
 use super::{
     Local, ProposeError, choose,
     engine::Done,
-    live::{Attaching, ContainerHandle, Failure, Live, Phase, RunOutcome, StopOptions},
+    error::CallError,
+    live::{Attaching, ContainerHandle, Live, Phase, RunOutcome, StopOptions},
     make::runtime_id,
     networks,
     owners::removal,
@@ -26,44 +26,12 @@ use super::{
 use crate::{
     attach::LeaderRequest,
     container::{AttachConfig, AttachSession, Error},
-    images,
 };
 
 /// How long the kernel and, for cluster networks, the managers may take.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(20);
 /// How long the data plane may take to notice a change of networks.
 const SEEN_DEADLINE: Duration = Duration::from_secs(10);
-
-/// Error of an operation.
-#[derive(Debug, thiserror::Error)]
-pub enum CallError {
-    /// The change was rejected or could not be saved.
-    #[error(transparent)]
-    Propose(#[from] ProposeError),
-    /// The container could not be started.
-    #[error("{}", .0.message)]
-    Start(Failure),
-    #[error(transparent)]
-    Runtime(#[from] Error),
-    /// The node does not have the image, or cannot use it.
-    #[error(transparent)]
-    Image(#[from] images::Error),
-    /// The kernel did not apply the network in time.
-    #[error("the network is not ready: {reason}")]
-    NotReady { reason: String },
-    /// The managers rejected the request or are unreachable.
-    #[error("{}", .0.message())]
-    Managers(Status),
-    /// The host's network configuration cannot be read.
-    #[error(transparent)]
-    Facts(#[from] crate::facts::FactError),
-}
-
-impl From<Rejected> for CallError {
-    fn from(rejected: Rejected) -> Self {
-        Self::Propose(ProposeError::Rejected(rejected))
-    }
-}
 
 /// A client that is attached to a container, or will be at its next start.
 pub struct Attachment {

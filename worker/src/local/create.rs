@@ -10,7 +10,7 @@ use weft_model::{
 };
 use weft_proto::{convert::container::spec_of, v1};
 
-use super::{Local, calls::CallError, choose, engine::Done, shared};
+use super::{Local, choose, engine::Done, error::CallError, shared};
 use crate::{container::Image, images::Prepared, volumes};
 
 /// Suffix that stands for the host's own address in an entry of the hosts file, as in Docker.

@@ -15,7 +15,7 @@ use weft_proto::v1::{AttachForeignRequest, EndpointSpec};
 
 use super::{
     Local,
-    calls::CallError,
+    error::CallError,
     named::{ambiguous, is_exact_match, prefers_local},
 };
 use crate::{attach::LeaderRequest, desired::AssignmentIndex};

@@ -21,11 +21,9 @@ use crate::{
     },
     desired::{AssignmentIndex, LocalSandbox, NetworkView},
     driver::{Abort, Driver},
+    labels,
     reconciler::SandboxConfig,
 };
-
-/// Label of the containers of `weft run`.
-pub(crate) const LABEL: &str = "weft.run";
 
 /// Returns the runtime's ID of a container.
 pub(super) fn runtime_id(id: ContainerId) -> RuntimeId {
@@ -34,7 +32,7 @@ pub(super) fn runtime_id(id: ContainerId) -> RuntimeId {
 
 /// Whether a container in the runtime belongs to `weft run`.
 pub(crate) fn is_ours(found: &Found) -> bool {
-    found.config.as_ref().is_some_and(|config| config.spec.labels.contains_key(LABEL))
+    found.config.as_ref().is_some_and(|config| config.spec.labels.contains_key(labels::RUN))
 }
 
 /// Checks that the targets of links run. On the default bridge a link is an address, which only a
@@ -91,7 +89,7 @@ pub(super) fn config(
     config.volatile = container.spec.auto_remove;
     config.resolv_conf.clone_from(&texts.resolv_conf);
     config.hosts.clone_from(&texts.hosts);
-    config.spec.labels.insert(LABEL.to_owned(), "1".to_owned());
+    config.spec.labels.insert(labels::RUN.to_owned(), "1".to_owned());
     match container.spec.network {
         NetworkMode::Host => config.spec.hostname = hostname(container),
         NetworkMode::Container(owner) => {

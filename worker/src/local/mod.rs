@@ -14,6 +14,7 @@ mod create;
 pub mod defaults;
 mod devices;
 pub mod engine;
+mod error;
 mod files;
 mod leases;
 pub mod live;
@@ -40,14 +41,15 @@ use std::{
 use tokio::sync::watch;
 use weft_model::{ContainerId, State, object::Holder};
 
-pub use calls::{Attachment, CallError};
+pub use calls::Attachment;
 pub(crate) use choose::unpublished;
 pub use create::CreatedContainer;
 pub use defaults::Defaults;
 pub use engine::{Engine, ProposeError};
+pub use error::CallError;
 pub use live::Live;
 pub use log::LogError;
-pub(crate) use make::{LABEL, is_ours};
+pub(crate) use make::is_ours;
 pub(crate) use named::of_container;
 pub use predefined::Pending;
 pub use weft_ipam::AddressPool;
@@ -55,8 +57,8 @@ pub use weft_ipam::AddressPool;
 use crate::{
     attach::AttachmentBackend,
     container::{Found, Phase},
+    context::Context,
     reconciler::{Own, SandboxConfig},
-    tasks::Context,
 };
 
 /// Directory of the engine, below the state directory.

@@ -12,7 +12,7 @@ use weft_model::{
     state::SubnetConstraints,
 };
 
-use super::{Defaults, Local, ProposeError, calls::CallError, devices, plugins};
+use super::{Defaults, Local, ProposeError, devices, error::CallError, plugins};
 use crate::{
     desired::AssignmentIndex,
     facts::{self, FactError, Used},

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use tokio::{sync::watch, time::Instant};
+use tokio::time::Instant;
 use weft_model::{
     Backoff, Command, Container, ContainerId, Time,
     object::{HealthState, LastRun, Wanted},
@@ -18,7 +18,7 @@ use super::{
     Local,
     files::Written,
     live::{ContainerHandle, Failure, Phase as Seen, RunOutcome},
-    run::Run,
+    run::{Known, Run},
 };
 use crate::{
     container::{Exit, Found, Phase},
@@ -32,9 +32,6 @@ const RESTARTS: Backoff = Backoff::new(Duration::from_millis(100), Duration::fro
 const STABLE_RUN: Duration = Duration::from_secs(10);
 /// Exit code of a container whose end was not observed (Docker's).
 const EXIT_UNKNOWN: i32 = 255;
-
-/// The container in the node's state; `None` once it is removed from the state.
-pub(super) type Known = watch::Receiver<Option<Arc<Container>>>;
 
 /// Returns when nothing of the container is left. `left` is what an earlier run of the daemon left,
 /// or `None` for a new container.

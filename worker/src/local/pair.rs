@@ -8,7 +8,7 @@ use weft_model::{
     State, command::Named, point_to_point::overlap, spec::Invalid,
 };
 
-use super::{Local, calls::CallError, choose, engine::Done};
+use super::{Local, choose, engine::Done, error::CallError};
 use crate::facts;
 
 /// Start of the subnets for point-to-point links, the /24s of 10.1.0.0/16 from this one on.

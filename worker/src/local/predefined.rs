@@ -18,9 +18,9 @@ use weft_proto::v1;
 
 use super::{
     Defaults, Engine, Local, ProposeError, StartError,
-    calls::CallError,
     defaults::DEFAULT_BRIDGE,
     devices,
+    error::CallError,
     live::Phase,
     networks::{UsedPrefixes, choose},
 };

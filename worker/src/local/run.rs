@@ -14,7 +14,6 @@ use super::{
     files::{Texts, Written},
     live::{ContainerHandle, StopOptions},
     make::{self, runtime_id},
-    owner::Known,
 };
 use crate::{
     attach::LeaderRequest,
@@ -176,3 +175,6 @@ impl Owner for Run {
         self.newest().is_none() || self.handle.take_stop_options().kill
     }
 }
+
+/// The container in the node's state; `None` once it is removed from the state.
+pub(super) type Known = watch::Receiver<Option<Arc<Container>>>;

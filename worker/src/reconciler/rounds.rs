@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     desired::{AssignmentIndex, LocalSandboxes, NetworkView, ServiceTables, holder_of, key_of},
-    local::Defaults,
+    local::defaults::Defaults,
     resolv_conf::HostConf,
     tunnel::LocalTunnel,
 };

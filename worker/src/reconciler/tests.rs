@@ -2,8 +2,8 @@
 
 use tokio::time::Instant;
 use weft_dns::Zones;
-use weft_model::TaskId;
-use weft_overlay::{Dataplane, Report, Scope};
+use weft_model::{Assignments, TaskId};
+use weft_overlay::{Completeness, Dataplane, Report, Scope};
 
 use super::{
     rounds::{EVENT_PAUSE, RESYNC},

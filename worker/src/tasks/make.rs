@@ -7,19 +7,9 @@ use weft_model::{AttachmentId, Task, TaskId, assignments::EndpointItem};
 
 use crate::{
     container::{ContainerConfig, ContainerId, Image, NetNamespace},
-    host_network,
+    host_network, labels,
     resolv_conf::HostConf,
 };
-
-/// Labels that identify the task of a container.
-pub mod labels {
-    pub const SERVICE_ID: &str = "weft.service.id";
-    pub const SERVICE_NAME: &str = "weft.service.name";
-    /// Name of the task, such as `web.1`.
-    pub const TASK_NAME: &str = "weft.task.name";
-    /// Comma-separated IDs of the attachments, in the order of the interfaces.
-    pub const ATTACHMENTS: &str = "weft.attachments";
-}
 
 /// Returns the attachments in a container's labels.
 pub fn attachments_label(labels: &BTreeMap<String, String>) -> Vec<AttachmentId> {

@@ -10,9 +10,10 @@ use weft_model::{
     spec::ContainerSpec,
 };
 
-use super::{Context, make, secrets, traffic, unhealthy};
+use super::{make, secrets, traffic, unhealthy};
 use crate::{
     container::{Exit, Found, Image, Phase, chain},
+    context::Context,
     desired::{AssignmentIndex, LocalSandbox},
     driver::{Abort, Driver, Launch, Owner, RETRY, Verdict},
     health::Health,

@@ -12,7 +12,7 @@ use weft_overlay::{
 use weft_proto::v1::{NodeLinksResponse, TunnelPeer};
 
 use super::LocalTunnel;
-use crate::{desired::AssignmentIndex, reconciler::Assigned};
+use crate::{desired::AssignmentIndex, reconciler::status::Assigned};
 
 /// Source of the status.
 #[derive(Clone)]

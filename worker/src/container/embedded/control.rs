@@ -10,7 +10,7 @@ use crate::container::{
     ContainerId, Error,
     cgroup::{self, Parents},
     layout::Layout,
-    make,
+    pid,
     shim::Shim,
     stored::StoredContainer,
 };
@@ -73,7 +73,7 @@ impl Embedded {
             let Some(mut kept) = StoredContainer::load(&layout)? else { return Ok(()) };
             let changed =
                 (spec.limits, &spec.cgroup) != (kept.config.spec.limits, &kept.config.spec.cgroup);
-            if changed && make::running_pid(&layout).is_some() {
+            if changed && pid::running_pid(&layout).is_some() {
                 change_limits(&mut kept, &spec, &layout, &inner.cgroups)?;
             }
             kept.config.name = name;
@@ -97,7 +97,7 @@ impl Embedded {
     }
 
     fn kept_running(&self, id: &ContainerId) -> Result<StoredContainer, Error> {
-        make::running_pid(&self.layout(id)).ok_or_else(|| Error::NotRunning { id: id.clone() })?;
+        pid::running_pid(&self.layout(id)).ok_or_else(|| Error::NotRunning { id: id.clone() })?;
         self.kept(id)
     }
 }

@@ -6,8 +6,11 @@ use tokio::process::{Child, Command};
 use tokio::sync::OwnedMutexGuard;
 
 use super::Embedded;
-use crate::container::helper::copy::{CopyAction, EXIT_MISSING, Request, VERB};
 use crate::container::{ContainerConfig, Error, layout::Layout, make, rootfs::Layer};
+use crate::container::{
+    helper::copy::{CopyAction, EXIT_MISSING, Request, VERB},
+    pid,
+};
 
 /// A copy in progress. Dropping it ends the copy.
 pub struct Copying {
@@ -49,7 +52,7 @@ impl Embedded {
     ) -> Result<Copying, Error> {
         let guard = self.inner.layer_locks.lock(&config.id).await;
         let layout = self.layout(&config.id);
-        let pid = make::running_pid(&layout);
+        let pid = pid::running_pid(&layout);
         let Layout { run, state } = self
             .blocking(move |inner| {
                 let staged = layout.staged();

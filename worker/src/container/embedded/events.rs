@@ -3,8 +3,11 @@
 use std::sync::PoisonError;
 
 use super::{Embedded, saved_exit};
-use crate::container::{ContainerConfig, ContainerId, Phase};
-use crate::{events, tasks::labels};
+use crate::events;
+use crate::{
+    container::{ContainerConfig, ContainerId, Phase},
+    labels,
+};
 
 /// Exit code of a container whose shim has died.
 const EXIT_UNKNOWN: i32 = 255;

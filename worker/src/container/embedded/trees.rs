@@ -12,9 +12,12 @@ use nix::sched::{CloneFlags, unshare};
 use weft_image::{changes::Trees, rootfs::mount_overlay};
 
 use super::Embedded;
-use crate::container::namespaces::{clone_mount, on_own_thread};
 use crate::container::rootfs::{self, DIRS, FILES, Layer};
-use crate::container::{ContainerId, Error, Image, make};
+use crate::container::{ContainerId, Error, Image};
+use crate::container::{
+    namespaces::{clone_mount, on_own_thread},
+    pid,
+};
 
 /// A directory that every host has and that contains no layers, to mount on.
 const SCRATCH: &str = "/sys";
@@ -31,7 +34,7 @@ impl Embedded {
             let own = [&layout.staged(), &layout].map(|layout| Layer::Disk.upper(layout));
             let own = own.into_iter().find(|upper| upper.exists());
             // This also reaches a layer in memory.
-            let running = make::running_pid(&layout).map(|pid| clone_mount(pid, Path::new("/")));
+            let running = pid::running_pid(&layout).map(|pid| clone_mount(pid, Path::new("/")));
             // The container may have ended meanwhile.
             let ended = |error: &io::Error| {
                 matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH))

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use nix::sys::stat::{Mode, umask};
 
 use super::mounts;
+use verbs::{CREATE, EXEC, MOUNT};
 
 mod confine;
 pub(super) mod copy;
@@ -20,14 +21,8 @@ mod supervise;
 mod terminal;
 mod tmpfs;
 mod user;
+pub(super) mod verbs;
 pub(super) mod volumes;
-
-/// First argument of a helper that creates a container.
-pub const CREATE: &str = "__container-create";
-/// First argument of a helper that runs a command in a container.
-pub const EXEC: &str = "__container-exec";
-/// First argument of the hook that mounts file systems showing a container's namespaces.
-pub(super) const MOUNT: &str = "__container-mount";
 
 /// Runs a helper. `args` are the arguments after the program's name, starting with `CREATE` or
 /// `EXEC`. Must be called first in `main`, before any thread is started.

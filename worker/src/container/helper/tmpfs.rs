@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use weft_proto::file;
 
-use crate::container::{make, namespaces};
+use crate::container::{namespaces, pid};
 use crate::volumes::Locked;
 
 const USERS: &str = "users.json";
@@ -61,11 +61,11 @@ pub(super) fn join(volume: &Locked) -> io::Result<bool> {
 /// Records that a process has the file system at `target` that the caller has at the volume's
 /// directory.
 pub(super) fn add_user(volume: &Locked, pid: i32, target: &Path) -> io::Result<()> {
-    let Some(start_ticks) = make::start_ticks(pid) else { return Ok(()) };
+    let Some(start_ticks) = pid::start_ticks(pid) else { return Ok(()) };
     let mut users = users(volume)?;
     users.push(User {
         pid,
-        boot: make::boot_id(),
+        boot: pid::boot_id(),
         start_ticks,
         volume: volume.data().to_owned(),
         target: target.to_owned(),
@@ -81,11 +81,11 @@ fn users(volume: &Locked) -> io::Result<Vec<User>> {
         // Only a crash of the machine damages the file, and that ends all users.
         read => serde_json::from_slice(&read?).unwrap_or_default(),
     };
-    let boot = make::boot_id();
+    let boot = pid::boot_id();
     users.retain(|user| {
         user.boot == boot
             && user.volume == volume.data()
-            && make::start_ticks(user.pid) == Some(user.start_ticks)
+            && pid::start_ticks(user.pid) == Some(user.start_ticks)
     });
     Ok(users)
 }

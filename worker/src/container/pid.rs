@@ -1,0 +1,29 @@
+//! Finds the main process of a container without its shim. A pid counts only with the boot and the
+//! start time that the shim saved.
+
+use std::fs;
+
+use super::{layout::Layout, status::ShimStatus};
+
+/// Returns the status that the shim has saved.
+pub(super) fn saved_status(layout: &Layout) -> Option<ShimStatus> {
+    ShimStatus::parse(&fs::read_to_string(layout.status()).ok()?)
+}
+
+/// Returns the first process of a running container.
+pub(super) fn running_pid(layout: &Layout) -> Option<i32> {
+    let report = saved_status(layout).filter(|report| report.boot == boot_id())?;
+    report.status.pid.filter(|pid| start_ticks(*pid) == Some(report.pid_start))
+}
+
+pub(super) fn boot_id() -> String {
+    let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    text.trim().to_owned()
+}
+
+/// Returns field 22 of proc_pid_stat(5), the start time, which together with the pid identifies a
+/// process.
+pub(super) fn start_ticks(pid: i32) -> Option<u64> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
+}

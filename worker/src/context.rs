@@ -1,0 +1,34 @@
+//! Services that the drivers of containers and attachments share.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use crate::{
+    container::Runtime,
+    health::HealthRegistry,
+    images::Images,
+    reconciler::{Assigned, DataplaneReconciler},
+    report::ReportQueue,
+    resolv_conf::HostResolver,
+    volumes::Volumes,
+};
+
+pub struct Context {
+    pub runtime: Arc<dyn Runtime>,
+    /// Configures the containers' networks.
+    pub reconciler: DataplaneReconciler,
+    /// Serves the containers' DNS queries.
+    pub names: Arc<weft_dns::Server>,
+    /// Resolver configuration of the host.
+    pub host: Arc<HostResolver>,
+    /// Images of the containers.
+    pub images: Arc<Images>,
+    pub volumes: Volumes,
+    /// Receives reports about the tasks.
+    pub reports: Arc<ReportQueue>,
+    /// Health of the tasks' containers.
+    pub health: Arc<HealthRegistry>,
+    /// Assignments of this node.
+    pub assigned: watch::Receiver<Assigned>,
+}

@@ -1,0 +1,38 @@
+//! Errors of the operations on this node's containers and networks.
+
+use tonic::Status;
+use weft_model::Rejected;
+
+use super::{ProposeError, live::Failure};
+use crate::{container::Error, images};
+
+/// Error of an operation.
+#[derive(Debug, thiserror::Error)]
+pub enum CallError {
+    /// The change was rejected or could not be saved.
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+    /// The container could not be started.
+    #[error("{}", .0.message)]
+    Start(Failure),
+    #[error(transparent)]
+    Runtime(#[from] Error),
+    /// The node does not have the image, or cannot use it.
+    #[error(transparent)]
+    Image(#[from] images::Error),
+    /// The kernel did not apply the network in time.
+    #[error("the network is not ready: {reason}")]
+    NotReady { reason: String },
+    /// The managers rejected the request or are unreachable.
+    #[error("{}", .0.message())]
+    Managers(Status),
+    /// The host's network configuration cannot be read.
+    #[error(transparent)]
+    Facts(#[from] crate::facts::FactError),
+}
+
+impl From<Rejected> for CallError {
+    fn from(rejected: Rejected) -> Self {
+        Self::Propose(ProposeError::Rejected(rejected))
+    }
+}
