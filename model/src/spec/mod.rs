@@ -13,6 +13,8 @@ mod option;
 mod pin;
 mod policy;
 mod port;
+mod protocol;
+mod restart;
 mod run;
 mod security;
 mod service;
@@ -33,9 +35,9 @@ pub use option::{IpvlanMode, MacvlanMode};
 pub use pin::{ImagePin, RegistryAuth};
 pub use policy::{POLICY_PORTS_MAX, Policy};
 pub use port::{PublishMode, SERVICE_PORTS_MAX, ServicePort};
-pub use run::{
-    EndpointSpec, InvalidWord, Link, NetworkMode, Protocol, PublishSpec, Restart, RunSpec,
-};
+pub use protocol::{InvalidWord, Protocol};
+pub use restart::Restart;
+pub use run::{EndpointSpec, Link, NetworkMode, PublishSpec, RunSpec};
 pub use service::{
     EndpointMode, Mode, NetworkUse, Placement, RESTART_DELAY, Reservations, RestartCondition,
     RestartPolicy, ServiceSpec,
