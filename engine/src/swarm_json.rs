@@ -81,7 +81,7 @@ fn complete_template(template: &mut Value, spec: Option<&v1::ContainerSpec>) {
         *line = format!("{address} {name}").into();
     }
     for (value, mount) in items(container, "Mounts").zip(&spec.mounts) {
-        docker::service::complete_mount(value, mount);
+        docker::mount::complete_mount(value, mount);
     }
 }
 

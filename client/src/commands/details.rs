@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Context, inspect::get};
+use super::Context;
 use crate::{error::CliError, output::list};
 
 /// Prints the objects found by `get`, even if others are not found.

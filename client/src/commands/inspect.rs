@@ -138,7 +138,7 @@ fn is_not_found(status: &Status) -> bool {
     matches!(status.code(), Code::NotFound | Code::Unimplemented)
 }
 
-pub(super) async fn get(client: &Client, name: &str, kind: ObjectKind) -> Result<Value, Status> {
+async fn get(client: &Client, name: &str, kind: ObjectKind) -> Result<Value, Status> {
     let name = name.to_owned();
     match kind {
         ObjectKind::Container => {

@@ -6,7 +6,7 @@ pub mod cluster;
 pub mod container;
 mod host;
 pub mod image;
-mod mount;
+pub mod mount;
 pub mod network;
 pub mod node;
 pub mod port;

@@ -29,6 +29,11 @@ use crate::{
     moved, removed, renewal, roles, roots, serve,
 };
 
+/// Minimum interval between updates of the host's routes and resolvers.
+const FACTS_EVERY: Duration = Duration::from_secs(15);
+/// Updates take at most 1/100 of the time, because routers have many routes.
+const FACTS_SHARE: u32 = 100;
+
 impl Node {
     /// Starts the worker, adopts the containers and networks of a previous run, and rejoins the
     /// cluster if the node is a member.
@@ -153,11 +158,6 @@ impl Node {
         Ok(())
     }
 }
-
-/// Minimum interval between updates of the host's routes and resolvers.
-const FACTS_EVERY: Duration = Duration::from_secs(15);
-/// Updates take at most 1/100 of the time, because routers have many routes.
-const FACTS_SHARE: u32 = 100;
 
 /// Reports changed routes and resolvers to the leader, which must not choose overlapping subnets.
 /// Ports that cannot be published are reported at once, while the user waits for the service.

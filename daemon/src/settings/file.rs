@@ -15,65 +15,65 @@ const TYPOGRAPHIC: [char; 5] = ['“', '”', '‘', '’', '\u{a0}'];
 /// Keys of `weft.toml`. Each is also a flag.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(super) struct File {
-    pub(super) state_dir: Option<PathBuf>,
-    pub(super) run_dir: Option<PathBuf>,
-    pub(super) node_name: Option<String>,
+pub struct File {
+    pub state_dir: Option<PathBuf>,
+    pub run_dir: Option<PathBuf>,
+    pub node_name: Option<String>,
     #[serde(default)]
-    pub(super) label: Vec<String>,
-    pub(super) listen_addr: Option<SocketAddr>,
-    pub(super) metrics_addr: Option<SocketAddr>,
-    pub(super) docker_socket: Option<String>,
-    pub(super) docker_group: Option<String>,
-    pub(super) docker_read_socket: Option<String>,
-    pub(super) docker_read_group: Option<String>,
-    pub(super) web_addr: Option<SocketAddr>,
-    pub(super) log_level: Option<String>,
-    pub(super) log_format: Option<String>,
-    log_driver: Option<String>,
+    pub label: Vec<String>,
+    pub listen_addr: Option<SocketAddr>,
+    pub metrics_addr: Option<SocketAddr>,
+    pub docker_socket: Option<String>,
+    pub docker_group: Option<String>,
+    pub docker_read_socket: Option<String>,
+    pub docker_read_group: Option<String>,
+    pub web_addr: Option<SocketAddr>,
+    pub log_level: Option<String>,
+    pub log_format: Option<String>,
+    pub log_driver: Option<String>,
     #[serde(default)]
-    log_opt: Vec<String>,
+    pub log_opt: Vec<String>,
     #[serde(default)]
-    default_ulimit: Vec<String>,
+    pub default_ulimit: Vec<String>,
     #[serde(default)]
-    cdi_spec_dir: Vec<String>,
+    pub cdi_spec_dir: Vec<String>,
     // Defaults for new networks and containers, parsed like the flags.
-    pub(super) bridge: Option<String>,
-    pub(super) bip: Option<String>,
-    pub(super) fixed_cidr: Option<String>,
-    pub(super) mtu: Option<u32>,
-    pub(super) icc: Option<bool>,
-    pub(super) ip: Option<String>,
-    pub(super) ip_forward: Option<bool>,
-    pub(super) nftables: Option<bool>,
+    pub bridge: Option<String>,
+    pub bip: Option<String>,
+    pub fixed_cidr: Option<String>,
+    pub mtu: Option<u32>,
+    pub icc: Option<bool>,
+    pub ip: Option<String>,
+    pub ip_forward: Option<bool>,
+    pub nftables: Option<bool>,
     #[serde(default)]
-    pub(super) dns: Vec<String>,
+    pub dns: Vec<String>,
     #[serde(default)]
-    pub(super) dns_search: Vec<String>,
+    pub dns_search: Vec<String>,
     #[serde(default)]
-    pub(super) dns_opt: Vec<String>,
+    pub dns_opt: Vec<String>,
     #[serde(default)]
-    pub(super) default_address_pool: Vec<String>,
-    pub(super) publish_respects_host_firewall: Option<bool>,
-    pub(super) wireguard: Option<String>,
+    pub default_address_pool: Vec<String>,
+    pub publish_respects_host_firewall: Option<bool>,
+    pub wireguard: Option<String>,
     #[serde(default)]
-    pub(super) insecure_registry: Vec<String>,
-    pub(super) image_gc_threshold: Option<u8>,
+    pub insecure_registry: Vec<String>,
+    pub image_gc_threshold: Option<u8>,
     #[serde(default)]
-    pub(super) registry_mirror: Vec<String>,
+    pub registry_mirror: Vec<String>,
 }
 
-pub(super) fn read(path: Option<&Path>) -> anyhow::Result<File> {
+pub fn read(path: Option<&Path>) -> anyhow::Result<File> {
     let (path, text) = load(path)?;
     parse(&text).with_context(|| place(path))
 }
 
-pub(super) fn place(path: &Path) -> String {
+pub fn place(path: &Path) -> String {
     format!("configuration file {}", path.display())
 }
 
 /// Returns the path and the text of the configuration file. A missing default file is empty.
-pub(super) fn load(path: Option<&Path>) -> anyhow::Result<(&Path, String)> {
+pub fn load(path: Option<&Path>) -> anyhow::Result<(&Path, String)> {
     let (path, named) = match path {
         Some(path) => (path, true),
         None => (Path::new(DEFAULT_CONFIG), false),
@@ -90,7 +90,7 @@ pub(super) fn load(path: Option<&Path>) -> anyhow::Result<(&Path, String)> {
 }
 
 /// Parses a configuration file. Errors are a single line with the line number.
-pub(super) fn parse(text: &str) -> anyhow::Result<File> {
+pub fn parse(text: &str) -> anyhow::Result<File> {
     toml::from_str(text).map_err(|error: toml::de::Error| {
         let message = error.message().trim_end().replace('\n', ", ");
         // Replace the names of Rust types.

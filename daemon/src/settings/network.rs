@@ -2,7 +2,7 @@
 
 use weft_client::args::{daemon::NetworkDefaults, values};
 
-use super::file::{File, read};
+use super::file::File;
 
 /// Merges the flags with the keys of the file and validates the result.
 pub(super) fn network(flags: &NetworkDefaults, file: &File) -> anyhow::Result<NetworkDefaults> {

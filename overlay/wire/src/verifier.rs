@@ -14,7 +14,8 @@ use boringtun::{
 use crate::{
     Key, Reason,
     lane::{
-        Counters, Pair,
+        counters::Counters,
+        link::Pair,
         order::{Handle, Initiation, Order},
     },
     sys::Sending,

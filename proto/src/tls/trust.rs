@@ -7,7 +7,7 @@ use std::{
 
 use rustls::{
     CertificateError, Error, OtherError, RootCertStore,
-    client::WebPkiServerVerifier,
+    client::{WebPkiServerVerifier, danger::ServerCertVerifier as _},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::{
         WebPkiClientVerifier,

@@ -17,8 +17,8 @@ use weft_model::{
 use weft_proto::v1::{Container, GetContainerRequest, ListContainersRequest};
 use weft_worker::{
     container::{ContainerConfig, Limits, Runtime},
+    labels,
     reconciler::Source,
-    tasks::labels,
 };
 
 use crate::{lab::block_on, node::TestNode};

@@ -25,8 +25,8 @@ use weft_worker::{
     api::{Agent, Containers, Sources},
     container::{ContainerConfig, ContainerId, Image, Runtime},
     images::{Images, Settings},
+    labels,
     reconciler::{Assigned, ReconcileStatus, Source},
-    tasks::labels,
 };
 
 use crate::lab::Lab;

@@ -5,9 +5,9 @@
 //! the opposite one, and `handshake` manages sessions. `link` is the WireGuard state of a pair of
 //! keys, `links` finds it.
 
-mod counters;
+pub mod counters;
 mod handshake;
-mod link;
+pub mod link;
 mod links;
 pub mod order;
 mod outbox;

@@ -2,12 +2,16 @@
 
 use std::{
     fs,
-    os::fd::{AsFd, AsRawFd},
+    os::{
+        fd::{AsFd, AsRawFd},
+        unix::ffi::OsStringExt,
+    },
     path::Path,
     sync::atomic::Ordering,
     time::Duration,
 };
 
+use async_trait::async_trait;
 use tokio::sync::broadcast;
 use weft_model::secret::SecretData;
 

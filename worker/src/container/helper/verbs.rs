@@ -5,4 +5,4 @@ pub const CREATE: &str = "__container-create";
 /// First argument of a helper that runs a command in a container.
 pub const EXEC: &str = "__container-exec";
 /// First argument of the hook that mounts file systems showing a container's namespaces.
-pub(super) const MOUNT: &str = "__container-mount";
+pub const MOUNT: &str = "__container-mount";
