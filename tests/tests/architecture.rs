@@ -77,6 +77,7 @@ const CRATE_FOLDERS: &[(&str, &[&str])] = &[
     ("rtnetlink", &["overlay/src/kernel/"]),
     ("netlink_packet_route", &["overlay/src/kernel/"]),
     ("netlink_packet_netfilter", &["overlay/src/kernel/"]),
+    ("netlink_packet_wireguard", &["overlay/src/kernel/"]),
     ("netlink_sys", &["overlay/src/kernel/"]),
     // The fuzzer decodes messages itself.
     ("prost", &["proto/", "tests/fuzz/"]),

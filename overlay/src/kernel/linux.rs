@@ -9,14 +9,14 @@ use weft_wire::Config;
 use super::engine::WireEngine;
 use super::indexes::Indexes;
 use super::netns::NetnsHandle;
-use super::nft::ruleset::{self, Skeletons};
-use super::nft::{element, family, foreign, skeleton};
+use super::nft::ruleset::Skeletons;
+use super::nft::{foreign, skeleton};
 use super::ovs::Switches;
 use super::socket::Socket;
 use super::{Facts, HostLook, Kernel, KernelError, Look, Observation, SandboxLook, route, sysctl};
-use crate::dataplane::NetnsRef;
 use crate::kernel::state::{Family, Integrity, Netns, Object, Objects, Op, Table, put};
 use crate::names::TUNNEL_FILE;
+use crate::{dataplane::NetnsRef, kernel::state::NftObserver};
 
 mod execute;
 mod tunnel;
@@ -74,24 +74,15 @@ impl Sockets {
         Ok(index)
     }
 
-    /// Returns our tables in this namespace, and their elements.
+    /// Reads our tables in this namespace, and their contents.
     fn tables(
         &mut self,
         tables: &[Table],
         skeletons: &Skeletons,
         objects: &mut Objects,
     ) -> Result<(), KernelError> {
-        for table in tables {
-            let found = ruleset::dump(&mut self.netfilter, family(*table))?;
-            let Some(found) = found.filter(|found| !found.has_only_user_chain()) else { continue };
-            let intact = skeletons.get(table).is_some_and(|own| own.listed.is_contained_in(&found));
-            let integrity = if intact { Integrity::Intact } else { Integrity::Damaged };
-            put(objects, Object::Table(*table, integrity));
-            for set in table.sets().filter(|_| intact) {
-                element::dump(&mut self.netfilter, set, objects)?;
-            }
-        }
-        Ok(())
+        let socket = &mut self.netfilter;
+        Object::observe_nft(&mut NftObserver { socket, tables, skeletons, objects })
     }
 }
 

@@ -9,6 +9,8 @@ use std::net::IpAddr;
 use crate::dataplane::NetnsRef;
 use crate::kernel::state::{KernelState, Op};
 
+pub use wireguard::available::wireguard_available;
+
 pub mod checkup;
 pub(crate) mod conntrack;
 pub mod engine;
@@ -34,8 +36,6 @@ pub(crate) mod uapi;
 pub mod watch;
 pub(crate) mod wire;
 pub(crate) mod wireguard;
-
-pub use wireguard::wireguard_available;
 
 /// A kernel with links, routes and tables: Linux, or the [fake](crate::fake).
 pub trait Kernel {

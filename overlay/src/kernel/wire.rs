@@ -188,14 +188,6 @@ pub(crate) fn get_ip(bytes: &[u8]) -> Option<std::net::IpAddr> {
     <[u8; 16]>::try_from(bytes).ok().map(Into::into)
 }
 
-/// Returns the bytes of an address.
-pub(crate) fn ip_bytes(address: std::net::IpAddr) -> Vec<u8> {
-    match address {
-        std::net::IpAddr::V4(v4) => v4.octets().to_vec(),
-        std::net::IpAddr::V6(v6) => v6.octets().to_vec(),
-    }
-}
-
 /// Returns AF_INET or AF_INET6, as the byte in fixed parts.
 pub(crate) fn family_byte(address: std::net::IpAddr) -> u8 {
     if address.is_ipv4() { libc::AF_INET as u8 } else { libc::AF_INET6 as u8 }

@@ -4,19 +4,23 @@
 //! device is created in the tunnel's. Keys are in the messages only: no error and no operation
 //! prints them.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+pub(super) mod available;
+
 use std::time::{Duration, SystemTime};
+use std::{
+    fmt,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+};
 
 use ipnet::IpNet;
-use nix::sched::{CloneFlags, unshare};
+use netlink_packet_wireguard::WireguardAttribute;
+use rtnetlink::packet_core::Emitable as _;
 use weft_wire::PeerStatus;
 
 use super::KernelError;
-use super::route::link;
 use super::socket::Socket;
 use super::uapi::*;
-use super::wire::{Message, attribute, attributes, get_ip, get_u16, ip_bytes};
-use crate::kernel::state::{Link, LinkKind, Peer};
+use super::wire::{Message, attribute, attributes, get_ip, get_u16};
 
 /// Length of `struct genlmsghdr`.
 const FIXED: usize = 4;
@@ -29,11 +33,24 @@ const SESSION: Duration = Duration::from_secs(180);
 pub(crate) struct Family(u16);
 
 /// A device, as the kernel reports it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Default)]
 pub(crate) struct Device {
-    pub(crate) key: Option<weft_wire::Key>,
-    pub(crate) port: u16,
+    /// Body of the first message, which has the attributes of the device itself.
+    body: Vec<u8>,
     pub(crate) peers: Vec<SeenPeer>,
+}
+
+impl Device {
+    pub(crate) fn attribute(&self, kind: u16) -> Option<&[u8]> {
+        attribute(&self.body, FIXED, kind)
+    }
+}
+
+/// Hides the attributes, which include the private key.
+impl fmt::Debug for Device {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Device").field("peers", &self.peers).finish_non_exhaustive()
+    }
 }
 
 /// A peer, as the kernel reports it.
@@ -73,30 +90,6 @@ pub(crate) fn status(peers: &[&SeenPeer], now: SystemTime) -> PeerStatus {
         received: peers.iter().map(|peer| peer.received).sum(),
         ..PeerStatus::default()
     }
-}
-
-/// Checks whether this kernel has WireGuard, by creating a device in a temporary namespace. If
-/// WireGuard is a module, this loads it.
-///
-/// # Errors
-/// Fails with the reason.
-pub fn wireguard_available() -> Result<(), KernelError> {
-    let thread = std::thread::Builder::new().name("weft-wireguard".to_owned()).spawn(try_out);
-    let thread = thread.map_err(|error| KernelError::io("starting a thread", &error))?;
-    let panicked = |_| KernelError::errno("checking for WireGuard", libc::EIO);
-    thread.join().map_err(panicked)?
-}
-
-fn try_out() -> Result<(), KernelError> {
-    unshare(CloneFlags::CLONE_NEWNET)
-        .map_err(|errno| KernelError::errno("unshare", errno as i32))?;
-    let mut route = Socket::open(libc::NETLINK_ROUTE)?;
-    let create = link::create("wg", &Link::bare(LinkKind::WireGuard))
-        .ok_or_else(|| refusal(libc::EINVAL))?;
-    let answers = route.request(vec![create]);
-    let answers = answers.map_err(|error| KernelError::io("rtnetlink", &error))?;
-    answers.into_iter().find(Result::is_err).unwrap_or(Ok(())).map_err(refusal)?;
-    family(&mut Socket::open(libc::NETLINK_GENERIC)?).map(drop)
 }
 
 /// Converts the error of a failed device creation.
@@ -140,13 +133,11 @@ pub(crate) fn read(socket: &mut Socket, family: Family, index: u32) -> Result<De
             parts.push(parse(message.body));
         }
     })?;
-    Ok(parts.into_iter().fold(Device::default(), joined))
+    Ok(parts.into_iter().reduce(joined).unwrap_or_default())
 }
 
 /// Joins two parts of a device; a peer whose list was split continues in the next part.
 fn joined(mut device: Device, part: Device) -> Device {
-    device.key = device.key.or(part.key);
-    device.port = device.port.max(part.port);
     for peer in part.peers {
         match device.peers.iter_mut().find(|there| there.key == peer.key) {
             Some(there) => there.allowed.extend(peer.allowed),
@@ -157,11 +148,9 @@ fn joined(mut device: Device, part: Device) -> Device {
 }
 
 fn parse(body: &[u8]) -> Device {
-    let get = |kind| attribute(body, FIXED, kind);
-    let peers = get(WGDEVICE_A_PEERS).unwrap_or(&[]);
+    let peers = attribute(body, FIXED, WGDEVICE_A_PEERS).unwrap_or(&[]);
     Device {
-        key: get(WGDEVICE_A_PRIVATE_KEY).and_then(key),
-        port: get(WGDEVICE_A_LISTEN_PORT).and_then(|value| get_u16(value, 0)).unwrap_or(0),
+        body: body.to_vec(),
         peers: attributes(peers, 0).filter_map(|(_, peer)| parse_peer(peer)).collect(),
     }
 }
@@ -186,7 +175,7 @@ fn parse_peer(peer: &[u8]) -> Option<SeenPeer> {
     })
 }
 
-fn key(bytes: &[u8]) -> Option<weft_wire::Key> {
+pub(crate) fn key(bytes: &[u8]) -> Option<weft_wire::Key> {
     bytes.try_into().ok().map(weft_wire::Key)
 }
 
@@ -217,80 +206,20 @@ fn get_endpoint(bytes: &[u8]) -> Option<SocketAddr> {
     Some(SocketAddr::new(address, port))
 }
 
-/// Encodes an endpoint: family, port, and for IPv6 no flow, the address, no scope.
-fn endpoint_bytes(endpoint: SocketAddr) -> Vec<u8> {
-    let family = super::wire::family_byte(endpoint.ip());
-    let mut bytes = u16::from(family).to_ne_bytes().to_vec();
-    bytes.extend(endpoint.port().to_be_bytes());
-    if endpoint.is_ipv6() {
-        bytes.extend([0; 4]);
-    }
-    bytes.extend(ip_bytes(endpoint.ip()));
-    let length = if endpoint.is_ipv6() {
-        size_of::<libc::sockaddr_in6>()
-    } else {
-        size_of::<libc::sockaddr_in>()
-    };
-    bytes.resize(length, 0);
-    bytes
-}
-
-fn change(family: Family, index: u32) -> Message {
+/// Returns the message that sets attributes of a device.
+pub(crate) fn change(family: Family, index: u32, attributes: &[WireguardAttribute]) -> Message {
+    let mut body = vec![0; attributes.buffer_len()];
+    attributes.emit(&mut body);
     let header = [WG_CMD_SET_DEVICE, WG_GENL_VERSION, 0, 0];
     let mut message = Message::new(family.0, NLM_F_REQUEST | NLM_F_ACK, &header);
-    message.u32(WGDEVICE_A_IFINDEX, index);
+    message.u32(WGDEVICE_A_IFINDEX, index).raw(&body);
     message
-}
-
-/// Returns the message that sets the key and port of a device.
-pub(crate) fn write_secret(family: Family, index: u32, key: weft_wire::Key, port: u16) -> Message {
-    let mut message = change(family, index);
-    message.put(WGDEVICE_A_PRIVATE_KEY, &key.0);
-    message.put(WGDEVICE_A_LISTEN_PORT, &port.to_ne_bytes());
-    message
-}
-
-/// Returns the message that adds or changes a peer. Without an endpoint the peer keeps its own.
-pub(crate) fn write_peer(family: Family, index: u32, peer: &Peer) -> Message {
-    let mut message = change(family, index);
-    one_peer(&mut message, peer, WGPEER_F_REPLACE_ALLOWEDIPS, |item| {
-        if let Some(endpoint) = peer.endpoint {
-            item.put(WGPEER_A_ENDPOINT, &endpoint_bytes(endpoint));
-        }
-        item.put(WGPEER_A_PERSISTENT_KEEPALIVE_INTERVAL, &peer.keepalive.to_ne_bytes());
-        item.nest(WGPEER_A_ALLOWEDIPS, |list| {
-            for net in &peer.allowed {
-                list.nest(0, |allowed| {
-                    let family = u16::from(super::wire::family_byte(net.addr()));
-                    allowed.put(WGALLOWEDIP_A_FAMILY, &family.to_ne_bytes());
-                    allowed.put(WGALLOWEDIP_A_IPADDR, &ip_bytes(net.addr()));
-                    allowed.put(WGALLOWEDIP_A_CIDR_MASK, &[net.prefix_len()]);
-                });
-            }
-        });
-    });
-    message
-}
-
-/// Returns the message that removes a peer.
-pub(crate) fn remove_peer(family: Family, index: u32, peer: &Peer) -> Message {
-    let mut message = change(family, index);
-    one_peer(&mut message, peer, WGPEER_F_REMOVE_ME, |_| {});
-    message
-}
-
-fn one_peer(message: &mut Message, peer: &Peer, flags: u32, fill: impl FnOnce(&mut Message)) {
-    message.nest(WGDEVICE_A_PEERS, |peers| {
-        peers.nest(0, |item| {
-            item.put(WGPEER_A_PUBLIC_KEY, &peer.key.0).u32(WGPEER_A_FLAGS, flags);
-            fill(item);
-        });
-    });
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kernel::state::{Object, Objects, Peer, Secret, Verb};
     use crate::kernel::wire::messages;
 
     const FAMILY: Family = Family(0x21);
@@ -305,10 +234,28 @@ mod tests {
         }
     }
 
+    fn write_peer(peer: Peer) -> Message {
+        change(FAMILY, 3, &Object::Peer(peer).device_changes(&Verb::Add).unwrap())
+    }
+
+    fn secret() -> Object {
+        Object::Secret(Secret {
+            link: "weft-wg0".into(),
+            key: weft_wire::Key([9; 32]),
+            port: 51820,
+        })
+    }
+
+    fn read_back(objects: &[Object]) -> Device {
+        let changes = objects.iter().flat_map(|object| object.device_changes(&Verb::Add).unwrap());
+        let bytes = change(FAMILY, 3, &changes.collect::<Vec<_>>()).finish(1);
+        parse(messages(&bytes).next().unwrap().body)
+    }
+
     /// The bytes that `wg set` of wireguard-tools sends, except for our sequence number.
     #[test]
     fn peer_is_encoded_like_wg_set() {
-        let bytes = write_peer(FAMILY, 3, &peer("192.0.2.2:51822")).finish(1);
+        let bytes = write_peer(peer("192.0.2.2:51822")).finish(1);
         let mut expected: Vec<u8> = vec![
             140, 0, 0, 0, 0x21, 0, 5, 0, 1, 0, 0, 0, 0, 0, 0, 0, // nlmsghdr
             1, 1, 0, 0, // WG_CMD_SET_DEVICE
@@ -329,12 +276,11 @@ mod tests {
     #[test]
     fn written_messages_can_be_parsed() {
         for endpoint in ["192.0.2.2:51822", "[2001:db8::2]:51823"] {
-            let mut message = write_peer(FAMILY, 3, &peer(endpoint));
-            message.put(WGDEVICE_A_PRIVATE_KEY, &[9; 32]);
-            message.put(WGDEVICE_A_LISTEN_PORT, &51820u16.to_ne_bytes());
-            let bytes = message.finish(1);
-            let device = parse(messages(&bytes).next().unwrap().body);
-            assert_eq!((device.key, device.port), (Some(weft_wire::Key([9; 32])), 51820));
+            let written = [secret(), Object::Peer(peer(endpoint))];
+            let device = read_back(&written);
+            let mut observed = Objects::new();
+            Object::observe_device("weft-wg0", &device, &mut observed);
+            assert_eq!(observed.into_values().collect::<Vec<_>>(), written);
             let [seen] = &device.peers[..] else { panic!("{device:?}") };
             assert_eq!(seen.endpoint, endpoint.parse().ok());
             assert_eq!((seen.keepalive, seen.handshake), (25, None));
@@ -346,7 +292,7 @@ mod tests {
     fn split_peer_continues_in_the_next_part() {
         let one = |net: &str| {
             let allowed = vec![net.parse().unwrap()];
-            let bytes = write_peer(FAMILY, 3, &Peer { allowed, ..peer("") }).finish(1);
+            let bytes = write_peer(Peer { allowed, ..peer("") }).finish(1);
             parse(messages(&bytes).next().unwrap().body)
         };
         let whole = joined(joined(Device::default(), one("100.64.0.4/32")), one("100.64.0.5/32"));
@@ -357,7 +303,7 @@ mod tests {
 
     #[test]
     fn session_expires_after_three_minutes() {
-        let bytes = write_peer(FAMILY, 3, &peer("")).finish(1);
+        let bytes = write_peer(peer("")).finish(1);
         let mut seen = parse(messages(&bytes).next().unwrap().body).peers.remove(0);
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1000);
         assert!(!seen.is_alive(now));
@@ -369,7 +315,7 @@ mod tests {
 
     #[test]
     fn keys_are_not_printed() {
-        let device = Device { key: Some(weft_wire::Key([9; 32])), ..Device::default() };
+        let device = read_back(&[secret()]);
         assert!(!format!("{device:?}{:?}", peer("")).contains("9, 9"), "{device:?}");
     }
 

@@ -13,7 +13,7 @@ use crate::kernel::netns::NetnsHandle;
 use crate::kernel::nft::{family, ruleset, ruleset::Skeletons};
 use crate::kernel::route::link::Losses;
 use crate::kernel::socket::Socket;
-use crate::kernel::state::{Object, Objects, Op, Peer, Secret, Table, Verb, put};
+use crate::kernel::state::{Object, Objects, Op, Table, Verb, put};
 use crate::kernel::wireguard::{self, Device, Family, SeenPeer};
 use crate::kernel::{KernelError, route, sysctl};
 
@@ -74,17 +74,11 @@ impl TunnelNamespace {
         }
         let now = SystemTime::now();
         for name in self.devices.clone() {
-            let device = self.device(&name)?;
-            let secret = device
-                .key
-                .map(|key| Object::Secret(Secret { link: name.clone(), key, port: device.port }));
-            secret.into_iter().for_each(|object| put(&mut objects, object));
-            for peer in device.peers {
-                let endpoint = self.endpoint(&name, &peer, now);
-                let SeenPeer { key, allowed, keepalive, .. } = peer;
-                let peer = Peer { link: name.clone(), key, allowed, endpoint, keepalive };
-                put(&mut objects, Object::Peer(peer));
+            let mut device = self.device(&name)?;
+            for peer in &mut device.peers {
+                peer.endpoint = self.endpoint(&name, peer, now);
             }
+            Object::observe_device(&name, &device, &mut objects);
         }
         Ok(objects)
     }
@@ -114,27 +108,22 @@ impl TunnelNamespace {
     /// Executes one operation on a WireGuard device.
     pub(super) fn execute(&mut self, op: &Op) -> Result<(), KernelError> {
         let family = self.family()?;
-        let (message, peer) = match (&op.object, &op.verb) {
-            (Object::Secret(Secret { link, key, port }), Verb::Add | Verb::Change) => {
-                let index = self.sockets.index(link)?;
-                (wireguard::write_secret(family, index, *key, *port), None)
-            }
-            (Object::Peer(peer), Verb::Remove) => {
-                self.endpoints.remove(&(peer.link.clone(), peer.key));
-                let index = self.sockets.index(&peer.link)?;
-                (wireguard::remove_peer(family, index, peer), None)
-            }
-            (Object::Peer(peer), Verb::Add | Verb::Change) => {
-                let index = self.sockets.index(&peer.link)?;
-                (wireguard::write_peer(family, index, peer), Some(peer))
-            }
-            _ => return Err(KernelError::InvalidOperation { op: op.to_string() }),
+        let (Some(link), Some(changes)) =
+            (op.object.links().pop(), op.object.device_changes(&op.verb))
+        else {
+            return Err(KernelError::InvalidOperation { op: op.to_string() });
         };
+        if let (Object::Peer(peer), Verb::Remove) = (&op.object, &op.verb) {
+            self.endpoints.remove(&(peer.link.clone(), peer.key));
+        }
+        let message = wireguard::change(family, self.sockets.index(link)?, &changes);
         let answers = self.generic.request(vec![message]);
         let answers = answers.map_err(|error| KernelError::io("WireGuard", &error))?;
         let refused = |errno| KernelError::errno("WireGuard", errno);
         answers.into_iter().find(Result::is_err).unwrap_or(Ok(())).map_err(refused)?;
-        if let Some((peer, endpoint)) = peer.and_then(|peer| Some((peer, peer.endpoint?))) {
+        if let (Object::Peer(peer), Verb::Add | Verb::Change) = (&op.object, &op.verb)
+            && let Some(endpoint) = peer.endpoint
+        {
             self.endpoints.insert((peer.link.clone(), peer.key), endpoint);
         }
         Ok(())

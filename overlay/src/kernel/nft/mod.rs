@@ -13,7 +13,7 @@ pub(crate) mod ruleset;
 pub(crate) mod skeleton;
 pub(crate) mod transaction;
 
-use crate::kernel::state::Table;
+use crate::kernel::state::nft::Table;
 use crate::kernel::uapi::{NFNL_SUBSYS_NFTABLES, NFPROTO_BRIDGE, NFPROTO_INET};
 use crate::kernel::wire::Message;
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{FIXED, NAME, family, message};
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
-use crate::kernel::state::Table;
+use crate::kernel::state::nft::Table;
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{Message, attribute, attributes, encode, get_text};
 

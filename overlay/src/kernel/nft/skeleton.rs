@@ -7,7 +7,7 @@ use super::listing;
 use super::ruleset::{self, Skeleton, Skeletons};
 use super::{family, missing, transaction};
 use crate::kernel::socket::Socket;
-use crate::kernel::state::Table;
+use crate::kernel::state::nft::Table;
 use crate::kernel::{KernelError, netns};
 
 const RULES: [(Table, &str); 4] = [

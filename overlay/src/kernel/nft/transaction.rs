@@ -2,8 +2,8 @@
 
 use std::io;
 
-use super::ruleset::{self, Skeletons};
-use super::{element, family, foreign};
+use super::element;
+use super::ruleset::Skeletons;
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
 use crate::kernel::state::{Element, Object, Op, Verb};
@@ -39,7 +39,9 @@ fn commit(socket: &mut Socket, skeletons: &Skeletons, ops: &[&Op]) -> Result<(),
                 &rest[count..]
             }
             _ => {
-                messages.extend(rules(first, socket, skeletons)?);
+                let invalid = || KernelError::InvalidOperation { op: first.to_string() };
+                let changes = first.object.nft_changes(&first.verb, socket, skeletons)?;
+                messages.extend(changes.ok_or_else(invalid)?);
                 after
             }
         };
@@ -75,33 +77,6 @@ fn elements(first: &Op, run: &[&Op]) -> Vec<Message> {
         })
         .collect();
     list.first().map_or_else(Vec::new, |element| element::change(kind, element.set, &list))
-}
-
-fn rules(op: &Op, socket: &mut Socket, skeletons: &Skeletons) -> Result<Vec<Message>, KernelError> {
-    let invalid = || KernelError::InvalidOperation { op: op.to_string() };
-    match (&op.object, &op.verb) {
-        (Object::Table(table, _), verb) => {
-            let skeleton = skeletons.get(table).ok_or_else(invalid)?;
-            let found = ruleset::dump(socket, family(*table))?;
-            match verb {
-                Verb::Remove => Ok(ruleset::remove(*table, skeleton, found.as_ref())),
-                Verb::Add | Verb::Change => Ok(ruleset::install(*table, skeleton, found.as_ref())),
-                Verb::AddPair { .. } => Err(invalid()),
-            }
-        }
-        (Object::ForwardAccept(family, _), verb) => {
-            let tables = foreign::look(socket)?.tables[foreign::index(*family)];
-            let found = foreign::find(socket, *family, tables)?;
-            let ours = found.iter().filter(|rule| rule.ours);
-            let mut messages: Vec<Message> =
-                ours.map(|rule| foreign::remove(rule, *family)).collect();
-            if *verb != Verb::Remove {
-                messages.push(foreign::insert(*family, tables).ok_or_else(invalid)?);
-            }
-            Ok(messages)
-        }
-        _ => Err(invalid()),
-    }
 }
 
 /// Returns the begin or end message of a transaction; both name the subsystem in network order

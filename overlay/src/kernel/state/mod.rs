@@ -5,31 +5,36 @@
 //! together. Each kind of object implements `ObjectKind` in a file of this folder, and has one line
 //! in `kinds!`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
+use netlink_packet_wireguard::WireguardAttribute;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 
 use super::{KernelError, indexes::Indexes, socket::Socket, uapi::NLM_F_CREATE, wire::Message};
+use super::{nft::ruleset::Skeletons, wireguard::Device};
 use crate::names::Mac;
 
 pub(super) mod address;
 mod flows;
 mod link;
 mod neighbour;
-mod nft;
+pub(super) mod nft;
+mod objects;
 pub(super) mod route;
 mod rule;
 mod switch;
 mod sysctl;
+mod table;
 mod tunnel;
 
 pub use flows::Flows;
 pub use link::{Link, LinkKind, LinkOrder, PortFlags};
 pub use neighbour::{Fdb, Neighbour};
 pub use nft::{Element, Field, Integrity, Kind, Set, Table};
+pub use objects::{link, link_names, links, parameters, put, remove_link};
 pub use route::{ProhibitRoute, Route};
 pub use rule::{Rule, RuleAction, RuleMatch};
 pub use switch::{Switch, SwitchPort};
@@ -74,7 +79,26 @@ pub(crate) trait ObjectKind<'a>: Copy + PartialEq {
         None
     }
 
-    /// Reads the objects of this kind over rtnetlink. Other backends read their own.
+    /// Returns the part of a transaction for [`Backend::Nft`].
+    fn nft_changes(self, _verb: &Verb, _socket: &mut Socket, _own: &Skeletons) -> NftChanges {
+        Ok(None)
+    }
+
+    /// Returns the attributes that [`Backend::Tunnel`] sets on the last of the links, a WireGuard
+    /// device.
+    fn device_changes(self, _verb: &Verb) -> Option<Vec<WireguardAttribute>> {
+        None
+    }
+
+    /// Reads the objects of this kind in our nftables tables.
+    fn observe_nft(_observer: &mut NftObserver<'_>) -> Result<(), KernelError> {
+        Ok(())
+    }
+
+    /// Adds the objects of this kind that a WireGuard device has.
+    fn observe_device(_link: &str, _device: &Device, _objects: &mut Objects) {}
+
+    /// Reads the objects of this kind over rtnetlink.
     fn observe(_observer: &mut Observer<'_>) -> Result<(), KernelError> {
         Ok(())
     }
@@ -148,6 +172,15 @@ macro_rules! kinds {
                 $(<($($(&$type),*)?)>::observe(observer)?;)*
                 Ok(())
             }
+
+            pub(super) fn observe_nft(observer: &mut NftObserver<'_>) -> Result<(), KernelError> {
+                $(<($($(&$type),*)?)>::observe_nft(observer)?;)*
+                Ok(())
+            }
+
+            pub(super) fn observe_device(link: &str, device: &Device, objects: &mut Objects) {
+                $(<($($(&$type),*)?)>::observe_device(link, device, objects);)*
+            }
         }
     };
 }
@@ -206,6 +239,19 @@ impl Object {
         dispatch!(self.request(verb, index))
     }
 
+    pub(super) fn nft_changes(
+        &self,
+        verb: &Verb,
+        socket: &mut Socket,
+        own: &Skeletons,
+    ) -> NftChanges {
+        dispatch!(self.nft_changes(verb, socket, own))
+    }
+
+    pub(super) fn device_changes(&self, verb: &Verb) -> Option<Vec<WireguardAttribute>> {
+        dispatch!(self.device_changes(verb))
+    }
+
     pub(crate) fn refusal(&self, duplicate: Option<&Object>, objects: &Objects) -> Option<i32> {
         dispatch!(self.refusal(duplicate, objects))
     }
@@ -261,6 +307,18 @@ impl Observer<'_> {
         Ok(())
     }
 }
+
+/// Reads the nftables objects of one namespace.
+pub(crate) struct NftObserver<'a> {
+    pub(super) socket: &'a mut Socket,
+    /// Our tables that belong in the namespace.
+    pub(super) tables: &'a [Table],
+    pub(super) skeletons: &'a Skeletons,
+    pub(super) objects: &'a mut Objects,
+}
+
+/// Messages of an nftables transaction, or `None` if the operation is invalid.
+pub(crate) type NftChanges = Result<Option<Vec<Message>>, KernelError>;
 
 /// A network namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -382,59 +440,4 @@ impl Op {
 /// Returns whether an observed object matches a desired one.
 pub fn satisfies(wanted: &Object, observed: &Object) -> bool {
     wanted.update(observed).is_none()
-}
-
-/// Inserts an object under its key.
-pub fn put(objects: &mut Objects, object: Object) {
-    objects.insert(object.key(), object);
-}
-
-/// Returns the link of that name, whatever its order.
-pub fn link<'a>(objects: &'a Objects, name: &str) -> Option<&'a Link> {
-    [LinkOrder::First, LinkOrder::Second, LinkOrder::Third].into_iter().find_map(|order| {
-        match objects.get(&Key::Link(order, name.to_owned())) {
-            Some(Object::Link(_, link)) => Some(link),
-            Some(_) | None => None,
-        }
-    })
-}
-
-/// Returns all links, with their names.
-pub fn links(objects: &Objects) -> impl Iterator<Item = (&String, &Link)> {
-    let from_first = objects.range(Key::Link(LinkOrder::First, String::new())..);
-    from_first.map_while(|(_, object)| match object {
-        Object::Link(name, link) => Some((name, link)),
-        _ => None,
-    })
-}
-
-/// Returns the names of the links that meet a condition.
-pub fn link_names(objects: &Objects, condition: impl Fn(&Link) -> bool) -> Vec<String> {
-    links(objects).filter(|(_, link)| condition(link)).map(|(name, _)| name.clone()).collect()
-}
-
-/// Returns the paths of the kernel parameters among the objects.
-pub fn parameters(objects: &Objects) -> BTreeSet<String> {
-    let paths = objects.keys().filter_map(|key| match key {
-        Key::Sysctl(path) => Some(path.clone()),
-        _ => None,
-    });
-    paths.collect()
-}
-
-/// Removes a link as the kernel does: its addresses, FDB entries, neighbours and routes are removed
-/// too, and the ports of a bridge are detached.
-pub fn remove_link(objects: &mut Objects, name: &str) {
-    objects.retain(|_, object| match object {
-        Object::Link(other, _) => other != name,
-        other => !other.rests_on(name),
-    });
-    for object in objects.values_mut() {
-        if let Object::Link(_, link) = object
-            && link.master.as_deref() == Some(name)
-        {
-            link.master = None;
-            link.port = None;
-        }
-    }
 }

@@ -6,7 +6,6 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::{Backend, Family, Key, Object, ObjectKind, Objects, Update, Verb};
 use crate::names::Mac;
 
 /// One of our tables. All are called `weft`.
@@ -322,79 +321,5 @@ impl fmt::Display for Element {
             write!(f, " : {}", join(&self.value))?;
         }
         write!(f, " }}")
-    }
-}
-
-impl ObjectKind<'_> for (&Table, &Integrity) {
-    const NAME: &'static str = "nft-table";
-    const BACKEND: Backend = Backend::Nft;
-
-    fn key(self) -> Key {
-        Key::Table(*self.0)
-    }
-
-    fn print(self, verb: &Verb, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match verb {
-            Verb::Remove => write!(f, "nft delete table {}", self.0.spelled()),
-            _ => write!(f, "nft -f {:?}.nft", self.0),
-        }
-    }
-
-    fn is_satisfied_by(self, (_, observed): Self) -> bool {
-        *observed == Integrity::Intact
-    }
-
-    fn update(self, _: Self) -> Update {
-        Update::Add
-    }
-}
-
-impl ObjectKind<'_> for &Element {
-    const NAME: &'static str = "nft-element";
-    const BACKEND: Backend = Backend::Nft;
-
-    fn key(self) -> Key {
-        Key::Element(self.set, self.key.clone())
-    }
-
-    fn print(self, verb: &Verb, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "nft {} element {self}", verb.either("add", "delete"))
-    }
-
-    /// A map element cannot be replaced: it is removed and added in one transaction.
-    fn update(self, _: Self) -> Update {
-        Update::Recreate
-    }
-
-    /// Elements are removed with their table.
-    fn needs_removal(self, wanted: &Objects) -> bool {
-        wanted.contains_key(&Key::Table(self.set.table()))
-    }
-
-    fn refusal(self, duplicate: Option<&Object>, objects: &Objects) -> Option<i32> {
-        match duplicate {
-            Some(Object::Element(old)) => (old != self).then_some(libc::EEXIST),
-            _ => (!objects.contains_key(&Key::Table(self.set.table()))).then_some(libc::ENOENT),
-        }
-    }
-}
-
-/// [`Object::ForwardAccept`].
-impl ObjectKind<'_> for (&Family, &Integrity) {
-    const NAME: &'static str = "nft-passage";
-    const BACKEND: Backend = Backend::Nft;
-
-    fn key(self) -> Key {
-        Key::ForwardAccept(*self.0)
-    }
-
-    fn print(self, verb: &Verb, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let program = if *self.0 == Family::V6 { "ip6tables" } else { "iptables" };
-        write!(
-            f,
-            "{program} {} DOCKER-USER -m mark --mark 0x1000/0x1000",
-            verb.either("-I", "-D")
-        )?;
-        write!(f, " -m comment --comment weft -j ACCEPT")
     }
 }

@@ -4,9 +4,16 @@
 use std::{fmt, net::SocketAddr};
 
 use ipnet::IpNet;
+use netlink_packet_wireguard::{
+    WireguardAddressFamily, WireguardAllowedIp, WireguardAllowedIpAttr, WireguardAttribute,
+    WireguardPeer, WireguardPeerAttribute as PeerAttribute, WireguardPeerFlags,
+};
 use weft_wire::Config;
 
-use super::{Backend, Key, Object, ObjectKind, Objects, Update, Verb};
+use super::{Backend, Key, Object, ObjectKind, Objects, Update, Verb, put};
+use crate::kernel::uapi::{WGDEVICE_A_LISTEN_PORT, WGDEVICE_A_PRIVATE_KEY};
+use crate::kernel::wire::get_u16;
+use crate::kernel::wireguard::{self, Device, SeenPeer};
 
 /// [`Object::Namespace`], which has no fields.
 impl ObjectKind<'_> for () {
@@ -54,6 +61,19 @@ impl<'a> ObjectKind<'a> for &'a Secret {
     /// A key is removed with its link.
     fn needs_removal(self, _: &Objects) -> bool {
         false
+    }
+
+    fn device_changes(self, verb: &Verb) -> Option<Vec<WireguardAttribute>> {
+        let key = WireguardAttribute::PrivateKey(self.key.0);
+        verb.either(Some(vec![key, WireguardAttribute::ListenPort(self.port)]), None)
+    }
+
+    fn observe_device(link: &str, device: &Device, objects: &mut Objects) {
+        let port = device.attribute(WGDEVICE_A_LISTEN_PORT).and_then(|value| get_u16(value, 0));
+        if let Some(key) = device.attribute(WGDEVICE_A_PRIVATE_KEY).and_then(wireguard::key) {
+            let secret = Secret { link: link.to_owned(), key, port: port.unwrap_or(0) };
+            put(objects, Object::Secret(secret));
+        }
     }
 }
 
@@ -116,6 +136,37 @@ impl<'a> ObjectKind<'a> for &'a Peer {
         let endpoint = self.endpoint.filter(|_| moved);
         Update::ChangeWith(Object::Peer(Peer { endpoint, ..self.clone() }))
     }
+
+    fn device_changes(self, verb: &Verb) -> Option<Vec<WireguardAttribute>> {
+        let flags =
+            verb.either(WireguardPeerFlags::ReplaceAllowedIps, WireguardPeerFlags::RemoveMe);
+        let mut peer = vec![PeerAttribute::PublicKey(self.key.0), PeerAttribute::Flags(flags)];
+        if *verb != Verb::Remove {
+            peer.extend(self.endpoint.map(PeerAttribute::Endpoint));
+            peer.push(PeerAttribute::PersistentKeepalive(self.keepalive));
+            peer.push(PeerAttribute::AllowedIps(self.allowed.iter().map(allowed_ip).collect()));
+        }
+        Some(vec![WireguardAttribute::Peers(vec![WireguardPeer(peer)])])
+    }
+
+    fn observe_device(link: &str, device: &Device, objects: &mut Objects) {
+        for SeenPeer { key, allowed, endpoint, keepalive, .. } in device.peers.iter().cloned() {
+            let peer = Peer { link: link.to_owned(), key, allowed, endpoint, keepalive };
+            put(objects, Object::Peer(peer));
+        }
+    }
+}
+
+fn allowed_ip(net: &IpNet) -> WireguardAllowedIp {
+    let family = match net {
+        IpNet::V4(_) => WireguardAddressFamily::Ipv4,
+        IpNet::V6(_) => WireguardAddressFamily::Ipv6,
+    };
+    WireguardAllowedIp(vec![
+        WireguardAllowedIpAttr::Family(family),
+        WireguardAllowedIpAttr::IpAddr(net.addr()),
+        WireguardAllowedIpAttr::Cidr(net.prefix_len()),
+    ])
 }
 
 impl ObjectKind<'_> for &Config {

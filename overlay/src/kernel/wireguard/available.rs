@@ -1,0 +1,35 @@
+//! Checks whether the kernel has WireGuard.
+
+use nix::sched::{CloneFlags, unshare};
+
+use super::{family, refusal};
+use crate::kernel::{
+    KernelError,
+    route::link,
+    socket::Socket,
+    state::{Link, LinkKind},
+};
+
+/// Checks whether this kernel has WireGuard, by creating a device in a temporary namespace. If
+/// WireGuard is a module, this loads it.
+///
+/// # Errors
+/// Fails with the reason.
+pub fn wireguard_available() -> Result<(), KernelError> {
+    let thread = std::thread::Builder::new().name("weft-wireguard".to_owned()).spawn(try_out);
+    let thread = thread.map_err(|error| KernelError::io("starting a thread", &error))?;
+    let panicked = |_| KernelError::errno("checking for WireGuard", libc::EIO);
+    thread.join().map_err(panicked)?
+}
+
+fn try_out() -> Result<(), KernelError> {
+    unshare(CloneFlags::CLONE_NEWNET)
+        .map_err(|errno| KernelError::errno("unshare", errno as i32))?;
+    let mut route = Socket::open(libc::NETLINK_ROUTE)?;
+    let create = link::create("wg", &Link::bare(LinkKind::WireGuard))
+        .ok_or_else(|| refusal(libc::EINVAL))?;
+    let answers = route.request(vec![create]);
+    let answers = answers.map_err(|error| KernelError::io("rtnetlink", &error))?;
+    answers.into_iter().find(Result::is_err).unwrap_or(Ok(())).map_err(refusal)?;
+    family(&mut Socket::open(libc::NETLINK_GENERIC)?).map(drop)
+}
