@@ -11,6 +11,8 @@ pub mod check;
 pub mod command;
 pub mod constraint;
 pub mod error;
+#[doc(hidden)]
+pub mod fixtures;
 pub mod id;
 pub mod mac;
 pub mod object;

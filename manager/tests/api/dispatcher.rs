@@ -103,21 +103,9 @@ fn description(id: NodeId) -> NodeDescription {
     // Derive both addresses from the ID, because members must have different ones.
     let last = if id == MANAGER { 1 } else { 2 };
     NodeDescription {
-        hostname: format!("n{last}"),
         address: SocketAddr::from(([10, 0, 0, last], 2377)),
         data_path: [10, 0, 0, last].into(),
-        os: "linux".into(),
-        architecture: "x86_64".into(),
-        engine_version: "0".into(),
-        nano_cpus: 1,
-        memory: 1,
-        used_prefixes: Default::default(),
-        certificate_expires: None,
-        no_ipv6: false,
-        machine: String::new(),
-        certificate_root: String::new(),
-        trusted_root: String::new(),
-        unavailable_ports: Default::default(),
+        ..weft_model::fixtures::description(last)
     }
 }
 

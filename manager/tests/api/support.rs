@@ -208,18 +208,10 @@ pub fn describe(name: &str, address: SocketAddr) -> NodeDescription {
         hostname: name.to_owned(),
         address,
         data_path: [127, 1, port[0], port[1]].into(),
-        os: "linux".to_owned(),
-        architecture: "x86_64".to_owned(),
-        engine_version: "0".to_owned(),
         nano_cpus: 2_000_000_000,
         memory: 1 << 30,
-        used_prefixes: BTreeSet::new(),
-        certificate_expires: None,
-        no_ipv6: false,
         machine: format!("machine of {name}"),
-        certificate_root: String::new(),
-        trusted_root: String::new(),
-        unavailable_ports: Default::default(),
+        ..weft_model::fixtures::description(1)
     }
 }
 

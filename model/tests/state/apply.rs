@@ -53,7 +53,7 @@ fn new_node(number: u8, host: u8, role: Role) -> NewNode {
 }
 
 fn description(number: u8, host: u8) -> NodeDescription {
-    NodeDescription { hostname: format!("n{number}"), ..crate::support::description(host) }
+    NodeDescription { hostname: format!("n{number}"), ..weft_model::fixtures::description(host) }
 }
 
 fn few() -> impl Strategy<Value = u8> {
@@ -364,7 +364,7 @@ fn command(state: &State, what: Try) -> Command {
 fn started() -> State {
     let mut state = State::default();
     let command = Command::CreateCluster {
-        cluster: Box::new(crate::support::cluster()),
+        cluster: Box::new(weft_model::fixtures::cluster()),
         node: new_node(0, 1, Role::Manager),
     };
     let proposal = Proposal { request: None, now: Time(1), commands: vec![command] };

@@ -41,7 +41,7 @@ impl World {
     /// service on the first network.
     fn new() -> Self {
         let mut world = Self { state: State::default(), index: 0 };
-        let cluster = Cluster { id: CLUSTER, ..crate::support::cluster() };
+        let cluster = Cluster { id: CLUSTER, ..weft_model::fixtures::cluster() };
         let node = new_node(MANAGER, 1, Role::Manager);
         world.make(Command::CreateCluster { cluster: Box::new(cluster), node });
         let node = new_node(WORKER, 2, Role::Worker);
@@ -138,7 +138,7 @@ fn subnet(cidr: &str, gateway: &str) -> Subnet {
 }
 
 fn new_node(id: NodeId, host: u8, role: Role) -> NewNode {
-    let description = crate::support::description(host);
+    let description = weft_model::fixtures::description(host);
     NewNode { id, spec: NodeSpec { role, ..NodeSpec::default() }, description }
 }
 

@@ -11,7 +11,7 @@ use weft_model::{
 };
 
 fn description(number: u8, version: &str) -> NodeDescription {
-    NodeDescription { engine_version: version.into(), ..crate::support::description(number) }
+    NodeDescription { engine_version: version.into(), ..weft_model::fixtures::description(number) }
 }
 
 fn node_id(number: u8) -> NodeId {
@@ -31,7 +31,7 @@ fn with(version: &str) -> State {
         spec: Default::default(),
         description: description(number, version),
     };
-    let cluster = crate::support::cluster();
+    let cluster = weft_model::fixtures::cluster();
     let secret = cluster.tokens.worker;
     apply(&mut state, Command::CreateCluster { cluster: Box::new(cluster), node: new(1, VERSION) })
         .unwrap();

@@ -7,5 +7,4 @@ mod level;
 mod local;
 mod point_to_point;
 mod root;
-mod support;
 mod tunnel;

@@ -24,7 +24,7 @@ fn apply(state: &mut State, command: Command) -> Result<(), Rejected> {
 /// Returns a cluster of three nodes, the first a manager, with certificates of the first root.
 fn cluster(version: &str) -> State {
     let mut state = State::default();
-    let mut cluster = crate::support::cluster();
+    let mut cluster = weft_model::fixtures::cluster();
     cluster.root_certificate = "root 0".into();
     let secret = cluster.tokens.worker;
     let new = |number: u8, version: &str| NewNode {
@@ -32,7 +32,7 @@ fn cluster(version: &str) -> State {
         spec: Default::default(),
         description: NodeDescription {
             engine_version: version.into(),
-            ..crate::support::description(number)
+            ..weft_model::fixtures::description(number)
         },
     };
     let create = Command::CreateCluster { cluster: Box::new(cluster), node: new(1, VERSION) };

@@ -28,7 +28,7 @@ fn new_node(number: u8, role: Role) -> NewNode {
     NewNode {
         id: id(number),
         spec: NodeSpec { role, ..NodeSpec::default() },
-        description: crate::support::description(number),
+        description: weft_model::fixtures::description(number),
     }
 }
 
@@ -51,7 +51,7 @@ fn report(keys: impl IntoIterator<Item = (u64, PublicKey)>) -> TunnelReport {
 impl World {
     fn new() -> Self {
         let mut world = Self { state: State::default(), now: Time(1_000) };
-        let cluster = crate::support::cluster();
+        let cluster = weft_model::fixtures::cluster();
         let node = new_node(1, Role::Manager);
         world.done(Command::CreateCluster { cluster: Box::new(cluster), node });
         for number in 2..=3 {

@@ -131,18 +131,11 @@ pub(super) fn description(host: HostId, level: Level) -> NodeDescription {
         hostname: host_name(host),
         address: address(host),
         data_path: address(host).ip(),
-        os: "linux".to_owned(),
-        architecture: "x86_64".to_owned(),
         engine_version: schema::release(level).to_owned(),
         nano_cpus: 4_000_000_000,
         memory: 8 << 30,
-        used_prefixes: [].into(),
-        certificate_expires: None,
-        no_ipv6: false,
         machine: host_name(host),
-        certificate_root: String::new(),
-        trusted_root: String::new(),
-        unavailable_ports: Default::default(),
+        ..weft_model::fixtures::description(1)
     }
 }
 

@@ -1,10 +1,11 @@
-//! Common objects for tests of the state.
+//! Objects for the tests of this crate and of those that build on it.
 
-use weft_model::{
+use crate::{
     Cluster, ClusterId, Time,
     object::{ClusterSpec, Meta, NodeDescription, Tokens},
 };
 
+/// Returns a cluster without a root certificate, whose worker token is `[1; 16]`.
 pub fn cluster() -> Cluster {
     Cluster {
         id: ClusterId::from_bytes([9; 32]),
@@ -24,8 +25,8 @@ pub fn cluster() -> Cluster {
 pub fn description(number: u8) -> NodeDescription {
     NodeDescription {
         hostname: format!("n{number}"),
-        address: format!("10.99.0.{number}:2377").parse().unwrap(),
-        data_path: format!("10.99.0.{number}").parse().unwrap(),
+        address: ([10, 99, 0, number], 2377).into(),
+        data_path: [10, 99, 0, number].into(),
         os: "linux".into(),
         architecture: "x86_64".into(),
         engine_version: "0".into(),
