@@ -238,7 +238,7 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
         facts::read().map_err(|error| failed("failed to read system information", &error))?;
     let found = node.worker().runtime().list().await.unwrap_or_default();
     let running = found.iter().filter(|found| found.status.phase == Phase::Running).count();
-    let contact = node.worker().contact().borrow().clone();
+    let session_status = node.worker().session_status().borrow().clone();
     let wireguard = node.worker().wireguard();
     let paused = found.iter().filter(|found| found.paused).count();
     let reloaded = node.reloaded.load_full();
@@ -283,9 +283,10 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
     info.node_addr = member.address.ip().to_string();
     info.data_path_addr = member.data_path.to_string();
     info.managers = node.known_managers().iter().map(ToString::to_string).collect();
-    info.warnings.extend(contact.copy.then(|| format!("{}; {COPY_HINT}", contact.error)));
+    info.warnings
+        .extend(session_status.copy.then(|| format!("{}; {COPY_HINT}", session_status.error)));
     info.warnings.extend(member.address.ip().is_loopback().then(|| ONLY_NODE.to_owned()));
-    info.session_error = contact.error;
+    info.session_error = session_status.error;
     info.certificate_expires_at = Some(value::timestamp(node::expires(&joined.identity)));
     if let Some(manager) = node.manager() {
         let state = manager.view();

@@ -120,7 +120,7 @@ async fn probe_ports(node: &Node, joined: &Joined, plan: Option<Plan>) -> Vec<Po
         if let Some(manager) = node.manager() {
             return api::probe::nodes(&manager, manager.node(), request).await;
         }
-        let session = node.worker().contact().borrow().manager;
+        let session = node.worker().session_status().borrow().manager;
         let target = session.and_then(|manager| manager.to_string().parse::<HostPort>().ok());
         let Some(target) = target else { return ProbeNodesResponse::default() };
         let mut client = DispatcherServiceClient::new(tls::channel(&joined.identity, &target));

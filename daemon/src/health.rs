@@ -28,12 +28,12 @@ pub(super) async fn report(node: Weak<Node>, reporter: HealthReporter) {
     loop {
         let Some(present) = node.upgrade() else { return };
         let (mut managers, mut joined) = (present.watch_managers(), present.watch_joined());
-        let mut contact = present.worker().contact();
+        let mut session_status = present.worker().session_status();
         let locked = present.is_locked();
         drop(present);
         let manager = managers.borrow_and_update().clone();
         let member = joined.borrow_and_update().is_some() || locked;
-        let in_session = contact.borrow_and_update().manager.is_some();
+        let in_session = session_status.borrow_and_update().manager.is_some();
         let mut leadership = manager.map(|manager| manager.store().leadership());
         let led = match &mut leadership {
             Some(leadership) => leadership.borrow_and_update().leader.is_some(),
@@ -60,7 +60,7 @@ pub(super) async fn report(node: Weak<Node>, reporter: HealthReporter) {
             () = elected => {}
             changed = managers.changed() => if changed.is_err() { return },
             changed = joined.changed() => if changed.is_err() { return },
-            changed = contact.changed() => if changed.is_err() { return },
+            changed = session_status.changed() => if changed.is_err() { return },
         }
     }
 }

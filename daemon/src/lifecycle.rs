@@ -194,8 +194,8 @@ pub(super) fn refused_start(error: StartError) -> Status {
 
 /// Waits until the node is connected, so that the user's next command succeeds.
 async fn wait_for_session(node: &Arc<Node>) {
-    let mut contact = node.worker().contact();
-    let in_touch = contact.wait_for(|contact| contact.manager.is_some());
+    let mut session_status = node.worker().session_status();
+    let in_touch = session_status.wait_for(|session_status| session_status.manager.is_some());
     // The node is a member even if it is not connected yet.
     let _ = tokio::time::timeout(SESSION_DEADLINE, in_touch).await;
 }

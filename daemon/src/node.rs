@@ -303,10 +303,10 @@ impl Node {
 
     /// Returns the known addresses of the managers.
     pub fn known_managers(&self) -> Vec<SocketAddr> {
-        let contact = self.worker.contact().borrow().managers.clone();
-        match (contact.is_empty(), self.joined()) {
+        let session_status = self.worker.session_status().borrow().managers.clone();
+        match (session_status.is_empty(), self.joined()) {
             (true, Some(joined)) => joined.member().managers,
-            (true, None) | (false, _) => contact,
+            (true, None) | (false, _) => session_status,
         }
     }
 }

@@ -23,9 +23,11 @@ const DEADLINE: Duration = Duration::from_secs(5);
 
 /// Waits until the managers report that the node was removed, while it is a member.
 pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
-    let Some(mut contact) = node.upgrade().map(|node| node.worker().contact()) else { return };
+    let Some(mut session_status) = node.upgrade().map(|node| node.worker().session_status()) else {
+        return;
+    };
     loop {
-        if contact.wait_for(|contact| contact.removed).await.is_err() {
+        if session_status.wait_for(|session_status| session_status.removed).await.is_err() {
             return;
         }
         let Some(node) = node.upgrade() else { return };
@@ -35,7 +37,7 @@ pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
         }
         drop(node);
         // Changes only if a manager accepts the node again.
-        if contact.wait_for(|contact| !contact.removed).await.is_err() {
+        if session_status.wait_for(|session_status| !session_status.removed).await.is_err() {
             return;
         }
     }

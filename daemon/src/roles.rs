@@ -20,12 +20,14 @@ const REMOVAL_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Applies the role assigned by the cluster, while the node is a member.
 pub async fn run(node: Weak<Node>) {
-    let Some(mut contact) = node.upgrade().map(|node| node.worker().contact()) else { return };
+    let Some(mut session_status) = node.upgrade().map(|node| node.worker().session_status()) else {
+        return;
+    };
     loop {
-        let wanted = contact.borrow_and_update().role;
+        let wanted = session_status.borrow_and_update().role;
         let Some(strong) = node.upgrade() else { return };
         let Some(joined) = strong.joined() else { return };
-        let managers = contact.borrow().managers.clone();
+        let managers = session_status.borrow().managers.clone();
         if !managers.is_empty()
             && let Err(error) = strong.update_member(&joined, |member| member.managers = managers)
         {
@@ -33,7 +35,7 @@ pub async fn run(node: Weak<Node>) {
         }
         // A node that was promoted again while it was away is a worker first, to get a new store.
         let superseded = strong.manager().is_some_and(|manager| manager.is_superseded());
-        let in_session = contact.borrow().manager.is_some();
+        let in_session = session_status.borrow().manager.is_some();
         let wanted = if superseded && in_session { Some(Role::Worker) } else { wanted };
         let done = match wanted {
             Some(role) if role != joined.member().role => change(&strong, &joined, role).await,
@@ -42,7 +44,7 @@ pub async fn run(node: Weak<Node>) {
         drop(strong);
         match done {
             Ok(()) => {
-                if contact.changed().await.is_err() {
+                if session_status.changed().await.is_err() {
                     return;
                 }
             }

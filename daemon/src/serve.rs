@@ -158,7 +158,7 @@ fn cluster_facts(node: &Weak<Node>) -> ClusterFacts {
     let Some(node) = node.upgrade() else { return ClusterFacts::default() };
     let mut managers = node.known_managers();
     // The manager of the current session is known to respond.
-    let session = node.worker().contact().borrow().manager;
+    let session = node.worker().session_status().borrow().manager;
     managers.sort_by_key(|manager| Some(*manager) != session);
     let (_, assignments) = node.worker().assigned().borrow().clone();
     let revoked = match assignments.items.get(&Key::Cluster) {

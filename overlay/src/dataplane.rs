@@ -50,7 +50,7 @@ pub struct Dataplane {
     /// Addresses of sandboxes on overlays that accept only these connections from other members.
     pub protected: BTreeMap<IpAddr, BTreeSet<Allowed>>,
     /// Point-to-point links between sandboxes, by their own key.
-    pub cables: BTreeMap<String, PointToPointLink>,
+    pub point_to_point: BTreeMap<String, PointToPointLink>,
     /// Limits on changes to the host.
     pub host: HostPolicy,
 }

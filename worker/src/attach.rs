@@ -28,7 +28,7 @@ pub use netns::{Identity, NetnsError, RouteOwner};
 pub(crate) use netns::{check_ifname, is_there, way_out};
 pub use router::Routers;
 pub use sandbox::adopted;
-pub use store::{AttachmentStore, AttachmentStoreError, INTENTS_MAX, Intent, Phase};
+pub use store::{AttachmentStore, AttachmentStoreError, INTENTS_MAX, Intent, Progress};
 pub use weft_overlay::kernel::router::{Device, DeviceKind};
 
 use crate::container::ContainerId;

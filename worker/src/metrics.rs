@@ -35,7 +35,7 @@ const PATIENCE: Duration = Duration::from_millis(700);
 
 /// The worker's values at one moment.
 pub struct Reading {
-    pub contact: SessionStatus,
+    pub session_status: SessionStatus,
     /// Assignments of the managers.
     pub assigned: Assigned,
     /// Status of the data plane.
@@ -93,7 +93,7 @@ pub async fn read(worker: &Worker, run_dir: &Path) -> Reading {
     let rooms =
         directories.into_iter().filter_map(|(name, dir)| Some((name, DiskSpace::of(&dir)?)));
     Reading {
-        contact: worker.contact().borrow().clone(),
+        session_status: worker.session_status().borrow().clone(),
         assigned: worker.assigned().borrow().clone(),
         reconcile_status: worker.dataplane_status().borrow().clone(),
         wireguard: worker.wireguard(),
@@ -111,7 +111,7 @@ pub async fn read(worker: &Worker, run_dir: &Path) -> Reading {
 pub fn families(reading: &Reading) -> Vec<Family> {
     let assignments = &*reading.assigned.1;
     let indexed = AssignmentIndex::new(assignments);
-    let mut all = session(&reading.contact, assignments, &reading.reconcile_status);
+    let mut all = session(&reading.session_status, assignments, &reading.reconcile_status);
     all.extend(data_plane(&reading.reconcile_status));
     all.push(counter("policy_drops", "Packets that policies have dropped", reading.policy_drops));
     all.extend(members(reading, &indexed));
@@ -134,14 +134,18 @@ fn label(name: &'static str, value: impl Into<String>) -> Labels {
 }
 
 fn session(
-    contact: &SessionStatus,
+    session_status: &SessionStatus,
     assignments: &Assignments,
     reconcile_status: &ReconcileStatus,
 ) -> Vec<Family> {
     let help = "Whether the node is connected to a manager";
     vec![
-        gauge("session_up", help, contact.manager.is_some()),
-        gauge("managers_known", "Managers whose addresses this node knows", contact.managers.len()),
+        gauge("session_up", help, session_status.manager.is_some()),
+        gauge(
+            "managers_known",
+            "Managers whose addresses this node knows",
+            session_status.managers.len(),
+        ),
         gauge(
             "assignments_revision",
             "Revision of the latest assignments from the managers",

@@ -99,7 +99,7 @@ pub struct Session<D> {
     /// Saves the assignments.
     pub cache: Cache,
     /// Receives the status of the session.
-    pub contact: watch::Sender<SessionStatus>,
+    pub session_status: watch::Sender<SessionStatus>,
     /// Seed for the order of managers and the delays.
     pub seed: [u8; 32],
 }
@@ -118,23 +118,23 @@ impl<D: Dial> Session<D> {
                 None => "no manager's address is known".to_owned().into(),
             };
             tracing::debug!(?manager, reason = ended.why, "the session with the manager has ended");
-            if ended.copy && !self.contact.borrow().copy {
+            if ended.copy && !self.session_status.borrow().copy {
                 tracing::error!(
                     reason = ended.why,
                     hint = COPY_HINT,
                     "this host has a copy of another node's state directory"
                 );
             }
-            if self.contact.borrow().manager.is_some() {
+            if self.session_status.borrow().manager.is_some() {
                 // The session was established: try all other managers before this one.
                 tried = DialAttempts { managers: manager.into_iter().collect(), all: false };
             }
-            self.contact.send_modify(|contact| {
-                contact.manager = None;
-                contact.error = ended.why;
-                contact.removed |= ended.removed;
-                contact.copy |= ended.copy;
-                contact.lost.get_or_insert_with(Instant::now);
+            self.session_status.send_modify(|session_status| {
+                session_status.manager = None;
+                session_status.error = ended.why;
+                session_status.removed |= ended.removed;
+                session_status.copy |= ended.copy;
+                session_status.lost.get_or_insert_with(Instant::now);
             });
             if began.elapsed() > BACK_OFF.1 {
                 backoff.reset();
@@ -146,7 +146,7 @@ impl<D: Dial> Session<D> {
 
     /// Picks a random manager, but none twice before all were tried.
     fn pick(&self, tried: &mut DialAttempts, random: &mut StdRng) -> Option<SocketAddr> {
-        let managers = self.contact.borrow().managers.clone();
+        let managers = self.session_status.borrow().managers.clone();
         if managers.iter().all(|manager| tried.managers.contains(manager)) {
             *tried = DialAttempts { managers: Vec::new(), all: true };
         }
@@ -220,16 +220,16 @@ impl<D: Dial> Session<D> {
                 let managers: Vec<_> =
                     managers.iter().filter_map(|(_, _, address)| address.parse().ok()).collect();
                 tracing::info!(%manager, "connected to a manager");
-                self.contact.send_modify(|contact| {
-                    contact.manager = Some(manager);
-                    contact.error.clear();
-                    contact.removed = false;
-                    contact.copy = false;
-                    contact.lost = None;
-                    contact.role = Some(role);
-                    contact.seen_from = seen_from.or(contact.seen_from);
+                self.session_status.send_modify(|session_status| {
+                    session_status.manager = Some(manager);
+                    session_status.error.clear();
+                    session_status.removed = false;
+                    session_status.copy = false;
+                    session_status.lost = None;
+                    session_status.role = Some(role);
+                    session_status.seen_from = seen_from.or(session_status.seen_from);
                     if !managers.is_empty() {
-                        contact.managers = managers;
+                        session_status.managers = managers;
                     }
                 });
                 Ok(heartbeat)
@@ -272,10 +272,10 @@ impl<D: Dial> Session<D> {
         if let Some(cluster) = indexed.cluster.filter(|cluster| !cluster.managers.is_empty()) {
             let managers: Vec<_> = cluster.managers.iter().copied().collect();
             let role = indexed.node.map(|node| node.role);
-            self.contact.send_if_modified(|contact| {
-                let same = contact.managers == managers && contact.role == role;
-                contact.managers = managers;
-                contact.role = role;
+            self.session_status.send_if_modified(|session_status| {
+                let same = session_status.managers == managers && session_status.role == role;
+                session_status.managers = managers;
+                session_status.role = role;
                 !same
             });
         }

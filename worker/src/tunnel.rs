@@ -105,14 +105,14 @@ impl KeyStore {
     }
 
     /// Follows the address at which the managers see this node.
-    pub async fn follow_nat(self: Arc<Self>, mut contact: watch::Receiver<SessionStatus>) {
+    pub async fn follow_nat(self: Arc<Self>, mut session_status: watch::Receiver<SessionStatus>) {
         loop {
-            let seen_from = contact.borrow_and_update().seen_from;
+            let seen_from = session_status.borrow_and_update().seen_from;
             // Without a session, the last known state is kept.
             if let Some(translated) = seen_from.and_then(nat::is_translated) {
                 self.change(|end| end.translated = translated);
             }
-            if contact.changed().await.is_err() {
+            if session_status.changed().await.is_err() {
                 return;
             }
         }
@@ -275,8 +275,8 @@ mod tests {
             seen_from: from.map(|ip| ip.parse().unwrap()),
             ..SessionStatus::default()
         };
-        let (tell, contact) = watch::channel(seen(None));
-        let following = tokio::spawn(Arc::clone(&store).follow_nat(contact));
+        let (tell, session_status) = watch::channel(seen(None));
+        let following = tokio::spawn(Arc::clone(&store).follow_nat(session_status));
         let mut end = store.end();
         // An address for documentation (RFC 5737), which no host has.
         tell.send_replace(seen(Some("203.0.113.7")));

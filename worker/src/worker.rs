@@ -86,7 +86,7 @@ pub struct Worker {
     run_key: RunKey,
     cache: Cache,
     assigned: watch::Sender<Assigned>,
-    contact: watch::Sender<SessionStatus>,
+    session_status: watch::Sender<SessionStatus>,
     attachments: Arc<AttachmentManager>,
     local: Option<Arc<Local>>,
     keys: Arc<KeyStore>,
@@ -108,8 +108,8 @@ impl Worker {
         let runtime: Arc<dyn Runtime> = Arc::new(Embedded::new(runtime)?);
         let holders = Holders::new(&config.run_dir, &config.state_dir)?;
         let port_holders = holders.clone();
-        let backend = |contact| -> Arc<dyn AttachmentBackend> {
-            LiveBackend::new(&config.run_dir, holders, contact)
+        let backend = |session_status| -> Arc<dyn AttachmentBackend> {
+            LiveBackend::new(&config.run_dir, holders, session_status)
         };
         let own = local::Opened::open(&config.state_dir, config.defaults.clone())?;
         let choice = choose(config.wireguard, config.run_dir.clone()).await?;
@@ -191,8 +191,8 @@ impl Worker {
         let host = Arc::new(HostResolver::default());
         let mut adopted = tasks::adopted(&leftovers, &told.borrow().1);
         let store = AttachmentStore::open(state_dir)?;
-        let contact = watch::Sender::<SessionStatus>::default();
-        let backend = backend(contact.subscribe());
+        let session_status = watch::Sender::<SessionStatus>::default();
+        let backend = backend(session_status.subscribe());
         adopted.extend(attach::adopted(&store, &*backend).await);
         adopted.extend(own.iter().flat_map(|own| own.adopted(&own_leftovers)));
         let of_own = own.as_ref().map(local::Opened::own);
@@ -222,7 +222,7 @@ impl Worker {
             running.spawn(Arc::clone(local).apply_pending());
         }
         running.spawn(Arc::clone(&keys).follow(told.clone(), context.reconciler.status()));
-        running.spawn(Arc::clone(&keys).follow_nat(contact.subscribe()));
+        running.spawn(Arc::clone(&keys).follow_nat(session_status.subscribe()));
         let links = |kernel| Links { kernel, end: keys.end(), assigned: told.clone() };
         let links = engine.map(links);
         running.spawn(tasks::run(Arc::clone(&context), told, leftovers));
@@ -233,7 +233,7 @@ impl Worker {
             run_key,
             cache,
             assigned,
-            contact,
+            session_status,
             attachments,
             local,
             keys,
@@ -270,8 +270,8 @@ impl Worker {
     }
 
     /// Subscribes to the status of the session.
-    pub fn contact(&self) -> watch::Receiver<SessionStatus> {
-        self.contact.subscribe()
+    pub fn session_status(&self) -> watch::Receiver<SessionStatus> {
+        self.session_status.subscribe()
     }
 
     /// Subscribes to the status of the data plane.

@@ -30,7 +30,7 @@ const NOTIFY_DEADLINE: Duration = Duration::from_secs(5);
 pub async fn leave(node: &Arc<Node>, force: bool) -> Result<(), Status> {
     let _changing = node.changing.lock().await;
     let Some(joined) = node.joined() else { return leave_locked(node, force).await };
-    let is_copy = node.worker().contact().borrow().copy;
+    let is_copy = node.worker().session_status().borrow().copy;
     if let Some(manager) = node.manager() {
         let managers = manager.view();
         let count = managers.nodes().filter(|node| node.spec.role == Role::Manager).count();

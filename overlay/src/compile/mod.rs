@@ -33,7 +33,7 @@ pub struct Wanted {
     pub pairs: BTreeMap<String, InnerEnd>,
     /// Both ends of each point-to-point link whose sandboxes are known; the end that is created
     /// comes first.
-    pub cables: Vec<(InnerEnd, InnerEnd)>,
+    pub point_to_point: Vec<(InnerEnd, InnerEnd)>,
     /// Host links that are created only if they are missing.
     pub if_missing: BTreeSet<String>,
     /// Sandboxes that cannot be attached as desired, with the reason.
@@ -89,7 +89,7 @@ pub(crate) fn outside(dataplane: &Dataplane, facts: Facts) -> Wanted {
     ingress::compile(&mut host, dataplane);
     let tunnel = tunnel::compile(&mut host, dataplane, facts);
     wanted.state.namespaces.extend(tunnel.map(|objects| (Netns::Tunnel, objects)));
-    wanted.cables = point_to_point::pairs(dataplane);
+    wanted.point_to_point = point_to_point::pairs(dataplane);
     if !dataplane.host.nftables {
         host.retain(|_, object| !is_filter(object));
     }
@@ -118,7 +118,7 @@ pub(crate) struct SandboxInputs {
     networks: Vec<Option<(String, Vec<Subnet>, bool, u32, Option<Kind>)>>,
     ingress: Vec<Option<IngressNetwork>>,
     draining: Vec<(IpAddr, IpAddr)>,
-    cables: Vec<(String, PointToPointLink)>,
+    point_to_point: Vec<(String, PointToPointLink)>,
 }
 
 /// Returns the inputs of one sandbox.
@@ -128,8 +128,8 @@ pub(crate) fn sandbox_inputs(
     facts: Facts,
 ) -> Option<SandboxInputs> {
     let sandbox = dataplane.sandboxes.get(key)?;
-    let cables =
-        point_to_point::of(key, dataplane).map(|(name, cable)| (name.clone(), cable.clone()));
+    let point_to_point =
+        point_to_point::of(key, dataplane).map(|(name, link)| (name.clone(), link.clone()));
     let network = |key: &NetworkKey| {
         let network = dataplane.networks.get(key)?;
         let mtu = network_mtu(dataplane, *key, facts);
@@ -145,7 +145,7 @@ pub(crate) fn sandbox_inputs(
             .map(|on| dataplane.ingress.networks.get(on).cloned())
             .collect(),
         draining: vip::draining(sandbox, dataplane).collect(),
-        cables: cables.collect(),
+        point_to_point: point_to_point.collect(),
     })
 }
 
@@ -172,7 +172,7 @@ pub(crate) fn linked_to<'a>(
     key: &'a str,
     dataplane: &'a Dataplane,
 ) -> impl Iterator<Item = &'a String> {
-    let ends = point_to_point::of(key, dataplane).flat_map(|(_, cable)| &cable.ends);
+    let ends = point_to_point::of(key, dataplane).flat_map(|(_, link)| &link.ends);
     ends.map(|end| &end.sandbox).filter(move |other| *other != key)
 }
 

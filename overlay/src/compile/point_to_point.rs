@@ -12,26 +12,27 @@ pub(super) fn of<'a>(
     key: &'a str,
     dataplane: &'a Dataplane,
 ) -> impl Iterator<Item = (&'a String, &'a PointToPointLink)> {
-    let whole = |cable: &PointToPointLink| {
-        cable.ends.iter().all(|end| dataplane.sandboxes.contains_key(&end.sandbox))
+    let whole = |link: &PointToPointLink| {
+        link.ends.iter().all(|end| dataplane.sandboxes.contains_key(&end.sandbox))
     };
     dataplane
-        .cables
+        .point_to_point
         .iter()
-        .filter(move |(_, cable)| whole(cable) && cable.ends.iter().any(|end| end.sandbox == key))
+        .filter(move |(_, link)| whole(link) && link.ends.iter().any(|end| end.sandbox == key))
 }
 
 /// Returns both ends of every point-to-point link whose sandboxes are known.
 pub(super) fn pairs(dataplane: &Dataplane) -> Vec<(InnerEnd, InnerEnd)> {
     let known = |end: &PointToPointEnd| dataplane.sandboxes.contains_key(&end.sandbox);
-    let cables = dataplane.cables.values().filter(|cable| cable.ends.iter().all(known));
-    cables
-        .map(|cable| {
+    let point_to_point =
+        dataplane.point_to_point.values().filter(|link| link.ends.iter().all(known));
+    point_to_point
+        .map(|link| {
             let end = |end: &PointToPointEnd| InnerEnd {
                 sandbox: end.sandbox.clone(),
                 ifname: end.ifname.clone(),
             };
-            let mut ends = [end(&cable.ends[0]), end(&cable.ends[1])];
+            let mut ends = [end(&link.ends[0]), end(&link.ends[1])];
             // The order in which changes are executed: the end that is created comes before the one
             // that is only configured.
             ends.sort_by(|a, b| (&a.sandbox, &a.ifname).cmp(&(&b.sandbox, &b.ifname)));
@@ -43,8 +44,8 @@ pub(super) fn pairs(dataplane: &Dataplane) -> Vec<(InnerEnd, InnerEnd)> {
 
 /// Adds the ends inside one sandbox.
 pub(super) fn compile(inside: &mut Objects, key: &str, dataplane: &Dataplane) {
-    for (name, cable) in of(key, dataplane) {
-        for end in cable.ends.iter().filter(|end| end.sandbox == key) {
+    for (name, link) in of(key, dataplane) {
+        for end in link.ends.iter().filter(|end| end.sandbox == key) {
             put_end(inside, name, end);
         }
     }

@@ -238,7 +238,7 @@ fn broken_links(
         let missing = world.namespaces.get(netns).is_some_and(|o| state::link(o, name).is_none());
         missing || removed.contains(&(netns.clone(), name.clone()))
     };
-    let pairs = wanted.cables.iter().map(|(a, b)| (end(a), end(b)));
+    let pairs = wanted.point_to_point.iter().map(|(a, b)| (end(a), end(b)));
     let broken = pairs.filter(|(a, b)| lost(a) || lost(b));
     broken.flat_map(|(a, b)| [a, b]).collect()
 }
@@ -352,7 +352,7 @@ fn new_point_to_point(
 ) -> Option<Op> {
     let Netns::Sandbox(key) = netns else { return None };
     let this = InnerEnd { sandbox: key.clone(), ifname: name.to_owned() };
-    let (first, second) = wanted.cables.iter().find(|(a, b)| *a == this || *b == this)?;
+    let (first, second) = wanted.point_to_point.iter().find(|(a, b)| *a == this || *b == this)?;
     let reached = |end: &InnerEnd| world.namespaces.get(&Netns::Sandbox(end.sandbox.clone()));
     let (_, there) = (reached(first)?, reached(second)?);
     // Both ends are removed together: if one still exists, the kernel has not finished, or it

@@ -111,9 +111,9 @@ fn point_to_point_link_exists_while_both_sandboxes_do() {
         ifname: ifname.into(),
         addresses: vec![address.parse().unwrap()],
     };
-    let cable =
+    let link =
         PointToPointLink { ends: [end("b", "p0", "10.8.0.2/30"), end("a", "p0", "10.8.0.1/30")] };
-    lab.nodes[0].desired.cables.insert("one".into(), cable);
+    lab.nodes[0].desired.point_to_point.insert("one".into(), link);
     let a = lab.join("a", &[]);
     lab.settle();
     assert!(a.try_sh("ip link show p0").is_err(), "there is no other end");

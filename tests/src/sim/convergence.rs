@@ -12,7 +12,7 @@ use weft_model::{
 };
 use weft_overlay::{Completeness, Driver, Netns, Object, Scope};
 use weft_worker::{
-    attach::{Phase, RouteOwner},
+    attach::{Progress, RouteOwner},
     container,
     desired::{AssignmentIndex, LocalSandbox, LocalSandboxes, NetworkView, ServiceTables},
     reconciler::Source,
@@ -222,7 +222,7 @@ fn differences(host: &Host, state: &State) -> Vec<String> {
     let attached = worker.attachments().intents();
     let intents: BTreeSet<_> = attached.iter().map(|intent| intent.id).collect();
     let assigned: BTreeSet<_> = assignments.externals.keys().copied().collect();
-    if intents != assigned || attached.iter().any(|intent| intent.phase != Phase::Attached) {
+    if intents != assigned || attached.iter().any(|intent| intent.phase != Progress::Attached) {
         found.push(format!("attachments are {attached:?}, expected {assigned:?}"));
     }
     for external in assignments.externals.values().filter(|external| !external.ready) {
@@ -240,7 +240,7 @@ fn differences(host: &Host, state: &State) -> Vec<String> {
     });
     let local: LocalSandboxes = tasks::adopted(&leftovers, &wanted)
         .into_iter()
-        .map(|(task, plumbed)| (task, plumbed.local))
+        .map(|(task, sandbox)| (task, sandbox.local))
         .chain(attached)
         .collect();
     let kernel = host.site.machine.lock().kernel.clone();

@@ -258,7 +258,7 @@ impl MemberDaemon {
 
     /// Applies changes of the desired role, until the daemon ends.
     async fn follow_role(&mut self, worker: &Worker) {
-        let mut status = worker.contact();
+        let mut status = worker.session_status();
         loop {
             let (managers, wanted) = {
                 let now = status.borrow_and_update();

@@ -17,7 +17,7 @@ use super::{RetryCache, describe};
 use crate::{
     attach::{
         AttachError, AttachmentManager, AttachmentRequest, Device, DeviceKind, Intent, NetnsError,
-        Phase, check_ifname,
+        Progress, check_ifname,
     },
     desired::AssignmentIndex,
     worker::Worker,
@@ -148,12 +148,12 @@ fn shown(manager: &AttachmentManager, intent: &Intent) -> Attachment {
         network
     });
     let (status, state) = match intent.phase {
-        Phase::Asking => ("attaching", AttachmentState::Attaching),
-        Phase::Attached if external.is_some_and(|external| !external.ready) => {
+        Progress::Asking => ("attaching", AttachmentState::Attaching),
+        Progress::Attached if external.is_some_and(|external| !external.ready) => {
             ("attaching", AttachmentState::Attaching)
         }
-        Phase::Attached => ("attached", AttachmentState::Attached),
-        Phase::Leaving => ("detaching", AttachmentState::Detaching),
+        Progress::Attached => ("attached", AttachmentState::Attached),
+        Progress::Leaving => ("detaching", AttachmentState::Detaching),
     };
     let device = DEVICES.into_iter().find(|(_, kind)| Some(*kind) == intent.kind());
     Attachment {

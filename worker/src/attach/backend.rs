@@ -85,10 +85,10 @@ impl LiveBackend {
     pub fn new(
         run_dir: &Path,
         holders: Holders,
-        contact: watch::Receiver<SessionStatus>,
+        session_status: watch::Receiver<SessionStatus>,
     ) -> Arc<Self> {
         let routers = Routers::new(run_dir, holders.clone());
-        Arc::new(Self { holders, routers, leader: Leader::new(contact) })
+        Arc::new(Self { holders, routers, leader: Leader::new(session_status) })
     }
 }
 

@@ -6,7 +6,7 @@ use tokio::{sync::watch, task::JoinSet, time::timeout};
 use weft_model::{AttachmentId, object::Holder};
 
 use super::{
-    AttachmentManager, Intent, LeaderRequest, Phase, hold_id,
+    AttachmentManager, Intent, LeaderRequest, Progress, hold_id,
     router::{self, Connection, RouterError},
     sandbox::dns_key,
 };
@@ -96,17 +96,17 @@ impl AttachmentManager {
         let mut tick = tokio::time::interval(TICK);
         loop {
             match store.borrow_and_update().get(&id).map(|intent| intent.phase) {
-                Some(Phase::Asking) => {}
-                Some(Phase::Attached) => return true,
-                Some(Phase::Leaving) | None => return false,
+                Some(Progress::Asking) => {}
+                Some(Progress::Attached) => return true,
+                Some(Progress::Leaving) | None => return false,
             }
             // Checked before the assignments, which are then newer than the end of the call.
             let called = self.calls().contains(&id);
             let (source, assignments) = assigned.borrow_and_update().clone();
             if AssignmentIndex::new(&assignments).externals.contains_key(&id) {
-                self.store.advance(id, Phase::Asking, Some(Phase::Attached));
+                self.store.advance(id, Progress::Asking, Some(Progress::Attached));
             } else if source == Source::Managers && !called {
-                self.store.advance(id, Phase::Asking, None);
+                self.store.advance(id, Progress::Asking, None);
             }
             tokio::select! {
                 _ = assigned.changed() => {}
@@ -125,7 +125,7 @@ impl AttachmentManager {
         let (mut served, mut connection) = (false, Connection::default());
         loop {
             let intent = store.borrow_and_update().get(&id).cloned();
-            let Some(intent) = intent.filter(|intent| intent.phase == Phase::Attached) else {
+            let Some(intent) = intent.filter(|intent| intent.phase == Progress::Attached) else {
                 return;
             };
             let (source, assignments) = assigned.borrow_and_update().clone();
@@ -137,7 +137,7 @@ impl AttachmentManager {
                 intent.device.is_some() || self.backend.is_there(&intent.netns, &intent.identity);
             if unknown || !there {
                 tracing::info!(attachment = %id.short(), unknown, "removing the attachment: its namespace or assignment is gone");
-                self.store.advance(id, Phase::Attached, Some(Phase::Leaving));
+                self.store.advance(id, Progress::Attached, Some(Progress::Leaving));
                 continue;
             }
             // DNS names must be published first: a query that has waited for this daemon must not
@@ -169,7 +169,7 @@ impl AttachmentManager {
     /// Whether another attachment is leaving the sandbox, and may take its holder along.
     fn is_shrinking(&self, intent: &Intent) -> bool {
         let leaves =
-            |other: &Intent| other.phase == Phase::Leaving && other.holder() == intent.holder();
+            |other: &Intent| other.phase == Progress::Leaving && other.holder() == intent.holder();
         self.store.read().borrow().values().any(leaves)
     }
 
@@ -234,7 +234,7 @@ impl AttachmentManager {
             router::remove(intent).await;
         }
         self.report(intent, Ok(()));
-        self.store.advance(intent.id, Phase::Leaving, None);
+        self.store.advance(intent.id, Progress::Leaving, None);
     }
 
     /// Waits for a complete new reconciliation after which `done` holds. Returns false if the

@@ -40,13 +40,13 @@ pub enum LeaderRequest {
 #[derive(Debug)]
 pub struct Leader {
     identity: watch::Sender<Option<LiveIdentity>>,
-    contact: watch::Receiver<SessionStatus>,
+    session_status: watch::Receiver<SessionStatus>,
 }
 
 impl Leader {
     /// Creates a client for the managers that the session knows.
-    pub fn new(contact: watch::Receiver<SessionStatus>) -> Self {
-        Self { identity: watch::Sender::default(), contact }
+    pub fn new(session_status: watch::Receiver<SessionStatus>) -> Self {
+        Self { identity: watch::Sender::default(), session_status }
     }
 
     /// Sets the certificate; `None` outside of a cluster.
@@ -86,7 +86,7 @@ impl Leader {
     {
         let identity = self.identity.borrow().clone();
         let Some(identity) = identity else {
-            if self.contact.borrow().locked {
+            if self.session_status.borrow().locked {
                 return Err(locked());
             }
             let hint = "weft cluster init, or weft cluster join";
@@ -117,9 +117,10 @@ impl Leader {
 
     /// Returns the managers, starting with that of the session.
     fn managers(&self) -> Vec<SocketAddr> {
-        let contact = self.contact.borrow();
-        let others = contact.managers.iter().filter(|other| Some(**other) != contact.manager);
-        contact.manager.into_iter().chain(others.copied()).collect()
+        let session_status = self.session_status.borrow();
+        let others =
+            session_status.managers.iter().filter(|other| Some(**other) != session_status.manager);
+        session_status.manager.into_iter().chain(others.copied()).collect()
     }
 }
 

@@ -14,7 +14,7 @@ use weft_proto::{tls::LiveIdentity, v1::AttachForeignRequest};
 
 use super::{
     AttachError, AttachmentBackend, AttachmentRequest, AttachmentStore, DeviceKind, Identity,
-    Intent, LeaderRequest, Phase, RouteOwner,
+    Intent, LeaderRequest, Progress, RouteOwner,
     store::{INTENTS_MAX, Intents},
 };
 use crate::{context::Context, desired::AssignmentIndex, local::Local, reconciler::Assigned};
@@ -121,8 +121,8 @@ impl AttachmentManager {
             Ok(()) => Ok(self.store.get(intent.id).unwrap_or(intent)),
             Err(error) => {
                 if first {
-                    self.store.advance(intent.id, Phase::Asking, None);
-                    self.store.advance(intent.id, Phase::Attached, Some(Phase::Leaving));
+                    self.store.advance(intent.id, Progress::Asking, None);
+                    self.store.advance(intent.id, Progress::Attached, Some(Progress::Leaving));
                 }
                 Err(error)
             }
@@ -170,7 +170,7 @@ impl AttachmentManager {
             identity: Identity::default(),
             ifname: request.ifname.clone(),
             way_out: RouteOwner::Ours,
-            phase: Phase::Asking,
+            phase: Progress::Asking,
             network: request.network.clone(),
             position: 0,
             sandbox: None,
@@ -232,7 +232,7 @@ impl AttachmentManager {
                     return Err(AttachError::Router { reason });
                 }
                 let intent = store.borrow_and_update().get(&id).cloned();
-                if intent.is_none_or(|intent| intent.phase == Phase::Leaving) {
+                if intent.is_none_or(|intent| intent.phase == Progress::Leaving) {
                     return Err(AttachError::Going { name: id.short() });
                 }
                 let now = assigned.borrow_and_update().1.clone();
@@ -268,7 +268,7 @@ impl AttachmentManager {
         let (intent, ids) = (found[0].clone(), || found.iter().map(|intent| intent.id));
         self.store.change::<(), AttachError>(|intents| {
             for id in ids() {
-                intents.entry(id).and_modify(|intent| intent.phase = Phase::Leaving);
+                intents.entry(id).and_modify(|intent| intent.phase = Progress::Leaving);
             }
             Ok(())
         })?;

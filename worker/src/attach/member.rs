@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use weft_model::{AttachmentId, object::Holder};
 
-use super::{AttachError, DeviceKind, Intent, Phase, RouteOwner, store::Intents};
+use super::{AttachError, DeviceKind, Intent, Progress, RouteOwner, store::Intents};
 use crate::{desired::AssignmentIndex, resolv_conf::HOST_ROUTERS};
 
 /// Maximum number of networks of one member.
@@ -48,7 +48,7 @@ impl Intent {
 
     /// Returns the member's assigned attachments in their order.
     pub(super) fn attachments<'a>(&self, intents: &'a Intents) -> Vec<&'a Intent> {
-        let own = |other: &&Intent| other.phase == Phase::Attached && other.is_same_member(self);
+        let own = |other: &&Intent| other.phase == Progress::Attached && other.is_same_member(self);
         let mut all: Vec<_> = intents.values().filter(own).collect();
         all.sort_by_key(|intent| intent.position);
         all

@@ -6,8 +6,8 @@ use weft_dns::{DnsClient, dns_client::Outside, files::Overrides};
 use weft_model::object::Holder;
 
 use super::{
-    AttachmentBackend, AttachmentManager, AttachmentStore, DeviceKind, Intent, Phase, RouteOwner,
-    hold_id, router::RouterError,
+    AttachmentBackend, AttachmentManager, AttachmentStore, DeviceKind, Intent, Progress,
+    RouteOwner, hold_id, router::RouterError,
 };
 use crate::{
     desired::{AssignmentIndex, LocalSandbox, NetworkView, key_of},
@@ -21,7 +21,7 @@ pub async fn adopted(
 ) -> BTreeMap<Holder, SandboxConfig> {
     let intents = store.read().borrow().clone();
     let mut sandboxes: BTreeMap<_, Vec<&Intent>> = BTreeMap::new();
-    for intent in intents.values().filter(|intent| intent.phase != Phase::Asking) {
+    for intent in intents.values().filter(|intent| intent.phase != Progress::Asking) {
         let there = match intent.device {
             Some(_) => intent.netns.exists(),
             None => backend.is_there(&intent.netns, &intent.identity),

@@ -22,7 +22,7 @@ pub const INTENTS_MAX: usize = 1_000;
 
 /// Progress of an attachment on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Phase {
+pub enum Progress {
     /// The managers were asked, and may or may not know it.
     Asking,
     /// The managers have assigned the attachment.
@@ -48,7 +48,7 @@ pub struct Intent {
     pub ifname: String,
     /// Owner of the default routes.
     pub way_out: RouteOwner,
-    pub phase: Phase,
+    pub phase: Progress,
     /// Name or ID of the network, as requested.
     #[serde(default)]
     pub network: String,
@@ -136,7 +136,7 @@ impl AttachmentStore {
     }
 
     /// Moves an attachment from one phase to another, or removes it.
-    pub fn advance(&self, id: AttachmentId, from: Phase, to: Option<Phase>) {
+    pub fn advance(&self, id: AttachmentId, from: Progress, to: Option<Progress>) {
         let moved = self.change::<(), AttachmentStoreError>(|intents| {
             if let Some(intent) = intents.get_mut(&id).filter(|intent| intent.phase == from) {
                 match to {
@@ -174,7 +174,7 @@ mod tests {
             identity: serde_json::from_value(identity).unwrap(),
             ifname: "eth0".into(),
             way_out: RouteOwner::Ours,
-            phase: Phase::Asking,
+            phase: Progress::Asking,
             network: "blue".into(),
             position: 0,
             sandbox: None,
@@ -202,12 +202,12 @@ mod tests {
             })
         });
         assert!(refused.is_err());
-        store.advance(one.id, Phase::Asking, Some(Phase::Attached));
-        store.advance(one.id, Phase::Asking, None);
-        store.advance(two.id, Phase::Asking, None);
+        store.advance(one.id, Progress::Asking, Some(Progress::Attached));
+        store.advance(one.id, Progress::Asking, None);
+        store.advance(two.id, Progress::Asking, None);
         let again = AttachmentStore::open(directory.path()).unwrap();
         assert_eq!(*again.read().borrow(), *store.read().borrow());
-        assert_eq!(again.get(one.id).unwrap().phase, Phase::Attached);
+        assert_eq!(again.get(one.id).unwrap().phase, Progress::Attached);
         assert_eq!(again.get(two.id), None);
         fs::write(directory.path().join(FILE), "{").unwrap();
         assert!(AttachmentStore::open(directory.path()).is_err());

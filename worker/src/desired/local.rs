@@ -28,7 +28,7 @@ impl NetworkView<'_> {
             }
         }
         plane.publish.extend(self.present().flat_map(|container| self.published(container)));
-        plane.cables = self
+        plane.point_to_point = self
             .own
             .point_to_point_links()
             .map(|link| (link.id.to_string(), point_to_point_link(link)))

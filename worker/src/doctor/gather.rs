@@ -242,13 +242,13 @@ pub fn daemon(worker: &Worker) -> facts::Daemon {
         pending: worker.local().map(|local| local.pending()).unwrap_or_default(),
         lost: worker.lost(),
         member: None,
-        locked: worker.contact().borrow().locked,
+        locked: worker.session_status().borrow().locked,
     }
 }
 
 /// Collects what a worker knows of the cluster: the session, the links, overlapping routes.
 pub async fn member(worker: &Worker) -> facts::Member {
-    let contact = worker.contact().borrow().clone();
+    let session_status = worker.session_status().borrow().clone();
     let links = match worker.links() {
         Some(links) => Some(links.look().await.map_err(|status| status.message().to_owned())),
         None => None,
@@ -267,10 +267,10 @@ pub async fn member(worker: &Worker) -> facts::Member {
     });
     facts::Member {
         session: facts::Session {
-            manager: contact.manager,
-            error: contact.error,
-            lost: contact.lost.map(|at| at.elapsed()),
-            copy: contact.copy,
+            manager: session_status.manager,
+            error: session_status.error,
+            lost: session_status.lost.map(|at| at.elapsed()),
+            copy: session_status.copy,
         },
         links,
         overlaps: over.collect(),

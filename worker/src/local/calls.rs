@@ -18,7 +18,7 @@ use super::{
     Local, ProposeError, choose,
     engine::Done,
     error::CallError,
-    live::{Attaching, ContainerHandle, Live, Phase, RunOutcome, StopOptions},
+    live::{Activity, Attaching, ContainerHandle, Live, RunOutcome, StopOptions},
     make::runtime_id,
     networks,
     owners::removal,
@@ -71,7 +71,7 @@ impl Local {
     /// If it cannot be started.
     pub async fn start(&self, request: Option<Named>, id: ContainerId) -> Result<(), CallError> {
         let handle = self.table.handle(id);
-        if matches!(handle.live.borrow().phase, Phase::Up { .. })
+        if matches!(handle.live.borrow().phase, Activity::Up { .. })
             && self.state().container(id).is_some_and(|c| c.wanted == Wanted::Running)
         {
             return Ok(());
@@ -164,7 +164,8 @@ impl Local {
         done.await?;
         let mut live = handle.live.subscribe();
         // This function holds the handle, so the sender is alive.
-        let _ = live.wait_for(|live| matches!(live.phase, Phase::Down | Phase::Removing)).await;
+        let _ =
+            live.wait_for(|live| matches!(live.phase, Activity::Down | Activity::Removing)).await;
         Ok(())
     }
 
@@ -174,7 +175,7 @@ impl Local {
     /// If the container is not running.
     pub async fn kill(&self, id: ContainerId, signal: i32) -> Result<(), CallError> {
         let container = known(&self.state(), id)?.clone();
-        if !matches!(self.live(id).phase, Phase::Up { .. }) {
+        if !matches!(self.live(id).phase, Activity::Up { .. }) {
             return Err(CallError::Runtime(Error::NotRunning { id: runtime_id(id) }));
         }
         if signal == libc::SIGKILL {
@@ -232,7 +233,7 @@ impl Local {
         let handle = self.table.handle(id);
         let known = known(&self.state(), id)?.clone();
         let mut live = handle.live.subscribe();
-        let over = |live: &Live| matches!(live.phase, Phase::Down | Phase::Removing);
+        let over = |live: &Live| matches!(live.phase, Activity::Down | Activity::Removing);
         let at_once = over(&live.borrow()) && known.wanted != Wanted::Running;
         if !at_once {
             // This function holds the handle, so the sender is alive.
@@ -265,11 +266,11 @@ impl Local {
             (live.phase, live.run)
         };
         match phase {
-            Phase::Up { .. } => {
+            Activity::Up { .. } => {
                 let session = self.context.runtime.attach(&runtime_id(id), config).await;
                 let _ = tell.send(session.map(|session| (session, run)));
             }
-            Phase::Down | Phase::Starting | Phase::Restarting | Phase::Removing => {
+            Activity::Down | Activity::Starting | Activity::Restarting | Activity::Removing => {
                 handle.attach(Attaching { config, tell });
             }
         }
@@ -383,7 +384,7 @@ impl Local {
         let gone = async {
             // The container may end meanwhile.
             let mut live = self.table.handle(id).live.subscribe();
-            let _ = live.wait_for(|live| !matches!(live.phase, Phase::Up { .. })).await;
+            let _ = live.wait_for(|live| !matches!(live.phase, Activity::Up { .. })).await;
         };
         tokio::select! {
             applied = applied => applied.map_err(|reason| CallError::NotReady { reason })?,

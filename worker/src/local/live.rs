@@ -14,9 +14,9 @@ use crate::{
     health::Health,
 };
 
-/// Phase of a container.
+/// Activity of a container, as its owner sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Phase {
+pub enum Activity {
     /// Not running, and no restart is due.
     #[default]
     Down,
@@ -59,7 +59,7 @@ pub struct Failure {
 /// Current status of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Live {
-    pub phase: Phase,
+    pub phase: Activity,
     /// Value of `Container::starts` that was handled last.
     pub start: u64,
     /// Number of the current or last run, counted since the daemon started.

@@ -11,7 +11,7 @@ use weft_model::{
 use super::{
     Defaults, Local, devices,
     files::{Texts, View, Written, hostname, overrides},
-    live::Phase as Seen,
+    live::Activity,
 };
 use crate::{
     attach::LeaderRequest,
@@ -41,7 +41,7 @@ pub(super) fn check_links(local: &Local, container: &Container) -> Result<(), Ab
     let links = container.endpoints.iter().flat_map(|endpoint| &endpoint.spec.links);
     for link in links {
         let phase = local.table.live(link.target).phase;
-        if !matches!(phase, Seen::Up { .. }) {
+        if !matches!(phase, Activity::Up { .. }) {
             let (name, own) = (&link.name, &container.spec.name);
             let text =
                 format!("Cannot link to a non running container: {name} AS {own}/{}", link.alias);

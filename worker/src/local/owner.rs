@@ -17,7 +17,7 @@ use weft_model::{
 use super::{
     Local,
     files::Written,
-    live::{ContainerHandle, Failure, Phase as Seen, RunOutcome},
+    live::{Activity, ContainerHandle, Failure, RunOutcome},
     run::{Known, Run},
 };
 use crate::{
@@ -97,7 +97,7 @@ impl LocalOwner {
 
     async fn wait_while_stopped(&mut self) {
         self.handle.update(|live| {
-            live.phase = Seen::Down;
+            live.phase = Activity::Down;
             live.health = None;
         });
         self.changed().await;
@@ -163,7 +163,7 @@ impl LocalOwner {
             live.run += 1;
             live.start = self.handled_start;
             live.restarts = self.restarts;
-            live.phase = Seen::Up { pid, since: started };
+            live.phase = Activity::Up { pid, since: started };
             live.failed = None;
         });
         let container = Arc::clone(&run.container);
@@ -203,14 +203,14 @@ impl LocalOwner {
             self.backoff.reset();
         } else {
             let next = Instant::now() + self.backoff.next_delay();
-            self.handle.update(|live| live.phase = Seen::Restarting);
+            self.handle.update(|live| live.phase = Activity::Restarting);
             let unchanged = tokio::time::timeout_at(next, self.changed()).await.is_err();
             if !unchanged {
                 return;
             }
         }
         let started = SystemTime::now();
-        self.handle.update(|live| live.phase = Seen::Starting);
+        self.handle.update(|live| live.phase = Activity::Starting);
         failpoint!("local.start.begin");
         let mut run = self.new_run(container);
         let result = self.driver.start(&mut run).await;
@@ -252,7 +252,7 @@ impl LocalOwner {
             live.run += 1;
             live.failed = Some(Failure { start, exit_code, message: message.clone() });
             live.ended = Some(RunOutcome { run: live.run, exit_code, error: message });
-            live.phase = if again { Seen::Restarting } else { Seen::Down };
+            live.phase = if again { Activity::Restarting } else { Activity::Down };
         });
     }
 
@@ -276,9 +276,9 @@ impl LocalOwner {
         self.handle.update(|live| {
             live.ended = Some(RunOutcome { run: live.run, exit_code: code, error });
             live.phase = match (rm, again || restarted) {
-                (true, _) => Seen::Removing,
-                (false, true) => Seen::Restarting,
-                (false, false) => Seen::Down,
+                (true, _) => Activity::Removing,
+                (false, true) => Activity::Restarting,
+                (false, false) => Activity::Down,
             };
             live.health = None;
         });
@@ -311,7 +311,7 @@ impl LocalOwner {
         let id = self.id;
         let rm = container.spec.auto_remove && !again;
         if rm {
-            self.handle.update(|live| live.phase = Seen::Removing);
+            self.handle.update(|live| live.phase = Activity::Removing);
             self.clear().await;
             self.remove_volumes(container).await;
             self.local.release_addresses(container).await;
@@ -333,8 +333,8 @@ impl LocalOwner {
 
     /// Removes the container.
     async fn remove(&mut self, container: &Container) {
-        let was_up = matches!(self.handle.live.borrow().phase, Seen::Up { .. });
-        self.handle.update(|live| live.phase = Seen::Removing);
+        let was_up = matches!(self.handle.live.borrow().phase, Activity::Up { .. });
+        self.handle.update(|live| live.phase = Activity::Removing);
         self.release().await;
         self.clear().await;
         if container.spec.auto_remove {

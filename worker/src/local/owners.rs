@@ -7,7 +7,7 @@ use weft_model::{
     Command, Container, ContainerId, State, command::Force, object::Wanted, spec::Restart,
 };
 
-use super::{Leftovers, Local, live::Phase, owner};
+use super::{Leftovers, Local, live::Activity, owner};
 
 impl Local {
     /// Runs the container owners. `leftovers` are the containers of an earlier run.
@@ -88,7 +88,7 @@ impl Owners {
         let id = container.id;
         if container.wanted == Wanted::Running {
             // Set before the owner runs, so that the container does not appear stopped.
-            local.table.handle(id).update(|live| live.phase = Phase::Starting);
+            local.table.handle(id).update(|live| live.phase = Activity::Starting);
         }
         let (told, known) = watch::channel(Some(Arc::clone(container)));
         let left = left.remove(&id);

@@ -21,7 +21,7 @@ use super::{
     defaults::DEFAULT_BRIDGE,
     devices,
     error::CallError,
-    live::Phase,
+    live::Activity,
     networks::{UsedPrefixes, choose},
 };
 use crate::facts;
@@ -336,7 +336,7 @@ impl Local {
             tokio::time::sleep(RETRY).await;
             let local = Arc::clone(&self);
             let runs: Runs = Arc::new(move |container| {
-                let down = matches!(local.table.live(container.id).phase, Phase::Down);
+                let down = matches!(local.table.live(container.id).phase, Activity::Down);
                 container.wanted == Wanted::Running || !down
             });
             let (engine, defaults) = (self.engine.clone(), Arc::clone(&self.defaults));

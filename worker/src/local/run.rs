@@ -139,7 +139,7 @@ impl Owner for Run {
             let confirmed = local.backend.ask(&LeaderRequest::Ready(endpoint.attachment)).await;
             confirmed.map_err(|status| Abort::failed(status.message()))?;
         }
-        failpoint!("local.start.plumbed");
+        failpoint!("local.start.connected");
         for attaching in self.handle.take_attaching() {
             let run = self.handle.live.borrow().run + 1;
             let session =

@@ -10,7 +10,7 @@ use crate::reconciler::Source;
 
 fn reading() -> Reading {
     Reading {
-        contact: SessionStatus::default(),
+        session_status: SessionStatus::default(),
         assigned: (Source::None, Arc::default()),
         reconcile_status: ReconcileStatus::default(),
         wireguard: Choice::in_memory(),
@@ -36,7 +36,7 @@ fn has(text: &str, line: &str) {
 fn session_up_shows_the_connection() {
     let mut reading = reading();
     has(&text_of(&reading), "weft_session_up{} 0.0");
-    reading.contact.manager = "10.0.0.1:2377".parse().ok();
+    reading.session_status.manager = "10.0.0.1:2377".parse().ok();
     has(&text_of(&reading), "weft_session_up{} 1.0");
 }
 

@@ -39,14 +39,15 @@ impl Worker {
     pub async fn join(&self, membership: Membership) {
         let dial = GrpcDial::new(membership.identity.clone());
         self.attachments.set_identity(Some(membership.identity.clone()));
-        let cluster = images::Cluster::new(membership.identity.clone(), self.contact());
+        let cluster = images::Cluster::new(membership.identity.clone(), self.session_status());
         self.context.images.set_cluster(Some(cluster));
         self.join_by(dial, membership).await;
     }
 
     /// Like [`Self::join`], with another connection type.
     pub async fn join_by(&self, dial: impl Dial, membership: Membership) {
-        self.contact.send_modify(|contact| contact.managers = membership.managers.clone());
+        self.session_status
+            .send_modify(|session_status| session_status.managers = membership.managers.clone());
         let kept = self.assigned.borrow().1.clone();
         self.keys.begin(&kept);
         let session = Session {
@@ -59,7 +60,7 @@ impl Worker {
             reconcile_status: self.context.reconciler.status(),
             assigned: self.assigned.clone(),
             cache: self.cache.clone(),
-            contact: self.contact.clone(),
+            session_status: self.session_status.clone(),
             seed: membership.seed,
         };
         let mut sessions = self.session.lock().await;
@@ -77,53 +78,53 @@ impl Worker {
         self.cache.erase();
         self.keys.erase();
         self.assigned.send_replace((Source::Alone, Arc::new(Assignments::default())));
-        self.contact.send_replace(SessionStatus::default());
+        self.session_status.send_replace(SessionStatus::default());
         self.attachments.set_identity(None);
         self.context.images.set_cluster(None);
     }
 
     /// Sets whether this node is a locked manager. Its containers keep running.
     pub fn set_locked(&self, locked: bool) {
-        self.contact.send_modify(|contact| contact.locked = locked);
+        self.session_status.send_modify(|session_status| session_status.locked = locked);
     }
 
     /// Records that a manager reported outside of a session that this node is not a member.
     pub fn was_removed(&self) {
-        self.contact.send_modify(|contact| contact.removed = true);
+        self.session_status.send_modify(|session_status| session_status.removed = true);
     }
 
     /// Adds addresses at which to look for managers.
     pub fn follow(&self, managers: Vec<SocketAddr>) {
-        self.contact.send_if_modified(|contact| {
+        self.session_status.send_if_modified(|session_status| {
             let new: Vec<_> = managers
                 .into_iter()
-                .filter(|manager| !contact.managers.contains(manager))
+                .filter(|manager| !session_status.managers.contains(manager))
                 .collect();
             let changed = !new.is_empty();
-            contact.managers.extend(new);
+            session_status.managers.extend(new);
             changed
         });
     }
 
     /// Updates the address of this node's own manager.
     pub fn manager_moved(&self, former: SocketAddr, address: SocketAddr) {
-        self.contact.send_modify(|contact| {
-            let own = contact.managers.iter_mut().filter(|manager| **manager == former);
+        self.session_status.send_modify(|session_status| {
+            let own = session_status.managers.iter_mut().filter(|manager| **manager == former);
             own.for_each(|manager| *manager = address);
         });
     }
 
     /// Records that another host uses this node's identity.
     pub fn is_a_copy(&self, reason: &str) {
-        self.contact.send_if_modified(|contact| {
-            let news = !contact.copy;
+        self.session_status.send_if_modified(|session_status| {
+            let news = !session_status.copy;
             if news {
                 tracing::error!(
                     reason,
                     hint = COPY_HINT,
                     "this host has a copy of another node's state directory"
                 );
-                (contact.copy, contact.error) = (true, reason.to_owned());
+                (session_status.copy, session_status.error) = (true, reason.to_owned());
             }
             news
         });

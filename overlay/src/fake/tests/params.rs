@@ -152,8 +152,9 @@ pub(super) fn dataplane(params: &Params) -> Dataplane {
     }
     let sandboxes = (0..3).map(|s| (format!("s{s}"), sandbox(params, s))).collect();
     networks.insert(NetworkKey::Local([3; 6]), on_a_parent(params));
-    let cables = (0..params.remotes).map(|n| (format!("c{n}"), wire(params, usize::from(n))));
-    let cables = cables.collect();
+    let point_to_point =
+        (0..params.remotes).map(|n| (format!("c{n}"), wire(params, usize::from(n))));
+    let point_to_point = point_to_point.collect();
     let host = HostPolicy { respects_firewall: params.moved, ..HostPolicy::default() };
     Dataplane {
         underlay,
@@ -161,7 +162,7 @@ pub(super) fn dataplane(params: &Params) -> Dataplane {
         networks,
         sandboxes,
         publish: publish(params),
-        cables,
+        point_to_point,
         host,
         ..Dataplane::default()
     }
