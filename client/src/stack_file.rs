@@ -6,16 +6,6 @@ mod mounts;
 mod networks;
 mod secrets;
 mod service;
-
-/// Checks what the managers can check without their state.
-pub(super) fn check(spec: &v1::ServiceSpec) -> std::result::Result<(), Invalid> {
-    let mut count = 0_u8;
-    let spec = convert::service::spec_of(spec, |_| {
-        count = count.wrapping_add(1);
-        Ok::<_, Invalid>(NetworkId::from_bytes([count; 32]))
-    });
-    spec?.check()
-}
 #[cfg(test)]
 mod tests;
 
@@ -166,4 +156,14 @@ impl From<Diagnostic> for CliError {
     fn from(error: Diagnostic) -> Self {
         Self::Refused { what: error.location(), why: error.message, hint: error.hint }
     }
+}
+
+/// Checks what the managers can check without their state.
+fn check(spec: &v1::ServiceSpec) -> std::result::Result<(), Invalid> {
+    let mut count = 0_u8;
+    let spec = convert::service::spec_of(spec, |_| {
+        count = count.wrapping_add(1);
+        Ok::<_, Invalid>(NetworkId::from_bytes([count; 32]))
+    });
+    spec?.check()
 }

@@ -21,16 +21,16 @@ const KEEP: Duration = Duration::from_secs(300);
 const MAX_EXECS: usize = 4096;
 
 #[derive(Clone)]
-pub(crate) struct Exec {
-    pub(crate) start: Start,
-    pub(crate) output: Output,
-    pub(crate) detach_keys: Keys,
-    pub(crate) state: State,
-    pub(crate) changed: Instant,
+pub struct Exec {
+    pub start: Start,
+    pub output: Output,
+    pub detach_keys: Keys,
+    pub state: State,
+    pub changed: Instant,
 }
 
 #[derive(Clone)]
-pub(crate) enum State {
+pub enum State {
     Created,
     Running(mpsc::Sender<ExecRequest>),
     /// The exit code of a detached command is not known.
@@ -42,11 +42,11 @@ pub(crate) enum State {
 pub struct Execs(Mutex<HashMap<String, Exec>>);
 
 impl Execs {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, HashMap<String, Exec>> {
+    pub fn lock(&self) -> MutexGuard<'_, HashMap<String, Exec>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn insert(&self, exec: Exec) -> Result<String> {
+    pub fn insert(&self, exec: Exec) -> Result<String> {
         let mut all = self.lock();
         let is_idle = |exec: &Exec| !matches!(exec.state, State::Running(_));
         all.retain(|_, exec| !is_idle(exec) || exec.changed.elapsed() < KEEP);
@@ -61,11 +61,7 @@ impl Execs {
         Ok(id)
     }
 
-    pub(crate) fn with<T>(
-        &self,
-        id: &str,
-        change: impl FnOnce(&mut Exec) -> Result<T>,
-    ) -> Result<T> {
+    pub fn with<T>(&self, id: &str, change: impl FnOnce(&mut Exec) -> Result<T>) -> Result<T> {
         change(self.lock().get_mut(id).ok_or_else(|| Error::no_such("exec instance", id))?)
     }
 }

@@ -1,4 +1,4 @@
-//! Docker's Engine API, as a client of the gRPC API. Its only state is the list of `exec` commands.
+//! Docker's Engine API, as a client of the gRPC API. Its only state is the list in `execs`.
 //!
 //! Reading order: `server` accepts connections, `routes` finds the handler in `api` for a `call`,
 //! `spec` converts request bodies with the help of `fields`, and `reply` builds responses from the

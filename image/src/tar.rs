@@ -1,7 +1,7 @@
 //! Tar archives: reading, unpacking of layers for overlayfs, and rebuilding of the original archive
 //! byte for byte.
 
-mod attributes;
+pub(crate) mod attributes;
 pub(crate) mod dir;
 mod header;
 mod overlay;

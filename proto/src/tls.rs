@@ -35,12 +35,6 @@ pub mod roots;
 pub mod seal;
 pub mod serve;
 pub mod store;
-
-/// Returns the cryptography provider of the whole program. It is always given explicitly, because
-/// the automatic choice panics if a process has two.
-pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
-}
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
@@ -78,3 +72,9 @@ pub use unix::{UnixConnected, bind_unix, stream_channel, unix_channel, unix_inco
 
 /// ALPN name of HTTP/2, the only protocol inside TLS (RFC 7301, RFC 9113 section 3.1).
 pub const ALPN_H2: &[u8] = b"h2";
+
+/// Returns the cryptography provider of the whole program. It is always given explicitly, because
+/// the automatic choice panics if a process has two.
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}

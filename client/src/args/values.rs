@@ -4,37 +4,6 @@ pub mod mount;
 pub mod port;
 mod quantity;
 pub mod run;
-
-/// Number of existing lines to show.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Tail {
-    All,
-    Lines(u64),
-}
-
-/// A point in time, absolute or relative.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Since {
-    At(Timestamp),
-    Ago(Duration),
-}
-
-impl Since {
-    pub fn at(self, now: Timestamp) -> Timestamp {
-        match self {
-            Self::At(time) => time,
-            // Durations that exceed the range start at the earliest time.
-            Self::Ago(span) => now.checked_sub(span).unwrap_or(Timestamp::MIN),
-        }
-    }
-}
-
-/// An address pool: `base` is divided into subnets with a prefix length of `size`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AddressPool {
-    pub base: IpNet,
-    pub size: u8,
-}
 #[cfg(test)]
 mod tests;
 
@@ -270,6 +239,13 @@ pub fn aux_address(text: &str) -> Result<(String, IpAddr), String> {
     Ok((name, address(&ip)?))
 }
 
+/// An address pool: `base` is divided into subnets with a prefix length of `size`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AddressPool {
+    pub base: IpNet,
+    pub size: u8,
+}
+
 /// Parses `base=CIDR,size=N`.
 pub fn address_pool(text: &str) -> Result<AddressPool, String> {
     let (mut base, mut size) = (None, None);
@@ -330,6 +306,30 @@ pub fn file_name(text: &str) -> Result<String, String> {
         Ok(text.into())
     } else {
         Err(format!("expected up to {MOST} letters, digits, `_`, `.` and `-`"))
+    }
+}
+
+/// Number of existing lines to show.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tail {
+    All,
+    Lines(u64),
+}
+
+/// A point in time, absolute or relative.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Since {
+    At(Timestamp),
+    Ago(Duration),
+}
+
+impl Since {
+    pub fn at(self, now: Timestamp) -> Timestamp {
+        match self {
+            Self::At(time) => time,
+            // Durations that exceed the range start at the earliest time.
+            Self::Ago(span) => now.checked_sub(span).unwrap_or(Timestamp::MIN),
+        }
     }
 }
 

@@ -1,5 +1,4 @@
-//! `inspect`, for one object type or any: prints a JSON array, or one line per object with a
-//! template.
+//! `weft inspect`, which finds objects of any type by name.
 
 use serde_json::Value;
 use tonic::{Code, Status};

@@ -111,7 +111,7 @@ async fn ps(
 }
 
 /// Prints the changes that were made, and returns the objects that are still in use.
-pub(super) fn print_made(
+fn print_made(
     changes: Vec<v1::StackChange>,
     context: &mut Context<'_>,
 ) -> Result<Vec<v1::StackChange>, CliError> {

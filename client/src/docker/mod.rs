@@ -88,13 +88,13 @@ pub(crate) fn meta(meta: Option<&v1::Meta>) -> (Value, String, String) {
     (version, created, updated)
 }
 
-pub(super) fn nanos_value(span: Option<&ProtoDuration>) -> Value {
+fn nanos_value(span: Option<&ProtoDuration>) -> Value {
     // Protobuf durations can exceed 64 bits of nanoseconds (292 years).
     i64::try_from(nanos(span)).unwrap_or(i64::MAX).into()
 }
 
 /// Escapes control characters in a line, except for its own tabs.
-pub(super) fn printable(line: &str) -> String {
+fn printable(line: &str) -> String {
     let parts: Vec<String> = line.split('\t').map(crate::output::escape::one_line).collect();
     parts.join("\t")
 }

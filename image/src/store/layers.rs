@@ -14,11 +14,8 @@ use nix::sys::stat::{Mode, umask};
 use serde::{Deserialize, Serialize};
 
 use super::{Error, Store, write};
-use crate::tar::{self, recipe, unpack};
-use crate::{
-    digest::{Digest, Hasher},
-    tar::attributes,
-};
+use crate::digest::{Digest, Hasher};
+use crate::tar::{self, attributes::IMPLIED_MODE, recipe, unpack};
 
 /// Size in bytes of the buffers between the thread that decompresses and the one that writes files.
 const BUFFER: usize = 1 << 18;
@@ -118,7 +115,7 @@ impl Store {
         let files = path("files");
         let made = DirBuilder::new().create(&files).and_then(|()| {
             // The umask of this process may have removed permissions.
-            fs::set_permissions(&files, fs::Permissions::from_mode(attributes::IMPLIED_MODE))?;
+            fs::set_permissions(&files, fs::Permissions::from_mode(IMPLIED_MODE))?;
             Ok((File::open(&files)?, File::create(path("recipe"))?))
         });
         let (root, recipe) = made.map_err(Error::io("create", &files))?;

@@ -128,8 +128,7 @@ pub(crate) fn sandbox_inputs(
     facts: Facts,
 ) -> Option<SandboxInputs> {
     let sandbox = dataplane.sandboxes.get(key)?;
-    let point_to_point =
-        point_to_point::of(key, dataplane).map(|(name, link)| (name.clone(), link.clone()));
+    let links = point_to_point::of(key, dataplane).map(|(name, link)| (name.clone(), link.clone()));
     let network = |key: &NetworkKey| {
         let network = dataplane.networks.get(key)?;
         let mtu = network_mtu(dataplane, *key, facts);
@@ -145,7 +144,7 @@ pub(crate) fn sandbox_inputs(
             .map(|on| dataplane.ingress.networks.get(on).cloned())
             .collect(),
         draining: vip::draining(sandbox, dataplane).collect(),
-        point_to_point: point_to_point.collect(),
+        point_to_point: links.collect(),
     })
 }
 

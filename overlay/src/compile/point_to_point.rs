@@ -24,9 +24,8 @@ pub(super) fn of<'a>(
 /// Returns both ends of every point-to-point link whose sandboxes are known.
 pub(super) fn pairs(dataplane: &Dataplane) -> Vec<(InnerEnd, InnerEnd)> {
     let known = |end: &PointToPointEnd| dataplane.sandboxes.contains_key(&end.sandbox);
-    let point_to_point =
-        dataplane.point_to_point.values().filter(|link| link.ends.iter().all(known));
-    point_to_point
+    let links = dataplane.point_to_point.values().filter(|link| link.ends.iter().all(known));
+    links
         .map(|link| {
             let end = |end: &PointToPointEnd| InnerEnd {
                 sandbox: end.sandbox.clone(),

@@ -14,9 +14,11 @@ use super::nft::{foreign, skeleton};
 use super::ovs::Switches;
 use super::socket::Socket;
 use super::{Facts, HostLook, Kernel, KernelError, Look, Observation, SandboxLook, route, sysctl};
-use crate::kernel::state::{Family, Integrity, Netns, Object, Objects, Op, Table, put};
+use crate::dataplane::NetnsRef;
+use crate::kernel::state::{
+    Family, Integrity, Netns, NftObserver, Object, Objects, Op, Table, put,
+};
 use crate::names::TUNNEL_FILE;
-use crate::{dataplane::NetnsRef, kernel::state::NftObserver};
 
 mod execute;
 mod tunnel;

@@ -14,6 +14,7 @@ use rustls::{
         danger::{ClientCertVerified, ClientCertVerifier},
     },
 };
+use thiserror::Error;
 
 use super::{
     peer::{Peer, PeerError, Role},

@@ -1,14 +1,13 @@
-//! Verification of certificates: signed by a trusted root, currently valid, of the same cluster,
-//! and of the expected role.
+//! Verifiers of a handshake: the certificate must be trusted, of the same cluster, and of the
+//! expected role.
 //!
 //! The verifiers read the live identity at each handshake, so that a changed set of roots needs no
 //! new configuration.
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerifier as _};
+use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
-use thiserror::Error;
 
 use super::live::LiveIdentity;
 use super::peer::Peer;

@@ -29,7 +29,7 @@ use crate::{
     health::{Health, Probe},
     local::{
         CallError, Local, ProposeError,
-        live::{Live, Phase},
+        live::{Activity, Live},
         unpublished,
     },
 };
@@ -191,7 +191,7 @@ fn add_status(container: &Container, live: &Live, paused: bool, out: &mut v1::Co
         add_last(last, out);
     }
     let word = match live.phase {
-        Phase::Up { pid, since } => {
+        Activity::Up { pid, since } => {
             out.pid = u32::try_from(pid).unwrap_or(0);
             out.started_at = Some(since.into());
             out.finished_at = None;
@@ -200,11 +200,11 @@ fn add_status(container: &Container, live: &Live, paused: bool, out: &mut v1::Co
             out.ports = container.ports.iter().map(run::binding).collect();
             if paused { "paused" } else { "running" }
         }
-        Phase::Restarting => "restarting",
-        Phase::Removing => "removing",
-        Phase::Starting => "created",
-        Phase::Down if container.wanted == Wanted::Removed => "removing",
-        Phase::Down => match &container.last {
+        Activity::Restarting => "restarting",
+        Activity::Removing => "removing",
+        Activity::Starting => "created",
+        Activity::Down if container.wanted == Wanted::Removed => "removing",
+        Activity::Down => match &container.last {
             Some(last) if !never_ran(last) => "exited",
             Some(_) | None => "created",
         },

@@ -1,4 +1,4 @@
-//! Assembly of lines from output that was read in pieces.
+//! Records of output, and the assembly of lines from records that were read in pieces.
 
 use std::time::SystemTime;
 

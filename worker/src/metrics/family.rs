@@ -11,7 +11,7 @@ use prometheus_client::{
 
 pub use prometheus_client::registry::Unit;
 
-use super::spread::Histogram;
+use crate::durations::Histogram;
 
 /// Prefix of all names.
 const PREFIX: &str = "weft";

@@ -61,7 +61,7 @@ pub enum Source {
 
 impl Source {
     /// Whether objects that are not assigned are removed.
-    fn completeness(self) -> Completeness {
+    pub(super) fn completeness(self) -> Completeness {
         match self {
             Self::None | Self::Cached => Completeness::Partial,
             Self::Alone | Self::Managers => Completeness::Complete,

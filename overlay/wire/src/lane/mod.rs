@@ -29,7 +29,6 @@ use std::{
 };
 
 pub use counters::{Counters, youngest};
-pub use link::Pair;
 pub use order::{Handle, Order, Report, Setup};
 
 use self::{
