@@ -124,6 +124,6 @@ impl Output {
 
 impl Error {
     pub fn into_response(self) -> Response {
-        with_status(self.status, &json!({"message": self.message}))
+        with_status(self.status, &serde_json::json!({"message": self.message}))
     }
 }

@@ -96,11 +96,11 @@ async fn all(client: &Client, what: &str) -> Result<Vec<v1::Image>, CliError> {
 
 /// Returns an image with its config in JSON.
 async fn get(client: &Client, what: &str, name: &str) -> Result<(v1::Image, String), CliError> {
-    let answer = get(client, what, name).await?;
+    let answer = lookup(client, what, name).await?;
     Ok((answer.image.unwrap_or_default(), answer.config))
 }
 
-async fn get(client: &Client, what: &str, name: &str) -> Result<v1::GetImageResponse, CliError> {
+async fn lookup(client: &Client, what: &str, name: &str) -> Result<v1::GetImageResponse, CliError> {
     client
         .call(what, || {
             let request = v1::GetImageRequest { image: name.to_owned() };
@@ -133,7 +133,7 @@ async fn history(
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
     let what = what("history", &args.image);
-    let found = get(client, &what, &args.image).await?;
+    let found = lookup(client, &what, &args.image).await?;
     let (image, config) = (found.image.unwrap_or_default(), parse_config(&what, &found.config)?);
     let trunc = Trunc::unless(args.no_trunc);
     let rows = docker::image::history(&image, &found.layer_sizes, &config, (context.now)(), trunc);

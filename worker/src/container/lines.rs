@@ -4,8 +4,6 @@ use std::time::SystemTime;
 
 use bytes::{Bytes, BytesMut};
 
-use super::LogRecord;
-
 /// Maximum buffered bytes of an unfinished line. A longer line continues in the next record.
 const HELD: usize = 1 << 20;
 

@@ -1,13 +1,13 @@
 //! Monitoring, failure ratios, rollbacks, restart windows, reservations and jobs.
 
 use weft_model::{
-    SecretId,
+    Desired, SecretId,
     secret::{SecretKind, SecretSpec, SecretUse},
-    spec::{FailureAction, Reservations, UpdateConfig},
+    spec::{FailureAction, Reservations, Role, ServiceSpec, UpdateConfig},
 };
 
 use super::*;
-use crate::controller::forecast;
+use crate::{controller::forecast, fixtures::new_node};
 
 const SECRET: SecretId = SecretId::from_bytes([5; 32]);
 

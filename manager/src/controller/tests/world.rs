@@ -15,7 +15,7 @@ use crate::{
     ids::IdSource,
 };
 
-struct Counter(u64);
+pub(super) struct Counter(u64);
 
 impl IdSource for Counter {
     fn bytes(&mut self) -> [u8; 32] {
