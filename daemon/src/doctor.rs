@@ -261,7 +261,7 @@ fn nearly_full(state: &State) -> Vec<(String, u128, u128)> {
 
 /// Returns the settings with an address that the host lacks and that nothing waits for: `--ip`, and
 /// outside of a cluster `--listen-addr`.
-fn absent(node: &Node) -> Vec<Pending> {
+pub fn absent(node: &Node) -> Vec<Pending> {
     let Settings { listen, network, .. } = node.settings();
     let listen = node.joined().is_none().then(|| (format!("--listen-addr {listen}"), *listen));
     let ip = network.ip.map(|ip| (format!("--ip {ip}"), SocketAddr::new(ip, 0)));
