@@ -69,7 +69,7 @@ pub fn texts(input: &[u8]) {
     fuzzing::headers(input);
     fuzzing::credentials(input);
     if let Ok(Document::Index(index)) = Document::parse(input) {
-        let _ = Platform::host().select(&index);
+        let _ = index.select(&Platform::host());
     }
     if let Ok(config) = serde_json::from_slice::<ImageConfig>(input) {
         let _ = config.config.merge(&Options::default());
