@@ -1,4 +1,4 @@
-//! Docker's Engine API, as a client of the gRPC API. Its only state is the list of `exec` commands.
+//! Docker's Engine API, as a client of the gRPC API. Its only state is the list in `execs`.
 //!
 //! Reading order: `server` accepts connections, `routes` finds the handler in `api` for a `call`,
 //! `spec` converts request bodies with the help of `fields`, and `reply` builds responses from the
@@ -24,6 +24,7 @@ mod api;
 mod body;
 mod call;
 mod error;
+mod execs;
 mod fields;
 mod filter;
 mod hijack;
@@ -35,4 +36,5 @@ mod spec;
 mod swarm_json;
 
 pub use body::check_body;
-pub use server::{Access, serve};
+pub use call::Access;
+pub use server::serve;

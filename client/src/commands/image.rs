@@ -17,7 +17,12 @@ use weft_proto::v1;
 pub use list::selected;
 pub use missing::{create_container, is_missing, other_platform};
 
-use super::{Context, inspect, network::is_forbidden, prune::print_removed, terminal};
+use super::{
+    Context, details,
+    prune_filter::{Matching, print_removed},
+    reach::is_forbidden,
+    terminal,
+};
 use crate::{
     args::image::{
         HistoryArgs, ImageCommand, ImageInspectArgs, ImagePruneArgs, ImageRmArgs, ImageVerb,
@@ -91,15 +96,11 @@ async fn all(client: &Client, what: &str) -> Result<Vec<v1::Image>, CliError> {
 
 /// Returns an image with its config in JSON.
 async fn get(client: &Client, what: &str, name: &str) -> Result<(v1::Image, String), CliError> {
-    let answer = details(client, what, name).await?;
+    let answer = lookup(client, what, name).await?;
     Ok((answer.image.unwrap_or_default(), answer.config))
 }
 
-async fn details(
-    client: &Client,
-    what: &str,
-    name: &str,
-) -> Result<v1::GetImageResponse, CliError> {
+async fn lookup(client: &Client, what: &str, name: &str) -> Result<v1::GetImageResponse, CliError> {
     client
         .call(what, || {
             let request = v1::GetImageRequest { image: name.to_owned() };
@@ -119,7 +120,7 @@ async fn inspect_images(
     args: &ImageInspectArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    inspect::print(&args.images, args.format.as_deref(), context, async |name| {
+    details::print(&args.images, args.format.as_deref(), context, async |name| {
         let (image, config) = get(client, &what("image inspect", name), name).await?;
         Ok(docker::image::inspect(&image, &config))
     })
@@ -132,7 +133,7 @@ async fn history(
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
     let what = what("history", &args.image);
-    let found = details(client, &what, &args.image).await?;
+    let found = lookup(client, &what, &args.image).await?;
     let (image, config) = (found.image.unwrap_or_default(), parse_config(&what, &found.config)?);
     let trunc = Trunc::unless(args.no_trunc);
     let rows = docker::image::history(&image, &found.layer_sizes, &config, (context.now)(), trunc);
@@ -190,7 +191,7 @@ async fn prune(
     args: &ImagePruneArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    let only = super::prune::Matching::new(&args.only, context)?;
+    let only = Matching::new(&args.only, context)?;
     let warning = if args.all { WARNING_ALL } else { WARNING };
     if !args.force && !terminal::confirm(context, warning)? {
         return Ok(());

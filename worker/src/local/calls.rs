@@ -6,7 +6,6 @@ use std::{
 };
 
 use tokio::sync::{oneshot, watch};
-use tonic::Status;
 use weft_model::{
     AttachmentId, Command, Container, ContainerId, NetworkId, Rejected, State,
     command::{Force, Named},
@@ -18,7 +17,8 @@ use weft_proto::v1;
 use super::{
     Local, ProposeError, choose,
     engine::Done,
-    live::{Attaching, ContainerHandle, Failure, Live, Phase, RunOutcome, StopOptions},
+    error::CallError,
+    live::{Activity, Attaching, ContainerHandle, Live, RunOutcome, StopOptions},
     make::runtime_id,
     networks,
     owners::removal,
@@ -26,44 +26,12 @@ use super::{
 use crate::{
     attach::LeaderRequest,
     container::{AttachConfig, AttachSession, Error},
-    images,
 };
 
 /// How long the kernel and, for cluster networks, the managers may take.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(20);
 /// How long the data plane may take to notice a change of networks.
 const SEEN_DEADLINE: Duration = Duration::from_secs(10);
-
-/// Error of an operation.
-#[derive(Debug, thiserror::Error)]
-pub enum CallError {
-    /// The change was rejected or could not be saved.
-    #[error(transparent)]
-    Propose(#[from] ProposeError),
-    /// The container could not be started.
-    #[error("{}", .0.message)]
-    Start(Failure),
-    #[error(transparent)]
-    Runtime(#[from] Error),
-    /// The node does not have the image, or cannot use it.
-    #[error(transparent)]
-    Image(#[from] images::Error),
-    /// The kernel did not apply the network in time.
-    #[error("the network is not ready: {reason}")]
-    NotReady { reason: String },
-    /// The managers rejected the request or are unreachable.
-    #[error("{}", .0.message())]
-    Managers(Status),
-    /// The host's network configuration cannot be read.
-    #[error(transparent)]
-    Facts(#[from] crate::facts::FactError),
-}
-
-impl From<Rejected> for CallError {
-    fn from(rejected: Rejected) -> Self {
-        Self::Propose(ProposeError::Rejected(rejected))
-    }
-}
 
 /// A client that is attached to a container, or will be at its next start.
 pub struct Attachment {
@@ -103,7 +71,7 @@ impl Local {
     /// If it cannot be started.
     pub async fn start(&self, request: Option<Named>, id: ContainerId) -> Result<(), CallError> {
         let handle = self.table.handle(id);
-        if matches!(handle.live.borrow().phase, Phase::Up { .. })
+        if matches!(handle.live.borrow().phase, Activity::Up { .. })
             && self.state().container(id).is_some_and(|c| c.wanted == Wanted::Running)
         {
             return Ok(());
@@ -196,7 +164,8 @@ impl Local {
         done.await?;
         let mut live = handle.live.subscribe();
         // This function holds the handle, so the sender is alive.
-        let _ = live.wait_for(|live| matches!(live.phase, Phase::Down | Phase::Removing)).await;
+        let _ =
+            live.wait_for(|live| matches!(live.phase, Activity::Down | Activity::Removing)).await;
         Ok(())
     }
 
@@ -206,7 +175,7 @@ impl Local {
     /// If the container is not running.
     pub async fn kill(&self, id: ContainerId, signal: i32) -> Result<(), CallError> {
         let container = known(&self.state(), id)?.clone();
-        if !matches!(self.live(id).phase, Phase::Up { .. }) {
+        if !matches!(self.live(id).phase, Activity::Up { .. }) {
             return Err(CallError::Runtime(Error::NotRunning { id: runtime_id(id) }));
         }
         if signal == libc::SIGKILL {
@@ -264,7 +233,7 @@ impl Local {
         let handle = self.table.handle(id);
         let known = known(&self.state(), id)?.clone();
         let mut live = handle.live.subscribe();
-        let over = |live: &Live| matches!(live.phase, Phase::Down | Phase::Removing);
+        let over = |live: &Live| matches!(live.phase, Activity::Down | Activity::Removing);
         let at_once = over(&live.borrow()) && known.wanted != Wanted::Running;
         if !at_once {
             // This function holds the handle, so the sender is alive.
@@ -297,11 +266,11 @@ impl Local {
             (live.phase, live.run)
         };
         match phase {
-            Phase::Up { .. } => {
+            Activity::Up { .. } => {
                 let session = self.context.runtime.attach(&runtime_id(id), config).await;
                 let _ = tell.send(session.map(|session| (session, run)));
             }
-            Phase::Down | Phase::Starting | Phase::Restarting | Phase::Removing => {
+            Activity::Down | Activity::Starting | Activity::Restarting | Activity::Removing => {
                 handle.attach(Attaching { config, tell });
             }
         }
@@ -415,7 +384,7 @@ impl Local {
         let gone = async {
             // The container may end meanwhile.
             let mut live = self.table.handle(id).live.subscribe();
-            let _ = live.wait_for(|live| !matches!(live.phase, Phase::Up { .. })).await;
+            let _ = live.wait_for(|live| !matches!(live.phase, Activity::Up { .. })).await;
         };
         tokio::select! {
             applied = applied => applied.map_err(|reason| CallError::NotReady { reason })?,

@@ -14,7 +14,6 @@ use super::{
     files::{Texts, Written},
     live::{ContainerHandle, StopOptions},
     make::{self, runtime_id},
-    owner::Known,
 };
 use crate::{
     attach::LeaderRequest,
@@ -140,7 +139,7 @@ impl Owner for Run {
             let confirmed = local.backend.ask(&LeaderRequest::Ready(endpoint.attachment)).await;
             confirmed.map_err(|status| Abort::failed(status.message()))?;
         }
-        failpoint!("local.start.plumbed");
+        failpoint!("local.start.connected");
         for attaching in self.handle.take_attaching() {
             let run = self.handle.live.borrow().run + 1;
             let session =
@@ -176,3 +175,6 @@ impl Owner for Run {
         self.newest().is_none() || self.handle.take_stop_options().kill
     }
 }
+
+/// The container in the node's state; `None` once it is removed from the state.
+pub(super) type Known = watch::Receiver<Option<Arc<Container>>>;
