@@ -1,12 +1,13 @@
 //! Connection tracking entries, and how to delete them.
 
 mod abort;
+mod reset;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use self::abort::Connections;
-pub(crate) use self::abort::abort;
+pub(crate) use self::{abort::abort, reset::provoke_resets};
 use super::KernelError;
 use super::socket::Socket;
 use super::uapi::*;
@@ -19,6 +20,16 @@ const FIXED: usize = 4;
 const CTA_STATUS: u16 = 3;
 const IPS_SEEN_REPLY: u32 = 1 << 1;
 const CTA_PROTO_SRC_PORT: u16 = 2;
+/// Nested attributes with the state of a TCP connection, and the flags of its client.
+const CTA_PROTOINFO: u16 = 4;
+const CTA_PROTOINFO_TCP: u16 = 1;
+const CTA_PROTOINFO_TCP_STATE: u16 = 1;
+const CTA_PROTOINFO_TCP_FLAGS_ORIGINAL: u16 = 4;
+/// States of TCP, and the flag of the side that has sent the first FIN (nf_conntrack_tcp.h).
+const ESTABLISHED: u8 = 3;
+const FIN_WAIT: u8 = 4;
+const CLOSE_WAIT: u8 = 5;
+const CLOSE_INIT: u8 = 0x04;
 
 /// Selects the connections to delete.
 #[derive(Debug, Default)]
@@ -77,6 +88,8 @@ struct Entry {
     /// Distinguishes the entry from a new connection with the same ports.
     id: Option<Vec<u8>>,
     is_answered: bool,
+    /// Whether the client may be waiting for data from the backend.
+    is_open: bool,
 }
 
 impl Entry {
@@ -90,6 +103,7 @@ impl Entry {
             original: original.to_vec(),
             id: get(CTA_ID).map(<[u8]>::to_vec),
             is_answered: status.is_none_or(|status| status & IPS_SEEN_REPLY != 0),
+            is_open: get(CTA_PROTOINFO).and_then(is_open).unwrap_or(true),
         })
     }
 
@@ -131,8 +145,19 @@ impl Entry {
     }
 }
 
+/// Returns whether a TCP connection is established and not closed by its backend. A reset after the
+/// backend's FIN could only destroy data that the client has not read yet.
+fn is_open(protocol_info: &[u8]) -> Option<bool> {
+    let tcp = attribute(protocol_info, 0, CTA_PROTOINFO_TCP)?;
+    let byte = |which| attribute(tcp, 0, which)?.first().copied();
+    Some(match byte(CTA_PROTOINFO_TCP_STATE)? {
+        FIN_WAIT | CLOSE_WAIT => byte(CTA_PROTOINFO_TCP_FLAGS_ORIGINAL)? & CLOSE_INIT != 0,
+        state => state == ESTABLISHED,
+    })
+}
+
 /// Deletes connection tracking entries, so that the next packet of each flow is translated anew.
-/// Entries that are already gone are ignored. Returns the TCP connections that this has broken.
+/// Entries that are already gone are ignored. Returns the open TCP connections that this has broken.
 ///
 /// A single dump serves all, because the kernel walks the table of the whole machine for each
 /// (about 10 ms for 256 Ki buckets). A namespace without connections is not dumped at all.
@@ -153,7 +178,7 @@ pub(crate) fn forget(socket: &mut Socket, departed: &Departed) -> Result<Connect
             delete(socket, vec![entry.deletion()])?;
         }
     }
-    Ok(having(Stale::Departed).filter_map(Entry::tcp_ends).collect())
+    Ok(having(Stale::Departed).filter(|entry| entry.is_open).filter_map(Entry::tcp_ends).collect())
 }
 
 fn delete(socket: &mut Socket, deletions: Vec<Message>) -> Result<(), KernelError> {

@@ -2,7 +2,7 @@
 
 mod bad_input;
 pub mod client;
-mod drain;
+pub mod drain;
 
 use std::{
     collections::BTreeSet,

@@ -11,6 +11,8 @@ use std::{
 
 use weft_tests::{Lab, Output, eventually, soak};
 
+use crate::publish::drain::Load;
+
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Returns the program of a release.
@@ -57,6 +59,11 @@ fn rolling_upgrade_interrupts_nothing() {
         .spawn()
         .expect("nsenter");
 
+    // Services of 0.1.0 cannot publish ports, so the load goes only through the VIP.
+    let vip = format!("{}:80", clients[0].lookup("web").expect("the VIP").remove(0));
+    let load =
+        Load::start([0, 1, 2, 3].map(|n| (clients[n].pid().expect("pid") as u32, vip.clone())));
+
     let leader = lab.leader(1).expect("a leader");
     let mut order = vec![leader];
     order.extend((1..=4).filter(|n| *n != leader));
@@ -83,6 +90,7 @@ fn rolling_upgrade_interrupts_nothing() {
             assert!(list.lines().any(|line| line == name), "{name} was lost: {list}");
             lab.host(1).weft(&["network", "rm", name]).ok();
         }
+        load.assert_no_failure(&format!("upgrade of n{n}"));
         assert_eq!(tasks(), before, "after the upgrade of n{n}");
         assert_eq!(
             flow.try_wait().expect("child process"),
@@ -115,6 +123,7 @@ fn rolling_upgrade_interrupts_nothing() {
             }
         }
     }
+    drop(load);
     let _ = flow.kill();
     let _ = flow.wait();
     let image = lab.image();

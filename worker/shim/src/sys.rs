@@ -26,6 +26,15 @@ pub fn socket_pair() -> io::Result<(OwnedFd, OwnedFd)> {
     Ok((owned(fds[0])?, owned(fds[1])?))
 }
 
+/// Makes a TCP socket send a reset when it is closed.
+pub fn reset_on_close(fd: RawFd) -> io::Result<()> {
+    let linger = libc::linger { l_onoff: 1, l_linger: 0 };
+    let (value, length) = ((&raw const linger).cast(), size_of_val(&linger) as libc::socklen_t);
+    // SAFETY: `value` points to `length` readable bytes.
+    check(unsafe { libc::setsockopt(fd, libc::SOL_SOCKET, libc::SO_LINGER, value, length) })
+        .map(drop)
+}
+
 /// Sends two parts as one packet.
 pub fn send_parts(fd: RawFd, first: &[u8], second: &[u8]) -> io::Result<()> {
     let part = |data: &[u8]| libc::iovec {

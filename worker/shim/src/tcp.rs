@@ -94,6 +94,16 @@ impl Pair {
     /// # Errors
     /// If a connection is lost. Both must then be closed.
     pub fn turn(&mut self, pipes: &mut Pipes) -> io::Result<bool> {
+        self.forward(pipes).inspect_err(|error| {
+            // The daemon aborts the connection to a task that is gone. The client must not take
+            // that for the end of the data.
+            if error.kind() == io::ErrorKind::ConnectionAborted {
+                let _ = sys::reset_on_close(self.ends[0].socket.as_raw_fd());
+            }
+        })
+    }
+
+    fn forward(&mut self, pipes: &mut Pipes) -> io::Result<bool> {
         if !self.connected {
             match is_connected(&self.ends[1].socket)? {
                 true => self.connected = true,

@@ -1,5 +1,5 @@
-//! Ends the TCP sockets of connections whose backend has left (sock_diag(7)). A client that only
-//! reads would otherwise wait forever, because nothing is left that could send it a reset.
+//! Ends the TCP sockets of connections whose backend has left (sock_diag(7)). Unlike a reset, this
+//! needs no packet to arrive, but reaches only clients in the same namespace.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};

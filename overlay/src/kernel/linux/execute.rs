@@ -104,11 +104,19 @@ fn flows(kernel: &mut LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results
         departed.own = addresses.into_iter().map(|(_, net)| net.addr()).collect();
     }
     let broken = conntrack::forget(&mut sockets.netfilter, &departed)?;
-    if let Netns::Sandbox(key) = netns
-        && !broken.is_empty()
-    {
-        // If the kernel cannot do this, a client gets its reset when it next sends.
-        let _ = sandbox(kernel, key)?.netns.enter(&kernel.home, || conntrack::abort(&broken))?;
+    // A client that only reads would wait forever. If neither way reaches it, it gets its reset
+    // when it next sends.
+    let tell_clients = || {
+        let _ = conntrack::abort(&broken);
+        if let Err(error) = conntrack::provoke_resets(&broken) {
+            tracing::warn!(%error, "failed to reset the connections of a task that is gone");
+        }
+    };
+    match netns {
+        _ if broken.is_empty() => {}
+        Netns::Sandbox(key) => sandbox(kernel, key)?.netns.enter(&kernel.home, tell_clients)?,
+        Netns::Host => tell_clients(),
+        Netns::Tunnel => {}
     }
     Ok(vec![Ok(()); ops.len()])
 }

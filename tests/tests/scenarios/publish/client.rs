@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, BufRead as _, BufReader, Read as _, Write as _},
-    net::{SocketAddr, TcpStream, UdpSocket},
+    net::{Shutdown, SocketAddr, TcpStream, UdpSocket},
     thread,
     time::Duration,
 };
@@ -63,6 +63,11 @@ impl Connection {
     /// Waits for data without sending any.
     pub fn receive(&mut self) -> io::Result<usize> {
         self.stream.read(&mut [0])
+    }
+
+    /// Sends a FIN. The task then closes the connection, if it is reachable.
+    pub fn finish_sending(&self) {
+        self.stream.shutdown(Shutdown::Write).expect("an open connection");
     }
 
     /// Sends a line and checks that it comes back.

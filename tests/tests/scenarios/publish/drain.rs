@@ -1,7 +1,10 @@
 //! Connections while tasks come and go.
 
 use std::{
-    io,
+    io::{
+        self,
+        ErrorKind::{ConnectionAborted, ConnectionReset},
+    },
     sync::{
         Arc, Mutex, Weak,
         atomic::{AtomicUsize, Ordering},
@@ -28,13 +31,13 @@ const LINE_PAUSE: Duration = Duration::from_millis(200);
 
 /// Clients that run until this is dropped.
 #[derive(Default)]
-struct Load {
+pub struct Load {
     long_done: AtomicUsize,
     failures: Mutex<Vec<String>>,
 }
 
 impl Load {
-    fn start(targets: [(u32, String); 4]) -> Arc<Self> {
+    pub fn start(targets: [(u32, String); 4]) -> Arc<Self> {
         let load = Arc::default();
         for (pid, to) in targets {
             tasks_behind(pid, &to, 4);
@@ -61,7 +64,7 @@ impl Load {
 
     /// Lets the open connections end, and checks that none has failed.
     #[track_caller]
-    fn assert_no_failure(&self, during: &str) {
+    pub fn assert_no_failure(&self, during: &str) {
         let enough = self.long_done.load(Ordering::Relaxed) + 4 * LONG;
         eventually("the clients make progress", TIMEOUT, || {
             let done = self.long_done.load(Ordering::Relaxed);
@@ -127,50 +130,93 @@ fn no_request_is_lost() {
     lab.host(leader).start();
     lab.nodes_ready(3);
     load.assert_no_failure("loss of the leader");
+
+    // The steps of docs/upgrading.md. The soak takes them from an older release, in upgrade.rs.
+    for host in lab.hosts() {
+        host.stop();
+        host.start();
+        lab.nodes_ready(3);
+    }
+    load.assert_no_failure("upgrade of every daemon");
 }
 
 #[test]
 fn flows_of_a_dead_node_end_and_draining_has_a_limit() {
     let lab = Lab::cluster("drain-dead", 1, 1);
-    let (outside, to) = (lab.outside_pid(), "10.99.0.1:8080");
-    lab.network("shop", "10.20.0.0/24");
+    let (outside, to, to6) = (lab.outside_pid(), "10.99.0.1:8080", "[fd99::1]:8080");
+    weft(&lab, "network create -d overlay --attachable --ipv6 shop").ok();
+    weft(&lab, "network expose shop").ok();
     let flags = "--mode global --network shop -p 8080:80 -p 8080:80/udp --drain-timeout 2s";
     lab.serve("web", &words(flags));
+    lab.serve("single", &words("--constraint node.hostname==n2 -p 8081:80"));
     tasks_behind(outside, to, 2);
     let doomed = lab.host(2).container("web");
     let is_doomed = |task: &str| doomed.id().starts_with(task);
-    let mut connections = [connect(outside, to), connect(outside, to)];
-    connections.sort_by_key(|connection| is_doomed(&connection.greeting.task));
-    let [mut kept, mut lost] = connections;
+    let reach = |pid: u32, to: &str, on_host_2: bool| {
+        eventually("a connection ends on the chosen host", TIMEOUT, || {
+            let connection = tcp(pid, to)?;
+            let is_right = is_doomed(&connection.greeting.task) == on_host_2;
+            if is_right { Ok(connection) } else { Err(to.to_owned()) }
+        })
+    };
+    let mut kept = [to, to6].map(|to| reach(outside, to, false));
+    let lost = [to, to6].map(|to| reach(outside, to, true));
+    let half_closed = reach(outside, to, true);
     let near = lab.host(1).container("web");
-    let vip = format!("{}:80", near.lookup("web").expect("the VIP").remove(0));
-    let mut reader = eventually("a connection to the VIP ends on host 2", TIMEOUT, || {
-        let connection = tcp(near.pid().expect("a process") as u32, &vip)?;
-        if is_doomed(&connection.greeting.task) { Ok(connection) } else { Err(vip.clone()) }
-    });
-    let datagrams = eventually("a UDP flow ends on host 2", TIMEOUT, || {
-        let datagrams = Datagrams::new(outside);
-        let task = datagrams.ask(to)?.task;
-        if is_doomed(&task) { Ok(datagrams) } else { Err(task) }
+    let vip_of = |kind| near.lookup_type("web", kind).expect("the VIP").remove(0);
+    let (vip, vip6) = (format!("{}:80", vip_of("a")), format!("[{}]:80", vip_of("aaaa")));
+    let (container, host) = (near.pid().expect("a process") as u32, lab.host(1).holder());
+    // The host reaches the VIP through a router, as a virtual machine does.
+    let readers = [
+        (outside, [to, to6], ConnectionReset),
+        (container, [to, to6], ConnectionReset),
+        (container, [&vip, &vip6], ConnectionAborted),
+        (host, [&vip, &vip6], ConnectionReset),
+        (host, [to, to6], ConnectionAborted),
+        (host, ["127.0.0.1:8080", "[::1]:8080"], ConnectionReset),
+    ];
+    let readers = readers.iter().flat_map(|(pid, both, end)| both.map(|to| (*pid, to, *end)));
+    let mut readers: Vec<_> =
+        readers.map(|(pid, to, end)| (reach(pid, to, true), to, end)).collect();
+    for to in ["10.99.0.1:8081", "[fd99::1]:8081"] {
+        readers.push((connect(outside, to), to, ConnectionReset));
+    }
+    let flows = [to, to6].map(|to| {
+        eventually("a UDP flow ends on host 2", TIMEOUT, || {
+            let datagrams = Datagrams::new(outside);
+            let task = datagrams.ask(to)?.task;
+            if is_doomed(&task) { Ok((datagrams, to)) } else { Err(task) }
+        })
     });
 
     lab.cut(2);
-    // One of them goes to the dead node. It must move on while that node is only silent.
+    half_closed.finish_sending();
+    readers.push((half_closed, to, ConnectionReset));
+    // One of each family goes to the dead node. It must move on while that node is only silent.
     thread::scope(|scope| {
-        let attempts = [(); 2].map(|()| scope.spawn(|| tcp(outside, to)));
+        let attempts = [to, to, to6, to6].map(|to| scope.spawn(move || tcp(outside, to)));
         for attempt in attempts {
             attempt.join().expect("no client panics").expect("a repeated SYN reaches another task");
         }
     });
-    eventually("UDP moves on", TIMEOUT, || datagrams.ask(to));
-    eventually("the connection is reset", TIMEOUT, || match lost.echo("line") {
-        Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Ok(()),
-        other => Err(format!("{other:?}")),
-    });
-    let error = reader.receive().expect_err("a container that only reads is told, too");
-    assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
-    kept.echo("line").expect("other connections are not affected");
+    for (datagrams, to) in flows {
+        eventually("UDP moves on", TIMEOUT, || datagrams.ask(to));
+    }
+    for mut connection in lost {
+        eventually("the connection is reset", TIMEOUT, || match connection.echo("line") {
+            Err(error) if error.kind() == ConnectionReset => Ok(()),
+            other => Err(format!("{other:?}")),
+        });
+    }
+    for (n, (mut reader, to, end)) in readers.into_iter().enumerate() {
+        let received = reader.receive().map_err(|error| error.kind());
+        assert_eq!(received, Err(end), "client {n} of {to}, which only reads");
+    }
+    for connection in &mut kept {
+        connection.echo("line").expect("other connections are not affected");
+    }
 
+    let [mut kept, _] = kept;
     let start = Instant::now();
     weft(&lab, "node update --availability drain n1").ok();
     eventually("the task stops", TIMEOUT, || kept.echo("line").err().ok_or("it runs".to_owned()));
