@@ -33,6 +33,8 @@ pub(crate) struct Trace<'a> {
     pub assigned: AssignmentIndex<'a>,
     /// TCP port; 0: ping.
     pub port: u16,
+    /// Whether a name stands only for its IPv6 addresses.
+    pub ipv6: bool,
 }
 
 fn passed(kind: &str, text: String) -> TraceHop {
@@ -62,11 +64,13 @@ impl Trace<'_> {
         let source = self.inside(|| lookup::socket_to((first, 1).into())?.local_addr());
         let source = source
             .map_err(|error| {
-                failed(
-                    "route",
-                    format!("{first}: {error}"),
-                    "an internal network has no default route",
-                )
+                let hint = match first {
+                    IpAddr::V4(_) => "an internal network has no default route",
+                    IpAddr::V6(_) => {
+                        "IPv6 needs a network with --ipv6, and an internal one has no default route"
+                    }
+                };
+                failed("route", format!("{first}: {error}"), hint)
             })?
             .ip();
         let own = self
@@ -106,13 +110,12 @@ impl Trace<'_> {
     }
 
     fn resolve(&self, name: &str, hops: &mut Vec<TraceHop>) -> Result<Vec<IpAddr>, TraceHop> {
-        let found = self.inside(|| lookup::resolve(&self.etc, name));
+        let found = self.inside(|| lookup::resolve(&self.etc, name, self.ipv6));
         let (addresses, origin) = found.map_err(|error| {
-            failed(
-                "name",
-                format!("{name}: {error}"),
-                "check that both share a network: weft network inspect NETWORK",
-            )
+            let with = if self.ipv6 { " with IPv6" } else { "" };
+            let hint =
+                format!("check that both share a network{with}: weft network inspect NETWORK");
+            failed("name", format!("{name}: {error}"), hint)
         })?;
         let list: Vec<_> = addresses.iter().map(ToString::to_string).collect();
         hops.push(passed("name", format!("{name} is {} ({origin})", list.join(", "))));
@@ -214,8 +217,9 @@ impl Trace<'_> {
                 passed("target", format!("{place} answers in {:.1} ms", time.as_secs_f64() * 1e3))
             }
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                let only = if to.is_ipv4() { "127.0.0.1" } else { "::1 or IPv4" };
                 let hint = format!(
-                    "check that the program listens on port {}, and not only on 127.0.0.1",
+                    "check that the program listens on port {}, and not only on {only}",
                     self.port
                 );
                 failed("target", format!("{place} refuses the connection"), hint)

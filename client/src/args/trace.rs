@@ -11,6 +11,9 @@ pub struct TraceArgs {
     /// Name or address, with a TCP port; without a port, ping is used
     #[arg(value_name = "NAME[:PORT]", value_parser = destination)]
     pub destination: (String, u16),
+    /// Use the IPv6 addresses of the name
+    #[arg(short = '6', long)]
+    pub ipv6: bool,
 }
 
 fn destination(text: &str) -> Result<(String, u16), &'static str> {

@@ -16,9 +16,10 @@ pub async fn trace(
     args: &TraceArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    let (destination, port) = args.destination.clone();
+    let ((destination, port), ipv6) = (args.destination.clone(), args.ipv6);
     let ask = async |node: Client, container| {
-        node.traces().trace(v1::TraceRequest { container, destination, port: port.into() }).await
+        let request = v1::TraceRequest { container, destination, port: port.into(), ipv6 };
+        node.traces().trace(request).await
     };
     let task = task_of_service(client, &args.container).await;
     let source = task.as_ref().unwrap_or(&args.container);

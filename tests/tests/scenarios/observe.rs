@@ -4,13 +4,14 @@ use std::net::TcpListener;
 
 use weft_tests::{Host, Lab, eventually};
 
-use crate::publish::client::inside;
+use crate::publish::{client::inside, weft, words};
 
 const PAGE: &str = "http://127.0.0.1:9324/";
 
 fn shop(name: &str) -> Lab {
     let lab = Lab::cluster(name, 1, 1);
-    lab.network("shop", "10.20.0.0/24");
+    let create = "network create -d overlay --ipv6 --subnet 10.20.0.0/24 --subnet fd20::/64 shop";
+    weft(&lab, create).ok();
     lab.serve("db", &["--network", "shop", "--constraint", "node.hostname==n1"]);
     lab.serve("web", &["--network", "shop", "--constraint", "node.hostname==n2"]);
     lab
@@ -35,6 +36,17 @@ fn trace_names_the_hop_at_which_a_connection_stops() {
         shows(&hops, || trace(to).text().unwrap_or_default());
     }
     assert!(manager.weft(&["trace", "web", "db:80"]).ok().contains("db.1 at"));
+    let trace6 = |to: &str| manager.weft(&["trace", "-6", "web.1", to]);
+    for to in ["db:80", "db"] {
+        let hops = ["db is fd20::", "from fd20::", "on network shop", "ready tasks: 1", "VXLAN"];
+        shows(&hops, || trace6(to).text().unwrap_or_default());
+    }
+    let task = manager.container("db").lookup_type("tasks.db", "aaaa").expect("a task").remove(0);
+    for to in [format!("[{task}]:80"), task] {
+        shows(&[&format!("db.1 at {to} answers")], || trace(&to).text().unwrap_or_default());
+    }
+    trace6("db:81").refused(1, &["db.1 at [fd20::", "refuses the connection", "or IPv4"]);
+    trace6("nobody").refused(1, &["no IPv6 address", "a network with IPv6"]);
     trace("db:81").refused(1, &["db.1", "refuses the connection", "listens on port 81"]);
     trace("nobody:80").refused(1, &["nobody", "share a network"]);
     manager.weft(&["trace", "nobody", "db"]).refused(1, &["no such container"]);
@@ -42,11 +54,13 @@ fn trace_names_the_hop_at_which_a_connection_stops() {
     manager.sh("nft 'add table inet wall; add chain inet wall in { type filter hook input priority 0; }; \
                 add rule inet wall in udp dport 4789 drop'").ok();
     trace("db:80").refused(1, &["UDP port 4789", "firewall"]);
+    trace6("db:80").refused(1, &["UDP port 4789", "firewall"]);
     manager.sh("nft delete table inet wall").ok();
 
     let policy = "policy create --network shop --from service=web --to service=db --port 5432/tcp";
-    manager.weft(&policy.split(' ').collect::<Vec<_>>()).ok();
+    manager.weft(&words(policy)).ok();
     stops("db:80", &["STOPS", "no policy allows"]);
+    trace6("db:80").refused(1, &["no policy allows"]);
     manager.weft(&["service", "scale", "-d", "db=0"]).ok();
     stops("db:80", &["STOPS", "ready tasks: 0"]);
 }

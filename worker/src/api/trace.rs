@@ -18,7 +18,7 @@ impl TraceService for Sources {
         &self,
         request: Request<TraceRequest>,
     ) -> Result<Response<TraceResponse>, Status> {
-        let TraceRequest { container, destination, port } = request.into_inner();
+        let TraceRequest { container, destination, port, ipv6 } = request.into_inner();
         let port = u16::try_from(port)
             .map_err(|_| invalid(&Invalid::new("port", port, "at most 65535")))?;
         let found = self.find_container(&container).await?;
@@ -31,7 +31,7 @@ impl TraceService for Sources {
         let assignments = self.assigned.borrow().1.clone();
         let hops = tokio::task::spawn_blocking(move || {
             let assigned = AssignmentIndex::new(&assignments);
-            Trace { netns, etc, assigned, port }.run(&destination)
+            Trace { netns, etc, assigned, port, ipv6 }.run(&destination)
         });
         let hops = hops.await.map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(TraceResponse { hops }))

@@ -21,9 +21,10 @@ const ANSWER_COUNT: usize = 6;
 /// Number of search domains that musl and older versions of glibc use.
 const SEARCH_MAX: usize = 6;
 
-/// Returns the addresses of `host`, IPv4 if it has any, and where they were found.
-pub(super) fn resolve(etc: &Path, host: &str) -> io::Result<(Vec<IpAddr>, String)> {
-    if let Some(address) = in_hosts(&read(&etc.join("hosts"))?, host) {
+/// Returns the addresses of `host`, and where they were found. They are of IPv4 if it has any,
+/// unless `ipv6` is set.
+pub(super) fn resolve(etc: &Path, host: &str, ipv6: bool) -> io::Result<(Vec<IpAddr>, String)> {
+    if let Some(address) = in_hosts(&read(&etc.join("hosts"))?, host, ipv6) {
         return Ok((vec![address], "/etc/hosts".to_owned()));
     }
     let conf = read(&etc.join("resolv.conf"))?;
@@ -32,14 +33,15 @@ pub(super) fn resolve(etc: &Path, host: &str) -> io::Result<(Vec<IpAddr>, String
     let search = conf.lines().filter_map(|line| line.strip_prefix("search "));
     let search = search.flat_map(str::split_whitespace).take(SEARCH_MAX);
     for name in [host.to_owned()].into_iter().chain(search.map(|it| format!("{host}.{it}"))) {
-        for kind in [rtype::A, rtype::AAAA] {
+        for kind in [rtype::A, rtype::AAAA].into_iter().skip(ipv6.into()) {
             let addresses = query(server, &name, kind)?;
             if !addresses.is_empty() {
                 return Ok((addresses, format!("DNS server {}", server.ip())));
             }
         }
     }
-    Err(io::Error::other("no such name on the container's networks or in DNS"))
+    let missing = if ipv6 { "no IPv6 address" } else { "no such name" };
+    Err(io::Error::other(format!("{missing} on the container's networks or in DNS")))
 }
 
 fn read(path: &Path) -> io::Result<String> {
@@ -48,10 +50,10 @@ fn read(path: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn in_hosts(hosts: &str, host: &str) -> Option<IpAddr> {
+fn in_hosts(hosts: &str, host: &str, ipv6: bool) -> Option<IpAddr> {
     hosts.lines().find_map(|line| {
         let mut words = line.split('#').next()?.split_whitespace();
-        let address = words.next()?.parse().ok()?;
+        let address = words.next()?.parse().ok().filter(|it: &IpAddr| it.is_ipv6() || !ipv6)?;
         words.any(|name| name.eq_ignore_ascii_case(host)).then_some(address)
     })
 }
