@@ -32,12 +32,14 @@ pub fn inner(device: Option<u32>, vtep: Option<IpAddr>, option: Option<u32>) -> 
     option.map_or(limit, |wanted| wanted.min(limit))
 }
 
+/// Returns the overhead of WireGuard between endpoints of the family of `vtep`.
+pub fn wireguard(vtep: IpAddr) -> u32 {
+    if vtep.is_ipv4() { WIREGUARD_V4 } else { WIREGUARD_V6 }
+}
+
 /// Returns the MTU of the encrypted link itself, in bytes.
 pub fn tunnel(device: Option<u32>, vtep: Option<IpAddr>) -> u32 {
-    let overhead = match vtep {
-        None | Some(IpAddr::V4(_)) => WIREGUARD_V4,
-        Some(IpAddr::V6(_)) => WIREGUARD_V6,
-    };
+    let overhead = vtep.map_or(WIREGUARD_V4, wireguard);
     // Packets of the smallest allowed MTU are not fragmented inside the tunnel, but outside.
     device.unwrap_or(ETHERNET).saturating_sub(overhead).max(MINIMUM + OVERHEAD_V4)
 }

@@ -2,13 +2,17 @@
 //!
 //! Every node sends probes that may not be fragmented to the VXLAN port of the others, whose host
 //! table records the sizes that arrive. Nothing is answered: each node learns the paths towards
-//! itself, and limits TCP in both directions.
+//! itself, and limits TCP in both directions. Encrypted networks have [probes of their
+//! own](EncryptedPaths).
+
+mod encrypted;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, UdpSocket};
 use std::os::fd::OwnedFd;
 
+pub use self::encrypted::EncryptedPaths;
 use super::nft::element;
 use super::socket::Socket;
 use super::{KernelError, sys};

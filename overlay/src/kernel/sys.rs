@@ -4,6 +4,8 @@
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
+use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
+
 /// Opens and binds a netlink socket in the calling thread's network namespace; returns it and its port.
 pub(crate) fn netlink_socket(protocol: i32) -> io::Result<(OwnedFd, u32)> {
     // SAFETY: plain integers in; a non-negative result is a new descriptor nobody else owns.
@@ -27,6 +29,21 @@ pub(crate) fn netlink_socket(protocol: i32) -> io::Result<(OwnedFd, u32)> {
         }
     };
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok((fd, address.nl_pid)) }
+}
+
+/// Opens a non-blocking socket for the Ethernet frames of one type on one device (packet(7)).
+pub(crate) fn packet_socket(device: u32, ether_type: u16) -> io::Result<OwnedFd> {
+    let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+    let fd = socket(AddressFamily::Packet, SockType::Raw, flags, None)?;
+    // SAFETY: all-zero is a valid sockaddr_ll.
+    let mut address: libc::sockaddr_ll = unsafe { std::mem::zeroed() };
+    address.sll_family = libc::AF_PACKET as u16;
+    address.sll_protocol = ether_type.to_be();
+    address.sll_ifindex = device.cast_signed();
+    let length = size_of::<libc::sockaddr_ll>() as libc::socklen_t;
+    // SAFETY: `address` is a sockaddr_ll of `length` bytes that outlives the call.
+    let result = unsafe { libc::bind(fd.as_raw_fd(), (&raw const address).cast(), length) };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(fd) }
 }
 
 /// Sets an integer socket option.

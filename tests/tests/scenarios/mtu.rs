@@ -11,6 +11,11 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Path MTU of hosts 2 to 6.
 const PATHS: [u32; 5] = [9000, 1500, 1400, 1296, 1280];
 
+/// Rules for the switch that count UDP packets other than those of WireGuard.
+const WITNESS: &str = "add table bridge witness; \
+    add chain bridge witness all { type filter hook prerouting priority 0; }; \
+    add rule bridge witness all udp dport != 51820-51851 counter";
+
 /// Limits the packets from and to a host. The switch sends no ICMP.
 fn narrow(lab: &Lab, n: usize, mtu: u32) {
     lab.outside(&format!("ip link set v{n} mtu {mtu}")).ok();
@@ -30,6 +35,13 @@ fn transfers(lab: &Lab, service: &str, n: usize, room: u32) {
     connection.echo(&"x".repeat(1 << 20)).expect("a megabyte comes back");
 }
 
+/// Removes a service, and the ingress network that was created for it.
+fn remove(lab: &Lab, service: &str, ingress: &str) {
+    weft(lab, &format!("service rm {service}")).ok();
+    let removed = || weft(lab, &format!("network rm {ingress}")).text();
+    eventually("the network is unused", PATIENCE, removed);
+}
+
 #[test]
 fn tcp_follows_the_mtu_of_each_path() {
     let lab = Lab::new("mtu", 1 + PATHS.len());
@@ -39,11 +51,36 @@ fn tcp_follows_the_mtu_of_each_path() {
         lab.host(n).start();
     }
     lab.found(1, PATHS.len());
-    for (name, options, overhead) in [("plain", "", 50), ("sealed", "-o encrypted", 110)] {
+    let check = |name: &str, options: &str, flags: &str, overhead: u32| {
         weft(&lab, &format!("network create -d overlay {options} {name}")).ok();
-        lab.serve(name, &words(&format!("--mode global --network {name}")));
+        lab.serve(name, &words(&format!("--mode global --network {name} {flags}")));
         (2..).zip(PATHS).for_each(|(n, mtu)| transfers(&lab, name, n, mtu - overhead));
+    };
+    lab.outside(&format!("nft '{WITNESS}'")).ok();
+    // Host 1 has no task, and so shares only the encrypted ingress network with host 6.
+    weft(&lab, "network create -d overlay -o encrypted vault").ok();
+    lab.serve("safe", &words("--constraint node.hostname==n6 --network vault -p 8081:80"));
+    for to in ["10.99.0.1:8081", "[fd99::1]:8081"] {
+        let mut connection = eventually("the MSS fits the path", PATIENCE, || {
+            let connection = connect(lab.outside_pid(), to);
+            if connection.mss() <= 1090 { Ok(connection) } else { Err(to.to_owned()) }
+        });
+        connection.echo(&"x".repeat(1 << 20)).expect("a megabyte comes back");
     }
+    remove(&lab, "safe", "ingress-encrypted");
+    check("sealed", "-o encrypted", "", 110);
+    let seen = lab.outside("nft list table bridge witness").ok();
+    assert!(seen.contains("packets 0 "), "packets in the clear: {seen}");
+    // A new daemon keeps the limits from its first reconciliation on.
+    let limits =
+        || lab.host(1).sh("nft list map bridge weft narrow").ok().matches("02:42:").count();
+    let before = limits();
+    lab.host(1).restart();
+    lab.nodes_ready(1 + PATHS.len());
+    assert_eq!(limits(), before);
+
+    check("plain", "", "--constraint node.labels.only!=sealed", 50);
+    (2..).zip(PATHS).for_each(|(n, mtu)| transfers(&lab, "sealed", n, mtu - 110));
     lab.serve("edge", &words("--constraint node.hostname==n6 -p 8080:80"));
     for to in ["10.99.0.1:8080", "[fd99::1]:8080"] {
         eventually("a megabyte passes through a published port", PATIENCE, || {
@@ -51,8 +88,13 @@ fn tcp_follows_the_mtu_of_each_path() {
             echoed.map_err(|error| format!("{to}: {error}"))
         });
     }
+    // Host 3 is left with the encrypted network alone.
+    remove(&lab, "edge", "ingress");
+    weft(&lab, "node update --label-add only=sealed n3").ok();
+    narrow(&lab, 3, 1280);
     narrow(&lab, 2, 1400);
     narrow(&lab, 6, 9000);
     transfers(&lab, "plain", 6, 8950);
     transfers(&lab, "plain", 2, 1350);
+    transfers(&lab, "sealed", 3, 1170);
 }

@@ -74,7 +74,7 @@ impl LiveKernel {
         let reconciler = Arc::new(Reconciler::new(run_dir)?);
         let changes = reconciler.changed();
         let process = Process::new(Program::default(), run_dir);
-        let paths = PathMonitor::open().map_err(ReconcilerError::Open)?;
+        let paths = PathMonitor::open(run_dir).map_err(ReconcilerError::Open)?;
         Ok(Self { reconciler, changes, process, paths, ports: PortHolder::new(holders) })
     }
 

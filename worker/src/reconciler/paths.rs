@@ -1,13 +1,17 @@
 //! Timing of the path MTU probes.
 
-use std::time::Duration;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use tokio::time::{Instant, sleep_until};
 use weft_overlay::{
     Dataplane, Overlay,
     kernel::{
         KernelError,
-        probe::{PathMtus, Paths, ProbeReader},
+        probe::{EncryptedPaths, PathMtus, Paths, ProbeReader},
     },
 };
 
@@ -15,6 +19,12 @@ use weft_overlay::{
 const READ: Duration = Duration::from_secs(1);
 /// Interval of probes while nothing changes. The receiver keeps each for 25 s, so one may be lost.
 const SEND: Duration = Duration::from_secs(10);
+/// Time in which the other nodes learn of a new key or interface. They would count an earlier probe
+/// as forged.
+const SETTLE: Duration = Duration::from_secs(2);
+/// File in the run directory with the narrow paths of encrypted networks, for the next daemon. The
+/// probes of plain networks are kept by the kernel.
+const NARROW_FILE: &str = "narrow-paths.json";
 
 pub(super) struct PathMonitor {
     reader: ProbeReader,
@@ -23,24 +33,33 @@ pub(super) struct PathMonitor {
     known: PathMtus,
     next_read: Instant,
     next_send: Instant,
+    encrypted: EncryptedMonitor,
 }
 
 impl PathMonitor {
-    pub(super) fn open() -> Result<Self, KernelError> {
+    pub(super) fn open(run_dir: &Path) -> Result<Self, KernelError> {
         let (mut reader, now) = (ProbeReader::open()?, Instant::now());
         // The limits of an earlier daemon stay in place.
         let known = reader.read().unwrap_or_default();
-        Ok(Self { reader, paths: None, known, next_read: now, next_send: now })
+        let encrypted = EncryptedMonitor::open(run_dir.join(NARROW_FILE), now);
+        Ok(Self { reader, paths: None, known, next_read: now, next_send: now, encrypted })
     }
 
+    /// Returns the MTU of the paths. Plain probes take precedence, because routers may fragment the
+    /// packets of the tunnel.
     pub(super) fn known(&self) -> PathMtus {
-        self.known.clone()
+        let mut all = self.encrypted.narrow.clone();
+        all.extend(&self.known);
+        all
     }
 
-    /// Sets the paths to those that the plain overlays of `desired` use.
+    /// Sets the paths to those that the overlays of `desired` use.
     pub(super) fn follow(&mut self, desired: &Dataplane, mtu: Option<u32>) {
+        if self.encrypted.paths.follow(desired, mtu) {
+            self.encrypted.settle(Instant::now());
+        }
         let overlays = desired.networks.values().filter_map(|network| network.kind.overlay());
-        // Probes are neither encrypted nor authenticated.
+        // These probes are neither encrypted nor authenticated.
         let plain = overlays.filter(|overlay| !matches!(overlay, Overlay::Encrypted(_)));
         let members = plain.flat_map(|overlay| desired.remote_members(overlay));
         let paths = desired.underlay.as_ref().zip(mtu).map(|(underlay, mtu)| Paths {
@@ -57,29 +76,83 @@ impl PathMonitor {
 
     /// Probes the paths until the MTU of one has changed. Cancel-safe.
     pub(super) async fn changed(&mut self) {
-        let Some(paths) = &self.paths else { return std::future::pending().await };
+        let is_unused = self.paths.is_none() && self.encrypted.paths.is_empty();
+        if is_unused && self.known().is_empty() {
+            return std::future::pending().await;
+        }
         loop {
             sleep_until(self.next_read).await;
-            let now = Instant::now();
+            let (now, before) = (Instant::now(), self.known());
             self.next_read = now + READ;
-            let found = self.reader.read().unwrap_or_else(|_| self.known.clone());
-            let changed = found != self.known;
-            // The other node may have missed our probes, or needs more sizes.
-            if changed || now >= self.next_send {
-                self.next_send = now + SEND;
-                if let Err(error) = paths.probe(&found) {
-                    tracing::debug!(%error, "failed to send path MTU probes");
-                }
-            }
+            self.probe_plain(now);
+            self.encrypted.probe(now);
+            let found = self.known();
             for (node, mtu) in &found {
-                if *mtu != self.known.get(node).copied().unwrap_or(paths.mtu) {
+                let expected = self.paths.as_ref().map(|paths| &paths.mtu);
+                if Some(mtu) != before.get(node).or(expected) {
                     tracing::info!(%node, mtu, "the path MTU has changed");
                 }
             }
-            if changed {
-                self.known = found;
+            if found != before {
                 return;
             }
         }
+    }
+
+    fn probe_plain(&mut self, now: Instant) {
+        let found = self.reader.read().unwrap_or_else(|_| self.known.clone());
+        // The other node may have missed our probes, or needs more sizes.
+        if let Some(paths) = &self.paths
+            && (found != self.known || now >= self.next_send)
+        {
+            self.next_send = now + SEND;
+            if let Err(error) = paths.probe(&found) {
+                tracing::debug!(%error, "failed to send path MTU probes");
+            }
+        }
+        self.known = found;
+    }
+}
+
+/// Timing of the probes inside encrypted networks.
+struct EncryptedMonitor {
+    paths: EncryptedPaths,
+    narrow: PathMtus,
+    file: PathBuf,
+    next_send: Instant,
+    /// While probes wait for [`SETTLE`]: the time after which no further change delays them.
+    deadline: Option<Instant>,
+}
+
+impl EncryptedMonitor {
+    fn open(file: PathBuf, now: Instant) -> Self {
+        let stored = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let narrow: PathMtus = stored.unwrap_or_default();
+        let paths = EncryptedPaths::new(&narrow, now.into_std());
+        Self { paths, narrow, file, next_send: now, deadline: None }
+    }
+
+    fn settle(&mut self, now: Instant) {
+        self.next_send = (now + SETTLE).min(*self.deadline.get_or_insert(now + SEND));
+    }
+
+    fn probe(&mut self, now: Instant) {
+        let narrow = self.paths.read(now.into_std());
+        let changed = narrow != self.narrow;
+        self.narrow = narrow;
+        if changed && let Err(error) = self.store() {
+            tracing::debug!(%error, file = %self.file.display(), "failed to store the path MTUs");
+        }
+        if now >= self.next_send || changed && self.deadline.is_none() {
+            (self.next_send, self.deadline) = (now + SEND, None);
+            self.paths.probe(&self.narrow);
+        }
+    }
+
+    fn store(&self) -> std::io::Result<()> {
+        if self.narrow.is_empty() {
+            return fs::remove_file(&self.file);
+        }
+        fs::write(&self.file, serde_json::to_vec(&self.narrow)?)
     }
 }

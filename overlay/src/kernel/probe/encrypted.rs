@@ -1,0 +1,187 @@
+//! Probes inside encrypted networks, for nodes that must exchange nothing in the clear.
+//!
+//! A probe is an Ethernet frame on the device that connects a network's bridge to the tunnel, so it
+//! works with both implementations of WireGuard. The tunnel copies it to all nodes of the network,
+//! whose bridges hand it to a packet socket instead of the containers.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::IpAddr;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::time::{Duration, Instant};
+
+use nix::net::if_::if_nametoindex;
+use nix::sys::socket::{self, MsgFlags};
+
+use super::{PathMtus, SIZES, SMALL};
+use crate::dataplane::{Dataplane, Network, NetworkKey, Overlay};
+use crate::kernel::sys;
+use crate::mtu;
+use crate::names::{self, Mac};
+
+/// The group address that no bridge forwards (IEEE 802.1Q, "nearest bridge").
+const DESTINATION: [u8; 6] = [0x01, 0x80, 0xc2, 0, 0, 0x0e];
+/// The first EtherType for local use (IEEE 802).
+const ETHER_TYPE: u16 = 0x88b5;
+/// Length of an Ethernet header.
+const HEADER: usize = 14;
+/// Time for which a probe counts, as in the host's table.
+const KEPT: Duration = Duration::from_secs(25);
+/// Room for the large probes of a thousand nodes.
+const BUFFER: i32 = 16 << 20;
+/// Most probes that are read from a network at a time, because a sender may be faster.
+const READS: usize = 1 << 14;
+
+/// An encrypted network with members on this node and on others.
+#[derive(Debug)]
+struct Segment {
+    /// An interface of this node on the network. The other nodes accept no other source.
+    source: Mac,
+    /// Bytes that encapsulation adds to a packet.
+    overhead: u32,
+    /// Size of the network's largest packets between the nodes.
+    largest: u32,
+    /// Endpoint of the node of each remote interface.
+    senders: BTreeMap<Mac, IpAddr>,
+    /// Endpoints of the other nodes.
+    nodes: BTreeSet<IpAddr>,
+    /// Index of the device, and the socket that is bound to it.
+    socket: Option<(u32, OwnedFd)>,
+}
+
+/// The paths that the encrypted networks of one node use.
+#[derive(Debug, Default)]
+pub struct EncryptedPaths {
+    /// Networks by VNI.
+    segments: BTreeMap<u32, Segment>,
+    /// Time of the last probe of each size from each node.
+    heard: BTreeMap<(IpAddr, u32), Instant>,
+}
+
+impl EncryptedPaths {
+    /// Starts with the findings of an earlier daemon, which count as probes that arrive `now`.
+    pub fn new(earlier: &PathMtus, now: Instant) -> Self {
+        let heard = earlier.iter().map(|(node, size)| ((*node, *size), now)).collect();
+        Self { heard, ..Self::default() }
+    }
+
+    /// Returns whether this node shares no encrypted network with another.
+    pub fn is_empty(&self) -> bool {
+        self.segments.is_empty()
+    }
+
+    /// Takes the networks from `desired`. Returns whether probes would now differ or go to more
+    /// nodes.
+    pub fn follow(&mut self, desired: &Dataplane, underlay_mtu: Option<u32>) -> bool {
+        let mut before = std::mem::take(&mut self.segments);
+        let Some(vtep) = desired.underlay.as_ref().map(|it| it.vtep) else { return false };
+        let overhead = mtu::OVERHEAD_V4 + mtu::wireguard(vtep);
+        let mut has_news = false;
+        for (key, network) in &desired.networks {
+            let (NetworkKey::Vni(vni), Some(overlay @ Overlay::Encrypted(_))) =
+                (key, network.kind.overlay())
+            else {
+                continue;
+            };
+            let old = before.remove(vni);
+            let own = own_interfaces(desired, *key, network);
+            let kept = old.as_ref().map(|old| old.source).filter(|it| own.contains(it));
+            let Some(source) = kept.or(own.first().copied()) else { continue };
+            let senders = BTreeMap::from_iter(desired.remote_members(overlay));
+            let nodes: BTreeSet<IpAddr> = senders.values().copied().collect();
+            if nodes.is_empty() {
+                continue;
+            }
+            let largest = mtu::encrypted(underlay_mtu, Some(vtep), network.mtu) + overhead;
+            has_news |= old.as_ref().is_none_or(|old| {
+                (old.source, old.largest) != (source, largest) || !nodes.is_subset(&old.nodes)
+            });
+            let socket = old.and_then(|old| old.socket);
+            let mut segment = Segment { source, overhead, largest, senders, nodes, socket };
+            if let Err(error) = segment.listen(&names::vxlan(*vni)) {
+                tracing::debug!(%error, vni, "cannot probe the paths of an encrypted network");
+            }
+            self.segments.insert(*vni, segment);
+        }
+        has_news
+    }
+
+    /// Sends probes to all nodes, on as few networks as possible. The sizes in between are sent
+    /// only on networks with a node in `narrow`.
+    pub fn probe(&self, narrow: &PathMtus) {
+        let mut segments: Vec<&Segment> = self.segments.values().collect();
+        segments.sort_by_key(|segment| Reverse((segment.largest, segment.nodes.len())));
+        let mut reached = BTreeSet::new();
+        for segment in segments {
+            let Some((_, fd)) = &segment.socket else { continue };
+            if segment.nodes.is_subset(&reached) {
+                continue;
+            }
+            reached.extend(&segment.nodes);
+            let is_narrow = segment.nodes.iter().any(|node| narrow.contains_key(node));
+            let between = SIZES.into_iter().rev().filter(|it| is_narrow && *it < segment.largest);
+            let mut frame =
+                [&DESTINATION[..], &segment.source.0, &ETHER_TYPE.to_be_bytes()].concat();
+            // Smallest first: `weft wire` would send a packet and a shorter one after it as one
+            // batch, which passes virtual links of any MTU.
+            for size in
+                [SMALL + segment.overhead].into_iter().chain(between).chain([segment.largest])
+            {
+                frame.resize(HEADER + (size - segment.overhead) as usize, 0);
+                // A probe that cannot be sent is a lost one.
+                let _ = socket::send(fd.as_raw_fd(), &frame, MsgFlags::empty());
+            }
+        }
+    }
+
+    /// Reads the probes that have arrived. Returns the MTU of each path that is too narrow for a
+    /// network that uses it.
+    pub fn read(&mut self, now: Instant) -> PathMtus {
+        for segment in self.segments.values() {
+            self.heard.extend(segment.arrivals().map(|probe| (probe, now)));
+        }
+        self.heard.retain(|_, at| now.duration_since(*at) < KEPT);
+        // The largest size of each node is its last, and replaces the others.
+        let sizes = self.heard.keys().map(|(node, size)| (*node, mtu::MINIMUM.max(*size)));
+        let mut found = PathMtus::new();
+        found.extend(sizes);
+        found.retain(|node, size| {
+            self.segments.values().any(|it| it.largest > *size && it.nodes.contains(node))
+        });
+        found
+    }
+}
+
+impl Segment {
+    /// Opens the socket, again if the device was created anew.
+    fn listen(&mut self, device: &str) -> io::Result<()> {
+        let index = if_nametoindex(device)?;
+        if self.socket.as_ref().is_none_or(|(bound, _)| *bound != index) {
+            let fd = sys::packet_socket(index, ETHER_TYPE)?;
+            sys::set_option(&fd, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, BUFFER)?;
+            self.socket = Some((index, fd));
+        }
+        Ok(())
+    }
+
+    /// Returns the node of each waiting probe, and the size that it had between the nodes.
+    fn arrivals(&self) -> impl Iterator<Item = (IpAddr, u32)> {
+        let next = || {
+            let (fd, mut header) = (self.socket.as_ref()?.1.as_raw_fd(), [0; HEADER]);
+            let length = socket::recv(fd, &mut header, MsgFlags::MSG_TRUNC).ok()?;
+            Some((Mac(header[6..12].try_into().ok()?), length.saturating_sub(HEADER) as u32))
+        };
+        let frames = std::iter::from_fn(next).take(READS);
+        frames.filter_map(|(from, size)| Some((*self.senders.get(&from)?, size + self.overhead)))
+    }
+}
+
+/// Returns the interfaces of this node on a network. On an ingress network that is the bridge.
+fn own_interfaces(desired: &Dataplane, key: NetworkKey, network: &Network) -> Vec<Mac> {
+    if desired.ingress.networks.contains_key(&key) {
+        return vec![names::mac_for(network.subnets.iter().map(|subnet| subnet.gateway))];
+    }
+    let ports = desired.sandboxes.values().filter_map(|sandbox| sandbox.attachments.get(&key));
+    ports.map(|port| port.mac).collect()
+}
