@@ -13,8 +13,8 @@ const PATHS: [u32; 5] = [9000, 1500, 1400, 1296, 1280];
 
 /// Rules for the switch that count UDP packets other than those of WireGuard.
 const WITNESS: &str = "add table bridge witness; \
-    add chain bridge witness all { type filter hook prerouting priority 0; }; \
-    add rule bridge witness all udp dport != 51820-51851 counter";
+    add chain bridge witness seen { type filter hook prerouting priority 0; }; \
+    add rule bridge witness seen udp dport != 51820-51851 counter";
 
 /// Limits the packets from and to a host. The switch sends no ICMP.
 fn narrow(lab: &Lab, n: usize, mtu: u32) {

@@ -46,7 +46,7 @@ fn trace_names_the_hop_at_which_a_connection_stops() {
         shows(&[&format!("db.1 at {to} answers")], || trace(&to).text().unwrap_or_default());
     }
     trace6("db:81").refused(1, &["db.1 at [fd20::", "refuses the connection", "or IPv4"]);
-    trace6("nobody").refused(1, &["no IPv6 address", "a network with IPv6"]);
+    trace6("nobody").refused(1, &["nobody", "a network with IPv6"]);
     trace("db:81").refused(1, &["db.1", "refuses the connection", "listens on port 81"]);
     trace("nobody:80").refused(1, &["nobody", "share a network"]);
     manager.weft(&["trace", "nobody", "db"]).refused(1, &["no such container"]);
