@@ -16,7 +16,8 @@ const WITNESS: &str = "add table bridge witness; \
     add chain bridge witness seen { type filter hook prerouting priority 0; }; \
     add rule bridge witness seen udp dport != 51820-51851 counter";
 
-/// Limits the packets from and to a host. The switch sends no ICMP.
+/// Limits the packets from and to a host. The switch sends no ICMP. With br_netfilter it
+/// fragments those to the host that allow it, so the tunnel's path is narrow in one direction only.
 fn narrow(lab: &Lab, n: usize, mtu: u32) {
     lab.outside(&format!("ip link set v{n} mtu {mtu}")).ok();
 }

@@ -48,7 +48,7 @@ impl PathMonitor {
     /// Returns the MTU of the paths. Plain probes take precedence, because routers may fragment the
     /// packets of the tunnel.
     pub(super) fn known(&self) -> PathMtus {
-        let mut all = self.encrypted.narrow.clone();
+        let mut all = self.encrypted.paths.narrow().clone();
         all.extend(&self.known);
         all
     }
@@ -117,7 +117,6 @@ impl PathMonitor {
 /// Timing of the probes inside encrypted networks.
 struct EncryptedMonitor {
     paths: EncryptedPaths,
-    narrow: PathMtus,
     file: PathBuf,
     next_send: Instant,
     /// While probes wait for [`SETTLE`]: the time after which no further change delays them.
@@ -127,9 +126,8 @@ struct EncryptedMonitor {
 impl EncryptedMonitor {
     fn open(file: PathBuf, now: Instant) -> Self {
         let stored = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        let narrow: PathMtus = stored.unwrap_or_default();
-        let paths = EncryptedPaths::new(&narrow, now.into_std());
-        Self { paths, narrow, file, next_send: now, deadline: None }
+        let paths = EncryptedPaths::new(stored.unwrap_or_default(), now.into_std());
+        Self { paths, file, next_send: now, deadline: None }
     }
 
     fn settle(&mut self, now: Instant) {
@@ -137,22 +135,20 @@ impl EncryptedMonitor {
     }
 
     fn probe(&mut self, now: Instant) {
-        let narrow = self.paths.read(now.into_std());
-        let changed = narrow != self.narrow;
-        self.narrow = narrow;
+        let changed = self.paths.read(now.into_std());
         if changed && let Err(error) = self.store() {
             tracing::debug!(%error, file = %self.file.display(), "failed to store the path MTUs");
         }
         if now >= self.next_send || changed && self.deadline.is_none() {
             (self.next_send, self.deadline) = (now + SEND, None);
-            self.paths.probe(&self.narrow);
+            self.paths.probe();
         }
     }
 
     fn store(&self) -> std::io::Result<()> {
-        if self.narrow.is_empty() {
+        if self.paths.narrow().is_empty() {
             return fs::remove_file(&self.file);
         }
-        fs::write(&self.file, serde_json::to_vec(&self.narrow)?)
+        fs::write(&self.file, serde_json::to_vec(self.paths.narrow())?)
     }
 }

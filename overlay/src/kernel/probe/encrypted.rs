@@ -3,16 +3,21 @@
 //! A probe is an Ethernet frame on the device that connects a network's bridge to the tunnel, so it
 //! works with both implementations of WireGuard. The tunnel copies it to all nodes of the network,
 //! whose bridges hand it to a packet socket instead of the containers.
+//!
+//! Routers may fragment the tunnel's packets, so a path can be narrow in one direction only. The
+//! small probes therefore list the narrow paths that their sender has found: a published port is
+//! limited by the node of the task, not by the one that the client connects to.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::{Duration, Instant};
 
 use nix::net::if_::if_nametoindex;
 use nix::sys::socket::{self, MsgFlags};
+use weft_wire::Node;
 
 use super::{PathMtus, SIZES, SMALL};
 use crate::dataplane::{Dataplane, Network, NetworkKey, Overlay};
@@ -26,6 +31,10 @@ const DESTINATION: [u8; 6] = [0x01, 0x80, 0xc2, 0, 0, 0x0e];
 const ETHER_TYPE: u16 = 0x88b5;
 /// Length of an Ethernet header.
 const HEADER: usize = 14;
+/// Length of a finding in a probe: the tunnel address of a node, and the MTU of the path from it.
+const FINDING: usize = 6;
+/// Most bytes of findings in a probe, which must pass every path.
+const FINDINGS: usize = 180 * FINDING;
 /// Time for which a probe counts, as in the host's table.
 const KEPT: Duration = Duration::from_secs(25);
 /// Room for the large probes of a thousand nodes.
@@ -57,13 +66,28 @@ pub struct EncryptedPaths {
     segments: BTreeMap<u32, Segment>,
     /// Time of the last probe of each size from each node.
     heard: BTreeMap<(IpAddr, u32), Instant>,
+    /// The last finding of each node about the path from this one, and its time.
+    told: BTreeMap<IpAddr, (u32, Instant)>,
+    /// Narrow paths from other nodes.
+    measured: PathMtus,
+    /// Paths that are narrow in either direction.
+    narrow: PathMtus,
+    /// Tunnel addresses of this node.
+    own: Vec<Ipv4Addr>,
+    /// Tunnel address of each other node, by its endpoint.
+    addresses: BTreeMap<IpAddr, Ipv4Addr>,
 }
 
 impl EncryptedPaths {
     /// Starts with the findings of an earlier daemon, which count as probes that arrive `now`.
-    pub fn new(earlier: &PathMtus, now: Instant) -> Self {
+    pub fn new(earlier: PathMtus, now: Instant) -> Self {
         let heard = earlier.iter().map(|(node, size)| ((*node, *size), now)).collect();
-        Self { heard, ..Self::default() }
+        Self { heard, narrow: earlier, ..Self::default() }
+    }
+
+    /// Returns the MTU of each path that is too narrow for a network that uses it.
+    pub fn narrow(&self) -> &PathMtus {
+        &self.narrow
     }
 
     /// Returns whether this node shares no encrypted network with another.
@@ -75,7 +99,13 @@ impl EncryptedPaths {
     /// nodes.
     pub fn follow(&mut self, desired: &Dataplane, underlay_mtu: Option<u32>) -> bool {
         let mut before = std::mem::take(&mut self.segments);
-        let Some(vtep) = desired.underlay.as_ref().map(|it| it.vtep) else { return false };
+        let (Some(underlay), Some(tunnel)) = (&desired.underlay, &desired.tunnel) else {
+            return false;
+        };
+        self.own = tunnel.identities.iter().map(|identity| identity.address).collect();
+        let address = |node: &Node| Some((node.endpoint, node.identities.first()?.address));
+        self.addresses = tunnel.nodes.values().filter_map(address).collect();
+        let vtep = underlay.vtep;
         let overhead = mtu::OVERHEAD_V4 + mtu::wireguard(vtep);
         let mut has_news = false;
         for (key, network) in &desired.networks {
@@ -108,48 +138,63 @@ impl EncryptedPaths {
     }
 
     /// Sends probes to all nodes, on as few networks as possible. The sizes in between are sent
-    /// only on networks with a node in `narrow`.
-    pub fn probe(&self, narrow: &PathMtus) {
+    /// only on networks with a narrow path.
+    pub fn probe(&self) {
         let mut segments: Vec<&Segment> = self.segments.values().collect();
         segments.sort_by_key(|segment| Reverse((segment.largest, segment.nodes.len())));
         let mut reached = BTreeSet::new();
-        for segment in segments {
-            let Some((_, fd)) = &segment.socket else { continue };
+        for segment in segments.into_iter().filter(|segment| segment.socket.is_some()) {
             if segment.nodes.is_subset(&reached) {
                 continue;
             }
             reached.extend(&segment.nodes);
-            let is_narrow = segment.nodes.iter().any(|node| narrow.contains_key(node));
-            let between = SIZES.into_iter().rev().filter(|it| is_narrow && *it < segment.largest);
-            let mut frame =
-                [&DESTINATION[..], &segment.source.0, &ETHER_TYPE.to_be_bytes()].concat();
             // Smallest first: `weft wire` would send a packet and a shorter one after it as one
             // batch, which passes virtual links of any MTU.
-            for size in
-                [SMALL + segment.overhead].into_iter().chain(between).chain([segment.largest])
-            {
-                frame.resize(HEADER + (size - segment.overhead) as usize, 0);
-                // A probe that cannot be sent is a lost one.
-                let _ = socket::send(fd.as_raw_fd(), &frame, MsgFlags::empty());
+            let mut findings: Vec<u8> =
+                segment.nodes.iter().filter_map(|node| self.finding(node)).flatten().collect();
+            findings.resize(findings.len().max(SMALL as usize), 0);
+            findings.chunks(FINDINGS).rev().for_each(|part| segment.send(part));
+            let is_narrow = segment.nodes.iter().any(|node| self.narrow.contains_key(node));
+            let between = SIZES.into_iter().rev().filter(|it| is_narrow && *it < segment.largest);
+            for size in between.chain([segment.largest]) {
+                segment.send(&vec![0; (size - segment.overhead) as usize]);
             }
         }
     }
 
-    /// Reads the probes that have arrived. Returns the MTU of each path that is too narrow for a
-    /// network that uses it.
-    pub fn read(&mut self, now: Instant) -> PathMtus {
+    fn finding(&self, node: &IpAddr) -> Option<[u8; FINDING]> {
+        let [high, low] = u16::try_from(*self.measured.get(node)?).ok()?.to_be_bytes();
+        let [a, b, c, d] = self.addresses.get(node)?.octets();
+        Some([a, b, c, d, high, low])
+    }
+
+    /// Reads the probes that have arrived. Returns whether the MTU of a path has changed in either
+    /// direction.
+    pub fn read(&mut self, now: Instant) -> bool {
         for segment in self.segments.values() {
-            self.heard.extend(segment.arrivals().map(|probe| (probe, now)));
+            for (node, size, told) in segment.arrivals(&self.own) {
+                self.heard.insert((node, size), now);
+                self.told.extend(told.map(|mtu| (node, (mtu, now))));
+            }
         }
         self.heard.retain(|_, at| now.duration_since(*at) < KEPT);
-        // The largest size of each node is its last, and replaces the others.
-        let sizes = self.heard.keys().map(|(node, size)| (*node, mtu::MINIMUM.max(*size)));
-        let mut found = PathMtus::new();
-        found.extend(sizes);
-        found.retain(|node, size| {
+        self.told.retain(|_, (_, at)| now.duration_since(*at) < KEPT);
+        let is_narrow = |node: &IpAddr, size: &mut u32| {
             self.segments.values().any(|it| it.largest > *size && it.nodes.contains(node))
-        });
-        found
+        };
+        // The largest size of each node is its last, and replaces the others.
+        let mut measured = PathMtus::new();
+        measured.extend(self.heard.keys().map(|(node, size)| (*node, mtu::MINIMUM.max(*size))));
+        let mut narrow = measured.clone();
+        for (node, (told, _)) in &self.told {
+            let size = narrow.entry(*node).or_insert(u32::MAX);
+            *size = mtu::MINIMUM.max(*told).min(*size);
+        }
+        measured.retain(is_narrow);
+        narrow.retain(is_narrow);
+        let changed = measured != self.measured || narrow != self.narrow;
+        (self.measured, self.narrow) = (measured, narrow);
+        changed
     }
 }
 
@@ -165,15 +210,33 @@ impl Segment {
         Ok(())
     }
 
-    /// Returns the node of each waiting probe, and the size that it had between the nodes.
-    fn arrivals(&self) -> impl Iterator<Item = (IpAddr, u32)> {
-        let next = || {
-            let (fd, mut header) = (self.socket.as_ref()?.1.as_raw_fd(), [0; HEADER]);
-            let length = socket::recv(fd, &mut header, MsgFlags::MSG_TRUNC).ok()?;
-            Some((Mac(header[6..12].try_into().ok()?), length.saturating_sub(HEADER) as u32))
-        };
-        let frames = std::iter::from_fn(next).take(READS);
-        frames.filter_map(|(from, size)| Some((*self.senders.get(&from)?, size + self.overhead)))
+    fn send(&self, payload: &[u8]) {
+        let Some((_, fd)) = &self.socket else { return };
+        let frame = [&DESTINATION[..], &self.source.0, &ETHER_TYPE.to_be_bytes(), payload].concat();
+        // A probe that cannot be sent is a lost one.
+        let _ = socket::send(fd.as_raw_fd(), &frame, MsgFlags::empty());
+    }
+
+    /// Returns the node of each waiting probe, the size that it had between the nodes, and its
+    /// finding about one of the `own` tunnel addresses.
+    fn arrivals(&self, own: &[Ipv4Addr]) -> Vec<(IpAddr, u32, Option<u32>)> {
+        let mut arrivals = Vec::new();
+        let Some((_, fd)) = &self.socket else { return arrivals };
+        for _ in 0..READS {
+            let mut frame = [0; HEADER + FINDINGS];
+            let Ok(length) = socket::recv(fd.as_raw_fd(), &mut frame, MsgFlags::MSG_TRUNC) else {
+                break;
+            };
+            let source = frame[6..12].try_into().ok().map(Mac);
+            let Some(node) = source.and_then(|it| self.senders.get(&it)) else { continue };
+            let (findings, _) = frame[HEADER..].as_chunks::<FINDING>();
+            let told = findings.iter().find_map(|&[a, b, c, d, high, low]| {
+                let mtu = u32::from(u16::from_be_bytes([high, low]));
+                own.contains(&Ipv4Addr::new(a, b, c, d)).then_some(mtu)
+            });
+            arrivals.push((*node, length.saturating_sub(HEADER) as u32 + self.overhead, told));
+        }
+        arrivals
     }
 }
 
