@@ -52,9 +52,10 @@ const IN_STATE_DIR: [&str; 21] = [
     "volumes",
     "wireguard",
 ];
-const IN_RUN_DIR: [&str; 9] = [
+const IN_RUN_DIR: [&str; 10] = [
     "attachments",
     "containers",
+    "narrow-paths.json",
     "routers",
     "state.key",
     "state.key.new",
