@@ -124,6 +124,24 @@ fn container_cannot_spoof_addresses() {
     let b = lab.attach(0, "b", &[(VNI, &["10.1.0.3/24", "fd01::3/64"])]);
     lab.settle();
     assert!(a.reaches("10.1.0.3") && a.reaches("fd01::3"));
+    // TCP takes a shortcut through the guard. The receiver's chain sees frames with any tag.
+    b.sh("nft 'table netdev seen { chain in { type filter hook ingress device eth0 priority 0; \
+          tcp dport 1 counter; tcp dport 2 counter; tcp dport 3 counter; }; }'");
+    for (port, tag, source) in [(1, "8100 000a", "02"), (2, "", "4d"), (3, "", "02")] {
+        let frame = format!(
+            "02420a010003 02420a010002 {tag} 0800 4500 0028 0000 0000 4006 0000 0a0100{source} \
+             0a010003 0400 {port:04x} 00000000 00000000 5002 0100 0000 0000"
+        );
+        a.sh(&format!(
+            "python3 -c \"import socket; socket.socket(socket.AF_PACKET, socket.SOCK_RAW)\
+             .sendto(bytes.fromhex('{frame}'), ('eth0', 0))\""
+        ));
+    }
+    assert!(a.reaches("10.1.0.3"));
+    let seen = b.sh("nft list table netdev seen");
+    for (port, packets) in [(1, 0), (2, 0), (3, 1)] {
+        assert!(seen.contains(&format!("dport {port} counter packets {packets} ")), "{seen}");
+    }
     a.sh("ip addr add 10.1.0.77/24 dev eth0; ip addr add fd01::77/64 dev eth0 nodad");
     assert!(
         a.try_sh("busybox ping -c1 -W1 -I 10.1.0.77 10.1.0.3").is_err(),
