@@ -32,6 +32,8 @@ pub(crate) fn single_manager_commands(
     let set =
         |id, state, message: &str| Command::SetNodeState { id, state, message: message.to_owned() };
     let mut commands = vec![set(own, NodeState::Unknown, "recovering the cluster")];
+    // Demotions come last: one is refused while most of the other managers count as unreachable.
+    let mut demotions = Vec::new();
     for node in state.nodes().filter(|node| node.id != own) {
         if node.description.address.ip() == address.ip()
             || node.description.data_path == address.ip()
@@ -46,9 +48,10 @@ pub(crate) fn single_manager_commands(
                 "was a manager before the cluster was recovered",
             ));
             let spec = NodeSpec { role: Role::Worker, ..node.spec.clone() };
-            commands.push(Command::UpdateNode { id: node.id, expect: None, spec });
+            demotions.push(Command::UpdateNode { id: node.id, expect: None, spec });
         }
     }
+    commands.extend(demotions);
     commands
 }
 
@@ -93,4 +96,39 @@ async fn notify(core: &Core, node: NodeId, address: SocketAddr) -> Option<Follow
         RecoveryServiceClient::new(core.channels.node(&address.to_string(), node).ok()?);
     let answer = tokio::time::timeout(TIMEOUT, client.follow(request)).await;
     Some(answer.ok()?.ok()?.into_inner())
+}
+
+#[cfg(test)]
+mod tests {
+    use weft_model::{Proposal, Time};
+
+    use super::*;
+    use crate::fixtures::{cluster, new_node, node_id};
+
+    #[test]
+    fn managers_are_demoted_although_one_was_down_before() {
+        let (mut state, now) = (State::default(), Time(1));
+        let mut apply = |commands: &dyn Fn(&State) -> Vec<Command>| {
+            let proposal = Proposal { request: None, now, commands: commands(&state) };
+            state.apply(1, &proposal).into_result().unwrap();
+        };
+        let node = |number| new_node(number, Role::Manager);
+        let founded = cluster(Default::default(), now);
+        let secret = founded.tokens.manager;
+        apply(&|_| {
+            vec![
+                Command::CreateCluster { cluster: Box::new(founded.clone()), node: node(1) },
+                Command::AddNode { node: node(2), secret },
+                Command::AddNode { node: node(3), secret },
+                Command::SetNodeState {
+                    id: node_id(3),
+                    state: NodeState::Down,
+                    message: "".into(),
+                },
+            ]
+        });
+        apply(&|state| single_manager_commands(state, node_id(2), node(2).description.address));
+        let managers = state.nodes().filter(|node| node.spec.role == Role::Manager);
+        assert_eq!(managers.map(|node| node.id).collect::<Vec<_>>(), [node_id(2)]);
+    }
 }
