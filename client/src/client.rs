@@ -185,7 +185,9 @@ impl Client {
         loop {
             match call().await {
                 Ok(answer) => return Ok(answer.into_inner()),
-                Err(status) if unknown && status.code() != Code::Unavailable => {
+                Err(status)
+                    if unknown && (status.code() != Code::Unavailable || is_no_quorum(&status)) =>
+                {
                     let message =
                         format!("{}; an earlier attempt may have succeeded", status.message());
                     return Err(Status::with_metadata(

@@ -88,7 +88,7 @@ impl Channels {
         if let Some(line) = open.raft.get(&key) {
             return Ok(Arc::clone(line));
         }
-        let line = Arc::new(RaftLine::new(channel(&self.0.identity, &address.parse()?)));
+        let line = Arc::new(RaftLine::new(channel(&self.0.identity, &address.parse()?), key.1));
         open.raft.insert(key, Arc::clone(&line));
         Ok(line)
     }

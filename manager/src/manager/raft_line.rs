@@ -19,6 +19,8 @@ const STREAM_RETRY: Duration = Duration::from_secs(1);
 
 pub(crate) struct RaftLine {
     channel: Channel,
+    /// On a slow line, a large message may take longer than a stream lasts.
+    is_for_large: bool,
     streams: Mutex<Streams>,
 }
 
@@ -35,14 +37,15 @@ struct Exchange {
 }
 
 impl RaftLine {
-    pub(super) fn new(channel: Channel) -> Self {
-        Self { channel, streams: Mutex::default() }
+    pub(super) fn new(channel: Channel, is_for_large: bool) -> Self {
+        Self { channel, is_for_large, streams: Mutex::default() }
     }
 
     /// Sends a message and returns the answer. If the future is dropped, so is its stream, which
     /// would deliver the answer to the next caller.
     pub(super) async fn call(&self, request: RaftCallRequest) -> Result<RaftCallResponse, Status> {
-        if self.lock().failed.is_none_or(|failed| failed.elapsed() > STREAM_RETRY) {
+        let has_failed = self.lock().failed.is_some_and(|failed| failed.elapsed() < STREAM_RETRY);
+        if !self.is_for_large && !has_failed {
             if let Some(response) = self.exchange(request.clone()).await {
                 return Ok(response);
             }

@@ -19,8 +19,13 @@ const HOLD: Duration = Duration::from_millis(10);
 /// Reasons for not having the outcome of a proposal.
 pub(super) enum WriteError {
     Raft(RaftError<TypeConfig, ClientWriteError<TypeConfig>>),
-    /// The majority stopped answering. The proposal may still be committed.
-    QuorumLost,
+    /// The proposal may be in the log, and may still be committed.
+    Unknown(&'static str),
+}
+
+impl WriteError {
+    pub(super) const NO_MAJORITY: Self = Self::Unknown("the majority did not answer in time");
+    const STOPPED: Self = Self::Unknown("this manager has stopped");
 }
 
 type Written = Result<WriteResponse<TypeConfig>, WriteError>;
@@ -46,9 +51,9 @@ impl Queue {
 
     pub(super) async fn write(&self, proposal: Blob) -> Written {
         let (caller, written) = oneshot::channel();
-        // If the task has ended, `caller` is dropped with the error.
-        let _ = self.0.send(Queued { proposal, caller });
-        written.await.unwrap_or(Err(WriteError::Raft(RaftError::Fatal(Fatal::Stopped))))
+        let queued = self.0.send(Queued { proposal, caller });
+        queued.map_err(|_| WriteError::Raft(RaftError::Fatal(Fatal::Stopped)))?;
+        written.await.unwrap_or(Err(WriteError::STOPPED))
     }
 }
 
@@ -75,11 +80,12 @@ async fn run<M: Machine>(
         let batch = first.take().into_iter().chain(std::iter::from_fn(|| queue.try_recv().ok()));
         let (proposals, callers): (Vec<_>, Vec<_>) =
             batch.map(|queued| (queued.proposal, queued.caller)).unzip();
-        let results = match raft.client_write_many(proposals).await {
-            Ok(results) => results,
-            Err(fatal) => futures::stream::repeat(fatal).map(Err).boxed(),
-        };
-        in_flight.push(answer(callers, results, leadership.clone()));
+        match raft.client_write_many(proposals).await {
+            Ok(results) => in_flight.push(answer(callers, results, leadership.clone())),
+            Err(fatal) => callers.into_iter().for_each(|caller| {
+                let _ = caller.send(Err(WriteError::Raft(RaftError::Fatal(fatal.clone()))));
+            }),
+        }
         held_until = Instant::now() + HOLD;
     }
 }
@@ -102,8 +108,9 @@ async fn answer(
         let written = match results.next().await {
             Some(Ok(Ok(response))) => Ok(response),
             Some(Ok(Err(refusal))) => Err(WriteError::Raft(RaftError::APIError(refusal))),
-            Some(Err(fatal)) => Err(WriteError::Raft(RaftError::Fatal(fatal))),
-            None => Err(WriteError::QuorumLost),
+            // Dropping the callers tells them that the engine has stopped.
+            Some(Err(_)) => return,
+            None => Err(WriteError::NO_MAJORITY),
         };
         // A caller that has timed out no longer listens.
         let _ = caller.send(written);

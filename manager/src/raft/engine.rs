@@ -227,17 +227,15 @@ impl<M: Machine> Engine<M> {
         let writing = self.queue.write(Blob(Bytes::from(bytes)));
         let written = tokio::time::timeout_at(until, writing).await;
         drop(slot);
-        let answer = match written {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(WriteError::Raft(error))) => {
-                return Err(errors::propose(error, &self.lead(), waited));
-            }
-            Ok(Err(WriteError::QuorumLost)) | Err(_) => {
+        let written = written.unwrap_or(Err(WriteError::NO_MAJORITY));
+        let answer = written.map_err(|error| match error {
+            WriteError::Raft(error) => errors::propose(error, &self.lead(), waited),
+            WriteError::Unknown(reason) => {
                 let waited = waited - until.saturating_duration_since(Instant::now());
-                let reason = "the majority did not answer in time".to_owned();
-                return Err(ProposeError::Unknown { waited, reason });
+                let waited = Duration::from_millis(waited.as_millis() as u64);
+                ProposeError::Unknown { waited, reason: reason.to_owned() }
             }
-        };
+        })?;
         let outcome = codec::decode("an outcome", &answer.response.0)
             .map_err(|error| ProposeError::Unknown { waited, reason: error.to_string() })?;
         Ok((answer.log_id.index, outcome))
