@@ -143,7 +143,9 @@ impl Cache {
     /// # Errors
     /// If the disk fails; the previous file is then kept.
     pub fn encrypt(&self) -> io::Result<()> {
-        let _writing = self.lock();
+        let mut base = self.lock();
+        // If this fails, the next save replaces both files.
+        *base = None;
         [FILE, CHANGES_FILE].into_iter().try_for_each(|name| {
             let Ok(stored) = fs::read(self.directory.join(name)) else { return Ok(()) };
             // Unreadable contents count as missing.

@@ -50,12 +50,18 @@ impl State {
             format!("{} runs {}", node.description.hostname, node.description.engine_version)
         };
         let id = first.id.short();
+        // Removing a manager demotes it first.
+        let hint = match proposal.commands.iter().any(|it| self.demotes_one_of_many_unreachable(it))
+        {
+            true => "start the daemon of one of the unreachable managers again".to_owned(),
+            false => {
+                format!("upgrade Weft there; if a node no longer exists: weft node rm --force {id}")
+            }
+        };
         Err(Rejected::Forbidden {
             what: format!("{what} needs Weft {} on every node", release(level)),
             why: behind.iter().map(is).collect::<Vec<_>>().join(", "),
-            hint: format!(
-                "upgrade Weft there; if a node no longer exists: weft node rm --force {id}"
-            ),
+            hint,
         })
     }
 
