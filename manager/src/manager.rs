@@ -5,12 +5,14 @@
 //! demoted while its listeners stay open.
 
 mod channels;
+mod claims;
 mod concurrent;
 mod config;
 mod decide;
 mod founding;
 mod named;
 mod raft_line;
+pub(crate) mod shared;
 mod state_store;
 mod status;
 mod transport;
@@ -26,14 +28,11 @@ use tokio_util::sync::CancellationToken;
 use weft_model::{
     Cluster, ClusterId, Command, NodeId, Proposal, Rejected, State, Time, command::NewNode,
 };
-use weft_proto::tls::LiveIdentity;
 
 use crate::{
     api::history::History,
-    ca::Throttle,
-    clock::Clock,
     dispatcher::Sessions,
-    ids::{IdSource, SeededIds},
+    ids::SeededIds,
     leader,
     raft::identity::next_group,
     recovery,
@@ -49,6 +48,7 @@ pub(crate) use decide::parse_request_id;
 pub use founding::new_cluster;
 pub(crate) use named::named;
 pub(crate) use raft_line::STREAM_LIFETIME;
+use shared::Core;
 pub use state_store::StateStore;
 pub(crate) use status::{no_leader, read_failed, write_failed};
 
@@ -81,30 +81,6 @@ pub enum StartError {
 pub struct Manager {
     pub(crate) core: Arc<Core>,
     tasks: Arc<Mutex<JoinSet<()>>>,
-}
-
-/// State shared by the manager's tasks and services.
-pub(crate) struct Core {
-    pub(crate) store: Store<State>,
-    pub(crate) node: NodeId,
-    pub(crate) number: u64,
-    pub(crate) cluster: ClusterId,
-    pub(crate) identity: LiveIdentity,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) timings: ManagerTimings,
-    pub(crate) sessions: Sessions,
-    pub(crate) history: History,
-    /// Changes when a caller may have lost a permission.
-    pub(crate) restrictions: tokio::sync::watch::Sender<()>,
-    pub(crate) channels: Channels,
-    pub(crate) wrong_tokens: Mutex<Throttle>,
-    /// Cancelled at shutdown, which ends open streams.
-    pub(crate) closing: CancellationToken,
-    ids: Mutex<SeededIds>,
-    /// Held from reading the state until a decision is written, so that two calls do not choose the
-    /// same ID or address. Writes that claim their resources in `in_flight` share it.
-    pub(crate) deciding: tokio::sync::RwLock<()>,
-    pub(crate) in_flight: concurrent::InFlight,
 }
 
 impl Manager {
@@ -257,12 +233,13 @@ impl Manager {
             closing: CancellationToken::new(),
             ids: Mutex::new(SeededIds::new(config.seed)),
             deciding: tokio::sync::RwLock::new(()),
-            in_flight: concurrent::InFlight::default(),
+            in_flight: claims::InFlight::default(),
         });
         let mut tasks = JoinSet::new();
         tasks.spawn(leader::follow(Arc::clone(&core)));
         tasks.spawn(crate::gate::ending::signal_restrictions(Arc::clone(&core)));
-        tasks.spawn(crate::api::history::record(Arc::clone(&core)));
+        let shared = Arc::clone(&core);
+        tasks.spawn(async move { shared.history.record(&shared.store).await });
         Ok(Self { core, tasks: Arc::new(Mutex::new(tasks)) })
     }
 
@@ -326,13 +303,6 @@ impl Manager {
         let mut tasks = std::mem::take(&mut *self.tasks.lock().expect("lock is not poisoned"));
         tasks.shutdown().await;
         self.core.store.shutdown().await;
-    }
-}
-
-impl Core {
-    /// Calls `make` with the source of new IDs.
-    pub(crate) fn with_ids<T>(&self, make: impl FnOnce(&mut dyn IdSource) -> T) -> T {
-        make(&mut *self.ids.lock().expect("drawing an ID does not panic"))
     }
 }
 

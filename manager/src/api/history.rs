@@ -11,7 +11,7 @@ use std::{
 use tokio::sync::watch;
 use weft_model::{Network, Node, Service, State, Task, state::Pair};
 
-use crate::manager::Core;
+use crate::store::Store;
 
 /// Maximum number of steps. A watch that is further behind must start again.
 const STEPS_MAX: usize = 1_024;
@@ -106,6 +106,25 @@ impl History {
         }
     }
 
+    /// Records the states of the store until it stops.
+    pub(crate) async fn record(&self, store: &Store<State>) {
+        let mut changes = store.watch();
+        loop {
+            // One step per log entry: managers apply entries in batches of different sizes, and a watch
+            // may continue on another manager from any of them.
+            for state in store.take_applied_states() {
+                if state.revision() > *self.newest.borrow() {
+                    self.push(state);
+                    // Computing the differences takes a while in a large cluster.
+                    tokio::task::coop::consume_budget().await;
+                }
+            }
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
     fn push(&self, state: Arc<State>) {
         let revision = state.revision();
         let mut steps = self.steps.write().expect("lock is not poisoned");
@@ -123,25 +142,6 @@ impl History {
         }
         drop(steps);
         self.newest.send_replace(revision);
-    }
-}
-
-/// Records the states of the store until it stops.
-pub(crate) async fn record(core: Arc<Core>) {
-    let mut changes = core.store.watch();
-    loop {
-        // One step per log entry: managers apply entries in batches of different sizes, and a watch
-        // may continue on another manager from any of them.
-        for state in core.store.take_applied_states() {
-            if state.revision() > *core.history.newest.borrow() {
-                core.history.push(state);
-                // Computing the differences takes a while in a large cluster.
-                tokio::task::coop::consume_budget().await;
-            }
-        }
-        if changes.changed().await.is_err() {
-            return;
-        }
     }
 }
 

@@ -23,7 +23,7 @@ use weft_proto::{
 use super::{FromWorker, SessionEnd, Start, ToWorker};
 use crate::{
     api::{Api, caller_of, cluster, external, origin_of, probe, root, secrets, worker_view},
-    manager::{Core, Manager, write_failed},
+    manager::{Manager, shared::Core, write_failed},
     recovery,
 };
 

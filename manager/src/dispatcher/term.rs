@@ -8,7 +8,7 @@ use weft_model::{NodeId, State};
 
 use super::{FromWorker, SessionEnd, SessionHandler, ToWorker};
 use crate::{
-    manager::{Core, Manager},
+    manager::{Manager, shared::Core},
     store::{Leadership, Store},
 };
 

@@ -23,7 +23,7 @@ use tonic::{Status, body::Body};
 use weft_model::Time;
 
 use super::{Credential, Rule, admit};
-use crate::manager::Core;
+use crate::manager::shared::Core;
 
 /// A certificate that is newer than the state counts until the state's time has passed it.
 const RECHECK: Duration = Duration::from_secs(1);

@@ -20,7 +20,7 @@ use weft_proto::{
 
 use super::{Origin, ending::trailers};
 use crate::{
-    manager::{Core, Reserved, Stream, no_leader},
+    manager::{Reserved, Stream, no_leader, shared::Core},
     store::Peer,
 };
 

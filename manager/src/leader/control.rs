@@ -6,7 +6,7 @@ use tracing::warn;
 use weft_model::{Command, Proposal, State, Time};
 
 use super::RETRY;
-use crate::{controller, manager::Core, store::ProposeError};
+use crate::{controller, manager::shared::Core, store::ProposeError};
 
 /// Maximum time between two runs, in case a wake-up time was computed wrongly.
 pub(super) const RESYNC: Duration = Duration::from_secs(30);

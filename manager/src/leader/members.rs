@@ -7,7 +7,7 @@ use tracing::{debug, info};
 use weft_model::{State, spec::Role};
 
 use crate::{
-    manager::Core,
+    manager::shared::Core,
     store::{Incarnation, Member, MemberError, Status},
 };
 

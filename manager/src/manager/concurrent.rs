@@ -4,59 +4,17 @@
 //! commit itself proves that it still leads. Refusals have no such proof, so they are decided again
 //! under the exclusive lock, like conflicts and all other kinds of commands.
 
-use std::{
-    collections::BTreeSet,
-    net::IpAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeSet;
 
 use tonic::Status;
-use weft_model::{Command, Named, NodeId, Proposal, ServiceId, State};
+use weft_model::{Command, Named, Proposal, State};
 
-use super::{Core, write_failed};
+use super::{
+    Core,
+    claims::{Claim, Resource},
+    write_failed,
+};
 use crate::{ids::IdSource, store::ProposeError};
-
-/// The parallel writes in flight.
-#[derive(Default)]
-pub(crate) struct InFlight(Mutex<Claims>);
-
-#[derive(Default)]
-struct Claims {
-    /// Last term in which this manager has caught up as the leader.
-    term: Option<u64>,
-    held: BTreeSet<Resource>,
-}
-
-/// Something that only one write in flight may change or allocate.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Resource {
-    Node(NodeId),
-    Service(ServiceId),
-    Address(IpAddr),
-}
-
-/// Releases its resources when dropped.
-struct Claim<'a>(&'a InFlight, BTreeSet<Resource>);
-
-impl Drop for Claim<'_> {
-    fn drop(&mut self) {
-        let mut claims = self.0.lock();
-        for resource in &self.1 {
-            claims.held.remove(resource);
-        }
-    }
-}
-
-impl InFlight {
-    /// Allows parallel writes in `term`.
-    pub(crate) fn caught_up(&self, term: u64) {
-        self.lock().term = Some(term);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Claims> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 impl Core {
     /// Writes the command of `choose` and returns the ID of its object. Returns `None` if nothing

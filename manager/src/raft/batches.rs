@@ -9,7 +9,8 @@ use openraft::raft::{WriteResponse, WriteResult};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
-use super::types::{Blob, Raft, TypeConfig};
+use super::machine::Raft;
+use super::types::{Blob, TypeConfig};
 use crate::store::{Leadership, Machine};
 
 /// Maximum time for which proposals wait for the previous batch. Between distant managers a commit

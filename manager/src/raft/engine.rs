@@ -22,13 +22,13 @@ use super::errors::{self, ErrorContext};
 use super::fence::{Boot, Refusal};
 use super::identity::RandomIds;
 use super::inbox::Inbox;
-use super::machine::{MachineStore, View};
+use super::machine::{MachineStore, Raft, View};
 use super::network::Network;
 use super::parts::{LOG_DIR, LogInUse, Opened, Parts};
 use super::runtime::seeded;
 use super::snapshot::Snapshots;
 use super::supervise::{self, Signals};
-use super::types::{Blob, Raft, StoredMembership};
+use super::types::{Blob, StoredMembership};
 use super::wire::MAX_PROPOSAL_BYTES;
 use crate::store::{
     Backend, FatalError, Leadership, Machine, OpenError, Proposals, ProposeError, ReadError,

@@ -14,9 +14,9 @@ use super::disk_space::Space;
 use super::fence::Refusal;
 use super::files::Files;
 use super::identity;
-use super::machine::View;
+use super::machine::{Raft, View};
 use super::snapshot;
-use super::types::{Raft, Snapshot, TypeConfig};
+use super::types::{Snapshot, TypeConfig};
 use super::wire::{Answer, Body, Request, Response, SnapshotPiece};
 use crate::store::Machine;
 

@@ -22,6 +22,8 @@ use super::snapshot::{self, Snapshots};
 use super::types::{Blob, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::store::Machine;
 
+pub(crate) type Raft<M> = openraft::Raft<TypeConfig, MachineStore<M>>;
+
 /// State shared with readers.
 #[derive(Debug)]
 pub(crate) struct View<M: Machine> {

@@ -21,7 +21,7 @@ use rand::RngExt;
 
 use super::codec;
 use super::context::RaftContext;
-use super::runtime::SeededTokio;
+use super::runtime::{SHORT_DEADLINE, SeededTokio};
 use super::types::{Blob, NodeRecord, Snapshot, TypeConfig, Vote};
 use super::wire::{Answer, Body, Response, SNAPSHOT_PIECE_BYTES, SnapshotPiece};
 use crate::store::{Peer, Transport, TransportError};
@@ -32,9 +32,6 @@ const PIECE_DEADLINE: Duration = Duration::from_secs(10);
 /// only after the snapshot was installed and synced.
 const SLOWEST_INSTALL: u64 = 1_000_000;
 
-/// Timeout for messages without entries. The library allows heartbeats only their own interval,
-/// which is less than a round trip between continents.
-pub(super) const SHORT_DEADLINE: Duration = Duration::from_millis(400);
 /// Slowest supported line in bytes per second: entries arrive before they are sent again.
 const SLOWEST_LINE: u64 = 100_000;
 

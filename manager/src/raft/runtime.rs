@@ -13,7 +13,9 @@ use openraft::{AsyncRuntime, OptionalSend, TokioInstant, TokioRuntime};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::network::SHORT_DEADLINE;
+/// Timeout for messages without entries. The library allows heartbeats only their own interval,
+/// which is less than a round trip between continents.
+pub(super) const SHORT_DEADLINE: Duration = Duration::from_millis(400);
 
 tokio::task_local! {
     static SEED: Cell<u64>;

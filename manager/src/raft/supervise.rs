@@ -17,8 +17,8 @@ use super::fence::Fence;
 use super::files::Files;
 use super::identity;
 use super::log::invalid;
-use super::machine::Work;
-use super::types::{Raft, TypeConfig};
+use super::machine::{Raft, Work};
+use super::types::TypeConfig;
 use crate::store::{FatalError, Leadership, Machine, Peer, Role, Timings};
 
 /// Interval for saving what is remembered of the peers. Up to this much may be lost, so only stores

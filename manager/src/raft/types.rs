@@ -25,7 +25,6 @@ openraft::declare_raft_types!(
         AsyncRuntime = SeededTokio,
 );
 
-pub(crate) type Raft<M> = openraft::Raft<TypeConfig, super::machine::MachineStore<M>>;
 pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
 pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(crate) type Entry = openraft::alias::EntryOf<TypeConfig>;

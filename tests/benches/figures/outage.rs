@@ -24,7 +24,7 @@ const REPLICAS: usize = 6;
 const KILLS: usize = 3;
 
 pub fn run(bench: &Bench) {
-    let [mut own, mut others, mut refused] = [(); 2].map(|()| Sample::default());
+    let [mut own, mut others, mut refused] = [(); 3].map(|()| Sample::default());
     for _ in 0..KILLS {
         let ours = bench.ours("bench-leader", NODES, 0);
         own.add(kill_leader(&*ours).as_secs_f64());
