@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf as _, Bytes};
 use weft_manager::store::{Backend, MemoryDisk, Store, StoreConfig};
-use weft_model::{Assignments, NodeId, State};
+use weft_model::{Assignments, NodeId, State, assignments::Item};
 use weft_proto::{Message as _, convert::session::AssignmentsUpdate, v1::session_response};
 
 use crate::support::{Link, Net, PATIENCE};
@@ -31,6 +31,17 @@ fn records(kind: &str) -> Vec<(Bytes, Bytes)> {
 /// Returns the encoded result in an answer. The high-water mark before it depends on timing.
 fn result(answer: &[u8]) -> &[u8] {
     &answer[answer.windows(6).position(|name| name == b"result").expect("a result")..]
+}
+
+/// Removes the name `SLOT.SERVICE` of each task, which 0.1.0 does not assign.
+fn without_slot_names(mut assignments: Assignments) -> Assignments {
+    for item in assignments.items.values_mut() {
+        if let Item::Endpoint(endpoint) = item {
+            let name = endpoint.names.pop().expect("a name");
+            assert!(name.ends_with(".web") || name.ends_with(".agent"), "{name}");
+        }
+    }
+    assignments
 }
 
 /// Passes the leader's messages to a new store, and returns its states by revision.
@@ -82,7 +93,7 @@ async fn workers_get_the_same_assignments_from_both_releases() {
         held.take(update.changes, update.results_in);
         // The recording may end before the follower has the leader's last entries.
         if let Some(state) = states.get(&held.revision) {
-            assert_eq!(*held, state.assignments(node));
+            assert_eq!(*held, without_slot_names(state.assignments(node)));
         }
     }
     assert_eq!(workers.len(), 3);
