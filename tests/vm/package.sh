@@ -32,8 +32,9 @@ mkdir -p /lab/hidden
 [ ! -x /usr/sbin/nft ] || mv /usr/sbin/nft /lab/hidden/nft
 nft() { /lab/hidden/nft "$@"; }
 
+# This script starts before the boot is complete, which takes minutes on a busy host.
+systemctl is-system-running --wait >/dev/null || systemctl --failed
 if [ "$BOOT" = 1 ]; then
-  systemctl is-system-running --wait >/dev/null || systemctl --failed
   host >/root/before
   echo hello >/srv/busybox/www/index.html
   install_package
@@ -68,7 +69,7 @@ if [ "$BOOT" = 1 ]; then
   exec sleep 1000
 fi
 
-wait_for 60 weft info >/dev/null
+wait_for 60 weft info >/dev/null || { journalctl --boot --unit weft --no-pager; exit 1; }
 # Only Weft knows this signal: systemd would send SIGTERM.
 [ "$(weft wait tidy)" = 42 ]
 echo "a shutdown stops containers with their own signal"
