@@ -24,7 +24,7 @@ pub struct ReconcileStatus {
     pub sandboxes: BTreeSet<Holder>,
     /// Sandboxes that are not configured, with the errors.
     pub troubled: BTreeMap<Holder, String>,
-    /// Those of them that lack a device of the host, which only its administrator can add.
+    /// Troubled sandboxes that lack a device of the host, which only its administrator can add.
     pub without_device: BTreeSet<Holder>,
     /// Revision of this node's own state in the last reconciliation.
     pub own: u64,
