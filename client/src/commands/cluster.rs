@@ -117,6 +117,9 @@ async fn join(client: &Client, args: JoinArgs, context: &mut Context<'_>) -> Res
     };
     let result = client.cluster().join(request).await;
     let answer = result.map_err(|status| client.refused("cluster join", &status))?.into_inner();
+    for warning in &answer.warnings {
+        writeln!(context.err, "warning: {warning}")?;
+    }
     let role = docker::node::role(answer.role());
     context.line(&format!("This node joined a cluster as a {role}."))
 }

@@ -32,6 +32,9 @@ use crate::{
 const JOIN_DEADLINE: Duration = Duration::from_secs(10);
 /// Number of attempts per joining step, with the same request ID.
 const JOIN_TRIES: u32 = 3;
+/// Maximum time for which a new manager waits for its vote.
+const VOTE_DEADLINE: Duration = Duration::from_secs(10);
+const VOTE_POLL: Duration = Duration::from_millis(10);
 
 /// Joins an existing cluster.
 pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse, Status> {
@@ -109,7 +112,29 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
         .await
         .map_err(|error| failed("failed to read system information", &error))?;
     wait_for_session(node).await;
-    Ok(JoinResponse { node_id: node_id.to_string(), role: convert::node::role(role).into() })
+    let mut warnings = Vec::new();
+    if role == Role::Manager
+        && tokio::time::timeout(VOTE_DEADLINE, wait_for_vote(node)).await.is_err()
+    {
+        warnings.push(format!(
+            "this manager has no vote after {VOTE_DEADLINE:?}; check that the other managers can reach \
+             {address}, and run weft doctor"
+        ));
+    }
+    let role = convert::node::role(role).into();
+    Ok(JoinResponse { node_id: node_id.to_string(), role, warnings })
+}
+
+/// Waits until the leader has committed this manager as a voter. Before that, the cluster does not
+/// tolerate the failures that the number of its managers suggests.
+async fn wait_for_vote(node: &Node) {
+    // A node that is demoted meanwhile has no manager.
+    while let Some(status) = node.manager().map(|manager| manager.store().status()) {
+        if status.settled && status.voters.iter().any(|voter| voter.number == status.number) {
+            return;
+        }
+        tokio::time::sleep(VOTE_POLL).await;
+    }
 }
 
 type JoinClient = JoinServiceClient<tonic::transport::Channel>;

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use tracing::{debug, info};
-use weft_model::{State, spec::Role};
+use weft_model::{Backoff, State, spec::Role};
 
 use crate::{
     manager::shared::Core,
@@ -26,9 +26,17 @@ enum Change {
 
 pub(super) async fn run(core: Arc<Core>) {
     let mut changes = core.store.watch_cluster();
+    let mut retry = Backoff::new(core.timings.debounce, core.timings.members);
     loop {
         changes.mark_unchanged();
         let wanted = plan(&core.store.view(), &core.store.status());
+        // No entry announces that a learner has caught up, so pending changes are tried again soon.
+        let pause = if wanted.is_empty() {
+            retry.reset();
+            core.timings.members
+        } else {
+            retry.next_delay()
+        };
         for change in wanted {
             match apply(&core, &change).await {
                 Ok(()) => info!(?change, "Raft membership changed"),
@@ -40,7 +48,7 @@ pub(super) async fn run(core: Arc<Core>) {
             changed = changes.changed() => if changed.is_err() {
                 return;
             },
-            () = tokio::time::sleep(core.timings.members) => {}
+            () = tokio::time::sleep(pause) => {}
         }
         tokio::time::sleep(core.timings.debounce).await;
     }

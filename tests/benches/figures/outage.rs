@@ -56,8 +56,8 @@ pub fn run(bench: &Bench) {
 /// Kills the first manager, which is the leader because it created the cluster, and returns the
 /// time until the next successful write.
 fn kill_leader(cluster: &dyn Cluster) -> Duration {
+    // Swarm's `join` returns before the manager is a member.
     for host in 1..=NODES {
-        // All managers are members before one is killed.
         weft_tests::eventually("all managers respond", PATIENCE, || {
             cluster.cli(host, &["node", "ls"]).text()
         });

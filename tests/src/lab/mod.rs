@@ -84,18 +84,14 @@ impl Lab {
         self.host(1).weft(&["cluster", "init", "--advertise-addr", &self.host(1).ip()]).ok();
         for n in 2..=managers {
             self.join(n, "manager");
+            let inspect = ["node", "inspect", "--format", "{{.ManagerStatus.Voter}}"];
+            let voter = self.host(1).weft(&[&inspect[..], &[&self.host(n).name()]].concat()).ok();
+            assert_eq!(voter, "true", "manager {n} has no vote after joining");
         }
         for n in managers + 1..=managers + workers {
             self.join(n, "worker");
         }
         self.nodes_ready(managers + workers);
-        let names: Vec<_> = (1..=managers).map(|n| self.host(n).name()).collect();
-        let mut inspect = vec!["node", "inspect", "--format", "{{.ManagerStatus.Voter}}"];
-        inspect.extend(names.iter().map(String::as_str));
-        wait::eventually("all managers are voters", TIMEOUT, || {
-            let output = self.host(1).weft(&inspect).text()?;
-            if output.lines().all(|line| line == "true") { Ok(()) } else { Err(output) }
-        });
     }
 
     /// Joins host `n` to the cluster of host 1, with the join token of `role`.

@@ -257,7 +257,11 @@ impl ClusterService for Fake {
     async fn join(&self, request: Request<JoinRequest>) -> Answer<JoinResponse> {
         let role =
             if request.into_inner().token.ends_with('m') { Role::Manager } else { Role::Worker };
-        Ok(Response::new(JoinResponse { node_id: "n2".into(), role: role.into() }))
+        Ok(Response::new(JoinResponse {
+            node_id: "n2".into(),
+            role: role.into(),
+            warnings: Vec::new(),
+        }))
     }
     async fn leave(&self, _: Request<LeaveRequest>) -> Answer<LeaveResponse> {
         Ok(Response::new(LeaveResponse {}))
