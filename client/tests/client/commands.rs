@@ -694,6 +694,20 @@ async fn retries_without_a_leader_time_out() {
     assert!(found.err.starts_with("error: network rm blue: no leader\nhint: "), "{}", found.err);
 }
 
+#[tokio::test(start_paused = true)]
+async fn refusal_after_an_unknown_outcome_says_that_the_write_may_have_succeeded() {
+    use weft_proto::convert::status::{no_quorum, outcome_unknown};
+    let daemon = daemon();
+    for (first, warns) in [(outcome_unknown("no answer"), true), (Status::unavailable("x"), false)]
+    {
+        daemon.fake.state().refuse = [first, no_quorum("the quorum is lost")].into();
+        let found = daemon.run(&["network", "rm", "blue"]).await;
+        assert!(found.code == 1 && found.err.contains("the quorum is lost"), "{}", found.err);
+        let said = found.err.contains("an earlier attempt may have succeeded");
+        assert_eq!(said, warns, "{}", found.err);
+    }
+}
+
 #[tokio::test]
 async fn errors_have_hints_and_do_not_stop_other_removals() {
     let daemon = daemon();
