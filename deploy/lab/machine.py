@@ -96,6 +96,8 @@ def arguments(number: int, options: Namespace, boot: Boot, fds: dict[str, int], 
     # The kernel passes unknown parameters to init as environment variables.
     line = [
         "console=ttyS0 quiet nokaslr mitigations=off no_timer_check audit=0",
+        # At fixed addresses, the emulator reuses its translation of a program for the next start.
+        "norandmaps init_on_alloc=0 cryptomgr.notests",
         # A VM with a disk may reboot, but not after a panic: the messages would be lost.
         "net.ifnames=0 panic=0" if boot.disk else "panic=-1",
         f"VM={number} VMS={options.vms} TASK={options.task}",
@@ -113,7 +115,8 @@ def arguments(number: int, options: Namespace, boot: Boot, fds: dict[str, int], 
         *("-nodefaults", "-no-user-config", "-display", "none"),
         *disk(boot.disk),
         *("-machine", f"pc,accel={options.accel},usb=off"),
-        *("-cpu", "host" if options.accel == "kvm" else "max"),
+        # A fifth level of page tables would only slow the emulator down.
+        *("-cpu", "host" if options.accel == "kvm" else "max,la57=off"),
         *("-m", str(options.memory)),
         *(
             "-kernel",
