@@ -4,19 +4,15 @@
 use crate::{
     cluster::Cluster,
     figure::Bench,
-    flow::{OMITTED, SECONDS, rate},
-    local::{self, ClientLocation, PUBLISHED, run_client, start},
+    local::{self, ClientLocation, PUBLISHED, start},
     report::{Goal, Row},
-    stats::Sample,
+    stream::{self, Stream},
 };
 
 const NETWORK: &str = "flow";
 const SUBNET: &str = "10.41.0.0/24";
 const SERVER: &str = "10.41.0.2";
-/// Runs per path; the paths take turns.
-const RUNS: usize = 5;
-/// Port of `iperf3 -s`.
-const PORT: &str = "5201";
+const PORT: u16 = 5201;
 /// Throughput of the peer.
 const GOAL: Goal = Goal::AtLeast(1.0);
 
@@ -25,7 +21,7 @@ struct Path {
     what: &'static str,
     from: ClientLocation,
     target: String,
-    port: &'static str,
+    port: String,
 }
 
 pub fn bridge(bench: &Bench) {
@@ -34,7 +30,7 @@ pub fn bridge(bench: &Bench) {
             what: "between two containers of a bridge",
             from: ClientLocation::Container,
             target: SERVER.to_owned(),
-            port: PORT,
+            port: PORT.to_string(),
         }]
     };
     measure(bench, "bridge", &["--ip", SERVER], paths);
@@ -47,7 +43,7 @@ pub fn publish(bench: &Bench) {
             what,
             from,
             target: target.to_owned(),
-            port: PUBLISHED,
+            port: PUBLISHED.to_owned(),
         };
         vec![
             path("from another namespace", ClientLocation::Outside, &own),
@@ -68,25 +64,29 @@ fn measure(
     let flags: Vec<&str> = ["--network", NETWORK].iter().chain(flags).copied().collect();
     for engine in &engines {
         local::bridge(&**engine, NETWORK, SUBNET);
-        start(&**engine, "server", &flags, &["iperf3", "-s"]);
+        start(&**engine, "server", &flags, &["sleep", "1000000"]);
         start(&**engine, "client", &["--network", NETWORK], &["sleep", "1000000"]);
     }
     let paths: Vec<Vec<Path>> = engines.iter().map(|engine| paths(&**engine)).collect();
-    let mut rows = Vec::new();
-    for at in 0..paths[0].len() {
-        let mut found = [Sample::default(), Sample::default()];
-        for _ in 0..RUNS {
-            for ((engine, paths), sample) in engines.iter().zip(&paths).zip(&mut found) {
-                sample.add(flow(&**engine, &paths[at]) / 1e9);
-            }
-        }
-        rows.push(Row::ratio(paths[0][at].what, "Gbit/s", &found[0], &found[1], GOAL));
-    }
-    let note = format!("{RUNS} runs, in turns: `iperf3 -t {SECONDS} -O {OMITTED}`.");
-    bench.page.put(figure, &rows, &[note]);
+    let rows = (0..paths[0].len()).map(|at| {
+        let streams = engines.iter().zip(&paths).map(|(engine, paths)| open(&**engine, &paths[at]));
+        let mut found = stream::compare(&Vec::from_iter(&Vec::from_iter(streams)));
+        found.resize_with(2, Default::default);
+        Row::ratio(paths[0][at].what, "Gbit/s", &found[0], &found[1], GOAL)
+    });
+    bench.page.put(figure, &Vec::from_iter(rows), &[format!("{}.", stream::method())]);
 }
 
-fn flow(engine: &dyn Cluster, path: &Path) -> f64 {
-    let argv = ["iperf3", "-c", &path.target, "-p", path.port, "-t", SECONDS, "-O", OMITTED, "-J"];
-    run_client(engine, path.from, &argv, rate)
+fn open(engine: &dyn Cluster, path: &Path) -> Stream {
+    let pid = |name| {
+        let pid = engine.cli(1, &["inspect", "-f", "{{.State.Pid}}", name]).ok();
+        pid.parse().expect("a process ID")
+    };
+    let client = match path.from {
+        ClientLocation::Container => pid("client"),
+        ClientLocation::Outside => engine.lab().outside_pid(),
+        ClientLocation::Host => engine.lab().host(1).holder(),
+    };
+    let to = format!("{}:{}", path.target, path.port).parse().expect("an address");
+    Stream::open(client, to, pid("server"), PORT)
 }

@@ -63,6 +63,13 @@ pub trait Cluster {
         command
     }
 
+    /// Returns the process ID of the only container of a service on a host.
+    fn pid(&self, host: usize, service: &str) -> u32 {
+        let container = self.container(host, service).expect("the service has a container");
+        let pid = self.cli(host, &["inspect", "-f", "{{.State.Pid}}", &container]).ok();
+        pid.parse().expect("a process ID")
+    }
+
     /// Creates an overlay network.
     fn network(&self, name: &str, subnet: &str) {
         self.cli(1, &["network", "create", "-d", "overlay", "--subnet", subnet, name]).ok();

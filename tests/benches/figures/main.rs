@@ -30,6 +30,7 @@ mod report;
 mod run;
 mod services;
 mod stats;
+mod stream;
 mod swarm;
 
 use std::process::ExitCode;

@@ -15,22 +15,19 @@ const MTU: u32 = 1450;
 /// Two hosts, each with a network namespace: 10.77.0.1 and 10.77.0.2.
 pub struct ManualOverlay {
     namespaces: Vec<Netns>,
-    lab: Lab,
+    _lab: Lab,
 }
 
 impl ManualOverlay {
     pub fn new(name: &str) -> Self {
         let lab = Lab::new(name, 2);
         let namespaces = (1..=2).map(|n| namespace(lab.host(n), n, 3 - n)).collect();
-        Self { namespaces, lab }
+        Self { namespaces, _lab: lab }
     }
 
-    /// Returns a command that runs in the namespace of a host.
-    pub fn command(&self, n: usize, argv: &[&str]) -> std::process::Command {
-        let pid = self.namespaces[n - 1].pid().to_string();
-        let mut words = vec!["nsenter", "-t", &pid, "-n", "--"];
-        words.extend(argv);
-        self.lab.host(n).command(&words)
+    /// Returns a process in the namespace of a host.
+    pub fn pid(&self, n: usize) -> u32 {
+        self.namespaces[n - 1].pid()
     }
 }
 

@@ -1,25 +1,24 @@
 //! Cost of virtual addresses and of published ports of services, and the time in which a change
 //! reaches all nodes.
 
-use std::time::Instant;
+use std::{net::SocketAddr, time::Instant};
 
-use weft_tests::{Output, eventually};
+use weft_tests::Output;
 
 use crate::{
-    cluster::{Cluster, PATIENCE, now},
+    cluster::{Cluster, now},
     figure::Bench,
-    flow::rate,
     managers::{load, socket},
     memory::megabytes,
     report::{Goal, Row},
     stats::Sample,
+    stream::{self, Stream},
 };
 
 const NETWORK: &str = "shop";
 const SUBNET: &str = "10.33.0.0/16";
 const RUNS: usize = 5;
-/// Runs of a flow, each of 500 MB. Many short runs in turns cancel out changes of the load.
-const FLOWS: usize = 25;
+const PORT: u16 = 5201;
 const NODES: usize = 20;
 const CHANGES: usize = 10;
 
@@ -29,7 +28,7 @@ pub fn balancing(bench: &Bench) {
     let create = format!("network create -d overlay --attachable --subnet {SUBNET} {NETWORK}");
     cluster.cli(1, &words(&create)).ok();
     for (flags, script) in [
-        ("server -p 5201:5201 --constraint node.hostname==n1", "peer greet 80 & iperf3 -s"),
+        ("server -p 5201:5201 --constraint node.hostname==n1", "peer greet 80"),
         ("client --constraint node.hostname==n2", "sleep 1000000"),
     ] {
         let create = format!("service create --network {NETWORK} --name {flags} {image} sh -c");
@@ -44,9 +43,15 @@ pub fn balancing(bench: &Bench) {
         inside(&format!("peer dial {target} 80 8 1")).ok().parse::<f64>().expect("a rate") / 1e3
     };
 
-    let direct = || flow(inside, task);
-    let (ours, peer) =
-        in_turns(FLOWS, || flow(|line| lab.outside(line), &lab.host(2).ip()), direct);
+    let (client, server) = (cluster.pid(2, "client"), cluster.pid(1, "server"));
+    let open = |from, to: &str| {
+        Stream::open(from, SocketAddr::new(to.parse().expect("an address"), PORT), server, PORT)
+    };
+    let direct = open(client, task);
+    let against_direct = |path: Stream| {
+        <[Sample; 2]>::try_from(stream::compare(&[&path, &direct])).expect("one for each path")
+    };
+    let [ours, peer] = against_direct(open(lab.outside_pid(), &lab.host(2).ip()));
     let what = "one flow through a published port of another node";
     let mut rows = vec![Row::ratio(what, "Gbit/s", &ours, &peer, Goal::AtLeast(0.8))];
     let (mut costs, mut present) = (Vec::new(), 2);
@@ -56,7 +61,7 @@ pub fn balancing(bench: &Bench) {
         present = count;
         cluster.watch(2, "client", &format!("s{}", count - 1)).until("a VIP", |all| all.len() == 1);
         costs.push(container_cost(cluster, count));
-        let (ours, peer) = in_turns(FLOWS, || flow(inside, vip), direct);
+        let [ours, peer] = against_direct(open(client, vip));
         let what = format!("one flow through a VIP, {count} services");
         rows.push(Row::ratio(&what, "Gbit/s", &ours, &peer, Goal::AtLeast(0.97)));
         let (ours, peer) = in_turns(RUNS, || dial(vip), || dial(task));
@@ -66,7 +71,7 @@ pub fn balancing(bench: &Bench) {
     bench.page.put(
         "balancing",
         &rows,
-        &[format!("{FLOWS} flows of 500 MB and {RUNS} runs of connections for 1 s, in turns.")],
+        &[format!("{}; {RUNS} runs of connections for 1 s, in turns.", stream::method())],
     );
     let head = ["services on the network", "`run --rm IMAGE true`", "worker's daemon, RSS"];
     bench.page.put_table("many-services", &head, &costs, &[]);
@@ -78,7 +83,7 @@ fn container_cost(cluster: &dyn Cluster, services: usize) -> [String; 3] {
         cluster.cli(2, &["run", "--rm", "--network", NETWORK, &cluster.image(), "true"]).ok();
         start.elapsed().as_secs_f64() * 1e3
     };
-    let times: Sample = (0..RUNS).map(run).collect();
+    let times: Sample = (0..3 * RUNS).map(run).collect();
     let memory = Sample::from_iter(megabytes(cluster.daemons(2)[0], "status", "VmRSS:"));
     [services.to_string(), times.show("ms"), memory.show("MB")]
 }
@@ -120,12 +125,6 @@ pub fn propagation(bench: &Bench) {
         "{CHANGES} changes of each kind, from `service scale` to the DNS answer on each of {NODES} nodes."
     );
     bench.page.put_table("propagation", &["", "median", "p99", "goal"], &rows, &[note]);
-}
-
-/// Returns the Gbit/s of one flow.
-fn flow(run: impl Fn(&str) -> Output, target: &str) -> f64 {
-    let line = format!("iperf3 -J -n 500M -c {target}");
-    eventually("iperf3 succeeds", PATIENCE, || rate(&run(&line).text()?)) / 1e9
 }
 
 fn in_turns(runs: usize, first: impl Fn() -> f64, second: impl Fn() -> f64) -> (Sample, Sample) {

@@ -8,7 +8,7 @@ use std::{
 
 use weft_tests::{Lab, Output, eventually};
 
-use crate::{cluster::PATIENCE, flow};
+use crate::cluster::PATIENCE;
 
 /// Duration of a run in seconds, and of runs for comparison only.
 const SECONDS: &str = "3";
@@ -61,12 +61,12 @@ impl<'a> Path<'a> {
 
     /// Returns the throughput of one TCP flow in bit/s.
     pub fn flow(&self) -> f64 {
-        self.iperf(&["-t", SECONDS, "-O", OMITTED], flow::rate)
+        self.iperf(&["-t", SECONDS, "-O", OMITTED], rate)
     }
 
     /// Returns the throughput of `count` concurrent TCP flows in bit/s.
     pub fn flows(&self, count: &str) -> f64 {
-        self.iperf(&["-P", count, "-t", SHORT, "-O", OMITTED], flow::rate)
+        self.iperf(&["-P", count, "-t", SHORT, "-O", OMITTED], rate)
     }
 
     /// Returns the number of bytes that `count` concurrent TCP flows transfer, including the start.
@@ -134,4 +134,10 @@ fn command(lab: &Lab, pids: [u32; 2], host: usize, argv: &[&str]) -> Command {
     let mut words = vec!["nsenter", "-t", &pid, "-n", "--"];
     words.extend(argv);
     lab.host(host).command(&words)
+}
+
+/// Reads the received bit/s from the JSON output of iperf3.
+fn rate(text: &str) -> Result<f64, String> {
+    let value: serde_json::Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    value["end"]["sum_received"]["bits_per_second"].as_f64().ok_or_else(|| text.to_owned())
 }
