@@ -164,6 +164,7 @@ impl Settings {
             ip: network.ip,
             ip_forward: network.ip_forward.unwrap_or(plain.ip_forward),
             nftables: network.nftables.unwrap_or(plain.nftables),
+            fast_path: network.fast_path.unwrap_or(plain.fast_path),
             dns: network.dns.clone(),
             dns_search: network.dns_search.clone(),
             dns_options: network.dns_opt.clone(),

@@ -120,6 +120,9 @@ pub(crate) fn values(task: &Task, state: &State) -> Value {
 /// # Errors
 /// The first template that cannot.
 pub(crate) fn check(spec: &ServiceSpec) -> Result<(), Invalid> {
+    if !is_expandable(&spec.container) {
+        return Ok(());
+    }
     let scope = Scope::example(spec).value();
     // A host name cannot contain braces of its own.
     let is_ours = |field: &str, text: &str| {
@@ -136,7 +139,7 @@ pub(crate) fn check(spec: &ServiceSpec) -> Result<(), Invalid> {
 /// Expands the templates in a node's assignments. Variables without `=` are to be unset, so they
 /// are removed.
 pub(crate) fn expand_all(assignments: &mut Assignments, state: &State) {
-    for item in assignments.items.values_mut() {
+    for item in assignments.items.others_mut() {
         if let Item::Task(task) = item
             && is_expandable(&task.container)
         {

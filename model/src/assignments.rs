@@ -7,6 +7,8 @@
 mod change;
 mod group;
 mod ingress;
+mod items;
+mod labels;
 mod policy;
 
 use std::{
@@ -17,23 +19,24 @@ use std::{
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
-use siphasher::sip::SipHasher24;
 
 pub use self::{
     change::{Change, Patch},
     group::Group,
     ingress::GatewayItem,
+    items::Items,
+    labels::{ServiceLabels, label_hash, label_key},
     policy::PolicyItem,
 };
 use crate::{
     id::{AttachmentId, ClusterId, NetworkId, NodeId, ServiceId, TaskId},
-    object::{ExternalAttachment, Holder, Node, Service, Task},
+    object::{ExternalAttachment, Holder, Node, NodeState, Service, Task},
     root::RootsItem,
     schema::is_default,
     secret::{SecretData, SecretVersion},
     spec::{Driver, EndpointMode, IpvlanMode, MacvlanMode, NetworkSpec, Role, Scope, ServicePort},
     state::State,
-    task_state::Desired,
+    task_state::{Desired, TaskState},
     tunnel::NodeKey,
 };
 
@@ -252,6 +255,9 @@ pub struct EndpointItem {
     /// Published ports that lead to the endpoint from the receiving node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ports: Vec<ServicePort>,
+    /// Whether the endpoint is a running task whose node has stopped sending heartbeats.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub silent: bool,
 }
 
 /// Whether DNS and VIPs include an endpoint.
@@ -270,25 +276,7 @@ pub enum Visibility {
 pub struct Assignments {
     /// Revision of the state that this was computed from.
     pub revision: u64,
-    pub items: BTreeMap<Key, Item>,
-}
-
-/// Returns the hash that stands for a name in use: `SipHash`-2-4 of the lower-cased name, keyed
-/// with the first half of the cluster's ID.
-pub fn label_hash(cluster: ClusterId, label: &str) -> u64 {
-    keyed_hash(&label_key(cluster), label)
-}
-
-fn keyed_hash(key: &[u8; 16], label: &str) -> u64 {
-    SipHasher24::new_with_key(key).hash(label.to_ascii_lowercase().as_bytes())
-}
-
-/// Returns the key of [`label_hash`].
-pub fn label_key(cluster: ClusterId) -> [u8; 16] {
-    let text = cluster.to_string();
-    let mut key = [0; 16];
-    key.copy_from_slice(&text.as_bytes()[..16]);
-    key
+    pub items: Items,
 }
 
 fn wireguard_port() -> u16 {
@@ -345,29 +333,29 @@ impl State {
                 items.insert(Key::External(external.id), Item::External(Arc::clone(external)));
             }
         }
-        Assignments { revision: self.revision(), items }
+        Assignments { revision: self.revision(), items: items.into_iter().collect() }
     }
 
-    fn cluster_item(&self, cluster: &crate::Cluster) -> ClusterItem {
-        let labels = self.services().flat_map(|service| {
-            let aliases = service.spec.networks.iter().flat_map(|usage| usage.aliases.iter());
-            std::iter::once(&service.spec.name).chain(aliases)
-        });
+    /// Returns the item of [`Group::Cluster`], given the `labels` of this state.
+    pub fn cluster_item(&self, labels: &ServiceLabels) -> Option<(Key, Item)> {
+        let cluster = self.cluster()?;
         let external = self
             .externals()
             .flat_map(|external| std::iter::once(&external.name).chain(&external.aliases));
         let managers = self.nodes().filter(|node| node.spec.role == Role::Manager);
         let key = label_key(cluster.id);
-        ClusterItem {
+        let external = external.map(|label| labels::keyed_hash(&key, label));
+        let item = ClusterItem {
             revoked_clients: self.revoked_clients().cloned().collect(),
             id: cluster.id,
             data_path_port: cluster.spec.data_path_port,
             wireguard_port: cluster.spec.wireguard_port,
             members: self.nodes().map(|node| node.description.data_path).collect(),
             managers: managers.map(|node| node.description.address).collect(),
-            labels: labels.chain(external).map(|label| keyed_hash(&key, label)).collect(),
+            labels: labels.hashes().chain(external).collect(),
             roots: cluster.roots(),
-        }
+        };
+        Some((Key::Cluster, Item::Cluster(item)))
     }
 
     fn add_networks(&self, node: NodeId, items: &mut BTreeMap<Key, Item>) {
@@ -434,6 +422,9 @@ impl State {
             _ if self.keeps_connections(attachment.holder, node) => Visibility::Draining,
             true | false => Visibility::Hidden,
         };
+        let runs = |id| self.task(id).is_some_and(|it| it.status.state == TaskState::Running);
+        let silent = node.state == NodeState::Silent
+            && matches!(attachment.holder, Holder::Task(task) if runs(task));
         Some(EndpointItem {
             network: attachment.network,
             addresses: attachment.addresses.clone(),
@@ -444,6 +435,7 @@ impl State {
             names,
             visible,
             ports: Vec::new(),
+            silent,
         })
     }
 }

@@ -18,7 +18,7 @@ pub use kind::{
     Bridge, Ipvlan, IpvlanMode, Kind, Macvlan, MacvlanMode, Opening, Overlay, Ovs, Plain, Protocol,
     Remote,
 };
-pub use service::{Allowed, BalancedPort, Ingress, IngressNetwork};
+pub use service::{Allowed, BalancedPort, Ingress, IngressNetwork, SilentTask};
 pub use tunnel::{Engine, Tunnel};
 
 mod host;
@@ -47,6 +47,12 @@ pub struct Dataplane {
     pub ingress: Ingress,
     /// Backends that get no new connections but keep those that they have, by VIP.
     pub draining: BTreeMap<IpAddr, Vec<IpAddr>>,
+    /// Running tasks on other nodes that have stopped sending heartbeats.
+    pub silent: BTreeSet<SilentTask>,
+    /// Endpoints of the nodes whose silent tasks do not answer.
+    pub unreachable: BTreeSet<IpAddr>,
+    /// Sandboxes whose frames may take the fast path.
+    pub fast_path: BTreeSet<String>,
     /// Addresses of sandboxes on overlays that accept only these connections from other members.
     pub protected: BTreeMap<IpAddr, BTreeSet<Allowed>>,
     /// Point-to-point links between sandboxes, by their own key.

@@ -204,6 +204,7 @@ impl FakeKernel {
             Object::Flows(Flows::Balanced { vip, backend, .. }) => {
                 self.forgotten.push((*vip, *backend))
             }
+            Object::Flows(Flows::Direct { .. }) => {}
             Object::Flows(Flows::Datagrams { host, port }) => {
                 self.forgotten_ports.push((*host, *port))
             }
@@ -269,7 +270,11 @@ impl Kernel for FakeKernel {
             match self.state.namespaces.get(&netns) {
                 Some(all) => {
                     self.held.insert(key.clone());
-                    seen.state.namespaces.insert(netns, visible(all, ours, &inside.sysctls));
+                    let mut objects = visible(all, ours, &inside.sysctls);
+                    objects.retain(|_, object| {
+                        !matches!(object, Object::Element(it) if inside.known_sets.contains(&it.set))
+                    });
+                    seen.state.namespaces.insert(netns, objects);
                 }
                 None => {
                     let error = KernelError::NoSandbox { key: key.clone() };

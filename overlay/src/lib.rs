@@ -26,8 +26,8 @@ pub mod reconcile;
 pub use dataplane::{
     Allowed, BalancedPort, Bridge, Dataplane, Engine, HostPolicy, Ingress, IngressNetwork, Ipvlan,
     IpvlanMode, Kind, Macvlan, MacvlanMode, NetnsRef, Network, NetworkKey, Opening, Overlay, Ovs,
-    Plain, PointToPointEnd, PointToPointLink, Port, Protocol, Publish, Remote, Sandbox, Subnet,
-    Tunnel, Underlay, Vips,
+    Plain, PointToPointEnd, PointToPointLink, Port, Protocol, Publish, Remote, Sandbox, SilentTask,
+    Subnet, Tunnel, Underlay, Vips,
 };
 pub use kernel::state::{KernelState, Netns, Object, Op, Verb};
 pub use kernel::{Kernel, linux::LinuxKernel};

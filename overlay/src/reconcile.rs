@@ -4,17 +4,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::compile::{
-    Facts, SandboxInputs, TUNNEL_USERS, Wanted, host_links, host_parameters, inside, linked_to,
-    outside, sandbox_inputs, switches, tunnel_parameters, without_switches,
+    Facts, SandboxInputs, Wanted, host_links, host_parameters, inside, linked_to, outside,
+    sandbox_inputs, switches, tunnel_parameters, vip, without_switches,
 };
-use crate::dataplane::{Dataplane, NetnsRef};
-use crate::kernel::state::{self, Field, Netns, Object, Op, Verb};
+use crate::dataplane::{Dataplane, NetnsRef, SilentTask};
+use crate::kernel::state::{self, Integrity, Key, Netns, Object, Op, Table, Verb};
 use crate::kernel::{HostLook, Kernel, KernelError, Look, Observation, SandboxLook};
-use crate::plan::plan;
+use crate::plan::{lost_connections, plan};
 
+mod known_vips;
+mod report;
 mod service;
 
+use known_vips::KnownVips;
+use report::affected;
+
 pub use crate::plan::Completeness;
+pub use report::{FOREIGN_DROP_HINT, Failure, Report};
 pub use service::{Changes, Reconciler, ReconcilerError};
 
 /// Attempts of one call if operations fail. `EEXIST` and `ENOENT` are no failures if the next look
@@ -31,64 +37,6 @@ pub enum Scope {
     Changed(BTreeSet<String>),
 }
 
-/// Result of a reconciliation.
-#[derive(Clone, Debug, Default)]
-pub struct Report {
-    /// Executed operations in their order, failed ones included.
-    pub executed: Vec<Op>,
-    /// Failed operations whose effect is still missing.
-    pub failed: Vec<Failure>,
-    /// Namespaces that could not be observed: the host (`None`) or sandboxes, by key.
-    pub unreachable: BTreeMap<Option<String>, KernelError>,
-    /// Sandboxes that depend on what failed in the host, with the reason.
-    pub affected: BTreeMap<String, String>,
-    /// Sandboxes that cannot be attached as desired, with the reason.
-    pub refused: BTreeMap<String, String>,
-    /// Whether another firewall drops forwarded packets by default and offers no chain for an
-    /// exception: containers may have no external access. An administrator has to add a rule that
-    /// accepts packets with mark 0x1000/0x1000 ([`FOREIGN_DROP_HINT`]).
-    pub foreign_drop: bool,
-    /// MTU of the path to the other nodes, in bytes; see [`Facts::underlay_mtu`].
-    pub underlay_mtu: Option<u32>,
-}
-
-/// Hint for the administrator if [`Report::foreign_drop`] is set.
-pub const FOREIGN_DROP_HINT: &str =
-    "another firewall drops forwarded packets; let it accept those with mark 0x1000/0x1000";
-
-impl Report {
-    /// Returns whether the kernel is in the desired state.
-    pub fn is_settled(&self) -> bool {
-        self.failed.is_empty() && self.unreachable.is_empty() && self.refused.is_empty()
-    }
-
-    /// Returns the sandboxes that are not in the desired state, with the reason.
-    pub fn troubled(&self) -> BTreeMap<String, String> {
-        let mut troubled = self.affected.clone();
-        troubled.extend(self.refused.clone());
-        for failure in &self.failed {
-            if let Netns::Sandbox(key) = &failure.op.netns {
-                // The first failure is the cause of the others.
-                troubled.entry(key.clone()).or_insert_with(|| failure.to_string());
-            }
-        }
-        for (key, error) in &self.unreachable {
-            if let Some(key) = key {
-                troubled.insert(key.clone(), error.to_string());
-            }
-        }
-        troubled
-    }
-}
-
-/// One operation that failed.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{op}: {error}")]
-pub struct Failure {
-    pub op: Op,
-    pub error: KernelError,
-}
-
 /// Reconciles one kernel. It remembers only what was settled, and a new one finds that out by
 /// looking.
 #[derive(Debug)]
@@ -97,12 +45,24 @@ pub struct Driver<K> {
     settled: BTreeMap<String, SandboxInputs>,
     /// Failed operations that no later plan would contain: flows are not observed.
     unfinished: Vec<Op>,
+    known_vips: KnownVips,
+    /// Sandboxes to observe next time, although their tables have not changed.
+    touched: BTreeSet<String>,
+    /// Unreachable tasks whose connections have been ended.
+    lost: BTreeSet<SilentTask>,
 }
 
 impl<K: Kernel> Driver<K> {
     /// Creates a driver that has not observed anything yet.
     pub fn new(kernel: K) -> Self {
-        Self { kernel, settled: BTreeMap::new(), unfinished: Vec::new() }
+        let (settled, unfinished, known_vips, touched, lost) = Default::default();
+        Self { kernel, settled, unfinished, known_vips, touched, lost }
+    }
+
+    /// Includes sandboxes in the next reconciliation, because something other than their nftables
+    /// tables may have changed.
+    pub fn touch(&mut self, sandboxes: BTreeSet<String>) {
+        self.touched.extend(sandboxes);
     }
 
     pub fn kernel(&mut self) -> &mut K {
@@ -119,6 +79,12 @@ impl<K: Kernel> Driver<K> {
         let mut report = Report::default();
         let mut left = ROUNDS;
         let mut opened = false;
+        self.unfinished.extend(lost_connections(desired, &mut self.lost));
+        // An incomplete state leaves unknown elements in place.
+        let is_complete = completeness == Completeness::Complete;
+        self.known_vips.retain(|key| {
+            is_complete && matches!(scope, Scope::Changed(named) if !named.contains(key))
+        });
         while left > 0 {
             let Some((wanted, seen)) = self.look(desired, scope, &mut report) else {
                 return report;
@@ -130,7 +96,7 @@ impl<K: Kernel> Driver<K> {
             if ops.is_empty() {
                 report.failed.clear();
                 report.affected.clear();
-                self.remember(desired, &namespaces, seen.facts, &report);
+                self.remember(desired, &namespaces, seen.facts, &report, completeness);
                 break;
             }
             let opens = ops.iter().any(opens_namespace);
@@ -140,7 +106,7 @@ impl<K: Kernel> Driver<K> {
             self.unfinished
                 .extend(report.failed.iter().filter(unseen).map(|failure| failure.op.clone()));
             report.executed.extend(ops);
-            self.remember(desired, &namespaces, seen.facts, &report);
+            self.remember(desired, &namespaces, seen.facts, &report, completeness);
             // The contents of a new namespace are planned once it can be observed.
             if opens && !opened {
                 opened = true;
@@ -151,7 +117,9 @@ impl<K: Kernel> Driver<K> {
                 break;
             }
         }
-        if completeness == Completeness::Complete {
+        self.touched.clear();
+        if is_complete {
+            self.known_vips.retain(|key| desired.sandboxes.contains_key(key));
             let keep = desired.sandboxes.iter();
             self.kernel.release(
                 &keep.map(|(key, sandbox)| (key.clone(), sandbox.netns.clone())).collect(),
@@ -220,25 +188,64 @@ impl<K: Kernel> Driver<K> {
         }
         report.foreign_drop = seen.facts.foreign_drop && !desired.networks.is_empty();
         report.underlay_mtu = seen.facts.underlay_mtu;
+        report.allows_fast_path = !seen.facts.foreign_forward;
         let mut wanted = outside(desired, seen.facts);
         if let Some(error) = &seen.switch_error {
             without_switches(&mut wanted, desired, &error.to_string());
         }
-        let sandboxes = self.sandboxes_to_see(desired, &mut wanted, &seen, scope);
-        let within = self.kernel.observe(&Look { host: None, sandboxes });
-        seen.state.namespaces.extend(within.state.namespaces);
-        report.unreachable.extend(within.errors);
+        for (key, parameters) in self.sandboxes_to_see(desired, &wanted, &seen, scope) {
+            if let Err(error) = self.look_inside(desired, &key, parameters, &mut wanted, &mut seen)
+            {
+                report.unreachable.insert(Some(key), error);
+            }
+        }
         Some((wanted, seen))
     }
 
-    /// Selects the sandboxes to observe, and computes their desired objects.
+    /// Adds the desired and the observed objects of one sandbox, with or without its kernel
+    /// parameters. Both leave out the VIPs that are known to be right.
+    fn look_inside(
+        &mut self,
+        desired: &Dataplane,
+        key: &str,
+        parameters: bool,
+        wanted: &mut Wanted,
+        seen: &mut Observation,
+    ) -> Result<(), KernelError> {
+        let (sandbox, netns) = (desired.sandboxes.get(key), Netns::Sandbox(key.to_owned()));
+        let (facts, known) = (seen.facts, self.known_vips.difference(key, sandbox));
+        let all = sandbox.map(|sandbox| &*sandbox.vips);
+        if let Some(vips) = known.as_ref().map(|known| &known.wanted).or(all) {
+            inside(wanted, desired, key, vips, facts);
+        }
+        let mut look = sandbox_look(wanted, key, sandbox.map(|it| it.netns.clone()), parameters);
+        look.known_sets = if known.is_some() { &vip::SETS } else { &[] };
+        let look = Look { host: None, sandboxes: [(key.to_owned(), look)].into() };
+        let mut within = self.kernel.observe(&look);
+        let Some(mut objects) = within.state.namespaces.remove(&netns) else {
+            return within.errors.into_values().next().map_or(Ok(()), Err);
+        };
+        let table = objects.get(&Key::Table(Table::Sandbox));
+        match (known, all) {
+            (Some(known), _) if matches!(table, Some(Object::Table(_, Integrity::Intact))) => {
+                vip::compile(&mut objects, key, &known.present);
+            }
+            // A missing or damaged table is written anew.
+            (Some(_), Some(all)) => inside(wanted, desired, key, all, facts),
+            _ => {}
+        }
+        seen.state.namespaces.insert(netns, objects);
+        Ok(())
+    }
+
+    /// Selects the sandboxes to observe, each with whether that includes its kernel parameters.
     fn sandboxes_to_see(
         &self,
         desired: &Dataplane,
-        wanted: &mut Wanted,
+        wanted: &Wanted,
         seen: &Observation,
         scope: &Scope,
-    ) -> BTreeMap<String, SandboxLook> {
+    ) -> BTreeMap<String, bool> {
         let missing_outer_ends = missing_outer_ends(wanted, seen);
         let mut looks = BTreeMap::new();
         let same = |key: &String| {
@@ -247,21 +254,20 @@ impl<K: Kernel> Driver<K> {
         let concerned = |key: &String| match scope {
             Scope::Full => true,
             Scope::Changed(named) => {
-                !same(key) || named.contains(key) || missing_outer_ends.contains(key)
+                !same(key)
+                    || [named, &self.touched, &missing_outer_ends].iter().any(|it| it.contains(key))
             }
         };
-        for (key, sandbox) in &desired.sandboxes {
+        for key in desired.sandboxes.keys() {
             let parameters = *scope == Scope::Full || !same(key);
             // A point-to-point link is observed at both ends or not at all.
             if concerned(key) || linked_to(key, desired).any(concerned) {
-                inside(wanted, desired, key, seen.facts);
-                let netns = Some(sandbox.netns.clone());
-                looks.insert(key.clone(), look_inside(wanted, key, netns, parameters));
+                looks.insert(key.clone(), parameters);
             }
         }
         for key in self.kernel.held() {
             if !desired.sandboxes.contains_key(&key) {
-                looks.insert(key.clone(), look_inside(wanted, &key, None, false));
+                looks.insert(key, false);
             }
         }
         looks
@@ -274,14 +280,19 @@ impl<K: Kernel> Driver<K> {
         seen: &BTreeSet<Netns>,
         facts: Facts,
         report: &Report,
+        completeness: Completeness,
     ) {
         let failed: BTreeSet<&Netns> =
             report.failed.iter().map(|failure| &failure.op.netns).collect();
-        for key in desired.sandboxes.keys() {
+        self.known_vips.retain(|key| !failed.contains(&Netns::Sandbox(key.clone())));
+        for (key, sandbox) in &desired.sandboxes {
             let netns = Netns::Sandbox(key.clone());
             if failed.contains(&netns) {
                 self.settled.remove(key);
             } else if seen.contains(&netns) {
+                if completeness == Completeness::Complete {
+                    self.known_vips.set(key, sandbox);
+                }
                 self.settled.extend(
                     sandbox_inputs(desired, key, facts)
                         .map(|sandbox_inputs| (key.clone(), sandbox_inputs)),
@@ -295,35 +306,8 @@ fn opens_namespace(op: &Op) -> bool {
     op.verb == Verb::Add && op.object == Object::Namespace
 }
 
-/// Returns the sandboxes that depend on a link, or on the tunnel, that failed to be created or
-/// changed, with the first reason.
-fn affected(failed: &[Failure], wanted: &Wanted) -> BTreeMap<String, String> {
-    let mut affected = BTreeMap::new();
-    let shared = |netns: &Netns| matches!(netns, Netns::Host | Netns::Tunnel);
-    for failure in failed.iter().filter(|failure| shared(&failure.op.netns)) {
-        let names = match &failure.op.object {
-            _ if failure.op.netns == Netns::Tunnel => vec![TUNNEL_USERS],
-            Object::Namespace | Object::Wire(_) => vec![TUNNEL_USERS],
-            Object::Link(name, _) => vec![name.as_str()],
-            Object::Switch(switch) => vec![switch.name.as_str()],
-            Object::Element(element) => {
-                let names = element.key.iter().filter_map(|field| match field {
-                    Field::Name(name) => Some(name.as_str()),
-                    _ => None,
-                });
-                names.collect()
-            }
-            other => other.links(),
-        };
-        for sandbox in names.into_iter().filter_map(|name| wanted.users.get(name)).flatten() {
-            affected.entry(sandbox.clone()).or_insert_with(|| failure.to_string());
-        }
-    }
-    affected
-}
-
 /// Returns what to observe in one sandbox.
-fn look_inside(
+fn sandbox_look(
     wanted: &Wanted,
     key: &str,
     netns: Option<NetnsRef>,
@@ -333,7 +317,8 @@ fn look_inside(
     let links =
         objects.map(|objects| state::links(objects).map(|(name, _)| name.clone()).collect());
     let sysctls = objects.filter(|_| parameters).map(state::parameters);
-    SandboxLook { netns, links: links.unwrap_or_default(), sysctls: sysctls.unwrap_or_default() }
+    let (links, sysctls) = (links.unwrap_or_default(), sysctls.unwrap_or_default());
+    SandboxLook { netns, links, sysctls, known_sets: &[] }
 }
 
 /// Returns the sandboxes whose outer end is missing.

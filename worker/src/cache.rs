@@ -194,8 +194,8 @@ fn encode(value: &impl Serialize) -> io::Result<Vec<u8>> {
 fn without_secrets(assignments: &Assignments) -> Cow<'_, Assignments> {
     let is_secret = |item: &Item| matches!(item, Item::Secret(_));
     let mut kept = Cow::Borrowed(assignments);
-    if assignments.items.values().any(is_secret) {
-        kept.to_mut().items.retain(|_, item| !is_secret(item));
+    if assignments.items.others().values().any(is_secret) {
+        kept.to_mut().items.remove_secrets();
     }
     kept
 }

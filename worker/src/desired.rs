@@ -4,7 +4,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
-    ops::Bound,
     path::PathBuf,
     sync::Arc,
 };
@@ -27,10 +26,12 @@ mod ingress;
 pub mod local;
 mod policy;
 mod services;
+mod silent;
 mod tunnel;
 mod view;
 
 pub use services::ServiceTables;
+pub use silent::without_unreachable;
 pub use view::NetworkView;
 
 /// Local properties of a sandbox, which the managers do not know.
@@ -83,9 +84,6 @@ pub fn holder_of(key: &str) -> Option<Holder> {
     }
 }
 
-const FIRST_SERVICE: Key = Key::Service(ServiceId::from_bytes([u8::MIN; 32]));
-const LAST_SERVICE: Key = Key::Service(ServiceId::from_bytes([u8::MAX; 32]));
-
 /// The assignments, indexed by type.
 #[derive(Default)]
 pub struct AssignmentIndex<'a> {
@@ -103,8 +101,8 @@ pub struct AssignmentIndex<'a> {
     pub tasks: BTreeMap<TaskId, &'a Task>,
     /// External namespaces on this node.
     pub externals: BTreeMap<AttachmentId, &'a ExternalAttachment>,
-    /// All items, in which services are looked up: there may be too many to index them each time.
-    items: Option<&'a BTreeMap<Key, Item>>,
+    /// Items of the services; there may be too many to index them each time.
+    services: Option<&'a Arc<BTreeMap<Key, Item>>>,
     /// Addresses of the tasks that take part in DNS and VIPs.
     visible: BTreeMap<(ServiceId, NetworkId), Vec<IpAddr>>,
 }
@@ -113,9 +111,8 @@ impl<'a> AssignmentIndex<'a> {
     /// Indexes the assignments. Items whose type does not match their key are ignored.
     pub fn new(assignments: &'a Assignments) -> Self {
         let items = &assignments.items;
-        let mut indexed = Self { items: Some(items), ..Self::default() };
-        let after_services = (Bound::Excluded(LAST_SERVICE), Bound::Unbounded);
-        for (key, item) in items.range(..FIRST_SERVICE).chain(items.range(after_services)) {
+        let mut indexed = Self { services: Some(items.services()), ..Self::default() };
+        for (key, item) in items.others() {
             match (key, item) {
                 (Key::Cluster, Item::Cluster(item)) => indexed.cluster = Some(item),
                 (Key::Node, Item::Node(item)) => indexed.node = Some(item),
@@ -161,7 +158,7 @@ impl<'a> AssignmentIndex<'a> {
 
     /// Returns a service with a name on one of the node's networks.
     pub fn service(&self, id: ServiceId) -> Option<&'a ServiceItem> {
-        match self.items?.get(&Key::Service(id))? {
+        match self.services?.get(&Key::Service(id))? {
             Item::Service(service) => Some(service),
             _ => None,
         }
@@ -169,11 +166,7 @@ impl<'a> AssignmentIndex<'a> {
 
     /// Returns all services with a name on one of the node's networks.
     pub fn services(&self) -> impl Iterator<Item = (ServiceId, &'a Arc<ServiceItem>)> + use<'a> {
-        let items = self.items.into_iter().flat_map(|it| it.range(FIRST_SERVICE..=LAST_SERVICE));
-        items.filter_map(|entry| match entry {
-            (Key::Service(id), Item::Service(service)) => Some((*id, service)),
-            _ => None,
-        })
+        self.services.into_iter().flat_map(|items| services_in(items))
     }
 
     /// Returns a member of a network, and that network.
@@ -201,6 +194,7 @@ impl<'a> AssignmentIndex<'a> {
             underlay: Some(underlay),
             networks,
             draining: self.draining(),
+            silent: self.silent(node.id),
             protected: self.protected(node.id),
             ..Dataplane::default()
         };
@@ -289,6 +283,15 @@ impl<'a> AssignmentIndex<'a> {
     pub fn members(&self) -> BTreeSet<IpAddr> {
         self.cluster.map(|cluster| cluster.members.clone()).unwrap_or_default()
     }
+}
+
+fn services_in(
+    items: &BTreeMap<Key, Item>,
+) -> impl Iterator<Item = (ServiceId, &Arc<ServiceItem>)> {
+    items.iter().filter_map(|entry| match entry {
+        (Key::Service(id), Item::Service(service)) => Some((*id, service)),
+        _ => None,
+    })
 }
 
 /// Returns the data plane's key of a cluster network.

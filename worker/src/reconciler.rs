@@ -20,6 +20,7 @@ mod paths;
 mod ports;
 mod repairs;
 mod rounds;
+mod silent;
 pub(crate) mod status;
 
 pub use kernel::{Gone, HostKernel, LiveKernel};

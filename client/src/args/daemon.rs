@@ -151,4 +151,7 @@ pub struct NetworkDefaults {
     /// Apply the host's own firewall rules to published ports
     #[arg(long)]
     pub publish_respects_host_firewall: Option<bool>,
+    /// Forward TCP of busy containers on overlays with eBPF instead of the bridge [default: true]
+    #[arg(long)]
+    pub fast_path: Option<bool>,
 }

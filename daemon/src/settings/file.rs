@@ -55,6 +55,7 @@ pub struct File {
     #[serde(default)]
     pub default_address_pool: Vec<String>,
     pub publish_respects_host_firewall: Option<bool>,
+    pub fast_path: Option<bool>,
     pub wireguard: Option<String>,
     #[serde(default)]
     pub insecure_registry: Vec<String>,

@@ -8,7 +8,7 @@ use std::{
 
 use weft_model::{
     Change, NodeId, State,
-    assignments::{Group, Item, Key},
+    assignments::{Group, Item, Key, ServiceLabels},
     schema::Level,
     state::differences,
 };
@@ -34,6 +34,7 @@ struct Seen {
     /// Revision of the last change since then that affected a node.
     by_node: BTreeMap<NodeId, u64>,
     groups: BTreeMap<Group, Cached>,
+    labels: ServiceLabels,
 }
 
 #[derive(Debug, Default)]
@@ -71,6 +72,7 @@ impl Seen {
         if concerned.all_nodes {
             self.all_nodes = state.revision();
             self.by_node.clear();
+            self.labels.advance(&self.state, &state);
             self.groups.entry(Group::Cluster).or_default().is_current = false;
         }
         self.by_node.extend(concerned.nodes.into_iter().map(|node| (node, state.revision())));
@@ -92,7 +94,11 @@ impl Seen {
     fn items(&mut self, group: Group) -> Items {
         let cached = self.groups.entry(group).or_default();
         if !cached.is_current {
-            let items = self.state.group_items(group).into_iter().map(|new| {
+            let items = match group {
+                Group::Cluster => Vec::from_iter(self.state.cluster_item(&self.labels)),
+                Group::Members(_) | Group::Services(_) => self.state.group_items(group),
+            };
+            let items = items.into_iter().map(|new| {
                 let same = cached.items.get(&new.0).filter(|old| ***old == new).cloned();
                 (new.0, same.unwrap_or_else(|| Arc::new(new)))
             });

@@ -59,6 +59,9 @@ pub(super) enum Leader {
 
 /// Waits for a leader, at most `leader_wait`.
 pub(super) async fn leader(core: &Core) -> Result<Leader, Status> {
+    if core.store.leadership().borrow().is_leader() {
+        return Ok(Leader::Own);
+    }
     if core.store.voters().is_empty() {
         // Not added to the cluster yet: the caller can ask other managers.
         return Err(no_leader(core));

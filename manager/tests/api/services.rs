@@ -122,7 +122,7 @@ async fn tasks_reach_a_worker_and_its_reports_come_back() {
     let mut client = ServiceServiceClient::new(node.local());
     create(&mut client, web(3, "a")).await.unwrap();
     let own = |session: &crate::support::Session| {
-        let keys = session.assignments.items.keys();
+        let keys = session.assignments.items.iter().map(|(key, _)| key);
         let tasks = keys.filter_map(|key| match key {
             weft_model::assignments::Key::Task(task) => Some(*task),
             _ => None,

@@ -35,7 +35,7 @@ fn result(answer: &[u8]) -> &[u8] {
 
 /// Removes the name `SLOT.SERVICE` of each task, which 0.1.0 does not assign.
 fn without_slot_names(mut assignments: Assignments) -> Assignments {
-    for item in assignments.items.values_mut() {
+    for item in assignments.items.others_mut() {
         if let Item::Endpoint(endpoint) = item {
             let name = endpoint.names.pop().expect("a name");
             assert!(name.ends_with(".web") || name.ends_with(".agent"), "{name}");
@@ -88,7 +88,7 @@ async fn workers_get_the_same_assignments_from_both_releases() {
         assert_eq!(update.to_wire(), wire, "revision {}", wire.results_in);
         let held = workers.entry(node).or_default();
         if update.complete {
-            held.items.clear();
+            held.items = Default::default();
         }
         held.take(update.changes, update.results_in);
         // The recording may end before the follower has the leader's last entries.

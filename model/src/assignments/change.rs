@@ -1,6 +1,10 @@
 //! Differences between two revisions of a node's assignments.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -66,16 +70,12 @@ impl Change {
 impl Assignments {
     /// Returns the changes that turn this into `next`.
     pub fn changes_to(&self, next: &Self) -> Vec<Change> {
-        let (mut old, mut gone, mut new) = (self.items.iter().peekable(), Vec::new(), Vec::new());
-        for (key, item) in &next.items {
-            while let Some((key, _)) = old.next_if(|(old, _)| *old < key) {
-                gone.push(*key);
-            }
-            if old.next_if(|(old, _)| *old == key).is_none_or(|(_, old)| old != item) {
-                new.push(Change::Set(*key, item.clone()));
-            }
+        let (old, new) = (&self.items, &next.items);
+        let mut changes = changes_between(old.others(), new.others());
+        if !Arc::ptr_eq(old.services(), new.services()) {
+            changes.extend(changes_between(old.services(), new.services()));
         }
-        gone.into_iter().chain(old.map(|(key, _)| *key)).map(Change::Drop).chain(new).collect()
+        changes
     }
 
     /// Applies changes that lead to `revision`.
@@ -98,6 +98,19 @@ impl Assignments {
         }
         self.revision = revision;
     }
+}
+
+fn changes_between(old: &BTreeMap<Key, Item>, next: &BTreeMap<Key, Item>) -> Vec<Change> {
+    let (mut old, mut gone, mut new) = (old.iter().peekable(), Vec::new(), Vec::new());
+    for (key, item) in next {
+        while let Some((key, _)) = old.next_if(|(old, _)| *old < key) {
+            gone.push(*key);
+        }
+        if old.next_if(|(old, _)| *old == key).is_none_or(|(_, old)| old != item) {
+            new.push(Change::Set(*key, item.clone()));
+        }
+    }
+    gone.into_iter().chain(old.map(|(key, _)| *key)).map(Change::Drop).chain(new).collect()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Assignments, Item, Key, service_item};
+use super::{Assignments, Item, Key, ServiceLabels, service_item};
 use crate::{
     id::{NetworkId, NodeId},
     state::State,
@@ -43,10 +43,7 @@ impl State {
 
     pub fn group_items(&self, group: Group) -> Vec<(Key, Item)> {
         match group {
-            Group::Cluster => {
-                let item = self.cluster().map(|cluster| Item::Cluster(self.cluster_item(cluster)));
-                item.map(|item| (Key::Cluster, item)).into_iter().collect()
-            }
+            Group::Cluster => self.cluster_item(&ServiceLabels::of(self)).into_iter().collect(),
             Group::Members(network) => self
                 .attachments_to(network)
                 .filter_map(|it| {

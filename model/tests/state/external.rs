@@ -213,8 +213,8 @@ fn attachment_is_visible_while_ready_and_its_node_reachable() {
     let Item::Endpoint(endpoint) = &items[&Key::Endpoint(id(1))] else { panic!() };
     assert_eq!(endpoint.names, ["probe", "010101010101", "lookout"]);
     assert_eq!(endpoint.service, Some(WEB), "it answers for the service");
-    assert!(items.contains_key(&Key::External(id(1))));
-    assert!(!world.state.assignments(MANAGER).items.contains_key(&Key::External(id(1))));
+    assert!(items.others().contains_key(&Key::External(id(1))));
+    assert!(!world.state.assignments(MANAGER).items.others().contains_key(&Key::External(id(1))));
     let Item::Cluster(cluster) = &items[&Key::Cluster] else { panic!() };
     for label in ["probe", "lookout"] {
         assert!(cluster.labels.contains(&label_hash(CLUSTER, label)), "{label} exists somewhere");

@@ -5,11 +5,12 @@ use std::net::IpAddr;
 
 use crate::dataplane::{
     Dataplane, IngressNetwork, Kind, Network, NetworkKey, Overlay, PointToPointLink, Sandbox,
-    Subnet,
+    Subnet, Vips,
 };
 use crate::kernel::state::{Element, Field, KernelState, Netns, Object, Objects, Set, put};
 use crate::mtu;
 
+pub mod fast_path;
 mod host;
 mod ingress;
 mod narrow;
@@ -20,7 +21,7 @@ mod policy;
 mod publish;
 mod sandbox;
 mod tunnel;
-mod vip;
+pub(crate) mod vip;
 
 pub use crate::kernel::Facts;
 
@@ -61,8 +62,8 @@ pub struct InnerEnd {
 /// yet.
 pub fn compile(dataplane: &Dataplane, facts: Facts) -> Wanted {
     let mut wanted = outside(dataplane, facts);
-    for key in dataplane.sandboxes.keys() {
-        inside(&mut wanted, dataplane, key, facts);
+    for (key, sandbox) in &dataplane.sandboxes {
+        inside(&mut wanted, dataplane, key, &sandbox.vips, facts);
     }
     wanted
 }
@@ -97,10 +98,17 @@ pub(crate) fn outside(dataplane: &Dataplane, facts: Facts) -> Wanted {
     wanted
 }
 
-/// Computes the objects inside one sandbox; see [`compile`].
-pub(crate) fn inside(wanted: &mut Wanted, dataplane: &Dataplane, key: &str, facts: Facts) {
+/// Computes the objects inside one sandbox, with these of its VIPs; see [`compile`].
+pub(crate) fn inside(
+    wanted: &mut Wanted,
+    dataplane: &Dataplane,
+    key: &str,
+    vips: &Vips,
+    facts: Facts,
+) {
     if let Some(sandbox) = dataplane.sandboxes.get(key) {
         let mut objects = sandbox::inside(key, sandbox, dataplane, facts);
+        vip::compile(&mut objects, key, vips);
         point_to_point::compile(&mut objects, key, dataplane);
         wanted.state.namespaces.insert(Netns::Sandbox(key.to_owned()), objects);
     }

@@ -81,7 +81,7 @@ fn overlay_devices(on: NetworkKey, network: &Network) -> Vec<String> {
     overlay.into_iter().chain(encrypted).collect()
 }
 
-/// Computes the objects inside a sandbox's namespace.
+/// Computes the objects inside a sandbox's namespace, except the elements of its VIPs.
 pub(super) fn inside(key: &str, sandbox: &Sandbox, dataplane: &Dataplane, facts: Facts) -> Objects {
     let mut inside = basics(sandbox);
     let mut routed = BTreeSet::new();
@@ -105,14 +105,13 @@ pub(super) fn inside(key: &str, sandbox: &Sandbox, dataplane: &Dataplane, facts:
             put(&mut inside, setting("net/ipv6/conf/lo/disable_ipv6".to_owned(), "0"));
         }
     }
-    vip::compile(&mut inside, key, &sandbox.vips);
     for (vip, backend) in vip::draining(sandbox, dataplane) {
         let set = by_family(vip, Set::DrainingBackends4, Set::DrainingBackends6);
         put(&mut inside, element(set, vec![vip.into(), backend.into()]));
     }
     let is_balancing =
         |key: &Key| matches!(key, Key::Element(set, _) if set.table() == Table::Sandbox);
-    if inside.keys().any(is_balancing) {
+    if !sandbox.vips.is_empty() || inside.keys().any(is_balancing) {
         put(&mut inside, Object::Table(Table::Sandbox, Integrity::Intact));
     }
     inside

@@ -6,9 +6,13 @@ use crate::dataplane::{Dataplane, Sandbox, Vips};
 use crate::kernel::state::{Element, Field, Object, Objects, Set, put};
 use crate::names::{SLOTS, stable_hash};
 
-/// Adds the elements of all VIPs. A VIP without backends stays in the set of VIPs, so that
+/// The sets that [`compile`] fills.
+pub(crate) const SETS: [Set; 6] =
+    [Set::Vips4, Set::Vips6, Set::Only4, Set::Only6, Set::Backends4, Set::Backends6];
+
+/// Adds the elements of these VIPs. A VIP without backends stays in the set of VIPs, so that
 /// connections are refused instead of timing out.
-pub(super) fn compile(inside: &mut Objects, key: &str, vips: &Vips) {
+pub(crate) fn compile(inside: &mut Objects, key: &str, vips: &Vips) {
     for (vip, backends) in vips {
         let (all, only, map) = match vip {
             IpAddr::V4(_) => (Set::Vips4, Set::Only4, Set::Backends4),

@@ -1,4 +1,4 @@
-//! Published ports and policies of services.
+//! Published ports, policies and tasks of services.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 use super::{NetworkKey, Protocol};
+use crate::mac::Mac;
 
 /// Published ports of services, balanced over tasks on all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +40,16 @@ pub struct BalancedPort {
     pub proxy_protocol: bool,
     /// Tasks, with an entry for each family. Without any, connections are refused.
     pub backends: BTreeSet<SocketAddr>,
+}
+
+/// The interface of a task whose node has stopped sending heartbeats.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SilentTask {
+    pub network: NetworkKey,
+    /// Endpoint of its node.
+    pub node: IpAddr,
+    pub mac: Mac,
+    pub addresses: Vec<IpAddr>,
 }
 
 /// Connections that a policy allows.

@@ -16,6 +16,8 @@ use crate::names::mac_for;
 use crate::reconcile::{Completeness, Driver, Scope};
 
 mod params;
+mod parent;
+mod vips;
 use params::{Params, Secret, dataplane, ip, params};
 
 /// One random event.
@@ -384,77 +386,4 @@ fn attaching_one_of_200_sandboxes_only_changes_its_own_objects() {
     assert_eq!(others, [&Netns::Host, &Netns::Sandbox("s200".into())].into());
     // The limits of the neighbour table grow with the members: six of these lines set them.
     assert!(lines.len() < 30, "{} {lines:#?}", lines.len());
-}
-
-/// A tagged sub-interface is created if it is missing, and removed with its last user; an existing
-/// one belongs to its owner. A kernel without ipvlan says so, once for each look.
-#[test]
-fn parent_devices_of_members() {
-    let lan = |kind| Network {
-        id: "lan".into(),
-        subnets: vec![Subnet {
-            cidr: "10.3.0.0/24".parse().unwrap(),
-            gateway: ip("10.3.0.1".into()),
-        }],
-        kind,
-        ..Network::default()
-    };
-    let parent = Some("docker0.10".to_owned());
-    let key = NetworkKey::Local([3; 6]);
-    let port = Port {
-        ifname: "eth0".into(),
-        mac: mac_for([ip("10.3.0.2".into())]),
-        addresses: vec!["10.3.0.2/24".parse().unwrap()],
-        default_gateway: true,
-        rank: 0,
-    };
-    let sandbox = Sandbox {
-        netns: NetnsRef("/proc/1/ns/net".into()),
-        attachments: [(key, port)].into(),
-        vips: Default::default(),
-        dns_port: None,
-    };
-    let mode = MacvlanMode::Bridge;
-    let wanted = Dataplane {
-        networks: [(key, lan(Kind::Macvlan(Macvlan { parent: parent.clone(), mode })))].into(),
-        sandboxes: [("s".to_owned(), sandbox)].into(),
-        ..Dataplane::default()
-    };
-    let mut kernel = FakeKernel::new(PARAMETERS.iter().copied());
-    kernel.open_sandbox("s");
-    foreign()
-        .into_iter()
-        .for_each(|o| put(kernel.state.namespaces.get_mut(&Netns::Host).unwrap(), o));
-    let mut driver = Driver::new(kernel);
-    let look = |desired: &Dataplane, driver: &mut Driver<FakeKernel>| {
-        driver.reconcile(desired, Completeness::Complete, &Scope::Full)
-    };
-    let vlan = |driver: &mut Driver<FakeKernel>| {
-        let host = driver.kernel().state.namespaces[&Netns::Host].clone();
-        state::link(&host, "docker0.10").cloned()
-    };
-    assert!(look(&wanted, &mut driver).is_settled());
-    let made = vlan(&mut driver).unwrap();
-    assert_eq!(made.kind, LinkKind::Vlan { parent: "docker0".into(), tag: 10 });
-    let without = Dataplane { sandboxes: BTreeMap::new(), ..wanted.clone() };
-    assert!(look(&without, &mut driver).is_settled());
-    assert_eq!(vlan(&mut driver), None, "removed with its last user");
-    let theirs = Link { alias: "mine".into(), ..made };
-    let host = driver.kernel().state.namespaces.get_mut(&Netns::Host).unwrap();
-    put(host, Object::Link("docker0.10".into(), theirs.clone()));
-    assert!(look(&wanted, &mut driver).is_settled());
-    assert!(look(&without, &mut driver).is_settled());
-    assert_eq!(vlan(&mut driver), Some(theirs), "its owner's stays as it is");
-    let mut ipvlan = wanted;
-    let mode = IpvlanMode::L3;
-    ipvlan.networks.insert(key, lan(Kind::Ipvlan(Ipvlan { parent, mode })));
-    driver.kernel().without = vec!["ipvlan"];
-    let report = look(&ipvlan, &mut driver);
-    let why = &report.troubled()["s"];
-    assert!(why.ends_with("this kernel has no ipvlan (CONFIG_IPVLAN)"), "{why}");
-    driver.kernel().without.clear();
-    assert!(look(&ipvlan, &mut driver).is_settled());
-    let inside = &driver.kernel().state.namespaces[&Netns::Sandbox("s".into())];
-    let default = inside.values().find(|object| matches!(object, Object::Route(_)));
-    assert!(matches!(default, Some(Object::Route(Route { via: None, .. }))), "{default:?}");
 }

@@ -162,7 +162,7 @@ fn is_open(protocol_info: &[u8]) -> Option<bool> {
 /// A single dump serves all, because the kernel walks the table of the whole machine for each
 /// (about 10 ms for 256 Ki buckets). A namespace without connections is not dumped at all.
 pub(crate) fn forget(socket: &mut Socket, departed: &Departed) -> Result<Connections, KernelError> {
-    if count(socket)? == Some(0) {
+    if departed.backends.is_empty() && departed.bindings.is_empty() || count(socket)? == Some(0) {
         return Ok(Connections::new());
     }
     let question = Message::new(kind(IPCTNL_MSG_CT_GET), NLM_F_REQUEST | NLM_F_DUMP, &[0; FIXED]);

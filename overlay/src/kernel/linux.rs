@@ -16,7 +16,7 @@ use super::socket::Socket;
 use super::{Facts, HostLook, Kernel, KernelError, Look, Observation, SandboxLook, route, sysctl};
 use crate::dataplane::NetnsRef;
 use crate::kernel::state::{
-    Family, Integrity, Netns, NftObserver, Object, Objects, Op, Table, put,
+    Family, Integrity, Netns, NftObserver, Object, Objects, Op, Set, Table, put,
 };
 use crate::names::TUNNEL_FILE;
 
@@ -80,11 +80,12 @@ impl Sockets {
     fn tables(
         &mut self,
         tables: &[Table],
+        known_sets: &[Set],
         skeletons: &Skeletons,
         objects: &mut Objects,
     ) -> Result<(), KernelError> {
         let socket = &mut self.netfilter;
-        Object::observe_nft(&mut NftObserver { socket, tables, skeletons, objects })
+        Object::observe_nft(&mut NftObserver { socket, tables, known_sets, skeletons, objects })
     }
 }
 
@@ -163,7 +164,7 @@ impl LinuxKernel {
             put(&mut objects, Object::Wire(config));
         }
         self.host.indexes = links.indexes;
-        self.host.tables(&[Table::Host, Table::Bridge], &self.skeletons, &mut objects)?;
+        self.host.tables(&[Table::Host, Table::Bridge], &[], &self.skeletons, &mut objects)?;
         sysctl::read(&look.sysctls).into_iter().for_each(|object| put(&mut objects, object));
         seen.facts.underlay_mtu = links.underlay_mtu;
         seen.facts.no_ipv6 = !sysctl::has_ipv6();
@@ -217,7 +218,8 @@ impl LinuxKernel {
         let (mut objects, indexes) =
             route::observe_sandbox(&mut inside.sockets.route, &netns, &look.links, &host.indexes)?;
         inside.sockets.indexes = indexes;
-        inside.sockets.tables(&[Table::Resolver, Table::Sandbox], skeletons, &mut objects)?;
+        let tables = [Table::Resolver, Table::Sandbox];
+        inside.sockets.tables(&tables, look.known_sets, skeletons, &mut objects)?;
         if !look.sysctls.is_empty() {
             let read = inside.netns.enter(home, || sysctl::read(&look.sysctls))?;
             read.into_iter().for_each(|object| put(&mut objects, object));

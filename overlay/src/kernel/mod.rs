@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::dataplane::NetnsRef;
-use crate::kernel::state::{KernelState, Op};
+use crate::kernel::state::{KernelState, Op, Set};
 
 pub use wireguard::available::wireguard_available;
 
 pub mod checkup;
 pub(crate) mod conntrack;
 pub mod engine;
+pub mod fast_path;
 #[doc(hidden)]
 pub mod fuzzing;
 mod indexes;
@@ -89,6 +90,8 @@ pub struct SandboxLook {
     pub links: BTreeSet<String>,
     /// Kernel parameters to read, below /proc/sys.
     pub sysctls: BTreeSet<String>,
+    /// Sets whose elements the caller knows, and that are not read.
+    pub known_sets: &'static [Set],
 }
 
 /// Result of an observation.

@@ -6,18 +6,21 @@
 //! own](EncryptedPaths).
 
 mod encrypted;
+mod silent;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, UdpSocket};
 use std::os::fd::OwnedFd;
 
-pub use self::encrypted::EncryptedPaths;
+pub use self::{encrypted::EncryptedPaths, silent::SilentNodes};
 use super::nft::element;
 use super::socket::Socket;
 use super::{KernelError, sys};
+use crate::dataplane::{Dataplane, NetworkKey};
 use crate::kernel::state::{Field, Key, Objects, Set};
 use crate::mtu;
+use crate::names::{self, Mac};
 
 /// A VXLAN header with VNI 0, which a node without our rule drops, and our name.
 const HEADER: &[u8] = b"\x08\0\0\0\0\0\0\0weft";
@@ -108,4 +111,18 @@ impl ProbeReader {
         }
         Ok(largest)
     }
+}
+
+/// The MAC and the addresses of an interface.
+type Interface = (Mac, Vec<IpAddr>);
+
+/// Returns the interfaces of this node on a network. On an ingress network that is the bridge.
+fn own_interfaces(desired: &Dataplane, key: NetworkKey) -> Vec<Interface> {
+    if desired.ingress.networks.contains_key(&key) {
+        let subnets = desired.networks.get(&key).into_iter().flat_map(|it| &it.subnets);
+        let gateways: Vec<IpAddr> = subnets.map(|subnet| subnet.gateway).collect();
+        return vec![(names::mac_for(gateways.iter().copied()), gateways)];
+    }
+    let ports = desired.sandboxes.values().filter_map(|sandbox| sandbox.attachments.get(&key));
+    ports.map(|port| (port.mac, port.addresses.iter().map(|net| net.addr()).collect())).collect()
 }

@@ -27,15 +27,22 @@ const RECEIVE_BUFFER: i32 = 4 << 20;
 /// Changes that may have happened since the last look.
 #[derive(Debug, Default)]
 pub struct Dirty {
-    sandboxes: BTreeSet<String>,
+    sandboxes: Changed,
     lost: bool,
     ours: BTreeSet<(Option<i32>, u32)>,
     names: BTreeMap<i32, Option<String>>,
 }
 
+/// Sandboxes that may have changed.
+#[derive(Debug, Default)]
+pub struct Changed {
+    pub in_nftables: BTreeSet<String>,
+    pub otherwise: BTreeSet<String>,
+}
+
 impl Dirty {
     /// Takes the sandboxes that may have changed. `None` if events were lost: all may have.
-    pub fn take(&mut self) -> Option<BTreeSet<String>> {
+    pub fn take(&mut self) -> Option<Changed> {
         let sandboxes = std::mem::take(&mut self.sandboxes);
         if std::mem::take(&mut self.lost) { None } else { Some(sandboxes) }
     }
@@ -60,7 +67,9 @@ impl Dirty {
             None => true,
             Some(id) => match self.names.get(&id) {
                 Some(key) => {
-                    self.sandboxes.extend(key.clone());
+                    let Changed { in_nftables, otherwise } = &mut self.sandboxes;
+                    let is_nftables = message.kind >> 8 == NFNL_SUBSYS_NFTABLES;
+                    if is_nftables { in_nftables } else { otherwise }.extend(key.clone());
                     true
                 }
                 None => false,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::Completeness;
-use crate::dataplane::Protocol;
+use crate::dataplane::{Dataplane, Protocol, SilentTask};
 use crate::kernel::state::{Element, Field, Flows, Netns, Object, Objects, Op, Set};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,6 +34,22 @@ pub(super) fn stale_connections(
         known.then(|| Op::remove(netns.clone(), flows))
     });
     stale.collect()
+}
+
+/// Returns the connections with the own addresses of the tasks on unreachable nodes that are not in
+/// `handled` yet. The kernel has no object for those, so `handled` is their only record.
+pub(crate) fn lost_connections(desired: &Dataplane, handled: &mut BTreeSet<SilentTask>) -> Vec<Op> {
+    let lost = desired.silent.iter().filter(|task| desired.unreachable.contains(&task.node));
+    let before = std::mem::replace(handled, lost.cloned().collect());
+    let mut ops = Vec::new();
+    for task in handled.difference(&before) {
+        let members = desired.sandboxes.iter();
+        for (key, _) in members.filter(|(_, it)| it.attachments.contains_key(&task.network)) {
+            let flows = task.addresses.iter().map(|&task| Object::Flows(Flows::Direct { task }));
+            ops.extend(flows.map(|flows| Op::remove(Netns::Sandbox(key.clone()), flows)));
+        }
+    }
+    ops
 }
 
 /// Returns the backends by VIP and address. Those of published ports have the unspecified VIP.

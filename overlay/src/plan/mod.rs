@@ -16,6 +16,8 @@ use crate::names::ALIAS_PREFIX;
 mod flows;
 mod wire;
 
+pub(crate) use flows::lost_connections;
+
 #[cfg(test)]
 mod tests;
 

@@ -3,7 +3,6 @@
 //! Netlink answers within the call, and entering a sandbox moves the thread, so neither belongs on
 //! the workers of an async runtime.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
@@ -16,7 +15,7 @@ use crate::dataplane::{Dataplane, Tunnel};
 use crate::kernel::KernelError;
 use crate::kernel::engine::{Process, WireEngine};
 use crate::kernel::linux::LinuxKernel;
-use crate::kernel::watch::{Dirty, Watcher};
+use crate::kernel::watch::{Changed, Dirty, Watcher};
 
 /// Most calls that wait for the thread. Each caller waits for its answer, so there are never more
 /// calls than callers.
@@ -174,7 +173,7 @@ fn serve(mut driver: Driver<LinuxKernel>, mut calls: mpsc::Receiver<Call>, dirty
         // The caller may be gone; the work was done nevertheless.
         match call {
             Call::Reconcile { desired, completeness, scope, answer } => {
-                let scope = widen(scope, lock(dirty).take());
+                let scope = widen(scope, lock(dirty).take(), &mut driver);
                 let report = driver.reconcile(&desired, completeness, &scope);
                 lock(dirty).recognise(driver.kernel().ports(), driver.kernel().namespace_ids());
                 drop(answer.send(report));
@@ -188,11 +187,12 @@ fn serve(mut driver: Driver<LinuxKernel>, mut calls: mpsc::Receiver<Call>, dirty
 }
 
 /// Adds the changes that the kernel has reported.
-fn widen(scope: Scope, told: Option<BTreeSet<String>>) -> Scope {
+fn widen(scope: Scope, told: Option<Changed>, driver: &mut Driver<LinuxKernel>) -> Scope {
     match (scope, told) {
         (Scope::Full, _) | (_, None) => Scope::Full,
         (Scope::Changed(mut named), Some(told)) => {
-            named.extend(told);
+            named.extend(told.in_nftables);
+            driver.touch(told.otherwise);
             Scope::Changed(named)
         }
     }

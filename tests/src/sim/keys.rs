@@ -61,7 +61,7 @@ impl Facts {
             matches!(assignments.items.get(&Key::Network(*id)),
                 Some(Item::Network(network)) if network.encrypted)
         };
-        for (key, item) in &assignments.items {
+        for (key, item) in assignments.items.iter() {
             match (key, item) {
                 (Key::Node, Item::Node(own)) => {
                     facts.node = Some(own.id);

@@ -4,10 +4,14 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use weft_dns::Names;
-use weft_model::{NetworkId, ServiceId, assignments::ServiceItem, spec::EndpointMode};
+use weft_model::{
+    NetworkId, ServiceId,
+    assignments::{Item, Key},
+    spec::EndpointMode,
+};
 use weft_overlay::Vips;
 
-use super::AssignmentIndex;
+use super::{AssignmentIndex, services_in};
 
 /// The services of all networks of a node.
 #[derive(Debug, Default)]
@@ -17,11 +21,10 @@ pub struct ServiceTables {
 }
 
 /// Everything that the tables are derived from.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 struct Inputs {
     networks: BTreeMap<NetworkId, String>,
-    /// Unchanged items keep their allocation, so only their pointers are compared.
-    services: Vec<(ServiceId, Arc<ServiceItem>)>,
+    services: Arc<BTreeMap<Key, Item>>,
     backends: BTreeMap<(ServiceId, NetworkId), Vec<IpAddr>>,
 }
 
@@ -42,10 +45,10 @@ impl ServiceTables {
     pub fn update(&mut self, index: &AssignmentIndex<'_>) {
         let inputs = Inputs {
             networks: index.networks.iter().map(|(id, it)| (*id, it.name.clone())).collect(),
-            services: index.services().map(|(id, it)| (id, Arc::clone(it))).collect(),
+            services: index.services.cloned().unwrap_or_default(),
             backends: index.visible.clone(),
         };
-        if inputs != self.inputs {
+        if !inputs.is_same_as(&self.inputs) {
             let networks = inputs.networks.iter();
             self.networks = networks.map(|(id, name)| (*id, inputs.table(*id, name))).collect();
         }
@@ -67,11 +70,16 @@ impl ServiceTables {
 }
 
 impl Inputs {
+    fn is_same_as(&self, other: &Self) -> bool {
+        (&self.networks, &self.backends) == (&other.networks, &other.backends)
+            && (Arc::ptr_eq(&self.services, &other.services) || self.services == other.services)
+    }
+
     fn table(&self, network: NetworkId, network_name: &str) -> Table {
         let (mut vips, mut names, mut reverse) = (Vec::new(), Vec::new(), Vec::new());
-        for (id, service) in &self.services {
+        for (id, service) in services_in(&self.services) {
             let Some(here) = service.networks.get(&network) else { continue };
-            let tasks = self.backends.get(&(*id, network)).map_or(&[][..], Vec::as_slice);
+            let tasks = self.backends.get(&(id, network)).map_or(&[][..], Vec::as_slice);
             let answer = match service.endpoint_mode {
                 EndpointMode::Vip => &here.vips,
                 EndpointMode::Dnsrr => tasks,
@@ -97,7 +105,7 @@ impl Inputs {
 mod tests {
     use weft_model::{
         Assignments, AttachmentId, NodeId,
-        assignments::{EndpointItem, Item, Key, NetworkItem, ServiceNames, Visibility},
+        assignments::{EndpointItem, NetworkItem, ServiceItem, ServiceNames, Visibility},
     };
 
     use super::*;
@@ -120,6 +128,7 @@ mod tests {
             names: Vec::new(),
             visible: Visibility::Shown,
             ports: Vec::new(),
+            silent: false,
         };
         (Key::Endpoint(AttachmentId::from_bytes([host; 32])), Item::Endpoint(item))
     }

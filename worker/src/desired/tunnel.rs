@@ -143,6 +143,7 @@ mod tests {
             service: None,
             names: vec![],
             visible: Visibility::Shown,
+            silent: false,
             ports: vec![],
         };
         (On::Endpoint(AttachmentId::from_bytes([number; 32])), Item::Endpoint(item))
@@ -158,7 +159,7 @@ mod tests {
             lanes: 2,
             keys: vec![key(4), key(3)],
         };
-        let mut items: BTreeMap<_, _> = (1..=3).map(member).collect();
+        let mut items: weft_model::assignments::Items = (1..=3).map(member).collect();
         items.insert(On::Cluster, cluster());
         items.insert(On::Node, own(generations));
         items.insert(On::Network(NETWORK), network(encrypted));

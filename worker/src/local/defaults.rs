@@ -27,6 +27,8 @@ pub struct Defaults {
     pub ip_forward: bool,
     /// Whether to add rules to the host's nftables.
     pub nftables: bool,
+    /// Whether busy containers on overlays may use the eBPF fast path.
+    pub fast_path: bool,
     /// DNS servers of containers, instead of the host's.
     pub dns: Vec<IpAddr>,
     /// Search domains, instead of the host's.
@@ -50,6 +52,7 @@ impl Default for Defaults {
             ip: None,
             ip_forward: true,
             nftables: true,
+            fast_path: true,
             dns: Vec::new(),
             dns_search: Vec::new(),
             dns_options: Vec::new(),

@@ -1,15 +1,18 @@
 //! The interface to the kernel: that of the host, or one in memory.
 
-use std::{future::Future, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet, future::Future, net::IpAddr, path::Path, sync::Arc, time::Duration,
+};
 
 use weft_overlay::{
     Changes, Completeness, Dataplane, Engine, Ingress, Reconciler, ReconcilerError, Report, Scope,
-    kernel::probe::PathMtus,
+    kernel::{fast_path::FastPath, probe::PathMtus},
 };
 
 use super::{
     paths::PathMonitor,
     ports::{PortHolder, UnavailablePorts},
+    silent::SilenceMonitor,
 };
 use crate::{
     container::Holders,
@@ -50,6 +53,11 @@ pub trait HostKernel: Send + 'static {
         PathMtus::new()
     }
 
+    /// Returns the endpoints of the silent nodes whose tasks do not answer.
+    fn unreachable(&self) -> BTreeSet<IpAddr> {
+        BTreeSet::new()
+    }
+
     /// Waits until one of Weft's objects may have changed since the last call.
     fn changed(&mut self) -> impl Future<Output = ()> + Send;
 }
@@ -62,6 +70,8 @@ pub struct LiveKernel {
     process: Process,
     ports: PortHolder,
     paths: PathMonitor,
+    silent: SilenceMonitor,
+    fast_path: FastPath,
 }
 
 impl LiveKernel {
@@ -75,7 +85,9 @@ impl LiveKernel {
         let changes = reconciler.changed();
         let process = Process::new(Program::default(), run_dir);
         let paths = PathMonitor::open(run_dir).map_err(ReconcilerError::Open)?;
-        Ok(Self { reconciler, changes, process, paths, ports: PortHolder::new(holders) })
+        let fast_path = FastPath::start().map_err(ReconcilerError::Thread)?;
+        let (ports, silent) = (PortHolder::new(holders), SilenceMonitor::new());
+        Ok(Self { reconciler, changes, process, ports, paths, silent, fast_path })
     }
 
     /// Returns the reconciler, which can report the status of the encrypted links.
@@ -107,6 +119,9 @@ impl HostKernel for LiveKernel {
         };
         let report = report.map_err(Gone)?;
         self.paths.follow(&desired, report.underlay_mtu);
+        self.silent.nodes.follow(&desired);
+        let applied = if report.allows_fast_path { Arc::clone(&desired) } else { Arc::default() };
+        self.fast_path.follow(applied, report.troubled().into_keys().collect());
         if !needed && completeness == Completeness::Complete {
             self.process.stop().await;
         }
@@ -121,12 +136,17 @@ impl HostKernel for LiveKernel {
         self.paths.known()
     }
 
+    fn unreachable(&self) -> BTreeSet<IpAddr> {
+        self.silent.nodes.unreachable()
+    }
+
     async fn changed(&mut self) {
         tokio::select! {
             // If the thread has ended, the next reconciliation reports it.
             _ = self.changes.next() => {}
             () = self.process.ended() => {}
             () = self.paths.changed() => {}
+            () = self.silent.changed() => {}
         }
     }
 }

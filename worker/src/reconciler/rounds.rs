@@ -17,7 +17,10 @@ use super::{
     repairs::Repairs,
 };
 use crate::{
-    desired::{AssignmentIndex, LocalSandboxes, NetworkView, ServiceTables, holder_of, key_of},
+    desired::{
+        AssignmentIndex, LocalSandboxes, NetworkView, ServiceTables, holder_of, key_of,
+        without_unreachable,
+    },
     local::defaults::Defaults,
     resolv_conf::HostConf,
     tunnel::LocalTunnel,
@@ -62,16 +65,20 @@ impl<K: HostKernel> Loop<K> {
                 .iter()
                 .map(|(holder, sandbox_config)| (*holder, sandbox_config.local.clone()))
                 .collect();
-            let indexed = AssignmentIndex::new(&seen.assignments);
+            let unreachable = self.kernel.unreachable();
+            let assignments = without_unreachable(&seen.assignments, &unreachable);
+            let indexed = AssignmentIndex::new(&assignments);
             let mut view = NetworkView { sandboxes: &local, ..NetworkView::of(&indexed) };
             view.own = seen.own.as_ref().map_or(view.own, |(state, _)| state);
             services.update(&indexed);
             let mut desired = view.dataplane(&services);
             desired.path_mtus = self.kernel.path_mtus();
+            desired.unreachable = unreachable;
             desired.tunnel = indexed.tunnel(&seen.end);
             if let Some((_, defaults)) = &seen.own {
                 let Defaults { ip_forward, nftables, respects_firewall, .. } = **defaults;
                 desired.host = HostPolicy { ip_forward, nftables, respects_firewall };
+                desired.fast_path.retain(|_| defaults.fast_path);
             }
             if seen.source != Source::None {
                 self.reserve_ports(&mut desired, &scope).await;

@@ -70,6 +70,7 @@ fn endpoint(network: NetworkId, addresses: &[&str], mac: u8, name: &str) -> Item
         service: Some(SERVICE),
         names: vec![name.to_owned(), "web.1".to_owned()],
         visible: Visibility::Shown,
+        silent: false,
         ports: vec![],
     })
 }

@@ -21,9 +21,11 @@ const ID: usize = 48;
 /// Connections by the client's address and the address that it has connected to.
 pub(crate) type Connections = BTreeSet<(SocketAddr, SocketAddr)>;
 
-/// Ends the sockets of these connections in the calling thread's namespace with ECONNABORTED. A
-/// kernel without `CONFIG_INET_DIAG_DESTROY` refuses that, and the sockets stay.
-pub(crate) fn abort(connections: &Connections) -> Result<(), KernelError> {
+/// Ends sockets in the calling thread's namespace with ECONNABORTED, by their local and remote end.
+/// A kernel without `CONFIG_INET_DIAG_DESTROY` refuses that, and the sockets stay.
+pub(crate) fn abort(
+    is_broken: impl Fn(&(SocketAddr, SocketAddr)) -> bool,
+) -> Result<(), KernelError> {
     let mut socket = Socket::open(libc::NETLINK_SOCK_DIAG)?;
     // Sockets of IPv6 also have connections over IPv4.
     for (family, length) in [(libc::AF_INET as u8, 4), (libc::AF_INET6 as u8, 16)] {
@@ -31,7 +33,7 @@ pub(crate) fn abort(connections: &Connections) -> Result<(), KernelError> {
         // The listed ID has a cookie, so the request cannot hit another socket with the same port.
         let requests = socket.dump("TCP sockets", &question, |message, rows| {
             if let Some(id) = message.body.get(ID_AT..ID_AT + ID)
-                && ends(id, length).is_some_and(|ends| connections.contains(&ends))
+                && ends(id, length).is_some_and(|ends| is_broken(&ends))
             {
                 rows.push(request(SOCK_DESTROY, NLM_F_ACK, family, id));
             }

@@ -88,12 +88,13 @@ fn sysctls(kernel: &LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results, 
 }
 
 fn flows(kernel: &mut LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results, KernelError> {
-    let mut departed = conntrack::Departed::default();
+    let (mut departed, mut tasks) = (conntrack::Departed::default(), Vec::new());
     for op in ops {
         match op.object {
             Object::Flows(Flows::Balanced { vip, backend, draining }) => {
                 departed.backends.push((vip, backend, draining))
             }
+            Object::Flows(Flows::Direct { task }) => tasks.push(task),
             Object::Flows(Flows::Datagrams { host, port }) => departed.bindings.push((host, port)),
             _ => {}
         }
@@ -107,13 +108,13 @@ fn flows(kernel: &mut LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results
     // A client that only reads would wait forever. If neither way reaches it, it gets its reset
     // when it next sends.
     let tell_clients = || {
-        let _ = conntrack::abort(&broken);
+        let _ = conntrack::abort(|ends| broken.contains(ends) || tasks.contains(&ends.1.ip()));
         if let Err(error) = conntrack::provoke_resets(&broken) {
             tracing::warn!(%error, "failed to reset the connections of a task that is gone");
         }
     };
     match netns {
-        _ if broken.is_empty() => {}
+        _ if broken.is_empty() && tasks.is_empty() => {}
         Netns::Sandbox(key) => sandbox(kernel, key)?.netns.enter(&kernel.home, tell_clients)?,
         Netns::Host => tell_clients(),
         Netns::Tunnel => {}

@@ -67,7 +67,7 @@ impl TunnelNamespace {
         let mut objects = links.objects;
         self.sockets.indexes = links.indexes;
         self.devices = links.devices;
-        self.sockets.tables(&[Table::Tunnel], skeletons, &mut objects)?;
+        self.sockets.tables(&[Table::Tunnel], &[], skeletons, &mut objects)?;
         if !parameters.is_empty() {
             let read = self.netns.enter(home, || sysctl::read(parameters))?;
             read.into_iter().for_each(|object| put(&mut objects, object));

@@ -19,8 +19,8 @@ use nix::net::if_::if_nametoindex;
 use nix::sys::socket::{self, MsgFlags};
 use weft_wire::Node;
 
-use super::{PathMtus, SIZES, SMALL};
-use crate::dataplane::{Dataplane, Network, NetworkKey, Overlay};
+use super::{PathMtus, SIZES, SMALL, own_interfaces};
+use crate::dataplane::{Dataplane, NetworkKey, Overlay};
 use crate::kernel::sys;
 use crate::mtu;
 use crate::names::{self, Mac};
@@ -115,7 +115,7 @@ impl EncryptedPaths {
                 continue;
             };
             let old = before.remove(vni);
-            let own = own_interfaces(desired, *key, network);
+            let own = Vec::from_iter(own_interfaces(desired, *key).into_iter().map(|(mac, _)| mac));
             let kept = old.as_ref().map(|old| old.source).filter(|it| own.contains(it));
             let Some(source) = kept.or(own.first().copied()) else { continue };
             let senders = BTreeMap::from_iter(desired.remote_members(overlay));
@@ -238,13 +238,4 @@ impl Segment {
         }
         arrivals
     }
-}
-
-/// Returns the interfaces of this node on a network. On an ingress network that is the bridge.
-fn own_interfaces(desired: &Dataplane, key: NetworkKey, network: &Network) -> Vec<Mac> {
-    if desired.ingress.networks.contains_key(&key) {
-        return vec![names::mac_for(network.subnets.iter().map(|subnet| subnet.gateway))];
-    }
-    let ports = desired.sandboxes.values().filter_map(|sandbox| sandbox.attachments.get(&key));
-    ports.map(|port| port.mac).collect()
 }

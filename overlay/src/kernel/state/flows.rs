@@ -15,6 +15,8 @@ pub enum Flows {
         /// Whether the backend drains: it keeps the connections that it has answered, except UDP.
         draining: bool,
     },
+    /// TCP connections with the own address of a task that is unreachable.
+    Direct { task: IpAddr },
     /// UDP flows to a port of the host whose binding has changed.
     Datagrams {
         /// Address of the host, or the unspecified one for all of its family.
@@ -42,6 +44,7 @@ impl ObjectKind<'_> for &Flows {
                 };
                 write!(f, "conntrack -D{protocol} {to} --reply-src {backend}")
             }
+            Flows::Direct { task } => write!(f, "ss -K -t dst {task}"),
             Flows::Datagrams { host, port } => {
                 write!(f, "conntrack -D -p udp --orig-dst {host} --orig-port-dst {port}")
             }

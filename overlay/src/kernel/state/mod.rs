@@ -313,6 +313,8 @@ pub(crate) struct NftObserver<'a> {
     pub(super) socket: &'a mut Socket,
     /// Our tables that belong in the namespace.
     pub(super) tables: &'a [Table],
+    /// Sets that are not read.
+    pub(super) known_sets: &'a [Set],
     pub(super) skeletons: &'a Skeletons,
     pub(super) objects: &'a mut Objects,
 }

@@ -82,7 +82,7 @@ impl ObjectKind<'_> for &Element {
         for table in observer.tables {
             let seen = observer.objects.get(&Key::Table(*table));
             if matches!(seen, Some(Object::Table(_, Integrity::Intact))) {
-                for set in table.sets() {
+                for set in table.sets().filter(|set| !observer.known_sets.contains(set)) {
                     element::dump(observer.socket, set, observer.objects)?;
                 }
             }

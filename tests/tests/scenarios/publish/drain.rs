@@ -5,6 +5,7 @@ use std::{
         self,
         ErrorKind::{ConnectionAborted, ConnectionReset},
     },
+    net::SocketAddr,
     sync::{
         Arc, Mutex, Weak,
         atomic::{AtomicUsize, Ordering},
@@ -180,6 +181,13 @@ fn flows_of_a_dead_node_end_and_draining_has_a_limit() {
         readers.map(|(pid, to, end)| (reach(pid, to, true), to, end)).collect();
     for to in ["10.99.0.1:8081", "[fd99::1]:8081"] {
         readers.push((connect(outside, to), to, ConnectionReset));
+    }
+    for kind in ["a", "aaaa"] {
+        let tasks = near.lookup_type("tasks.web", kind).expect("the addresses of the tasks");
+        let own = tasks.iter().map(|task| SocketAddr::new(task.parse().expect("an address"), 80));
+        let mut connections = own.map(|task| connect(container, &task.to_string()));
+        let direct = connections.find(|it| is_doomed(&it.greeting.task)).expect("a task on host 2");
+        readers.push((direct, "the task's own address", ConnectionAborted));
     }
     let flows = [to, to6].map(|to| {
         eventually("a UDP flow ends on host 2", TIMEOUT, || {

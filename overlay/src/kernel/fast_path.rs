@@ -1,0 +1,203 @@
+//! The fast path: an eBPF program on busy ports of overlays hands the segments of established TCP
+//! connections straight to their next port, past the bridge and its rules.
+//!
+//! It is only a cache. All other frames take the bridge, and the kernel detaches the programs when
+//! this process ends, so nothing has to be observed, adopted or cleaned up.
+
+mod bpf;
+mod program;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+use nix::net::if_::if_nametoindex;
+
+use self::program::{Key, Port};
+use crate::compile::fast_path::{Forwarding, forwarding};
+use crate::dataplane::Dataplane;
+
+/// Interval at which the traffic of the ports is measured.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Bytes in both directions per interval from which a port is busy.
+const BUSY_BYTES: u64 = 10_000_000;
+/// Time after which a port that is no longer busy loses its program.
+const IDLE: Duration = Duration::from_secs(60);
+/// Most ports with a program. Each attachment and detachment may wait for an RCU grace period while
+/// it holds the kernel's lock for all links, which would delay containers and the daemon's exit.
+const PORTS_MAX: usize = 16;
+/// Most entries of the map. Frames without an entry take the bridge.
+const ENTRIES_MAX: u32 = 1 << 15;
+
+/// A data plane that the kernel has, and the sandboxes for which that is not so.
+type Applied = (Arc<Dataplane>, BTreeSet<String>);
+
+/// Handle of the fast path's thread. Dropping it detaches the programs.
+#[derive(Debug)]
+pub struct FastPath(mpsc::Sender<Applied>);
+
+impl FastPath {
+    /// Starts the thread in the calling thread's network namespace.
+    ///
+    /// # Errors
+    /// Fails if no thread can be started.
+    pub fn start() -> io::Result<Self> {
+        let (sender, updates) = mpsc::channel();
+        let thread = std::thread::Builder::new().name("weft-fast-path".to_owned());
+        thread.spawn(move || {
+            if let Err(error) = run(&updates) {
+                tracing::info!(%error, "the fast path is off; it needs Linux 6.6 with eBPF");
+            }
+        })?;
+        Ok(Self(sender))
+    }
+
+    /// Follows a data plane that has been applied to all but the `troubled` sandboxes.
+    pub fn follow(&self, applied: Arc<Dataplane>, troubled: BTreeSet<String>) {
+        // The thread has ended if the kernel has no fast path.
+        let _ = self.0.send((applied, troubled));
+    }
+}
+
+fn run(updates: &mpsc::Receiver<Applied>) -> io::Result<()> {
+    let (mut table, mut pending) = (Forwarding::default(), None);
+    let mut loaded: Option<Loaded> = None;
+    let (mut counters, mut due) = (BTreeMap::new(), Instant::now());
+    loop {
+        let update = if table.senders.is_empty() && pending.is_none() {
+            updates.recv().map_err(Into::into)
+        } else {
+            updates.recv_timeout(due.saturating_duration_since(Instant::now()))
+        };
+        match update {
+            Ok(update) => pending = updates.try_iter().last().or(Some(update)),
+            Err(mpsc::RecvTimeoutError::Timeout) => {}
+            Err(mpsc::RecvTimeoutError::Disconnected) => return Ok(()),
+        }
+        let now = Instant::now();
+        // While no program reads the table, an update can wait for the next measurement.
+        if let Some((applied, troubled)) = pending.take_if(|_| loaded.is_some() || now >= due) {
+            table = forwarding(&applied, &troubled);
+            loaded.iter_mut().try_for_each(|loaded| loaded.write(&table))?;
+        }
+        if now < due {
+            continue;
+        }
+        due = now + INTERVAL;
+        for name in busy_ports(&table, &mut counters) {
+            let loaded = match &mut loaded {
+                Some(loaded) => loaded,
+                none => none.insert(Loaded::new(&table)?),
+            };
+            loaded.attach(&name, &table, now)?;
+        }
+        loaded.take_if(|loaded| loaded.detach_idle(now));
+    }
+}
+
+/// Returns the senders that were busy since `counters` were read, busiest first.
+fn busy_ports(table: &Forwarding, counters: &mut BTreeMap<String, u64>) -> Vec<String> {
+    let devices = std::fs::read_to_string("/proc/thread-self/net/dev").unwrap_or_default();
+    let bytes = devices.lines().filter_map(|line| {
+        let (name, numbers) = line.trim_start().split_once(':')?;
+        table.senders.get(name)?;
+        // Eight columns for each direction begin with its bytes.
+        let bytes = numbers.split_whitespace().step_by(8).filter_map(|it| it.parse::<u64>().ok());
+        Some((name.to_owned(), bytes.sum()))
+    });
+    let before = std::mem::replace(counters, bytes.collect());
+    let traffic = counters.iter().filter_map(|(name, bytes)| {
+        Some((bytes.checked_sub(*before.get(name)?).filter(|it| *it >= BUSY_BYTES)?, name))
+    });
+    BTreeSet::from_iter(traffic).into_iter().rev().map(|(_, name)| name.clone()).collect()
+}
+
+/// The map and the programs in the kernel.
+struct Loaded {
+    map: bpf::Map,
+    entries: BTreeMap<Key, u32>,
+    for_sandboxes: OwnedFd,
+    for_tunnels: OwnedFd,
+    attached: BTreeMap<String, Attached>,
+}
+
+struct Attached {
+    index: u32,
+    last_busy: Instant,
+    _link: OwnedFd,
+}
+
+impl Loaded {
+    fn new(table: &Forwarding) -> io::Result<Self> {
+        let map = bpf::Map::new(ENTRIES_MAX)?;
+        let for_sandboxes = bpf::load(&program::assemble(Port::Sandbox, &map))?;
+        let for_tunnels = bpf::load(&program::assemble(Port::Tunnel, &map))?;
+        let (entries, attached) = Default::default();
+        let mut loaded = Self { map, entries, for_sandboxes, for_tunnels, attached };
+        loaded.write(table)?;
+        Ok(loaded)
+    }
+
+    /// Makes the map match `table`, and detaches the programs of ports that have left it.
+    fn write(&mut self, table: &Forwarding) -> io::Result<()> {
+        let names = BTreeSet::from_iter(table.senders.keys().chain(table.destinations.values()));
+        let index = |name: &String| if_nametoindex(name.as_str()).ok();
+        let indexes =
+            BTreeMap::from_iter(names.into_iter().filter_map(|it| Some((it, index(it)?))));
+        let mut wanted = BTreeMap::new();
+        for (name, sender) in &table.senders {
+            let Some(&index) = indexes.get(name) else { continue };
+            match &sender.source {
+                None => wanted.extend([(Key::tunnel(index), sender.vni)]),
+                Some((mac, addresses)) => wanted
+                    .extend(addresses.iter().map(|it| (Key::source(index, *mac, *it), sender.vni))),
+            }
+        }
+        for ((vni, mac), name) in &table.destinations {
+            wanted.extend(indexes.get(name).map(|index| (Key::destination(*vni, *mac), *index)));
+        }
+        for key in self.entries.keys().filter(|key| !wanted.contains_key(key)) {
+            self.map.remove(&key.0)?;
+        }
+        self.entries.retain(|key, _| wanted.contains_key(key));
+        for (key, value) in wanted {
+            let has_room = self.entries.len() < ENTRIES_MAX as usize;
+            if self.entries.get(&key).map_or(has_room, |old| *old != value) {
+                self.map.insert(&key.0, value)?;
+                self.entries.insert(key, value);
+            }
+        }
+        self.attached.retain(|name, port| {
+            table.senders.contains_key(name) && indexes.get(name) == Some(&port.index)
+        });
+        Ok(())
+    }
+
+    /// Gives a busy port its program, unless too many have one.
+    fn attach(&mut self, name: &str, table: &Forwarding, now: Instant) -> io::Result<()> {
+        if let Some(port) = self.attached.get_mut(name) {
+            port.last_busy = now;
+            return Ok(());
+        }
+        let sender = table.senders.get(name).filter(|_| self.attached.len() < PORTS_MAX);
+        let (Some(sender), Ok(index)) = (sender, if_nametoindex(name)) else { return Ok(()) };
+        let program = if sender.source.is_some() { &self.for_sandboxes } else { &self.for_tunnels };
+        match bpf::attach(program, index) {
+            Ok(link) => {
+                tracing::debug!(port = name, "a busy port takes the fast path");
+                self.attached.insert(name.into(), Attached { index, last_busy: now, _link: link });
+                Ok(())
+            }
+            Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Detaches the programs of idle ports. Returns whether none is left.
+    fn detach_idle(&mut self, now: Instant) -> bool {
+        self.attached.retain(|_, port| now.duration_since(port.last_busy) < IDLE);
+        self.attached.is_empty()
+    }
+}
