@@ -2,6 +2,7 @@
 
 mod cgroup;
 mod container;
+mod health;
 mod image;
 mod log;
 mod mount;
@@ -12,6 +13,7 @@ mod node;
 mod option;
 mod pin;
 mod policy;
+mod pool;
 mod port;
 mod protocol;
 mod restart;
@@ -21,7 +23,8 @@ mod service;
 mod update;
 
 pub use cgroup::{CgroupOptions, cpu_list};
-pub use container::{ContainerSpec, HOSTNAME_MAX, Health, HealthTest, Limits, STOP_GRACE};
+pub use container::{ContainerSpec, HOSTNAME_MAX, Limits, STOP_GRACE};
+pub use health::{Health, HealthTest};
 pub use image::{OCI_LAYOUT, ROOTFS};
 pub use log::{LogConfig, LogDriver, Rotation};
 pub use mount::{
@@ -29,11 +32,12 @@ pub use mount::{
 };
 pub use name::{check_device, check_label_count, check_name, escape};
 pub use namespace::Namespace;
-pub use network::{Driver, NetworkSpec, PoolSpec, Scope};
+pub use network::{Driver, NetworkSpec, Scope};
 pub use node::{Availability, NodeSpec, Role};
 pub use option::{IpvlanMode, MacvlanMode};
 pub use pin::{ImagePin, RegistryAuth};
 pub use policy::{POLICY_PORTS_MAX, Policy};
+pub use pool::PoolSpec;
 pub use port::{PublishMode, SERVICE_PORTS_MAX, ServicePort};
 pub use protocol::{InvalidWord, Protocol};
 pub use restart::Restart;

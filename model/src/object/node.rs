@@ -1,0 +1,133 @@
+//! Nodes.
+
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+};
+
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+
+use super::Meta;
+use crate::{id::NodeId, schema::is_default, spec::NodeSpec, time::Time, tunnel::Tunnel};
+
+/// Connection state of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NodeState {
+    /// Joined, but not yet connected.
+    Unknown,
+    /// Connected.
+    Ready,
+    /// Unreachable for a few seconds: its tasks are hidden from DNS and VIPs, if their services
+    /// have others.
+    Silent,
+    /// Unreachable for longer: its tasks are replaced.
+    Down,
+}
+
+impl NodeState {
+    /// Returns the name shown in tables.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Unknown => "unknown",
+            Self::Ready => "ready",
+            Self::Silent => "silent",
+            Self::Down => "down",
+        }
+    }
+}
+
+/// Description of a node, reported by the node itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeDescription {
+    /// Host name; need not be unique.
+    pub hostname: String,
+    /// Address for control connections.
+    pub address: SocketAddr,
+    /// VTEP: source and destination address of VXLAN packets.
+    pub data_path: IpAddr,
+    /// "linux"
+    pub os: String,
+    /// "x86_64"
+    pub architecture: String,
+    /// Version of the daemon.
+    pub engine_version: String,
+    /// Billionths of a CPU.
+    pub nano_cpus: u64,
+    /// Bytes.
+    pub memory: u64,
+    /// Prefixes of the node's routes and resolvers, which automatically chosen subnets must not
+    /// overlap.
+    pub used_prefixes: BTreeSet<IpNet>,
+    /// Expiry of the node's certificate; `None` while the node joins.
+    #[serde(default)]
+    pub certificate_expires: Option<Time>,
+    /// Whether the kernel has no IPv6.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub no_ipv6: bool,
+    /// Identifier of the machine, which differs on a machine with a copy of its disk; empty if
+    /// unknown.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub machine: String,
+    /// ID of the root that issued the node's certificate, as in [`RootRotation`]; empty while the
+    /// node joins.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub certificate_root: String,
+    /// ID of the root certificate that the node trusts.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub trusted_root: String,
+    /// Published ports in ingress mode that the node cannot bind, such as `8080/tcp`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unavailable_ports: BTreeSet<String>,
+}
+
+/// A node that was removed while its tasks may still have been running. Its addresses stay reserved
+/// until it reports that it has cleaned up, or an administrator frees them with force.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemovedNode {
+    /// ID that the node had as a member.
+    pub id: NodeId,
+    pub hostname: String,
+    pub address: SocketAddr,
+    /// VTEP address.
+    pub data_path: IpAddr,
+    /// Time of the removal.
+    pub since: Time,
+}
+
+/// A machine in the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Node {
+    /// Also the name in its certificates.
+    pub id: NodeId,
+    pub meta: Meta,
+    /// Number used in Raft and in derived addresses; never reused.
+    pub number: u64,
+    /// Set by operators.
+    pub spec: NodeSpec,
+    /// Reported by the node.
+    pub description: NodeDescription,
+    pub state: NodeState,
+    /// Time of the last change of `state`.
+    pub since: Time,
+    /// Reason for `state`.
+    pub message: String,
+    /// Whether the node is down because it has left the cluster and cleaned up.
+    #[serde(default)]
+    pub left: bool,
+    /// Incarnation of the Raft store, for managers; checked by the other managers.
+    pub raft_incarnation: Option<String>,
+    /// WireGuard keys, once the node has reported them.
+    #[serde(default)]
+    pub tunnel: Option<Tunnel>,
+}
+
+impl Node {
+    /// Returns whether DNS and VIPs include the running tasks of the node.
+    pub fn in_touch(&self) -> bool {
+        match self.state {
+            NodeState::Ready => true,
+            NodeState::Unknown | NodeState::Silent | NodeState::Down => false,
+        }
+    }
+}

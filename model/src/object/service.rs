@@ -1,0 +1,218 @@
+//! Services and their tasks.
+
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Meta, PendingReason};
+use crate::{
+    id::{AttachmentId, NetworkId, NodeId, ServiceId, TaskId},
+    schema::is_default,
+    spec::{ContainerSpec, NetworkUse, Reservations, ServicePort, ServiceSpec, UpdateConfig},
+    task_state::{Desired, TaskState},
+    time::Time,
+};
+
+/// Progress of a rolling update.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateStatus {
+    pub state: UpdateState,
+    pub started: Time,
+    pub completed: Option<Time>,
+    /// Description for users.
+    pub message: String,
+}
+
+/// Phases of a rolling update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpdateState {
+    /// Tasks are being replaced.
+    Updating,
+    /// A task failed; no more tasks are replaced.
+    Paused,
+    /// All tasks match the spec.
+    Completed,
+    /// The previous spec is being restored.
+    RollbackStarted,
+    /// A task failed during the rollback.
+    RollbackPaused,
+    /// The previous spec has been restored.
+    RollbackCompleted,
+}
+
+impl UpdateState {
+    /// Returns the name in JSON, as in Docker.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Updating => "updating",
+            Self::Paused => "paused",
+            Self::Completed => "completed",
+            Self::RollbackStarted => "rollback_started",
+            Self::RollbackPaused => "rollback_paused",
+            Self::RollbackCompleted => "rollback_completed",
+        }
+    }
+}
+
+/// A service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Service {
+    /// Unique and never reused.
+    pub id: ServiceId,
+    pub meta: Meta,
+    pub spec: Arc<ServiceSpec>,
+    /// Spec before the last change.
+    pub previous: Option<Arc<ServiceSpec>>,
+    /// Version of the service at the last change that affects its tasks.
+    pub spec_version: u64,
+    /// Virtual addresses by network: one per IP family.
+    pub vips: BTreeMap<NetworkId, Vec<IpAddr>>,
+    /// Current or most recent rolling update.
+    pub update: Option<UpdateStatus>,
+}
+
+impl Service {
+    /// Returns whether the task is a success of the current run of this job.
+    pub fn is_completed_by(&self, task: &Task) -> bool {
+        self.spec.mode.is_job()
+            && task.spec_version == self.spec_version
+            && task.status.state == TaskState::Complete
+            && task.desired != Desired::Remove
+    }
+
+    /// Returns the settings of the current or most recent update. For a rollback, those of the spec
+    /// that is undone take precedence.
+    pub fn update_config(&self) -> UpdateConfig {
+        let undone = self.previous.as_ref().and_then(|spec| spec.rollback);
+        let is_rollback = self.update.as_ref().is_some_and(|update| {
+            matches!(update.state, UpdateState::RollbackStarted | UpdateState::RollbackPaused)
+        });
+        undone.or(self.spec.rollback).filter(|_| is_rollback).unwrap_or(self.spec.update)
+    }
+}
+
+/// Position of a task within its service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Slot {
+    /// The n-th replica, from 1.
+    Replica(u32),
+    /// The task of a global service on this node.
+    Node(NodeId),
+}
+
+/// Observed status of a task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskStatus {
+    pub state: TaskState,
+    /// Time of the last change of `state`.
+    pub since: Time,
+    /// Description for users: "started", "task: non-zero exit (1)".
+    pub message: String,
+    /// Error message; empty if there was no error.
+    pub error: String,
+    pub exit_code: Option<i32>,
+    /// PID of the container's first process on its node.
+    pub pid: u32,
+    /// Whether the health check has failed too often: the task is hidden from DNS and VIPs, and
+    /// about to end.
+    #[serde(default)]
+    pub unhealthy: bool,
+}
+
+/// Progress of a task that keeps its connections for a while before it stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Drain {
+    /// Longest wait for the connections to end.
+    pub timeout: Duration,
+    /// Revision of the state that took the task out of names, VIPs and published ports.
+    pub revision: u64,
+    /// Whether the nodes have applied that revision, so that no new connections arrive.
+    pub withdrawn: bool,
+}
+
+/// A task: one container of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Task {
+    /// ID of the task and of its container.
+    pub id: TaskId,
+    pub meta: Meta,
+    pub service: ServiceId,
+    /// Name of the service, kept after the service is removed.
+    pub service_name: String,
+    pub slot: Slot,
+    /// Container configuration, from the service's spec.
+    pub container: Arc<ContainerSpec>,
+    pub networks: Arc<Vec<NetworkUse>>,
+    /// Published ports, from the service's spec.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ports: Arc<Vec<ServicePort>>,
+    /// Set when a running task of a service with a drain timeout is told to stop.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub drain: Option<Drain>,
+    /// Whether the task joins a VIP that is in use, and so gets connections only once it listens.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub takes_over: bool,
+    /// `Service::spec_version` at the creation of the task.
+    pub spec_version: u64,
+    pub node: Option<NodeId>,
+    pub desired: Desired,
+    pub status: TaskStatus,
+    /// Attachments, in the order of `networks`.
+    pub attachments: Vec<AttachmentId>,
+    /// Earliest start time.
+    pub start_at: Time,
+    /// Number of tasks in this slot that failed in a row before this one.
+    pub attempt: u32,
+    /// Resources set aside on the node until the task has ended.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reservations: Reservations,
+    /// Time at which the container started to run; `None` if it never ran.
+    #[serde(default)]
+    pub ran_since: Option<Time>,
+    /// Reason why the task is pending.
+    pub stuck: Option<PendingReason>,
+    /// Whether the node has cleaned up the task, or never had it.
+    pub released: bool,
+}
+
+impl Task {
+    /// Returns the task's name: `web.1`, or `web.<short node ID>` for a global service.
+    pub fn name(&self) -> String {
+        match self.slot {
+            Slot::Replica(number) => format!("{}.{number}", self.service_name),
+            Slot::Node(node) => format!("{}.{}", self.service_name, node.short()),
+        }
+    }
+
+    /// Returns the task's name in reverse order, `1.web`: hosts in URLs may not end in a numeric
+    /// label, as `web.1` does.
+    pub fn host_name(&self) -> String {
+        match self.slot {
+            Slot::Replica(number) => format!("{number}.{}", self.service_name),
+            Slot::Node(node) => format!("{}.{}", node.short(), self.service_name),
+        }
+    }
+
+    /// Returns the container's name: `web.1.<task ID>`, with the ID cut to 25 digits as in Docker.
+    /// With the whole ID, the name would be longer than a DNS label may be (63 bytes, RFC 1035
+    /// section 2.3.4), and the container could not be looked up.
+    pub fn container_name(&self) -> String {
+        const DIGITS: usize = 25;
+        format!("{}.{}", self.name(), &self.id.to_string()[..DIGITS])
+    }
+
+    /// Returns whether the task should run and does not yet.
+    pub fn is_starting(&self) -> bool {
+        self.is_live() && self.status.state < TaskState::Running
+    }
+
+    /// Returns whether the task should run, runs and is healthy.
+    pub fn is_ready(&self) -> bool {
+        self.is_live() && self.status.state == TaskState::Running && !self.status.unhealthy
+    }
+
+    /// Returns whether the task should run and still can.
+    pub fn is_live(&self) -> bool {
+        self.desired == Desired::Running && !self.status.state.is_final()
+    }
+}
