@@ -255,7 +255,7 @@ pub struct EndpointItem {
     /// Published ports that lead to the endpoint from the receiving node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ports: Vec<ServicePort>,
-    /// Whether the endpoint is a running task whose node has stopped sending heartbeats.
+    /// Whether the endpoint is a running task on an overlay, and its node has stopped sending heartbeats.
     #[serde(default, skip_serializing_if = "is_default")]
     pub silent: bool,
 }
@@ -424,6 +424,7 @@ impl State {
         };
         let runs = |id| self.task(id).is_some_and(|it| it.status.state == TaskState::Running);
         let silent = node.state == NodeState::Silent
+            && self.network(attachment.network).is_some_and(|network| network.vni.is_some())
             && matches!(attachment.holder, Holder::Task(task) if runs(task));
         Some(EndpointItem {
             network: attachment.network,

@@ -8,7 +8,7 @@ use crate::compile::{
     sandbox_inputs, switches, tunnel_parameters, vip, without_switches,
 };
 use crate::dataplane::{Dataplane, NetnsRef, SilentTask};
-use crate::kernel::state::{self, Integrity, Key, Netns, Object, Op, Table, Verb};
+use crate::kernel::state::{self, Flows, Integrity, Key, Netns, Object, Op, Table, Verb};
 use crate::kernel::{HostLook, Kernel, KernelError, Look, Observation, SandboxLook};
 use crate::plan::{lost_connections, plan};
 
@@ -102,7 +102,11 @@ impl<K: Kernel> Driver<K> {
             let opens = ops.iter().any(opens_namespace);
             report.failed = self.apply(&ops);
             report.affected = affected(&report.failed, &wanted);
-            let unseen = |failure: &&Failure| matches!(failure.op.object, Object::Flows(_));
+            // A later attempt at direct connections might end those of a node that is back.
+            let unseen = |failure: &&Failure| match failure.op.object {
+                Object::Flows(flows) => !matches!(flows, Flows::Direct { .. }),
+                _ => false,
+            };
             self.unfinished
                 .extend(report.failed.iter().filter(unseen).map(|failure| failure.op.clone()));
             report.executed.extend(ops);

@@ -22,6 +22,16 @@ fn node_is_unreachable_only_while_its_tasks_do_not_answer() {
             overlay(&mut lab.nodes[0].desired, VNI).remotes.first().cloned().unwrap();
         assert!(a.reaches(&addresses[0].to_string()));
         let mut desired = lab.nodes[0].desired.clone();
+        // Node 2 does not know these interfaces, and cannot answer them.
+        for number in 0..12 {
+            let mut newer = desired.sandboxes["a"].clone();
+            newer.attachments.values_mut().for_each(|port| {
+                port.mac = Mac([2, 0, 0, 0, 0, number]);
+                port.addresses =
+                    vec![own.replace("2/", &format!("{}/", 20 + number)).parse().unwrap()];
+            });
+            desired.sandboxes.insert(format!("{number}"), newer);
+        }
         desired.silent =
             [SilentTask { network: NetworkKey::Vni(VNI), node: vtep, mac, addresses }].into();
         let mut probes = lab.nodes[0].space.run(move || {

@@ -3,6 +3,7 @@
 
 use std::{
     collections::BTreeSet,
+    net::SocketAddr,
     time::{Duration, Instant},
 };
 
@@ -11,12 +12,14 @@ use crate::{
     figure::Bench,
     report::{Goal, Row},
     stats::Sample,
+    stream::Stream,
 };
 
 const NETWORK: &str = "outage";
 const SUBNET: &str = "10.35.0.0/24";
 const CLIENTS: &str = "clients";
 const SERVICE: &str = "web";
+const PORT: u16 = 5201;
 const NODES: usize = 3;
 const REPLICAS: usize = 6;
 /// Number of killed leaders, each in a new cluster, because two of three managers are needed for
@@ -34,15 +37,17 @@ pub fn run(bench: &Bench) {
             others.add(kill_leader(&*peer).as_secs_f64());
         }
     }
-    let [own_hidden, own_replaced] = disconnect_node(&*bench.ours("bench-lost", 1, NODES - 1));
+    let [own_hidden, own_ended, own_replaced] =
+        disconnect_node(&*bench.ours("bench-lost", 1, NODES - 1));
     let peer = bench.peer("bench-lost-peer", 1, NODES - 1).map(|peer| disconnect_node(&*peer));
-    let [hidden, replaced] = peer.unwrap_or_default();
+    let [hidden, ended, replaced] = peer.unwrap_or_default();
     bench.page.put(
         "outage",
         &[
             Row::ratio("leader killed, until the next successful write", "s", &own, &others, Goal::None),
             Row::bound("no quorum, until a command names the missing managers", "s", &refused, &Sample::default(), Goal::AtMost(2.0)),
             Row::ratio("node disconnected, until its addresses are removed", "s", &own_hidden, &hidden, Goal::None),
+            Row::bound("node disconnected, until an idle connection to it ends", "s", &own_ended, &ended, Goal::AtMost(3.0)),
             Row::ratio("node disconnected, until its tasks are replaced", "s", &own_replaced, &replaced, Goal::None),
         ],
         &[format!(
@@ -88,9 +93,9 @@ fn lose_quorum(cluster: &dyn Cluster) -> Duration {
     write().expect("the quorum stays lost")
 }
 
-/// Returns the seconds until the addresses of a disconnected node are removed from the name, and
-/// until they are replaced.
-fn disconnect_node(cluster: &dyn Cluster) -> [Sample; 2] {
+/// Returns the seconds until the addresses of a disconnected node are removed from the name, until
+/// a connection to it ends, and until the addresses are replaced.
+fn disconnect_node(cluster: &dyn Cluster) -> [Sample; 3] {
     cluster.network(NETWORK, SUBNET);
     cluster.create(CLIENTS, NETWORK, &["--mode", "global"], &["sleep", "1000000"]);
     let replicas = REPLICAS.to_string();
@@ -100,6 +105,10 @@ fn disconnect_node(cluster: &dyn Cluster) -> [Sample; 2] {
     let watch = cluster.watch(1, CLIENTS, SERVICE);
     let before = watch.until("the name has all addresses", |addresses| addresses.len() == REPLICAS);
     let before: BTreeSet<String> = before.addresses.into_iter().collect();
+    let far = cluster.address(NODES, CLIENTS, "10.35.").parse().expect("an address");
+    let (client, server) = (cluster.pid(1, CLIENTS), cluster.pid(NODES, CLIENTS));
+    let connection = Stream::open(client, SocketAddr::new(far, PORT), server, PORT);
+    let ended = std::thread::spawn(move || connection.ends_within(PATIENCE / 2).then(now));
     let start = now();
     cluster.lab().cut(NODES);
     let gone = REPLICAS - REPLICAS / NODES;
@@ -115,5 +124,6 @@ fn disconnect_node(cluster: &dyn Cluster) -> [Sample; 2] {
         })
     };
     let seconds = |at: Duration| [at.saturating_sub(start).as_secs_f64()].into_iter().collect();
-    [seconds(hidden.at), seconds(replaced.at)]
+    let ended = ended.join().expect("the client does not panic");
+    [seconds(hidden.at), ended.map(seconds).unwrap_or_default(), seconds(replaced.at)]
 }

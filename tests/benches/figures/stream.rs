@@ -3,7 +3,7 @@
 
 use std::{
     fs::File,
-    io::{Read as _, Write as _},
+    io::{ErrorKind, Read as _, Write as _},
     net::{SocketAddr, TcpListener, TcpStream},
     thread,
     time::{Duration, Instant},
@@ -47,6 +47,12 @@ impl Stream {
             }
         });
         Self(stream)
+    }
+
+    /// Returns whether the idle connection ends within `patience`.
+    pub fn ends_within(&self, patience: Duration) -> bool {
+        self.0.set_read_timeout(Some(patience)).expect("a valid timeout");
+        !matches!((&self.0).read(&mut [0]), Err(error) if error.kind() == ErrorKind::WouldBlock)
     }
 
     /// Returns the seconds until the data of one turn have been received.

@@ -20,23 +20,30 @@ use crate::names::{self, Mac};
 /// Rounds without an answer after which a node is unreachable. Rounds are counted instead of time,
 /// so that a stalled daemon does not blame the other node.
 const ROUNDS: u32 = 5;
-/// Most probes for each node and network in a round. One pair of interfaces is not enough: a node
-/// without a daemon cannot answer an interface that is newer than its assignments.
+/// Most probes for each node and network in a round. They go from all of this node's interfaces in
+/// turn, because a node without a daemon cannot answer one that is newer than its assignments.
 const PROBES: usize = 8;
-/// Most answers that are read from a network in a round.
-const READS: usize = 1 << 12;
+/// Most answers that are read from a network in a round, and room for more than that.
+const READS: usize = 1 << 13;
+const BUFFER: i32 = 32 << 20;
 
 const ARP: u16 = 0x0806;
 const IPV6: u16 = 0x86dd;
 const ICMPV6: u8 = 58;
+const ARP_REPLY: u32 = 2;
+const NEIGHBOUR_ADVERTISEMENT: u32 = 136;
 
-/// A socket filter that passes the Ethernet header of ARP and ICMPv6.
-const ANSWERS: [libc::sock_filter; 7] = [
+/// A socket filter that passes the Ethernet header of ARP replies and neighbour advertisements.
+const ANSWERS: [libc::sock_filter; 11] = [
     step(libc::BPF_LD | libc::BPF_H | libc::BPF_ABS, 12, 0, 0),
-    step(libc::BPF_JMP | libc::BPF_JEQ, ARP as u32, 3, 0),
-    step(libc::BPF_JMP | libc::BPF_JEQ, IPV6 as u32, 0, 3),
+    step(libc::BPF_JMP | libc::BPF_JEQ, ARP as u32, 0, 2),
+    step(libc::BPF_LD | libc::BPF_H | libc::BPF_ABS, 20, 0, 0),
+    step(libc::BPF_JMP | libc::BPF_JEQ, ARP_REPLY, 5, 6),
+    step(libc::BPF_JMP | libc::BPF_JEQ, IPV6 as u32, 0, 5),
     step(libc::BPF_LD | libc::BPF_B | libc::BPF_ABS, 20, 0, 0),
-    step(libc::BPF_JMP | libc::BPF_JEQ, ICMPV6 as u32, 0, 1),
+    step(libc::BPF_JMP | libc::BPF_JEQ, ICMPV6 as u32, 0, 3),
+    step(libc::BPF_LD | libc::BPF_B | libc::BPF_ABS, 54, 0, 0),
+    step(libc::BPF_JMP | libc::BPF_JEQ, NEIGHBOUR_ADVERTISEMENT, 0, 1),
     step(libc::BPF_RET, 14, 0, 0),
     step(libc::BPF_RET, 0, 0, 0),
 ];
@@ -52,6 +59,7 @@ pub struct SilentNodes {
     segments: BTreeMap<u32, Segment>,
     /// Rounds since the last answer of each node, by its endpoint.
     unanswered: BTreeMap<IpAddr, u32>,
+    round: usize,
 }
 
 #[derive(Debug)]
@@ -60,7 +68,7 @@ struct Segment {
     socket: (u32, OwnedFd),
     /// Node of each silent task.
     tasks: BTreeMap<Mac, IpAddr>,
-    /// Frames of one round, by node.
+    /// Frames for each node, at least one.
     probes: BTreeMap<IpAddr, Vec<Vec<u8>>>,
 }
 
@@ -93,16 +101,21 @@ impl SilentNodes {
 
     /// Reads the answers since the last round, and sends the next.
     pub fn round(&mut self) {
-        let answered = BTreeSet::from_iter(self.segments.values().flat_map(Segment::answers));
+        let mut answered = BTreeSet::new();
+        self.segments.values().for_each(|segment| segment.read(&mut answered));
         for (node, rounds) in &mut self.unanswered {
             *rounds = if answered.contains(node) { 1 } else { rounds.saturating_add(1) };
         }
         for Segment { socket: (_, fd), probes, .. } in self.segments.values() {
-            for frame in probes.values().flatten() {
-                // A probe that cannot be sent is a lost one.
-                let _ = socket::send(fd.as_raw_fd(), frame, MsgFlags::empty());
+            for frames in probes.values() {
+                let turn = frames.iter().cycle().skip(self.round * PROBES % frames.len());
+                for frame in turn.take(PROBES.min(frames.len())) {
+                    // A probe that cannot be sent is a lost one.
+                    let _ = socket::send(fd.as_raw_fd(), frame, MsgFlags::empty());
+                }
             }
         }
+        self.round += 1;
     }
 }
 
@@ -115,6 +128,7 @@ impl Segment {
                 // The bridge takes a frame before any socket for a single protocol gets it.
                 let fd = sys::packet_socket(index, libc::ETH_P_ALL as u16)?;
                 sys::attach_filter(&fd, &ANSWERS)?;
+                sys::set_option(&fd, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, BUFFER)?;
                 (index, fd)
             }
         };
@@ -127,21 +141,24 @@ impl Segment {
         }
         let probes = by_node.into_iter().filter_map(|(node, theirs)| {
             let pairs = own.iter().cycle().zip(theirs.iter().cycle());
-            let pairs = pairs.take(own.len().max(theirs.len()).min(PROBES));
+            let pairs = pairs.take(own.len().max(theirs.len()));
             let frames = Vec::from_iter(pairs.filter_map(|(from, to)| request(from, to)));
             (!frames.is_empty()).then_some((node, frames))
         });
         Ok(Self { socket, tasks, probes: probes.collect() })
     }
 
-    /// Returns the node of each waiting frame from a silent task.
-    fn answers(&self) -> impl Iterator<Item = IpAddr> {
-        let sources = std::iter::from_fn(|| {
+    /// Adds the nodes whose answers have arrived. A flood may have displaced answers, and then
+    /// counts for all.
+    fn read(&self, answered: &mut BTreeSet<IpAddr>) {
+        for _ in 0..READS {
             let mut frame = [0; 12];
-            socket::recv(self.socket.1.as_raw_fd(), &mut frame, MsgFlags::empty()).ok()?;
-            frame.last_chunk().copied().map(Mac)
-        });
-        sources.take(READS).filter_map(|source| self.tasks.get(&source).copied())
+            if socket::recv(self.socket.1.as_raw_fd(), &mut frame, MsgFlags::empty()).is_err() {
+                return;
+            }
+            answered.extend(frame.last_chunk().and_then(|source| self.tasks.get(&Mac(*source))));
+        }
+        answered.extend(self.probes.keys());
     }
 }
 
