@@ -51,8 +51,8 @@ pub struct Dataplane {
     pub silent: BTreeSet<SilentTask>,
     /// Endpoints of the nodes whose silent tasks do not answer.
     pub unreachable: BTreeSet<IpAddr>,
-    /// Sandboxes whose frames may take the fast path.
-    pub fast_path: BTreeSet<String>,
+    /// Whether busy ports of overlays may take the fast path.
+    pub fast_path: bool,
     /// Addresses of sandboxes on overlays that accept only these connections from other members.
     pub protected: BTreeMap<IpAddr, BTreeSet<Allowed>>,
     /// Point-to-point links between sandboxes, by their own key.

@@ -9,7 +9,7 @@ use crate::names::{self, Mac};
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Forwarding {
-    /// Bridge ports whose frames may take the fast path, by name.
+    /// All bridge ports that take part, by name.
     pub senders: BTreeMap<String, Sender>,
     /// Name of the port that leads to a MAC on the network with a VNI.
     pub destinations: BTreeMap<(u32, Mac), String>,
@@ -27,7 +27,10 @@ pub struct Sender {
 /// so are the `troubled` sandboxes, whose ports may be someone else's.
 pub fn forwarding(dataplane: &Dataplane, troubled: &BTreeSet<String>) -> Forwarding {
     let mut table = Forwarding::default();
-    let sandboxes = dataplane.sandboxes.iter().filter(|(key, _)| !troubled.contains(*key));
+    let sandboxes = dataplane
+        .sandboxes
+        .iter()
+        .filter(|(key, _)| dataplane.fast_path && !troubled.contains(*key));
     for (key, sandbox) in sandboxes {
         for (on, port) in &sandbox.attachments {
             let overlay = dataplane.networks.get(on).and_then(|network| network.kind.overlay());
@@ -35,9 +38,6 @@ pub fn forwarding(dataplane: &Dataplane, troubled: &BTreeSet<String>) -> Forward
             let (&NetworkKey::Vni(vni), Some(overlay)) = (on, overlay) else { continue };
             let (veth, tunnel) = (names::veth(key, *on), names::vxlan(vni));
             table.destinations.insert((vni, port.mac), veth.clone());
-            if !dataplane.fast_path.contains(key) {
-                continue;
-            }
             let addresses = port.addresses.iter().map(|net| net.addr()).collect();
             table.senders.insert(veth, Sender { vni, source: Some((port.mac, addresses)) });
             if table.senders.insert(tunnel.clone(), Sender { vni, source: None }).is_none() {

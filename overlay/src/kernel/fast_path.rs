@@ -14,8 +14,11 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use nix::net::if_::if_nametoindex;
+use rtnetlink::packet_route::{RouteNetlinkMessage, tc::TcMessage};
 
-use self::program::{Key, Port};
+use self::program::{INTO_SANDBOX, Key, Port};
+use super::socket::Socket;
+use super::wire::{Message, get_u32};
 use crate::compile::fast_path::{Forwarding, forwarding};
 use crate::dataplane::Dataplane;
 
@@ -23,6 +26,9 @@ use crate::dataplane::Dataplane;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes in both directions per interval from which a port is busy.
 const BUSY_BYTES: u64 = 10_000_000;
+/// Bytes that each packet counts in addition. The port of a container that only receives shows
+/// nothing but its acknowledgements, because the fast path bypasses its other direction.
+const PACKET_BYTES: u64 = 2_000;
 /// Time after which a port that is no longer busy loses its program.
 const IDLE: Duration = Duration::from_secs(60);
 /// Most ports with a program. Each attachment and detachment may wait for an RCU grace period while
@@ -86,6 +92,13 @@ fn run(updates: &mpsc::Receiver<Applied>) -> io::Result<()> {
             continue;
         }
         due = now + INTERVAL;
+        if let Some(loaded) = &mut loaded {
+            let shaped =
+                shaped_devices(&mut loaded.socket).unwrap_or_else(|| loaded.shaped.clone());
+            if std::mem::replace(&mut loaded.shaped, shaped) != loaded.shaped {
+                loaded.write(&table)?;
+            }
+        }
         for name in busy_ports(&table, &mut counters) {
             let loaded = match &mut loaded {
                 Some(loaded) => loaded,
@@ -103,15 +116,26 @@ fn busy_ports(table: &Forwarding, counters: &mut BTreeMap<String, u64>) -> Vec<S
     let bytes = devices.lines().filter_map(|line| {
         let (name, numbers) = line.trim_start().split_once(':')?;
         table.senders.get(name)?;
-        // Eight columns for each direction begin with its bytes.
-        let bytes = numbers.split_whitespace().step_by(8).filter_map(|it| it.parse::<u64>().ok());
-        Some((name.to_owned(), bytes.sum()))
+        let numbers = Vec::from_iter(numbers.split_whitespace().flat_map(str::parse::<u64>));
+        // Eight columns for each direction begin with its bytes and packets.
+        let (directions, _) = numbers.as_chunks::<8>();
+        Some((name.to_owned(), directions.iter().map(|it| it[0] + it[1] * PACKET_BYTES).sum()))
     });
     let before = std::mem::replace(counters, bytes.collect());
     let traffic = counters.iter().filter_map(|(name, bytes)| {
         Some((bytes.checked_sub(*before.get(name)?).filter(|it| *it >= BUSY_BYTES)?, name))
     });
     BTreeSet::from_iter(traffic).into_iter().rev().map(|(_, name)| name.clone()).collect()
+}
+
+/// Returns the indexes of the devices that somebody has given a queueing discipline with tc.
+fn shaped_devices(socket: &mut Socket) -> Option<BTreeSet<u32>> {
+    let question = Message::dump(&RouteNetlinkMessage::GetQueueDiscipline(TcMessage::default()));
+    let found = socket.dump("queueing disciplines", &question, |message, found| {
+        // Index and handle of `struct tcmsg`. The kernel's default has the handle 0.
+        found.extend(get_u32(message.body, 4).filter(|_| get_u32(message.body, 8) != Some(0)));
+    });
+    found.ok().map(BTreeSet::from_iter)
 }
 
 /// The map and the programs in the kernel.
@@ -121,6 +145,9 @@ struct Loaded {
     for_sandboxes: OwnedFd,
     for_tunnels: OwnedFd,
     attached: BTreeMap<String, Attached>,
+    /// Devices that are left to the bridge, because the programs would bypass their limits.
+    shaped: BTreeSet<u32>,
+    socket: Socket,
 }
 
 struct Attached {
@@ -135,17 +162,18 @@ impl Loaded {
         let for_sandboxes = bpf::load(&program::assemble(Port::Sandbox, &map))?;
         let for_tunnels = bpf::load(&program::assemble(Port::Tunnel, &map))?;
         let (entries, attached) = Default::default();
-        let mut loaded = Self { map, entries, for_sandboxes, for_tunnels, attached };
+        let mut socket = Socket::open(libc::NETLINK_ROUTE).map_err(io::Error::other)?;
+        let shaped = shaped_devices(&mut socket).unwrap_or_default();
+        let mut loaded =
+            Self { map, entries, for_sandboxes, for_tunnels, attached, shaped, socket };
         loaded.write(table)?;
         Ok(loaded)
     }
 
     /// Makes the map match `table`, and detaches the programs of ports that have left it.
     fn write(&mut self, table: &Forwarding) -> io::Result<()> {
-        let names = BTreeSet::from_iter(table.senders.keys().chain(table.destinations.values()));
-        let index = |name: &String| if_nametoindex(name.as_str()).ok();
-        let indexes =
-            BTreeMap::from_iter(names.into_iter().filter_map(|it| Some((it, index(it)?))));
+        let indexes = table.senders.keys().filter_map(|it| Some((it, self.usable_index(it)?)));
+        let indexes = BTreeMap::from_iter(indexes);
         let mut wanted = BTreeMap::new();
         for (name, sender) in &table.senders {
             let Some(&index) = indexes.get(name) else { continue };
@@ -156,7 +184,9 @@ impl Loaded {
             }
         }
         for ((vni, mac), name) in &table.destinations {
-            wanted.extend(indexes.get(name).map(|index| (Key::destination(*vni, *mac), *index)));
+            let is_veth = table.senders.get(name).is_some_and(|port| port.source.is_some());
+            let value = indexes.get(name).map(|it| if is_veth { it | INTO_SANDBOX } else { *it });
+            wanted.extend(value.map(|value| (Key::destination(*vni, *mac), value)));
         }
         for key in self.entries.keys().filter(|key| !wanted.contains_key(key)) {
             self.map.remove(&key.0)?;
@@ -169,9 +199,7 @@ impl Loaded {
                 self.entries.insert(key, value);
             }
         }
-        self.attached.retain(|name, port| {
-            table.senders.contains_key(name) && indexes.get(name) == Some(&port.index)
-        });
+        self.attached.retain(|name, port| indexes.get(name) == Some(&port.index));
         Ok(())
     }
 
@@ -182,7 +210,7 @@ impl Loaded {
             return Ok(());
         }
         let sender = table.senders.get(name).filter(|_| self.attached.len() < PORTS_MAX);
-        let (Some(sender), Ok(index)) = (sender, if_nametoindex(name)) else { return Ok(()) };
+        let (Some(sender), Some(index)) = (sender, self.usable_index(name)) else { return Ok(()) };
         let program = if sender.source.is_some() { &self.for_sandboxes } else { &self.for_tunnels };
         match bpf::attach(program, index) {
             Ok(link) => {
@@ -193,6 +221,10 @@ impl Loaded {
             Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(()),
             Err(error) => Err(error),
         }
+    }
+
+    fn usable_index(&self, name: &str) -> Option<u32> {
+        if_nametoindex(name).ok().filter(|index| !self.shaped.contains(index))
     }
 
     /// Detaches the programs of idle ports. Returns whether none is left.

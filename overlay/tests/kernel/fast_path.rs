@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use weft_overlay::kernel::fast_path::FastPath;
+use weft_overlay::{NetworkKey, kernel::fast_path::FastPath, names};
 
 use super::lab::*;
 
@@ -56,7 +56,7 @@ fn transfer_until(lab: &Lab, flows: &mut [Flow], skipped: bool) {
         if seen().zip(before).all(|(now, before)| (now == before) == skipped) {
             return;
         }
-        assert!(Instant::now() < give_up, "the bridges are still not skipped: {skipped}");
+        assert!(Instant::now() < give_up, "expected that bridges are skipped: {skipped}");
     }
 }
 
@@ -75,7 +75,7 @@ fn busy_connections_skip_the_bridge_but_not_its_checks() {
     assert!(a.reaches("10.1.0.3") && a.reaches("fd01::3"));
     let paths = lab.nodes.iter_mut().map(|node| {
         node.space.sh(ON_BRIDGES);
-        node.desired.fast_path = node.desired.sandboxes.keys().cloned().collect();
+        node.desired.fast_path = true;
         let path = node.space.run(|| FastPath::start().unwrap());
         path.follow(Arc::new(node.desired.clone()), [].into());
         path
@@ -83,6 +83,13 @@ fn busy_connections_skip_the_bridge_but_not_its_checks() {
     let paths: Vec<FastPath> = paths.collect();
     let mut flows = ["10.1.0.3:80", "[fd01::3]:80"].map(|to| Flow::open(&a, &b, to));
     transfer_until(&lab, &mut flows, true);
+
+    // `weft stats` reads this counter.
+    let received =
+        || b.sh("awk '/eth0/ { print $2 }' /proc/net/dev").trim().parse::<u64>().unwrap();
+    let before = received();
+    flows[0].transfer();
+    assert!(received() - before >= 8_000_000, "the container's counter misses segments");
 
     for address in ["10.1.0.3:81", "[fd01::3]:81"] {
         b.serve_tcp(address, "b");
@@ -120,7 +127,13 @@ fn busy_connections_skip_the_bridge_but_not_its_checks() {
         assert_eq!(arrived, [u64::from(is_allowed), 0], "{change}");
     }
 
-    transfer_until(&lab, &mut flows, true);
+    for (verb, skipped) in [("add", false), ("del", true)] {
+        for (node, key) in lab.nodes.iter().zip(["a", "b"]) {
+            let port = names::veth(key, NetworkKey::Vni(VNI));
+            node.space.sh(&format!("tc qdisc {verb} dev {port} root pfifo"));
+        }
+        transfer_until(&lab, &mut flows, skipped);
+    }
     drop(paths);
     transfer_until(&lab, &mut flows, false);
 }

@@ -16,6 +16,8 @@ use crate::{
 };
 
 const NETWORK: &str = "shop";
+/// A network with one service, for comparison.
+const SMALL: &str = "small";
 const SUBNET: &str = "10.33.0.0/16";
 const RUNS: usize = 5;
 const PORT: u16 = 5201;
@@ -27,6 +29,15 @@ pub fn balancing(bench: &Bench) {
     let (lab, image) = (cluster.lab(), cluster.image());
     let create = format!("network create -d overlay --attachable --subnet {SUBNET} {NETWORK}");
     cluster.cli(1, &words(&create)).ok();
+    cluster.cli(1, &words(&format!("network create -d overlay --attachable {SMALL}"))).ok();
+    cluster
+        .cli(
+            1,
+            &words(&format!(
+                "service create --name small --network {SMALL} --mode global {image} sleep 1000000"
+            )),
+        )
+        .ok();
     for (flags, script) in [
         ("server -p 5201:5201 --constraint node.hostname==n1", "peer greet 80"),
         ("client --constraint node.hostname==n2", "sleep 1000000"),
@@ -47,8 +58,8 @@ pub fn balancing(bench: &Bench) {
     let open = |from, to: &str| {
         Stream::open(from, SocketAddr::new(to.parse().expect("an address"), PORT), server, PORT)
     };
-    let direct = open(client, task);
     let against_direct = |path: Stream| {
+        let direct = open(client, task);
         <[Sample; 2]>::try_from(stream::compare(&[&path, &direct])).expect("one for each path")
     };
     let [ours, peer] = against_direct(open(lab.outside_pid(), &lab.host(2).ip()));
@@ -73,19 +84,24 @@ pub fn balancing(bench: &Bench) {
         &rows,
         &[format!("{}; {RUNS} runs of connections for 1 s, in turns.", stream::method())],
     );
-    let head = ["services on the network", "`run --rm IMAGE true`", "worker's daemon, RSS"];
+    let head = [
+        "services on the network",
+        "`run --rm IMAGE true`",
+        "against a network with one",
+        "worker's daemon, RSS",
+    ];
     bench.page.put_table("many-services", &head, &costs, &[]);
 }
 
-fn container_cost(cluster: &dyn Cluster, services: usize) -> [String; 3] {
-    let run = |_| {
+fn container_cost(cluster: &dyn Cluster, services: usize) -> [String; 4] {
+    let run = |network| {
         let start = Instant::now();
-        cluster.cli(2, &["run", "--rm", "--network", NETWORK, &cluster.image(), "true"]).ok();
+        cluster.cli(2, &["run", "--rm", "--network", network, &cluster.image(), "true"]).ok();
         start.elapsed().as_secs_f64() * 1e3
     };
-    let times: Sample = (0..3 * RUNS).map(run).collect();
+    let (times, small) = in_turns(3 * RUNS, || run(NETWORK), || run(SMALL));
     let memory = Sample::from_iter(megabytes(cluster.daemons(2)[0], "status", "VmRSS:"));
-    [services.to_string(), times.show("ms"), memory.show("MB")]
+    [services.to_string(), times.show("ms"), times.ratio_to(&small).show(""), memory.show("MB")]
 }
 
 /// A node publishes names after it has updated the kernel, so the names also stand for the VIPs.

@@ -77,8 +77,9 @@ pub fn compare(streams: &[&Stream]) -> Vec<Sample> {
         for _ in 0..RUNS {
             let turns = Vec::from_iter((0..TURNS).map(|_| turn()));
             for (index, rate) in rates.iter_mut().enumerate() {
-                let seconds: f64 = turns.iter().map(|turn| turn[index]).sum();
-                rate.add((8 * BLOCK * BLOCKS * TURNS) as f64 / seconds / 1e9);
+                // Other processes interrupt a few turns for much longer than a turn takes.
+                let seconds = Sample::from_iter(turns.iter().map(|turn| turn[index])).median();
+                rate.add((8 * BLOCK * BLOCKS) as f64 / seconds / 1e9);
             }
         }
         rates
@@ -89,7 +90,7 @@ pub fn compare(streams: &[&Stream]) -> Vec<Sample> {
 /// Describes the method.
 pub fn method() -> String {
     let megabytes = BLOCK * BLOCKS / 1_000_000;
-    format!("{RUNS} runs, in each of which the flows take {TURNS} turns of {megabytes} MB")
+    format!("{RUNS} runs, each the median of {TURNS} turns of {megabytes} MB per flow")
 }
 
 /// Keeps the calling thread on one of its processors.

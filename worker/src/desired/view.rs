@@ -59,10 +59,6 @@ impl<'a> NetworkView<'a> {
             if is_known {
                 plane.sandboxes.insert(key_of(*holder), self.sandbox(*holder, local, services));
             }
-            // Other programs may limit their namespaces' traffic with tc, which runs after eBPF.
-            if !matches!(holder, Holder::External(_)) {
-                plane.fast_path.insert(key_of(*holder));
-            }
         }
         self.add_own(&mut plane);
         plane

@@ -78,7 +78,7 @@ impl<K: HostKernel> Loop<K> {
             if let Some((_, defaults)) = &seen.own {
                 let Defaults { ip_forward, nftables, respects_firewall, .. } = **defaults;
                 desired.host = HostPolicy { ip_forward, nftables, respects_firewall };
-                desired.fast_path.retain(|_| defaults.fast_path);
+                desired.fast_path = defaults.fast_path;
             }
             if seen.source != Source::None {
                 self.reserve_ports(&mut desired, &scope).await;

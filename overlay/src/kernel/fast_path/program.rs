@@ -5,7 +5,7 @@
 //! unless the frame is untagged TCP without SYN, IP options or fragmentation: pass it to the bridge
 //! vni  = map[port, source MAC, source address]    or pass it to the bridge
 //! next = map[vni, destination MAC]                or pass it to the bridge
-//! send it from the port `next`, unless it has arrived there
+//! send it from the port `next`, or straight into its sandbox, unless it has arrived there
 //! ```
 
 use std::net::IpAddr;
@@ -61,13 +61,16 @@ impl Key {
     }
 }
 
+/// Added to the index of a destination port that leads to a sandbox.
+pub(super) const INTO_SANDBOX: u32 = 1 << 31;
+
 /// The headers of TCP over one version of IP. Offsets count from the start of the frame.
 struct Version {
     ether_type: u16,
     /// Offset, mask and required value of single bytes; the last is that of the SYN flag.
     checks: &'static [(i16, u8, u8)],
     /// Offset and length of the source address.
-    source: (i32, i32),
+    source: (i16, i16),
     tag: u8,
 }
 
@@ -93,6 +96,7 @@ const KEY: i16 = -(KEY_BYTES as i16);
 const HEADERS: i16 = KEY - 72;
 
 // Offsets in `struct __sk_buff`.
+const MARK: i16 = 8;
 const PROTOCOL: i16 = 16;
 const VLAN_PRESENT: i16 = 20;
 const IFINDEX: i16 = 40;
@@ -101,19 +105,24 @@ const IFINDEX: i16 = 40;
 const MAP_LOOKUP_ELEM: i32 = 1;
 const REDIRECT: i32 = 23;
 const SKB_LOAD_BYTES: i32 = 26;
+const SKB_CHANGE_TYPE: i32 = 32;
+const REDIRECT_PEER: i32 = 155;
 const TCX_NEXT: i32 = -1;
 
 // Registers. 1 to 5 take the arguments of a call, which overwrites them.
 const RESULT: u8 = 0;
 const FRAME: u8 = 6;
 const VALUE: u8 = 7;
+const NEXT_PORT: u8 = 8;
 const STACK: u8 = 10;
 
 // Operation codes (RFC 9669).
 const LOAD_WORD: u8 = 0x61;
+const LOAD_HALF: u8 = 0x69;
 const LOAD_BYTE: u8 = 0x71;
 const LOAD_WIDE_CONSTANT: u8 = 0x18;
 const STORE_WORD: u8 = 0x63;
+const STORE_HALF: u8 = 0x6b;
 const STORE_BYTE_CONSTANT: u8 = 0x72;
 const STORE_WIDE_CONSTANT: u8 = 0x7a;
 const ADD_CONSTANT: u8 = 0x07;
@@ -123,10 +132,14 @@ const MOVE: u8 = 0xbf;
 const JUMP_IF_CONSTANT: u8 = 0x15;
 const JUMP_UNLESS_CONSTANT: u8 = 0x55;
 const JUMP_IF_EQUAL: u8 = 0x1d;
+const JUMP_UNLESS_EQUAL: u8 = 0x5d;
 const CALL: u8 = 0x85;
 const EXIT: u8 = 0x95;
 /// Source of a wide constant that is the descriptor of a map.
 const MAP_DESCRIPTOR: u8 = 1;
+
+/// Instructions of [`Assembler::redirect`].
+const REDIRECT_LENGTH: i16 = 4;
 
 pub(super) fn assemble(port: Port, map: &Map) -> Vec<Instruction> {
     let mut code = Assembler::default();
@@ -141,21 +154,16 @@ pub(super) fn assemble(port: Port, map: &Map) -> Vec<Instruction> {
         code.emit(LOAD_WORD, VALUE, FRAME, IFINDEX, 0);
         code.start_key(if port == Port::Sandbox { version.tag } else { TUNNEL });
         if port == Port::Sandbox {
-            code.copy_from_frame((6, 6), KEY + MAC);
-            code.copy_from_frame(version.source, KEY + ADDRESS);
+            code.copy_to_key((6, 6), MAC);
+            code.copy_to_key(version.source, ADDRESS);
         }
         code.look_up(map);
 
         code.start_key(DESTINATION);
-        code.copy_from_frame((0, 6), KEY + MAC);
+        code.copy_to_key((0, 6), MAC);
         code.look_up(map);
 
-        code.emit(LOAD_WORD, RESULT, FRAME, IFINDEX, 0);
-        code.leave(JUMP_IF_EQUAL, RESULT, VALUE, 0);
-        code.emit(MOVE, 1, VALUE, 0, 0);
-        code.emit(MOVE_CONSTANT, 2, 0, 0, 0);
-        code.emit(CALL, 0, 0, 0, REDIRECT);
-        code.emit(EXIT, 0, 0, 0, 0);
+        code.forward();
         code.end_block();
     }
     code.emit(MOVE_CONSTANT, RESULT, 0, 0, TCX_NEXT);
@@ -190,9 +198,16 @@ impl Assembler {
         }
     }
 
+    /// Copies the headers to the stack, and checks them. A helper copies, because the headers of a
+    /// frame from a network card may not be in one piece.
     fn check_headers(&mut self, version: &Version) {
         let length = version.checks.last().map_or(0, |(offset, ..)| offset + 1);
-        self.copy_from_frame((0, length.into()), HEADERS);
+        self.emit(MOVE, 1, FRAME, 0, 0);
+        self.emit(MOVE_CONSTANT, 2, 0, 0, 0);
+        self.point_to_stack(3, HEADERS);
+        self.emit(MOVE_CONSTANT, 4, 0, 0, length.into());
+        self.emit(CALL, 0, 0, 0, SKB_LOAD_BYTES);
+        self.leave(JUMP_UNLESS_CONSTANT, RESULT, 0, 0);
         for &(offset, mask, value) in version.checks {
             self.emit(LOAD_BYTE, RESULT, STACK, HEADERS + offset, 0);
             self.emit(AND_CONSTANT, RESULT, 0, 0, mask.into());
@@ -200,15 +215,35 @@ impl Assembler {
         }
     }
 
-    /// Copies bytes to the stack. A helper does that, because the headers of a frame from a network
-    /// card may not be in one piece.
-    fn copy_from_frame(&mut self, (offset, length): (i32, i32), to: i16) {
+    fn copy_to_key(&mut self, (offset, length): (i16, i16), to: i16) {
+        for at in (0..length).step_by(2) {
+            self.emit(LOAD_HALF, RESULT, STACK, HEADERS + offset + at, 0);
+            self.emit(STORE_HALF, STACK, RESULT, KEY + to + at, 0);
+        }
+    }
+
+    /// Sends the frame to the destination in `VALUE`, unless it has come from there.
+    fn forward(&mut self) {
+        self.emit(MOVE, NEXT_PORT, VALUE, 0, 0);
+        self.emit(AND_CONSTANT, NEXT_PORT, 0, 0, (!INTO_SANDBOX).cast_signed());
+        self.emit(LOAD_WORD, RESULT, FRAME, IFINDEX, 0);
+        self.leave(JUMP_IF_EQUAL, RESULT, NEXT_PORT, 0);
+        self.emit(JUMP_UNLESS_EQUAL, VALUE, NEXT_PORT, REDIRECT_LENGTH, 0);
+        self.redirect(REDIRECT);
+        // The veth would clear the host's mark, and recognize the frame as its own.
+        self.emit(MOVE_CONSTANT, 2, 0, 0, 0);
+        self.emit(STORE_WORD, FRAME, 2, MARK, 0);
         self.emit(MOVE, 1, FRAME, 0, 0);
-        self.emit(MOVE_CONSTANT, 2, 0, 0, offset);
-        self.point_to_stack(3, to);
-        self.emit(MOVE_CONSTANT, 4, 0, 0, length);
-        self.emit(CALL, 0, 0, 0, SKB_LOAD_BYTES);
-        self.leave(JUMP_UNLESS_CONSTANT, RESULT, 0, 0);
+        self.emit(MOVE_CONSTANT, 2, 0, 0, libc::PACKET_HOST.into());
+        self.emit(CALL, 0, 0, 0, SKB_CHANGE_TYPE);
+        self.redirect(REDIRECT_PEER);
+    }
+
+    fn redirect(&mut self, helper: i32) {
+        self.emit(MOVE, 1, NEXT_PORT, 0, 0);
+        self.emit(MOVE_CONSTANT, 2, 0, 0, 0);
+        self.emit(CALL, 0, 0, 0, helper);
+        self.emit(EXIT, 0, 0, 0, 0);
     }
 
     /// Clears the key, and sets its number to `VALUE`.
