@@ -53,7 +53,7 @@ impl State {
         for network in self.changed_networks(next) {
             touched.networks.extend(network.any().map(|network| network.id));
         }
-        // The level decides which hidden tasks keep their connections.
+        // The level decides which hidden tasks keep their connections, and which are probed.
         if self.level != next.level {
             touched.networks.extend(next.networks().map(|network| network.id));
         }

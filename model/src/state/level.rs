@@ -19,6 +19,8 @@ const SECRETS: Level = 1;
 pub(super) const DEMOTION_OF_UNREACHABLE: Level = 1;
 /// Level from which the tasks behind every VIP drain, and their replacements wait for a listener.
 const VIP_HANDOVER: Level = 1;
+/// Level from which assignments mark the tasks of silent nodes.
+const SILENT_TASKS: Level = 1;
 
 impl State {
     /// Returns the schema level of the cluster.
@@ -30,6 +32,11 @@ impl State {
     /// replaced. Nobody asks for that, so it follows the level and never raises it.
     pub fn hands_over(&self, service: &Service) -> bool {
         self.level >= VIP_HANDOVER && !service.vips.is_empty()
+    }
+
+    /// Returns whether assignments mark the tasks of silent nodes, so that other nodes probe them.
+    pub(crate) fn marks_silent_tasks(&self) -> bool {
+        self.level >= SILENT_TASKS
     }
 
     /// Returns the command that must precede `proposal` in the log, if there is one.
