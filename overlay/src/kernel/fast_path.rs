@@ -1,7 +1,7 @@
 //! The fast path: an eBPF program on busy ports of overlays hands the segments of established TCP
 //! connections straight to their next port, past the bridge and its rules.
 //!
-//! It is only a cache. All other frames take the bridge, and the kernel detaches the programs when
+//! The map is only a cache. Other frames take the bridge, and the kernel detaches the programs when
 //! this process ends, so nothing has to be observed, adopted or cleaned up.
 
 mod bpf;
