@@ -15,6 +15,7 @@ pub use lab::{
     container::Container,
     docker::Docker,
     host::Host,
+    netns::{enter, inside},
     registry::{ARCHITECTURE, Registry},
     snapshot::Snapshot,
     teardown,

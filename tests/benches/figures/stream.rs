@@ -2,7 +2,6 @@
 //! shared machine changes by more within seconds than the paths differ.
 
 use std::{
-    fs::File,
     io::{ErrorKind, Read as _, Write as _},
     net::{SocketAddr, TcpListener, TcpStream},
     thread,
@@ -10,10 +9,10 @@ use std::{
 };
 
 use nix::{
-    sched::{CloneFlags, CpuSet, sched_getaffinity, sched_setaffinity, setns},
+    sched::{CpuSet, sched_getaffinity, sched_setaffinity},
     unistd::Pid,
 };
-use weft_tests::eventually;
+use weft_tests::{eventually, inside};
 
 use crate::{cluster::PATIENCE, stats::Sample};
 
@@ -101,13 +100,4 @@ fn pin(nth: usize) {
     let mut only = CpuSet::new();
     only.set(processors.cycle().nth(nth).expect("one is allowed")).expect("it exists");
     sched_setaffinity(own, &only).expect("it is allowed");
-}
-
-fn inside<T: Send>(pid: u32, work: impl FnOnce() -> T + Send) -> T {
-    let enter = || {
-        let netns = File::open(format!("/proc/{pid}/ns/net")).expect("the process runs");
-        setns(netns, CloneFlags::CLONE_NEWNET).expect("root may enter it");
-        work()
-    };
-    thread::scope(|scope| scope.spawn(enter).join().expect("the work succeeds"))
 }

@@ -9,6 +9,7 @@ mod faults;
 mod guardian;
 pub mod host;
 mod namespaces;
+pub mod netns;
 pub mod registry;
 mod rootfs;
 pub mod snapshot;

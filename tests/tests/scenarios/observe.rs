@@ -2,9 +2,9 @@
 
 use std::net::TcpListener;
 
-use weft_tests::{Host, Lab, eventually};
+use weft_tests::{Host, Lab, eventually, inside};
 
-use crate::publish::{client::inside, weft, words};
+use crate::publish::{weft, words};
 
 const PAGE: &str = "http://127.0.0.1:9324/";
 

@@ -10,8 +10,8 @@ use std::{
     net::{Ipv6Addr, TcpListener, TcpStream},
 };
 
-use client::{Connection, Datagrams, inside, tcp};
-use weft_tests::{Lab, Output, TIMEOUT, eventually};
+use client::{Connection, Datagrams, tcp};
+use weft_tests::{Lab, Output, TIMEOUT, eventually, inside};
 
 use crate::encrypted_traffic::capture::Capture;
 

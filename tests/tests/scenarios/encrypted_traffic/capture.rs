@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    fs::File,
     io::IoSliceMut,
     os::fd::AsRawFd as _,
     sync::{
@@ -15,7 +14,6 @@ use std::{
 use nix::{
     cmsg_space,
     errno::Errno,
-    sched::{CloneFlags, setns},
     sys::{
         socket::{
             AddressFamily, ControlMessageOwned, MsgFlags, SockFlag, SockProtocol, SockType,
@@ -25,6 +23,8 @@ use nix::{
         time::{TimeVal, TimeValLike as _},
     },
 };
+
+use weft_tests::enter;
 
 /// Receive buffer of the capture socket in bytes.
 const QUEUE: usize = 256 << 20;
@@ -104,12 +104,6 @@ impl Drop for Capture {
             let _ = thread.join();
         }
     }
-}
-
-/// Moves this thread to the network namespace of a process.
-pub fn enter(pid: u32) {
-    let namespace = File::open(format!("/proc/{pid}/ns/net")).expect("the process runs");
-    setns(namespace, CloneFlags::CLONE_NEWNET).expect("the test runs as root");
 }
 
 fn run(

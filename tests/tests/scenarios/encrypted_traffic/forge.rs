@@ -5,7 +5,7 @@ use std::{
     thread::spawn,
 };
 
-use super::capture::enter;
+use weft_tests::enter;
 
 /// A VXLAN packet with an Ethernet frame that contains UDP from one container to another.
 pub struct Forged {

@@ -3,25 +3,15 @@
 use std::{
     io::{self, BufRead as _, BufReader, Read as _, Write as _},
     net::{Shutdown, SocketAddr, TcpStream, UdpSocket},
-    thread,
     time::Duration,
 };
 
 use nix::sys::socket::{getsockopt, sockopt::TcpMaxSeg};
 
-use crate::encrypted_traffic::capture::enter;
+use weft_tests::inside;
 
 /// Timeout for an answer on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(10);
-
-/// Runs `work` in the network namespace of a process.
-pub fn inside<T: Send>(pid: u32, work: impl FnOnce() -> T + Send) -> T {
-    let entered = || {
-        enter(pid);
-        work()
-    };
-    thread::scope(|scope| scope.spawn(entered).join().expect("the client does not panic"))
-}
 
 /// Greeting of a task.
 #[derive(Debug, PartialEq, Eq)]

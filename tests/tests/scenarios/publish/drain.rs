@@ -14,13 +14,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use weft_tests::{Lab, TIMEOUT, eventually};
+use weft_tests::{Lab, TIMEOUT, enter, eventually};
 
 use super::{
     client::{Connection, Datagrams, tcp},
     connect, tasks_behind, weft, words,
 };
-use crate::encrypted_traffic::capture::enter;
 
 /// Pause of each of the four clients with short connections: together 200 a second.
 const PAUSE: Duration = Duration::from_millis(20);
