@@ -32,6 +32,7 @@ fn tcp(listen: &str, target: u16) -> HostPort {
 }
 
 /// Starts a container that sleeps, and a thread in its network namespace that runs `inside`.
+/// Returns when `inside` has returned its future, so sockets must be bound before that.
 async fn with_inside<F: Future<Output = ()> + 'static>(
     lab: &Lab,
     inside: impl FnOnce() -> F + Send + 'static,
@@ -92,9 +93,11 @@ fn tcp_is_forwarded_in_both_directions_with_half_close() {
     new_netns();
     let lab = Lab::new("tcp");
     block_on(async {
-        let (id, _) = with_inside(&lab, || async {
+        let (id, _) = with_inside(&lab, || {
             let (four, six) = (listener("127.0.0.1:80"), listener("[::1]:80"));
-            tokio::join!(echo(four), echo(six));
+            async {
+                tokio::join!(echo(four), echo(six));
+            }
         })
         .await;
         let ports = [tcp("0.0.0.0:8080", 80), tcp("[::]:8080", 80), tcp("127.0.0.1:8081", 81)];
@@ -187,7 +190,7 @@ fn publishing_replaces_all_ports() {
     new_netns();
     let lab = Lab::new("replace");
     block_on(async {
-        let (id, _) = with_inside(&lab, || async { echo(listener("127.0.0.1:80")).await }).await;
+        let (id, _) = with_inside(&lab, || echo(listener("127.0.0.1:80"))).await;
         let publish = async |ports: &[HostPort]| {
             lab.embedded.publish(&id, ports).await.expect("publish");
         };
@@ -218,7 +221,7 @@ fn thousands_of_ports_need_little_memory() {
     new_netns();
     let lab = Lab::new("manyports");
     block_on(async {
-        let (id, _) = with_inside(&lab, || async { echo(listener("127.0.0.1:80")).await }).await;
+        let (id, _) = with_inside(&lab, || echo(listener("127.0.0.1:80"))).await;
         let shim = lab.embedded.status(&id).await.expect("status").shim_pid;
         let idle = crate::speed::rollup(shim, OWN);
         let ports: Vec<HostPort> =
