@@ -165,6 +165,7 @@ impl Settings {
             ip_forward: network.ip_forward.unwrap_or(plain.ip_forward),
             nftables: network.nftables.unwrap_or(plain.nftables),
             fast_path: network.fast_path.unwrap_or(plain.fast_path),
+            preload_vips: network.preload_vips.unwrap_or(plain.preload_vips),
             dns: network.dns.clone(),
             dns_search: network.dns_search.clone(),
             dns_options: network.dns_opt.clone(),

@@ -18,7 +18,7 @@ pub use kind::{
     Bridge, Ipvlan, IpvlanMode, Kind, Macvlan, MacvlanMode, Opening, Overlay, Ovs, Plain, Protocol,
     Remote,
 };
-pub use service::{Allowed, BalancedPort, Ingress, IngressNetwork, SilentTask};
+pub use service::{Allowed, BalancedPort, Ingress, IngressNetwork, OnDemand, SilentTask};
 pub use tunnel::{Engine, Tunnel};
 
 mod host;
@@ -47,6 +47,10 @@ pub struct Dataplane {
     pub ingress: Ingress,
     /// Backends that get no new connections but keep those that they have, by VIP.
     pub draining: BTreeMap<IpAddr, Vec<IpAddr>>,
+    /// Whether every sandbox gets all of its VIPs at once, however many they are.
+    pub preload_vips: bool,
+    /// Sandboxes whose VIPs are loaded on demand. The [`Driver`](crate::Driver) fills this in.
+    pub on_demand: BTreeMap<String, OnDemand>,
     /// Running tasks on other nodes that have stopped sending heartbeats.
     pub silent: BTreeSet<SilentTask>,
     /// Endpoints of the nodes whose silent tasks do not answer.

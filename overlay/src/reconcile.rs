@@ -2,6 +2,7 @@
 //! async callers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use crate::compile::{
     Facts, SandboxInputs, Wanted, host_links, host_parameters, inside, linked_to, outside,
@@ -13,10 +14,12 @@ use crate::kernel::{HostLook, Kernel, KernelError, Look, Observation, SandboxLoo
 use crate::plan::{lost_connections, plan};
 
 mod known_vips;
+mod on_demand;
 mod report;
 mod service;
 
 use known_vips::KnownVips;
+use on_demand::UsedAddresses;
 use report::affected;
 
 pub use crate::plan::Completeness;
@@ -46,6 +49,7 @@ pub struct Driver<K> {
     /// Failed operations that no later plan would contain: flows are not observed.
     unfinished: Vec<Op>,
     known_vips: KnownVips,
+    used: UsedAddresses,
     /// Sandboxes to observe next time, although their tables have not changed.
     touched: BTreeSet<String>,
     /// Unreachable tasks whose connections have been ended.
@@ -55,8 +59,8 @@ pub struct Driver<K> {
 impl<K: Kernel> Driver<K> {
     /// Creates a driver that has not observed anything yet.
     pub fn new(kernel: K) -> Self {
-        let (settled, unfinished, known_vips, touched, lost) = Default::default();
-        Self { kernel, settled, unfinished, known_vips, touched, lost }
+        let (settled, unfinished, known_vips, used, touched, lost) = Default::default();
+        Self { kernel, settled, unfinished, known_vips, used, touched, lost }
     }
 
     /// Includes sandboxes in the next reconciliation, because something other than their nftables
@@ -76,6 +80,7 @@ impl<K: Kernel> Driver<K> {
         completeness: Completeness,
         scope: &Scope,
     ) -> Report {
+        let desired = &*self.used.narrow(desired, &mut self.kernel);
         let mut report = Report::default();
         let mut left = ROUNDS;
         let mut opened = false;
@@ -135,6 +140,21 @@ impl<K: Kernel> Driver<K> {
             });
         }
         report
+    }
+
+    /// Loads the destinations of the packets that a sandbox holds. `desired` is the state of the
+    /// last reconciliation. Returns whether the packets may pass through the rules again.
+    fn load(&mut self, desired: &Dataplane, key: &str, destinations: &BTreeSet<IpAddr>) -> bool {
+        let sandbox = desired.sandboxes.get(key);
+        let Some(ops) = sandbox.and_then(|it| self.used.load(key, it, destinations)) else {
+            return false;
+        };
+        self.known_vips.retain(|known| known != key);
+        let failures = self.apply(&ops);
+        if let Some(failure) = failures.first() {
+            tracing::warn!(sandbox = key, %failure, "failed to load a VIP on demand");
+        }
+        failures.is_empty()
     }
 
     /// Removes all objects of this node from the host, including our tables and our rules in other

@@ -154,4 +154,7 @@ pub struct NetworkDefaults {
     /// Forward TCP of busy containers on overlays with eBPF instead of the bridge [default: true]
     #[arg(long)]
     pub fast_path: Option<bool>,
+    /// Give containers all virtual addresses at their start, also on very large networks
+    #[arg(long)]
+    pub preload_vips: Option<bool>,
 }

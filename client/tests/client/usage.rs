@@ -66,7 +66,7 @@ fn supported_command_lines() {
         "daemon --state-dir /s --run-dir /r --node-name n --listen-addr 0.0.0.0:2377 \
          --metrics-addr 127.0.0.1:9323 --log-level debug --log-format json --wireguard userspace \
          --bridge br --bip 10.1.0.1/16 --fixed-cidr 10.1.1.0/24 --mtu 1400 --icc=false --ip 0.0.0.0 \
-         --ip-forward=true --nftables=false --fast-path=false --dns 1.1.1.1 --dns-search a --dns-opt ndots:0 \
+         --ip-forward=true --nftables=false --fast-path=false --preload-vips --dns 1.1.1.1 --dns-search a --dns-opt ndots:0 \
          --default-address-pool base=10.1.0.0/16,size=24 --publish-respects-host-firewall",
         "cluster init --advertise-addr eth0:2377 --data-path-addr 10.0.0.1 --data-path-port 4790 \
          --default-addr-pool 10.0.0.0/8 --default-addr-pool 10.9.0.0/16 \

@@ -56,6 +56,7 @@ pub struct File {
     pub default_address_pool: Vec<String>,
     pub publish_respects_host_firewall: Option<bool>,
     pub fast_path: Option<bool>,
+    pub preload_vips: Option<bool>,
     pub wireguard: Option<String>,
     #[serde(default)]
     pub insecure_registry: Vec<String>,

@@ -21,6 +21,7 @@ pub(super) fn network(flags: &NetworkDefaults, file: &File) -> anyhow::Result<Ne
     all.icc = all.icc.or(file.icc);
     all.ip_forward = all.ip_forward.or(file.ip_forward);
     all.fast_path = all.fast_path.or(file.fast_path);
+    all.preload_vips = all.preload_vips.or(file.preload_vips);
     all.nftables = all.nftables.or(file.nftables);
     all.publish_respects_host_firewall =
         all.publish_respects_host_firewall.or(file.publish_respects_host_firewall);

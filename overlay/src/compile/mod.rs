@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::dataplane::{
-    Dataplane, IngressNetwork, Kind, Network, NetworkKey, Overlay, PointToPointLink, Sandbox,
-    Subnet, Vips,
+    Dataplane, IngressNetwork, Kind, Network, NetworkKey, OnDemand, Overlay, PointToPointLink,
+    Sandbox, Subnet, Vips,
 };
 use crate::kernel::state::{Element, Field, KernelState, Netns, Object, Objects, Set, put};
 use crate::mtu;
@@ -126,6 +126,7 @@ pub(crate) struct SandboxInputs {
     networks: Vec<Option<(String, Vec<Subnet>, bool, u32, Option<Kind>)>>,
     ingress: Vec<Option<IngressNetwork>>,
     draining: Vec<(IpAddr, IpAddr)>,
+    on_demand: Option<OnDemand>,
     point_to_point: Vec<(String, PointToPointLink)>,
 }
 
@@ -152,6 +153,7 @@ pub(crate) fn sandbox_inputs(
             .map(|on| dataplane.ingress.networks.get(on).cloned())
             .collect(),
         draining: vip::draining(sandbox, dataplane).collect(),
+        on_demand: dataplane.on_demand.get(key).cloned(),
         point_to_point: links.collect(),
     })
 }

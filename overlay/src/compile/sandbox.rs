@@ -109,6 +109,9 @@ pub(super) fn inside(key: &str, sandbox: &Sandbox, dataplane: &Dataplane, facts:
         let set = by_family(vip, Set::DrainingBackends4, Set::DrainingBackends6);
         put(&mut inside, element(set, vec![vip.into(), backend.into()]));
     }
+    if let Some(on_demand) = dataplane.on_demand.get(key) {
+        vip::on_demand(&mut inside, on_demand);
+    }
     let is_balancing =
         |key: &Key| matches!(key, Key::Element(set, _) if set.table() == Table::Sandbox);
     if !sandbox.vips.is_empty() || inside.keys().any(is_balancing) {

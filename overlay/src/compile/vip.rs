@@ -2,7 +2,8 @@
 
 use std::net::IpAddr;
 
-use crate::dataplane::{Dataplane, Sandbox, Vips};
+use super::{by_family, element, put_all};
+use crate::dataplane::{Dataplane, OnDemand, Sandbox, Vips};
 use crate::kernel::state::{Element, Field, Object, Objects, Set, put};
 use crate::names::{SLOTS, stable_hash};
 
@@ -33,6 +34,23 @@ pub(crate) fn compile(inside: &mut Objects, key: &str, vips: &Vips) {
             let element = Element { set: map, key, value: vec![backend.into()] };
             put(inside, Object::Element(element));
         }
+    }
+}
+
+/// Returns the number of elements that [`compile`] adds for a VIP with these backends.
+pub(crate) fn element_count(backends: &[IpAddr]) -> usize {
+    1 + if backends.len() > 1 { SLOTS as usize } else { backends.len() }
+}
+
+/// Adds the elements that select the packets for the queue.
+pub(crate) fn on_demand(inside: &mut Objects, OnDemand { blocks, direct }: &OnDemand) {
+    for (addresses, v4, v6) in
+        [(blocks, Set::Blocks4, Set::Blocks6), (direct, Set::Direct4, Set::Direct6)]
+    {
+        put_all(
+            inside,
+            addresses.iter().map(|it| element(by_family(*it, v4, v6), vec![(*it).into()])),
+        );
     }
 }
 

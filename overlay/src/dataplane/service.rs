@@ -42,6 +42,15 @@ pub struct BalancedPort {
     pub backends: BTreeSet<SocketAddr>,
 }
 
+/// The addresses for which a sandbox holds back the first packet, because they may be VIPs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OnDemand {
+    /// First address of each block of 256 addresses that has a VIP.
+    pub blocks: BTreeSet<IpAddr>,
+    /// Exceptions: addresses that the sandbox has used, and that are not VIPs.
+    pub direct: BTreeSet<IpAddr>,
+}
+
 /// The interface of a task whose node has stopped sending heartbeats.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SilentTask {

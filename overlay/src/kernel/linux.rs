@@ -12,6 +12,7 @@ use super::netns::NetnsHandle;
 use super::nft::ruleset::Skeletons;
 use super::nft::{foreign, skeleton};
 use super::ovs::Switches;
+use super::queue::Queue;
 use super::socket::Socket;
 use super::{Facts, HostLook, Kernel, KernelError, Look, Observation, SandboxLook, route, sysctl};
 use crate::dataplane::NetnsRef;
@@ -55,6 +56,8 @@ struct Inside {
     sockets: Sockets,
     /// The kernel's ID for this namespace as seen from the host, used in events.
     nsid: Option<i32>,
+    /// `None` until the queue is needed. A failure is not retried.
+    queue: Option<Result<Queue, KernelError>>,
 }
 
 impl Sockets {
@@ -132,6 +135,16 @@ impl LinuxKernel {
         ids.chain(tunnel).collect()
     }
 
+    /// Returns the open queues by sandbox.
+    pub(crate) fn queues(&self) -> impl Iterator<Item = (&String, &Queue)> {
+        let all = self.sandboxes.iter();
+        all.filter_map(|(key, inside)| Some((key, inside.queue.as_ref()?.as_ref().ok()?)))
+    }
+
+    pub(crate) fn queue(&mut self, key: &str) -> Option<&mut Queue> {
+        self.sandboxes.get_mut(key)?.queue.as_mut()?.as_mut().ok()
+    }
+
     /// Returns the path where the tunnel's namespace is mounted.
     fn tunnel_file(&self) -> PathBuf {
         self.run_dir.join(TUNNEL_FILE)
@@ -203,15 +216,20 @@ impl LinuxKernel {
         Ok(())
     }
 
-    fn look_inside(&mut self, key: &str, look: &SandboxLook) -> Result<Objects, KernelError> {
-        let Self { home, host, sandboxes, skeletons, .. } = self;
-        let moved =
-            |inside: &Inside| look.netns.as_ref().is_some_and(|netns| *netns != inside.reference);
-        if sandboxes.get(key).is_none_or(moved) {
-            let missing = || KernelError::NoSandbox { key: key.to_owned() };
-            let inside = open_inside(look.netns.as_ref().ok_or_else(missing)?, home, host)?;
-            sandboxes.insert(key.to_owned(), inside);
+    /// Opens a sandbox, unless it is open at this location.
+    fn open_sandbox(&mut self, key: &str, netns: &NetnsRef) -> Result<(), KernelError> {
+        if self.sandboxes.get(key).is_none_or(|inside| inside.reference != *netns) {
+            let inside = open_inside(netns, &self.home, &mut self.host)?;
+            self.sandboxes.insert(key.to_owned(), inside);
         }
+        Ok(())
+    }
+
+    fn look_inside(&mut self, key: &str, look: &SandboxLook) -> Result<Objects, KernelError> {
+        if let Some(netns) = &look.netns {
+            self.open_sandbox(key, netns)?;
+        }
+        let Self { home, host, sandboxes, skeletons, .. } = self;
         let missing = || KernelError::NoSandbox { key: key.to_owned() };
         let inside = sandboxes.get_mut(key).ok_or_else(missing)?;
         let netns = Netns::Sandbox(key.to_owned());
@@ -236,7 +254,7 @@ fn open_inside(
     let netns = NetnsHandle::open(reference, home)?;
     let sockets = netns.enter(home, Sockets::open)??;
     let nsid = route::namespace::id(&mut host.route, &netns)?;
-    Ok(Inside { reference: reference.clone(), netns, sockets, nsid })
+    Ok(Inside { reference: reference.clone(), netns, sockets, nsid, queue: None })
 }
 
 /// Closes sandboxes on another thread: closing a netfilter socket waits for all of the kernel's
@@ -290,5 +308,18 @@ impl Kernel for LinuxKernel {
 
     fn held(&self) -> Vec<String> {
         self.sandboxes.keys().cloned().collect()
+    }
+
+    fn open_queue(&mut self, key: &str, netns: &NetnsRef) -> bool {
+        if !skeleton::can_hold_packets(&self.skeletons) || self.open_sandbox(key, netns).is_err() {
+            return false;
+        }
+        self.sandboxes.get_mut(key).is_some_and(|Inside { queue, netns, .. }| {
+            let open = || netns.enter(&self.home, Queue::open).flatten();
+            let warn = |error: &KernelError| {
+                tracing::warn!(sandbox = key, %error, "cannot load VIPs on demand; loading all");
+            };
+            queue.get_or_insert_with(|| open().inspect_err(warn)).is_ok()
+        })
     }
 }

@@ -26,6 +26,7 @@ pub(crate) mod netns;
 pub(crate) mod nft;
 pub mod ovs;
 pub mod probe;
+pub(crate) mod queue;
 pub(crate) mod route;
 pub mod router;
 pub(crate) mod socket;
@@ -51,6 +52,12 @@ pub trait Kernel {
 
     /// Returns the keys of the open sandboxes.
     fn held(&self) -> Vec<String>;
+
+    /// Opens the queue in which a sandbox's packets wait for VIPs that are loaded on demand.
+    /// Returns whether it is open.
+    fn open_queue(&mut self, _key: &str, _netns: &NetnsRef) -> bool {
+        false
+    }
 }
 
 /// Scope of an observation.

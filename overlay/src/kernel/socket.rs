@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
 use nix::sys::socket::{MsgFlags, send, setsockopt, sockopt};
 
@@ -46,6 +46,12 @@ pub(crate) struct Socket {
 impl fmt::Debug for Socket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Socket").field("port", &self.port).finish_non_exhaustive()
+    }
+}
+
+impl AsFd for Socket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.fd.as_fd()
     }
 }
 
@@ -132,6 +138,23 @@ impl Socket {
                     return Ok(errors);
                 }
             }
+        }
+    }
+
+    /// Sends a message that asks for no answer.
+    pub(crate) fn tell(&mut self, message: Message) -> io::Result<()> {
+        self.sequence = self.sequence.wrapping_add(1);
+        self.send(&message.finish(self.sequence))
+    }
+
+    /// Passes the messages of at most `limit` datagrams to `each`, without waiting for any.
+    pub(crate) fn drain(&mut self, limit: usize, mut each: impl FnMut(&Received<'_>)) {
+        for _ in 0..limit {
+            let Ok((length, _)) = sys::receive(&self.fd, &mut self.buffer, libc::MSG_DONTWAIT)
+            else {
+                return;
+            };
+            wire::messages(&self.buffer[..length]).for_each(|message| each(&message));
         }
     }
 

@@ -56,13 +56,13 @@ pub(crate) fn lost_connections(desired: &Dataplane, handled: &mut BTreeSet<Silen
 fn backends(objects: &Objects) -> BTreeMap<(IpAddr, IpAddr), Backend> {
     let backends = objects.values().filter_map(|object| {
         let Object::Element(Element { set, key, value }) = object else { return None };
-        let (first, any) = (address(key.first()?)?, Ipv4Addr::UNSPECIFIED.into());
+        let (first, any) = (key.first()?.address()?, Ipv4Addr::UNSPECIFIED.into());
         Some(match set {
             Set::Only4 | Set::Only6 | Set::Backends4 | Set::Backends6 => {
-                ((first, address(value.first()?)?), Backend::Serving)
+                ((first, value.first()?.address()?), Backend::Serving)
             }
             Set::DrainingBackends4 | Set::DrainingBackends6 => {
-                ((first, address(key.last()?)?), Backend::Draining)
+                ((first, key.last()?.address()?), Backend::Draining)
             }
             Set::Serving4 | Set::Serving6 => ((any, first), Backend::Serving),
             Set::Draining4 | Set::Draining6 => ((any, first), Backend::Draining),
@@ -70,20 +70,6 @@ fn backends(objects: &Objects) -> BTreeMap<(IpAddr, IpAddr), Backend> {
         })
     });
     backends.collect()
-}
-
-fn address(field: &Field) -> Option<IpAddr> {
-    match field {
-        Field::V4(v4) => Some(IpAddr::V4(*v4)),
-        Field::V6(v6) => Some(IpAddr::V6(*v6)),
-        Field::Name(_)
-        | Field::Mac(_)
-        | Field::Port(_)
-        | Field::Protocol(_)
-        | Field::Number(_)
-        | Field::Word(_)
-        | Field::Vni(_) => None,
-    }
 }
 
 /// Returns the published UDP ports that were added, changed or removed. The kernel would keep
@@ -109,8 +95,8 @@ fn bindings(objects: &Objects) -> BTreeMap<(IpAddr, u16), &[Field]> {
     let binding = |element: &'_ Element| {
         let udp = element.key.contains(&Field::Protocol(Protocol::Udp.number()));
         let host = match element.set {
-            Set::PublishedUdp4 | Set::PublishedUdp6 => address(element.key.first()?)?,
-            Set::Balanced4 | Set::Balanced6 if udp => address(element.key.first()?)?,
+            Set::PublishedUdp4 | Set::PublishedUdp6 => element.key.first()?.address()?,
+            Set::Balanced4 | Set::Balanced6 if udp => element.key.first()?.address()?,
             Set::BalancedEverywhere4 if udp => Ipv4Addr::UNSPECIFIED.into(),
             Set::BalancedEverywhere6 if udp => Ipv6Addr::UNSPECIFIED.into(),
             Set::EverywhereUdp4 => Ipv4Addr::UNSPECIFIED.into(),

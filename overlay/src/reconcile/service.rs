@@ -3,10 +3,14 @@
 //! Netlink answers within the call, and entering a sandbox moves the thread, so neither belongs on
 //! the workers of an async runtime.
 
+use std::os::fd::AsFd as _;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::eventfd::{EfdFlags, EventFd};
+use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot, watch};
 use weft_wire::Status;
 
@@ -15,6 +19,7 @@ use crate::dataplane::{Dataplane, Tunnel};
 use crate::kernel::KernelError;
 use crate::kernel::engine::{Process, WireEngine};
 use crate::kernel::linux::LinuxKernel;
+use crate::kernel::queue::Queue;
 use crate::kernel::watch::{Changed, Dirty, Watcher};
 
 /// Most calls that wait for the thread. Each caller waits for its answer, so there are never more
@@ -27,6 +32,8 @@ const WAITING_CALLS: usize = 16;
 #[derive(Debug)]
 pub struct Reconciler {
     calls: Option<mpsc::Sender<Call>>,
+    /// Wakes the thread, which waits for calls and for queued packets.
+    wake: Arc<EventFd>,
     thread: Option<JoinHandle<()>>,
     changes: watch::Receiver<u64>,
     _watcher: Watcher,
@@ -97,10 +104,13 @@ impl Reconciler {
         let dirty = Arc::new(Mutex::new(Dirty::default()));
         let (watcher, changes) = Watcher::start(dirty.clone()).map_err(ReconcilerError::Open)?;
         let (calls, receiver) = mpsc::channel(WAITING_CALLS);
+        let wake = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK);
+        let wake = Arc::new(wake.map_err(|errno| ReconcilerError::Thread(errno.into()))?);
+        let woken = Arc::clone(&wake);
         let thread = std::thread::Builder::new().name("weft-dataplane".to_owned());
-        let thread = thread.spawn(move || serve(Driver::new(kernel), receiver, &dirty));
+        let thread = thread.spawn(move || serve(Driver::new(kernel), receiver, &woken, &dirty));
         let thread = Some(thread.map_err(ReconcilerError::Thread)?);
-        Ok(Self { calls: Some(calls), thread, changes, _watcher: watcher })
+        Ok(Self { calls: Some(calls), wake, thread, changes, _watcher: watcher })
     }
 
     /// Observes, plans and applies; continues after failures. Changes that the kernel has reported
@@ -147,7 +157,14 @@ impl Reconciler {
 
     async fn call(&self, call: Call) -> Result<(), ReconcilerError> {
         let calls = self.calls.as_ref().ok_or(ReconcilerError::Gone)?;
-        calls.send(call).await.map_err(|_| ReconcilerError::Gone)
+        calls.send(call).await.map_err(|_| ReconcilerError::Gone)?;
+        self.wake_thread();
+        Ok(())
+    }
+
+    fn wake_thread(&self) {
+        // Fails only if the counter is full, and then the thread wakes anyway.
+        let _ = self.wake.write(1);
     }
 
     /// Returns notifications of changes from now on.
@@ -161,6 +178,7 @@ impl Reconciler {
 impl Drop for Reconciler {
     fn drop(&mut self) {
         self.calls = None;
+        self.wake_thread();
         if let Some(thread) = self.thread.take() {
             // A panic there was already reported to every caller as `Gone`.
             let _ = thread.join();
@@ -168,14 +186,31 @@ impl Drop for Reconciler {
     }
 }
 
-fn serve(mut driver: Driver<LinuxKernel>, mut calls: mpsc::Receiver<Call>, dirty: &Mutex<Dirty>) {
-    while let Some(call) = calls.blocking_recv() {
+fn serve(
+    mut driver: Driver<LinuxKernel>,
+    mut calls: mpsc::Receiver<Call>,
+    wake: &EventFd,
+    dirty: &Mutex<Dirty>,
+) {
+    let mut applied = Arc::<Dataplane>::default();
+    loop {
+        let call = match calls.try_recv() {
+            Ok(call) => Some(call),
+            Err(TryRecvError::Empty) => None,
+            Err(TryRecvError::Disconnected) => return,
+        };
+        let timeout = if call.is_some() { PollTimeout::ZERO } else { PollTimeout::NONE };
+        for key in wait_for_packets(driver.kernel(), wake, timeout) {
+            release_packets(&mut driver, &applied, &key);
+        }
+        let Some(call) = call else { continue };
         // The caller may be gone; the work was done nevertheless.
         match call {
             Call::Reconcile { desired, completeness, scope, answer } => {
                 let scope = widen(scope, lock(dirty).take(), &mut driver);
                 let report = driver.reconcile(&desired, completeness, &scope);
                 lock(dirty).recognise(driver.kernel().ports(), driver.kernel().namespace_ids());
+                applied = desired;
                 drop(answer.send(report));
             }
             Call::Clear { answer } => drop(answer.send(driver.clear())),
@@ -183,6 +218,25 @@ fn serve(mut driver: Driver<LinuxKernel>, mut calls: mpsc::Receiver<Call>, dirty
                 drop(answer.send(driver.kernel().tunnel_status(&tunnel)));
             }
         }
+    }
+}
+
+/// Waits for a call or for queued packets, and returns the sandboxes that have packets.
+fn wait_for_packets(kernel: &LinuxKernel, wake: &EventFd, timeout: PollTimeout) -> Vec<String> {
+    let fds = kernel.queues().map(|(_, queue)| queue.as_fd()).chain([wake.as_fd()]);
+    let mut fds: Vec<PollFd<'_>> = fds.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+    // After a signal no descriptor is ready, and the caller waits again.
+    let _ = poll(&mut fds, timeout);
+    let _ = wake.read();
+    let ready = kernel.queues().zip(fds).filter(|(_, fd)| fd.any() == Some(true));
+    ready.map(|((key, _), _)| key.clone()).collect()
+}
+
+fn release_packets(driver: &mut Driver<LinuxKernel>, applied: &Dataplane, key: &str) {
+    let Some(held) = driver.kernel().queue(key).and_then(Queue::take) else { return };
+    let is_loaded = driver.load(applied, key, &held.destinations);
+    if let Some(Err(error)) = driver.kernel().queue(key).map(|it| it.release(&held, is_loaded)) {
+        tracing::warn!(sandbox = key, %error, "failed to release queued packets");
     }
 }
 

@@ -8,6 +8,7 @@ mod encrypted;
 mod fast_path;
 mod lab;
 mod life;
+mod on_demand;
 mod ovs;
 mod parent;
 mod publish;

@@ -29,6 +29,8 @@ pub struct Defaults {
     pub nftables: bool,
     /// Whether busy containers on overlays may use the eBPF fast path.
     pub fast_path: bool,
+    /// Whether containers get all VIPs at their start, however many they are.
+    pub preload_vips: bool,
     /// DNS servers of containers, instead of the host's.
     pub dns: Vec<IpAddr>,
     /// Search domains, instead of the host's.
@@ -53,6 +55,7 @@ impl Default for Defaults {
             ip_forward: true,
             nftables: true,
             fast_path: true,
+            preload_vips: false,
             dns: Vec::new(),
             dns_search: Vec::new(),
             dns_options: Vec::new(),

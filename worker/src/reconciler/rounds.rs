@@ -79,6 +79,7 @@ impl<K: HostKernel> Loop<K> {
                 let Defaults { ip_forward, nftables, respects_firewall, .. } = **defaults;
                 desired.host = HostPolicy { ip_forward, nftables, respects_firewall };
                 desired.fast_path = defaults.fast_path;
+                desired.preload_vips = defaults.preload_vips;
             }
             if seen.source != Source::None {
                 self.reserve_ports(&mut desired, &scope).await;

@@ -4,11 +4,11 @@
 //! stored beside the text as `*.rules` (see [`listing`]), and is sent to the kernel unchanged.
 
 use super::listing;
-use super::ruleset::{self, Skeleton, Skeletons};
+use super::ruleset::{self, Ruleset, Skeleton, Skeletons};
 use super::{family, missing, transaction};
 use crate::kernel::socket::Socket;
 use crate::kernel::state::nft::Table;
-use crate::kernel::{KernelError, netns};
+use crate::kernel::{KernelError, netns, queue};
 
 const RULES: [(Table, &str); 5] = [
     (Table::Host, include_str!("skeleton/host.rules")),
@@ -17,6 +17,14 @@ const RULES: [(Table, &str); 5] = [
     (Table::Sandbox, include_str!("skeleton/sandbox.rules")),
     (Table::Tunnel, include_str!("skeleton/tunnel.rules")),
 ];
+
+/// Chain of the sandbox's table whose only rule depends on the kernel; see [`queue::expressions`].
+const HOLD: &str = "hold";
+
+/// Returns whether the table of a sandbox can send packets to a queue.
+pub(crate) fn can_hold_packets(skeletons: &Skeletons) -> bool {
+    skeletons.get(&Table::Sandbox).is_some_and(|table| table.rules.rules.contains_key(HOLD))
+}
 
 /// Tries every table in a new network namespace that is removed with its thread.
 ///
@@ -35,10 +43,17 @@ pub(crate) fn load() -> Result<Skeletons, KernelError> {
 fn build(socket: &mut Socket, table: Table, text: &str) -> Result<Skeleton, KernelError> {
     let broken =
         |what: &str| KernelError::Nft { message: format!("{what} of {}", table.spelled()) };
-    let rules = listing::read(text).ok_or_else(|| broken("cannot parse the rules"))?;
+    let mut rules = listing::read(text).ok_or_else(|| broken("cannot parse the rules"))?;
     let family = family(table);
     if let Err(refusal) = transaction::send(socket, ruleset::create(family, &rules)) {
         return Err(missing::find(socket, family, &rules).unwrap_or(refusal));
+    }
+    if table == Table::Sandbox {
+        let is_accepted =
+            |rule: &Ruleset| transaction::send(socket, ruleset::create(family, rule)).is_ok();
+        let texts = queue::expressions().map(|expression| format!("rule {HOLD}\n{expression}"));
+        let hold = texts.iter().filter_map(|text| listing::read(text)).find(is_accepted);
+        rules.rules.extend(hold.into_iter().flat_map(|hold| hold.rules));
     }
     let listed =
         ruleset::dump(socket, family)?.ok_or_else(|| broken("the kernel lists no rules"))?;
@@ -54,7 +69,6 @@ mod tests {
     use std::process::{Command, Stdio};
 
     use super::*;
-    use crate::kernel::nft::ruleset::Ruleset;
 
     const NAMES: [(Table, &str); 5] = [
         (Table::Host, "host"),

@@ -74,6 +74,17 @@ pub enum Field {
     Vni(u32),
 }
 
+impl Field {
+    /// Returns the IP address, if the field is one.
+    pub(crate) fn address(&self) -> Option<IpAddr> {
+        match self {
+            Field::V4(v4) => Some(IpAddr::V4(*v4)),
+            Field::V6(v6) => Some(IpAddr::V6(*v6)),
+            _ => None,
+        }
+    }
+}
+
 impl From<IpAddr> for Field {
     fn from(address: IpAddr) -> Self {
         match address {
@@ -269,6 +280,14 @@ sets! {
     DrainingBackends4 = Sandbox "draining4" [V4 V4] => [];
     /// The same, IPv6.
     DrainingBackends6 = Sandbox "draining6" [V6 V6] => [];
+    /// First addresses of the blocks of 256 whose VIPs are loaded on demand.
+    Blocks4 = Sandbox "blocks4" [V4] => [];
+    /// The same, IPv6.
+    Blocks6 = Sandbox "blocks6" [V6] => [];
+    /// Addresses in these blocks that are known not to be VIPs.
+    Direct4 = Sandbox "direct4" [V4] => [];
+    /// The same, IPv6.
+    Direct6 = Sandbox "direct6" [V6] => [];
     /// MAC of a node to the mark of the connections that entered there.
     Entries = Sandbox "entries" [Mac] => [Number];
     /// Port of DNS queries to the port that the resolver listens on.

@@ -1,0 +1,157 @@
+//! Loads VIPs on demand. Namespaces cannot share nftables sets, so a sandbox with very many VIPs
+//! gets only those that it uses: its start, its memory and each change then cost the same on a
+//! network of any size.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use crate::compile::vip;
+use crate::dataplane::{Dataplane, NetnsRef, OnDemand, Sandbox, Vips};
+use crate::kernel::state::{Integrity, Key, Netns, Object, Objects, Op, Set, Table};
+use crate::kernel::{Kernel, Look, SandboxLook};
+
+/// Most nftables elements that a sandbox gets in advance; they take about 40 ms. Only beyond this
+/// does the first packet to an address depend on the daemon.
+const PRELOADED_MAX: usize = 4096;
+/// Bits of an address within its block, as in sandbox.nft.
+const IN_BLOCK: u8 = 0xff;
+
+/// The addresses that each sandbox with on-demand VIPs has used.
+#[derive(Debug, Default)]
+pub(super) struct UsedAddresses(BTreeMap<String, Usage>);
+
+#[derive(Debug)]
+struct Usage {
+    netns: NetnsRef,
+    addresses: BTreeSet<IpAddr>,
+    /// Whether the previous packets had a new destination.
+    grew: bool,
+}
+
+impl UsedAddresses {
+    /// Returns `desired` without the VIPs that are left to be loaded on demand.
+    pub(super) fn narrow<'a>(
+        &mut self,
+        desired: &'a Dataplane,
+        kernel: &mut impl Kernel,
+    ) -> Cow<'a, Dataplane> {
+        let mut before = std::mem::take(&mut self.0);
+        let mut narrowed = Cow::Borrowed(desired);
+        for (key, sandbox) in &desired.sandboxes {
+            if desired.preload_vips
+                || !is_large(&sandbox.vips)
+                || !kernel.open_queue(key, &sandbox.netns)
+            {
+                continue;
+            }
+            let known = before.remove(key).filter(|usage| usage.netns == sandbox.netns);
+            let Some(mut usage) = known.or_else(|| adopt(kernel, key, sandbox)) else { continue };
+            usage.addresses.extend(own_addresses(sandbox, desired));
+            let (vips, direct) = split(&usage.addresses, &sandbox.vips);
+            let Dataplane { sandboxes, on_demand, .. } = narrowed.to_mut();
+            sandboxes.insert(key.clone(), Sandbox { vips: Arc::new(vips), ..sandbox.clone() });
+            on_demand.insert(key.clone(), OnDemand { blocks: blocks(&sandbox.vips), direct });
+            self.0.insert(key.clone(), usage);
+        }
+        narrowed
+    }
+
+    /// Records the destinations of held packets, and returns the operations that let them pass.
+    /// Returns `None` if the packets must be dropped.
+    pub(super) fn load(
+        &mut self,
+        key: &str,
+        sandbox: &Sandbox,
+        destinations: &BTreeSet<IpAddr>,
+    ) -> Option<Vec<Op>> {
+        let usage = self.0.get_mut(key)?;
+        let is_new = |address: &IpAddr| {
+            is_in_a_block(*address, &sandbox.vips) && usage.addresses.insert(*address)
+        };
+        let new: BTreeSet<IpAddr> = destinations.iter().copied().filter(is_new).collect();
+        // Packets to a known address may have been queued while it was being loaded. Later ones
+        // come from rules that are not ours, and would return forever.
+        if !std::mem::replace(&mut usage.grew, !new.is_empty()) && new.is_empty() {
+            return None;
+        }
+        let ((vips, direct), mut objects) = (split(&new, &sandbox.vips), Objects::new());
+        vip::compile(&mut objects, key, &vips);
+        vip::on_demand(&mut objects, &OnDemand { blocks: BTreeSet::new(), direct });
+        let add = |object| Op::add(Netns::Sandbox(key.to_owned()), object);
+        Some(objects.into_values().map(add).collect())
+    }
+}
+
+fn is_large(vips: &Vips) -> bool {
+    let mut elements = 0;
+    vips.values().any(|backends| {
+        elements += vip::element_count(backends);
+        elements > PRELOADED_MAX
+    })
+}
+
+/// Reads the addresses that a sandbox already has. They stay, because they may have connections.
+fn adopt(kernel: &mut impl Kernel, key: &str, sandbox: &Sandbox) -> Option<Usage> {
+    let (netns, links, sysctls) = (sandbox.netns.clone(), BTreeSet::new(), BTreeSet::new());
+    let look = SandboxLook { netns: Some(netns.clone()), links, sysctls, known_sets: &[] };
+    let mut seen = kernel.observe(&Look { host: None, sandboxes: [(key.to_owned(), look)].into() });
+    let objects = seen.state.namespaces.remove(&Netns::Sandbox(key.to_owned()))?;
+    let address = |key: &Key| match key {
+        Key::Element(Set::Vips4 | Set::Vips6 | Set::Direct4 | Set::Direct6, fields) => {
+            fields.first()?.address()
+        }
+        _ => None,
+    };
+    let addresses = match objects.get(&Key::Table(Table::Sandbox)) {
+        // The elements of an earlier version are not read, so any VIP may be in use.
+        Some(Object::Table(_, Integrity::Damaged)) => sandbox.vips.keys().copied().collect(),
+        _ => objects.keys().filter_map(address).collect(),
+    };
+    Some(Usage { netns, addresses, grew: false })
+}
+
+/// Returns the addresses of a sandbox and of its gateways, which never wait.
+fn own_addresses(sandbox: &Sandbox, desired: &Dataplane) -> impl Iterator<Item = IpAddr> {
+    let networks = sandbox.attachments.keys().filter_map(|on| desired.networks.get(on));
+    let gateways = networks.flat_map(|network| &network.subnets).map(|subnet| subnet.gateway);
+    let own = sandbox.attachments.values().flat_map(|port| &port.addresses);
+    own.map(|net| net.addr()).chain(gateways)
+}
+
+/// Divides addresses into VIPs and others.
+fn split(addresses: &BTreeSet<IpAddr>, all: &Vips) -> (Vips, BTreeSet<IpAddr>) {
+    let vips = addresses.iter().filter_map(|address| Some((*address, all.get(address)?.clone())));
+    let others = addresses.iter().filter(|address| !all.contains_key(address));
+    (vips.collect(), others.copied().collect())
+}
+
+/// Returns the first address of each block with a VIP, in one step for each block.
+fn blocks(vips: &Vips) -> BTreeSet<IpAddr> {
+    let next = |(_, last): &(IpAddr, IpAddr)| {
+        vips.range((Bound::Excluded(last), Bound::Unbounded)).next().map(|(vip, _)| block(*vip))
+    };
+    let blocks = std::iter::successors(vips.keys().next().copied().map(block), next);
+    blocks.map(|(first, _)| first).collect()
+}
+
+fn is_in_a_block(address: IpAddr, vips: &Vips) -> bool {
+    let (first, last) = block(address);
+    vips.range(first..=last).next().is_some()
+}
+
+/// Returns the first and the last address of the block of an address.
+fn block(address: IpAddr) -> (IpAddr, IpAddr) {
+    match address {
+        IpAddr::V4(v4) => {
+            let mask = Ipv4Addr::from_bits(IN_BLOCK.into());
+            ((v4 & !mask).into(), (v4 | mask).into())
+        }
+        IpAddr::V6(v6) => {
+            let mask = Ipv6Addr::from_bits(IN_BLOCK.into());
+            ((v6 & !mask).into(), (v6 | mask).into())
+        }
+    }
+}
