@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use ipnet::IpNet;
+use rpds::RedBlackTreeMapSync;
 use siphasher::sip::SipHasher24;
 
 use crate::wire::name;
@@ -27,7 +28,7 @@ pub struct NetworkNames {
     /// Canonical `<name>.<network>` of each address.
     pub reverse: BTreeMap<IpAddr, String>,
     /// Further names, which change less often and are reused by later zones.
-    pub shared: Arc<Names>,
+    pub shared: SharedNames,
 }
 
 /// Whether the node has received a complete set of names since it started.
@@ -46,12 +47,12 @@ pub enum Synced {
 #[derive(Clone, Debug, Default)]
 pub struct RemoteNameFilter {
     key: [u8; 16],
-    hashes: BTreeSet<u64>,
+    hashes: Arc<BTreeSet<u64>>,
 }
 
 impl RemoteNameFilter {
     /// Creates a filter; `hashes` are [`remote_name_hash`] values of the same key.
-    pub fn new(key: [u8; 16], hashes: BTreeSet<u64>) -> Self {
+    pub fn new(key: [u8; 16], hashes: Arc<BTreeSet<u64>>) -> Self {
         Self { key, hashes }
     }
 
@@ -124,26 +125,25 @@ pub(crate) struct Network {
     pub(crate) subnets: Vec<IpNet>,
     /// A name that is in both tables has all its addresses in this one.
     own: Names,
-    shared: Arc<Names>,
+    shared: SharedNames,
 }
 
 /// Names and their reverse records, in the form used for answers.
 #[derive(Clone, Debug, Default)]
-pub struct Names {
+struct Names {
     addresses: BTreeMap<String, Addresses>,
     pointers: BTreeMap<IpAddr, Vec<u8>>,
 }
 
 /// Addresses of one name by family, without duplicates.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Addresses {
     pub(crate) v4: Vec<Ipv4Addr>,
     pub(crate) v6: Vec<Ipv6Addr>,
 }
 
 impl Names {
-    /// Creates a table from values like those of [`NetworkNames`]. A name may occur repeatedly.
-    pub fn new(
+    fn new(
         names: impl IntoIterator<Item = (String, Vec<IpAddr>)>,
         reverse: impl IntoIterator<Item = (IpAddr, String)>,
     ) -> Self {
@@ -160,11 +160,55 @@ impl Names {
     }
 }
 
+/// Names that are changed one by one. Copies share their memory.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SharedNames {
+    /// The addresses of each name, and the number of its holders.
+    names: RedBlackTreeMapSync<String, (Addresses, usize)>,
+    pointers: RedBlackTreeMapSync<IpAddr, Vec<u8>>,
+}
+
+impl SharedNames {
+    /// Adds a holder of a name, with addresses that no other holder of it has.
+    pub fn add(&mut self, name: &str, addresses: &[IpAddr]) {
+        let name = name.to_ascii_lowercase();
+        let (mut all, holders) = self.names.get(&name).cloned().unwrap_or_default();
+        all.extend(addresses.iter().copied());
+        self.names.insert_mut(name, (all, holders + 1));
+    }
+
+    /// Reverts [`Self::add`]. The name exists until its last holder is removed.
+    pub fn remove(&mut self, name: &str, addresses: &[IpAddr]) {
+        let name = name.to_ascii_lowercase();
+        match self.names.get_mut(&name) {
+            Some((all, holders)) if *holders > 1 => {
+                let removed = BTreeSet::from_iter(addresses);
+                all.v4.retain(|address| !removed.contains(&IpAddr::V4(*address)));
+                all.v6.retain(|address| !removed.contains(&IpAddr::V6(*address)));
+                *holders -= 1;
+            }
+            _ => drop(self.names.remove_mut(&name)),
+        }
+    }
+
+    /// Sets or removes the canonical name of an address.
+    pub fn set_reverse(&mut self, address: IpAddr, name: Option<&str>) {
+        match name.and_then(name::encode) {
+            Some(name) => self.pointers.insert_mut(address, name),
+            None => drop(self.pointers.remove_mut(&address)),
+        }
+    }
+
+    fn addresses(&self, name: &str) -> Option<&Addresses> {
+        self.names.get(name).map(|(addresses, _)| addresses)
+    }
+}
+
 impl Network {
     fn new(input: NetworkNames) -> Self {
         let (mut own, shared) = (Names::new(input.names, input.reverse), input.shared);
         for (name, addresses) in &mut own.addresses {
-            if let Some(Addresses { v4, v6 }) = shared.addresses.get(name) {
+            if let Some(Addresses { v4, v6 }) = shared.addresses(name) {
                 let v6 = v6.iter().copied().map(IpAddr::V6);
                 addresses.extend(v4.iter().copied().map(IpAddr::V4).chain(v6));
             }
@@ -173,7 +217,7 @@ impl Network {
     }
 
     pub(crate) fn addresses(&self, name: &str) -> Option<&Addresses> {
-        self.own.addresses.get(name).or_else(|| self.shared.addresses.get(name))
+        self.own.addresses.get(name).or_else(|| self.shared.addresses(name))
     }
 
     /// Returns the canonical name of an address, in wire form.
@@ -206,10 +250,11 @@ mod tests {
     fn name_in_both_tables_has_the_addresses_of_both() {
         let [first, second] = [1, 2].map(|host| Ipv4Addr::new(10, 0, 0, host));
         let entry = |name: &str, address: Ipv4Addr| (name.to_owned(), vec![address.into()]);
-        let shared = Names::new([entry("Web", second), entry("db", second)], []);
+        let mut shared = SharedNames::default();
+        ["Web", "db"].iter().for_each(|name| shared.add(name, &[second.into()]));
         let network = Network::new(NetworkNames {
             names: [entry("web", first)].into(),
-            shared: Arc::new(shared),
+            shared,
             ..NetworkNames::default()
         });
         assert_eq!(network.addresses("web").unwrap().v4, [first, second]);

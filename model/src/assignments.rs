@@ -10,6 +10,7 @@ mod ingress;
 mod items;
 mod labels;
 mod policy;
+mod services;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,6 +28,7 @@ pub use self::{
     items::Items,
     labels::{ServiceLabels, label_hash, label_key},
     policy::PolicyItem,
+    services::{ServiceGroups, ServiceItems},
 };
 use crate::{
     id::{AttachmentId, ClusterId, NetworkId, NodeId, ServiceId, TaskId},
@@ -96,7 +98,7 @@ pub struct ClusterItem {
     /// Addresses of the managers, to reconnect when the current one fails.
     pub managers: BTreeSet<SocketAddr>,
     /// Hashes ([`label_hash`]) of all names in use in the cluster.
-    pub labels: BTreeSet<u64>,
+    pub labels: Arc<BTreeSet<u64>>,
     /// Serial numbers of revoked client certificates that have not expired.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub revoked_clients: BTreeSet<String>,
@@ -352,7 +354,7 @@ impl State {
             wireguard_port: cluster.spec.wireguard_port,
             members: self.nodes().map(|node| node.description.data_path).collect(),
             managers: managers.map(|node| node.description.address).collect(),
-            labels: labels.hashes().chain(external).collect(),
+            labels: labels.with(external),
             roots: cluster.roots(),
         };
         Some((Key::Cluster, Item::Cluster(item)))

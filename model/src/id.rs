@@ -39,6 +39,10 @@ macro_rules! id {
                 Self(bytes)
             }
 
+            pub const fn first_byte(&self) -> u8 {
+                self.0[0]
+            }
+
             /// Returns the short form: the first 12 hex digits.
             pub fn short(&self) -> String {
                 with_hex(&self.0[..SHORT / 2], str::to_owned)

@@ -26,8 +26,6 @@ const LARGE: &[u8; 8] = b"weftasg2";
 const CHANGES: &[u8; 8] = b"weftchg1";
 /// Encoded size from which assignments count as large.
 const LARGE_BYTES: usize = 64 * 1024;
-/// Large assignments are written again once their changes have this fraction of their size.
-const CHANGES_PART: usize = 8;
 
 /// Error of saving the assignments.
 #[derive(Debug, thiserror::Error)]
@@ -52,7 +50,9 @@ pub struct Cache {
 struct Base {
     assignments: Assignments,
     checksum: u32,
-    bytes: usize,
+    /// Bytes of changes that may still be written. At first as many as the base has: writing it
+    /// again then at most doubles the cost, and makes the changes small.
+    budget: usize,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -111,9 +111,10 @@ impl Cache {
 
     fn save_all_or_changes(&self, assignments: Cow<'_, Assignments>) -> io::Result<()> {
         let mut base = self.lock();
-        if let Some(base) = base.as_ref().filter(|_| self.directory.join(FILE).exists()) {
+        if let Some(base) = base.as_mut().filter(|_| self.directory.join(FILE).exists()) {
             let body = encode(&base.changes_to(&assignments))?;
-            if body.len() < base.bytes / CHANGES_PART {
+            if let Some(left) = base.budget.checked_sub(body.len()) {
+                base.budget = left;
                 return self.write(CHANGES_FILE, CHANGES, &body);
             }
         }
@@ -125,7 +126,7 @@ impl Cache {
         *base = is_large.then(|| Base {
             assignments: assignments.into_owned(),
             checksum: crc32fast::hash(&body),
-            bytes: body.len(),
+            budget: body.len(),
         });
         Ok(())
     }
@@ -235,15 +236,17 @@ mod tests {
         assert_eq!(save(services(2, 1..1001)), base);
         assert_eq!(save(services(3, 0..1002)), base);
         let earlier = fs::read(&changes).unwrap();
-        assert_ne!(save(services(4, 500..1500)), base);
+        assert_ne!(save(services(4, 1000..2000)), base);
         // A crash has left the changes to the earlier base.
         fs::write(&changes, &earlier).unwrap();
-        assert_eq!(cache.load(), Some(services(4, 500..1500)));
+        assert_eq!(cache.load(), Some(services(4, 1000..2000)));
         // Without its changes, the base may be older than what was acknowledged.
         fs::write(&changes, &earlier[..earlier.len() - 1]).unwrap();
         assert_eq!(cache.load(), None);
         fs::remove_file(&all).unwrap();
-        save(services(5, 500..1501));
+        let base = save(services(5, 0..1000));
+        let rewrites = (6..20).filter(|revision| save(services(*revision, 0..1200)) != base);
+        assert!((5..14).contains(&rewrites.count()), "the same changes are not written forever");
     }
 
     #[test]

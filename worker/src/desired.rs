@@ -9,12 +9,12 @@ use std::{
 };
 
 use ipnet::IpNet;
-use weft_dns::{Names, NetworkNames};
+use weft_dns::{NetworkNames, SharedNames};
 use weft_model::{
     Assignments, AttachmentId, NetworkId, NodeId, ServiceId, Task, TaskId,
     assignments::{
         ClusterItem, EndpointItem, Item, Key, NetworkItem, NodeItem, PeerItem, Segment,
-        ServiceItem, Visibility,
+        ServiceItem, ServiceItems, Visibility,
     },
     object::{ExternalAttachment, Holder},
 };
@@ -102,7 +102,7 @@ pub struct AssignmentIndex<'a> {
     /// External namespaces on this node.
     pub externals: BTreeMap<AttachmentId, &'a ExternalAttachment>,
     /// Items of the services; there may be too many to index them each time.
-    services: Option<&'a Arc<BTreeMap<Key, Item>>>,
+    services: Option<&'a ServiceItems>,
     /// Addresses of the tasks that take part in DNS and VIPs.
     visible: BTreeMap<(ServiceId, NetworkId), Vec<IpAddr>>,
 }
@@ -158,7 +158,7 @@ impl<'a> AssignmentIndex<'a> {
 
     /// Returns a service with a name on one of the node's networks.
     pub fn service(&self, id: ServiceId) -> Option<&'a ServiceItem> {
-        match self.services?.get(&Key::Service(id))? {
+        match self.services?.get(id)? {
             Item::Service(service) => Some(service),
             _ => None,
         }
@@ -166,7 +166,7 @@ impl<'a> AssignmentIndex<'a> {
 
     /// Returns all services with a name on one of the node's networks.
     pub fn services(&self) -> impl Iterator<Item = (ServiceId, &'a Arc<ServiceItem>)> + use<'a> {
-        self.services.into_iter().flat_map(|items| services_in(items))
+        self.services.into_iter().flat_map(services_in)
     }
 
     /// Returns a member of a network, and that network.
@@ -253,7 +253,7 @@ impl<'a> AssignmentIndex<'a> {
 
     /// Returns the names on a network. A name whose holders are all hidden is kept without
     /// addresses, so that it is not forwarded to other servers.
-    fn names(&self, id: NetworkId, item: &NetworkItem, services: Arc<Names>) -> NetworkNames {
+    fn names(&self, id: NetworkId, item: &NetworkItem, services: SharedNames) -> NetworkNames {
         let mut names: BTreeMap<String, Vec<IpAddr>> = BTreeMap::new();
         let mut reverse = BTreeMap::new();
         for member in self.endpoints.values().filter(|member| member.network == id) {
@@ -285,9 +285,7 @@ impl<'a> AssignmentIndex<'a> {
     }
 }
 
-fn services_in(
-    items: &BTreeMap<Key, Item>,
-) -> impl Iterator<Item = (ServiceId, &Arc<ServiceItem>)> {
+fn services_in(items: &ServiceItems) -> impl Iterator<Item = (ServiceId, &Arc<ServiceItem>)> {
     items.iter().filter_map(|entry| match entry {
         (Key::Service(id), Item::Service(service)) => Some((*id, service)),
         _ => None,

@@ -119,6 +119,7 @@ impl Waiter<'_> {
             from_revision: self.revision,
             objects: vec!["service".into(), "task".into()],
             service: self.id.clone(),
+            skip_other_services: true,
             ..Default::default()
         };
         Ok(self.client.watch().watch(request).await?.into_inner())

@@ -41,7 +41,7 @@ pub fn network(key: &str, name: &str, subnets: &[&str], names: &[(&str, &[&str])
 
 pub fn remote_names(labels: &[&str]) -> RemoteNameFilter {
     let hashes: BTreeSet<u64> = labels.iter().map(|label| remote_name_hash(&KEY, label)).collect();
-    RemoteNameFilter::new(KEY, hashes)
+    RemoteNameFilter::new(KEY, hashes.into())
 }
 
 /// Returns two networks that a client may be on, and a third.

@@ -75,6 +75,7 @@ struct Filter {
     /// Some of [`WORDS`]; empty for all.
     objects: Vec<String>,
     service: Option<ServiceId>,
+    skip_other_services: bool,
 }
 
 impl Filter {
@@ -87,14 +88,20 @@ impl Filter {
             "" => None,
             text => Some(resolve::service(state, text)?.id),
         };
-        Ok(Self { objects: request.objects.clone(), service })
+        Ok(Self {
+            objects: request.objects.clone(),
+            service,
+            skip_other_services: request.skip_other_services,
+        })
     }
 
     fn wants(&self, event: &Event) -> bool {
         let (word, of_service) = match &event.object {
             Object::Node(_) => ("node", true),
             Object::Network(_) => ("network", true),
-            Object::Service(_) => ("service", true),
+            Object::Service(it) => {
+                ("service", !self.skip_other_services || self.service == Some(it.id))
+            }
             Object::Task(task) => ("task", self.service.is_none_or(|id| task.service == id)),
         };
         of_service && (self.objects.is_empty() || self.objects.iter().any(|it| it == word))

@@ -2,13 +2,13 @@
 //! the assignments that are the same for many nodes.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, PoisonError},
 };
 
 use weft_model::{
-    Change, NodeId, State,
-    assignments::{Group, Item, Key, ServiceLabels},
+    Change, NetworkId, NodeId, State,
+    assignments::{Group, Item, Key, ServiceGroups, ServiceItems, ServiceLabels},
     schema::Level,
     state::differences,
 };
@@ -21,7 +21,10 @@ type Items = Arc<BTreeMap<Key, Arc<(Key, Item)>>>;
 
 /// The shared items of one node.
 #[derive(Debug, Default)]
-pub(super) struct Groups(BTreeMap<Group, Items>);
+pub(super) struct Groups {
+    services: BTreeMap<NetworkId, ServiceItems>,
+    others: BTreeMap<Group, Items>,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Changes(Mutex<Seen>);
@@ -34,6 +37,7 @@ struct Seen {
     /// Revision of the last change since then that affected a node.
     by_node: BTreeMap<NodeId, u64>,
     groups: BTreeMap<Group, Cached>,
+    services: ServiceGroups,
     labels: ServiceLabels,
 }
 
@@ -59,9 +63,7 @@ impl Changes {
         }
         let state = Arc::clone(&seen.state);
         let changed = seen.by_node.get(&node).copied().unwrap_or(seen.all_nodes);
-        let groups = since.is_none_or(|since| changed > since).then(|| {
-            Groups(state.groups(node).into_iter().map(|group| (group, seen.items(group))).collect())
-        });
+        let groups = since.is_none_or(|since| changed > since).then(|| seen.groups_of(node));
         (state, groups)
     }
 }
@@ -77,18 +79,26 @@ impl Seen {
         }
         self.by_node.extend(concerned.nodes.into_iter().map(|node| (node, state.revision())));
         for network in concerned.networks {
-            let (members, services) = (Group::Members(network), Group::Services(network));
-            if state.network(network).is_none() {
-                self.groups.remove(&members);
-                self.groups.remove(&services);
-                continue;
-            }
-            self.groups.entry(members).or_default().is_current = false;
-            if concerned.service_networks.contains(&network) {
-                self.groups.entry(services).or_default().is_current = false;
+            let members = Group::Members(network);
+            match state.network(network) {
+                Some(_) => self.groups.entry(members).or_default().is_current = false,
+                None => drop(self.groups.remove(&members)),
             }
         }
+        self.services.advance(&self.state, &state);
         self.state = state;
+    }
+
+    fn groups_of(&mut self, node: NodeId) -> Groups {
+        let mut groups = Groups::default();
+        for group in self.state.groups(node) {
+            if let Group::Services(network) = group {
+                groups.services.insert(network, self.services.of(&self.state, network));
+            } else {
+                groups.others.insert(group, self.items(group));
+            }
+        }
+        groups
     }
 
     fn items(&mut self, group: Group) -> Items {
@@ -110,16 +120,18 @@ impl Seen {
 
 impl Groups {
     pub(super) fn item_count(&self) -> usize {
-        self.0.values().map(|items| items.len()).sum()
+        let services = self.services.values().map(ServiceItems::len);
+        self.others.values().map(|items| items.len()).chain(services).sum()
     }
 
     /// Returns the changes that turn these items into those of `next`, for a node of `level`.
     pub(super) fn changes_to(&self, next: &Self, level: Level) -> Vec<Change> {
-        let items = differences(self.0.iter(), next.0.iter()).into_iter().flat_map(|group| {
-            let [old, new] =
-                [group.old, group.new].map(|it| it.into_iter().flat_map(|items| items.iter()));
-            differences(old, new)
-        });
+        let items =
+            differences(self.others.iter(), next.others.iter()).into_iter().flat_map(|group| {
+                let [old, new] =
+                    [group.old, group.new].map(|it| it.into_iter().flat_map(|items| items.iter()));
+                differences(old, new)
+            });
         let changes = items.filter_map(|pair| match pair.new {
             Some(new) => {
                 let old = pair.old.filter(|_| level >= PATCHES);
@@ -128,6 +140,12 @@ impl Groups {
             }
             None => pair.old.map(|old| Change::Drop(old.0)),
         });
-        changes.collect()
+        let networks = BTreeSet::from_iter(self.services.keys().chain(next.services.keys()));
+        let services = networks.into_iter().flat_map(|network| {
+            let [old, new] =
+                [self, next].map(|it| it.services.get(network).cloned().unwrap_or_default());
+            old.changes_to(&new)
+        });
+        changes.chain(services).collect()
     }
 }

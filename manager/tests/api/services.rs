@@ -243,3 +243,28 @@ async fn parallel_writes_share_no_address_and_lose_no_update() {
     let web = state.services().find(|service| service.spec.name == "web").unwrap();
     assert_eq!(web.spec.force_update, CLIENTS);
 }
+
+#[tokio::test]
+async fn a_watch_of_one_service_skips_the_others_on_request() {
+    use weft_proto::v1::{
+        WatchRequest, watch_response::Object, watch_service_client::WatchServiceClient,
+    };
+    let node = Node::first().await;
+    network(&node).await;
+    let mut client = ServiceServiceClient::new(node.local());
+    for name in ["web", "other"] {
+        create(&mut client, ServiceSpec { name: name.into(), ..web(0, "a") }).await.unwrap();
+    }
+    for (skip_other_services, expected) in [(false, &["other", "web"][..]), (true, &["web"])] {
+        let (objects, service) = (vec!["service".into()], "web".into());
+        let request = WatchRequest { objects, service, skip_other_services, ..Default::default() };
+        let mut stream =
+            WatchServiceClient::new(node.local()).watch(request).await.unwrap().into_inner();
+        let mut names = Vec::new();
+        while let Some(Object::Service(service)) = stream.message().await.unwrap().unwrap().object {
+            names.push(service.spec.unwrap().name);
+        }
+        names.sort();
+        assert_eq!(names, expected);
+    }
+}

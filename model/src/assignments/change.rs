@@ -72,9 +72,7 @@ impl Assignments {
     pub fn changes_to(&self, next: &Self) -> Vec<Change> {
         let (old, new) = (&self.items, &next.items);
         let mut changes = changes_between(old.others(), new.others());
-        if !Arc::ptr_eq(old.services(), new.services()) {
-            changes.extend(changes_between(old.services(), new.services()));
-        }
+        changes.extend(old.services().changes_to(new.services()));
         changes
     }
 
@@ -89,9 +87,9 @@ impl Assignments {
                     self.items.remove(&key);
                 }
                 Change::Cluster { members, labels } => {
-                    if let Some(Item::Cluster(cluster)) = self.items.get_mut(&Key::Cluster) {
+                    if let Some(cluster) = self.items.cluster_mut() {
                         members.apply(&mut cluster.members);
-                        labels.apply(&mut cluster.labels);
+                        labels.apply(Arc::make_mut(&mut cluster.labels));
                     }
                 }
             }
@@ -100,7 +98,10 @@ impl Assignments {
     }
 }
 
-fn changes_between(old: &BTreeMap<Key, Item>, next: &BTreeMap<Key, Item>) -> Vec<Change> {
+pub(super) fn changes_between(
+    old: &BTreeMap<Key, Item>,
+    next: &BTreeMap<Key, Item>,
+) -> Vec<Change> {
     let (mut old, mut gone, mut new) = (old.iter().peekable(), Vec::new(), Vec::new());
     for (key, item) in next {
         while let Some((key, _)) = old.next_if(|(old, _)| *old < key) {
@@ -125,7 +126,7 @@ mod tests {
             wireguard_port: 51820,
             members: numbers.iter().map(|number| [192, 0, 2, *number].into()).collect(),
             managers: BTreeSet::new(),
-            labels: numbers.iter().copied().map(u64::from).collect(),
+            labels: Arc::new(numbers.iter().copied().map(u64::from).collect()),
             revoked_clients: BTreeSet::new(),
             roots: None,
         })

@@ -1,25 +1,23 @@
 //! The map of a node's assignments.
 
-use std::{collections::BTreeMap, ops::Index, sync::Arc};
+use std::{collections::BTreeMap, ops::Index};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeMap as _};
 
-use super::{Item, Key};
+use super::{ClusterItem, Item, Key, ServiceItems};
 use crate::id::ServiceId;
 
 const FIRST_SERVICE: Key = Key::Service(ServiceId::from_bytes([u8::MIN; 32]));
 
-/// Items in the order of their keys. A network may have thousands of services, so copies share
-/// those until one of them changes.
+/// Items in the order of their keys.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Items {
-    services: Arc<BTreeMap<Key, Item>>,
+    services: ServiceItems,
     others: BTreeMap<Key, Item>,
 }
 
 impl Items {
-    /// Returns the items of services. Equal pointers imply equal contents.
-    pub fn services(&self) -> &Arc<BTreeMap<Key, Item>> {
+    pub fn services(&self) -> &ServiceItems {
         &self.services
     }
 
@@ -34,19 +32,31 @@ impl Items {
     }
 
     pub fn get(&self, key: &Key) -> Option<&Item> {
-        if matches!(key, Key::Service(_)) { self.services.get(key) } else { self.others.get(key) }
+        match key {
+            Key::Service(id) => self.services.get(*id),
+            _ => self.others.get(key),
+        }
     }
 
-    pub fn get_mut(&mut self, key: &Key) -> Option<&mut Item> {
-        self.part_mut(key).get_mut(key)
+    pub(super) fn cluster_mut(&mut self) -> Option<&mut ClusterItem> {
+        match self.others.get_mut(&Key::Cluster)? {
+            Item::Cluster(cluster) => Some(cluster),
+            _ => None,
+        }
     }
 
     pub fn insert(&mut self, key: Key, item: Item) -> Option<Item> {
-        self.part_mut(&key).insert(key, item)
+        match key {
+            Key::Service(id) => self.services.insert(id, item),
+            _ => self.others.insert(key, item),
+        }
     }
 
     pub fn remove(&mut self, key: &Key) -> Option<Item> {
-        self.part_mut(key).remove(key)
+        match key {
+            Key::Service(id) => self.services.remove(*id),
+            _ => self.others.remove(key),
+        }
     }
 
     pub fn remove_secrets(&mut self) {
@@ -69,20 +79,13 @@ impl Items {
     pub fn values(&self) -> impl Iterator<Item = &Item> {
         self.iter().map(|(_, item)| item)
     }
-
-    fn part_mut(&mut self, key: &Key) -> &mut BTreeMap<Key, Item> {
-        match key {
-            Key::Service(_) => Arc::make_mut(&mut self.services),
-            _ => &mut self.others,
-        }
-    }
 }
 
 impl Index<&Key> for Items {
     type Output = Item;
 
     fn index(&self, key: &Key) -> &Item {
-        if matches!(key, Key::Service(_)) { &self.services[key] } else { &self.others[key] }
+        self.get(key).expect("no item for the key")
     }
 }
 

@@ -1,6 +1,9 @@
 //! Keyed hashes of the names in use, from which a node can tell that a name exists.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use siphasher::sip::SipHasher24;
 
@@ -24,9 +27,13 @@ pub fn label_key(cluster: ClusterId) -> [u8; 16] {
     key
 }
 
-/// The hashes of the names and aliases of all services, each with the number of its uses.
+/// The hashes of the names and aliases of all services.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct ServiceLabels(BTreeMap<u64, usize>);
+pub struct ServiceLabels {
+    hashes: Arc<BTreeSet<u64>>,
+    /// Number of uses of each hash.
+    uses: BTreeMap<u64, usize>,
+}
 
 impl ServiceLabels {
     pub fn of(state: &State) -> Self {
@@ -47,20 +54,34 @@ impl ServiceLabels {
         for service in old.changed_services(new) {
             service.new.inspect(|service| self.add(&key, service));
             for hash in service.old.into_iter().flat_map(|service| hashes(&key, service)) {
-                match self.0.get_mut(&hash) {
+                match self.uses.get_mut(&hash) {
                     Some(uses) if *uses > 1 => *uses -= 1,
-                    _ => drop(self.0.remove(&hash)),
+                    _ => {
+                        self.uses.remove(&hash);
+                        Arc::make_mut(&mut self.hashes).remove(&hash);
+                    }
                 }
             }
         }
     }
 
-    pub(super) fn hashes(&self) -> impl Iterator<Item = u64> {
-        self.0.keys().copied()
+    /// Returns the hashes and `others`. Without others, nothing is copied.
+    pub(super) fn with(&self, others: impl Iterator<Item = u64>) -> Arc<BTreeSet<u64>> {
+        let mut all = Arc::clone(&self.hashes);
+        for hash in others {
+            Arc::make_mut(&mut all).insert(hash);
+        }
+        all
     }
 
     fn add(&mut self, key: &[u8; 16], service: &Service) {
-        hashes(key, service).for_each(|hash| *self.0.entry(hash).or_default() += 1);
+        for hash in hashes(key, service) {
+            let uses = self.uses.entry(hash).or_default();
+            *uses += 1;
+            if *uses == 1 {
+                Arc::make_mut(&mut self.hashes).insert(hash);
+            }
+        }
     }
 }
 

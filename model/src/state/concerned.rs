@@ -17,10 +17,8 @@ use crate::{
 pub struct Concerned {
     pub all_nodes: bool,
     pub nodes: BTreeSet<NodeId>,
-    /// Networks whose members may differ.
+    /// Networks whose members or services may differ.
     pub networks: BTreeSet<NetworkId>,
-    /// Networks whose services may differ; a subset of `networks`.
-    pub service_networks: BTreeSet<NetworkId>,
 }
 
 impl Concerned {
@@ -58,13 +56,12 @@ impl State {
             touched.networks.extend(next.networks().map(|network| network.id));
         }
         for service in services.iter().flat_map(Pair::any) {
-            touched.service_networks.extend(service.spec.networks.iter().map(|it| it.network));
+            touched.networks.extend(service.spec.networks.iter().map(|it| it.network));
             touched.nodes.extend(next.tasks_of(service.id).filter_map(|task| task.node));
             // Older tasks may be on networks that the service has left.
             let used = next.tasks_of(service.id).flat_map(|task| task.networks.iter());
             touched.networks.extend(used.map(|usage| usage.network));
         }
-        touched.networks.extend(&touched.service_networks);
         for attachment in self.attachments.differences(&next.attachments) {
             touched.nodes.extend(attachment.any().filter_map(|attachment| attachment.node));
             touched.networks.extend(attachment.any().map(|attachment| attachment.network));

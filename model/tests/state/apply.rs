@@ -423,10 +423,18 @@ proptest! {
     ) {
         let mut state = started();
         let mut held = state.assignments(node(0));
+        let mut groups = weft_model::assignments::ServiceGroups::default();
         for (index, what) in tries.into_iter().enumerate() {
             let command = command(&state, what);
             let proposal = Proposal { request: None, now: Time(1), commands: vec![command] };
+            let before = state.clone();
             state.apply(index as u64 + 2, &proposal);
+            groups.advance(&before, &state);
+            for network in state.networks() {
+                let items = groups.of(&state, network.id);
+                let items = Vec::from_iter(items.iter().map(|(key, item)| (*key, item.clone())));
+                prop_assert_eq!(items, state.group_items(weft_model::assignments::Group::Services(network.id)));
+            }
             let next = state.assignments(node(0));
             let changes = held.changes_to(&next);
             held.take(changes, next.revision);

@@ -29,6 +29,33 @@ struct Usage {
     addresses: BTreeSet<IpAddr>,
     /// Whether the previous packets had a new destination.
     grew: bool,
+    /// Kept until the addresses or the desired VIPs change.
+    narrowed: Option<Narrowed>,
+}
+
+#[derive(Debug)]
+struct Narrowed {
+    all: Arc<Vips>,
+    used: Arc<Vips>,
+    on_demand: OnDemand,
+}
+
+impl Usage {
+    /// Records an address, and returns whether it is new.
+    fn insert(&mut self, address: IpAddr) -> bool {
+        let is_new = self.addresses.insert(address);
+        self.narrowed.take_if(|_| is_new);
+        is_new
+    }
+
+    fn narrow(&mut self, all: &Arc<Vips>) -> &Narrowed {
+        self.narrowed.take_if(|narrowed| !Arc::ptr_eq(&narrowed.all, all));
+        self.narrowed.get_or_insert_with(|| {
+            let (used, direct) = split(&self.addresses, all);
+            let on_demand = OnDemand { blocks: blocks(all), direct };
+            Narrowed { all: Arc::clone(all), used: Arc::new(used), on_demand }
+        })
+    }
 }
 
 impl UsedAddresses {
@@ -39,7 +66,7 @@ impl UsedAddresses {
         kernel: &mut impl Kernel,
     ) -> Cow<'a, Dataplane> {
         let mut before = std::mem::take(&mut self.0);
-        let mut narrowed = Cow::Borrowed(desired);
+        let mut result = Cow::Borrowed(desired);
         for (key, sandbox) in &desired.sandboxes {
             if desired.preload_vips
                 || !is_large(&sandbox.vips)
@@ -49,14 +76,19 @@ impl UsedAddresses {
             }
             let known = before.remove(key).filter(|usage| usage.netns == sandbox.netns);
             let Some(mut usage) = known.or_else(|| adopt(kernel, key, sandbox)) else { continue };
-            usage.addresses.extend(own_addresses(sandbox, desired));
-            let (vips, direct) = split(&usage.addresses, &sandbox.vips);
-            let Dataplane { sandboxes, on_demand, .. } = narrowed.to_mut();
-            sandboxes.insert(key.clone(), Sandbox { vips: Arc::new(vips), ..sandbox.clone() });
-            on_demand.insert(key.clone(), OnDemand { blocks: blocks(&sandbox.vips), direct });
+            for address in own_addresses(sandbox, desired) {
+                usage.insert(address);
+            }
+            let narrowed = usage.narrow(&sandbox.vips);
+            let Dataplane { sandboxes, on_demand, .. } = result.to_mut();
+            sandboxes.insert(
+                key.clone(),
+                Sandbox { vips: Arc::clone(&narrowed.used), ..sandbox.clone() },
+            );
+            on_demand.insert(key.clone(), narrowed.on_demand.clone());
             self.0.insert(key.clone(), usage);
         }
-        narrowed
+        result
     }
 
     /// Records the destinations of held packets, and returns the operations that let them pass.
@@ -68,9 +100,8 @@ impl UsedAddresses {
         destinations: &BTreeSet<IpAddr>,
     ) -> Option<Vec<Op>> {
         let usage = self.0.get_mut(key)?;
-        let is_new = |address: &IpAddr| {
-            is_in_a_block(*address, &sandbox.vips) && usage.addresses.insert(*address)
-        };
+        let is_new =
+            |address: &IpAddr| is_in_a_block(*address, &sandbox.vips) && usage.insert(*address);
         let new: BTreeSet<IpAddr> = destinations.iter().copied().filter(is_new).collect();
         // Packets to a known address may have been queued while it was being loaded. Later ones
         // come from rules that are not ours, and would return forever.
@@ -110,7 +141,7 @@ fn adopt(kernel: &mut impl Kernel, key: &str, sandbox: &Sandbox) -> Option<Usage
         Some(Object::Table(_, Integrity::Damaged)) => sandbox.vips.keys().copied().collect(),
         _ => objects.keys().filter_map(address).collect(),
     };
-    Some(Usage { netns, addresses, grew: false })
+    Some(Usage { netns, addresses, grew: false, narrowed: None })
 }
 
 /// Returns the addresses of a sandbox and of its gateways, which never wait.

@@ -1,12 +1,16 @@
-//! Virtual addresses and DNS names of services. A network may have thousands of them, so they are
-//! derived once and shared by all sandboxes and reconciliations until a service or backend changes.
+//! Virtual addresses and DNS names of services. A network may have thousands of them, so all
+//! sandboxes and reconciliations share them, and only those of changed services are derived again.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::{Arc, Mutex, PoisonError},
+};
 
-use weft_dns::Names;
+use weft_dns::SharedNames;
 use weft_model::{
-    NetworkId, ServiceId,
-    assignments::{Item, Key},
+    Change, NetworkId, ServiceId,
+    assignments::{Item, Key, ServiceItems},
     spec::EndpointMode,
 };
 use weft_overlay::Vips;
@@ -18,20 +22,31 @@ use super::{AssignmentIndex, services_in};
 pub struct ServiceTables {
     inputs: Inputs,
     networks: BTreeMap<NetworkId, Table>,
+    /// The VIPs of sandboxes that are on several networks, by these networks.
+    merged: Mutex<BTreeMap<BTreeSet<NetworkId>, Arc<Vips>>>,
 }
 
 /// Everything that the tables are derived from.
 #[derive(Debug, Default)]
 struct Inputs {
     networks: BTreeMap<NetworkId, String>,
-    services: Arc<BTreeMap<Key, Item>>,
+    services: ServiceItems,
     backends: BTreeMap<(ServiceId, NetworkId), Vec<IpAddr>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default, PartialEq)]
 struct Table {
     vips: Arc<Vips>,
-    names: Arc<Names>,
+    names: SharedNames,
+}
+
+/// What one service has on one network.
+struct Records<'a> {
+    names: Vec<(String, &'a [IpAddr])>,
+    vips: &'a [IpAddr],
+    /// Name in the reverse records of the VIPs.
+    canonical: String,
+    tasks: &'a [IpAddr],
 }
 
 impl ServiceTables {
@@ -41,68 +56,112 @@ impl ServiceTables {
         tables
     }
 
-    /// Derives the tables again if their inputs have changed.
+    /// Applies the changes since the last call.
     pub fn update(&mut self, index: &AssignmentIndex<'_>) {
-        let inputs = Inputs {
+        let new = Inputs {
             networks: index.networks.iter().map(|(id, it)| (*id, it.name.clone())).collect(),
             services: index.services.cloned().unwrap_or_default(),
             backends: index.visible.clone(),
         };
-        if !inputs.is_same_as(&self.inputs) {
-            let networks = inputs.networks.iter();
-            self.networks = networks.map(|(id, name)| (*id, inputs.table(*id, name))).collect();
+        let old = std::mem::replace(&mut self.inputs, new);
+        let (new, changed) = (&self.inputs, old.changed_services(&self.inputs));
+        if !changed.is_empty() || old.networks != new.networks {
+            self.merged = Mutex::default();
         }
-        self.inputs = inputs;
+        self.networks.retain(|id, _| old.networks.get(id) == new.networks.get(id));
+        for &network in new.networks.keys() {
+            if let Some(table) = self.networks.get_mut(&network) {
+                // An address may have moved to another service, so all are removed first.
+                changed
+                    .iter()
+                    .filter_map(|id| old.records(*id, network))
+                    .for_each(|it| table.remove(&it));
+                changed
+                    .iter()
+                    .filter_map(|id| new.records(*id, network))
+                    .for_each(|it| table.add(&it));
+            } else {
+                let table = self.networks.entry(network).or_default();
+                let all = services_in(&new.services).filter_map(|(id, _)| new.records(id, network));
+                all.for_each(|it| table.add(&it));
+            }
+        }
     }
 
     /// Returns the VIPs of a sandbox on these networks.
     pub(super) fn vips(&self, networks: impl Iterator<Item = NetworkId>) -> Arc<Vips> {
-        let all = networks.filter_map(|id| Some(&self.networks.get(&id)?.vips));
-        match all.filter(|vips| !vips.is_empty()).collect::<Vec<_>>()[..] {
-            [only] => Arc::clone(only),
-            ref several => Arc::new(several.iter().flat_map(|vips| Vips::clone(vips)).collect()),
+        let all = networks.filter_map(|id| Some((id, &self.networks.get(&id)?.vips)));
+        match &all.filter(|(_, vips)| !vips.is_empty()).collect::<Vec<_>>()[..] {
+            [(_, only)] => Arc::clone(only),
+            several => {
+                let merge =
+                    || Arc::new(several.iter().flat_map(|(_, vips)| Vips::clone(vips)).collect());
+                let mut merged = self.merged.lock().unwrap_or_else(PoisonError::into_inner);
+                Arc::clone(
+                    merged.entry(several.iter().map(|(id, _)| *id).collect()).or_insert_with(merge),
+                )
+            }
         }
     }
 
-    pub(super) fn names(&self, network: NetworkId) -> Arc<Names> {
-        self.networks.get(&network).map(|table| Arc::clone(&table.names)).unwrap_or_default()
+    pub(super) fn names(&self, network: NetworkId) -> SharedNames {
+        self.networks.get(&network).map(|table| table.names.clone()).unwrap_or_default()
     }
 }
 
 impl Inputs {
-    fn is_same_as(&self, other: &Self) -> bool {
-        (&self.networks, &self.backends) == (&other.networks, &other.backends)
-            && (Arc::ptr_eq(&self.services, &other.services) || self.services == other.services)
+    /// Returns the services whose item or backends differ in `next`.
+    fn changed_services(&self, next: &Self) -> BTreeSet<ServiceId> {
+        let items =
+            self.services.changes_to(&next.services).into_iter().filter_map(
+                |change| match change {
+                    Change::Set(Key::Service(id), _) | Change::Drop(Key::Service(id)) => Some(id),
+                    _ => None,
+                },
+            );
+        let keys = self.backends.keys().chain(next.backends.keys());
+        let backends = keys.filter(|key| self.backends.get(key) != next.backends.get(key));
+        items.chain(backends.map(|(service, _)| *service)).collect()
     }
 
-    fn table(&self, network: NetworkId, network_name: &str) -> Table {
-        let (mut vips, mut names, mut reverse) = (Vec::new(), Vec::new(), Vec::new());
-        for (id, service) in services_in(&self.services) {
-            let Some(here) = service.networks.get(&network) else { continue };
-            let tasks = self.backends.get(&(id, network)).map_or(&[][..], Vec::as_slice);
-            let answer = match service.endpoint_mode {
-                EndpointMode::Vip => &here.vips,
-                EndpointMode::Dnsrr => tasks,
-            };
-            for name in std::iter::once(&service.name).chain(&here.aliases) {
-                names.push((format!("tasks.{name}"), tasks.to_vec()));
-                names.push((name.clone(), answer.to_vec()));
-            }
-            for vip in &here.vips {
-                let backends = tasks.iter().filter(|task| task.is_ipv4() == vip.is_ipv4());
-                vips.push((*vip, backends.copied().collect()));
-                reverse.push((*vip, format!("{}.{network_name}", service.name)));
-            }
+    fn records(&self, id: ServiceId, network: NetworkId) -> Option<Records<'_>> {
+        let Item::Service(service) = self.services.get(id)? else { return None };
+        let here = service.networks.get(&network)?;
+        let tasks = self.backends.get(&(id, network)).map_or(&[][..], Vec::as_slice);
+        let answer = match service.endpoint_mode {
+            EndpointMode::Vip => &here.vips,
+            EndpointMode::Dnsrr => tasks,
+        };
+        let names = std::iter::once(&service.name).chain(&here.aliases);
+        let names =
+            names.flat_map(|name| [(format!("tasks.{name}"), tasks), (name.clone(), answer)]);
+        let canonical = format!("{}.{}", service.name, self.networks.get(&network)?);
+        Some(Records { names: names.collect(), vips: &here.vips, canonical, tasks })
+    }
+}
+
+impl Table {
+    fn add(&mut self, records: &Records<'_>) {
+        records.names.iter().for_each(|(name, addresses)| self.names.add(name, addresses));
+        for vip in records.vips {
+            let backends = records.tasks.iter().filter(|task| task.is_ipv4() == vip.is_ipv4());
+            Arc::make_mut(&mut self.vips).insert(*vip, backends.copied().collect());
+            self.names.set_reverse(*vip, Some(&records.canonical));
         }
-        Table {
-            vips: Arc::new(vips.into_iter().collect()),
-            names: Arc::new(Names::new(names, reverse)),
+    }
+
+    fn remove(&mut self, records: &Records<'_>) {
+        records.names.iter().for_each(|(name, addresses)| self.names.remove(name, addresses));
+        for vip in records.vips {
+            Arc::make_mut(&mut self.vips).remove(vip);
+            self.names.set_reverse(*vip, None);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
     use weft_model::{
         Assignments, AttachmentId, NodeId,
         assignments::{EndpointItem, NetworkItem, ServiceItem, ServiceNames, Visibility},
@@ -133,10 +192,9 @@ mod tests {
         (Key::Endpoint(AttachmentId::from_bytes([host; 32])), Item::Endpoint(item))
     }
 
-    #[test]
-    fn tables_are_derived_again_for_a_new_backend_only() {
+    fn network(name: &str) -> (Key, Item) {
         let network = NetworkItem {
-            name: "shop".into(),
+            name: name.into(),
             vni: Some(65536),
             subnets: Vec::new(),
             internal: false,
@@ -146,6 +204,47 @@ mod tests {
             ingress: None,
             policies: Vec::new(),
         };
+        (Key::Network(NETWORK), Item::Network(network))
+    }
+
+    /// Services that share aliases, and that exchange their VIPs and tasks from case to case.
+    fn assignments() -> impl Strategy<Value = Assignments> {
+        let id = |number: u8| ServiceId::from_bytes([number; 32]);
+        let aliases = prop::collection::vec("db|DB|s1|tasks\\.s1", 0..3);
+        let services = prop::collection::btree_map(0..4u8, (aliases, any::<bool>()), 0..4);
+        let tasks = prop::collection::btree_map(10..14u8, 0..4u8, 0..4);
+        (services, tasks, "shop|store").prop_map(move |(services, tasks, name)| {
+            let services = (2..).zip(services).map(|(host, (number, (aliases, dnsrr)))| {
+                let item = ServiceItem {
+                    name: format!("s{number}"),
+                    endpoint_mode: if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip },
+                    networks: [(NETWORK, ServiceNames { aliases, vips: vec![address(host)] })]
+                        .into(),
+                };
+                (Key::Service(id(number)), Item::Service(Arc::new(item)))
+            });
+            let tasks = tasks.into_iter().map(|(host, number)| endpoint(host, Some(id(number))));
+            Assignments {
+                revision: 1,
+                items: services.chain(tasks).chain([network(&name)]).collect(),
+            }
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn updated_tables_equal_new_ones(steps in prop::collection::vec(assignments(), 2..5)) {
+            let mut tables = ServiceTables::default();
+            for assignments in &steps {
+                let index = AssignmentIndex::new(assignments);
+                tables.update(&index);
+                prop_assert_eq!(&tables.networks, &ServiceTables::of(&index).networks);
+            }
+        }
+    }
+
+    #[test]
+    fn tables_are_derived_again_for_a_new_backend_only() {
         let names = ServiceNames { aliases: Vec::new(), vips: vec![address(2)] };
         let service = ServiceItem {
             name: "web".into(),
@@ -153,7 +252,7 @@ mod tests {
             networks: [(NETWORK, names)].into(),
         };
         let mut assignments = Assignments::default();
-        assignments.items.insert(Key::Network(NETWORK), Item::Network(network));
+        assignments.items.extend([network("shop")]);
         assignments.items.insert(Key::Service(SERVICE), Item::Service(Arc::new(service)));
         let mut tables = ServiceTables::default();
         let mut vips_with = |item| {

@@ -35,7 +35,8 @@ fn zones(synced: Synced) -> Zones {
         reverse,
         shared: Default::default(),
     };
-    let elsewhere = RemoteNameFilter::new(KEY, [remote_name_hash(&KEY, "hidden")].into());
+    let elsewhere =
+        RemoteNameFilter::new(KEY, std::sync::Arc::new([remote_name_hash(&KEY, "hidden")].into()));
     Zones::new([front], elsewhere, synced)
 }
 
