@@ -4,7 +4,6 @@
 //! ```text
 //! load weft SOCKET CLIENTS              writes per second
 //! load etcd URL CLIENTS                 the same for etcd
-//! load empty SOCKET CLIENTS             the same for calls that do nothing
 //! load workers SOCKET TOKEN PID         a thousand workers; PID is the manager's
 //! load services SOCKET NETWORK FROM TO  creates services without tasks
 //! ```
@@ -28,7 +27,6 @@ async fn main() -> Result<()> {
             writes::weft(&Client::local(socket.as_ref()), clients.parse()?).await
         }
         ["etcd", url, clients] => writes::etcd(url, clients.parse()?).await,
-        ["empty", socket, clients] => writes::empty(socket, clients.parse()?).await,
         ["workers", socket, token, pid] => {
             fleet::run(&Client::local(socket.as_ref()), token, pid).await
         }

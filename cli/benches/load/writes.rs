@@ -4,11 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use futures::future::try_join_all;
-use tonic::{
-    Request,
-    client::Grpc,
-    transport::{Channel, Endpoint},
-};
+use tonic::{Request, client::Grpc, transport::Channel};
 use weft_client::client::Client;
 use weft_proto::v1;
 
@@ -45,27 +41,13 @@ pub async fn etcd(url: &str, clients: usize) -> Result<()> {
     let channel = Channel::from_shared(url.to_owned())?.connect().await?;
     measure(clients, async |number, round| {
         let put = PutRequest { key: format!("s{number}"), value: format!("{round:VALUE_BYTES$}") };
-        call(&channel, "/etcdserverpb.KV/Put", put).await
+        let mut grpc = Grpc::new(channel.clone());
+        grpc.ready().await?;
+        let codec = tonic_prost::ProstCodec::<PutRequest, ()>::default();
+        grpc.unary(Request::new(put), "/etcdserverpb.KV/Put".parse()?, codec).await?;
+        Ok(())
     })
     .await
-}
-
-/// Measures health checks, which cost nothing but the gRPC call: no write can be faster.
-pub async fn empty(socket: &str, clients: usize) -> Result<()> {
-    let channel = Endpoint::from_shared(format!("unix://{socket}"))?.connect().await?;
-    measure(clients, async |_, _| call(&channel, "/grpc.health.v1.Health/Check", ()).await).await
-}
-
-async fn call<T: prost::Message + 'static>(
-    channel: &Channel,
-    path: &str,
-    request: T,
-) -> Result<()> {
-    let mut grpc = Grpc::new(channel.clone());
-    grpc.ready().await?;
-    let codec = tonic_prost::ProstCodec::<T, ()>::default();
-    grpc.unary(Request::new(request), path.parse()?, codec).await?;
-    Ok(())
 }
 
 async fn measure(clients: usize, write: impl AsyncFn(usize, u32) -> Result<()>) -> Result<()> {

@@ -23,7 +23,9 @@ mod start_order;
 mod tests;
 mod update;
 
-use weft_model::{Command, State, Time, state::Pair};
+use std::collections::BTreeSet;
+
+use weft_model::{Command, ServiceId, State, Time, state::Pair};
 
 use crate::ids::IdSource;
 use draft::Draft;
@@ -48,23 +50,42 @@ pub fn step(state: &State, now: Time, ids: &mut dyn IdSource) -> Step {
     draft.finish()
 }
 
-/// Like [`step`], but skips the services that are the same as in `settled`, a state that needed no
-/// commands. The caller must keep the wake-up time of that earlier step.
-pub(crate) fn step_since(
-    settled: &State,
-    state: &State,
-    now: Time,
-    ids: &mut dyn IdSource,
-) -> Step {
-    let mut draft = Draft::new(state, now);
-    if settled.cluster() == state.cluster() && settled.changed_nodes(state).is_empty() {
-        let (services, tasks) = (settled.changed_services(state), settled.changed_tasks(state));
-        let services = services.iter().flat_map(Pair::any).map(|service| service.id);
-        let owners = tasks.iter().flat_map(Pair::any).map(|task| task.service);
-        draft.scope = Some(services.chain(owners).collect());
+/// Runs the controllers on the services that may need a decision: those that have changed since the
+/// previous run, and those that it decided on, in case its commands were never applied.
+#[derive(Default)]
+pub(crate) struct Incremental {
+    /// A state in which only these services needed commands.
+    checked: Option<(State, BTreeSet<ServiceId>)>,
+}
+
+impl Incremental {
+    /// Like [`step`]. The caller must keep the wake-up times of earlier steps, and start with a new
+    /// value when one is due.
+    pub(crate) fn step(&mut self, state: &State, now: Time, ids: &mut dyn IdSource) -> Step {
+        let mut draft = Draft::new(state, now);
+        draft.scope = self.checked.as_ref().and_then(|(checked, open)| {
+            Some(changed_services(checked, state)?.union(open).copied().collect())
+        });
+        run_rounds(&mut draft, ids);
+        // A full draft has left out decisions, perhaps all those of a service. Others may depend on
+        // a network that does not exist yet.
+        let is_whole = !draft.is_full()
+            && state.changed_networks(draft.state()).iter().all(|it| it.old.is_some());
+        if let Some(open) = changed_services(state, draft.state()).filter(|_| is_whole) {
+            self.checked = Some((state.clone(), open));
+        }
+        draft.finish()
     }
-    run_rounds(&mut draft, ids);
-    draft.finish()
+}
+
+/// Returns the services that differ or whose tasks do; `None` if the change concerns all services.
+fn changed_services(old: &State, new: &State) -> Option<BTreeSet<ServiceId>> {
+    if old.cluster() != new.cluster() || !old.changed_nodes(new).is_empty() {
+        return None;
+    }
+    let (services, tasks) = (old.changed_services(new), old.changed_tasks(new));
+    let services = services.iter().flat_map(Pair::any).map(|service| service.id);
+    Some(services.chain(tasks.iter().flat_map(Pair::any).map(|task| task.service)).collect())
 }
 
 fn run_rounds(draft: &mut Draft, ids: &mut dyn IdSource) {

@@ -29,6 +29,21 @@ fn replicas_are_made_in_one_step_and_spread() {
 }
 
 #[test]
+fn a_service_is_not_checked_again_while_only_others_change() {
+    let mut world = World::new(1, "10.0.0.0/24");
+    let mut controllers = super::Incremental::default();
+    for number in 1..=3 {
+        let id = weft_model::ServiceId::from_bytes([number; 32]);
+        let container = weft_model::spec::ContainerSpec::new("image", &[]);
+        let spec = weft_model::spec::ServiceSpec::replicated(&format!("s{number}"), 1, container);
+        world.apply(Command::CreateService { id, spec: Arc::new(spec), vips: [].into() });
+        let step = controllers.step(&world.state, world.now, &mut world.ids);
+        step.commands.into_iter().for_each(|command| world.apply(command));
+        assert_eq!(controllers.checked.as_ref().unwrap().1, [id].into());
+    }
+}
+
+#[test]
 fn a_full_subnet_explains_the_pending_task() {
     let mut world = World::new(2, "10.0.0.0/29");
     world.web(5, |_| {});

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tracing::warn;
-use weft_model::{Command, Proposal, State, Time};
+use weft_model::{Command, Proposal, Time};
 
 use super::RETRY;
 use crate::{controller, manager::shared::Core, store::ProposeError};
@@ -43,8 +43,7 @@ pub(super) async fn run(core: Arc<Core>) {
 /// Runs the controllers on what has changed, and on everything when a timer is due.
 #[derive(Default)]
 struct Planner {
-    /// The last state that needed no commands.
-    settled: Option<Arc<State>>,
+    controllers: controller::Incremental,
     due: Time,
 }
 
@@ -53,16 +52,10 @@ impl Planner {
         let state = core.store.view();
         let now = core.clock.now().max(state.now());
         if now >= self.due {
-            *self = Self { settled: None, due: now + RESYNC };
+            *self = Self { due: now + RESYNC, ..Self::default() };
         }
-        let step = core.with_ids(|ids| match &self.settled {
-            Some(settled) => controller::step_since(settled, &state, now, ids),
-            None => controller::step(&state, now, ids),
-        });
+        let step = core.with_ids(|ids| self.controllers.step(&state, now, ids));
         self.due = step.wake_at.map_or(self.due, |at| at.min(self.due));
-        if step.commands.is_empty() {
-            self.settled = Some(state);
-        }
         (now, step.commands)
     }
 }

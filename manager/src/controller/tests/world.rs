@@ -10,11 +10,12 @@ use weft_model::{
 };
 
 use crate::{
-    controller::step,
+    controller::{Incremental, step},
     fixtures::{cluster, new_node, node_id},
     ids::IdSource,
 };
 
+#[derive(Clone)]
 pub(super) struct Counter(u64);
 
 impl IdSource for Counter {
@@ -32,6 +33,7 @@ pub(super) struct World {
     index: u64,
     pub(super) ids: Counter,
     pub(super) wake_at: Option<Time>,
+    incremental: Incremental,
 }
 
 pub(super) const NET: NetworkId = NetworkId::from_bytes([7; 32]);
@@ -46,6 +48,7 @@ impl World {
             index: 0,
             ids: Counter(0),
             wake_at: None,
+            incremental: Incremental::default(),
         };
         let cluster = cluster(ClusterSpec::default(), world.now);
         let node = new_node(1, Role::Manager);
@@ -106,10 +109,18 @@ impl World {
         self.apply(Command::UpdateService { id, expect, spec: Arc::new(spec), vips, kind });
     }
 
-    /// Runs the controllers until they make no more decisions, all of which must be valid.
+    /// Runs the controllers until they make no more decisions, all of which must be valid, and the
+    /// same as those of incremental runs.
     pub(super) fn run_controllers(&mut self) {
         for _ in 0..10 {
+            if self.wake_at.is_some_and(|at| at <= self.now) {
+                self.incremental = Incremental::default();
+            }
+            // The commands of the first run are lost.
+            let runs = [(); 2]
+                .map(|()| self.incremental.step(&self.state, self.now, &mut self.ids.clone()));
             let step = step(&self.state, self.now, &mut self.ids);
+            runs.iter().for_each(|run| assert_eq!(run.commands, step.commands));
             self.wake_at = step.wake_at;
             if step.commands.is_empty() {
                 return;
