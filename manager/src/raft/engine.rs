@@ -39,7 +39,7 @@ use crate::store::{
 const ENTRIES_PER_MESSAGE: u64 = 300;
 /// Number of purged entries that are collected before the log file is changed.
 const PURGE_BATCH: u64 = 256;
-/// Maximum time for which `shutdown` waits until the library has closed the log files.
+/// Maximum time for which `shutdown` waits until the library has stopped using the files.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
 const CLOSE_POLL: Duration = Duration::from_millis(2);
 
@@ -307,7 +307,8 @@ impl<M: Machine> Engine<M> {
         let mut tasks = tasks.unwrap_or_default();
         tasks.shutdown().await;
         let until = Instant::now() + CLOSE_DEADLINE;
-        while self.log_in_use.is_in_use() && Instant::now() < until {
+        while (!self.snapshots.try_close() || self.log_in_use.is_in_use()) && Instant::now() < until
+        {
             tokio::time::sleep(CLOSE_POLL).await;
         }
     }

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, TryLockError};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -52,13 +52,13 @@ pub(crate) fn unpack(sealed: &[u8]) -> Result<(SnapshotMeta, Bytes), CodecError>
 pub(crate) struct Snapshots {
     files: Files,
     cipher: Cipher,
-    /// Held while a file is written.
-    writing: Arc<Mutex<()>>,
+    /// Whether the store is closed. Held while a file is written.
+    closed: Arc<Mutex<bool>>,
 }
 
 impl Snapshots {
     pub(crate) fn new(files: Files, cipher: Cipher) -> Self {
-        Snapshots { files, cipher, writing: Arc::default() }
+        Snapshots { files, cipher, closed: Arc::default() }
     }
 
     /// Returns the newest snapshot, after checking it.
@@ -79,7 +79,10 @@ impl Snapshots {
 
     /// Saves `sealed` as the newest snapshot and removes the others.
     pub(crate) fn keep(&self, meta: &SnapshotMeta, sealed: &Bytes) -> io::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        if *closed {
+            return Err(io::Error::other("the store is closed"));
+        }
         let name = name_of(meta);
         // At startup the library installs the existing snapshot again.
         if self.read(&name)?.as_ref() != Some(sealed) {
@@ -92,9 +95,20 @@ impl Snapshots {
         Ok(())
     }
 
+    /// Refuses further snapshots, because the library does not wait for one that is being built.
+    /// Returns false while a file is being written.
+    pub(crate) fn try_close(&self) -> bool {
+        match self.closed.try_lock() {
+            Ok(mut closed) => *closed = true,
+            Err(TryLockError::Poisoned(closed)) => *closed.into_inner() = true,
+            Err(TryLockError::WouldBlock) => return false,
+        }
+        true
+    }
+
     /// Encrypts all snapshots with the current key.
     pub(crate) fn encrypt(&self) -> io::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         for name in self.names()? {
             if let Some(bytes) = self.read(&name)? {
                 self.write(&name, &bytes)?;
@@ -161,6 +175,10 @@ mod tests {
             assert_eq!((newest.meta, newest.snapshot), (meta(index), sealed));
             assert_eq!(files.list().expect("lists").len(), 1);
         }
+        assert!(snapshots.try_close());
+        let late = pack(&meta(101), Vec::new()).expect("packs");
+        snapshots.keep(&meta(101), &late).expect_err("closed");
+        assert_eq!(snapshots.newest().expect("reads").expect("is there").meta, meta(100));
     }
 
     #[test]
