@@ -96,7 +96,13 @@ impl<K: Kernel> Driver<K> {
             };
             report.refused = wanted.refused.clone();
             let namespaces: BTreeSet<Netns> = seen.state.namespaces.keys().cloned().collect();
+            let blocks = if is_complete {
+                Vec::new()
+            } else {
+                on_demand::stale_blocks(desired, &seen.state)
+            };
             let mut ops = plan(&wanted, seen.state, completeness);
+            ops.extend(blocks);
             ops.append(&mut self.unfinished);
             if ops.is_empty() {
                 report.failed.clear();
@@ -153,6 +159,7 @@ impl<K: Kernel> Driver<K> {
         let failures = self.apply(&ops);
         if let Some(failure) = failures.first() {
             tracing::warn!(sandbox = key, %failure, "failed to load a VIP on demand");
+            self.used.failed(key, destinations);
         }
         failures.is_empty()
     }

@@ -14,8 +14,8 @@ use super::wire::{Message, Received, attribute};
 const NUMBER: u16 = 0x5745;
 /// Bytes that are copied from each packet: an IPv6 header.
 const COPIED: u32 = 40;
-/// Most packets that are read at once, so that a flood does not hold up other sandboxes.
-const BATCH: usize = 256;
+/// Most packets that are read at once: the length of the kernel's queue.
+const BATCH: usize = 1024;
 
 /// Returns the nftables expressions that send a packet to the queue, in order of preference. Some
 /// kernels have only the target of iptables.

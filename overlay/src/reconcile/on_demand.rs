@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use crate::compile::vip;
 use crate::dataplane::{Dataplane, NetnsRef, OnDemand, Sandbox, Vips};
-use crate::kernel::state::{Integrity, Key, Netns, Object, Objects, Op, Set, Table};
+use crate::kernel::state::{Integrity, KernelState, Key, Netns, Object, Objects, Op, Set, Table};
 use crate::kernel::{Kernel, Look, SandboxLook};
 
 /// Most nftables elements that a sandbox gets in advance; they take about 40 ms. Only beyond this
@@ -21,14 +21,18 @@ const IN_BLOCK: u8 = 0xff;
 
 /// The addresses that each sandbox with on-demand VIPs has used.
 #[derive(Debug, Default)]
-pub(super) struct UsedAddresses(BTreeMap<String, Usage>);
+pub(super) struct UsedAddresses {
+    sandboxes: BTreeMap<String, Usage>,
+    /// Sandboxes whose rules have just changed, so that their queues may have packets that now pass.
+    changed: BTreeSet<String>,
+}
 
 #[derive(Debug)]
 struct Usage {
     netns: NetnsRef,
     addresses: BTreeSet<IpAddr>,
-    /// Whether the previous packets had a new destination.
-    grew: bool,
+    /// Those of the addresses that the kernel may lack.
+    failed: BTreeSet<IpAddr>,
     /// Kept until the addresses or the desired VIPs change.
     narrowed: Option<Narrowed>,
 }
@@ -65,7 +69,7 @@ impl UsedAddresses {
         desired: &'a Dataplane,
         kernel: &mut impl Kernel,
     ) -> Cow<'a, Dataplane> {
-        let mut before = std::mem::take(&mut self.0);
+        let mut before = std::mem::take(&mut self.sandboxes);
         let mut result = Cow::Borrowed(desired);
         for (key, sandbox) in &desired.sandboxes {
             if desired.preload_vips
@@ -86,8 +90,10 @@ impl UsedAddresses {
                 Sandbox { vips: Arc::clone(&narrowed.used), ..sandbox.clone() },
             );
             on_demand.insert(key.clone(), narrowed.on_demand.clone());
-            self.0.insert(key.clone(), usage);
+            self.sandboxes.insert(key.clone(), usage);
         }
+        self.changed.extend(before.into_keys());
+        self.changed.retain(|key| desired.sandboxes.contains_key(key));
         result
     }
 
@@ -99,13 +105,16 @@ impl UsedAddresses {
         sandbox: &Sandbox,
         destinations: &BTreeSet<IpAddr>,
     ) -> Option<Vec<Op>> {
-        let usage = self.0.get_mut(key)?;
-        let is_new =
-            |address: &IpAddr| is_in_a_block(*address, &sandbox.vips) && usage.insert(*address);
-        let new: BTreeSet<IpAddr> = destinations.iter().copied().filter(is_new).collect();
+        let mut new = BTreeSet::new();
+        if let Some(usage) = self.sandboxes.get_mut(key) {
+            let ours = destinations.iter().copied().filter(|it| is_in_a_block(*it, &sandbox.vips));
+            new.extend(ours.filter(|it| usage.insert(*it) || usage.failed.remove(it)));
+        }
         // Packets to a known address may have been queued while it was being loaded. Later ones
         // come from rules that are not ours, and would return forever.
-        if !std::mem::replace(&mut usage.grew, !new.is_empty()) && new.is_empty() {
+        if !new.is_empty() {
+            self.changed.insert(key.to_owned());
+        } else if !self.changed.remove(key) {
             return None;
         }
         let ((vips, direct), mut objects) = (split(&new, &sandbox.vips), Objects::new());
@@ -114,6 +123,31 @@ impl UsedAddresses {
         let add = |object| Op::add(Netns::Sandbox(key.to_owned()), object);
         Some(objects.into_values().map(add).collect())
     }
+
+    /// Makes the next packets to these destinations load them again.
+    pub(super) fn failed(&mut self, key: &str, destinations: &BTreeSet<IpAddr>) {
+        if let Some(Usage { addresses, failed, .. }) = self.sandboxes.get_mut(key) {
+            failed.extend(destinations.intersection(addresses));
+        }
+    }
+}
+
+/// Returns the removal of the blocks of sandboxes that have all their VIPs. A plan for an incomplete
+/// state removes nothing, so packets would go to a queue that nobody reads.
+pub(super) fn stale_blocks(desired: &Dataplane, seen: &KernelState) -> Vec<Op> {
+    let has_all = |netns: &Netns| match netns {
+        Netns::Sandbox(key) => {
+            !desired.on_demand.contains_key(key)
+                && desired.sandboxes.get(key).is_some_and(|it| !it.vips.is_empty())
+        }
+        Netns::Host | Netns::Tunnel => false,
+    };
+    let is_block = |object: &&Object| matches!(object, Object::Element(it) if matches!(it.set, Set::Blocks4 | Set::Blocks6));
+    let namespaces = seen.namespaces.iter().filter(|(netns, _)| has_all(netns));
+    let removals = namespaces.flat_map(|(netns, objects)| {
+        objects.values().filter(is_block).map(|block| Op::remove(netns.clone(), block.clone()))
+    });
+    removals.collect()
 }
 
 fn is_large(vips: &Vips) -> bool {
@@ -141,7 +175,7 @@ fn adopt(kernel: &mut impl Kernel, key: &str, sandbox: &Sandbox) -> Option<Usage
         Some(Object::Table(_, Integrity::Damaged)) => sandbox.vips.keys().copied().collect(),
         _ => objects.keys().filter_map(address).collect(),
     };
-    Some(Usage { netns, addresses, grew: false, narrowed: None })
+    Some(Usage { netns, addresses, failed: BTreeSet::new(), narrowed: None })
 }
 
 /// Returns the addresses of a sandbox and of its gateways, which never wait.

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use weft_overlay::{Completeness, Scope, Vips};
 
 use super::lab::*;
 
+const PATIENCE: Duration = Duration::from_secs(10);
 const SUBNETS: &[(&str, &str)] = &[("10.1.0.0/16", "10.1.0.1"), ("fd01::/64", "fd01::1")];
 
 /// A client, and two servers `b` and `c`, on a network with five VIPs.
@@ -80,20 +82,29 @@ fn only_used_vips_are_loaded_and_no_first_packet_is_lost() {
 }
 
 #[test]
-fn datagrams_that_wait_together_reach_one_backend() {
-    let (mut lab, [a, _b, _c]) = client_and_servers();
+fn datagrams_that_wait_together_reach_one_backend_from_their_own_port() {
+    let (mut lab, [a, b, c]) = client_and_servers();
     (1..=10).for_each(|n| set_vip(&mut lab, &format!("10.1.99.{n}"), &["10.1.0.3", "10.1.0.4"]));
     grow(&mut lab);
-    for n in 1..=10 {
+    let (tell, told) = std::sync::mpsc::channel();
+    for (name, space) in [("b", &b), ("c", &c)] {
+        let (socket, tell) = (space.udp("0.0.0.0:82"), tell.clone());
+        socket.set_read_timeout(None).unwrap();
+        std::thread::spawn(move || {
+            while let Ok((_, from)) = socket.recv_from(&mut [0]) {
+                let _ = tell.send((name, from.port()));
+            }
+        });
+    }
+    let vips = (1..=10).flat_map(|n| [format!("10.1.99.{n}"), format!("10.1.1.{n}")]);
+    for address in vips.chain(["10.1.0.3".to_owned(), "10.1.0.4".to_owned()]) {
         let socket = a.udp("0.0.0.0:0");
-        for _ in 0..8 {
-            socket.send_to(b"?", format!("10.1.99.{n}:81")).unwrap();
+        for _ in 0..16 {
+            socket.send_to(b"?", format!("{address}:82")).unwrap();
         }
-        let answer = |_| {
-            let mut name = [0];
-            socket.recv(&mut name).map(|_| name).unwrap()
-        };
-        assert_eq!(BTreeSet::from_iter((0..8).map(answer)).len(), 1);
+        let seen = BTreeSet::from_iter((0..16).map(|_| told.recv_timeout(PATIENCE).unwrap()));
+        let ports = Vec::from_iter(seen.iter().map(|(_, port)| *port));
+        assert_eq!(ports, [socket.local_addr().unwrap().port()], "{address}: {seen:?}");
     }
 }
 
@@ -141,7 +152,7 @@ fn growing_keeps_the_loaded_vips_and_preloading_loads_all() {
     grow(&mut lab);
     assert_eq!(listed(&a, "vips4"), ["10.1.0.200", "10.1.0.201", "10.1.0.202"]);
     lab.nodes[0].desired.preload_vips = true;
-    lab.settle();
+    assert!(lab.nodes[0].look(Completeness::Partial, Scope::Full).is_settled());
     assert_eq!((listed(&a, "vips4").len(), listed(&a, "blocks4").len()), (3003, 0));
 }
 

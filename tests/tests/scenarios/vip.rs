@@ -129,3 +129,50 @@ fn connections_survive_changes_of_other_backends() {
     let _ = flow.kill();
     let _ = flow.wait();
 }
+
+/// Four services with two tasks on eight dual-stack networks have as many elements as 64 services
+/// on one network, with far fewer containers.
+#[test]
+fn containers_on_large_networks_get_only_the_vips_that_they_use() {
+    let lab = Lab::cluster("vip-large", 1, 0);
+    let host = lab.host(1);
+    let names: Vec<String> = (0..8).map(|number| format!("net{number}")).collect();
+    for (number, name) in names.iter().enumerate() {
+        let subnets =
+            [format!("--subnet=10.20.{number}.0/24"), format!("--subnet=fd20:{number}::/64")];
+        host.weft(&[
+            "network",
+            "create",
+            "-d",
+            "overlay",
+            "--ipv6",
+            &subnets[0],
+            &subnets[1],
+            name,
+        ])
+        .ok();
+    }
+    let networks: Vec<&str> = names.iter().flat_map(|name| ["--network", name]).collect();
+    for name in ["web", "a", "b", "c"] {
+        lab.serve(name, &[&networks[..], &["--replicas", "2"]].concat());
+    }
+    lab.service("client", &networks, &["sleep", "1000000"]);
+    let client = host.container("client");
+    let loaded = || {
+        let netns =
+            host.weft(&["inspect", "-f", "{{.NetworkSettings.SandboxKey}}", client.id()]).ok();
+        let sets = host.sh(&format!("nsenter --net={netns} sh -c 'nft list set inet weft vips4; nft list set inet weft vips6'")).ok();
+        sets.matches("10.20.").count() + sets.matches("fd20:").count()
+    };
+    assert_eq!(loaded(), 0);
+    assert_eq!(responses(&client, 4).len(), 2);
+    assert_eq!(loaded(), 1);
+    host.restart();
+    client.eventually("a new VIP is loaded", 20, |c| c.udp("a", 80));
+    assert_eq!(loaded(), 2);
+    host.weft(&["service", "scale", "web=3"]).ok();
+    client.eventually("the new task responds", 10, |c| {
+        let found = responses(c, 6);
+        if found.len() == 3 { Ok(()) } else { Err(format!("{found:?}")) }
+    });
+}
