@@ -229,3 +229,16 @@ fn flows_of_a_dead_node_end_and_draining_has_a_limit() {
     eventually("the task stops", TIMEOUT, || kept.echo("line").err().ok_or("it runs".to_owned()));
     assert!(start.elapsed() >= Duration::from_secs(2), "the task did not drain");
 }
+
+#[test]
+fn idle_connection_to_a_dead_node_ends_on_an_encrypted_network() {
+    let lab = Lab::cluster("drain-secret", 1, 1);
+    weft(&lab, "network create -d overlay -o encrypted shop").ok();
+    // Nodes probe silent tasks only in a cluster that uses features of this release.
+    lab.serve("web", &words("--mode global --network shop --drain-timeout 2s"));
+    let (near, far) = (lab.host(1).container("web"), lab.host(2).container("web"));
+    let address = far.address("shop").expect("an address");
+    let mut reader = connect(near.pid().expect("a process") as u32, &format!("{address}:80"));
+    lab.cut(2);
+    assert_eq!(reader.receive().map_err(|error| error.kind()), Err(ConnectionAborted));
+}
