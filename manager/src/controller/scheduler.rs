@@ -21,6 +21,8 @@ use super::{
 #[derive(Default)]
 struct Load {
     all: BTreeMap<NodeId, usize>,
+    /// The nodes by their number of tasks, then by their own number.
+    ranking: BTreeMap<(usize, u64, NodeId), Arc<Node>>,
     /// Only the services with waiting tasks.
     by_service: BTreeMap<ServiceId, BTreeMap<NodeId, usize>>,
 }
@@ -30,18 +32,25 @@ impl Load {
         let services: BTreeSet<_> = waiting.iter().map(|task| task.service).collect();
         let mut load = Self::default();
         for task in state.tasks().filter(|task| task.is_live()) {
-            match task.node {
-                Some(node) if services.contains(&task.service) => load.add(task.service, node),
-                Some(node) => *load.all.entry(node).or_default() += 1,
-                None => {}
+            let Some(node) = task.node else { continue };
+            *load.all.entry(node).or_default() += 1;
+            if services.contains(&task.service) {
+                *load.by_service.entry(task.service).or_default().entry(node).or_default() += 1;
             }
         }
+        load.ranking = state.nodes().map(|node| (load.rank(node), Arc::clone(node))).collect();
         load
     }
 
-    fn add(&mut self, service: ServiceId, node: NodeId) {
-        *self.all.entry(node).or_default() += 1;
-        *self.by_service.entry(service).or_default().entry(node).or_default() += 1;
+    fn rank(&self, node: &Node) -> (usize, u64, NodeId) {
+        (self.all.get(&node.id).copied().unwrap_or(0), node.number, node.id)
+    }
+
+    fn add(&mut self, service: ServiceId, node: Arc<Node>) {
+        self.ranking.remove(&self.rank(&node));
+        *self.all.entry(node.id).or_default() += 1;
+        *self.by_service.entry(service).or_default().entry(node.id).or_default() += 1;
+        self.ranking.insert(self.rank(&node), node);
     }
 
     /// Returns a function that counts the tasks of a service on a node.
@@ -92,7 +101,7 @@ pub(super) fn run(draft: &mut Draft) {
         match choose(draft.state(), &load, &service, &task) {
             Ok(node) => {
                 draft.decide(Command::Assign { task: task.id, node: node.id });
-                load.add(service.id, node.id);
+                load.add(service.id, node);
             }
             Err(reasons) => {
                 explain(draft, &task, &reasons);
@@ -113,27 +122,25 @@ fn choose(
     task: &Task,
 ) -> Result<Arc<Node>, Reasons> {
     let held = load.of_service(service.id);
-    let mut reasons = Reasons::new();
-    let mut fit: Vec<&Arc<Node>> = Vec::new();
-    for node in state.nodes() {
-        match filter::check(state, service, task, node, held(node)) {
-            Ok(()) => fit.push(node),
-            Err(reason) => *reasons.entry(reason).or_default() += 1,
-        }
-    }
     let labels = &service.spec.placement.spread;
     let by_value: Vec<_> =
         labels.iter().map(|label| by_value(state, load, service, label)).collect();
-    fit.into_iter()
-        .min_by_key(|node| {
-            let under = labels.iter().zip(&by_value);
-            let spread: Vec<usize> =
-                under.map(|(label, tasks)| tasks[&node.spec.labels.get(label)]).collect();
-            let all = load.all.get(&node.id).copied().unwrap_or(0);
-            (spread, held(node), all, node.number)
-        })
-        .cloned()
-        .ok_or(reasons)
+    let (mut reasons, mut best) = (Reasons::new(), None::<(Vec<usize>, _)>);
+    for node in load.ranking.values() {
+        let spread =
+            labels.iter().zip(&by_value).map(|(label, tasks)| tasks[&node.spec.labels.get(label)]);
+        let tasks: Vec<usize> = spread.chain([held(node)]).collect();
+        if best.as_ref().is_some_and(|(fewest, _)| *fewest <= tasks) {
+            continue;
+        }
+        match filter::check(state, service, task, node, held(node)) {
+            // No later node can be better.
+            Ok(()) if tasks.iter().all(|count| *count == 0) => return Ok(Arc::clone(node)),
+            Ok(()) => best = Some((tasks, node)),
+            Err(reason) => *reasons.entry(reason).or_default() += 1,
+        }
+    }
+    best.map(|(_, node)| Arc::clone(node)).ok_or(reasons)
 }
 
 /// Counts the service's tasks on all nodes that share a value of the label.

@@ -30,8 +30,15 @@ pub struct Patch<T> {
 
 impl<T: Copy + Ord> Patch<T> {
     fn between(old: &BTreeSet<T>, new: &BTreeSet<T>) -> Self {
+        if std::ptr::eq(old, new) {
+            return Self { added: Vec::new(), removed: Vec::new() };
+        }
         let (added, removed) = old.symmetric_difference(new).partition(|it| new.contains(it));
         Self { added, removed }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.added.is_empty() && self.removed.is_empty()
     }
 
     fn apply(self, set: &mut BTreeSet<T>) {
@@ -89,7 +96,9 @@ impl Assignments {
                 Change::Cluster { members, labels } => {
                     if let Some(cluster) = self.items.cluster_mut() {
                         members.apply(&mut cluster.members);
-                        labels.apply(Arc::make_mut(&mut cluster.labels));
+                        if !labels.is_empty() {
+                            labels.apply(Arc::make_mut(&mut cluster.labels));
+                        }
                     }
                 }
             }
