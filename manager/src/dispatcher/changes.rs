@@ -16,6 +16,9 @@ use weft_model::{
 /// Level from which nodes understand [`Change::patch`].
 const PATCHES: Level = 1;
 
+/// Unchanged services cost little, because all copies share them.
+const SERVICES_PER_ITEM: usize = 20;
+
 /// The items of a group. Unchanged items keep their allocation, so pointers can be compared.
 type Items = Arc<BTreeMap<Key, Arc<(Key, Item)>>>;
 
@@ -119,8 +122,9 @@ impl Seen {
 }
 
 impl Groups {
+    /// Returns the number of items, weighted by what they cost at each update.
     pub(super) fn item_count(&self) -> usize {
-        let services = self.services.values().map(ServiceItems::len);
+        let services = self.services.values().map(|items| items.len() / SERVICES_PER_ITEM);
         self.others.values().map(|items| items.len()).chain(services).sum()
     }
 

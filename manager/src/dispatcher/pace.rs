@@ -8,7 +8,7 @@ use weft_model::Backoff;
 
 /// Shortest and longest time, for each open session.
 const PER_SESSION: [Duration; 2] = [Duration::from_micros(100), Duration::from_millis(1)];
-/// Number of items that count as one session in a burst: a worker saves all of them at each update.
+/// Number of items that count as one session in a burst: a worker reads all of them at each update.
 const ITEMS_PER_SESSION: usize = 10;
 /// Updates in a row without a longer time: a new task takes two.
 const BURST: u32 = 2;

@@ -34,7 +34,7 @@ pub fn balancing(bench: &Bench) {
         .cli(
             1,
             &words(&format!(
-                "service create --name small --network {SMALL} --mode global {image} sleep 1000000"
+                "service create --name small --network {SMALL} --mode global {image} peer greet 80"
             )),
         )
         .ok();
@@ -86,7 +86,7 @@ pub fn balancing(bench: &Bench) {
     );
     let head = [
         "services on the network",
-        "`run --rm IMAGE true`",
+        "`run --rm IMAGE nc SERVICE 80`",
         "against a network with one",
         "worker's daemon, RSS",
     ];
@@ -94,12 +94,18 @@ pub fn balancing(bench: &Bench) {
 }
 
 fn container_cost(cluster: &dyn Cluster, services: usize) -> [String; 4] {
-    let run = |network| {
+    let run = |network, service| {
         let start = Instant::now();
-        cluster.cli(2, &["run", "--rm", "--network", network, &cluster.image(), "true"]).ok();
+        let connect = ["nc", service, "80"];
+        cluster
+            .cli(
+                2,
+                &[&["run", "--rm", "--network", network, &cluster.image()], &connect[..]].concat(),
+            )
+            .ok();
         start.elapsed().as_secs_f64() * 1e3
     };
-    let (times, small) = in_turns(3 * RUNS, || run(NETWORK), || run(SMALL));
+    let (times, small) = in_turns(3 * RUNS, || run(NETWORK, "server"), || run(SMALL, "small"));
     let memory = Sample::from_iter(megabytes(cluster.daemons(2)[0], "status", "VmRSS:"));
     [services.to_string(), times.show("ms"), times.ratio_to(&small).show(""), memory.show("MB")]
 }
