@@ -40,7 +40,8 @@ fn rolling_upgrade_interrupts_nothing() {
         host.runs(&old);
         host.start();
     }
-    lab.found(3, 1);
+    // In 0.1.0, `cluster join` returns before the manager votes.
+    lab.found_with(3, 1, |_| {});
     lab.network("shop", "10.20.0.0/24");
     lab.serve("web", &["--network", "shop", "--replicas", "4"]);
     let clients = lab.clients("shop");
