@@ -47,6 +47,15 @@ fn grow(lab: &mut Lab) {
     lab.settle();
 }
 
+/// Returns whether this kernel lacks packet queues, after checking that VIPs work without them.
+fn is_preloaded(client: &Space) -> bool {
+    let lacks_queues = client.try_sh(include_str!("../../../tests/packet-queues.sh")).is_err();
+    if lacks_queues {
+        assert_eq!(server(client, "10.1.1.1:80"), "c");
+    }
+    lacks_queues
+}
+
 /// Returns the addresses in an IPv4 set of the sandbox.
 fn listed(space: &Space, set: &str) -> Vec<String> {
     let text = space.sh(&format!("nft list set inet weft {set}"));
@@ -62,6 +71,9 @@ fn server(client: &Space, address: &str) -> String {
 fn only_used_vips_are_loaded_and_no_first_packet_is_lost() {
     let (mut lab, [a, b, _c]) = client_and_servers();
     grow(&mut lab);
+    if is_preloaded(&a) {
+        return;
+    }
     assert_eq!(listed(&a, "vips4"), [""; 0]);
     assert!(a.reaches("fd01::1"), "the interface is ready");
     // UDP is not sent again.
@@ -112,6 +124,9 @@ fn datagrams_that_wait_together_reach_one_backend_from_their_own_port() {
 fn changes_touch_a_sandbox_only_if_it_has_used_the_address() {
     let (mut lab, [a, _b, _c]) = client_and_servers();
     grow(&mut lab);
+    if is_preloaded(&a) {
+        return;
+    }
     let apply = |lab: &Lab| lab.nodes[0].look(Completeness::Complete, Scope::Changed([].into()));
     set_vip(&mut lab, "10.1.1.1", &["10.1.0.3"]);
     assert_eq!(apply(&lab).executed, []);
@@ -131,6 +146,9 @@ fn changes_touch_a_sandbox_only_if_it_has_used_the_address() {
 fn used_vips_work_without_a_daemon_and_others_wait_for_it() {
     let (mut lab, [a, b, _c]) = client_and_servers();
     grow(&mut lab);
+    if is_preloaded(&a) {
+        return;
+    }
     assert_eq!(server(&a, "10.1.0.200:80"), "b");
     let Node { run, space, reconciler, desired, .. } = lab.nodes.remove(0);
     drop(reconciler);
@@ -150,6 +168,9 @@ fn growing_keeps_the_loaded_vips_and_preloading_loads_all() {
     lab.settle();
     assert_eq!(listed(&a, "blocks4"), [""; 0]);
     grow(&mut lab);
+    if is_preloaded(&a) {
+        return;
+    }
     assert_eq!(listed(&a, "vips4"), ["10.1.0.200", "10.1.0.201", "10.1.0.202"]);
     lab.nodes[0].desired.preload_vips = true;
     assert!(lab.nodes[0].look(Completeness::Partial, Scope::Full).is_settled());
@@ -160,6 +181,9 @@ fn growing_keeps_the_loaded_vips_and_preloading_loads_all() {
 fn packets_that_other_rules_queue_are_dropped() {
     let (mut lab, [a, _b, _c]) = client_and_servers();
     grow(&mut lab);
+    if is_preloaded(&a) {
+        return;
+    }
     a.sh("nft insert rule inet weft balance_out udp dport 9 counter goto hold");
     assert!(ask_udp(&a.udp("0.0.0.0:0"), "10.1.0.3:9").is_err());
     assert_eq!(server(&a, "10.1.0.200:80"), "b");

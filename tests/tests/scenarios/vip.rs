@@ -164,12 +164,15 @@ fn containers_on_large_networks_get_only_the_vips_that_they_use() {
         let sets = host.sh(&format!("nsenter --net={netns} sh -c 'nft list set inet weft vips4; nft list set inet weft vips6'")).ok();
         sets.matches("10.20.").count() + sets.matches("fd20:").count()
     };
-    assert_eq!(loaded(), 0);
+    // Without packet queues, a container gets all 64 VIPs.
+    let has_queues = host.sh(include_str!("../../packet-queues.sh")).text().is_ok();
+    let assert_used = |count| assert_eq!(loaded(), if has_queues { count } else { 64 });
+    assert_used(0);
     assert_eq!(responses(&client, 4).len(), 2);
-    assert_eq!(loaded(), 1);
+    assert_used(1);
     host.restart();
     client.eventually("a new VIP is loaded", 20, |c| c.udp("a", 80));
-    assert_eq!(loaded(), 2);
+    assert_used(2);
     host.weft(&["service", "scale", "web=3"]).ok();
     client.eventually("the new task responds", 10, |c| {
         let found = responses(c, 6);
