@@ -31,7 +31,7 @@ pub(super) struct UsedAddresses {
 struct Usage {
     netns: NetnsRef,
     addresses: BTreeSet<IpAddr>,
-    /// Those of the addresses that the kernel may lack.
+    /// Addresses whose load has failed, so that the kernel may lack them.
     failed: BTreeSet<IpAddr>,
     /// Kept until the addresses or the desired VIPs change.
     narrowed: Option<Narrowed>,

@@ -40,7 +40,7 @@ struct Table {
     names: SharedNames,
 }
 
-/// What one service has on one network.
+/// The names and addresses of one service on one network.
 struct Records<'a> {
     names: Vec<(String, &'a [IpAddr])>,
     vips: &'a [IpAddr],
