@@ -54,7 +54,7 @@ pub fn step(state: &State, now: Time, ids: &mut dyn IdSource) -> Step {
 /// previous run, and those that it decided on, in case its commands were never applied.
 #[derive(Default)]
 pub(crate) struct Incremental {
-    /// A state in which only these services needed commands.
+    /// The state of an earlier run, and the services that needed commands in it.
     checked: Option<(State, BTreeSet<ServiceId>)>,
 }
 
@@ -63,16 +63,16 @@ impl Incremental {
     /// value when one is due.
     pub(crate) fn step(&mut self, state: &State, now: Time, ids: &mut dyn IdSource) -> Step {
         let mut draft = Draft::new(state, now);
-        draft.scope = self.checked.as_ref().and_then(|(checked, open)| {
-            Some(changed_services(checked, state)?.union(open).copied().collect())
+        draft.scope = self.checked.as_ref().and_then(|(checked, unsettled)| {
+            Some(changed_services(checked, state)?.union(unsettled).copied().collect())
         });
         run_rounds(&mut draft, ids);
-        // A full draft has left out decisions, perhaps all those of a service. Others may depend on
-        // a network that does not exist yet.
+        // Other services may need commands too if the draft was full, or if it has created a
+        // network that they use and its commands are lost.
         let is_whole = !draft.is_full()
             && state.changed_networks(draft.state()).iter().all(|it| it.old.is_some());
-        if let Some(open) = changed_services(state, draft.state()).filter(|_| is_whole) {
-            self.checked = Some((state.clone(), open));
+        if let Some(unsettled) = changed_services(state, draft.state()).filter(|_| is_whole) {
+            self.checked = Some((state.clone(), unsettled));
         }
         draft.finish()
     }

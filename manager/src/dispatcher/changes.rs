@@ -16,7 +16,7 @@ use weft_model::{
 /// Level from which nodes understand [`Change::patch`].
 const PATCHES: Level = 1;
 
-/// Unchanged services cost little, because all copies share them.
+/// Number of services that count as one item: unchanged ones cost little, because copies share them.
 const SERVICES_PER_ITEM: usize = 20;
 
 /// The items of a group. Unchanged items keep their allocation, so pointers can be compared.
