@@ -18,7 +18,8 @@ use serde::{Serialize, Serializer, ser};
 pub type Level = u32;
 
 /// Earlier releases with their schemas, oldest first.
-const RECORDED: [(&str, &str); 1] = [("0.1.0", include_str!("schema/0.1.0.txt"))];
+const RECORDED: [(&str, &str); 2] =
+    [("0.1.0", include_str!("schema/0.1.0.txt")), ("0.2.0", include_str!("schema/0.2.0.txt"))];
 
 /// Schema level of this release.
 pub const LEVEL: Level = RECORDED.len() as Level;

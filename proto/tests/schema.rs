@@ -50,11 +50,21 @@ fn present() -> Schema {
     messages.chain(pool.all_enums().map(|found| enumeration(&found))).chain(services).collect()
 }
 
+/// With `RECORD=FILE`, also writes the API of this release to that file.
 #[test]
-fn every_part_of_the_api_of_0_1_0_is_still_there() {
+fn every_part_of_the_api_of_earlier_releases_is_still_there() {
     let (present, nothing) = (present(), BTreeSet::new());
+    if let Some(file) = std::env::var_os("RECORD") {
+        let own = present.iter().filter(|(name, _)| name.starts_with("weft."));
+        let lines = own.map(|(name, parts)| {
+            let words: Vec<_> = [name].into_iter().chain(parts).map(String::as_str).collect();
+            words.join(" ") + "\n"
+        });
+        std::fs::write(file, lines.collect::<String>()).unwrap();
+    }
     let mut lost = Vec::new();
-    for line in include_str!("schema/0.1.0.txt").lines() {
+    let recorded = [include_str!("schema/0.1.0.txt"), include_str!("schema/0.2.0.txt")];
+    for line in recorded.into_iter().flat_map(str::lines) {
         let mut words = line.split(' ');
         let name = words.next().unwrap();
         let parts = present.get(name).unwrap_or(&nothing);
