@@ -28,6 +28,12 @@ impl State {
         self.level
     }
 
+    /// Returns whether every member understands `level`, so that the leader may use its features
+    /// without being asked. Their first use raises the cluster's level.
+    pub fn supports(&self, level: Level) -> bool {
+        self.level >= level || self.nodes().all(|node| level_of_node(node) >= level)
+    }
+
     /// Returns whether the tasks of a service hand the connections to its VIPs over when they are
     /// replaced. Nobody asks for that, so it follows the level and never raises it.
     pub fn hands_over(&self, service: &Service) -> bool {
