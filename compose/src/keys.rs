@@ -42,6 +42,8 @@ const SERVICE: Shape = Object(&[
     ("extends", Short(|node, _| wrap(node, &["service"]), &EXTENDS)),
     ("depends_on", Short(short::pairs, &Named(&DEPENDENCY))),
     ("deploy", DEPLOY),
+    ("x-weft-drain-timeout", Text),
+    ("x-weft-max-concurrent", Integer),
     ("healthcheck", HEALTHCHECK),
     ("logging", Object(&[("driver", Text), ("options", PAIRS)])),
     ("networks", Short(short::pairs, &Named(&ATTACHMENT))),
@@ -106,6 +108,9 @@ const PORT: Shape = Object(&[
     ("host_ip name", Text),
     ("protocol", Choice("tcp udp")),
     ("mode", Choice("ingress host")),
+    ("x-weft-affinity", Choice("client none")),
+    ("x-weft-local", Boolean),
+    ("x-weft-proxy-protocol", Choice("v2")),
     ("app_protocol", Ignored("ports are forwarded whatever their protocol")),
 ]);
 

@@ -28,3 +28,5 @@ pub use node::{Diagnostic, Node, Result};
 pub const STANDALONE: &str = "x-weft-standalone";
 /// Key for the content of a config that is not text.
 pub const BASE64: &str = "x-weft-base64";
+/// Start of the keys that only Weft reads. After it comes the name of the flag or option.
+pub const OWN: &str = "x-weft-";

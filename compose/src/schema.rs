@@ -2,7 +2,10 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use crate::node::{Diagnostic, Map, Node, Result, Tag, Value};
+use crate::{
+    OWN,
+    node::{Diagnostic, Map, Node, Result, Tag, Value},
+};
 
 /// Maximum edit distance between a mistyped key and the one that is suggested.
 const TYPOS_MAX: usize = 2;
@@ -78,6 +81,10 @@ impl Checker<'_> {
         for (key, mut node) in std::mem::take(map) {
             let found = keys.iter().find(|(names, _)| names.split(' ').any(|name| name == key));
             match found.map(|(_, shape)| shape) {
+                None if key.starts_with(OWN) => {
+                    let hint = "Weft has no such key at this place".to_owned();
+                    self.warnings.push(node.ignored(meant(&key, keys).unwrap_or(hint)));
+                }
                 None if key.starts_with("x-") => {}
                 None => return Err(unknown(&key, &node, keys)),
                 Some(_) if node.is_null() && node.tag != Tag::Reset => {}
@@ -151,16 +158,27 @@ pub(crate) fn expected(node: &Node, what: &str) -> Diagnostic {
 }
 
 fn unknown(key: &str, node: &Node, keys: Keys) -> Diagnostic {
+    let hint = "check the indentation; keys of your own must begin with x-".to_owned();
+    node.diagnostic("unknown key").hint(meant(key, keys).unwrap_or(hint))
+}
+
+/// Returns a hint if a key is misplaced or mistyped.
+fn meant(key: &str, keys: Keys) -> Option<String> {
     let key = format!("{key:.60}").to_ascii_lowercase();
     let names = |keys: Keys| keys.iter().flat_map(|(names, _)| names.split(' '));
     let parent = keys.iter().find_map(|(parents, shape)| match shape {
         Shape::Object(inner) if names(inner).any(|name| name == key) => parents.split(' ').next(),
         _ => None,
     });
-    let nearest = names(keys).map(|name| (strsim::damerau_levenshtein(name, &key), name)).min();
-    node.diagnostic("unknown key").hint(match (parent, nearest) {
-        (Some(parent), _) => format!("move it under `{parent}`"),
-        (None, Some((typos, name))) if typos <= TYPOS_MAX => format!("did you mean `{name}`?"),
-        _ => "check the indentation; keys of your own must begin with x-".to_owned(),
-    })
+    let typos = |name: &str| {
+        let spellings = [Some(name), name.strip_prefix(OWN)].into_iter().flatten();
+        spellings.map(|name| strsim::damerau_levenshtein(name, &key)).min()
+    };
+    match (parent, names(keys).filter_map(|name| Some((typos(name)?, name))).min()) {
+        (Some(parent), _) => Some(format!("move it under `{parent}`")),
+        (None, Some((typos, name))) if typos <= TYPOS_MAX => {
+            Some(format!("did you mean `{name}`?"))
+        }
+        _ => None,
+    }
 }

@@ -70,6 +70,16 @@ pub(super) fn mode(deploy: &Node, count: Option<&Node>) -> Result<v1::ServiceMod
     Ok(v1::ServiceMode { mode: Some(mode) })
 }
 
+pub(super) fn max_concurrent(spec: &mut v1::ServiceSpec, node: &Node) -> Result<()> {
+    let Some(service_mode::Mode::ReplicatedJob(job)) =
+        spec.mode.as_mut().and_then(|it| it.mode.as_mut())
+    else {
+        return Err(node.diagnostic("requires `mode: replicated-job` under `deploy`"));
+    };
+    job.max_concurrent = node.parse(values::replicas)?;
+    Ok(())
+}
+
 pub(super) fn resources(spec: &mut v1::ServiceSpec, node: &Node) -> Result<()> {
     let container = spec.container.get_or_insert_default();
     for (key, limit) in node.entries_of("limits") {

@@ -1,10 +1,10 @@
 //! A service of a stack file. The spec is validated after each key, so that an error names the key.
 
-use weft_compose::{Node, Result};
+use weft_compose::{Node, OWN, Result};
 use weft_model::stack;
 use weft_proto::v1;
 
-use super::{Converter, Purpose, check, deploy, invalid};
+use super::{Converter, Purpose, check, deploy, duration, invalid};
 use crate::args::values;
 
 impl Converter<'_> {
@@ -55,6 +55,8 @@ impl Converter<'_> {
         match key {
             "image" | "labels" | "networks" | "network_mode" | "deploy" | "scale" => {}
             "restart" => spec.restart = Some(deploy::restart(node)?),
+            "x-weft-drain-timeout" => spec.drain_timeout = Some(node.parse(duration)?),
+            "x-weft-max-concurrent" => deploy::max_concurrent(spec, node)?,
             "ports" => {
                 for port in node.items() {
                     spec.ports.extend(ports(port)?);
@@ -96,7 +98,9 @@ fn validate(spec: &v1::ServiceSpec, node: &Node) -> Result<()> {
 fn ports(node: &Node) -> Result<Vec<v1::ServicePort>> {
     node.require("target")?;
     let options = node.entries().filter(|(key, value)| *key != "name" && !value.text().is_empty());
-    let options: Vec<_> = options.map(|(key, value)| format!("{key}={}", value.text())).collect();
+    let option =
+        |(key, value): (&str, &Node)| format!("{}={}", key.trim_start_matches(OWN), value.text());
+    let options: Vec<_> = options.map(option).collect();
     if options.iter().any(|option| option.contains(',')) {
         return Err(node.diagnostic("expected one port or range, without commas"));
     }
