@@ -328,6 +328,10 @@ mod tests {
     fn errors_are_one_line_with_the_line_number() {
         for (text, wanted) in [
             ("mtu = 1400\nbipp = \"x\"\n", "line 2: unknown field `bipp`"),
+            (
+                "insecure-registries = []",
+                "line 1: unknown field `insecure-registries`; did you mean `insecure-registry`?",
+            ),
             ("mtu = 1400\n\nicc = maybe\n", "line 3: "),
             ("mtu = \"high\"", "line 1: invalid type: string \"high\", expected a number"),
             ("icc = \"no\"", "line 1: invalid type: string \"no\", expected true or false"),

@@ -139,6 +139,12 @@ impl Rejected {
                 Some(format!("choose another name, or remove that container: weft rm {name}"))
             }
             Self::Stale { .. } => Some("read the current version and retry".to_owned()),
+            // A task is only named if its service no longer is a user.
+            Self::InUse { users, .. } if users.iter().all(|user| user.starts_with("task ")) => {
+                let hint = "these tasks are being stopped; try again when they have ended, or \
+                            remove their nodes if these are down";
+                Some(hint.to_owned())
+            }
             Self::InUse { kind, name, .. } => {
                 Some(format!("remove its users first: weft {kind} inspect {name}"))
             }

@@ -113,7 +113,7 @@ pub enum WireguardKind {
 #[command(next_help_heading = "Network defaults")]
 pub struct NetworkDefaults {
     /// Use an existing bridge as the default network instead of weft0
-    #[arg(long, value_name = "NAME")]
+    #[arg(short, long, value_name = "NAME")]
     pub bridge: Option<String>,
     /// IP address and prefix length of weft0
     #[arg(long, value_name = "CIDR", value_parser = super::values::cidr)]

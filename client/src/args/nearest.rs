@@ -14,7 +14,11 @@ const COMMANDS: &[(&str, &str, &str)] = &[
     ("volume", "update", "create another volume: weft volume create --opt K=V NAME"),
     ("", "compose", STACKS),
     ("", "checkpoint", STOP),
-    ("", "plugin", "start a network plugin yourself, then: weft network create --driver"),
+    (
+        "",
+        "plugin",
+        "start a network plugin yourself, then: weft network create --driver PLUGIN NAME",
+    ),
     ("cluster", "recover", "weft cluster init --force-new-cluster"),
 ];
 

@@ -91,10 +91,25 @@ pub fn load(path: Option<&Path>) -> anyhow::Result<(&Path, String)> {
     }
 }
 
+/// Replaces the list of all keys in serde's message about an unknown one by the nearest key.
+fn with_nearest_key(message: &str) -> Option<String> {
+    const SIMILAR: f64 = 0.7;
+    let (start, keys) = message.split_once(", expected one of ")?;
+    let given = start.strip_prefix("unknown field ")?.trim_matches('`').replace('_', "-");
+    let keys = keys.split(", ").map(|key| key.trim_matches('`'));
+    let rated = keys.map(|key| (strsim::normalized_damerau_levenshtein(key, &given), key));
+    let (similarity, key) = rated.max_by(|a, b| a.0.total_cmp(&b.0))?;
+    Some(match similarity >= SIMILAR {
+        true => format!("{start}; did you mean `{key}`?"),
+        false => format!("{start}; the keys are named like the flags in weft daemon --help"),
+    })
+}
+
 /// Parses a configuration file. Errors are a single line with the line number.
 pub fn parse(text: &str) -> anyhow::Result<File> {
     toml::from_str(text).map_err(|error: toml::de::Error| {
         let message = error.message().trim_end().replace('\n', ", ");
+        let message = with_nearest_key(&message).unwrap_or(message);
         // Replace the names of Rust types.
         let message = message
             .replace("expected u32", "expected a number without quotes")

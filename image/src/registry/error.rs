@@ -17,12 +17,12 @@ pub enum Error {
     Connect { host: String, reason: String },
     #[error(
         "the certificate of {host} is not trusted: {reason}. Add the certificate of its authority \
-         as {directory}/ca.crt, or list {host} as an insecure registry"
+         as {directory}/ca.crt, or add it to `insecure-registry` in weft.toml on each node"
     )]
     Certificate { host: String, reason: String, directory: String },
     #[error(
         "{host} does not support HTTPS. To use it without encryption, list it as an insecure \
-         registry"
+         registry: set insecure-registry = [\"{host}\"] in weft.toml on each node"
     )]
     NotTls { host: String },
     #[error("{host} did not respond for {} seconds", after.as_secs())]

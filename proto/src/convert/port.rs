@@ -63,7 +63,10 @@ pub fn conflicts<'a>(ports: &[ServicePort], nodes: impl Iterator<Item = &'a Node
         names.dedup();
         let more = if names.len() > NAMED_MAX { " and other nodes" } else { "" };
         names.truncate(NAMED_MAX);
-        format!("port {port} is in use or cannot be bound on {}{more}", names.join(", "))
+        let names = names.join(", ");
+        format!(
+            "port {port} is in use or cannot be bound on {names}{more} (weft doctor there shows why)"
+        )
     };
     hosts.into_iter().take(NAMED_MAX).map(message).collect()
 }

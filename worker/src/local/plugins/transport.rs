@@ -65,7 +65,7 @@ impl Plugin<'_> {
             || {
                 let reason = "must be bridge, macvlan, ipvlan, ovs, overlay or a running plugin";
                 Invalid::new("--driver", name, reason)
-                    .hint(format!("a plugin listens on {SOCKETS}/{name}.sock"))
+                    .hint(format!("check the spelling; if it is a plugin, start it: there is no {SOCKETS}/{name}.sock"))
             },
         )
     }
