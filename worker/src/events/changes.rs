@@ -110,7 +110,12 @@ fn of_service(service: &Service) -> Tracked {
         Mode::Replicated { replicas } => replicas.to_string(),
         _ => String::new(),
     };
-    vec![("image", service.spec.container.image.clone()), ("replicas", replicas)]
+    let update = service.update.as_ref().map_or("", |update| update.state.word());
+    vec![
+        ("image", service.spec.container.image.clone()),
+        ("replicas", replicas),
+        ("updatestate", update.to_owned()),
+    ]
 }
 
 impl<T> Change<'_, T> {
@@ -132,6 +137,7 @@ impl<T> Change<'_, T> {
             .flat_map(|((key, old), (_, new))| {
                 [(format!("{key}.old"), old), (format!("{key}.new"), new)]
             })
+            .filter(|(_, value)| !value.is_empty())
             .collect();
         let mut all = vec![("name", name)];
         all.extend(values.iter().map(|(key, value)| (key.as_str(), value.as_str())));
