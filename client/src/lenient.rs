@@ -1,7 +1,7 @@
 //! Settings that Swarm accepts and a service can run without. `weft stack deploy` and the Engine API
 //! both accept them with a warning, so that a file deploys the same with either command.
 
-use weft_model::spec::{LogConfig, LogDriver};
+use weft_model::spec::{LogConfig, UnusedLog};
 use weft_proto::v1;
 
 use crate::output::escape::shown;
@@ -18,16 +18,27 @@ pub fn spread(descriptor: &str) -> Result<String, String> {
     }
 }
 
-/// Returns why a log driver is ignored, with its options.
-pub fn unknown_log_driver(name: &str) -> Option<String> {
-    let error = name.parse::<LogDriver>().err().filter(|_| !name.is_empty());
-    error.map(|error| error.reason)
-}
-
-/// Returns why an option of a log driver is ignored.
-pub fn unknown_log_option(key: &str, value: &str) -> Option<String> {
-    let config = LogConfig { driver: None, options: [(key.into(), value.into())].into() };
-    config.check().err().map(|error| error.reason)
+/// Removes the log options with a value that Weft refuses. Returns each setting that has no effect,
+/// with the reason: an option by its key, the driver as `None`.
+pub fn log(log: &mut v1::LogConfig) -> Vec<(Option<String>, String)> {
+    let v1::LogConfig { mut driver, mut options } = log.clone();
+    let unused = UnusedLog::take(&mut driver, &mut options);
+    if !unused.driver.is_empty() {
+        let why = "Weft lacks this driver, so the logs stay on the nodes; to send them to a server, \
+                   use journald and forward the journal";
+        return vec![(None, why.to_owned())];
+    }
+    let lacking =
+        unused.options.into_keys().map(|key| (Some(key), "Weft lacks this option".into()));
+    let mut reasons: Vec<_> = lacking.collect();
+    for (key, value) in options {
+        let alone = LogConfig { options: [(key.clone(), value)].into(), ..LogConfig::default() };
+        if let Err(error) = alone.check() {
+            log.options.remove(&key);
+            reasons.push((Some(key), error.reason));
+        }
+    }
+    reasons
 }
 
 /// Sets the option `encrypted` of an overlay to `true` or `false`, and returns a warning if it had

@@ -4,6 +4,7 @@
 //! The handlers do not know about roles, certificates or forwarding: the authorization layer has
 //! handled them and has put the caller in the request's extensions.
 
+mod by_hand;
 mod changes;
 pub(crate) mod choose;
 pub mod cluster;

@@ -74,16 +74,14 @@ impl Converter<'_> {
     }
 
     fn logging(&mut self, spec: &mut v1::ContainerSpec, node: &Node) {
-        let driver = node.text_of("driver");
-        if let Some(why) = crate::lenient::unknown_log_driver(driver) {
-            return self.ignore(node.get("driver").unwrap_or(node), why);
-        }
-        let log = spec.log.insert(v1::LogConfig { driver: driver.into(), ..Default::default() });
-        for (key, value) in node.entries_of("options") {
-            match crate::lenient::unknown_log_option(key, value.text()) {
-                Some(why) => self.ignore(value, why),
-                None => _ = log.options.insert(key.into(), value.text().into()),
-            }
+        let (driver, options) = (node.text_of("driver").into(), super::pairs(node, "options"));
+        for (option, why) in crate::lenient::log(spec.log.insert(v1::LogConfig { driver, options }))
+        {
+            let place = match option {
+                Some(key) => node.get("options").and_then(|options| options.get(&key)),
+                None => node.get("driver"),
+            };
+            self.ignore(place.unwrap_or(node), why);
         }
     }
 

@@ -9,6 +9,7 @@ use weft_manager::{
     store::{Proposals, Role, Status},
 };
 use weft_model::{State, Time, object::Node as Member};
+use weft_proto::convert::seen;
 use weft_worker::metrics::{
     Family, Labels, Unit, address_use,
     family::{counter, gauge, gauges},
@@ -151,7 +152,7 @@ fn nodes(state: &State) -> Vec<Family> {
 fn objects(state: &State) -> Vec<Family> {
     let mut tasks: BTreeMap<String, usize> = BTreeMap::new();
     for task in state.tasks() {
-        *tasks.entry(format!("{:?}", task.status.state).to_lowercase()).or_default() += 1;
+        *tasks.entry(seen::task_state(state, task).to_string()).or_default() += 1;
     }
     let waiting = state.tasks().filter(|task| task.stuck.is_some()).count();
     let [used, usable] = address_use(state, "cluster");

@@ -41,7 +41,7 @@ fn template(fields: &mut Fields<'_>, spec: &mut v1::ServiceSpec) -> bool {
     fields.only("Runtime", "container");
     let container = spec.container.get_or_insert_default();
     fields.within("ContainerSpec", |fields| task::container(fields, container));
-    container.log = fields.object("LogDriver", log).flatten();
+    container.log = fields.object("LogDriver", log);
     fields.within("Resources", |resources| {
         container.limits = resources.object("Limits", |limits| v1::Limits {
             memory_bytes: limits.get("MemoryBytes"),
@@ -60,17 +60,13 @@ fn template(fields: &mut Fields<'_>, spec: &mut v1::ServiceSpec) -> bool {
     fields.get::<u64>("ForceUpdate") > 0
 }
 
-fn log(fields: &mut Fields<'_>) -> Option<v1::LogConfig> {
+fn log(fields: &mut Fields<'_>) -> v1::LogConfig {
     let mut log = v1::LogConfig { driver: fields.text("Name"), options: fields.get("Options") };
-    if let Some(why) = lenient::unknown_log_driver(&log.driver) {
-        fields.warn("Name", &why);
-        return None;
+    for (option, why) in lenient::log(&mut log) {
+        let key = option.map_or_else(|| "Name".into(), |key| format!("Options.{}", shown(&key)));
+        fields.warn(&key, &why);
     }
-    log.options.retain(|key, value| {
-        let why = lenient::unknown_log_option(key, value);
-        why.inspect(|why| fields.warn(&format!("Options.{}", shown(key)), why)).is_none()
-    });
-    Some(log)
+    log
 }
 
 fn mode(modes: &mut Fields<'_>) -> Mode {

@@ -10,6 +10,7 @@ use std::{
 
 use tokio::sync::watch;
 use weft_model::{Network, Node, Service, State, Task, state::Pair};
+use weft_proto::convert::seen;
 
 use crate::store::Store;
 
@@ -157,7 +158,20 @@ fn changes(before: &State, after: &State) -> Vec<Event> {
     compare(&before.changed_networks(after), Object::Network, &mut events);
     compare(&before.changed_services(after), Object::Service, &mut events);
     compare(&before.changed_tasks(after), Object::Task, &mut events);
+    events.extend(shown_otherwise(before, after));
     events
+}
+
+/// Returns an update for each unchanged task that is shown differently because of its node.
+fn shown_otherwise(before: &State, after: &State) -> Vec<Event> {
+    let pairs = before.changed_nodes(after);
+    let nodes = pairs.iter().filter_map(|pair| pair.old.zip(pair.new));
+    nodes
+        .filter(|(old, new)| seen::changes_tasks(old, new))
+        .flat_map(|(_, node)| after.tasks_on(node.id))
+        .filter(|task| !task.status.state.is_final() && before.task(task.id) == Some(*task))
+        .map(|task| Event { kind: Kind::Updated, object: Object::Task(Arc::clone(task)) })
+        .collect()
 }
 
 fn compare<T: PartialEq>(

@@ -44,7 +44,7 @@ pub(super) fn changes(
 }
 
 /// Returns the spec with the names of its networks instead of their IDs.
-fn with_names(state: &State, service: &ServiceSpec) -> v1::ServiceSpec {
+pub(super) fn with_names(state: &State, service: &ServiceSpec) -> v1::ServiceSpec {
     let mut wire = spec(service);
     for usage in &mut wire.networks {
         if let Some(network) = usage.network.parse().ok().and_then(|id| state.network(id)) {

@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use tonic::{Code, Status};
 use weft_model::{
-    Network, Node, NodeId, Rejected, Service, State, Task,
+    Network, Node, NodeId, Rejected, Service, State, Task, TaskState,
     object::RemovedNode,
     secret::{Secret, SecretKind},
     spec::escape,
 };
-use weft_proto::convert::status::{hinted, refused};
+use weft_proto::convert::{
+    seen,
+    status::{hinted, refused},
+};
 
 /// Maximum number of candidates in an error.
 const CANDIDATES_SHOWN: usize = 5;
@@ -99,9 +102,17 @@ pub(crate) fn removed_node(state: &State, text: &str) -> Result<Arc<RemovedNode>
     find(&Kind { word: "removed node" }, text, all.collect())
 }
 
-/// Finds a task by name (`web.1`), container name, ID or unique ID prefix. A live task takes
-/// precedence over earlier ones with the same name.
+/// Finds a task by name (`web.1`), container name, ID or unique ID prefix. Of several with one
+/// name, it is the one that serves, or else the newest one that has had a container.
 pub(crate) fn task(state: &State, text: &str) -> Result<Arc<Task>, Status> {
+    let rank = |task: &&Arc<Task>| {
+        let started = task.status.state >= TaskState::Starting && task.node.is_some();
+        (seen::serves(state, task), started, task.is_live(), task.meta.created)
+    };
+    let named = state.tasks().filter(|task| task.name().eq_ignore_ascii_case(text));
+    if let Some(found) = named.max_by_key(rank) {
+        return Ok(Arc::clone(found));
+    }
     let all = state.tasks().map(|task| Candidate {
         id: task.id.to_string(),
         names: vec![task.name(), task.container_name()],

@@ -206,6 +206,10 @@ fn parse_spec(state: &State, wire: &v1::ServiceSpec) -> Result<ServiceSpec, Stat
     spec.container.secrets = secrets::uses(state, wire)?;
     refuse_duplicate_networks(state, &spec).map_err(|error| invalid(&error))?;
     spec.check().and_then(|()| templates::check(&spec)).map_err(|error| invalid(&error))?;
+    // A setting without effect is no reason to refuse a service during an upgrade.
+    if !state.supports(weft_model::spec::UnusedLog::LEVEL) {
+        spec.unused_log = Default::default();
+    }
     Ok(spec)
 }
 
@@ -254,5 +258,6 @@ fn update(
     kind: UpdateKind,
 ) -> Result<Command, Status> {
     let vips = state.choose_vips(&spec, &service.vips).map_err(|error| refused(&error))?;
+    let spec = super::by_hand::recorded(state, &service.spec, spec);
     Ok(Command::UpdateService { id: service.id, expect, spec: Arc::new(spec), vips, kind })
 }

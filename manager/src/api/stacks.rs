@@ -1,6 +1,7 @@
 //! The stack API. All changes of a call are decided on a draft, and become one log entry.
 
 mod deploy;
+mod obstacles;
 mod remove;
 
 use tonic::{Request, Response, Status};
@@ -24,10 +25,14 @@ impl StackService for Api {
             let mut draft = Draft::new(state);
             draft.deploy(&request, ids)?;
             let commands = if request.plan { Vec::new() } else { draft.commands };
-            Ok((commands, v1::DeployStackResponse { changes: draft.changes }))
+            Ok((commands, (draft.state, draft.changes)))
         };
         let answer = self.manager()?.core.decide_all(named(&request)?, choice).await?;
-        Ok(Response::new(answer.unwrap_or_default()))
+        let (state, mut changes) = answer.unwrap_or_default();
+        if request.plan {
+            obstacles::add(state, &mut changes);
+        }
+        Ok(Response::new(v1::DeployStackResponse { changes }))
     }
 
     async fn remove(
@@ -65,12 +70,18 @@ impl Draft {
     }
 
     fn apply(&mut self, command: Command, change: v1::StackChange) -> Result<(), Status> {
+        let id = self.apply_silently(command)?;
+        self.changes.push(v1::StackChange { id, ..change });
+        Ok(())
+    }
+
+    /// Returns the ID of the changed object.
+    fn apply_silently(&mut self, command: Command) -> Result<String, Status> {
         let proposal = Proposal { request: None, now: self.state.now(), commands: vec![command] };
         let (state, applied) = self.state.attempt(&proposal).map_err(|error| refused(&error))?;
         self.state = state;
         self.commands.extend(proposal.commands);
-        self.changes.push(v1::StackChange { id: applied.id, ..change });
-        Ok(())
+        Ok(applied.id)
     }
 }
 

@@ -4,7 +4,7 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, future, stream};
 use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
-use weft_model::{Node, Task};
+use weft_model::{Node, Task, object::NodeState};
 use weft_proto::{
     convert::{
         environment::{Environment as _, HideEnvironment},
@@ -38,7 +38,8 @@ impl Api {
     async fn locate(&self, text: &str) -> Result<ContainerLocation, Status> {
         let manager = self.manager()?;
         // Without a leader, use this manager's own state.
-        let state = manager.current().await.unwrap_or_else(|_| manager.view());
+        let current = manager.current().await.ok();
+        let state = current.clone().unwrap_or_else(|| manager.view());
         let task = resolve::task(&state, text)?;
         let Some(node) = task.node.and_then(|node| state.node(node)).map(Arc::clone) else {
             let why = task.stuck.as_ref().map_or("it is waiting for a node", |stuck| &stuck.reason);
@@ -49,7 +50,11 @@ impl Api {
         let address = node.description.address.to_string();
         let channel = manager.core.channels.node(&address, node.id);
         let channel = channel.map_err(|error| Status::internal(error.to_string()))?;
-        Ok(ContainerLocation { client: AgentServiceClient::new(channel), node, task })
+        let location = ContainerLocation { client: AgentServiceClient::new(channel), node, task };
+        if current.is_some() && location.node.state == NodeState::Down {
+            return Err(location.unreachable("the node is down"));
+        }
+        Ok(location)
     }
 }
 

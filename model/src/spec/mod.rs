@@ -20,6 +20,7 @@ mod restart;
 mod run;
 mod security;
 mod service;
+mod unused_log;
 mod update;
 
 pub use cgroup::{CgroupOptions, cpu_list};
@@ -46,6 +47,7 @@ pub use service::{
     EndpointMode, Mode, NetworkUse, Placement, RESTART_DELAY, Reservations, RestartCondition,
     RestartPolicy, ServiceSpec,
 };
+pub use unused_log::UnusedLog;
 pub use update::{FailureAction, UpdateConfig, UpdateOrder};
 
 use serde::{Deserialize, Serialize};

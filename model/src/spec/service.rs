@@ -183,6 +183,12 @@ pub struct ServiceSpec {
     pub update: UpdateConfig,
     /// Incremented to replace all tasks although nothing else has changed.
     pub force_update: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unused_log: super::UnusedLog,
+    /// For a service of a stack: the fields that were changed since its last deployment, by their
+    /// paths in the API, with the values that the deployment gave them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub deployed: BTreeMap<String, Vec<String>>,
 }
 
 impl ServiceSpec {
@@ -204,7 +210,15 @@ impl ServiceSpec {
             rollback: None,
             update: UpdateConfig::default(),
             force_update: 0,
+            unused_log: super::UnusedLog::default(),
+            deployed: BTreeMap::new(),
         }
+    }
+
+    /// Returns whether `other` has the same settings, and another record of the last deployment.
+    pub fn differs_only_in_deployed(&self, other: &Self) -> bool {
+        self.deployed != other.deployed
+            && *other == Self { deployed: other.deployed.clone(), ..self.clone() }
     }
 
     /// Returns whether both specs lead to the same tasks.
@@ -237,6 +251,7 @@ impl ServiceSpec {
         if let Some(replicas) = self.mode.replicas().filter(|replicas| *replicas > REPLICAS_MAX) {
             return Err(Invalid::new("--replicas", replicas, format!("at most {REPLICAS_MAX}")));
         }
+        self.unused_log.check()?;
         self.restart.check()?;
         self.check_updates()?;
         self.check_ports()?;

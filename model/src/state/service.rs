@@ -54,7 +54,9 @@ impl State {
         self.take_vips(spec, &service.vips, vips)?;
         let mut next = Service::clone(&service);
         next.meta.touch(self.now);
-        next.previous = Some(Arc::clone(&service.spec));
+        if !service.spec.differs_only_in_deployed(spec) {
+            next.previous = Some(Arc::clone(&service.spec));
+        }
         next.spec = Arc::clone(spec);
         next.vips = vips.clone();
         if !service.spec.makes_same_tasks(spec) {

@@ -11,7 +11,7 @@ use crate::v1::{self, plan_update_response::Change};
 const COMMANDS: [&str; 3] = ["container.args", "container.entrypoint", "container.health.test"];
 
 /// Values by path; a list has one for each element.
-type Fields = BTreeMap<String, Vec<String>>;
+pub type Fields = BTreeMap<String, Vec<String>>;
 
 /// Returns the fields that differ, ordered by path. Of a list, only the changed elements are shown.
 pub fn between(before: &v1::ServiceSpec, after: &v1::ServiceSpec) -> Vec<Change> {
@@ -33,7 +33,8 @@ fn without(all: &[String], others: &[String]) -> Vec<String> {
     all.iter().filter(|text| !others.contains(text)).cloned().collect()
 }
 
-fn fields_of(spec: &v1::ServiceSpec) -> Fields {
+/// Returns the values of all fields that are present, as text.
+pub fn fields_of(spec: &v1::ServiceSpec) -> Fields {
     let kind = POOL.get_message_by_name("weft.v1.ServiceSpec").expect("the schema has the message");
     let mut message = DynamicMessage::new(kind);
     message.transcode_from(spec).expect("the message matches its schema");

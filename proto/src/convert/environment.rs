@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use weft_model::spec::UnusedLog;
+
 use crate::v1;
 
 /// Request extension for callers that may not see these values.
@@ -68,6 +70,9 @@ impl Environment for v1::ContainerSpec {
     fn hide_environment(&mut self) {
         names_only(&mut self.env);
         self.mounts.hide_environment();
+        // The options of other log drivers hold tokens and addresses with passwords.
+        let options = self.log.iter_mut().flat_map(|log| &mut log.options);
+        options.filter(|(key, _)| !UnusedLog::is_known_option(key)).for_each(|(_, it)| it.clear());
     }
 }
 

@@ -93,6 +93,7 @@ pub fn node(node: &Node, manager: Option<v1::ManagerStatus>) -> v1::Node {
         hostname: description.hostname.clone(),
         state: state(node.state).into(),
         message: node.message.clone(),
+        state_since: Some(value::timestamp(node.since)),
         addr: description.address.to_string(),
         data_path_addr: description.data_path.to_string(),
         os: description.os.clone(),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use prost_types::FieldMask;
 use weft_model::{
-    NetworkId, Service, State, TaskState,
+    NetworkId, Service, State,
     spec::{
         EndpointMode, Invalid, Limits, Mode, NetworkUse, Placement, Reservations, RestartCondition,
         RestartPolicy, STOP_GRACE, ServiceSpec, UpdateConfig,
@@ -13,7 +13,7 @@ use weft_model::{
 
 pub use super::update::parallelism;
 use super::update::{update, update_of, update_status};
-use super::{container, network, port, value};
+use super::{container, network, port, seen, unused_log, value};
 use crate::v1;
 
 /// Name of the node's own network.
@@ -27,7 +27,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
     v1::ServiceSpec {
         name: spec.name.clone(),
         labels: value::map(spec.labels.clone()),
-        container: Some(container::spec(&spec.container)),
+        container: Some(unused_log::with(container::spec(&spec.container), &spec.unused_log)),
         registry_credentials: None,
         mode: Some(mode(spec.mode)),
         networks: match spec.container.host_network {
@@ -70,7 +70,7 @@ pub fn spec_of<E: From<Invalid>>(
 ) -> Result<ServiceSpec, E> {
     let container = wire.container.as_ref();
     let container = container.ok_or_else(|| Invalid::new("image", "", "an image is required"))?;
-    let mut container = container::spec_of(container)?;
+    let mut container = container::spec_of(&unused_log::without(container))?;
     container.image_pin = super::pin::pin_of(wire).filter(|_| container.by_name);
     if container.hostname.contains("{{") {
         container.hostname_template = std::mem::take(&mut container.hostname);
@@ -97,6 +97,8 @@ pub fn spec_of<E: From<Invalid>>(
         rollback: wire.rollback.map(|wire| update_of("--rollback", Some(&wire))).transpose()?,
         update: update_of("--update", wire.update.as_ref())?,
         force_update: 0,
+        unused_log: unused_log::of(wire),
+        deployed: Default::default(),
     })
 }
 
@@ -227,16 +229,14 @@ fn placement_of(wire: Option<&v1::Placement>) -> Result<Placement, Invalid> {
 
 /// Converts a service to its message, with the number of its running tasks.
 pub fn service(state: &State, service: &Service) -> v1::Service {
-    let live = || state.tasks_of(service.id).filter(|task| task.is_live());
-    let running = live().filter(|task| task.status.state == TaskState::Running).count();
+    let running = seen::serving_slots(state, service);
     let tasks = || state.tasks_of(service.id);
     let completed = tasks().filter(|task| service.is_completed_by(task)).count();
     let desired = match service.spec.mode {
         Mode::Replicated { replicas } | Mode::ReplicatedJob { completions: replicas, .. } => {
             replicas as usize
         }
-        // One per suitable node: the orchestrator has created a task for each.
-        Mode::Global => live().count(),
+        Mode::Global => seen::global_slots(state, service),
         Mode::GlobalJob => {
             let current = tasks().filter(|task| task.spec_version == service.spec_version);
             current.map(|task| task.slot).collect::<BTreeSet<_>>().len()

@@ -6,7 +6,7 @@ use weft_model::{
     task_state::Desired,
 };
 
-use super::{container, network, port, value};
+use super::{container, network, port, seen, value};
 use crate::v1;
 
 /// Converts a task to its message, with the names of its node and networks.
@@ -23,7 +23,7 @@ pub fn task(state: &State, task: &Task) -> v1::Task {
         let conflicts = port::conflicts(&task.ports, node.map(|node| &**node).into_iter());
         status.error = conflicts.join("; ");
     }
-    v1::Task {
+    let mut shown = v1::Task {
         id: task.id.to_string(),
         meta: Some(value::meta(&task.meta)),
         name: task.name(),
@@ -40,7 +40,15 @@ pub fn task(state: &State, task: &Task) -> v1::Task {
         stuck: task.stuck.as_ref().map(|stuck| value::stuck(stuck, retry)),
         spec_version: task.spec_version,
         container_name: task.container_name(),
+        node_down: false,
+        node_paused: node.is_some_and(|node| seen::is_paused(node)),
+        attempt: task.attempt,
+        started_at: task.ran_since.map(value::timestamp),
+    };
+    if let Some(node) = seen::down_node(state, task) {
+        seen::hide_last_report(node, &mut shown);
     }
+    shown
 }
 
 fn attachments(state: &State, task: &Task) -> Vec<v1::TaskAttachment> {

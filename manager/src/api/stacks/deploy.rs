@@ -1,6 +1,9 @@
 //! Decides a deployment: compares each object with the one of its name in the cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use tonic::{Code, Status};
 use weft_model::{
@@ -22,7 +25,7 @@ use weft_proto::{
 
 use super::{Draft, change};
 use crate::{
-    api::{networks, plan, secrets, services},
+    api::{by_hand, networks, plan, secrets, services},
     ids::IdSource,
     store::MAX_PROPOSAL_BYTES,
 };
@@ -132,14 +135,20 @@ impl Draft {
         };
         check_owner(&present.spec.labels, &wire.labels, "choose another name")?;
         let request = replacement(&present, wire.clone());
-        let command = services::requested_update(&self.state, &present, &request)?;
+        let mut command = services::requested_update(&self.state, &present, &request)?;
         let mut change = change(Update, "service", &wire.name);
-        if let Command::UpdateService { spec, .. } = &command {
+        if let Command::UpdateService { spec, .. } = &mut command {
+            Arc::make_mut(spec).deployed.clear();
             // An update without changes would lose the previous spec, and with it the rollback.
             if *spec == present.spec {
                 return Ok(());
             }
+            // The file has taken over the changes that were made by hand.
+            if spec.differs_only_in_deployed(&present.spec) {
+                return self.apply_silently(command).map(drop);
+            }
             change.fields = plan::changes(&self.state, &present.spec, spec);
+            change.undone = by_hand::undone(&self.state, &present.spec, spec, &change.fields);
             if !spec.makes_same_tasks(&present.spec) {
                 change.note = "replaces its tasks".to_owned();
             }

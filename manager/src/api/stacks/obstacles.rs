@@ -1,0 +1,50 @@
+//! Tells which services of a planned deployment would not start.
+
+use std::sync::Arc;
+
+use weft_model::{Command, Proposal, Service, State, command::UpdateKind, stack};
+use weft_proto::{convert::value, v1};
+
+use crate::{controller, ids::SeededIds};
+
+/// Maximum number of runs of the controllers; each decides as much as fits in a log entry.
+const RUNS: usize = 4;
+
+/// Runs the controllers on the state after a deployment, and adds to each changed service why a task
+/// of it would wait for the user.
+pub(super) fn add(mut state: State, changes: &mut [v1::StackChange]) {
+    let unordered = state.services().filter_map(|service| without_start_order(service)).collect();
+    state = after(&state, unordered).unwrap_or(state);
+    for _ in 0..RUNS {
+        let commands = controller::step(&state, state.now(), &mut SeededIds::random()).commands;
+        let Some(next) = after(&state, commands) else { break };
+        state = next;
+    }
+    for change in changes.iter_mut().filter(|change| change.kind == "service") {
+        let service = change.id.parse().ok().and_then(|id| state.service(id));
+        change.stuck = service.and_then(|service| obstacle(&state, service));
+    }
+}
+
+fn after(state: &State, commands: Vec<Command>) -> Option<State> {
+    if commands.is_empty() {
+        return None;
+    }
+    let proposal = Proposal { request: None, now: state.now(), commands };
+    state.attempt(&proposal).ok().map(|(next, _)| next)
+}
+
+/// A service that waits for another one does not look for a node yet.
+fn without_start_order(service: &Service) -> Option<Command> {
+    let mut spec = Arc::clone(&service.spec);
+    spec.labels.get(stack::DEPENDS_ON)?;
+    Arc::make_mut(&mut spec).labels.remove(stack::DEPENDS_ON);
+    let (id, vips) = (service.id, service.vips.clone());
+    Some(Command::UpdateService { id, expect: None, spec, vips, kind: UpdateKind::Update })
+}
+
+fn obstacle(state: &State, service: &Service) -> Option<v1::Stuck> {
+    let new = state.tasks_of(service.id).filter(|task| task.spec_version == service.spec_version);
+    let pending = new.filter_map(|task| task.stuck.as_ref()).find(|it| !it.hint.is_empty());
+    pending.map(|pending| value::stuck(pending, None))
+}
