@@ -180,6 +180,7 @@ impl Node {
             nano_cpus: facts.nano_cpus,
             memory: facts.memory,
             used_prefixes: facts.used_prefixes,
+            volumes: self.worker.volumes().summary(),
             certificate_expires: identity.map(expires),
             no_ipv6: !facts::has_ipv6(),
             machine: self.machine.clone(),

@@ -26,6 +26,7 @@ mod recovery;
 mod secrets;
 pub mod store;
 mod templates;
+mod volumes;
 
 #[doc(hidden)]
 pub use raft::fuzzing;

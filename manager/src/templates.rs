@@ -7,15 +7,15 @@ use std::{collections::BTreeMap, convert::Infallible, mem, sync::Arc};
 use serde::Serialize;
 use serde_json::Value;
 use weft_model::{
-    State, Task,
+    Service, State, Task,
     assignments::{Assignments, Item},
     object::Slot,
-    spec::{ContainerSpec, HOSTNAME_MAX, Invalid, Mount, ServiceSpec},
+    spec::{ContainerSpec, HOSTNAME_MAX, Invalid, Mount, ServiceSpec, check_volume_name},
 };
 use weft_template::{Template, TemplateError};
 
 /// Start of a template action.
-const ACTION: &str = "{{";
+pub(crate) const ACTION: &str = "{{";
 /// Template fields that are expanded. Braces around anything else belong to the program in the
 /// container.
 const SUBJECTS: [&str; 3] = [".Service.", ".Node.", ".Task."];
@@ -113,6 +113,24 @@ impl Scope {
 /// Returns the template values of a task.
 pub(crate) fn values(task: &Task, state: &State) -> Value {
     Scope::of(task, state).value()
+}
+
+/// Expands the name of a volume for a replica of a service. Returns `None` if the result depends on
+/// the task or its node, or is no valid name.
+pub(crate) fn in_slot(text: &str, service: &Service, slot: u32) -> Option<String> {
+    if !text.contains(ACTION) {
+        return Some(text.to_owned());
+    }
+    let [first, second] = ["1", "2"].map(|sample| {
+        let other = || sample.repeat(64);
+        let mut scope = Scope::example(&service.spec);
+        scope.service.id = service.id.to_string();
+        scope.task = TaskScope { id: other(), name: other(), slot: slot.to_string() };
+        let platform = Platform { os: "linux".to_owned(), architecture: other() };
+        scope.node = NodeScope { id: other(), hostname: other(), platform };
+        expand(text, &scope.value()).ok()
+    });
+    first.filter(|first| Some(first) == second.as_ref() && check_volume_name(first).is_ok())
 }
 
 /// Checks that the templates of a spec can be expanded.

@@ -32,7 +32,7 @@ pub use self::{
 };
 use crate::{
     id::{AttachmentId, ClusterId, NetworkId, NodeId, ServiceId, TaskId},
-    object::{ExternalAttachment, Holder, Node, NodeState, Service, Task},
+    object::{ExternalAttachment, Holder, Node, NodeState, Service, Task, VolumeMark},
     root::RootsItem,
     schema::is_default,
     secret::{SecretData, SecretVersion},
@@ -120,6 +120,9 @@ pub struct NodeItem {
     /// WireGuard keys that the node must have, once it has reported one.
     #[serde(default)]
     pub tunnel: Option<TunnelItem>,
+    /// The volumes that are bound to the node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volumes: BTreeMap<String, VolumeMark>,
 }
 
 /// WireGuard keys of the receiving node.
@@ -322,6 +325,7 @@ impl State {
                 data_path: own.description.data_path,
                 number: own.number,
                 tunnel: tunnel.map(|tunnel| TunnelItem { generations: tunnel.generations() }),
+                volumes: self.bindings_to(node).map(|it| (it.name.clone(), it.mark)).collect(),
             };
             items.insert(Key::Node, Item::Node(item));
             self.add_networks(node, &mut items);

@@ -3,7 +3,12 @@
 //! A command carries the decision (this VNI, this address, this node, this time), never the request
 //! that led to it.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +19,7 @@ use crate::{
     },
     object::{
         ClientCertificate, Cluster, ClusterSpec, ExtraToken, LastRun, NodeDescription, NodeState,
-        PendingReason, PortBinding, Secret, Slot, Subnet, UpdateStatus, Wanted,
+        PendingReason, PortBinding, Secret, Slot, Subnet, UpdateStatus, VolumeMark, Wanted,
     },
     point_to_point::PointToPointEnd,
     rejected::Rejected,
@@ -305,6 +310,20 @@ pub enum Command {
     },
     /// Removes a secret or config that no service uses.
     RemoveSecret { id: SecretId },
+    /// Creates or replaces the binding of a volume.
+    BindVolume {
+        name: String,
+        node: NodeId,
+        mark: VolumeMark,
+        /// See [`crate::object::VolumeBinding::markers`].
+        markers: BTreeSet<TaskId>,
+    },
+    /// Removes the binding of a volume, if it has one.
+    UnbindVolume {
+        name: String,
+        /// Nodes whose copies of the volume are given up.
+        forget: BTreeSet<NodeId>,
+    },
     /// Creates a task for a slot of a service, from the current service spec.
     CreateTask {
         id: TaskId,

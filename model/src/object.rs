@@ -7,6 +7,7 @@ mod container;
 mod network;
 mod node;
 mod service;
+mod volume;
 
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +17,7 @@ pub use container::{Container, Endpoint, HealthState, LastRun, PortBinding, Want
 pub use network::{Attachment, ExternalAttachment, Holder, Network, Subnet};
 pub use node::{Node, NodeDescription, NodeState, RemovedNode};
 pub use service::{Drain, Service, Slot, Task, TaskStatus, UpdateState, UpdateStatus};
+pub use volume::{NodeVolumes, VolumeBinding, VolumeMark, VolumeStage};
 
 use crate::time::Time;
 

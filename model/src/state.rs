@@ -27,8 +27,9 @@ mod secret;
 mod service;
 mod task;
 mod tunnel;
+mod volume;
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
@@ -44,7 +45,7 @@ use crate::{
     id::{AttachmentId, ContainerId, NodeId, PointToPointId, RequestId, SecretId},
     object::{
         Attachment, ClientCertificate, Cluster, Container, ExternalAttachment, Network, Node,
-        RemovedNode, Service, Task,
+        RemovedNode, Service, Task, VolumeBinding,
     },
     point_to_point::PointToPointLink,
     rejected::Rejected,
@@ -83,6 +84,11 @@ pub struct State {
     attachments: Indexed<Attachment>,
     #[serde(default, skip_serializing_if = "is_default")]
     secrets: Map<SecretId, Secret>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    bindings: Map<String, VolumeBinding>,
+    /// The nodes whose copy of a volume attracts no tasks.
+    #[serde(default, skip_serializing_if = "is_default")]
+    forgotten: Map<String, BTreeSet<NodeId>>,
     // Older snapshots lack these fields.
     #[serde(default, rename = "foreigners")]
     externals: Map<AttachmentId, ExternalAttachment>,
@@ -185,6 +191,10 @@ impl State {
                 self.update_secret(*id, *expect, labels, data.as_ref(), services)
             }
             Command::RemoveSecret { id } => self.remove_secret(*id),
+            Command::BindVolume { name, node, mark, markers } => {
+                self.bind_volume(name, *node, *mark, markers)
+            }
+            Command::UnbindVolume { name, forget } => Ok(self.unbind_volume(name, forget)),
             Command::CreateTask { id, service, slot, attempt, start_at, takes_over } => {
                 self.create_task(*id, *service, *slot, *attempt, *start_at, *takes_over)
             }

@@ -234,6 +234,7 @@ mod tests {
             data_path: "10.0.0.1".parse().unwrap(),
             number: 1,
             tunnel: Some(TunnelItem { generations: generations.to_vec() }),
+            volumes: Default::default(),
         };
         Assignments { revision, items: [(On::Node, Item::Node(node))].into() }
     }

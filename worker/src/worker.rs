@@ -279,6 +279,10 @@ impl Worker {
         self.context.reconciler.status()
     }
 
+    pub fn volumes(&self) -> &Volumes {
+        &self.context.volumes
+    }
+
     /// Returns the published ports in ingress mode that this node cannot bind. A port in host mode
     /// fails its task instead.
     pub fn unavailable_ports(&self) -> BTreeSet<String> {

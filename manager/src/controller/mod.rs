@@ -22,6 +22,7 @@ mod start_order;
 #[cfg(test)]
 mod tests;
 mod update;
+mod volumes;
 
 use std::collections::BTreeSet;
 
@@ -80,7 +81,10 @@ impl Incremental {
 
 /// Returns the services that differ or whose tasks do; `None` if the change concerns all services.
 fn changed_services(old: &State, new: &State) -> Option<BTreeSet<ServiceId>> {
-    if old.cluster() != new.cluster() || !old.changed_nodes(new).is_empty() {
+    if old.cluster() != new.cluster()
+        || !old.changed_nodes(new).is_empty()
+        || !old.has_same_volumes(new)
+    {
         return None;
     }
     let (services, tasks) = (old.changed_services(new), old.changed_tasks(new));
@@ -93,6 +97,7 @@ fn run_rounds(draft: &mut Draft, ids: &mut dyn IdSource) {
         let decided = draft.decisions();
         draft.forget_wakes();
         ingress::run(draft, ids);
+        volumes::run(draft);
         orchestrator::run(draft, ids);
         update::run(draft, ids);
         allocator::run(draft, ids);

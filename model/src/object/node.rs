@@ -8,7 +8,7 @@ use std::{
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::Meta;
+use super::{Meta, NodeVolumes};
 use crate::{id::NodeId, schema::is_default, spec::NodeSpec, time::Time, tunnel::Tunnel};
 
 /// Connection state of a node.
@@ -59,6 +59,8 @@ pub struct NodeDescription {
     /// Prefixes of the node's routes and resolvers, which automatically chosen subnets must not
     /// overlap.
     pub used_prefixes: BTreeSet<IpNet>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volumes: NodeVolumes,
     /// Expiry of the node's certificate; `None` while the node joins.
     #[serde(default)]
     pub certificate_expires: Option<Time>,

@@ -76,7 +76,22 @@ pub enum Mount {
         /// Labels of a volume that does not exist yet.
         #[serde(default, skip_serializing_if = "is_default")]
         labels: BTreeMap<String, String>,
+        /// Empty: `local`, the only one that nodes have.
+        #[serde(default, skip_serializing_if = "is_default")]
+        driver: String,
+        #[serde(default, skip_serializing_if = "is_default")]
+        scope: VolumeScope,
     },
+}
+
+/// What the name of a volume means to the tasks of a service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeScope {
+    /// The same data wherever possible: tasks run on the node that the volume is bound to.
+    #[default]
+    Cluster,
+    /// Whatever the node of the task has under that name, as for a cache.
+    Node,
 }
 
 /// Limit of each process, see setrlimit(2); -1: unlimited.
@@ -123,11 +138,24 @@ impl Mount {
         }
     }
 
+    /// Returns the driver of a volume that no node can provide.
+    pub fn missing_driver(&self) -> Option<&str> {
+        match self {
+            Self::Volume { driver, .. } if !driver.is_empty() => Some(driver),
+            Self::Volume { .. } | Self::Bind { .. } | Self::Tmpfs { .. } => None,
+        }
+    }
+
     pub(super) fn check(&self) -> Result<(), Invalid> {
         let bad = |path: &str| !path.starts_with('/') || path.contains(['\0', '\n']);
         let target = self.target();
         if bad(target) || target == "/" {
             return Err(Invalid::new("--mount target", target, "must be an absolute path below /"));
+        }
+        if let Some(driver) = self.missing_driver()
+            && (driver.len() > VOLUME_NAME_MAX || !driver.bytes().all(|it| it.is_ascii_graphic()))
+        {
+            return Err(Invalid::new("--mount volume-driver", driver, "is not a driver's name"));
         }
         match self {
             Self::Bind { source, .. } if bad(source) => {

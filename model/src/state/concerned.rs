@@ -48,6 +48,8 @@ impl State {
                 [self, next].into_iter().flat_map(|state| state.attachments_on(node.id));
             touched.networks.extend(attachments.map(|attachment| attachment.network));
         }
+        let bindings = self.changed_bindings(next);
+        touched.nodes.extend(bindings.iter().flat_map(Pair::any).map(|binding| binding.node));
         for network in self.changed_networks(next) {
             touched.networks.extend(network.any().map(|network| network.id));
         }

@@ -59,7 +59,7 @@ impl State {
     }
 }
 
-fn of_maps<'a, K: Ord, T>(old: &'a Map<K, T>, new: &'a Map<K, T>) -> Vec<Pair<'a, T>> {
+pub(super) fn of_maps<'a, K: Ord, T>(old: &'a Map<K, T>, new: &'a Map<K, T>) -> Vec<Pair<'a, T>> {
     if old.ptr_eq(new) { Vec::new() } else { differences(old.iter(), new.iter()) }
 }
 

@@ -161,6 +161,7 @@ impl State {
         if let Some(incarnation) = raft_incarnation {
             next.raft_incarnation = Some(incarnation.to_owned());
         }
+        self.note_removed_volumes(id, &description.volumes);
         self.nodes.insert_mut(id, Arc::new(next));
         Ok(Applied::of(id))
     }
@@ -200,6 +201,9 @@ impl State {
                 why: "it is a manager".to_owned(),
                 hint: format!("weft node demote {name}"),
             });
+        }
+        if force == Force::No {
+            self.check_keeps_no_volumes(id, &name)?;
         }
         if force == Force::No && node.state != NodeState::Down {
             return Err(Rejected::Forbidden {
@@ -310,6 +314,7 @@ impl State {
 /// Returns the description without the fields that 0.1.0 does not know.
 fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
     NodeDescription {
+        volumes: Default::default(),
         no_ipv6: false,
         machine: String::new(),
         certificate_root: String::new(),

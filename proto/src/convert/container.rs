@@ -5,7 +5,7 @@ use std::time::Duration;
 use weft_model::secret::SecretKind;
 use weft_model::spec::{
     Access, CgroupOptions, ContainerSpec, Health, HealthTest, Invalid, Limits, LogConfig,
-    LogDriver, Missing, Mount, Namespace, Propagation, Ulimit,
+    LogDriver, Missing, Mount, Namespace, Propagation, Ulimit, VolumeScope,
 };
 
 use super::{secret, value};
@@ -227,16 +227,23 @@ pub fn mount(mount: &Mount) -> v1::Mount {
             read_only: options.iter().any(|it| it == "ro"),
             ..v1::Mount::default()
         },
-        Mount::Volume { name, target, access, nocopy, options, labels } => v1::Mount {
-            r#type: "volume".to_owned(),
-            source: name.clone(),
-            target: target.clone(),
-            read_only: *access == Access::ReadOnly,
-            volume_nocopy: *nocopy,
-            volume_options: value::map(options.clone()),
-            volume_labels: value::map(labels.clone()),
-            ..v1::Mount::default()
-        },
+        Mount::Volume { name, target, access, nocopy, options, labels, driver, scope } => {
+            v1::Mount {
+                r#type: "volume".to_owned(),
+                source: name.clone(),
+                target: target.clone(),
+                read_only: *access == Access::ReadOnly,
+                volume_nocopy: *nocopy,
+                volume_options: value::map(options.clone()),
+                volume_labels: value::map(labels.clone()),
+                volume_driver: driver.clone(),
+                volume_scope: match scope {
+                    VolumeScope::Cluster => String::new(),
+                    VolumeScope::Node => "node".to_owned(),
+                },
+                ..v1::Mount::default()
+            }
+        }
     }
 }
 
@@ -268,6 +275,17 @@ fn mount_of(wire: &v1::Mount) -> Result<Mount, Invalid> {
             nocopy: wire.volume_nocopy,
             options: value::map(wire.volume_options.clone()),
             labels: value::map(wire.volume_labels.clone()),
+            driver: match wire.volume_driver.as_str() {
+                "local" => String::new(),
+                other => other.to_owned(),
+            },
+            scope: match wire.volume_scope.as_str() {
+                "" | "cluster" => VolumeScope::Cluster,
+                "node" => VolumeScope::Node,
+                other => {
+                    return Err(Invalid::new("--mount scope", other, "must be cluster or node"));
+                }
+            },
         }),
         other => Err(Invalid::new("--mount type", other, "must be bind, tmpfs or volume")),
     }
@@ -308,7 +326,11 @@ pub(super) mod tests {
             ("[a-z]{0,8}", path, any::<bool>(), texts_by_key(), texts_by_key()).prop_map(
                 |(name, target, nocopy, options, labels)| {
                     let access = Access::ReadOnly;
-                    Mount::Volume { name, target, access, nocopy, options, labels }
+                    let (driver, scope) = match nocopy {
+                        true => ("rexray".to_owned(), VolumeScope::Node),
+                        false => Default::default(),
+                    };
+                    Mount::Volume { name, target, access, nocopy, options, labels, driver, scope }
                 }
             ),
         ]

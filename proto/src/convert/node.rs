@@ -1,11 +1,11 @@
 //! Conversion of nodes and their descriptions.
 
-use std::net::SocketAddr;
+use std::{collections::BTreeSet, net::SocketAddr};
 
 use weft_model::{
     Engine, Node, Rotation, Tunnel,
-    object::{NodeDescription, NodeState},
-    spec::{Availability, Invalid, NodeSpec, Role},
+    object::{NodeDescription, NodeState, NodeVolumes},
+    spec::{Availability, Invalid, NodeSpec, Role, check_volume_name},
     tunnel::tunnel_address,
 };
 
@@ -149,6 +149,8 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         nano_cpus: description.nano_cpus,
         memory_bytes: description.memory,
         used_prefixes: description.used_prefixes.iter().map(ToString::to_string).collect(),
+        filled_volumes: description.volumes.filled.iter().cloned().collect(),
+        mounted_volumes: description.volumes.mounted.iter().cloned().collect(),
         certificate_expires_at: description.certificate_expires.map(value::timestamp),
         no_ipv6: description.no_ipv6,
         machine: description.machine.clone(),
@@ -191,6 +193,10 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         used_prefixes: prefixes
             .map(|text| value::prefix("used prefix", text))
             .collect::<Result<_, _>>()?,
+        volumes: NodeVolumes {
+            filled: volume_names(&wire.filled_volumes)?,
+            mounted: volume_names(&wire.mounted_volumes)?,
+        },
         certificate_expires: wire.certificate_expires_at.as_ref().map(value::time),
         no_ipv6: wire.no_ipv6,
         machine: word("machine", &wire.machine)?,
@@ -200,6 +206,11 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
             .map(|port| word("unavailable port", port))
             .collect::<Result<_, _>>()?,
     })
+}
+
+fn volume_names(names: &[String]) -> Result<BTreeSet<String>, Invalid> {
+    let checked = |name: &String| check_volume_name(name).map(|()| name.clone());
+    names.iter().take(NodeVolumes::MAX).map(checked).collect()
 }
 
 /// Accepts a short text that can be shown in tables.
@@ -227,6 +238,7 @@ mod tests {
             nano_cpus: 2_000_000_000,
             memory: 1 << 30,
             used_prefixes: ["10.0.0.0/24".parse().unwrap()].into(),
+            volumes: NodeVolumes { filled: ["db".into()].into(), mounted: ["nfs".into()].into() },
             certificate_expires: Some(weft_model::Time(1_900_000_000_000)),
             no_ipv6: true,
             machine: "0123456789abcdef".into(),

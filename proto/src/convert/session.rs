@@ -158,6 +158,7 @@ mod tests {
             data_path: "10.0.0.1".parse().unwrap(),
             number: 7,
             tunnel: Some(TunnelItem { generations: vec![2, 1] }),
+            volumes: Default::default(),
         };
         let task = TaskId::from_bytes([1; 32]);
         let update = AssignmentsUpdate {

@@ -40,6 +40,8 @@ pub(super) fn merge(
                 nocopy: false,
                 options: Default::default(),
                 labels: Default::default(),
+                driver: String::new(),
+                scope: Default::default(),
             });
         }
     }

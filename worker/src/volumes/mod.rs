@@ -14,7 +14,7 @@
 mod copy;
 mod record;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -22,6 +22,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use weft_model::object::NodeVolumes;
 use weft_model::spec::{Invalid, Mount, check_volume_name};
 
 pub(crate) use copy::attributes as copy_attributes;
@@ -190,6 +191,27 @@ impl Volumes {
         }
         all.sort_by(|a: &Volume, b| a.name.cmp(&b.name));
         Ok(all)
+    }
+
+    /// Returns the volumes that the managers must know to place tasks.
+    pub fn summary(&self) -> NodeVolumes {
+        let mut summary = NodeVolumes::default();
+        let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
+        let names: BTreeSet<_> =
+            entries.filter_map(|it| it.file_name().into_string().ok()).collect();
+        for name in names.into_iter().filter(|name| check_volume_name(name).is_ok()) {
+            let kind = match self.get(&name) {
+                Ok(volume) if volume.is_anonymous() => continue,
+                Ok(volume) if !volume.options.is_empty() => &mut summary.mounted,
+                // The files count even if their record is damaged.
+                _ if is_empty(&self.data(&name)).is_ok_and(|empty| !empty) => &mut summary.filled,
+                _ => continue,
+            };
+            if kind.len() < NodeVolumes::MAX {
+                kind.insert(name);
+            }
+        }
+        summary
     }
 
     /// Removes what calls that a crash interrupted have left.

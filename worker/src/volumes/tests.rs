@@ -94,6 +94,8 @@ fn anonymous_volumes_are_named_once() {
         nocopy: false,
         options: BTreeMap::new(),
         labels: BTreeMap::new(),
+        driver: String::new(),
+        scope: Default::default(),
     };
     let mut mounts = [volume(""), volume("db")];
     name_anonymous(&mut mounts);

@@ -18,6 +18,8 @@ fn volume(name: &str, options: &[(&str, &str)], nocopy: bool) -> Mount {
         nocopy,
         options: options.iter().map(option).collect(),
         labels: BTreeMap::new(),
+        driver: String::new(),
+        scope: Default::default(),
     }
 }
 

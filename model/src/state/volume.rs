@@ -1,0 +1,133 @@
+//! Bindings of volumes, and the copies that were given up.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::{
+    State,
+    difference::{Pair, of_maps},
+    not_found,
+};
+use crate::{
+    command::Applied,
+    id::{NodeId, TaskId},
+    object::{Meta, NodeVolumes, VolumeBinding, VolumeMark, VolumeStage},
+    rejected::Rejected,
+};
+
+impl State {
+    /// Returns the bindings of all volumes, ordered by name.
+    pub fn bindings(&self) -> impl Iterator<Item = &Arc<VolumeBinding>> {
+        self.bindings.values()
+    }
+
+    pub fn binding(&self, volume: &str) -> Option<&Arc<VolumeBinding>> {
+        self.bindings.get(volume)
+    }
+
+    /// Returns the bindings to a node, which may have been removed.
+    pub fn bindings_to(&self, node: NodeId) -> impl Iterator<Item = &Arc<VolumeBinding>> {
+        self.bindings().filter(move |binding| binding.node == node)
+    }
+
+    /// Returns the names of the bound volumes that exist on a node.
+    pub fn volumes_kept_by(&self, node: NodeId) -> Vec<String> {
+        let kept = self.bindings_to(node).filter(|it| it.mark.stage != VolumeStage::Reserved);
+        kept.map(|binding| binding.name.clone()).collect()
+    }
+
+    /// Returns whether the user has given up a node's copy of a volume.
+    pub fn is_forgotten(&self, volume: &str, node: NodeId) -> bool {
+        self.forgotten.get(volume).is_some_and(|nodes| nodes.contains(&node))
+    }
+
+    /// Returns the mark of a new binding.
+    pub fn new_mark(&self, stage: VolumeStage) -> VolumeMark {
+        VolumeMark { generation: self.revision + 1, stage }
+    }
+
+    pub fn changed_bindings<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, VolumeBinding>> {
+        of_maps(&self.bindings, &next.bindings)
+    }
+
+    /// Returns whether both states agree on the nodes that have the data of volumes.
+    pub fn has_same_volumes(&self, other: &Self) -> bool {
+        self.changed_bindings(other).is_empty()
+            && of_maps(&self.forgotten, &other.forgotten).is_empty()
+    }
+
+    pub(super) fn bind_volume(
+        &mut self,
+        name: &str,
+        node: NodeId,
+        mark: VolumeMark,
+        markers: &BTreeSet<TaskId>,
+    ) -> Result<Applied, Rejected> {
+        let known = self.binding(name).filter(|it| it.mark.generation == mark.generation);
+        let hostname = match (self.node(node), known) {
+            (Some(found), _) => found.description.hostname.clone(),
+            (None, Some(known)) if known.node == node => known.hostname.clone(),
+            (None, _) => return Err(not_found("node", node)),
+        };
+        let meta = self.binding(name).map_or(Meta::new(self.now), |earlier| {
+            let mut meta = earlier.meta;
+            meta.touch(self.now);
+            meta
+        });
+        let (name, markers) = (name.to_owned(), markers.clone());
+        if mark.stage != VolumeStage::Reserved {
+            self.unforget(&name, node);
+        }
+        let binding = VolumeBinding { name: name.clone(), meta, node, hostname, mark, markers };
+        self.bindings.insert_mut(name.clone(), Arc::new(binding));
+        Ok(Applied::of(name))
+    }
+
+    pub(super) fn unbind_volume(&mut self, name: &str, forget: &BTreeSet<NodeId>) -> Applied {
+        self.bindings.remove_mut(name);
+        let earlier = self.forgotten.get(name).into_iter().flat_map(|nodes| nodes.iter());
+        let members = earlier.chain(forget).filter(|node| self.node(**node).is_some());
+        let nodes = members.copied().collect();
+        self.set_forgotten(name, nodes);
+        Applied::of(name)
+    }
+
+    /// Lets a later volume count where a node has removed a forgotten one.
+    pub(super) fn note_removed_volumes(&mut self, node: NodeId, now: &NodeVolumes) {
+        let Some(before) = self.node(node).cloned() else { return };
+        for name in before.description.volumes.filled.difference(&now.filled) {
+            self.unforget(name, node);
+        }
+    }
+
+    fn unforget(&mut self, name: &str, node: NodeId) {
+        if let Some(nodes) = self.forgotten.get(name).filter(|nodes| nodes.contains(&node)) {
+            let others = nodes.iter().copied().filter(|other| *other != node).collect();
+            self.set_forgotten(name, others);
+        }
+    }
+
+    fn set_forgotten(&mut self, name: &str, nodes: BTreeSet<NodeId>) {
+        if nodes.is_empty() {
+            self.forgotten.remove_mut(name);
+        } else {
+            self.forgotten.insert_mut(name.to_owned(), Arc::new(nodes));
+        }
+    }
+
+    /// Rejects the removal of a node that has the data of bound volumes.
+    pub(super) fn check_keeps_no_volumes(&self, id: NodeId, name: &str) -> Result<(), Rejected> {
+        let volumes = self.volumes_kept_by(id);
+        if volumes.is_empty() {
+            return Ok(());
+        }
+        let noun = if volumes.len() == 1 { "volume" } else { "volumes" };
+        Err(Rejected::Forbidden {
+            what: format!("node {name} cannot be removed"),
+            why: format!("it has the data of {noun} {}", volumes.join(", ")),
+            hint: format!(
+                "to give up the data: weft volume forget {}; or weft node rm --force {name}",
+                volumes.join(" ")
+            ),
+        })
+    }
+}
