@@ -9,6 +9,15 @@ pub const LENGTH: usize = 32;
 /// Number of hex digits in the short form, which tables and names use.
 pub const SHORT: usize = 12;
 
+/// Number of characters of a task's ID in Swarm.
+const SWARM_DIGITS: usize = 25;
+
+/// Returns the ID under which Docker's clients know a task: the end of its own. They must not find
+/// the container by it, which has the whole ID.
+pub fn swarm_task_id(id: &str) -> &str {
+    id.get(id.len().saturating_sub(SWARM_DIGITS)..).unwrap_or(id)
+}
+
 /// Error for text that is not an identifier.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("not an ID: must be 64 hex digits")]

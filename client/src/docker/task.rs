@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
+pub use weft_model::id::swarm_task_id;
 use weft_proto::v1;
 
 use super::{Trunc, meta, node::capitalize, object, service};

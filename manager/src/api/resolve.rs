@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tonic::{Code, Status};
 use weft_model::{
     Network, Node, NodeId, Rejected, Service, State, Task, TaskState,
+    id::swarm_task_id,
     object::RemovedNode,
     secret::{Secret, SecretKind},
     spec::escape,
@@ -102,8 +103,9 @@ pub(crate) fn removed_node(state: &State, text: &str) -> Result<Arc<RemovedNode>
     find(&Kind { word: "removed node" }, text, all.collect())
 }
 
-/// Finds a task by name (`web.1`), container name, ID or unique ID prefix. Of several with one
-/// name, it is the one that serves, or else the newest one that has had a container.
+/// Finds a task by name (`web.1`), container name, ID or unique ID prefix, and then by the ID that
+/// Docker's clients see. Of several with one name, it is the one that serves, or else the newest
+/// one that has had a container.
 pub(crate) fn task(state: &State, text: &str) -> Result<Arc<Task>, Status> {
     let rank = |task: &&Arc<Task>| {
         let started = task.status.state >= TaskState::Starting && task.node.is_some();
@@ -113,13 +115,19 @@ pub(crate) fn task(state: &State, text: &str) -> Result<Arc<Task>, Status> {
     if let Some(found) = named.max_by_key(rank) {
         return Ok(Arc::clone(found));
     }
-    let all = state.tasks().map(|task| Candidate {
-        id: task.id.to_string(),
-        names: vec![task.name(), task.container_name()],
-        live: task.is_live(),
-        object: task,
-    });
-    find(&Kind { word: "task" }, text, all.collect())
+    let by = |id: fn(&str) -> &str| {
+        let all = state.tasks().map(|task| Candidate {
+            id: id(&task.id.to_string()).to_owned(),
+            names: vec![task.name(), task.container_name()],
+            live: task.is_live(),
+            object: task,
+        });
+        find(&Kind { word: "task" }, text, all.collect())
+    };
+    match by(|id| id) {
+        Err(status) if status.code() == Code::NotFound => by(swarm_task_id),
+        found => found,
+    }
 }
 
 fn find<T>(kind: &Kind, text: &str, all: Vec<Candidate<'_, T>>) -> Result<Arc<T>, Status> {

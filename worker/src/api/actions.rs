@@ -1,4 +1,4 @@
-//! Actions on containers that operators and managers share: stop, kill, exec.
+//! Actions on containers that operators and managers share: stop, kill, remove, exec.
 
 use std::{
     path::{Path, PathBuf},
@@ -11,8 +11,11 @@ use tokio::{
     task::JoinSet,
 };
 use tonic::{Code, Status, Streaming};
-use weft_model::spec::STOP_GRACE;
-use weft_proto::v1::{self, ExecRequest, exec_request::Start};
+use weft_model::{command::Force, object::Holder, spec::STOP_GRACE};
+use weft_proto::{
+    convert::status::hinted,
+    v1::{self, ExecRequest, exec_request::Start},
+};
 
 use super::{
     Sources, describe,
@@ -26,6 +29,9 @@ use crate::{
 
 /// Maximum number of concurrent `exec` commands.
 const EXEC_SESSIONS_MAX: usize = 256;
+
+/// Maximum time that the removal of a container waits for its task to end.
+const TASK_END: Duration = Duration::from_secs(10);
 
 /// Runs the actions. Dropping it kills detached commands and cancels pending stops.
 pub(super) struct Actions {
@@ -105,6 +111,25 @@ impl Actions {
             Err(Error::ShimGone { id }) => Err(refusal::status(Error::NotRunning { id })),
             Err(error) => Err(refusal::status(error)),
         }
+    }
+
+    /// Removes the container of a task. If it has not ended, the task fails and is replaced.
+    pub async fn remove(&self, found: &Found, force: Force) -> Result<(), Status> {
+        if force == Force::No && !has_ended(found) {
+            let name = found.config.as_ref().map_or(found.id.as_str(), |config| &config.name);
+            let text = format!("container {name} is running, and is managed by a service");
+            let hint = "to have it replaced: weft rm --force; to end it: weft service scale, weft service rm";
+            return Err(hinted(Code::FailedPrecondition, text, Some(hint)));
+        }
+        // A container that is not running refuses the signal, and is removed all the same.
+        let _ = self.kill(found, libc::SIGKILL).await;
+        if let Ok(task) = found.id.as_str().parse() {
+            // The task reads the exit code and removes the links, which needs the container.
+            let mut status = self.sources.reconcile_status.clone();
+            let ended = status.wait_for(|now| !now.sandboxes.contains(&Holder::Task(task)));
+            let _ = tokio::time::timeout(TASK_END, ended).await;
+        }
+        self.sources.runtime.remove(&found.id).await.map_err(refusal::status)
     }
 
     /// Runs a command in a container.

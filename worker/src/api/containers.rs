@@ -91,8 +91,12 @@ impl Containers {
         request: v1::RemoveContainerRequest,
     ) -> Result<v1::RemoveContainerResponse, Status> {
         let v1::RemoveContainerRequest { container, force, request_id } = request;
-        let (local, own) = self.sources.require_own(&container).await?;
         let force = if force { Force::Yes } else { Force::No };
+        let (Some(local), Some(own)) = (&self.sources.local, self.sources.own(&container)?) else {
+            let found = self.sources.find_container(&container).await?;
+            self.actions.remove(&found, force).await?;
+            return Ok(v1::RemoveContainerResponse { container_id: found.id.to_string() });
+        };
         local.remove(named(&request_id)?, own.id, force).await.map_err(own::status)?;
         Ok(v1::RemoveContainerResponse { container_id: own.id.to_string() })
     }

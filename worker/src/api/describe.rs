@@ -39,6 +39,11 @@ pub(super) fn container(
         }
         None => add_task(found, indexed, &mut out),
     }
+    // Containers of earlier releases do not store their node.
+    let task = found.id.as_str().parse().ok().and_then(|id: TaskId| indexed.tasks.get(&id));
+    if let Some(node) = task.and_then(|task| task.node) {
+        out.labels.insert(labels::NODE_ID.to_owned(), node.to_string());
+    }
     out
 }
 
@@ -118,7 +123,7 @@ fn add_config(config: &ContainerConfig, out: &mut v1::Container) {
     out.mounts = config.spec.mounts.iter().map(mount).collect();
     out.args = config.spec.command();
     out.env.clone_from(&config.spec.env);
-    out.labels = config.spec.labels.clone().into_iter().collect();
+    out.labels = labels::shown(&out.id, &config.name, &config.spec.labels);
     config.effective_hostname().clone_into(&mut out.hostname);
     out.user.clone_from(&config.spec.user);
     out.workdir.clone_from(&config.spec.workdir);

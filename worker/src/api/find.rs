@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use tonic::{Code, Status};
+use weft_model::id::swarm_task_id;
 use weft_proto::convert::status::hinted;
 
 use crate::{
@@ -83,7 +84,11 @@ pub(super) fn find(text: &str, all: &[Candidate<'_>]) -> Result<usize, FindError
     let places = |matches: &dyn Fn(&Candidate<'_>) -> bool| -> Vec<usize> {
         (0..all.len()).filter(|at| matches(&all[*at])).collect()
     };
-    let whole = places(&|one| one.name == text || one.id == text);
+    // Scripts for Swarm build the name from the output of `docker service ps`.
+    let in_swarm = |one: &Candidate<'_>| {
+        !one.task.is_empty() && text.rsplit_once('.') == Some((one.task, swarm_task_id(one.id)))
+    };
+    let whole = places(&|one| one.name == text || one.id == text || in_swarm(one));
     if !whole.is_empty() {
         return only(text, all, &whole);
     }

@@ -2,13 +2,15 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use tonic::{Request, Response, Status};
-use weft_model::{Container, Network, NetworkId, State};
+use tonic::{Code, Request, Response, Status};
+use weft_model::{
+    Container, ContainerId, Named, Network, NetworkId, State, id::SHORT, object::Wanted,
+};
 use weft_proto::{
     convert::{
         network::{local_spec_of, network as to_wire},
-        run,
-        status::{invalid, refused},
+        run::{self, Names as _},
+        status::{hinted, invalid, refused},
     },
     v1::{
         self, ConnectNetworkRequest, ConnectNetworkResponse, CreateNetworkRequest,
@@ -21,11 +23,11 @@ use weft_proto::{
 
 use super::{
     RetryCache, Sources,
-    own::{self, Resolver, named},
+    own::{self, Namer, Resolver, named},
 };
 use crate::{
     desired::AssignmentIndex,
-    local::{Local, of_container},
+    local::{CallError, Local, of_container},
     worker::Worker,
 };
 
@@ -108,12 +110,12 @@ impl LocalNetworkService for Networks {
         let (local, request) = (Arc::clone(self.local()?), named(&request_id)?);
         let id = local.find(&container).map_err(|error| refused(&error))?.id;
         let endpoint = endpoint.unwrap_or_default();
-        let read = |endpoint: &v1::EndpointSpec, state: &State| {
-            run::endpoint_of(endpoint, &Resolver(state))
-        };
+        let is_repeated = request.as_ref().is_some_and(|it| local.state().repeated(it).is_some());
+        let replaced =
+            if is_repeated { None } else { self.replaced(&local, id, &endpoint.network)? };
         let of = Arc::clone(&local);
         // Continues if the caller disconnects, so that no connection is left half done.
-        let work = async move { of.connect(request, id, endpoint, read).await };
+        let work = async move { connect(&of, request, id, endpoint, replaced).await };
         let connected = tokio::spawn(work).await;
         let connected = connected.map_err(|error| Status::internal(error.to_string()))?;
         let network = connected.map_err(own::status)?;
@@ -141,7 +143,57 @@ impl LocalNetworkService for Networks {
     }
 }
 
+/// Connects a container. The managers refuse a second attachment of one name, so `replaced` is
+/// removed first, and restored after an error.
+async fn connect(
+    local: &Local,
+    request: Option<Named>,
+    id: ContainerId,
+    endpoint: v1::EndpointSpec,
+    replaced: Option<(NetworkId, v1::EndpointSpec)>,
+) -> Result<NetworkId, CallError> {
+    let read = |wire: &v1::EndpointSpec, state: &State| run::endpoint_of(wire, &Resolver(state));
+    let Some((network, before)) = replaced else {
+        return local.connect(request, id, endpoint, read).await;
+    };
+    local.disconnect(None, id, network).await?;
+    let connected = local.connect(request, id, endpoint, read).await;
+    if connected.is_err() {
+        local.connect(None, id, before, read).await?;
+    }
+    connected
+}
+
 impl Networks {
+    /// Returns the endpoint that a container has on the network `word`. As in Docker, a new one
+    /// replaces it unless the container runs.
+    fn replaced(
+        &self,
+        local: &Local,
+        id: ContainerId,
+        word: &str,
+    ) -> Result<Option<(NetworkId, v1::EndpointSpec)>, Status> {
+        let (_, assignments) = self.sources.assigned.borrow().clone();
+        let (state, indexed) = (local.state(), AssignmentIndex::new(&assignments));
+        let Some(container) = state.container(id) else { return Ok(None) };
+        let names = Namer { state: &state, indexed: &indexed };
+        // A short prefix may be the name of a network that only the managers know.
+        let is_meant = |network: NetworkId| {
+            names.network(network).eq_ignore_ascii_case(word)
+                || (word.len() >= SHORT && network.to_string().starts_with(word))
+        };
+        let mut specs = container.endpoints.iter().map(|endpoint| &endpoint.spec);
+        let Some(spec) = specs.find(|spec| is_meant(spec.network)) else { return Ok(None) };
+        if container.wanted == Wanted::Running {
+            let (name, network) = (&container.spec.name, names.network(spec.network));
+            let text = format!("container {name} is already attached to network {network}");
+            let hint =
+                format!("to change its settings, first: weft network disconnect {network} {name}");
+            return Err(hinted(Code::FailedPrecondition, text, Some(&hint)));
+        }
+        Ok(Some((spec.network, run::endpoint(spec, &names))))
+    }
+
     /// Finds a network for a container, on this node or in the cluster.
     fn network_of(
         &self,

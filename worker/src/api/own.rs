@@ -68,9 +68,9 @@ impl Resolve for Resolver<'_> {
 }
 
 /// Resolves IDs to names using the node's state and the assignments.
-struct Namer<'a> {
-    state: &'a State,
-    indexed: &'a AssignmentIndex<'a>,
+pub(super) struct Namer<'a> {
+    pub state: &'a State,
+    pub indexed: &'a AssignmentIndex<'a>,
 }
 
 impl Names for Namer<'_> {

@@ -35,7 +35,9 @@ pub(crate) fn container(
     spec: &ContainerSpec,
     more: &[(&str, &str)],
 ) {
-    let labels = spec.labels.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+    let id = id.to_string();
+    let labels = crate::labels::shown(&id, name, &spec.labels);
+    let labels = labels.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     let mut attributes: Vec<_> = labels.filter(|(key, _)| *key != crate::labels::RUN).collect();
     attributes.extend([("name", name), ("image", &spec.image)]);
     attributes.extend(more);

@@ -87,5 +87,6 @@ fn container_labels(task: &Task) -> BTreeMap<String, String> {
         (labels::TASK_NAME.to_owned(), task.name()),
         (labels::ATTACHMENTS.to_owned(), attachments.join(",")),
     ]);
+    labels.extend(task.node.map(|node| (labels::NODE_ID.to_owned(), node.to_string())));
     labels
 }
