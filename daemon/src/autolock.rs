@@ -12,7 +12,7 @@ use nix::sys::memfd::{MFdFlags, memfd_create};
 use tonic::Status;
 use weft_model::{object::SecretKey, spec::Role};
 use weft_proto::{
-    convert::status::hinted,
+    convert::details::with_reason,
     tls::seal::{key_of_text, key_text},
 };
 
@@ -32,16 +32,19 @@ const HANDED_OVER: &str = "weft-unlock-key";
 pub async fn unlock(node: &Arc<Node>, key: &str) -> Result<(), Status> {
     let _changing = node.changing.lock().await;
     if !node.is_locked() {
-        return Err(hinted(tonic::Code::FailedPrecondition, "this node is not locked", None));
+        return Err(with_reason(
+            Status::failed_precondition("this node is not locked"),
+            "NOT_LOCKED",
+        ));
     }
     let key = key_of_text(key).ok_or_else(|| {
         let hint = "unlock keys begin with WFTKEY-1-; show it on another manager with weft cluster unlock-key";
-        invalid("invalid unlock key", hint)
+        with_reason(invalid("invalid unlock key", hint), "INVALID_UNLOCK_KEY")
     })?;
     let found = node.membership().load(Some(key)).map_err(|error| {
         if let Some(KeysError::Wrong(_)) = error.downcast_ref() {
             let hint = "if the key was rotated while this manager was down, use the previous key";
-            return invalid("wrong unlock key", hint);
+            return with_reason(invalid("wrong unlock key", hint), "INVALID_UNLOCK_KEY");
         }
         failed("failed to unlock this manager", error.as_ref())
     })?;

@@ -96,6 +96,12 @@ pub async fn init(node: &Arc<Node>, request: InitRequest) -> Result<InitResponse
         Manager::bootstrap(config, cluster, new).await
     })
     .await?;
+    // The cluster exists even without the network, which the first published port then creates.
+    if let Some(manager) = node.manager().filter(|_| request.create_ingress)
+        && let Err(status) = weft_manager::api::cluster::create_ingress(&manager).await
+    {
+        tracing::warn!(error = status.message(), "failed to create the ingress network");
+    }
     Ok(InitResponse {
         node_id: node_id.to_string(),
         cluster_id: cluster_id.to_string(),
@@ -217,11 +223,15 @@ fn cannot_listen(address: SocketAddr, error: &std::io::Error) -> Status {
     } else {
         "stop the process that uses the port"
     };
-    hinted(
+    let status = hinted(
         Code::FailedPrecondition,
         format!("cannot listen on {address} for the cluster: {error}"),
         Some(&format!("{remedy}, or give another --listen-addr")),
-    )
+    );
+    match error.kind() {
+        std::io::ErrorKind::AddrInUse => convert::details::with_reason(status, "ADDRESS_IN_USE"),
+        _ => status,
+    }
 }
 
 fn disk_error(error: impl std::fmt::Display) -> Status {

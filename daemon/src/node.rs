@@ -184,6 +184,7 @@ impl Node {
             certificate_expires: identity.map(expires),
             no_ipv6: !facts::has_ipv6(),
             machine: self.machine.clone(),
+            labels: self.reloaded.load().labels.clone(),
             certificate_root: root(Identity::certificate_root),
             trusted_root: root(Identity::trusted_root),
             unavailable_ports: self.worker.unavailable_ports(),

@@ -1,7 +1,7 @@
 //! Errors of the daemon with hints for the user.
 
 use tonic::{Code, Status};
-use weft_proto::convert::status::hinted;
+use weft_proto::convert::{details::with_reason, status::hinted};
 
 /// Error for a node outside a cluster.
 pub fn not_a_member() -> Status {
@@ -14,11 +14,12 @@ pub fn not_a_member() -> Status {
 
 /// Error for a node that is already in a cluster.
 pub fn already_a_member() -> Status {
-    hinted(
+    let status = hinted(
         Code::FailedPrecondition,
         "this node is already part of a cluster",
         Some("leave it first: weft cluster leave"),
-    )
+    );
+    with_reason(status, "ALREADY_A_MEMBER")
 }
 
 /// Error for an invalid value.

@@ -8,17 +8,21 @@ use weft_client::{
 };
 use weft_proto::convert::status::{LOCKED, RETRY, hint_of};
 
+use crate::words;
+
 pub type Result<T> = std::result::Result<T, Error>;
 
 #[derive(Debug)]
 pub struct Error {
     pub status: StatusCode,
     pub message: String,
+    /// Whether the state of an object forbids the request.
+    is_precondition: bool,
 }
 
 impl Error {
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into() }
+        Self { status, message: message.into(), is_precondition: false }
     }
 
     pub fn invalid(message: impl Into<String>) -> Self {
@@ -37,6 +41,22 @@ impl Error {
     pub fn unsupported(feature: &str) -> Self {
         Self::new(StatusCode::NOT_IMPLEMENTED, format!("Weft does not support {feature}"))
     }
+
+    /// Puts Docker's words before the message.
+    pub fn begin_with(self, words: &str) -> Self {
+        let separator = if words.ends_with('.') { " " } else { ": " };
+        Self { message: format!("{words}{separator}{}", self.message), ..self }
+    }
+
+    /// Returns whether the state of an object forbids the request.
+    pub fn is_precondition(&self) -> bool {
+        self.is_precondition
+    }
+
+    /// Returns the error for an object of the swarm, where only a name that is taken is a conflict.
+    pub fn in_swarm(self) -> Self {
+        if self.is_precondition { Self { status: StatusCode::BAD_REQUEST, ..self } } else { self }
+    }
 }
 
 impl From<Status> for Error {
@@ -45,11 +65,8 @@ impl From<Status> for Error {
             Some(hint) => format!("{} (hint: {hint})", status.message()),
             None => status.message().to_owned(),
         };
-        if needs_manager(&status) {
-            let message = format!("This node is not a swarm manager: {message}");
-            return Self::new(StatusCode::SERVICE_UNAVAILABLE, message);
-        }
         let code = match status.code() {
+            _ if needs_manager(&status) => StatusCode::SERVICE_UNAVAILABLE,
             Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
             Code::NotFound => StatusCode::NOT_FOUND,
             Code::AlreadyExists | Code::FailedPrecondition => StatusCode::CONFLICT,
@@ -63,7 +80,12 @@ impl From<Status> for Error {
             }
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        Self::new(code, message)
+        let is_precondition = status.code() == Code::FailedPrecondition && !needs_manager(&status);
+        let error = Self { is_precondition, ..Self::new(code, message) };
+        match words::of(&status) {
+            Some(words) => error.begin_with(&words),
+            None => error,
+        }
     }
 }
 

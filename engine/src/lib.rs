@@ -34,6 +34,8 @@ mod routes;
 mod server;
 mod spec;
 mod swarm_json;
+mod tuning;
+mod words;
 
 pub use body::check_body;
 pub use call::Access;

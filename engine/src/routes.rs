@@ -23,6 +23,15 @@ type Handler<'a> = Option<BoxFuture<'a, Reply>>;
 pub async fn dispatch(call: &Call) -> Reply {
     check_version(call.version)?;
     let path = segments(&call.method, &call.path);
+    match path[..] {
+        ["swarm" | "nodes" | "services" | "tasks" | "secrets" | "configs", ..] => {
+            handle(call, path).await.map_err(Error::in_swarm)
+        }
+        _ => handle(call, path).await,
+    }
+}
+
+async fn handle<'a>(call: &'a Call, path: Vec<&'a str>) -> Reply {
     let is_get = matches!(call.method, Method::GET | Method::HEAD);
     if is_get && let Some(handler) = reading(call, &path) {
         return handler.await;
@@ -62,7 +71,7 @@ fn segments<'a>(method: &Method, path: &'a str) -> Vec<&'a str> {
 
 fn reading<'a>(call: &'a Call, path: &[&'a str]) -> Handler<'a> {
     Some(match *path {
-        ["_ping"] => ready(system::ping()).boxed(),
+        ["_ping"] => system::ping(call).boxed(),
         ["version"] => system::version(call).boxed(),
         ["info"] => system::info(call).boxed(),
         ["events"] => events::events(call).boxed(),

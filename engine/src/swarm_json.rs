@@ -66,7 +66,10 @@ fn complete_template(template: &mut Value, spec: Option<&v1::ContainerSpec>) {
     hide(&mut template["Resources"], &["SwapBytes"]);
     let container = &mut template["ContainerSpec"];
     // Without the digest of the pin: sent back, that would be another image name.
-    extend(container, json!({"Image": spec.image, "OpenStdin": spec.open_stdin}));
+    extend(
+        container,
+        json!({"Image": spec.image, "OpenStdin": spec.open_stdin, "Isolation": "default"}),
+    );
     name_stop_signal(container);
     for key in ["Secrets", "Configs"] {
         items(container, key).for_each(|file| hide(file, &["ContentVersion"]));
@@ -85,13 +88,46 @@ fn complete_template(template: &mut Value, spec: Option<&v1::ContainerSpec>) {
     }
 }
 
+/// Returns the spec of a task. It stores only its container and networks; the rest is known while
+/// it belongs to the current spec of its service.
+fn task_spec(task: &v1::Task, service: Option<&v1::Service>, networks: &[v1::Network]) -> Value {
+    let current = service.filter(|service| service.spec_version == task.spec_version);
+    let mut spec = current.and_then(|service| service.spec.clone()).unwrap_or_else(|| {
+        let is_ingress = |id: &str| {
+            networks.iter().any(|it| it.id == id && it.spec.as_ref().is_some_and(|it| it.ingress))
+        };
+        let attached = task.attachments.iter().filter(|it| !is_ingress(&it.network_id));
+        let networks = attached.map(|it| v1::NetworkAttachmentSpec {
+            network: it.network_id.clone(),
+            aliases: it.aliases.clone(),
+        });
+        v1::ServiceSpec { networks: networks.collect(), ..Default::default() }
+    });
+    spec.container.clone_from(&task.container);
+    let alone = v1::Service { spec: Some(spec), ..Default::default() };
+    self::service(&alone, networks)["Spec"]["TaskTemplate"].take()
+}
+
+fn has_container(status: &v1::TaskStatus) -> bool {
+    matches!(status.state(), v1::TaskState::Starting | v1::TaskState::Running)
+        || status.pid != 0
+        || status.exit_code.is_some()
+}
+
 pub fn task(task: &v1::Task, service: Option<&v1::Service>, networks: &[v1::Network]) -> Value {
     let mut value = docker::task::inspect(task);
-    complete_template(&mut value["Spec"], task.container.as_ref());
+    value["ID"] = docker::task::swarm_task_id(&task.id).into();
+    value["Spec"] = task_spec(task, service, networks);
+    if !task.status.as_ref().is_some_and(has_container) {
+        hide(&mut value["Status"], &["ContainerStatus"]);
+    }
     if service.is_some_and(is_job) {
         value["JobIteration"] = json!({"Index": task.spec_version});
         // The docker command waits for the slots of a job from 0.
         value["Slot"] = task.slot.saturating_sub(1).into();
+        if task.desired_state() == v1::DesiredState::Running {
+            value["DesiredState"] = "complete".into();
+        }
     }
     for attachment in items(&mut value, "NetworksAttachments") {
         let network = networks.iter().find(|network| attachment["Network"]["ID"] == network.id);

@@ -1,6 +1,6 @@
 //! Placement constraints, as in Docker: `node.labels.zone==a`, `node.role!=manager`.
 
-use std::{fmt, net::IpAddr, str::FromStr};
+use std::{collections::BTreeMap, fmt, net::IpAddr, str::FromStr};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
@@ -24,6 +24,7 @@ enum Key {
     Os,
     Arch,
     Label(String),
+    EngineLabel(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,16 +44,22 @@ impl Constraint {
             Key::Role => self.value.eq_ignore_ascii_case(node.spec.role.word()),
             Key::Os => self.value.eq_ignore_ascii_case(&node.description.os),
             Key::Arch => self.value.eq_ignore_ascii_case(&node.description.architecture),
-            Key::Label(label) => node
-                .spec
-                .labels
-                .get(label)
-                .is_some_and(|value| self.value.eq_ignore_ascii_case(value)),
+            Key::Label(label) => self.matches_label(&node.spec.labels, label),
+            Key::EngineLabel(label) => self.matches_label(&node.description.labels, label),
         };
         match self.equal {
             Comparison::Equal => matches,
             Comparison::NotEqual => !matches,
         }
+    }
+
+    /// Returns whether the condition concerns a label of the daemon.
+    pub(crate) fn is_on_engine_label(&self) -> bool {
+        matches!(self.key, Key::EngineLabel(_))
+    }
+
+    fn matches_label(&self, labels: &BTreeMap<String, String>, label: &str) -> bool {
+        labels.get(label).is_some_and(|value| self.value.eq_ignore_ascii_case(value))
     }
 
     fn matches_ip(&self, address: IpAddr) -> bool {
@@ -83,6 +90,11 @@ impl FromStr for Constraint {
             return Err(invalid("the operator must be == or !="));
         }
         let lower = key.to_ascii_lowercase();
+        // Only the label itself is case-sensitive.
+        let label = |prefix: &str| {
+            let is_label = lower.starts_with(prefix) && lower.len() > prefix.len();
+            is_label.then(|| key[prefix.len()..].to_owned())
+        };
         let key = match lower.as_str() {
             "node.id" => Key::Id,
             "node.hostname" => Key::Hostname,
@@ -90,15 +102,13 @@ impl FromStr for Constraint {
             "node.role" => Key::Role,
             "node.platform.os" => Key::Os,
             "node.platform.arch" => Key::Arch,
-            _ => match lower.strip_prefix("node.labels.") {
-                // Only the label itself is case-sensitive.
-                Some(label) if !label.is_empty() => {
-                    Key::Label(key[key.len() - label.len()..].to_owned())
-                }
-                Some(_) | None => {
+            _ => match (label("node.labels."), label("engine.labels.")) {
+                (Some(label), _) => Key::Label(label),
+                (None, Some(label)) => Key::EngineLabel(label),
+                (None, None) => {
                     return Err(invalid(
                         "unknown key: must be node.id, node.hostname, node.ip, node.role, \
-                         node.platform.os, node.platform.arch or node.labels.KEY",
+                         node.platform.os, node.platform.arch, node.labels.KEY or engine.labels.KEY",
                     ));
                 }
             },
@@ -117,6 +127,7 @@ impl fmt::Display for Constraint {
             Key::Os => f.write_str("node.platform.os"),
             Key::Arch => f.write_str("node.platform.arch"),
             Key::Label(label) => write!(f, "node.labels.{label}"),
+            Key::EngineLabel(label) => write!(f, "engine.labels.{label}"),
         }?;
         f.write_str(match self.equal {
             Comparison::Equal => "==",
@@ -144,14 +155,20 @@ mod tests {
 
     #[test]
     fn parses_and_prints() {
-        for text in ["node.labels.Zone==a", "node.role!=manager", "node.ip==10.0.0.0/8"] {
+        for text in [
+            "node.labels.Zone==a",
+            "engine.labels.Disk!=ssd",
+            "node.role!=manager",
+            "node.ip==10.0.0.0/8",
+        ] {
             assert_eq!(text.parse::<Constraint>().unwrap().to_string(), text);
         }
         assert_eq!(
             "Node.Hostname == n1".parse::<Constraint>().unwrap().to_string(),
             "node.hostname==n1"
         );
-        for bad in ["", "node.role", "node.labels.==x", "role==x", "node.id=="] {
+        for bad in ["", "node.role", "node.labels.==x", "engine.labels.==x", "role==x", "node.id=="]
+        {
             assert!(bad.parse::<Constraint>().is_err(), "{bad}");
         }
     }

@@ -37,6 +37,7 @@ pub fn description(number: u8) -> NodeDescription {
         certificate_expires: None,
         no_ipv6: false,
         machine: String::new(),
+        labels: Default::default(),
         certificate_root: String::new(),
         trusted_root: String::new(),
         unavailable_ports: Default::default(),

@@ -62,6 +62,26 @@ impl SecretKind {
             Self::Config => format!("/{target}"),
         }
     }
+
+    /// Replaces a target that passes through `..` by the absolute path that it stands for. As in
+    /// Docker, symbolic links are not considered, and the parent of the root is the root.
+    pub fn resolve(self, target: &str) -> String {
+        let directory = target.rsplit_once('/').filter(|(_, file)| *file != "..");
+        if !directory.is_some_and(|(path, _)| path.split('/').any(|part| part == "..")) {
+            return target.to_owned();
+        }
+        let path = self.path(target);
+        let (directory, file) = path.rsplit_once('/').unwrap_or_default();
+        let mut parts = vec![""];
+        for part in directory.split('/').filter(|part| !matches!(*part, "" | ".")) {
+            match part {
+                ".." => parts.truncate((parts.len() - 1).max(1)),
+                name => parts.push(name),
+            }
+        }
+        parts.push(file);
+        parts.join("/")
+    }
 }
 
 /// Content of a secret. Clones share it, and its `Debug` output does not reveal it.
@@ -186,9 +206,7 @@ impl SecretUse {
         let unnamed = matches!(target.rsplit('/').next(), None | Some("" | "."));
         let leaves = target.split('/').any(|part| part == "..");
         if unnamed || leaves || target.contains(char::is_control) || target.len() > TARGET_MAX {
-            let reason = format!(
-                "must be the path of a file, of at most {TARGET_MAX} bytes and without \"..\""
-            );
+            let reason = format!("must be the path of a file, of at most {TARGET_MAX} bytes");
             return invalid(format!("target={target}"), &reason);
         }
         if self.mode > 0o777 {
@@ -224,5 +242,26 @@ impl ContainerSpec {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parents_in_a_target_stay_inside_the_container() {
+        for (target, path) in [
+            ("a/b", "a/b"),
+            ("../a", "/run/a"),
+            ("a/./../b", "/run/secrets/b"),
+            ("../../../../etc/a", "/etc/a"),
+            ("/etc/../a", "/a"),
+            // No files, which `SecretUse::check` rejects.
+            ("../..", "../.."),
+            ("../", "/run/"),
+        ] {
+            assert_eq!(SecretKind::Secret.resolve(target), path);
+        }
     }
 }

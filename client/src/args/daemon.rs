@@ -28,7 +28,7 @@ pub struct DaemonArgs {
     /// Node name [default: the hostname]
     #[arg(long, value_name = "NAME")]
     pub node_name: Option<String>,
-    /// Labels of the daemon, shown by weft info
+    /// Labels of the daemon, for weft info and constraints on engine.labels
     #[arg(long, value_name = "K=V")]
     pub label: Vec<String>,
     /// Listen address for other nodes and remote clients [default: port 2377 on all addresses]

@@ -79,6 +79,7 @@ async fn init(client: &Client, args: InitArgs, context: &mut Context<'_>) -> Res
         force_new_cluster: args.force_new_cluster,
         request_id: request_id(),
         autolock: args.autolock,
+        ..Default::default()
     };
     let result = client.cluster().init(request).await;
     let answer = result.map_err(|status| client.refused("cluster init", &status))?.into_inner();
@@ -179,8 +180,8 @@ async fn update(
         wireguard_port: args.wireguard_port.map(u32::from),
         key_rotation: args.key_rotation.map(duration),
         autolock: args.autolock,
-        version: 0,
         request_id: request_id(),
+        ..Default::default()
     };
     client
         .call("cluster update", || {

@@ -71,7 +71,7 @@ pub fn inspect(network: &v1::Network, nodes: &[v1::Node], verbose: bool) -> Valu
         "EnableIPv6": has_v6(network, &spec),
         "IPAM": {
             "Driver": "default",
-            "Options": null,
+            "Options": (!spec.ipam_options.is_empty()).then(|| object(&spec.ipam_options)),
             "Config": ipam.iter().map(ipam_config).collect::<Vec<_>>(),
         },
         "Internal": spec.internal,

@@ -113,7 +113,7 @@ pub fn inspect(node: &v1::Node, links: Option<&v1::NodeLinksResponse>) -> Value 
             "Hostname": node.hostname,
             "Platform": {"Architecture": node.architecture, "OS": node.os},
             "Resources": {"NanoCPUs": node.nano_cpus, "MemoryBytes": node.memory_bytes},
-            "Engine": {"EngineVersion": node.engine_version},
+            "Engine": {"EngineVersion": node.engine_version, "Labels": object(&node.engine_labels)},
         },
         "Status": {
             "State": state(node.state()),

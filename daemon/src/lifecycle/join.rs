@@ -9,7 +9,7 @@ use std::{
 use tonic::{Code, Status};
 use weft_model::spec::Role;
 use weft_proto::{
-    convert::{self, status::hinted},
+    convert::{self, details::with_reason, status::hinted},
     tls::{HostPort, Identity, JoinToken, LiveIdentity, NodeKey, OTHER_ROOT, bootstrap_channel},
     v1::{
         IssueCertificateRequest, IssueCertificateResponse, JoinRequest, JoinResponse,
@@ -169,12 +169,15 @@ async fn with_deadline<T>(
         )
     };
     match tokio::time::timeout(JOIN_DEADLINE, call).await {
-        Ok(Err(status)) if causes(&status) == OTHER_ROOT => Err(invalid(
-            format!(
-                "the root certificate of the cluster at {remote} does not match the join token"
-            ),
-            "the token belongs to another cluster or is older than the last root certificate rotation; get a new one on \
+        Ok(Err(status)) if causes(&status) == OTHER_ROOT => Err(with_reason(
+            invalid(
+                format!(
+                    "the root certificate of the cluster at {remote} does not match the join token"
+                ),
+                "the token belongs to another cluster or is older than the last root certificate rotation; get a new one on \
              a manager: weft cluster join-token worker|manager",
+            ),
+            "OTHER_ROOT",
         )),
         Ok(Err(status)) if status.code() == Code::Unavailable || status.code() == Code::Unknown => {
             Err(unreachable(causes(&status)))

@@ -14,6 +14,7 @@ use weft_proto::v1;
 use crate::{
     call::Call,
     error::{Error, Result},
+    fields::is_zero,
     reply::{self, Reply},
     swarm_json::name_stop_signal,
 };
@@ -38,31 +39,10 @@ pub fn is_stopped(container: &v1::Container) -> bool {
     matches!(container.status.as_str(), "created" | "exited" | "dead")
 }
 
-/// Adds the labels by which Docker's tools recognize the containers of tasks.
-async fn add_swarm_labels(call: &Call, containers: &mut [v1::Container]) -> Result<()> {
-    if containers.iter().all(|container| container.service_id.is_empty()) {
-        return Ok(());
-    }
-    let node = rpc!(call, cluster.info(InfoRequest {})).await?.node_id;
-    for container in containers.iter_mut().filter(|container| !container.service_id.is_empty()) {
-        let labels = [
-            ("node.id", &node),
-            ("service.id", &container.service_id),
-            ("service.name", &container.service_name),
-            ("task.id", &container.id),
-            ("task.name", &container.name),
-        ];
-        let labels = labels.map(|(key, value)| (format!("com.docker.swarm.{key}"), value.clone()));
-        container.labels.extend(labels);
-    }
-    Ok(())
-}
-
 /// Returns the containers, the newest first.
 pub async fn all(call: &Call, stopped: bool) -> Result<Vec<v1::Container>> {
     let answer = rpc!(call, containers.list(ListContainersRequest { all: stopped })).await?;
     let mut containers = call.visible(answer.containers);
-    add_swarm_labels(call, &mut containers).await?;
     containers.sort_by_key(|one| Reverse(one.created_at.map(|time| (time.seconds, time.nanos))));
     Ok(containers)
 }
@@ -122,11 +102,29 @@ fn ports(container: &v1::Container) -> Vec<Value> {
     published.chain(exposed).collect()
 }
 
+/// Returns what Docker calls aliases: those that were given, then the short ID. `DNSNames` has all
+/// names.
+fn aliases(container: &v1::Container, network: &str) -> Vec<String> {
+    let endpoints = container.run.iter().flat_map(|run| &run.networks);
+    let given = endpoints.filter(|it| it.network == network).flat_map(|it| &it.aliases);
+    let short = Trunc::Yes.id(&container.id);
+    given.filter(|alias| **alias != short).chain([&short]).cloned().collect()
+}
+
 pub async fn inspect(call: &Call, name: &str) -> Reply {
-    let mut container = get(call, name).await?;
-    add_swarm_labels(call, std::slice::from_mut(&mut container)).await?;
+    let container = get(call, name).await?;
     let mut value = container_value(call.client(), &container).await;
     name_stop_signal(&mut value["Config"]);
+    // In Docker, these are null unless they were set.
+    for key in ["Init", "PidsLimit"] {
+        if is_zero(&value["HostConfig"][key]) {
+            value["HostConfig"][key] = Value::Null;
+        }
+    }
+    for network in &container.networks {
+        value["NetworkSettings"]["Networks"][&network.network_name]["Aliases"] =
+            aliases(&container, &network.network_name).into();
+    }
     for endpoint in container.run.iter().flat_map(|run| &run.networks) {
         // Tools that replace a container take its fixed addresses from here.
         if let Some(shown) = value["NetworkSettings"]["Networks"].get_mut(&endpoint.network)

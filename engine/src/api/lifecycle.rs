@@ -139,11 +139,7 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
         false => Vec::new(),
     };
     let force = call.query.flag("force");
-    if !force
-        && container.service_id.is_empty()
-        && container.status != "removing"
-        && !is_stopped(&container)
-    {
+    if !force && container.status != "removing" && !is_stopped(&container) {
         // Clients look for these words.
         return Err(Error::conflict(format!(
             "cannot remove container \"/{}\": container is {}: stop the container before removing or \

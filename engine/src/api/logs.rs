@@ -118,7 +118,8 @@ async fn of_tasks(call: &Call, target: String, service: String, tty: bool) -> Re
     let lines =
         rpc!(call, services.logs(ServiceLogsRequest { target, follow, tail, since })).await?;
     let records = lines.map_ok(move |line| {
-        let ids = [("node", &line.node_id), ("service", &service), ("task", &line.task_id)];
+        let task = weft_client::docker::task::swarm_task_id(&line.task_id);
+        let ids = [("node", line.node_id.as_str()), ("service", &service), ("task", task)];
         let details = ids.map(|(kind, id)| format!("com.docker.swarm.{kind}.id={id}")).join(",");
         (details, line.record.unwrap_or_default())
     });

@@ -9,6 +9,7 @@ use weft_client::{
     client::request_id,
     commands::network::{NetworkScope, find},
     docker,
+    output::escape::shown,
 };
 use weft_proto::v1;
 
@@ -50,6 +51,9 @@ fn format(network: &v1::Network, verbose: bool) -> Value {
     let mut value = docker::network::inspect(network, &[], verbose);
     if value["Scope"] == "cluster" {
         value["Scope"] = "swarm".into();
+        if let Some(options) = value["IPAM"]["Options"].as_object_mut() {
+            options.entry(spec::network::SERIAL).or_insert_with(|| "true".into());
+        }
     }
     value
 }
@@ -86,9 +90,19 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
 pub async fn create(call: &Call) -> Reply {
     let (spec, warnings) = fields::read(call.json().await?, spec::network::network)?;
     let of_cluster = docker::network::scope(&spec) != "local";
+    // The docker command does not show the warnings before its release 26.
+    for warning in &warnings {
+        tracing::warn!(network = %shown(&spec.name), "{warning}");
+    }
+    let is_ingress = spec.ingress;
     let (spec, request_id) = (Some(spec), request_id());
     let answer = match of_cluster {
-        true => rpc!(call, networks.create(CreateNetworkRequest { spec, request_id })).await?,
+        true => {
+            match rpc!(call, networks.create(CreateNetworkRequest { spec, request_id })).await {
+                Err(status) if is_ingress => return Err(no_second_ingress(call, status).await),
+                answer => answer?,
+            }
+        }
         false => {
             rpc!(call, local_networks.create(CreateNetworkRequest { spec, request_id })).await?
         }
@@ -96,6 +110,16 @@ pub async fn create(call: &Call) -> Reply {
     reply::created(
         json!({"Id": answer.network.unwrap_or_default().id, "Warning": warnings.join("; ")}),
     )
+}
+
+/// Converts the error for a new ingress network, with Docker's words if there is one already.
+async fn no_second_ingress(call: &Call, status: Status) -> Error {
+    let all = all(call).await.unwrap_or_default();
+    match all.iter().find(|network| network["Ingress"] == true) {
+        Some(present) => Error::conflict(Error::from(status).message)
+            .begin_with(&format!("ingress network ({}) is already present", text(present, "/Id"))),
+        None => status.into(),
+    }
 }
 
 async fn remove_one(
@@ -114,19 +138,23 @@ async fn remove_one(
     }
 }
 
-/// Waits while a network has tasks of removed services and no other members. `docker stack rm`
-/// removes the networks right after the services.
+/// Returns whether new tasks of a service would be on a network.
+fn is_used_by(network: &v1::NetworkSpec, id: &str, service: &v1::ServiceSpec) -> bool {
+    let publishes = service.ports.iter().any(|port| port.mode() != v1::PublishMode::Host);
+    (network.ingress && publishes)
+        || service.networks.iter().any(|it| it.network == id || it.network == network.name)
+}
+
+/// Waits while the only members of a network are tasks whose services have left it or were removed.
+/// `docker stack rm` removes the networks right after the services.
 async fn tasks_stopped(call: &Call, name: &str) -> Result<()> {
     loop {
-        let members = find(call.client(), name).await?.1.endpoints;
+        let v1::Network { id, spec, endpoints: members, .. } = find(call.client(), name).await?.1;
         if members.is_empty() || members.iter().any(|member| member.task_id.is_empty()) {
             return Ok(());
         }
-        let services = super::services::all(call).await?;
-        if services
-            .iter()
-            .any(|service| members.iter().any(|member| member.service_id == service.id))
-        {
+        let (network, services) = (spec.unwrap_or_default(), super::services::all(call).await?);
+        if services.iter().flat_map(|it| &it.spec).any(|it| is_used_by(&network, &id, it)) {
             return Ok(());
         }
         tokio::time::sleep(STOP_POLL).await;
@@ -134,9 +162,17 @@ async fn tasks_stopped(call: &Call, name: &str) -> Result<()> {
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
+    let (scope, network) = find(call.client(), name).await?;
     // After an error or the timeout, the removal gives the reason.
-    let _ = tokio::time::timeout(STOP_TIME, tasks_stopped(call, name)).await;
-    remove_one(call, name).await?;
+    let _ = tokio::time::timeout(STOP_TIME, tasks_stopped(call, &network.id)).await;
+    let is_ingress = network.spec.is_some_and(|spec| spec.ingress);
+    remove_one(call, &network.id).await.map_err(|status| match (Error::from(status), scope) {
+        (error, _) if is_ingress && error.is_precondition() => error
+            .begin_with("ingress network cannot be removed because services depend on it")
+            .in_swarm(),
+        (error, NetworkScope::Cluster) => error.in_swarm(),
+        (error, NetworkScope::Node) => error,
+    })?;
     reply::no_content()
 }
 

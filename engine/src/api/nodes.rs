@@ -8,6 +8,7 @@ use weft_proto::{
 
 use crate::{
     call::Call,
+    error::Error,
     fields::Fields,
     filter::{self, Rule},
     reply::{self, Reply},
@@ -65,6 +66,7 @@ pub fn spec(body: &mut Fields<'_>) -> v1::NodeSpec {
 
 pub async fn update(call: &Call, name: &str) -> Reply {
     let spec = call.read(spec).await?;
+    let demotes = spec.role() == Role::Worker;
     let paths = ["role", "availability", "labels"].map(String::from).into();
     rpc!(
         call,
@@ -76,7 +78,13 @@ pub async fn update(call: &Call, name: &str) -> Reply {
             request_id: request_id(),
         })
     )
-    .await?;
+    .await
+    .map_err(|status| match Error::from(status) {
+        error if demotes && error.is_precondition() => {
+            error.begin_with("this would result in a loss of quorum")
+        }
+        error => error,
+    })?;
     reply::ok()
 }
 

@@ -1,6 +1,7 @@
 //! `/secrets` and `/configs`.
 
 use serde_json::json;
+use tonic::Code;
 use weft_client::{client::request_id, docker};
 use weft_proto::v1::{self, SecretKind};
 
@@ -41,8 +42,22 @@ async fn spec(call: &Call) -> Result<v1::SecretSpec> {
 }
 
 async fn get(call: &Call, name: &str) -> Result<v1::Secret> {
-    let (kind, secret) = (kind(call), name.to_owned());
-    Ok(rpc!(call, secrets.get(GetSecretRequest { kind, secret })).await?.secret.unwrap_or_default())
+    let ask =
+        |secret: String| rpc!(call, secrets.get(GetSecretRequest { kind: kind(call), secret }));
+    let unknown = match ask(name.to_owned()).await {
+        Err(status) if status.code() == Code::NotFound => status,
+        answer => return Ok(answer?.secret.unwrap_or_default()),
+    };
+    // The managers take a short word for a name; Docker's clients may give any unique prefix.
+    let mut all = rpc!(call, secrets.list(ListSecretsRequest { kind: kind(call) })).await?.secrets;
+    all.retain(|secret| secret.id.starts_with(name));
+    match &all[..] {
+        [] => Err(unknown.into()),
+        [only] => Ok(ask(only.id.clone()).await?.secret.unwrap_or_default()),
+        several => {
+            Err(Error::invalid(format!("{name} is ambiguous: {} IDs begin so", several.len())))
+        }
+    }
 }
 
 pub async fn list(call: &Call) -> Reply {
@@ -80,7 +95,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
     let (new, secret) = (spec(call).await?, get(call, name).await?);
     let old = secret.spec.unwrap_or_default();
     if new.name != old.name || new.template != old.template {
-        return Err(Error::invalid("only Labels and Data can be updated"));
+        return Err(Error::invalid("only updates to Labels are allowed, and in Weft to Data"));
     }
     rpc!(
         call,
@@ -99,7 +114,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
-    let (kind, secret, request_id) = (kind(call), name.to_owned(), request_id());
+    let (kind, secret, request_id) = (kind(call), get(call, name).await?.id, request_id());
     rpc!(call, secrets.remove(RemoveSecretRequest { kind, secret, request_id })).await?;
     reply::no_content()
 }

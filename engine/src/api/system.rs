@@ -1,7 +1,9 @@
 //! Facts about the daemon.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use http::StatusCode;
+use http::{HeaderValue, StatusCode};
 use serde_json::{Value, json};
 use weft_client::docker;
 use weft_image::platform::Platform;
@@ -11,10 +13,28 @@ use crate::{
     call::Call,
     query::{MIN_VERSION, VERSION},
     reply::{self, Reply, extend},
+    tuning,
 };
 
-pub fn ping() -> Reply {
-    Ok(reply::complete(StatusCode::OK, "text/plain; charset=utf-8", Bytes::from_static(b"OK")))
+/// Maximum time that a ping waits for the state of the swarm.
+const PING_TIME: Duration = Duration::from_secs(1);
+
+pub async fn ping(call: &Call) -> Reply {
+    let body = Bytes::from_static(b"OK");
+    let mut response = reply::complete(StatusCode::OK, "text/plain; charset=utf-8", body);
+    let info = tokio::time::timeout(PING_TIME, rpc!(call, cluster.info(InfoRequest {}))).await;
+    let swarm = info.ok().and_then(Result::ok).map(|info| match info {
+        _ if info.locked => "locked",
+        _ if info.is_manager => "active/manager",
+        _ if info.cluster_active => "active/worker",
+        _ => "inactive",
+    });
+    let headers =
+        [("cache-control", "no-cache, no-store, must-revalidate"), ("pragma", "no-cache")];
+    for (name, value) in headers.into_iter().chain(swarm.map(|state| ("swarm", state))) {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    Ok(response)
 }
 
 pub async fn version(call: &Call) -> Reply {
@@ -38,7 +58,9 @@ pub async fn version(call: &Call) -> Reply {
 }
 
 pub async fn info(call: &Call) -> Reply {
-    let info = rpc!(call, cluster.info(InfoRequest {})).await?;
+    let mut info = rpc!(call, cluster.info(InfoRequest {})).await?;
+    let stored = info.cluster.as_ref().and_then(|spec| spec.swarm_tuning.as_ref());
+    info.warnings.extend(stored.and_then(tuning::warning));
     let mut value = docker::cluster::info(&info);
     value["ID"] = if info.node_id.is_empty() { info.hostname } else { info.node_id }.into();
     value["Debug"] = tracing::enabled!(tracing::Level::DEBUG).into();
@@ -47,7 +69,7 @@ pub async fn info(call: &Call) -> Reply {
     if info.raft.is_some_and(|raft| !raft.leader.is_empty())
         && let Ok(cluster) = rpc!(call, cluster.inspect(InspectClusterRequest {})).await
     {
-        value["Swarm"]["Cluster"] = docker::cluster::inspect(&cluster);
+        value["Swarm"]["Cluster"] = super::swarm::format(&cluster);
         if let Ok(answer) = rpc!(call, nodes.list(ListNodesRequest {})).await {
             value["Swarm"]["RemoteManagers"] = managers(&answer.nodes);
         }

@@ -5,6 +5,9 @@ use weft_proto::v1;
 
 use crate::fields::Fields;
 
+/// Option of Docker's address manager for what Weft always does.
+pub const SERIAL: &str = "com.docker.network.ipam.serial";
+
 pub fn network(body: &mut Fields<'_>) -> v1::NetworkSpec {
     // Names are always unique.
     body.skip(&["CheckDuplicate"]);
@@ -22,11 +25,22 @@ pub fn network(body: &mut Fields<'_>) -> v1::NetworkSpec {
         attachable: body.get("Attachable"),
         ingress: body.get("Ingress"),
         ipv6: body.get("EnableIPv6"),
-        ipam: body.within("IPAM", |ipam| {
-            ipam.only("Driver", "default");
-            ipam.list("Config", subnet)
-        }),
+        ..Default::default()
     };
+    body.within("IPAM", |ipam| {
+        ipam.only("Driver", "default");
+        spec.ipam = ipam.list("Config", subnet);
+        spec.ipam_options = ipam.get("Options");
+        if spec.ipam_options.keys().any(|key| key != SERIAL) {
+            ipam.warn("Options", "addresses are always assigned in order");
+        }
+    });
+    if spec.driver == "bridge" && spec.scope == "cluster" {
+        spec.driver = "overlay".into();
+        body.remark(
+            "a bridge with scope swarm is created as an overlay, so it spans the nodes".into(),
+        );
+    }
     if let Some(warning) = lenient::encrypted(&mut spec) {
         body.remark(warning);
     }

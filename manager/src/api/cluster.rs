@@ -33,6 +33,7 @@ use crate::{
     backup::Backup,
     ca::{Authority, IssueError, Subject, join_token, new_secret},
     clock::{model_time, system_time},
+    controller::ingress,
     dispatcher::managers,
     ids::IdSource,
     manager::{Manager, named, no_leader},
@@ -48,6 +49,14 @@ pub async fn inspect(manager: &Manager) -> Result<InspectClusterResponse, Status
     let state = manager.current().await?;
     let root_rotation = root::progress(&state);
     Ok(InspectClusterResponse { cluster: Some(to_wire(&*cluster(&state)?)), root_rotation })
+}
+
+/// Creates the ingress network of a new cluster.
+pub async fn create_ingress(manager: &Manager) -> Result<(), Status> {
+    let choice = |state: &State, ids: &mut dyn IdSource| {
+        ingress::first_network(state, &*cluster(state)?, ids).map_err(|error| refused(&error))
+    };
+    manager.decide(None, choice).await.map(drop)
 }
 
 /// Changes the cluster's settings.

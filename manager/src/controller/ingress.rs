@@ -5,7 +5,8 @@ use std::{collections::BTreeSet, net::Ipv4Addr};
 use ipnet::{IpNet, Ipv4Net};
 use weft_ipam::choose_subnet;
 use weft_model::{
-    Command, NetworkId, NodeId, Rejected, State, Task,
+    Cluster, Command, NetworkId, NodeId, Rejected, State, Task,
+    object::ClusterSpec,
     spec::{NetworkSpec, PoolSpec, PublishMode, ServicePort, ServiceSpec},
 };
 
@@ -51,20 +52,50 @@ pub(crate) fn missing_network(
 ) -> Result<Option<Command>, Rejected> {
     let missing = service.needs_ingress() && state.ingress_for(service).is_none();
     let Some(cluster) = state.cluster().filter(|_| missing) else { return Ok(None) };
+    network(state, cluster, state.needs_encrypted_ingress(service), preferred_subnet(state), ids)
+        .map(Some)
+}
+
+/// Returns the command that creates the ingress network of a new cluster. As in Swarm, it takes the
+/// first subnet of the pools if the user has chosen them.
+///
+/// # Errors
+/// [`Rejected`] when no name, subnet or VNI is free.
+pub(crate) fn first_network(
+    state: &State,
+    cluster: &Cluster,
+    ids: &mut dyn IdSource,
+) -> Result<Command, Rejected> {
+    let subnet =
+        preferred_subnet(state).filter(|_| cluster.spec.pools == ClusterSpec::default().pools);
+    network(state, cluster, cluster.spec.encrypt_overlays, subnet, ids)
+}
+
+/// Returns a subnet of [`POOL`], unless the nodes have routes into it.
+fn preferred_subnet(state: &State) -> Option<IpNet> {
+    choose_subnet(&[POOL], PREFIX, &choose::in_use(state, &[])).ok()
+}
+
+/// Decides the creation of an ingress network. Without `subnet`, the cluster's pools provide one.
+fn network(
+    state: &State,
+    cluster: &Cluster,
+    encrypted: bool,
+    subnet: Option<IpNet>,
+    ids: &mut dyn IdSource,
+) -> Result<Command, Rejected> {
     let mut spec = NetworkSpec { ingress: true, ..NetworkSpec::overlay("ingress") };
-    if state.needs_encrypted_ingress(service) {
+    if encrypted {
         spec.name.push_str("-encrypted");
         spec.options.insert("encrypted".to_owned(), "true".to_owned());
     }
     spec.ipv6 = state.nodes().any(|node| !node.description.no_ipv6);
-    // If the nodes have routes into our pool, the cluster's pools provide the subnet.
-    let subnet = choose_subnet(&[POOL], PREFIX, &choose::in_use(state, &[])).ok();
     spec.pools.push(PoolSpec { subnet, ..PoolSpec::default() });
     let id = NetworkId::from_bytes(ids.bytes());
     state.refuse_taken(id, &spec)?;
     let vni = Some(choose::vni(state, cluster)?);
     let subnets = choose::subnets(state, cluster, &spec)?;
-    Ok(Some(Command::CreateNetwork { id, spec, vni, subnets }))
+    Ok(Command::CreateNetwork { id, spec, vni, subnets })
 }
 
 /// Returns a port in host mode of `task` that another task occupies on `node`. A task shares its

@@ -1,6 +1,6 @@
 //! The cluster's settings and join tokens.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -40,6 +40,9 @@ pub struct ClusterSpec {
     /// Key that unlocks managers when their daemon starts; `None` disables locking.
     #[serde(default, skip_serializing_if = "is_default")]
     pub autolock: Option<SecretKey>,
+    /// Settings of Docker's clients that only tune Swarm; they have no effect.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub swarm_tuning: BTreeMap<String, String>,
 }
 
 fn wireguard_port() -> u16 {
@@ -59,6 +62,7 @@ impl Default for ClusterSpec {
             wireguard_port: WIREGUARD_PORT,
             key_rotation: Some(Duration::from_secs(24 * 3600)),
             autolock: None,
+            swarm_tuning: BTreeMap::new(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Nodes.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
 };
 
@@ -71,6 +71,9 @@ pub struct NodeDescription {
     /// unknown.
     #[serde(default, skip_serializing_if = "is_default")]
     pub machine: String,
+    /// Labels of the daemon, which constraints name `engine.labels`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub labels: BTreeMap<String, String>,
     /// ID of the root that issued the node's certificate, as in [`RootRotation`]; empty while the
     /// node joins.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -135,6 +135,9 @@ pub struct NetworkSpec {
     pub ipv6: bool,
     /// Requested subnets.
     pub pools: Vec<PoolSpec>,
+    /// Options of Docker's address manager; they have no effect.
+    #[serde(default, skip_serializing_if = "crate::schema::is_default")]
+    pub ipam_options: BTreeMap<String, String>,
     /// Scope, if it is not the default of the driver.
     #[serde(default)]
     pub scope: Option<Scope>,
@@ -161,6 +164,7 @@ impl NetworkSpec {
             ingress: false,
             ipv6: false,
             pools: Vec::new(),
+            ipam_options: BTreeMap::new(),
             scope: None,
             plugin: None,
         }
@@ -220,6 +224,8 @@ impl NetworkSpec {
 
     fn check_body(&self) -> Result<(), Invalid> {
         check_label_count(&self.labels)?;
+        check_label_count(&self.ipam_options)
+            .map_err(|invalid| Invalid { field: "--ipam-opt".to_owned(), ..invalid })?;
         self.driver.check_scope(self.scope())?;
         match &self.plugin {
             // The plugin checks its options.

@@ -4,6 +4,7 @@
 use super::State;
 use crate::{
     command::{Applied, Command, Proposal},
+    constraint::Constraint,
     object::{Node, NodeDescription, Service},
     rejected::Rejected,
     schema::{self, Level, level_of, release},
@@ -13,6 +14,8 @@ use crate::{
 const ADDRESSES_OUTSIDE_RANGE: Level = 1;
 /// Level that allows nodes to change to another root certificate.
 const ROOT_ROTATION: Level = 1;
+/// Level that allows constraints on the labels of daemons.
+const ENGINE_LABELS: Level = 2;
 /// Level that allows secrets and configs.
 const SECRETS: Level = 1;
 /// Level from which an unreachable manager can be demoted however many others are unreachable.
@@ -79,6 +82,9 @@ impl State {
     }
 
     fn needs(&self, proposal: &Proposal) -> Option<(Level, String)> {
+        if proposal.commands.iter().any(places_by_engine_label) {
+            return Some((ENGINE_LABELS, "a constraint on engine.labels".to_owned()));
+        }
         let rotates = |command: &Command| matches!(command, Command::RotateRoot { .. });
         if proposal.commands.iter().any(rotates) {
             return Some((ROOT_ROTATION, "a rotation of the root certificate".to_owned()));
@@ -148,6 +154,15 @@ impl State {
             hint: format!("install Weft {first} or later there"),
         })
     }
+}
+
+/// Constraints are stored as text, so the schema does not show which keys they use.
+fn places_by_engine_label(command: &Command) -> bool {
+    let (Command::CreateService { spec, .. } | Command::UpdateService { spec, .. }) = command
+    else {
+        return false;
+    };
+    spec.placement.constraints.iter().any(Constraint::is_on_engine_label)
 }
 
 fn level_of_node(node: &Node) -> Level {

@@ -317,6 +317,7 @@ fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
         volumes: Default::default(),
         no_ipv6: false,
         machine: String::new(),
+        labels: Default::default(),
         certificate_root: String::new(),
         trusted_root: String::new(),
         unavailable_ports: Default::default(),

@@ -85,6 +85,16 @@ fn autolock_requires_support_on_all_nodes() {
 }
 
 #[test]
+fn constraint_on_engine_labels_requires_support_on_all_nodes() {
+    let mut proposal = create(|_| {});
+    let Command::CreateService { spec, .. } = &mut proposal.commands[0] else { unreachable!() };
+    Arc::make_mut(spec).placement.constraints.push("engine.labels.disk==ssd".parse().unwrap());
+    let refused = with("0.2.0").raise_for(&proposal).unwrap_err().to_string();
+    assert!(refused.starts_with("a constraint on engine.labels needs Weft 0.3.0"), "{refused}");
+    assert_eq!(with(VERSION).raise_for(&proposal), Ok(Some(Command::RaiseLevel { level: 2 })));
+}
+
+#[test]
 fn new_fields_in_a_node_description_require_no_level() {
     let state = with("0.1.0");
     let description =

@@ -1,11 +1,14 @@
 //! Conversion of the cluster and its settings.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use weft_model::{Cluster, object::ClusterSpec, spec::Invalid};
 
 use super::value;
 use crate::v1;
+
+/// Maximum size of the settings for Swarm in bytes.
+const TUNING_MAX: usize = 64 * 1024;
 
 /// Converts the cluster to its message, without its secrets.
 pub fn cluster(cluster: &Cluster) -> v1::Cluster {
@@ -29,6 +32,7 @@ pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
         wireguard_port: u32::from(spec.wireguard_port),
         key_rotation: spec.key_rotation.map(value::duration),
         autolock: spec.autolock.is_some(),
+        swarm_tuning: Some(v1::SwarmTuning { values: spec.swarm_tuning.clone() }),
     }
 }
 
@@ -69,6 +73,9 @@ pub fn spec_of_init(request: &v1::InitRequest) -> Result<ClusterSpec, Invalid> {
     if let Some(limit) = request.task_history_limit {
         spec.task_history_limit = limit;
     }
+    if let Some(tuning) = &request.swarm_tuning {
+        spec.swarm_tuning = tuning_of(tuning)?;
+    }
     Ok(spec)
 }
 
@@ -93,7 +100,18 @@ pub fn spec_of_update(
     if let Some(period) = value::span("--key-rotation", request.key_rotation.as_ref())? {
         next.key_rotation = key_rotation(period);
     }
+    if let Some(tuning) = &request.swarm_tuning {
+        next.swarm_tuning = tuning_of(tuning)?;
+    }
     Ok(next)
+}
+
+fn tuning_of(wire: &v1::SwarmTuning) -> Result<BTreeMap<String, String>, Invalid> {
+    let size: usize = wire.values.iter().map(|(path, value)| path.len() + value.len()).sum();
+    if size > TUNING_MAX {
+        return Err(Invalid::new("swarm tuning", size, format!("at most {TUNING_MAX} bytes")));
+    }
+    Ok(wire.values.clone())
 }
 
 fn wireguard_port(port: u32) -> Result<u16, Invalid> {

@@ -91,6 +91,18 @@ pub fn reason_of(status: &Status) -> Option<String> {
     status.get_details_error_info().map(|info| info.reason)
 }
 
+/// Returns the kind and name of the object that a status concerns, if it names one.
+pub fn object_of(status: &Status) -> Option<(String, String)> {
+    let mut about = status.get_details_error_info()?.metadata;
+    about.remove("kind").zip(about.remove("name"))
+}
+
+/// Returns the path of the field that a status rejects, if it names one.
+pub fn field_of(status: &Status) -> Option<String> {
+    let violations = status.get_details_bad_request()?.field_violations;
+    violations.into_iter().next().map(|violation| violation.field)
+}
+
 /// Returns the default reason for an error code: its name.
 pub fn reason_of_code(code: Code) -> &'static str {
     match code {

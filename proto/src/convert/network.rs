@@ -23,6 +23,7 @@ pub fn spec(spec: &NetworkSpec) -> v1::NetworkSpec {
         attachable: spec.attachable,
         ipv6: spec.ipv6,
         ipam: spec.pools.iter().map(pool).collect(),
+        ipam_options: spec.ipam_options.clone(),
         scope: spec.scope().word().to_owned(),
         ingress: spec.ingress,
     }
@@ -93,6 +94,7 @@ fn spec_with(wire: &v1::NetworkSpec, driver: Driver, place: Scope) -> Result<Net
         ingress: wire.ingress,
         ipv6: wire.ipv6,
         pools: wire.ipam.iter().map(pool_of).collect::<Result<_, _>>()?,
+        ipam_options: wire.ipam_options.clone(),
         scope: Some(scope).filter(|scope| *scope != driver.scope()),
     })
 }
@@ -308,6 +310,7 @@ mod tests {
             let overlay = driver == Driver::Overlay;
             let scope = (shared && !overlay).then_some(Scope::Cluster);
             let given = NetworkSpec {
+                ipam_options: options.clone(),
                 name, driver, labels, options, internal, attachable, ipv6, pools, scope,
                 plugin: None,
                 ingress: overlay && shared,

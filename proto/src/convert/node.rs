@@ -16,6 +16,10 @@ use crate::v1;
 const HOSTNAME_MAX: usize = 64;
 /// Maximum number of prefixes that the routes of a node may reserve.
 const USED_PREFIXES_MAX: usize = 1_024;
+/// Maximum number of labels of a daemon that are stored.
+const LABELS_MAX: usize = 256;
+/// Maximum size of a stored label of a daemon in bytes.
+const LABEL_MAX: usize = 1_024;
 /// Maximum number of unavailable ports that are stored for a node.
 const UNAVAILABLE_PORTS_MAX: usize = 1_024;
 
@@ -99,6 +103,7 @@ pub fn node(node: &Node, manager: Option<v1::ManagerStatus>) -> v1::Node {
         os: description.os.clone(),
         architecture: description.architecture.clone(),
         engine_version: description.engine_version.clone(),
+        engine_labels: description.labels.clone(),
         nano_cpus: description.nano_cpus,
         memory_bytes: description.memory,
         manager,
@@ -154,6 +159,7 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         certificate_expires_at: description.certificate_expires.map(value::timestamp),
         no_ipv6: description.no_ipv6,
         machine: description.machine.clone(),
+        labels: description.labels.clone(),
         certificate_root: description.certificate_root.clone(),
         trusted_root: description.trusted_root.clone(),
         unavailable_ports: description.unavailable_ports.iter().cloned().collect(),
@@ -177,6 +183,8 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
     }
     let prefixes = wire.used_prefixes.iter();
     let ports = wire.unavailable_ports.iter().take(UNAVAILABLE_PORTS_MAX);
+    // A daemon with more or larger labels is still admitted.
+    let labels = wire.labels.iter().filter(|(key, value)| key.len() + value.len() <= LABEL_MAX);
     let address: SocketAddr = value::parse("--advertise-addr", &wire.addr, "ADDRESS:PORT")?;
     if address.port() == 0 {
         return Err(Invalid::new("--advertise-addr", address, "the port may not be 0"));
@@ -200,6 +208,7 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         certificate_expires: wire.certificate_expires_at.as_ref().map(value::time),
         no_ipv6: wire.no_ipv6,
         machine: word("machine", &wire.machine)?,
+        labels: labels.take(LABELS_MAX).map(|(key, value)| (key.clone(), value.clone())).collect(),
         certificate_root: word("root of the certificate", &wire.certificate_root)?,
         trusted_root: word("trusted root", &wire.trusted_root)?,
         unavailable_ports: ports
@@ -242,6 +251,7 @@ mod tests {
             certificate_expires: Some(weft_model::Time(1_900_000_000_000)),
             no_ipv6: true,
             machine: "0123456789abcdef".into(),
+            labels: [("disk".to_owned(), "ssd".to_owned())].into(),
             certificate_root: "ab".repeat(32),
             trusted_root: "cd".repeat(32),
             unavailable_ports: ["8080/tcp".to_owned()].into(),

@@ -92,7 +92,7 @@ pub fn use_of(kind: SecretKind, name: &str, wire: &v1::SecretReference) -> Secre
         kind,
         source: name.to_owned(),
         version: None,
-        target: if wire.target.is_empty() { name.to_owned() } else { wire.target.clone() },
+        target: if wire.target.is_empty() { name.to_owned() } else { kind.resolve(&wire.target) },
         uid: wire.uid,
         gid: wire.gid,
         mode: wire.mode.unwrap_or(DEFAULT_MODE),

@@ -123,7 +123,7 @@ pub fn is_copy(status: &Status) -> bool {
 /// yet.
 pub fn locked() -> Status {
     let hint = "on another manager, weft cluster unlock-key shows the key";
-    hinted(Code::FailedPrecondition, LOCKED, Some(hint))
+    with_reason(hinted(Code::FailedPrecondition, LOCKED, Some(hint)), "LOCKED")
 }
 
 /// Message of a locked manager.

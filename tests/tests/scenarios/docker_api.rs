@@ -87,6 +87,11 @@ fn stack_is_deployed_and_discovered_by_prometheus() {
 }
 
 #[test]
+fn objects_and_errors_are_as_in_swarm() {
+    ScriptLab::new("docker_api/objects", 1, &["--label=disk=ssd"]).run("docker_api/objects");
+}
+
+#[test]
 fn wrong_socket_settings_stop_the_daemon() {
     let lab = Lab::new("docker-settings", 1);
     let (host, dir) = (lab.host(1), lab.dir().display().to_string());

@@ -102,7 +102,7 @@ fn bad_secrets_are_refused_and_unused_ones_pruned() {
         ("weft service update --secret-add target=a web", 2, "source=NAME"),
         ("weft service update --secret-add db,uid=me web", 2, "uid must be a number"),
         ("weft service update --secret-add db,mode=4755 web", 1, "0777"),
-        ("weft service update --secret-add db,target=../a web", 1, "path of a file"),
+        ("weft service update --secret-add db,target=a/.. web", 1, "path of a file"),
         ("weft service update --config-add db,target=/run/secrets web", 1, "below this path"),
         ("weft run --secret none $IMAGE true", 125, "no such secret"),
         ("weft run --config site $IMAGE true", 125, "only services"),

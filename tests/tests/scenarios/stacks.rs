@@ -119,7 +119,7 @@ fn odd_swarm(lab: &Lab) -> String {
     let shared = json!({"Propagation": "rshared"});
     let bind = json!([{"Type": "bind", "Source": "/a", "Target": "/a", "BindOptions": shared}]);
     let services = [
-        service("engine", json!([]), json!({"Placement": {"Constraints": ["engine.labels.a==b"]}})),
+        service("engine", json!([]), json!({"Placement": {"Constraints": ["engine.version==1"]}})),
         service("shared", bind, json!({})),
         service("bridged", json!([]), json!({"Networks": [{"Target": "b1"}]})),
     ];

@@ -38,6 +38,7 @@ pub fn spec(args: &NetworkCreateArgs) -> Result<v1::NetworkSpec, CliError> {
         ipam: ipam(args)?,
         scope: scope.to_owned(),
         ingress: args.ingress,
+        ..Default::default()
     })
 }
 

@@ -1,0 +1,41 @@
+//! Docker's words for errors. Programs look for them, so they precede Weft's own message.
+
+use tonic::Status;
+use weft_client::commands::reach::{has_no_cluster, is_not_manager};
+use weft_proto::convert::details::{field_of, object_of, reason_of};
+
+pub const NOT_A_MANAGER: &str = "This node is not a swarm manager";
+pub const NO_TOKEN: &str = "A valid join token is necessary to join this cluster";
+
+/// Returns what Docker says in place of a status, if that differs from its message.
+pub fn of(status: &Status) -> Option<String> {
+    if has_no_cluster(status) || is_not_manager(status) {
+        return Some(NOT_A_MANAGER.to_owned());
+    }
+    let words = match reason_of(status)?.as_str() {
+        "LOCKED" => "Swarm is encrypted and needs to be unlocked before it can be used",
+        "NOT_LOCKED" => "swarm is not locked",
+        "INVALID_UNLOCK_KEY" => "invalid key",
+        "INVALID_TOKEN" => NO_TOKEN,
+        "OTHER_ROOT" => "remote CA does not match fingerprint",
+        "ALREADY_A_MEMBER" => "This node is already part of a swarm",
+        "NO_QUORUM" => {
+            "The swarm does not have a leader. Make sure more than half of the managers are online."
+        }
+        "INVALID_FIELD" if field_of(status)?.ends_with("cert_expiry") => {
+            "outside of the maximum and minimum certificate expiry time"
+        }
+        "NOT_FOUND" => return not_found(object_of(status)?),
+        "ALREADY_EXISTS" => {
+            let (kind, name) = object_of(status)?;
+            return (kind == "network").then(|| format!("network with name {name} already exists"));
+        }
+        _ => return None,
+    };
+    Some(words.to_owned())
+}
+
+fn not_found((kind, name): (String, String)) -> Option<String> {
+    let kinds = ["config", "network", "node", "secret", "service", "task"];
+    kinds.contains(&kind.as_str()).then(|| format!("{kind} {name} not found"))
+}
