@@ -118,7 +118,7 @@ pub struct CaArgs {
     /// PEM-formatted root CA certificate to use for the new cluster CA [default: generated]
     #[arg(long, value_name = "FILE", requires = "rotate", requires = "ca_key")]
     pub ca_cert: Option<PathBuf>,
-    /// PEM-formatted root CA key (PKCS#8) to use for the new cluster CA
+    /// PEM-formatted root CA key to use for the new cluster CA
     #[arg(long, value_name = "FILE", requires = "rotate", requires = "ca_cert")]
     pub ca_key: Option<PathBuf>,
     /// Validity period for node certificates [default: unchanged]

@@ -55,9 +55,10 @@ fn given(request: &RotateRootRequest) -> Result<Option<ExternalRoot<'_>>, Invali
 
 fn refused(error: &RotationError) -> Status {
     let (field, hint) = match error {
-        RotationError::Key(_) => {
-            ("--ca-key", "convert it: openssl pkcs8 -topk8 -nocrypt -in KEY -out NEW-KEY")
-        }
+        RotationError::Key(_) => (
+            "--ca-key",
+            "if it is encrypted, convert it: openssl pkcs8 -topk8 -nocrypt -in KEY -out NEW-KEY",
+        ),
         RotationError::Certificate
         | RotationError::NotAuthority
         | RotationError::Validity

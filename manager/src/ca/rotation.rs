@@ -51,8 +51,8 @@ pub enum RotationError {
     /// The subject has attributes that cannot be copied into other certificates unchanged.
     #[error("has a subject with unsupported attributes")]
     Name,
-    /// Not PKCS #8, an unsupported algorithm, or the key of another certificate.
-    #[error("is not the private key of the root certificate in PKCS #8")]
+    /// An unknown form, an unsupported algorithm, or the key of another certificate.
+    #[error("is not the private key of the root certificate in PKCS #8, SEC 1 or PKCS #1")]
     Key(#[source] AuthorityError),
     /// The current or the next root cannot be loaded.
     #[error("cannot be used")]
@@ -120,8 +120,9 @@ fn import_root(
         return Err(RotationError::NotAuthority);
     }
     let begins: SystemTime = parsed.validity().not_before.to_datetime().into();
-    let next = Authority::load(&pem::certificate_pem(root), given.key, cluster)
-        .map_err(RotationError::Key)?;
+    let key = pem::to_pkcs8(given.key).unwrap_or_else(|| given.key.to_owned());
+    let next =
+        Authority::load(&pem::certificate_pem(root), &key, cluster).map_err(RotationError::Key)?;
     if begins > now || next.ends() < now + MIN_VALIDITY {
         return Err(RotationError::Validity);
     }
