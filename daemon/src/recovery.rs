@@ -50,8 +50,17 @@ pub(super) async fn force_new_cluster(node: &Arc<Node>) -> Result<InitResponse, 
             return refuse(&format!("this manager may have lost changes: {refusal}"), hint);
         }
         if status.voters.len() > 1 {
-            // An election may be in progress, or the connection to the leader may be interrupted.
             let mut leadership = manager.store().leadership();
+            // Right after the loss of the others, this manager still believes in its leader.
+            let is_confirmed = async { manager.store().read_barrier().await.is_ok() };
+            let lapsed = async {
+                tokio::select! {
+                    true = is_confirmed => {}
+                    _ = leadership.wait_for(|now| now.leader.is_none()) => {}
+                }
+            };
+            let _ = tokio::time::timeout(ELECTION, lapsed).await;
+            // An election may be in progress, or the connection to the leader may be interrupted.
             let led = leadership.wait_for(|now| now.leader.is_some());
             let led = tokio::time::timeout(ELECTION, led).await.is_ok();
             if led || manager.store().status().missing().is_empty() {

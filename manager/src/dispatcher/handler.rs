@@ -335,14 +335,15 @@ fn displacements(state: &State, id: NodeId, new: &NodeDescription) -> Vec<Comman
 
 /// Moves workers on other machines that are down away from the address of a joining machine: they
 /// may still run containers. A worker on the same machine is its former self, and is replaced once
-/// the new one has joined.
+/// the new one has joined; if it has left and comes back with another port, it is moved, too.
 pub(crate) fn other_machines_at(state: &State, new: &NodeDescription) -> Vec<Command> {
     let others = state.nodes().filter(|node| {
         let old = &node.description;
         let same = old.data_path == new.data_path || old.address == new.address;
         let known = !old.machine.is_empty() && !new.machine.is_empty();
         let down = node.state == NodeState::Down && !node.left && node.spec.role == Role::Worker;
-        same && down && known && old.machine != new.machine
+        let has_moved = node.left && old.address != new.address;
+        same && (has_moved || (down && known && old.machine != new.machine))
     });
     others.map(move_aside).collect()
 }
