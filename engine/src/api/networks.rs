@@ -173,6 +173,17 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
         (error, NetworkScope::Cluster) => error.in_swarm(),
         (error, NetworkScope::Node) => error,
     })?;
+    if is_ingress {
+        // As in Swarm, it stays removed. Nodes of older releases cannot store that.
+        let (manual_ingress, request_id) = (Some(true), request_id());
+        let kept = rpc!(call, cluster.update(UpdateClusterRequest { manual_ingress, request_id }));
+        if let Err(status) = kept.await {
+            tracing::warn!(
+                error = status.message(),
+                "a published port will create an ingress network again"
+            );
+        }
+    }
     reply::no_content()
 }
 

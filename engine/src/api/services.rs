@@ -74,8 +74,11 @@ async fn apply(call: &Call, spec: &mut v1::ServiceSpec) -> Result<(bool, Vec<Str
         let (image, credentials) = (container.image.clone(), spec.registry_credentials.clone());
         let answer =
             rpc!(call, service_images.resolve(ResolveImageRequest { image, credentials })).await?;
+        // Since version 1.30, clients ask the registry themselves and warn if that fails.
+        if answer.pin.is_none() || call.version < 30 {
+            warnings.extend(Some(answer.warning).filter(|warning| !warning.is_empty()));
+        }
         container.image_pin = answer.pin;
-        warnings.extend(Some(answer.warning).filter(|warning| !warning.is_empty()));
     }
     Ok((force, warnings))
 }

@@ -44,7 +44,7 @@ pub(super) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
 /// Returns the command that creates the ingress network of a service, if it lacks one.
 ///
 /// # Errors
-/// [`Rejected`] when no name, subnet or VNI is free.
+/// [`Rejected`] when no name, subnet or VNI is free, or the user has removed the network.
 pub(crate) fn missing_network(
     state: &State,
     service: &ServiceSpec,
@@ -52,6 +52,14 @@ pub(crate) fn missing_network(
 ) -> Result<Option<Command>, Rejected> {
     let missing = service.needs_ingress() && state.ingress_for(service).is_none();
     let Some(cluster) = state.cluster().filter(|_| missing) else { return Ok(None) };
+    if cluster.spec.manual_ingress && state.ingress_networks().next().is_none() {
+        return Err(Rejected::Forbidden {
+            what: format!("service {} cannot publish a port", service.name),
+            why: "no ingress network is present".to_owned(),
+            hint: "weft network create -d overlay --ingress ingress; or publish with mode=host"
+                .to_owned(),
+        });
+    }
     network(state, cluster, state.needs_encrypted_ingress(service), preferred_subnet(state), ids)
         .map(Some)
 }

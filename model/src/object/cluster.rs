@@ -43,6 +43,9 @@ pub struct ClusterSpec {
     /// Settings of Docker's clients that only tune Swarm; they have no effect.
     #[serde(default, skip_serializing_if = "is_default")]
     pub swarm_tuning: BTreeMap<String, String>,
+    /// Whether a missing ingress network is left to the user, who has removed it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub manual_ingress: bool,
 }
 
 fn wireguard_port() -> u16 {
@@ -63,6 +66,7 @@ impl Default for ClusterSpec {
             key_rotation: Some(Duration::from_secs(24 * 3600)),
             autolock: None,
             swarm_tuning: BTreeMap::new(),
+            manual_ingress: false,
         }
     }
 }

@@ -93,6 +93,7 @@ pub fn spec_of_update(
     if let Some(expiry) = value::span("--cert-expiry", request.cert_expiry.as_ref())? {
         next.certificate_expiry = expiry;
     }
+    next.manual_ingress = request.manual_ingress.unwrap_or(next.manual_ingress);
     next.encrypt_overlays = request.encrypt_overlays.unwrap_or(next.encrypt_overlays);
     if let Some(port) = request.wireguard_port {
         next.wireguard_port = wireguard_port(port)?;

@@ -1,5 +1,5 @@
 #!/bin/bash
-# The objects of a swarm of one node have Swarm's form, status codes and words for errors.
+# The objects of a swarm have Swarm's form, status codes and words for errors.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/common.sh"
 
@@ -43,6 +43,7 @@ prints '\[]' docker info -f '{{.Warnings}}'
 prints 10.20.0.0/24 docker network inspect -f '{{(index .IPAM.Config 0).Subnet}}' ingress
 gives 1 '*is already present*' docker network create -d overlay --ingress second
 prints '*ingress*' docker network rm ingress <<<y
+gives 1 '*no ingress network is present*' docker service create -d -p 80:80 "$IMAGE"
 network=$(docker network create -d overlay --attachable --ipam-opt a=1 net)
 prints 1 docker network inspect -f '{{.IPAM.Options.a}}' net
 gives 1 '*network with name net already exists*' docker network create -d overlay net
@@ -88,5 +89,18 @@ eventually prints 1/1 docker service ls -f name=web --format '{{.Replicas}}'
 service job --mode replicated-job "$IMAGE" sleep 1000
 eventually prints 'Complete Running*' docker service ps --format '{{.DesiredState}} {{.CurrentState}}' job
 docker service rm web nowhere job
+
+docker tag "$IMAGE" 10.99.0.1:1/local
+prints '' service local --no-resolve-image 10.99.0.1:1/local sleep 1000
+docker service rm local
 docker network rm net
+
+# A node that has left comes back with another port, and a manager recovers right after its loss.
+last() { DOCKER_HOST=$LAST_HOST docker "$@"; }
+last swarm join --token "$(docker swarm join-token -q worker)" 10.99.0.1:2377
+last swarm leave
+last swarm join --listen-addr 0.0.0.0:2400 --token "$(docker swarm join-token -q manager)" 10.99.0.1:2377
+nsenter -t "$LAST_PID" -n ip link set eth0 down
+docker swarm init --force-new-cluster
+prints 1 docker info -f '{{.Swarm.Managers}}'
 docker swarm leave --force
