@@ -8,6 +8,7 @@
 pub mod args;
 pub mod client;
 pub mod commands;
+pub mod condition;
 pub mod docker;
 pub mod error;
 pub mod lenient;

@@ -8,11 +8,17 @@ use std::{
     time::Duration,
 };
 
+use jiff::Timestamp;
 use serde::Serialize;
 use tonic::Status;
 use weft_proto::v1;
 
-use crate::{client::Client, docker};
+use crate::{
+    client::Client,
+    condition::{self, Severity},
+    docker,
+    output::time,
+};
 use traffic::{Meter, Traffic};
 
 /// Time between two samples.
@@ -55,6 +61,8 @@ pub struct Service {
     pub nodes: BTreeSet<String>,
     pub traffic: Traffic,
     pub problem: Option<Problem>,
+    /// News of a healthy service, such as an update in progress.
+    pub note: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -121,6 +129,16 @@ impl Sampler {
     fn service(&self, service: &v1::Service, tasks: &[&v1::Task]) -> Service {
         let spec = service.spec.clone().unwrap_or_default();
         let attached = tasks.iter().flat_map(|it| &it.attachments).map(|it| &it.network_id);
+        let (mut problem, mut note) = (None, None);
+        if let Some(found) = condition::of(service, tasks, Timestamp::now()) {
+            let text = format!("service {}: {}", spec.name, found.text);
+            match found.severity {
+                Severity::Note => note = Some(text),
+                Severity::Short | Severity::Fault => {
+                    problem = Some(Problem { text, hint: found.hint })
+                }
+            }
+        }
         Service {
             id: service.id.clone(),
             mode: docker::service::mode(&spec),
@@ -128,7 +146,8 @@ impl Sampler {
             networks: spec.networks.iter().map(|it| &it.network).chain(attached).cloned().collect(),
             nodes: tasks.iter().filter(|it| is_running(it)).map(|it| it.node_id.clone()).collect(),
             traffic: self.0.of_tasks(tasks),
-            problem: service_problem(&spec.name, service, tasks),
+            problem,
+            note,
             name: spec.name,
         }
     }
@@ -150,42 +169,14 @@ fn node_problem(node: &v1::Node) -> Option<Problem> {
     let votes =
         |it: &v1::ManagerStatus| it.voter && it.reachability() == v1::Reachability::Reachable;
     let text = if node.state() != v1::NodeState::Ready {
-        format!("node {name} is {}: {}", docker::node::state(node.state()), node.message)
+        let since = node.state_since.as_ref().and_then(time::timestamp);
+        let span = since.map(|since| time::human(Timestamp::now().duration_since(since).as_secs()));
+        let span = span.map(|span| format!(" for {}", span.to_lowercase())).unwrap_or_default();
+        format!("node {name} is {}{span}: {}", docker::node::state(node.state()), node.message)
     } else if !node.manager.as_ref().is_none_or(votes) {
         format!("manager {name} does not vote")
     } else {
         return None;
     };
     Some(Problem { text, hint: format!("on {name}: weft doctor") })
-}
-
-fn service_problem(name: &str, service: &v1::Service, tasks: &[&v1::Task]) -> Option<Problem> {
-    use v1::UpdateState::{Paused, RollbackPaused};
-    let paused =
-        service.update_status.as_ref().filter(|it| matches!(it.phase(), Paused | RollbackPaused));
-    // A job may limit how many of its tasks run at once.
-    let is_short = if service.spec.as_ref().is_some_and(docker::service::is_job) {
-        service.running_tasks == 0 && service.completed_tasks < service.desired_tasks
-    } else {
-        service.running_tasks < service.desired_tasks
-    };
-    let mut wanted = tasks.iter().filter(|it| it.desired_state() == v1::DesiredState::Running);
-    let why = if let Some(stuck) = wanted.find_map(|it| it.stuck.as_ref()) {
-        stuck.reason.clone()
-    } else if let Some(update) = paused {
-        update.message.clone()
-    } else if is_short {
-        let failures =
-            tasks.iter().filter_map(|it| it.status.as_ref()).filter(|it| !it.error.is_empty());
-        let last = failures.max_by_key(|status| status.since.map(|at| at.seconds));
-        let last = last.map(|status| format!("; last error: {}", status.error)).unwrap_or_default();
-        format!("{} of {} tasks run{last}", service.running_tasks, service.desired_tasks)
-    } else {
-        let text = format!("service {name}: {}", service.warnings.first()?);
-        return Some(Problem { text, hint: "on that node: weft doctor".to_owned() });
-    };
-    Some(Problem {
-        text: format!("service {name}: {why}"),
-        hint: format!("weft service ps {name}"),
-    })
 }

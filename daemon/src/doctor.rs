@@ -1,6 +1,8 @@
 //! Collects the daemon's facts for `weft doctor`: the host, the worker, and the cluster as seen by
 //! a member or manager.
 
+mod services;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::ErrorKind,
@@ -53,7 +55,8 @@ pub fn facts(node: Weak<Node>) -> BoxFuture<'static, Result<Facts, Status>> {
         daemon.pending.extend(node.waiting().list());
         daemon.pending.extend(absent(&node));
         if let Some(joined) = node.joined() {
-            daemon.member = Some(member(&node, &joined).await?);
+            let (member, services) = tokio::join!(member(&node, &joined), services::ailing(&node));
+            (daemon.member, daemon.services) = (Some(member?), services);
         }
         let host = host.await.map_err(|error| Status::internal(error.to_string()))?;
         Ok(Facts { host, daemon: Some(daemon) })

@@ -46,6 +46,8 @@ fn render(Overview { nodes, services, networks }: &Overview) -> String {
     let problems = nodes.iter().map(|it| &it.problem).chain(services.iter().map(|it| &it.problem));
     let problems: Vec<_> =
         problems.flatten().map(|it| format!("problem: {}\n", one_line(&it.text))).collect();
+    let notes = services.iter().filter_map(|it| it.note.as_ref());
+    let notes: String = notes.map(|note| format!("note: {}\n", one_line(note))).collect();
     let nodes = nodes.iter().map(|it| {
         row(&[
             &it.name,
@@ -64,9 +66,9 @@ fn render(Overview { nodes, services, networks }: &Overview) -> String {
         networks.iter().map(|it| row(&[&it.name, &it.driver, &it.tasks.to_string(), &it.subnets]));
     [
         if problems.is_empty() {
-            "All nodes and services are healthy.\n".to_owned()
+            format!("All nodes and services are healthy.\n{notes}")
         } else {
-            problems.concat()
+            problems.concat() + &notes
         },
         table(&["NODE", "ROLE", "STATUS", "AVAILABILITY", "TASKS", "IN", "OUT"], nodes),
         table(&["SERVICE", "MODE", "REPLICAS", "IN", "OUT"], services),

@@ -76,9 +76,20 @@ pub fn reason(task: &v1::Task) -> String {
     }
 }
 
-/// Sorts tasks by service and slot (or node), newest first.
+/// Sorts tasks by service and slot (or node): the one that runs, then its successor, then the
+/// others, newest first.
 pub fn sort(tasks: &mut [v1::Task]) {
-    tasks.sort_by(|a, b| group(a).cmp(&group(b)).then_with(|| created(b).cmp(&created(a))));
+    use crate::condition::{is_wanted, runs};
+    let rank = |task: &v1::Task| {
+        (
+            !runs(task),
+            !is_wanted(task) || state_of(task) > v1::TaskState::Running,
+            task.node_id.is_empty(),
+        )
+    };
+    tasks.sort_by(|a, b| {
+        (group(a), rank(a)).cmp(&(group(b), rank(b))).then_with(|| created(b).cmp(&created(a)))
+    });
 }
 
 /// Identifies tasks that replace each other.

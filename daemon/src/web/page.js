@@ -27,13 +27,13 @@ function fill(id, children) {
   }
 }
 
-function showStatus(problems) {
+function showStatus(problems, notes = []) {
   const count = problems.length;
   const headline = count ? `${count} problem${count > 1 ? "s" : ""}` : "All nodes and services are healthy";
   document.title = `Weft: ${headline}`;
   byId("status").className = count ? "bad" : "";
   const details = problems.map(({ text, hint }) => html("p", {}, text, html("code", {}, hint ?? "")));
-  fill("status", [html("h2", {}, headline), ...details]);
+  fill("status", [html("h2", {}, headline), ...details, ...notes.map((note) => html("p", {}, note))]);
 }
 
 function showTable(id, head, items, cells) {
@@ -85,7 +85,7 @@ function show(overview) {
   const { error, nodes, services, networks } = overview;
   document.querySelector("main").className = error ? "stale" : "";
   if (error) return showStatus([error]);
-  showStatus([...nodes, ...services].flatMap((item) => item.problem ?? []));
+  showStatus([...nodes, ...services].flatMap((item) => item.problem ?? []), services.flatMap((item) => item.note ?? []));
   showTopology(overview);
   showTable("services", ["Name", "Mode", "Replicas", "In", "Out"], services,
     (it) => [it.name, it.mode, it.replicas, it.traffic.received, it.traffic.sent]);

@@ -105,8 +105,10 @@ pub struct Daemon {
     pub unavailable_ports: Vec<String>,
     /// Containers whose network is not configured, with the errors.
     pub troubled: Vec<(String, String)>,
-    /// Tasks and containers that failed recently.
+    /// Containers of this node that failed recently.
     pub failed: Vec<Failed>,
+    /// Services that are not healthy: all on a manager, otherwise those with tasks on this node.
+    pub services: Vec<AilingService>,
     /// Daemon settings that are not in effect.
     pub pending: Vec<Pending>,
     /// Files of containers that are missing from the node's log.
@@ -117,7 +119,18 @@ pub struct Daemon {
     pub locked: bool,
 }
 
-/// A failed task or container.
+/// A service that is not healthy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AilingService {
+    pub name: String,
+    pub text: String,
+    /// A command that helps, or tells more.
+    pub hint: String,
+    /// Whether it needs help; otherwise its tasks may only be starting.
+    pub is_fault: bool,
+}
+
+/// A failed container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failed {
     pub name: String,

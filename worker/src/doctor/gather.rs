@@ -9,7 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use weft_model::{Assignments, TaskState, Time, assignments::Item};
+use weft_model::{Assignments, Desired, Task, TaskState, Time, assignments::Item};
 use weft_overlay::{kernel::checkup::checkup, mtu};
 
 use super::{
@@ -195,18 +195,6 @@ pub fn daemon(worker: &Worker) -> facts::Daemon {
     let indexed = AssignmentIndex::new(&assignments);
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let now = Time::default() + now;
-    let tasks = indexed.tasks.values().filter_map(|task| {
-        let bad = matches!(task.status.state, TaskState::Failed | TaskState::Rejected);
-        let ago = now.since(task.status.since);
-        let look =
-            format!("weft service ps {} --no-trunc; weft logs {}", task.service_name, task.name());
-        (bad && ago < LATELY).then(|| Failed {
-            name: task.name(),
-            error: task.status.error.clone(),
-            ago,
-            look,
-        })
-    });
     let local = worker.local().map(|local| local.state());
     let own = local.iter().flat_map(|state| state.containers()).filter_map(|container| {
         let last = container.last.as_ref()?;
@@ -219,6 +207,8 @@ pub fn daemon(worker: &Worker) -> facts::Daemon {
         let look = format!("weft logs {name}; weft inspect {name}");
         (ago < LATELY).then_some(Failed { name, error, ago, look })
     });
+    let mut failed: Vec<_> = own.collect();
+    failed.sort_by_key(|failed| failed.ago);
     let name_of = |holder| match holder {
         weft_model::object::Holder::Task(id) => {
             indexed.tasks.get(&id).map_or_else(|| id.to_string(), |task| task.name())
@@ -238,12 +228,30 @@ pub fn daemon(worker: &Worker) -> facts::Daemon {
             .iter()
             .map(|(holder, why)| (name_of(*holder), why.clone()))
             .collect(),
-        failed: tasks.chain(own).collect(),
+        failed,
+        services: Vec::new(),
         pending: worker.local().map(|local| local.pending()).unwrap_or_default(),
         lost: worker.lost(),
         member: None,
         locked: worker.session_status().borrow().locked,
     }
+}
+
+/// Returns the tasks of this node that failed recently, newest first.
+pub fn failed_tasks(worker: &Worker) -> Vec<Task> {
+    let (_, assignments) = worker.assigned().borrow().clone();
+    let now = Time::default()
+        + SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let is_recent = |task: &Task| {
+        matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
+            && task.desired != Desired::Remove
+            && now.since(task.status.since) < LATELY
+    };
+    let indexed = AssignmentIndex::new(&assignments);
+    let mut tasks: Vec<_> =
+        indexed.tasks.values().filter(|it| is_recent(it)).map(|it| Task::clone(it)).collect();
+    tasks.sort_by_key(|task| std::cmp::Reverse(task.status.since));
+    tasks
 }
 
 /// Collects what a worker knows of the cluster: the session, the links, overlapping routes.

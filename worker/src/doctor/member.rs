@@ -25,13 +25,13 @@ const RENEWED_BY: u32 = 6;
 const HANDSHAKE: Duration = Duration::from_secs(180);
 /// Maximum age of a handshake that proves that a node is reachable now.
 const JUST_NOW: Duration = Duration::from_secs(15);
-/// Maximum number of failed tasks that are listed.
+/// Maximum number of failed containers that are listed.
 const FAILED_MAX: usize = 10;
 
 /// Returns all findings about the daemon.
 pub(super) fn examine(daemon: &Daemon) -> Vec<Finding> {
     let mut findings = data_plane(daemon);
-    findings.extend(failed(&daemon.failed));
+    findings.extend(tasks(daemon));
     if daemon.locked {
         findings.push(Finding::problem(
             "cluster",
@@ -97,10 +97,21 @@ fn data_plane(daemon: &Daemon) -> Vec<Finding> {
     findings
 }
 
-fn failed(failed: &[Failed]) -> Vec<Finding> {
-    if failed.is_empty() {
-        return vec![Finding::ok("tasks", "none failed recently")];
+fn tasks(daemon: &Daemon) -> Vec<Finding> {
+    if daemon.failed.is_empty() && daemon.services.is_empty() {
+        return vec![Finding::ok("tasks", "none is failing")];
     }
+    let services = daemon.services.iter().map(|service| {
+        let text = format!("service {}: {}", service.name, service.text);
+        match service.is_fault {
+            true => Finding::problem("tasks", text, "it does not run as specified", &service.hint),
+            false => Finding::warning("tasks", text, "its tasks may be starting", &service.hint),
+        }
+    });
+    services.chain(failed(&daemon.failed)).collect()
+}
+
+fn failed(failed: &[Failed]) -> Vec<Finding> {
     let told = failed.iter().take(FAILED_MAX).map(|failed| {
         let text = format!("{} failed {} ago", failed.name, span(failed.ago));
         Finding::problem("tasks", text, &failed.error, &failed.look)

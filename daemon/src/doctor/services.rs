@@ -1,0 +1,81 @@
+//! Finds the services that are not healthy, with one entry for each.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::join_all;
+use jiff::Timestamp;
+use tonic::Code;
+use weft_client::condition::{self, Severity};
+use weft_model::{State, Task};
+use weft_proto::{
+    convert::{service::service, task::task},
+    tls,
+    v1::{self, task_service_client::TaskServiceClient},
+};
+use weft_worker::doctor::{facts::AilingService, gather};
+
+use super::CALL;
+use crate::node::Node;
+
+pub(super) async fn ailing(node: &Node) -> Vec<AilingService> {
+    match node.manager() {
+        Some(manager) => of_cluster(&manager.view()),
+        None => of_worker(node).await,
+    }
+}
+
+fn of_cluster(state: &State) -> Vec<AilingService> {
+    let found = state.services().filter_map(|one| {
+        let tasks: Vec<_> = state.tasks_of(one.id).map(|it| task(state, it)).collect();
+        let found = condition::of(&service(state, one), &Vec::from_iter(&tasks), Timestamp::now())?;
+        (found.severity != Severity::Note).then(|| AilingService {
+            name: one.spec.name.clone(),
+            text: found.text,
+            hint: found.hint,
+            is_fault: found.severity == Severity::Fault,
+        })
+    });
+    let mut found: Vec<_> = found.collect();
+    found.sort_by(|a, b| a.name.cmp(&b.name));
+    found
+}
+
+/// A worker knows only its own failures, and asks the managers what has become of their slots.
+async fn of_worker(node: &Node) -> Vec<AilingService> {
+    let (mut failed, mut slots) = (gather::failed_tasks(node.worker()), BTreeSet::new());
+    failed.retain(|task| slots.insert(task.name()));
+    let recovered = join_all(failed.iter().map(|task| has_recovered(node, task))).await;
+    let mut newest = BTreeMap::new();
+    for (task, _) in failed.iter().zip(recovered).filter(|(_, recovered)| !recovered) {
+        newest.entry(&task.service_name).or_insert(task);
+    }
+    let entry = |task: &Task| {
+        let times =
+            if task.attempt > 0 { format!(" {} times", task.attempt + 1) } else { String::new() };
+        AilingService {
+            name: task.service_name.clone(),
+            text: format!("{} failed{times}: {}", task.name(), task.status.error),
+            hint: match task.status.exit_code {
+                Some(_) => format!("weft logs {}", task.id.short()),
+                None => format!("on a manager: weft service ps {}", task.service_name),
+            },
+            is_fault: true,
+        }
+    };
+    newest.into_values().map(entry).collect()
+}
+
+async fn has_recovered(node: &Node, failed: &Task) -> bool {
+    let mut client = TaskServiceClient::new(tls::unix_channel(&node.settings().socket()));
+    let asked = client.get(v1::GetTaskRequest { task: failed.name() });
+    match tokio::time::timeout(CALL, asked).await {
+        Ok(Ok(answer)) => answer.into_inner().task.is_some_and(|now| {
+            let is_complete =
+                now.status.as_ref().is_some_and(|it| it.state() == v1::TaskState::Complete);
+            // A task of an earlier spec goes on running while its successors fail.
+            now.spec_version >= failed.spec_version && (condition::runs(&now) || is_complete)
+        }),
+        Ok(Err(status)) => status.code() == Code::NotFound,
+        Err(_) => false,
+    }
+}
