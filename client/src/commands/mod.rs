@@ -45,6 +45,7 @@ mod service_plan;
 pub mod service_spec;
 pub mod shell;
 pub mod stack;
+mod stand_in;
 pub mod stats;
 pub mod terminal;
 pub mod trace;
@@ -224,9 +225,15 @@ async fn container_verb(
         Verb::Wait(args) => containers::wait(client, &args, context).await,
         Verb::Port(args) => containers::port(client, &args, context).await,
         Verb::Layer(verb) => image::layer::run(client, verb, context).await,
-        Verb::Exec(args) => exec::exec(client, args, context).await,
+        Verb::Exec(mut args) => {
+            args.container = stand_in::container(client, args.container).await;
+            exec::exec(client, args, context).await
+        }
         Verb::Runtime(verb) => runtime::run(client, verb, context).await,
-        Verb::Logs(args) => logs::container(client, &args, context).await,
+        Verb::Logs(mut args) => {
+            args.container = stand_in::container(client, args.container).await;
+            logs::container(client, &args, context).await
+        }
     }
 }
 

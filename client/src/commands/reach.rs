@@ -79,8 +79,20 @@ async fn find(client: &Client, name: &str, own: &Status) -> Result<(), Status> {
         Err(status) if status.code() == Code::Unavailable => Ok(()),
         // This client may not access the containers of this node.
         Err(status) if is_forbidden(own) => Err(status),
-        Err(status) => Err(with_place_of(own.clone(), &status)),
+        Err(status) => Err(match service_hint(client, name, &status).await {
+            Some(hint) => hinted(own.code(), own.message(), Some(&hint)),
+            None => with_place_of(own.clone(), &status),
+        }),
     }
+}
+
+/// Names a task if the managers know no task `name`, but such a service.
+async fn service_hint(client: &Client, name: &str, status: &Status) -> Option<String> {
+    if status.code() != Code::NotFound || name.is_empty() || name.contains('.') {
+        return None;
+    }
+    let task = super::stand_in::task(client, name).await?;
+    Some(format!("{name} is a service; did you mean its task {}?", task.name))
 }
 
 /// Returns the error of a worker for a task on another node.
