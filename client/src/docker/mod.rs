@@ -10,6 +10,7 @@ pub mod mount;
 pub mod network;
 pub mod node;
 pub mod port;
+mod pretty;
 mod rollout;
 pub mod secret;
 pub mod service;

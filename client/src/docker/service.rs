@@ -354,10 +354,10 @@ pub fn pretty(service: &v1::Service) -> String {
         lines.push(format!(" State:\t\t{}", status.state));
         lines.push(format!(" Message:\t{}", status.message));
     }
-    if let Some(placement) = spec.placement.as_ref().filter(|p| !p.constraints.is_empty()) {
-        lines.push("Placement:".to_owned());
-        lines.push(format!(" Constraints:\t{}", placement.constraints.join(", ")));
-    }
+    lines.extend(spec.placement.iter().flat_map(super::pretty::placement));
+    lines.extend(
+        spec.restart.iter().flat_map(|it| super::pretty::restart(it, condition(it.condition()))),
+    );
     lines.extend(rollout::lines(&spec));
     lines.push("ContainerSpec:".to_owned());
     lines.push(format!(" Image:\t\t{}", pinned_image(&container)));
@@ -373,6 +373,7 @@ pub fn pretty(service: &v1::Service) -> String {
     if let Some(health) = &container.health {
         lines.extend(health_lines(health));
     }
+    lines.extend(super::pretty::container(&spec, &container));
     lines.extend(secret::reference_lines(&container));
     if !spec.networks.is_empty() {
         let names: Vec<&str> = spec.networks.iter().map(|n| n.network.as_str()).collect();
@@ -385,6 +386,7 @@ pub fn pretty(service: &v1::Service) -> String {
     if let Some(stuck) = &service.stuck {
         lines.push(format!("Stuck:\t\t{}", stuck.reason));
     }
+    lines.extend(super::pretty::end(service, &spec));
     let text: Vec<String> = lines.iter().map(|line| printable(line)).collect();
     text.join("\n") + "\n"
 }

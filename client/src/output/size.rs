@@ -24,6 +24,14 @@ pub fn human(bytes: u64) -> String {
     format!("{text}{}", UNITS[unit])
 }
 
+/// Formats an amount of memory in powers of 1024, such as `512MiB` or `1.5GiB`.
+pub fn binary(bytes: u64) -> String {
+    let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
+    let (bits, unit) = units.into_iter().find(|(bits, _)| bytes >> bits > 0).unwrap_or((0, "B"));
+    let size = bytes as f64 / f64::from(1u32 << bits);
+    format!("{}{unit}", (size * 100.0).round() / 100.0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
