@@ -11,13 +11,16 @@ use weft_model::secret::SecretKind;
 use weft_proto::{convert::secret as convert, v1};
 
 use super::{
-    Context, converge::Goal, details, filter::Filters, prune_filter::print_removed, service, style,
-    terminal,
+    Context,
+    converge::{self, Goal, Target},
+    details,
+    filter::Filters,
+    prune_filter::print_removed,
+    service, style, terminal,
 };
 use crate::{
     args::{
         ListArgs,
-        rollout::WaitArgs,
         secret::{SecretCommand, SecretCreateArgs, SecretInspectArgs, SecretUpdateArgs},
     },
     client::{Client, request_id},
@@ -174,28 +177,18 @@ impl Secrets<'_> {
         let mut users = self.client.call(&what, call).await?.secret.unwrap_or_default().services;
         context.line(&args.name)?;
         users.retain(|name, version| before.services.get(name) != Some(version));
-        let mut failed = None;
+        let mut targets = Vec::new();
         for name in users.keys() {
-            let error = self.follow(name, args.wait, context).await.err();
-            if let Some(earlier) = error.and_then(|error| failed.replace(error)) {
-                earlier.report(context.err);
+            if !args.wait.quiet {
+                writeln!(context.err, "Updating service {name}")?;
             }
+            let found = service::get(self.client, "service", name).await?;
+            targets.push(Target::new(found, None, Goal::Converge));
         }
-        failed.map_or(Ok(()), Err)
-    }
-
-    /// Waits for the update of a service that got new content.
-    async fn follow(
-        &self,
-        name: &str,
-        wait: WaitArgs,
-        context: &mut Context<'_>,
-    ) -> Result<(), CliError> {
-        if !wait.quiet {
-            writeln!(context.err, "Updating service {name}")?;
+        if args.wait.detach {
+            return Ok(());
         }
-        let found = service::get(self.client, "service", name).await?;
-        service::wait_converged(self.client, found, None, Goal::Converge, wait, context).await
+        converge::wait(self.client, targets, args.wait.quiet, context).await
     }
 
     async fn remove(&self, name: &str) -> Result<String, CliError> {

@@ -1,15 +1,17 @@
 //! `weft service ...`
 
 use tonic::Code;
-use weft_proto::{v1, well_known::FieldMask};
+use weft_proto::{convert::unused_log, v1, well_known::FieldMask};
 
 use super::{
     Context,
-    converge::{self, Goal},
+    converge::{self, Goal, Target},
     details,
     filter::Filters,
     image::{credentials, pin},
-    logs, network, service_plan, service_spec, style,
+    logs, network, service_plan, service_spec,
+    stack::files,
+    style,
 };
 use crate::{
     args::{
@@ -21,6 +23,7 @@ use crate::{
         },
     },
     client::{Client, request_id},
+    condition,
     docker::{self, Trunc, task::Resolve},
     error::{CliError, what},
     output::list,
@@ -74,6 +77,7 @@ async fn create(
 ) -> Result<(), CliError> {
     let mut spec = service_spec::create(args, &random_name())?;
     let what = what("service create", &spec.name);
+    warn_of_unused(&spec, context)?;
     let image = pin::image_of(&spec);
     pin::resolve(client, &what, image, args.settings.pin, context).await?.apply(&mut spec);
     let request = v1::CreateServiceRequest { spec: Some(spec), request_id: request_id() };
@@ -88,8 +92,13 @@ async fn create(
     wait_converged(client, service, None, Goal::Converge, args.wait, context).await
 }
 
+/// Names the log settings that have no effect.
+fn warn_of_unused(spec: &v1::ServiceSpec, context: &mut Context<'_>) -> Result<(), CliError> {
+    unused_log::of(spec).warnings().iter().try_for_each(|warning| files::warn(warning, context))
+}
+
 /// Waits until the service has converged, unless `--detach` is given.
-pub(super) async fn wait_converged(
+async fn wait_converged(
     client: &Client,
     service: v1::Service,
     before: Option<&v1::Service>,
@@ -100,17 +109,29 @@ pub(super) async fn wait_converged(
     if wait.detach {
         return Ok(());
     }
-    // Flush the results before printing progress to standard error.
-    context.out.flush()?;
-    let target = converge::Target::new(service, before, goal);
-    converge::wait(client, target, wait.quiet, context).await
+    converge::wait(client, vec![Target::new(service, before, goal)], wait.quiet, context).await
 }
 
 async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
-    print_services(all(client, "service ls").await?, args, context)
+    print_services(client, all(client, "service ls").await?, args, context).await
 }
 
-pub fn print_services(
+/// The table of services while one of them has an unfinished update.
+const WITH_UPDATES: list::Columns = list::Columns {
+    shown: &[
+        ("ID", "ID"),
+        ("Name", "NAME"),
+        ("Mode", "MODE"),
+        ("Replicas", "REPLICAS"),
+        ("Image", "IMAGE"),
+        ("Ports", "PORTS"),
+        ("Update", "UPDATE"),
+    ],
+    ..docker::service::COLUMNS
+};
+
+pub async fn print_services(
+    client: &Client,
     mut services: Vec<v1::Service>,
     args: &ListArgs,
     context: &mut Context<'_>,
@@ -125,9 +146,23 @@ pub fn print_services(
     });
     services.sort_by_key(|service| service.spec.as_ref().map(|spec| spec.name.clone()));
     let trunc = Trunc::unless(args.no_trunc);
-    let rows: Vec<_> =
-        services.iter().map(|service| docker::service::row(service, trunc)).collect();
-    list::print(docker::service::COLUMNS, &rows, style(args), context.out)
+    let is_table = !args.quiet && args.format.as_deref().is_none_or(|it| it.trim() == "table");
+    let (mut columns, mut rows) = (docker::service::COLUMNS, Vec::new());
+    for service in &services {
+        let mut row = docker::service::row(service, trunc);
+        if is_table && condition::unfinished_update(service).is_some() {
+            let request =
+                v1::ListTasksRequest { service: service.id.clone(), ..Default::default() };
+            // The service may have been removed since it was listed.
+            let tasks = tasks(client, "service ls", request).await.unwrap_or_default();
+            let text =
+                condition::update_progress(service, &Vec::from_iter(&tasks), (context.now)());
+            row.table.insert("Update".to_owned(), text);
+            columns = WITH_UPDATES;
+        }
+        rows.push(row);
+    }
+    list::print(columns, &rows, style(args), context.out)
 }
 
 pub async fn all(client: &Client, what: &str) -> Result<Vec<v1::Service>, CliError> {
@@ -236,8 +271,12 @@ async fn inspect_services(
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
     if args.pretty {
+        let networks = network::names(client).await;
         for name in &args.services {
-            let service = get(client, "service inspect", name).await?;
+            let mut service = get(client, "service inspect", name).await?;
+            for usage in service.spec.iter_mut().flat_map(|spec| &mut spec.networks) {
+                usage.network = networks.get(&usage.network).unwrap_or(&usage.network).clone();
+            }
             context.out.write_all(docker::service::pretty(&service).as_bytes())?;
         }
         return Ok(());
@@ -324,6 +363,9 @@ async fn update(
     let id_of =
         |name: &str| names.iter().find(|(_, known)| *known == name).map(|(id, _)| id.clone());
     let pinned = pin_update(client, args, context).await?;
+    let mut given = v1::ServiceSpec::default();
+    changes.settings.log.apply(given.container.insert(v1::ContainerSpec::default()));
+    warn_of_unused(&given, context)?;
     if args.plan {
         let before = get(client, "service update", &args.service).await?;
         let mut spec = before.spec.clone().unwrap_or_default();
@@ -373,9 +415,10 @@ async fn scale(
         })
         .await;
         match result {
-            Ok(pair) => {
+            Ok((before, after)) => {
                 context.line(&format!("{name} scaled to {replicas}"))?;
-                scaled.push(pair);
+                scaled.retain(|earlier: &Target| earlier.id() != after.id);
+                scaled.push(Target::new(after, Some(&before), Goal::Converge));
             }
             Err(error) => {
                 if let Some(earlier) = failed.replace(error) {
@@ -384,8 +427,11 @@ async fn scale(
             }
         }
     }
-    for (before, after) in scaled {
-        wait_converged(client, after, Some(&before), Goal::Converge, args.wait, context).await?;
+    if !args.wait.detach
+        && let Err(error) = converge::wait(client, scaled, args.wait.quiet, context).await
+        && let Some(earlier) = failed.replace(error)
+    {
+        earlier.report(context.err);
     }
     failed.map_or(Ok(()), Err)
 }

@@ -85,7 +85,7 @@ async fn services(
     if services.is_empty() {
         return nothing_found(&args.stack, context);
     }
-    service::print_services(services, &args.list, context)
+    service::print_services(client, services, &args.list, context).await
 }
 
 fn nothing_found(stack: &str, context: &mut Context<'_>) -> Result<(), CliError> {

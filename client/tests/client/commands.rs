@@ -464,7 +464,7 @@ async fn info_and_pretty_output() {
      Image:		rootfs:/
      Args:		sleep 1000
      Env:		A=1 B=2
-    Networks:	bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb
+    Networks:	blue
     Endpoint Mode:	vip
     "#);
     let found = daemon.run(&["info", "-f", "{{.Swarm.LocalNodeState}} {{.Cluster.NodeID}}"]).await;

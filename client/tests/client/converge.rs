@@ -10,7 +10,7 @@ type Changes = UnboundedSender<Result<WatchResponse, Status>>;
 
 const ID: &str = "5e";
 
-fn service(replicas: u32) -> Service {
+pub(crate) fn service(replicas: u32) -> Service {
     let mode = service_mode::Mode::Replicated(service_mode::Replicated { replicas });
     Service {
         id: ID.into(),
@@ -25,7 +25,7 @@ fn service(replicas: u32) -> Service {
     }
 }
 
-fn task(id: &str, slot: u32, state: TaskState, error: &str, since: i64) -> Task {
+pub(crate) fn task(id: &str, slot: u32, state: TaskState, error: &str, since: i64) -> Task {
     Task {
         id: id.into(),
         name: format!("web.{slot}"),
@@ -44,7 +44,7 @@ fn task(id: &str, slot: u32, state: TaskState, error: &str, since: i64) -> Task 
 }
 
 /// A task that failed and was replaced.
-fn ended(id: &str, slot: u32, error: &str, since: i64) -> Task {
+pub(crate) fn ended(id: &str, slot: u32, error: &str, since: i64) -> Task {
     let mut task = task(id, slot, TaskState::Failed, error, since);
     task.desired_state = DesiredState::Shutdown.into();
     task
@@ -364,4 +364,38 @@ async fn removed_service_ends_the_wait() {
     let found = create(&daemon).await;
     assert_eq!(found.code, 1);
     assert!(found.err.contains("service web: the service was removed"), "{}", found.err);
+}
+
+/// Updates a service with two slots, whose second task stays behind as `left` makes it.
+async fn update_that_leaves(first: TaskState, left: impl Fn(&mut Task)) -> Outcome {
+    let (daemon, changes) = daemon(2);
+    let status = UpdateStatus { state: "completed".into(), ..Default::default() };
+    let after = Service { update_status: Some(status), ..service(2) };
+    send(&changes, WatchKind::Updated, Some(Object::Service(after)), 11);
+    let mut old = task("t2", 2, TaskState::Running, "", 0);
+    (old.spec_version, old.node_id, old.node_hostname) = (0, "2".into(), "n2".into());
+    left(&mut old);
+    let new = Task { node_id: "1".into(), ..task("t1", 1, first, "", 0) };
+    for task in [new, old, task("t3", 2, TaskState::Pending, "", 0)] {
+        send(&changes, WatchKind::Created, Some(Object::Task(task)), 11);
+    }
+    bookmark(&changes, 11);
+    daemon.run(&["service", "update", "--image", "x", "web"]).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn completed_update_names_the_nodes_that_it_left_out() {
+    let down = |task: &mut Task| {
+        task.node_down = true;
+        task.set_desired_state(DesiredState::Shutdown);
+    };
+    for (found, node) in [
+        (update_that_leaves(TaskState::Running, down).await, "n2 (down)"),
+        (update_that_leaves(TaskState::Running, |it| it.node_paused = true).await, "n2 (paused)"),
+    ] {
+        assert_eq!(found.code, 0, "{found:?}");
+        assert!(found.err.contains(&format!("warning: not updated on {node};")), "{found:?}");
+    }
+    assert_eq!(update_that_leaves(TaskState::Running, |_| {}).await.code, 1);
+    assert_eq!(update_that_leaves(TaskState::Preparing, down).await.code, 1);
 }

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "helper functions panic like tests")]
 
 mod commands;
+mod condition;
 mod converge;
 mod fake;
 mod images;

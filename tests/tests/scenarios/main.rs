@@ -51,6 +51,7 @@ mod run_ports;
 mod secrets;
 mod services;
 mod stacks;
+mod status;
 mod stored;
 mod updates;
 mod upgrade;

@@ -2,19 +2,31 @@
 
 use std::{collections::BTreeMap, io::Write};
 
-use super::track::{Line, View};
+use super::track::{Line, Verdict, View};
 use crate::{error::CliError, output::escape::one_line};
 
-/// Maximum number of bars; above it only the total is shown, as in Docker.
+/// Maximum number of bars; of more tasks only the total is shown, as in Docker.
 const MAX_BARS: usize = 20;
 /// Maximum characters of a reason in a progress line; `service ps` shows all of it.
 const MAX_REASON: usize = 120;
 /// Width of a bar in characters.
 const BAR: usize = 42;
+/// Length of the longest state of a task.
+const STATE: usize = 9;
+
+/// What the lines of a view stand for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unit {
+    Tasks,
+    Services,
+}
 
 /// Prints views when they change.
 #[derive(Debug)]
 pub struct Printer {
+    unit: Unit,
+    /// Whether there was nothing to wait for so far.
+    is_idle: bool,
     terminal: bool,
     quiet: bool,
     last: Option<(usize, usize, Vec<Line>)>,
@@ -27,8 +39,10 @@ pub struct Printer {
 }
 
 impl Printer {
-    pub fn new(terminal: bool, quiet: bool) -> Self {
+    pub fn new(unit: Unit, terminal: bool, quiet: bool) -> Self {
         Self {
+            unit,
+            is_idle: false,
             terminal,
             quiet,
             last: None,
@@ -39,43 +53,60 @@ impl Printer {
         }
     }
 
-    /// Prints the changes and returns whether there were any.
-    pub fn update(&mut self, view: &View, err: &mut dyn Write) -> Result<bool, CliError> {
+    /// Prints nothing until a view has not converged.
+    pub fn only_if_waiting(&mut self) {
+        self.is_idle = true;
+    }
+
+    /// Prints the changes.
+    pub fn update(&mut self, view: &View, err: &mut dyn Write) -> Result<(), CliError> {
+        self.is_idle &= view.verdict == Verdict::Converged;
         let now = (view.running, view.wanted, view.lines.clone());
-        if self.last.as_ref() == Some(&now) {
-            return Ok(false);
+        if self.quiet || self.is_idle || self.last.as_ref() == Some(&now) {
+            return Ok(());
         }
         self.last = Some(now);
-        match (self.quiet, self.terminal) {
-            (true, _) => {}
-            (false, true) => self.draw(view, err)?,
-            (false, false) => self.print(view, err)?,
-        }
-        Ok(true)
+        if self.terminal { self.draw(view, err) } else { self.print(view, err) }
     }
 
     /// Prints the final line.
-    pub fn done(&mut self, is_job: bool, err: &mut dyn Write) -> Result<(), CliError> {
-        if !self.quiet {
-            writeln!(err, "{}", if is_job { "job complete" } else { "verify: Service converged" })?;
+    pub fn done(&self, text: &str, err: &mut dyn Write) -> Result<(), CliError> {
+        if !self.quiet && !self.is_idle {
+            writeln!(err, "{text}")?;
             err.flush()?;
         }
         Ok(())
     }
 
+    fn overall(&self, view: &View) -> String {
+        let unit = if self.unit == Unit::Tasks { "tasks" } else { "services" };
+        format!("overall progress: {} out of {} {unit}", view.running, view.wanted)
+    }
+
+    /// Returns the lines to show. Of too many services for a terminal, these are the unfinished
+    /// ones.
+    fn shown<'a>(&self, view: &'a View) -> Vec<&'a Line> {
+        match self.unit {
+            _ if view.lines.len() <= MAX_BARS => view.lines.iter().collect(),
+            Unit::Tasks => Vec::new(),
+            Unit::Services if !self.terminal => view.lines.iter().collect(),
+            Unit::Services => {
+                view.lines.iter().filter(|line| line.step < Line::STEPS).take(MAX_BARS).collect()
+            }
+        }
+    }
+
     fn print(&mut self, view: &View, err: &mut dyn Write) -> Result<(), CliError> {
-        let overall = overall(view);
+        let overall = self.overall(view);
         if overall != self.overall {
             writeln!(err, "{overall}")?;
             self.overall = overall;
         }
-        if view.lines.len() <= MAX_BARS {
-            for line in &view.lines {
-                let text = words(line);
-                if self.printed.get(&line.name) != Some(&text) {
-                    writeln!(err, "{}: {text}", one_line(&line.name))?;
-                    self.printed.insert(line.name.clone(), text);
-                }
+        for line in self.shown(view) {
+            let text = words(line);
+            if self.printed.get(&line.name) != Some(&text) {
+                writeln!(err, "{}: {text}", one_line(&line.name))?;
+                self.printed.insert(line.name.clone(), text);
             }
         }
         err.flush()?;
@@ -88,11 +119,11 @@ impl Printer {
             // Move the cursor up to the first line.
             text.push_str(&format!("\u{1b}[{}A", self.drawn));
         }
-        let mut lines = vec![overall(view)];
-        if view.lines.len() <= MAX_BARS {
-            let width = view.lines.iter().map(|line| line.name.chars().count()).max().unwrap_or(0);
-            lines.extend(view.lines.iter().map(|line| bar(line, width)));
-        }
+        let mut lines = vec![self.overall(view)];
+        let shown = self.shown(view);
+        let width = shown.iter().map(|line| line.name.chars().count()).max().unwrap_or(0);
+        let states = shown.iter().map(|line| line.state.len()).fold(STATE, usize::max);
+        lines.extend(shown.iter().map(|line| bar(line, width, states)));
         let most = (self.columns)().saturating_sub(1);
         for line in lines.iter().map(|line| cut(line, most)) {
             // Clear the previous content of the line.
@@ -123,20 +154,16 @@ fn cut(text: &str, most: usize) -> String {
     format!("{head}{MORE}")
 }
 
-fn overall(view: &View) -> String {
-    format!("overall progress: {} out of {} tasks", view.running, view.wanted)
-}
-
 fn words(line: &Line) -> String {
     if line.reason.is_empty() {
-        line.state.to_owned()
+        line.state.clone()
     } else {
         let reason = one_line(&line.reason);
         format!("{} ({})", line.state, cut(&reason, MAX_REASON))
     }
 }
 
-fn bar(line: &Line, width: usize) -> String {
+fn bar(line: &Line, width: usize, states: usize) -> String {
     let name = one_line(&line.name);
     if !line.reason.is_empty() {
         return format!("{name:<width$}: {}", words(line));
@@ -144,12 +171,11 @@ fn bar(line: &Line, width: usize) -> String {
     let full = BAR * line.step / Line::STEPS;
     let head = if full < BAR { ">" } else { "" };
     let bar = format!("{}{head}", "=".repeat(full.saturating_sub(head.len())));
-    format!("{name:<width$}: {:<9} [{bar:<BAR$}]", line.state)
+    format!("{name:<width$}: {:<states$} [{bar:<BAR$}]", line.state)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::track::Verdict;
     use super::*;
 
     fn view(running: usize, states: &[(&'static str, usize, &str)]) -> View {
@@ -158,7 +184,7 @@ mod tests {
             .enumerate()
             .map(|(at, &(state, step, reason))| Line {
                 name: format!("web.{}", at + 1),
-                state,
+                state: state.to_owned(),
                 step,
                 reason: reason.to_owned(),
             })
@@ -172,10 +198,10 @@ mod tests {
 
     #[test]
     fn terminal_is_redrawn_and_control_characters_are_escaped() {
-        let mut printer = Printer::new(true, false);
+        let mut printer = Printer::new(Unit::Tasks, true, false);
         let (mut first, mut second) = (Vec::new(), Vec::new());
         let before = view(0, &[("preparing", 5, ""), ("pending", 2, "no node\u{1b}[2J")]);
-        assert!(printer.update(&before, &mut first).unwrap());
+        printer.update(&before, &mut first).unwrap();
         assert_eq!(
             text(first),
             "\r\u{1b}[2Koverall progress: 0 out of 2 tasks\n\
@@ -183,7 +209,7 @@ mod tests {
              \r\u{1b}[2Kweb.2: pending (no node\\u{1b}[2J)\n\u{1b}[J"
         );
         let after = view(1, &[("running", 7, "")]);
-        assert!(printer.update(&after, &mut second).unwrap());
+        printer.update(&after, &mut second).unwrap();
         let second = text(second);
         assert!(second.starts_with("\u{1b}[3A\r\u{1b}[2Koverall progress: 1 out of 1 tasks\n"));
         assert!(second.contains(&format!("web.1: running   [{}]\n", "=".repeat(BAR))), "{second}");
@@ -191,7 +217,7 @@ mod tests {
 
     #[test]
     fn lines_are_cut_to_the_terminal_width() {
-        let mut printer = Printer::new(true, false);
+        let mut printer = Printer::new(Unit::Tasks, true, false);
         printer.columns = || 40;
         let long = view(0, &[("preparing", 5, ""), ("pending", 2, &"no node ".repeat(20))]);
         let mut out = Vec::new();
@@ -205,11 +231,11 @@ mod tests {
     fn unchanged_views_and_quiet_mode_print_nothing() {
         let same = view(0, &[("pending", 2, "")]);
         for (terminal, quiet) in [(true, false), (false, false), (false, true)] {
-            let mut printer = Printer::new(terminal, quiet);
+            let mut printer = Printer::new(Unit::Tasks, terminal, quiet);
             let (mut first, mut second) = (Vec::new(), Vec::new());
-            assert!(printer.update(&same, &mut first).unwrap());
+            printer.update(&same, &mut first).unwrap();
             assert_eq!(first.is_empty(), quiet);
-            assert!(!printer.update(&same, &mut second).unwrap());
+            printer.update(&same, &mut second).unwrap();
             assert!(second.is_empty());
         }
     }
@@ -218,7 +244,7 @@ mod tests {
     fn only_the_total_is_shown_for_many_tasks() {
         let many = view(3, &[("pending", 2, ""); MAX_BARS + 1]);
         let mut out = Vec::new();
-        Printer::new(false, false).update(&many, &mut out).unwrap();
+        Printer::new(Unit::Tasks, false, false).update(&many, &mut out).unwrap();
         assert_eq!(text(out), "overall progress: 3 out of 21 tasks\n");
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use weft_proto::v1::{self, DesiredState, RestartCondition, TaskState};
 
 use crate::{
+    condition::{has_failed, is_wanted, slot},
     docker::{service::is_job, task::state_of},
     protobuf::nanos,
 };
@@ -12,10 +13,6 @@ use crate::{
 /// Returns whether the task exited by itself, successfully or not.
 pub(super) fn has_ended(task: &v1::Task) -> bool {
     state_of(task) == TaskState::Complete || has_failed(task)
-}
-
-pub(super) fn has_failed(task: &v1::Task) -> bool {
-    matches!(state_of(task), TaskState::Failed | TaskState::Rejected)
 }
 
 /// Returns the last task of each slot that has no running task and will not be restarted. `tasks`
@@ -29,9 +26,7 @@ pub(super) fn finished<'a>(
         slots.entry(slot(task)).or_default().push(task);
     }
     let last = |tasks: Vec<&'a v1::Task>| {
-        let over = tasks
-            .iter()
-            .all(|task| has_ended(task) || task.desired_state() != DesiredState::Running);
+        let over = tasks.iter().all(|task| has_ended(task) || !is_wanted(task));
         let newest = *tasks.iter().filter(|task| has_ended(task)).max_by_key(|task| since(task))?;
         let ended =
             tasks.iter().filter(|task| has_ended(task) && in_window(spec, task, newest)).count();
@@ -61,11 +56,6 @@ fn will_restart(spec: &v1::ServiceSpec, task: &v1::Task, ended: usize) -> bool {
             RestartCondition::OnFailure => has_failed(task),
             RestartCondition::None => false,
         }
-}
-
-/// Identifies the slot of a task; tasks of global services are identified by node.
-pub(super) fn slot(task: &v1::Task) -> (u32, &str) {
-    (task.slot, if task.slot == 0 { &task.node_id } else { "" })
 }
 
 pub(super) fn since(task: &v1::Task) -> (i64, i32) {

@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
-use weft_proto::v1::{self, DesiredState, TaskState};
+use weft_proto::v1::{self, TaskState};
 
 use crate::{
+    condition::is_wanted,
     docker::{service::is_job, task::state_of},
     protobuf::{ProtoDuration, nanos},
 };
 
 /// The usual limit. Scheduling and starting a task takes less.
-const NO_PROGRESS: Duration = Duration::from_secs(30);
+pub(super) const NO_PROGRESS: Duration = Duration::from_secs(30);
 /// The limit if only the user can help. A node that has just joined is ready by then.
-const BLOCKED: Duration = Duration::from_secs(5);
+pub(super) const BLOCKED: Duration = Duration::from_secs(5);
 /// The limit while a job runs: a year, which stands for none.
 const UNLIMITED: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Maximum time to wait for health checks, whatever the spec allows.
@@ -30,9 +31,7 @@ pub(super) fn of<'a>(
         return UNLIMITED;
     }
     // A stopping task may free what the others wait for.
-    let stopping = all.any(|task| {
-        task.desired_state() != DesiredState::Running && state_of(task) <= TaskState::Running
-    });
+    let stopping = all.any(|task| !is_wanted(task) && state_of(task) <= TaskState::Running);
     if !stopping && is_blocked(current) {
         return BLOCKED;
     }

@@ -8,12 +8,16 @@ use std::{
 use weft_proto::v1::{self, TaskState, watch_response::Object};
 
 use super::{
-    ends::{self, has_ended, has_failed, since, slot},
+    ends::{self, has_ended, since},
+    left_out::LeftOut,
     time_limit,
 };
-use crate::docker::{
-    service::{is_job, replicas},
-    task::{pull_progress, reason, state, state_of},
+use crate::{
+    condition::{end_reason, has_failed, is_wanted, slot, update_text},
+    docker::{
+        service::{is_job, replicas},
+        task::{pull_progress, reason, state, state_of},
+    },
 };
 
 /// Number of finished tasks in a slot after which the wait fails.
@@ -35,6 +39,7 @@ pub struct Target {
     version: u64,
     /// Start time of the previous update, to ignore its status.
     old_update: Option<(i64, i32)>,
+    is_unchanged: bool,
     goal: Goal,
 }
 
@@ -42,8 +47,17 @@ impl Target {
     /// `service` is the response to the write, `before` the service before it.
     pub fn new(service: v1::Service, before: Option<&v1::Service>, goal: Goal) -> Self {
         let version = version(&service);
-        let old_update = before.and_then(started);
-        Self { service, version, old_update, goal }
+        // An update that goes on after the write decides about its success, too.
+        let goes_on = |it: &&v1::Service| {
+            it.update_status.as_ref().is_some_and(|status| status.state == "updating")
+        };
+        let old_update = before.filter(|it| !goes_on(it)).and_then(started);
+        let is_unchanged = before.is_some_and(|before| before.spec == service.spec);
+        Self { service, version, old_update, is_unchanged, goal }
+    }
+
+    pub(super) fn is_unchanged(&self) -> bool {
+        self.is_unchanged
     }
 
     pub fn id(&self) -> &str {
@@ -68,7 +82,7 @@ fn started(service: &v1::Service) -> Option<(i64, i32)> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
     pub name: String,
-    pub state: &'static str,
+    pub state: String,
     /// Progress from 0 to [`Line::STEPS`].
     pub step: usize,
     /// What the task is waiting for, or why the previous task failed; empty if all is well.
@@ -80,15 +94,19 @@ impl Line {
     pub const STEPS: usize = 7;
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Verdict {
+    #[default]
     Waiting,
     Converged,
-    Failed { why: String, hint: String },
+    Failed {
+        why: String,
+        hint: String,
+    },
 }
 
 /// Current progress.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct View {
     pub running: usize,
     pub wanted: usize,
@@ -109,6 +127,8 @@ pub struct Tracker {
     complete: bool,
     /// Whether no more tasks are expected.
     settled: bool,
+    is_removed: bool,
+    left_out: LeftOut,
 }
 
 impl Tracker {
@@ -120,7 +140,18 @@ impl Tracker {
             old_ends: BTreeSet::new(),
             complete: false,
             settled: false,
+            is_removed: false,
+            left_out: LeftOut::default(),
         }
+    }
+
+    pub fn target(&self) -> &Target {
+        &self.target
+    }
+
+    /// Notes that the service no longer exists.
+    pub fn removed(&mut self) {
+        self.is_removed = true;
     }
 
     /// Clears the state before the stream sends all objects again.
@@ -132,6 +163,13 @@ impl Tracker {
 
     /// Applies a change.
     pub fn apply(&mut self, message: v1::WatchResponse) {
+        self.store(message);
+        if self.complete {
+            self.left_out = LeftOut::of(self.service(), &self.tasks);
+        }
+    }
+
+    fn store(&mut self, message: v1::WatchResponse) {
         let removed = message.kind() == v1::WatchKind::Removed;
         if message.kind() == v1::WatchKind::Bookmark && !self.complete {
             self.complete = true;
@@ -140,7 +178,7 @@ impl Tracker {
             Some(Object::Service(service)) if service.id == self.target.service.id => {
                 // A lagging manager may still send the service from before the write.
                 if removed {
-                    self.service = Some(v1::Service { id: String::new(), ..service });
+                    self.removed();
                 } else if version(&service) >= self.target.version {
                     self.service = Some(service);
                 }
@@ -169,19 +207,32 @@ impl Tracker {
         }
     }
 
-    /// Returns whether a global service has no tasks, and possibly none to come.
-    pub fn lacks_tasks(&self) -> bool {
-        let global = self.spec_of(self.service()).is_some_and(|spec| replicas(spec).is_none());
-        global
-            && !self.settled
-            && self.current().next().is_none()
-            && self.finished_tasks().is_empty()
+    /// Returns whether the stream may have nothing more to say: it lacks the service, or the tasks
+    /// of a global one.
+    pub fn is_unsettled(&self) -> bool {
+        let lacks_tasks = || {
+            !self.replicated(self.service())
+                && !self.settled
+                && self.current().next().is_none()
+                && self.finished_tasks().is_empty()
+        };
+        self.complete && !self.is_removed && (self.service.is_none() || lacks_tasks())
     }
 
-    /// Returns whether a global service needs no task at all.
-    pub fn has_no_node(&self) -> bool {
-        let global = self.spec_of(self.service()).is_some_and(|spec| replicas(spec).is_none());
-        global && self.view().is_some_and(|view| view.wanted == 0)
+    /// Returns whether no task has a node.
+    pub fn is_unplaced(&self) -> bool {
+        self.wanted().all(|task| task.node_id.is_empty())
+    }
+
+    /// Returns what is missing although the service has converged.
+    pub fn warnings(&self) -> Vec<String> {
+        let has_no_node = !self.replicated(self.service()) && self.node_count() == 0;
+        let no_node = has_no_node.then(|| {
+            let text = "no node is suitable, so the service has no tasks; check its constraints \
+                        against weft node inspect NODE";
+            text.to_owned()
+        });
+        self.left_out.warning().or(no_node).into_iter().collect()
     }
 
     /// Returns how long to wait without any change.
@@ -211,9 +262,11 @@ impl Tracker {
     /// Tasks of the current spec that should be running.
     fn current(&self) -> impl Iterator<Item = &v1::Task> {
         let version = self.service().spec_version;
-        self.tasks.values().filter(move |task| {
-            task.spec_version == version && task.desired_state() == v1::DesiredState::Running
-        })
+        self.wanted().filter(move |task| task.spec_version == version)
+    }
+
+    fn wanted(&self) -> impl Iterator<Item = &v1::Task> {
+        self.tasks.values().filter(|task| is_wanted(task) && !self.left_out.has(task))
     }
 
     /// Finished tasks of the current spec that will not be replaced, such as those of jobs.
@@ -226,23 +279,25 @@ impl Tracker {
     /// Number of nodes with tasks of a global service, including old tasks that will be replaced
     /// there. The number in the service itself may be outdated.
     fn node_count(&self) -> usize {
-        let live = self.tasks.values().filter(|task| {
-            task.desired_state() == v1::DesiredState::Running && step(state_of(task)) > 0
-        });
+        let live = self.wanted().filter(|task| step(state_of(task)) > 0);
         live.chain(self.finished_tasks()).map(slot).collect::<BTreeSet<_>>().len()
     }
 
     /// Returns the current progress, or `None` while the initial list is incomplete.
     pub fn view(&self) -> Option<View> {
+        if self.is_removed {
+            let verdict = failed("the service was removed", "weft service ls".into());
+            return Some(View { verdict, ..View::default() });
+        }
         if !self.complete {
             return None;
         }
         let service = self.service.as_ref()?;
         let serves = |task: &&v1::Task| !self.is_job() && state_of(task) == TaskState::Running;
-        let running = self.current().filter(serves).count()
+        let running = self.current().filter(serves).map(slot).collect::<BTreeSet<_>>().len()
             + self.finished_tasks().iter().filter(|task| !has_failed(task)).count();
         let wanted = match self.spec_of(service).and_then(replicas) {
-            Some(replicas) => replicas as usize,
+            Some(replicas) => (replicas as usize).saturating_sub(self.left_out.count()),
             None => self.node_count(),
         };
         let verdict = self.verdict(service, running, wanted);
@@ -250,18 +305,12 @@ impl Tracker {
     }
 
     fn verdict(&self, service: &v1::Service, running: usize, wanted: usize) -> Verdict {
-        if service.id.is_empty() {
-            return failed("the service was removed", "weft service ls".into());
-        }
         let status = service.update_status.clone().unwrap_or_default();
         let ours = started(service) != self.target.old_update || self.target.old_update.is_none();
         let updating = match (status.state.as_str(), self.target.goal) {
             _ if !ours => false,
-            ("paused" | "rollback_paused", _) => {
-                return failed(&format!("the update is paused: {}", status.message), self.ps());
-            }
-            ("rollback_completed", Goal::Converge) => {
-                return failed(&format!("rolled back: {}", status.message), self.ps());
+            ("paused" | "rollback_paused", _) | ("rollback_completed", Goal::Converge) => {
+                return failed(&update_text(&status), self.ps());
             }
             ("updating" | "rollback_started", _) => true,
             _ => false,
@@ -346,7 +395,7 @@ impl Tracker {
         }
         Line {
             name: task.name.clone(),
-            state: state(state_of(task)),
+            state: state(state_of(task)).to_owned(),
             step: if done { Line::STEPS } else { step(state_of(task)) },
             reason: why,
         }
@@ -367,6 +416,14 @@ impl Tracker {
                 return stuck(found, &task.name);
             }
         }
+        let status = self.service().update_status.as_ref();
+        if let Some(status) = status.filter(|status| status.state.ends_with("paused")) {
+            let name = self.target.name();
+            return (
+                update_text(status),
+                format!("weft service ps {name}; weft service rollback {name}"),
+            );
+        }
         if let Some(last) = self.failures().max_by_key(|task| since(task)) {
             return (format!("{}: {}", last.name, end_reason(last)), self.ps());
         }
@@ -381,20 +438,6 @@ impl Tracker {
 
 fn failed(why: &str, hint: String) -> Verdict {
     Verdict::Failed { why: why.to_owned(), hint }
-}
-
-/// The error of a finished task, or how it ended.
-fn end_reason(task: &v1::Task) -> String {
-    let text = reason(task);
-    if !text.is_empty() {
-        return text;
-    }
-    let status = task.status.clone().unwrap_or_default();
-    match (status.exit_code, status.message.is_empty()) {
-        (Some(code), _) => format!("exit code {code}"),
-        (None, false) => status.message,
-        (None, true) => state(status.state()).to_owned(),
-    }
 }
 
 fn step(state: TaskState) -> usize {

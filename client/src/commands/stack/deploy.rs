@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, btree_map::Entry};
 use weft_model::stack;
 use weft_proto::v1::{self, StackAction};
 
-use super::{print_made, remove};
+use super::{files, print_made, remove};
 use crate::{
     args::{
         image::PinArgs,
@@ -47,13 +47,27 @@ pub async fn deploy(
     if changes.is_empty() {
         context.line("No changes")?;
     }
+    let warnings: Vec<_> = changes.iter().flat_map(|it| warnings(it, flags.plan)).collect();
     let in_use = if flags.plan {
         changes.iter().try_for_each(|change| print_planned(change, context))?;
         Vec::new()
     } else {
         print_made(changes, context)?
     };
+    context.out.flush()?;
+    warnings.iter().try_for_each(|warning| files::warn(warning, context))?;
     Ok(Deployed { request, before, in_use })
+}
+
+/// Returns the changes by hand that a deployment undoes, and why a service would not start.
+fn warnings(change: &v1::StackChange, is_plan: bool) -> Vec<String> {
+    let verb = if is_plan { "would undo" } else { "undoes" };
+    let undone = change.undone.iter().map(|field| {
+        format!("the file {verb} a change that was made by hand: {}", service_plan::change(field))
+    });
+    let stuck =
+        change.stuck.iter().map(|it| format!("would not start: {}; {}", it.reason, it.hint));
+    undone.chain(stuck).map(|text| format!("{} {}: {text}", change.kind, change.name)).collect()
 }
 
 /// A deployment that the managers have accepted.
@@ -81,10 +95,10 @@ impl Deployed {
         for spec in &request.services {
             in_start_order(&spec.name, &mut after, &mut ordered);
         }
-        for (name, service) in ordered {
-            let target = Target::new(service, before.get(&name), Goal::Converge);
-            converge::wait(client, target, flags.wait.quiet, context).await?;
-        }
+        let target =
+            |(name, service)| Target::new(service, before.get::<String>(&name), Goal::Converge);
+        let targets = ordered.into_iter().map(target).collect();
+        converge::wait(client, targets, flags.wait.quiet, context).await?;
         if !in_use.is_empty() {
             let only = in_use.into_iter().map(|change| change.id).collect();
             in_use = remove::finish(client, &request.prune, only, context).await?;

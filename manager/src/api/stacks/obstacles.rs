@@ -44,6 +44,14 @@ fn without_start_order(service: &Service) -> Option<Command> {
 }
 
 fn obstacle(state: &State, service: &Service) -> Option<v1::Stuck> {
+    if service.spec.mode.replicas().is_none() && state.tasks_of(service.id).next().is_none() {
+        let hint = "check its constraints against weft node inspect NODE".to_owned();
+        return Some(v1::Stuck {
+            reason: "no node is suitable".into(),
+            hint,
+            ..Default::default()
+        });
+    }
     let new = state.tasks_of(service.id).filter(|task| task.spec_version == service.spec_version);
     let pending = new.filter_map(|task| task.stuck.as_ref()).find(|it| !it.hint.is_empty());
     pending.map(|pending| value::stuck(pending, None))
