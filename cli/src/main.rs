@@ -27,7 +27,8 @@ use weft_image::auth::ConfigFile;
 
 /// Arguments that start with `__container` run the container runtime's helper, which forks and must
 /// therefore start before any thread exists. `wire` runs the userspace WireGuard process, which is
-/// only started by the daemon and blocks signals before its first thread.
+/// only started by the daemon and blocks signals before its first thread. `stand-in` is left
+/// behind by a daemon that stops.
 fn main() -> ExitCode {
     let argv: Vec<_> = std::env::args_os().collect();
     if argv.get(1).is_some_and(|word| word.to_string_lossy().starts_with("__container")) {
@@ -35,6 +36,11 @@ fn main() -> ExitCode {
     }
     if argv.get(1).is_some_and(|word| word == "wire") {
         return weft_overlay::wire::main(argv.into_iter().skip(2));
+    }
+    if let [_, verb, run_dir] = &argv[..]
+        && verb == weft_worker::stand_in::VERB
+    {
+        return weft_worker::stand_in::main(run_dir.as_ref());
     }
     let cli = match read(&argv) {
         Ok(cli) => cli,

@@ -134,6 +134,9 @@ pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
         fatal = node.fatal() => Ended::Fatal(fatal),
     };
     drop((metrics, web, docker));
+    if matches!(reason, Ended::Told) {
+        node.announce_stop().await;
+    }
     node.shutdown().await;
     match reason {
         Ended::Told => Ok(()),

@@ -188,6 +188,7 @@ impl Node {
             certificate_root: root(Identity::certificate_root),
             trusted_root: root(Identity::trusted_root),
             unavailable_ports: self.worker.unavailable_ports(),
+            stopped: false,
         })
     }
 
@@ -234,6 +235,14 @@ impl Node {
                 }
             }
         }
+    }
+
+    /// Tells the cluster that the daemon stops on purpose. Precedes [`Self::shutdown`], because
+    /// this node's manager may be the one that records it.
+    pub async fn announce_stop(&self) {
+        let Some(joined) = self.joined() else { return };
+        let (own, run_dir) = (joined.member().address, &self.settings.run_dir);
+        self.worker.announce_stop(&joined.identity, &joined.boot, own, run_dir).await;
     }
 
     /// Stops all tasks and closes the files, without changes to the kernel or containers.

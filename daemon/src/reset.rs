@@ -52,13 +52,14 @@ const IN_STATE_DIR: [&str; 21] = [
     "volumes",
     "wireguard",
 ];
-const IN_RUN_DIR: [&str; 10] = [
+const IN_RUN_DIR: [&str; 11] = [
     "attachments",
     "containers",
     "narrow-paths.json",
     "routers",
     "state.key",
     "state.key.new",
+    weft_worker::stand_in::SOCKET,
     "tunnel",
     "weft.sock",
     "wire.lock",

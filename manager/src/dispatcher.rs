@@ -13,6 +13,7 @@ mod handler;
 pub mod liveness;
 mod pace;
 mod sessions;
+mod stopped;
 mod term;
 
 use std::time::Duration;

@@ -430,7 +430,7 @@ impl State {
         };
         let runs = |id| self.task(id).is_some_and(|it| it.status.state == TaskState::Running);
         let silent = node.state == NodeState::Silent
-            && self.marks_silent_tasks()
+            && (self.marks_silent_tasks() || node.is_stopped())
             && self.network(attachment.network).is_some_and(|network| network.vni.is_some())
             && matches!(attachment.holder, Holder::Task(task) if runs(task));
         Some(EndpointItem {

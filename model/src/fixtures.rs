@@ -41,5 +41,6 @@ pub fn description(number: u8) -> NodeDescription {
         certificate_root: String::new(),
         trusted_root: String::new(),
         unavailable_ports: Default::default(),
+        stopped: false,
     }
 }

@@ -12,7 +12,7 @@ mod volume;
 use serde::{Deserialize, Serialize};
 
 pub use client::{ClientCertificate, ClientRole, SERIALS_BETWEEN};
-pub use cluster::{Cluster, ClusterSpec, ExtraToken, Secret, SecretKey, Tokens};
+pub use cluster::{Cluster, ClusterSpec, DAEMON_GRACE, ExtraToken, Secret, SecretKey, Tokens};
 pub use container::{Container, Endpoint, HealthState, LastRun, PortBinding, Wanted};
 pub use network::{Attachment, ExternalAttachment, Holder, Network, Subnet};
 pub use node::{Node, NodeDescription, NodeState, RemovedNode};

@@ -7,8 +7,8 @@
 //! [`images`] and [`volumes`] are what they are made of, and [`usage`] tells which are in use.
 //! [`attach`] connects external namespaces, [`tunnel`] has the node's keys for encrypted links,
 //! [`report`] collects results for the managers, [`resolv_conf`] follows the host's DNS servers,
-//! and [`reset`] removes everything from the host. [`metrics`] and [`doctor`] report the status,
-//! and [`worker`] connects the parts.
+//! [`stand_in`] answers for a stopped daemon, and [`reset`] removes everything from the host.
+//! [`metrics`] and [`doctor`] report the status, and [`worker`] connects the parts.
 //!
 //! **Architecture invariant:** the worker never uses Raft and does not depend on the manager. They
 //! communicate only through the session protocol.
@@ -40,6 +40,7 @@ pub mod reset;
 pub mod resolv_conf;
 pub mod run_key;
 pub mod session;
+pub mod stand_in;
 pub mod tasks;
 mod trace;
 pub mod tunnel;

@@ -8,6 +8,7 @@ use weft_overlay::{Reconciler, ReconcilerError, Report};
 use crate::{
     attach::Routers,
     container::{self, Embedded, EmbeddedConfig, Error, Found, Holders, Runtime as _},
+    stand_in::{self, Ending},
     tunnel::{Process, process::Program},
 };
 
@@ -44,6 +45,7 @@ pub async fn reset(
     run_dir: &Path,
     containers: Containers,
 ) -> Result<Vec<String>, ResetError> {
+    stand_in::end(run_dir, Ending::Withdraw).await;
     let runtime = Embedded::new(EmbeddedConfig::new(run_dir, state_dir))?;
     let found = runtime.list().await?;
     let ended = found.iter().map(|found| end(&runtime, found, containers));

@@ -234,7 +234,7 @@ pub struct LeaveArgs {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("setting").required(true).multiple(true)
-    .args(["task_history_limit", "cert_expiry", "encrypt_overlays", "wireguard_port", "key_rotation", "autolock"]))]
+    .args(["task_history_limit", "cert_expiry", "encrypt_overlays", "wireguard_port", "key_rotation", "autolock", "daemon_grace_period"]))]
 pub struct UpdateArgs {
     /// Task history retention limit per slot
     #[arg(long, value_name = "N")]
@@ -254,4 +254,7 @@ pub struct UpdateArgs {
     /// Change manager autolocking setting
     #[arg(long)]
     pub autolock: Option<bool>,
+    /// Time for which the tasks of a stopped daemon keep their traffic
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    pub daemon_grace_period: Option<Duration>,
 }

@@ -180,6 +180,7 @@ async fn update(
         wireguard_port: args.wireguard_port.map(u32::from),
         key_rotation: args.key_rotation.map(duration),
         autolock: args.autolock,
+        daemon_grace_period: args.daemon_grace_period.map(duration),
         request_id: request_id(),
         ..Default::default()
     };

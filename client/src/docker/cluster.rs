@@ -245,6 +245,9 @@ fn cluster_lines(text: &mut Lines, info: &v1::InfoResponse) {
         text.line(1, "Autolock Managers", cluster.autolock);
         text.head(1, "Orchestration");
         text.line(2, "Task History Retention Limit", cluster.task_history_limit);
+        if let Some(period) = &cluster.daemon_grace_period {
+            text.line(2, "Daemon Grace Period", go_duration(nanos(Some(period))));
+        }
     }
     text.line(1, "Node Address", &info.node_addr);
     text.line(1, "Data Path Address", &info.data_path_addr);

@@ -85,7 +85,7 @@ pub fn row(node: &v1::Node, own: &str, trunc: Trunc) -> Row {
         ("Hostname", node.hostname.clone()),
         ("ID", id),
         ("ManagerStatus", manager_status(node.manager.as_ref())),
-        ("Status", capitalize(state(node.state()))),
+        ("Status", capitalize(if node.stopped { "stopped" } else { state(node.state()) })),
         ("TLSStatus", "Ready".to_owned()),
     ]);
     row.fields.insert("Self".into(), (node.id == own).into());

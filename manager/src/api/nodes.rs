@@ -235,11 +235,11 @@ fn as_manager(node: &Node, status: &StoreStatus) -> ManagerStatus {
     }
 }
 
-/// Demotes a manager that is down, so that it can be removed.
+/// Demotes a manager that is down or stopped, so that it can be removed.
 async fn demote_absent(manager: &Manager, node: &str, asked: Option<NodeId>) -> Result<(), Status> {
     let state = manager.current().await?;
     let Ok(found) = resolve::node(&state, node, asked) else { return Ok(()) };
-    if found.spec.role != Role::Manager || found.state != NodeState::Down {
+    if found.spec.role != Role::Manager || !(found.state == NodeState::Down || found.is_stopped()) {
         return Ok(());
     }
     let (id, spec) = (found.id, NodeSpec { role: Role::Worker, ..found.spec.clone() });

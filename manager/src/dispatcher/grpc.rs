@@ -16,11 +16,11 @@ use weft_proto::{
         InspectClusterRequest, InspectClusterResponse, LeaveClusterRequest, LeaveClusterResponse,
         ListNetworksRequest, ListNetworksResponse, ListTasksRequest, ListTasksResponse,
         ProbeNodesRequest, ProbeNodesResponse, SecretSpec, SessionRequest, SessionResponse,
-        dispatcher_service_server::DispatcherService,
+        StoppedRequest, StoppedResponse, dispatcher_service_server::DispatcherService,
     },
 };
 
-use super::{FromWorker, SessionEnd, Start, ToWorker};
+use super::{FromWorker, SessionEnd, Start, ToWorker, stopped};
 use crate::{
     api::{Api, caller_of, cluster, external, origin_of, probe, root, secrets, worker_view},
     manager::{Manager, shared::Core, write_failed},
@@ -67,6 +67,14 @@ impl DispatcherService for Api {
         }
         leave(&manager, id).await?;
         Ok(Response::new(LeaveClusterResponse {}))
+    }
+
+    async fn stopped(
+        &self,
+        request: Request<StoppedRequest>,
+    ) -> Result<Response<StoppedResponse>, Status> {
+        let node = calling_node(&request)?;
+        stopped::take(&self.manager()?, node, request.get_ref()).await.map(Response::new)
     }
 
     async fn attach_foreign(

@@ -93,6 +93,7 @@ impl<L: StateStore> SessionHandler<L> {
             taken: None,
             tunnel: None,
             store: None,
+            description: hello.description.clone(),
             dirty_since: Some(Instant::now()),
         };
         match session.run(hello, inbound, outbound).await {
@@ -122,6 +123,8 @@ struct Session<'a, L> {
     tunnel: Option<TunnelReport>,
     /// Incarnation of the worker's Raft store, if it has one.
     store: Option<String>,
+    /// Description in the worker's last hello.
+    description: NodeDescription,
     /// Time since which there may be something to send.
     dirty_since: Option<Instant>,
 }
@@ -183,6 +186,7 @@ impl<L: StateStore> Session<'_, L> {
     async fn describe(&mut self, hello: Hello) -> Result<(), SessionEnd> {
         let role = self.handler.member(self.node)?;
         self.store.clone_from(&hello.raft_incarnation);
+        self.description.clone_from(&hello.description);
         // A worker that was just demoted may still report its old store.
         let raft_incarnation = hello.raft_incarnation.filter(|_| role == Role::Manager);
         let id = self.node;
@@ -214,7 +218,10 @@ impl<L: StateStore> Session<'_, L> {
         self.registered.heard(Instant::now(), || self.handler.is_away(self.node));
         match message {
             FromWorker::Hello(hello) => self.describe(hello).await,
-            FromWorker::Heartbeat => self.write_store().await,
+            FromWorker::Heartbeat => {
+                self.write_description().await?;
+                self.write_store().await
+            }
             FromWorker::Applied(revision) => {
                 self.registered.applied(revision);
                 Ok(())
@@ -237,10 +244,7 @@ impl<L: StateStore> Session<'_, L> {
     /// Writes the reports that are new; a worker repeats reports after a broken session.
     async fn report(&mut self, reports: Reports) -> Result<(), SessionEnd> {
         let state = self.handler.state_store.view();
-        let news = reports.reports.into_iter().filter(|report| is_new(&state, report));
-        let news: Vec<_> = news.map(cut).collect();
-        for batch in news.chunks(REPORTS_MAX) {
-            let command = Command::Report { node: self.node, reports: batch.to_vec() };
+        for command in report_commands(&state, self.node, reports.reports) {
             self.handler.write(vec![command]).await?;
         }
         self.taken = Some(reports.number);
@@ -255,6 +259,18 @@ impl<L: StateStore> Session<'_, L> {
             return Ok(());
         }
         let command = Command::ReportTunnel { id: self.node, report: report.clone() };
+        self.handler.write(vec![command]).await
+    }
+
+    /// Writes the description again if a late report about the stop of the previous daemon has
+    /// replaced it.
+    async fn write_description(&self) -> Result<(), SessionEnd> {
+        let (id, state) = (self.node, self.handler.state_store.view());
+        if state.node(id).is_none_or(|node| node.description == self.description) {
+            return Ok(());
+        }
+        let description = self.description.clone();
+        let command = Command::DescribeNode { id, description, raft_incarnation: None };
         self.handler.write(vec![command]).await
     }
 
@@ -402,6 +418,19 @@ fn gather(
         }
     }
     (first, None)
+}
+
+/// Returns the commands that write the new reports, one for each log entry.
+pub(super) fn report_commands(
+    state: &State,
+    node: NodeId,
+    reports: Vec<TaskReport>,
+) -> Vec<Command> {
+    let news = reports.into_iter().filter(|report| is_new(state, report));
+    let news: Vec<_> = news.map(cut).collect();
+    news.chunks(REPORTS_MAX)
+        .map(|batch| Command::Report { node, reports: batch.to_vec() })
+        .collect()
 }
 
 /// Truncates the report's texts.

@@ -8,6 +8,8 @@ use std::{
 use tokio::time::Instant;
 use weft_model::{Command, Node, NodeId, State, object::NodeState};
 
+use super::stopped::{STOPPED, has_members, mark};
+
 /// Liveness data of one leader.
 #[derive(Clone, Debug)]
 pub struct Liveness {
@@ -18,6 +20,8 @@ pub struct Liveness {
     known: BTreeMap<NodeId, Instant>,
     /// Numbers of the managers that do not answer Raft messages.
     unreachable: BTreeSet<u64>,
+    /// Nodes whose last heartbeat was the report that their daemon is stopped.
+    stopped: BTreeSet<NodeId>,
 }
 
 /// Changes to write, and the time of the next check.
@@ -32,12 +36,18 @@ pub struct Verdict {
 impl Liveness {
     /// Starts with a new leader: a node is silent after `silent` and down after `down`.
     pub fn new(silent: Duration, down: Duration) -> Self {
-        Self { silent, down, known: BTreeMap::new(), unreachable: BTreeSet::new() }
+        let (unreachable, stopped) = Default::default();
+        Self { silent, down, known: BTreeMap::new(), unreachable, stopped }
     }
 
     /// Sets the managers that do not answer Raft messages.
     pub fn set_unreachable(&mut self, managers: BTreeSet<u64>) {
         self.unreachable = managers;
+    }
+
+    /// Sets the nodes whose last heartbeat was the report that their daemon is stopped.
+    pub fn set_stopped(&mut self, nodes: BTreeSet<NodeId>) {
+        self.stopped = nodes;
     }
 
     /// Checks all nodes.
@@ -53,9 +63,16 @@ impl Liveness {
             let known = *self.known.entry(node.id).or_insert(now);
             let heard = heard.get(&node.id).copied();
             let (wanted, until) = self.judge(node, known, heard, now);
-            if let Some((state, message)) = wanted.filter(|(state, _)| *state != node.state) {
-                let id = node.id;
-                verdict.commands.push(Command::SetNodeState { id, state, message });
+            let id = node.id;
+            match wanted {
+                Some((state, message)) if state != node.state => {
+                    verdict.commands.push(Command::SetNodeState { id, state, message });
+                }
+                // Nothing confirms any more that the containers of the stopped daemon run.
+                Some((NodeState::Silent, _)) if node.is_stopped() && has_members(state, id) => {
+                    verdict.commands.push(mark(node, false));
+                }
+                Some(_) | None => {}
             }
             verdict.wake_at = verdict.wake_at.into_iter().chain(until).min();
         }
@@ -72,7 +89,10 @@ impl Liveness {
     ) -> (Option<(NodeState, String)>, Option<Instant>) {
         if let Some(heard) = heard.filter(|heard| now.duration_since(*heard) < self.silent) {
             let ready = (NodeState::Ready, "connected".to_owned());
-            return (Some(ready), Some(heard + self.silent));
+            return (
+                (!self.stopped.contains(&node.id)).then_some(ready),
+                Some(heard + self.silent),
+            );
         }
         // If the former leader's host has failed, nodes need a few seconds to notice it and to find
         // this leader.
@@ -82,13 +102,14 @@ impl Liveness {
         let away = now.saturating_duration_since(last);
         let words = |limit: Duration| format!("no heartbeat for {} s", limit.as_secs_f32());
         if away >= self.down {
-            return (Some((NodeState::Down, words(self.down))), None);
+            let why = if node.is_stopped() { STOPPED.to_owned() } else { words(self.down) };
+            return (Some((NodeState::Down, why)), None);
         }
         let until = Some(last + if away >= self.silent { self.down } else { self.silent });
         let silent = match node.state {
-            NodeState::Unknown | NodeState::Ready => away >= self.silent,
+            NodeState::Unknown | NodeState::Ready | NodeState::Silent => away >= self.silent,
             // Only a heartbeat makes a node ready again.
-            NodeState::Silent | NodeState::Down => false,
+            NodeState::Down => false,
         };
         (silent.then(|| (NodeState::Silent, words(self.silent))), until)
     }

@@ -1,7 +1,7 @@
 //! The open sessions: the newest of each node.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard},
 };
 
@@ -35,6 +35,8 @@ struct Table {
     /// Last heartbeat of nodes whose session has ended: a daemon that restarts within the timeout
     /// does not count as unreachable.
     ended: BTreeMap<NodeId, Instant>,
+    /// Nodes whose last heartbeat was the report that their daemon is stopped.
+    stopped: BTreeSet<NodeId>,
 }
 
 /// The session that follows one that the manager has ended.
@@ -102,6 +104,7 @@ impl Sessions {
         let (progress, boot) = (Progress::default(), start.boot.clone());
         let entry = Entry { serial, start, heard: now, progress, ended: sender };
         table.ended.remove(&node);
+        table.stopped.remove(&node);
         if let Some(older) = table.by_node.insert(node, entry) {
             older.ended.send_replace(Some(Successor::Session { boot_id: boot }));
         }
@@ -125,10 +128,29 @@ impl Sessions {
         open.chain(ended).collect()
     }
 
+    /// Records a heartbeat in the name of the stopped daemon with the ID `boot`, and ends its
+    /// session. Returns false if another daemon has a session as the node.
+    pub(super) fn stop(&self, node: NodeId, boot: &str, now: Instant) -> bool {
+        let mut table = self.table();
+        if table.by_node.get(&node).is_some_and(|entry| entry.start.boot != boot) {
+            return false;
+        }
+        table.by_node.remove(&node);
+        table.ended.insert(node, now);
+        table.stopped.insert(node);
+        true
+    }
+
+    /// Returns the nodes whose last heartbeat was the report that their daemon is stopped.
+    pub(crate) fn stopped(&self) -> BTreeSet<NodeId> {
+        self.table().stopped.clone()
+    }
+
     /// Ends the session of a node that leaves, so that its heartbeats no longer count.
     pub fn close(&self, node: NodeId) {
         let mut table = self.table();
         table.ended.remove(&node);
+        table.stopped.remove(&node);
         if let Some(entry) = table.by_node.remove(&node) {
             entry.ended.send_replace(Some(Successor::None));
         }
@@ -186,7 +208,7 @@ impl Registered {
 
     /// Waits until the manager ends the session, and returns the reason.
     pub(super) async fn ended(&mut self) -> SessionEnd {
-        // Without a sender, the registry was dropped: the manager is shutting down.
+        // Without a sender, the manager or the node's daemon is shutting down.
         let Ok(successor) = self.ended.wait_for(Option::is_some).await else {
             return SessionEnd::Stopped;
         };

@@ -240,6 +240,7 @@ pub const RULES: &[Rule] = &[
     stream("/weft.v1.DispatcherService/Session", Callers::NODE, Leader),
     // A removed node uses it to confirm that it has cleaned up.
     call("/weft.v1.DispatcherService/Leave", Callers::NODE_OR_REMOVED, Leader),
+    call("/weft.v1.DispatcherService/Stopped", Callers::NODE, Leader),
     call("/weft.v1.DispatcherService/AttachForeign", Callers::NODE, Leader),
     call("/weft.v1.DispatcherService/ForeignReady", Callers::NODE, Leader),
     call("/weft.v1.DispatcherService/DetachForeign", Callers::NODE, Leader),

@@ -42,6 +42,9 @@ fn waiting(state: &State) -> Vec<(TaskId, u64)> {
 /// revisions that do not concern it.
 fn applied_by_all(core: &Core, state: &State) -> u64 {
     let applied = core.sessions.all_applied();
-    let nodes = state.nodes().filter(|node| node.in_touch());
+    // A daemon that has just stopped may be restarting, and its node still sends connections.
+    let is_recent = |since| core.clock.now().since(since) < core.timings.silent;
+    let nodes =
+        state.nodes().filter(|node| node.in_touch() || node.is_stopped() && is_recent(node.since));
     nodes.map(|node| applied.get(&node.id).copied().unwrap_or(0)).min().unwrap_or(0)
 }

@@ -15,6 +15,7 @@ pub(super) async fn run(core: Arc<Core>) {
     loop {
         changes.mark_unchanged();
         let heard = core.sessions.heard();
+        liveness.set_stopped(core.sessions.stopped());
         let status = core.store.status();
         let others = status.voters.iter().map(|voter| voter.number).filter(|n| *n != status.number);
         liveness

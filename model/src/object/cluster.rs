@@ -46,6 +46,19 @@ pub struct ClusterSpec {
     /// Whether a missing ingress network is left to the user, who has removed it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub manual_ingress: bool,
+    /// See [`ClusterSpec::daemon_grace`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub daemon_grace_period: Option<Duration>,
+}
+
+/// Default of [`ClusterSpec::daemon_grace`].
+pub const DAEMON_GRACE: Duration = Duration::from_secs(5 * 60);
+
+impl ClusterSpec {
+    /// Returns how long the tasks of a stopped daemon keep their traffic and their slots.
+    pub fn daemon_grace(&self) -> Duration {
+        self.daemon_grace_period.unwrap_or(DAEMON_GRACE)
+    }
 }
 
 fn wireguard_port() -> u16 {
@@ -67,6 +80,7 @@ impl Default for ClusterSpec {
             autolock: None,
             swarm_tuning: BTreeMap::new(),
             manual_ingress: false,
+            daemon_grace_period: None,
         }
     }
 }

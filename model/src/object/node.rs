@@ -19,7 +19,7 @@ pub enum NodeState {
     /// Connected.
     Ready,
     /// Unreachable for a few seconds: its tasks are hidden from DNS and VIPs, if their services
-    /// have others.
+    /// have others. Also the state of a node that [is stopped](Node::is_stopped).
     Silent,
     /// Unreachable for longer: its tasks are replaced.
     Down,
@@ -84,6 +84,10 @@ pub struct NodeDescription {
     /// Published ports in ingress mode that the node cannot bind, such as `8080/tcp`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unavailable_ports: BTreeSet<String>,
+    /// Whether the daemon was stopped on purpose and has left its containers running. Releases that
+    /// skip this field treat the node as any silent one, so it does not prevent a downgrade.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stopped: bool,
 }
 
 /// A node that was removed while its tasks may still have been running. Its addresses stay reserved
@@ -128,7 +132,18 @@ pub struct Node {
 }
 
 impl Node {
+    /// Returns whether the daemon was stopped on purpose while its containers run on. They keep
+    /// their traffic, but the node can neither start nor stop a task.
+    pub fn is_stopped(&self) -> bool {
+        self.state == NodeState::Silent && self.description.stopped
+    }
+
     /// Returns whether DNS and VIPs include the running tasks of the node.
+    pub fn serves(&self) -> bool {
+        self.in_touch() || self.is_stopped()
+    }
+
+    /// Returns whether the daemon sends heartbeats.
     pub fn in_touch(&self) -> bool {
         match self.state {
             NodeState::Ready => true,

@@ -158,9 +158,9 @@ impl State {
     /// wanted, and its node is reachable. A service without such a task keeps those on silent
     /// nodes: only their daemons may be away, and no other task could answer.
     pub fn is_visible(&self, holder: Holder) -> bool {
-        let in_touch = |node| self.node(node).is_some_and(|node| node.in_touch());
+        let serves = |node| self.node(node).is_some_and(|node| node.serves());
         let is_silent = |node| self.node(node).is_some_and(|it| it.state == NodeState::Silent);
-        let is_reachable = |task: &Arc<Task>| task.is_ready() && task.node.is_some_and(in_touch);
+        let is_reachable = |task: &Arc<Task>| task.is_ready() && task.node.is_some_and(serves);
         match holder {
             Holder::Task(task) => self.task(task).is_some_and(|task| {
                 is_reachable(task)
@@ -169,7 +169,7 @@ impl State {
                         && !self.tasks_of(task.service).any(is_reachable)
             }),
             Holder::External(id) => {
-                self.external(id).is_some_and(|external| external.ready && in_touch(external.node))
+                self.external(id).is_some_and(|external| external.ready && serves(external.node))
             }
             Holder::Container(id) => {
                 self.container(id).is_some_and(|container| container.wanted == Wanted::Running)

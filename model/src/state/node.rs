@@ -205,7 +205,7 @@ impl State {
         if force == Force::No {
             self.check_keeps_no_volumes(id, &name)?;
         }
-        if force == Force::No && node.state != NodeState::Down {
+        if force == Force::No && node.state != NodeState::Down && !node.is_stopped() {
             return Err(Rejected::Forbidden {
                 what: format!("node {name} cannot be removed"),
                 why: format!("it is {}", node.state.word()),
@@ -321,6 +321,7 @@ fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
         certificate_root: String::new(),
         trusted_root: String::new(),
         unavailable_ports: Default::default(),
+        stopped: false,
         ..description.clone()
     }
 }

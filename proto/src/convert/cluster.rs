@@ -33,6 +33,7 @@ pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
         key_rotation: spec.key_rotation.map(value::duration),
         autolock: spec.autolock.is_some(),
         swarm_tuning: Some(v1::SwarmTuning { values: spec.swarm_tuning.clone() }),
+        daemon_grace_period: Some(value::duration(spec.daemon_grace())),
     }
 }
 
@@ -104,6 +105,8 @@ pub fn spec_of_update(
     if let Some(tuning) = &request.swarm_tuning {
         next.swarm_tuning = tuning_of(tuning)?;
     }
+    let grace = value::span("--daemon-grace-period", request.daemon_grace_period.as_ref())?;
+    next.daemon_grace_period = grace.or(next.daemon_grace_period);
     Ok(next)
 }
 

@@ -96,6 +96,7 @@ pub fn node(node: &Node, manager: Option<v1::ManagerStatus>) -> v1::Node {
         spec: Some(spec(&node.spec)),
         hostname: description.hostname.clone(),
         state: state(node.state).into(),
+        stopped: node.is_stopped(),
         message: node.message.clone(),
         state_since: Some(value::timestamp(node.since)),
         addr: description.address.to_string(),
@@ -214,6 +215,7 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         unavailable_ports: ports
             .map(|port| word("unavailable port", port))
             .collect::<Result<_, _>>()?,
+        stopped: false,
     })
 }
 
@@ -255,6 +257,7 @@ mod tests {
             certificate_root: "ab".repeat(32),
             trusted_root: "cd".repeat(32),
             unavailable_ports: ["8080/tcp".to_owned()].into(),
+            stopped: false,
         }
     }
 

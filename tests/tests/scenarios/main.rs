@@ -52,6 +52,7 @@ mod secrets;
 mod services;
 mod stacks;
 mod status;
+mod stopped_daemon;
 mod stored;
 mod updates;
 mod upgrade;

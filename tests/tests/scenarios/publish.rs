@@ -39,7 +39,7 @@ fn refuses(pid: u32, to: &str) {
 
 /// Waits until exactly `count` tasks answer a series of connections, and returns their names.
 #[track_caller]
-fn tasks_behind(pid: u32, to: &str, count: usize) -> BTreeSet<String> {
+pub fn tasks_behind(pid: u32, to: &str, count: usize) -> BTreeSet<String> {
     eventually("the expected number of tasks answers", TIMEOUT, || {
         let names = (0..12).map(|_| tcp(pid, to).map(|connection| connection.greeting.task));
         let names = names.collect::<Result<BTreeSet<_>, _>>()?;

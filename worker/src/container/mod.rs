@@ -66,6 +66,7 @@ pub use hold::Holders;
 pub(crate) use layout::containers;
 pub use lines::{LogRecord, OutputStream};
 pub use logs::{LogQuery, LogStream};
+pub(crate) use pid::saved_phase;
 pub use ports::{HostPort, Protocol};
 pub use status::{Exit, Phase, Status};
 pub use weft_model::spec::{Access, Limits, Missing, Mount, Ulimit};

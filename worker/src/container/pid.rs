@@ -1,9 +1,9 @@
 //! Finds the main process of a container without its shim. A pid counts only with the boot and the
 //! start time that the shim saved.
 
-use std::fs;
+use std::{fs, path::Path};
 
-use super::{layout::Layout, status::ShimStatus};
+use super::{ContainerId, Phase, layout::Layout, status::ShimStatus};
 
 /// Returns the status that the shim has saved.
 pub(super) fn saved_status(layout: &Layout) -> Option<ShimStatus> {
@@ -14,6 +14,14 @@ pub(super) fn saved_status(layout: &Layout) -> Option<ShimStatus> {
 pub(super) fn running_pid(layout: &Layout) -> Option<i32> {
     let report = saved_status(layout).filter(|report| report.boot == boot_id())?;
     report.status.pid.filter(|pid| start_ticks(*pid) == Some(report.pid_start))
+}
+
+/// Returns the phase that the shim has saved, without a connection to it; `None` if there is none,
+/// or if the process has ended and its result is not saved.
+pub(crate) fn saved_phase(run_dir: &Path, state_dir: &Path, id: &ContainerId) -> Option<Phase> {
+    let layout = Layout::new(run_dir, state_dir, id);
+    let phase = saved_status(&layout)?.status.phase;
+    (phase != Phase::Running || running_pid(&layout).is_some()).then_some(phase)
 }
 
 pub(super) fn boot_id() -> String {

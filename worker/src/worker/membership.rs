@@ -1,9 +1,9 @@
 //! Joining and leaving a cluster.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
-use weft_model::{Assignments, object::NodeDescription};
+use weft_model::{Assignments, assignments::Item, object::NodeDescription};
 use weft_proto::{convert::status::COPY_HINT, tls::LiveIdentity};
 
 use super::Worker;
@@ -11,6 +11,7 @@ use crate::{
     container, images, local,
     reconciler::Source,
     session::{Dial, Session, SessionStatus, grpc::GrpcDial},
+    stand_in::{self, Orders, Reporter},
 };
 
 /// How long the removal of all cluster objects may take when the node leaves its cluster.
@@ -66,6 +67,51 @@ impl Worker {
         let mut sessions = self.session.lock().await;
         sessions.shutdown().await;
         sessions.spawn(session.run());
+    }
+
+    /// Ends the session, tells the managers that the daemon stops on purpose, and leaves a
+    /// [`stand_in`] if containers run on. `own` is the address of this node.
+    pub async fn announce_stop(
+        &self,
+        identity: &LiveIdentity,
+        boot: &str,
+        own: SocketAddr,
+        run_dir: &Path,
+    ) {
+        self.session.lock().await.shutdown().await;
+        let SessionStatus { manager, mut managers, removed, copy, .. } =
+            self.session_status.borrow().clone();
+        if let Some(mut reporter) = manager.and_then(|at| Reporter::new(identity, at, boot)) {
+            match reporter.report(Vec::new(), false).await {
+                Ok(Some(_)) => {}
+                Ok(None) => return,
+                Err(status) => {
+                    tracing::warn!(
+                        error = status.message(),
+                        "failed to tell the managers that the daemon stops"
+                    );
+                }
+            }
+        }
+        let assignments = Arc::clone(&self.assigned.borrow().1);
+        let items = || assignments.items.others().values();
+        let tasks = Vec::from_iter(items().filter_map(|item| match item {
+            Item::Task(task) if task.is_ready() => Some(task.id),
+            _ => None,
+        }));
+        let is_idle = tasks.is_empty() && !items().any(|item| matches!(item, Item::External(_)));
+        managers.retain(|manager| *manager != own);
+        if removed || copy || is_idle || managers.is_empty() {
+            return;
+        }
+        managers.sort_by_key(|other| Some(*other) != manager);
+        let identity = identity.current();
+        let identity = [identity.chain_pem(), identity.key_pem(), identity.roots_pem()];
+        let (state_dir, boot) = (self.state_dir.clone(), boot.to_owned());
+        let orders = Orders { state_dir, identity, boot, managers, tasks };
+        if let Err(error) = stand_in::start(run_dir, &orders).await {
+            tracing::warn!(%error, "failed to start the stand-in; this node will count as down");
+        }
     }
 
     /// Ends the session and removes everything that belongs to the cluster: containers, links, DNS
