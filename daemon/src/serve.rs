@@ -4,17 +4,18 @@
 use std::{
     collections::BTreeSet,
     sync::{Arc, OnceLock, Weak},
+    time::Duration,
 };
 
 use anyhow::Context as _;
 use tokio::{
     net::{TcpListener, UnixListener},
-    sync::{Mutex, oneshot},
+    sync::{Mutex, oneshot, watch},
 };
 use tonic::service::Routes;
 use weft_manager::{
     api,
-    gate::{AuthorizationLayer, ClusterFacts},
+    gate::{AuthorizationLayer, ClusterFacts, KnownManagers},
 };
 use weft_model::assignments::{Item, Key};
 use weft_proto::v1::container_layer_service_server::ContainerLayerServiceServer;
@@ -37,15 +38,21 @@ use weft_proto::{
         volume_service_server::VolumeServiceServer,
     },
 };
-use weft_worker::api::{
-    Agent, Attachments, Containers, Events, ImagePeer, Images, Layers, Networks, RuntimeApi,
-    Sources, Volumes,
+use weft_worker::{
+    api::{
+        Agent, Attachments, Containers, Events, ImagePeer, Images, Layers, Networks, RuntimeApi,
+        Sources, Volumes,
+    },
+    reconciler::{Assigned, Source},
 };
 
 use super::{
     cluster_port::ClusterListener, cluster_service::ClusterApi, doctor, health, node::Node,
     recovery::Recovery,
 };
+
+/// Time without a session after which a node follows managers that it does not know.
+const ADRIFT: Duration = Duration::from_secs(15);
 
 /// The bound unix socket.
 pub struct UnixServer {
@@ -87,6 +94,7 @@ pub fn tcp(
 ) -> ClusterListener {
     let (stop, mut stopped) = oneshot::channel::<()>();
     let (gate, routes) = services(node);
+    let gate = gate.obeying(watch_managers(node.worker().assigned()));
     let identity = identity.clone();
     let registry = Arc::new(OnceLock::new());
     let connections = Arc::clone(&registry);
@@ -154,6 +162,31 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
     (gate, routes)
 }
 
+/// Follows the managers in the assignments, until the result is dropped.
+fn watch_managers(mut assigned: watch::Receiver<Assigned>) -> watch::Receiver<KnownManagers> {
+    let (sender, receiver) = watch::channel(KnownManagers::default());
+    tokio::spawn(async move {
+        loop {
+            let (source, assignments) = assigned.borrow_and_update().clone();
+            let ids = match assignments.items.get(&Key::Cluster) {
+                Some(Item::Cluster(it)) => Some(it.manager_ids.clone()).filter(|it| !it.is_empty()),
+                // A node without saved assignments has nothing to go by; a removed one obeys nobody.
+                Some(_) | None => (source == Source::Managers).then(BTreeSet::new),
+            };
+            drop(assignments);
+            let next = KnownManagers { ids, confirmed: source == Source::Managers };
+            sender.send_if_modified(|known| std::mem::replace(known, next.clone()) != next);
+            tokio::select! {
+                changed = assigned.changed() => if changed.is_err() {
+                    return;
+                },
+                () = sender.closed() => return,
+            }
+        }
+    });
+    receiver
+}
+
 fn cluster_facts(node: &Weak<Node>) -> ClusterFacts {
     let Some(node) = node.upgrade() else { return ClusterFacts::default() };
     let mut managers = node.known_managers();
@@ -165,8 +198,10 @@ fn cluster_facts(node: &Weak<Node>) -> ClusterFacts {
         Some(Item::Cluster(cluster)) => cluster.revoked_clients.clone(),
         Some(_) | None => BTreeSet::new(),
     };
+    let lost = node.worker().session_status().borrow().lost;
     ClusterFacts {
         revoked,
+        adrift: lost.is_some_and(|since| since.elapsed() >= ADRIFT),
         stopping: node.is_stopping(),
         locked: node.is_locked(),
         cluster: node.joined().map(|joined| joined.member().cluster.to_string()),

@@ -8,6 +8,7 @@ mod caller;
 pub(crate) mod ending;
 mod forward;
 mod layer;
+mod managers;
 mod relay;
 mod rules;
 
@@ -16,6 +17,7 @@ pub use caller::{Caller, Credential, Denied, Holder, Origin};
 pub use layer::{
     AuthorizationLayer, AuthorizationService, ClusterFacts, ClusterFactsSource, Identities,
 };
+pub use managers::KnownManagers;
 pub use rules::{CallTarget, Callers, RULES, Rule, Shape, rule_of};
 
 /// Decides whether a caller may call a method, by its rule and the state.

@@ -97,6 +97,10 @@ pub struct ClusterItem {
     pub members: BTreeSet<IpAddr>,
     /// Addresses of the managers, to reconnect when the current one fails.
     pub managers: BTreeSet<SocketAddr>,
+    /// The only nodes whose certificates count as those of managers; empty if the leader is of a
+    /// release that does not send them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub manager_ids: BTreeSet<NodeId>,
     /// Hashes ([`label_hash`]) of all names in use in the cluster.
     pub labels: Arc<BTreeSet<u64>>,
     /// Serial numbers of revoked client certificates that have not expired.
@@ -348,7 +352,7 @@ impl State {
         let external = self
             .externals()
             .flat_map(|external| std::iter::once(&external.name).chain(&external.aliases));
-        let managers = self.nodes().filter(|node| node.spec.role == Role::Manager);
+        let managers = || self.nodes().filter(|node| node.spec.role == Role::Manager);
         let key = label_key(cluster.id);
         let external = external.map(|label| labels::keyed_hash(&key, label));
         let item = ClusterItem {
@@ -357,7 +361,8 @@ impl State {
             data_path_port: cluster.spec.data_path_port,
             wireguard_port: cluster.spec.wireguard_port,
             members: self.nodes().map(|node| node.description.data_path).collect(),
-            managers: managers.map(|node| node.description.address).collect(),
+            managers: managers().map(|node| node.description.address).collect(),
+            manager_ids: managers().map(|node| node.id).collect(),
             labels: labels.with(external),
             roots: cluster.roots(),
         };

@@ -103,6 +103,9 @@ pub enum Denied {
         /// Node ID, as in the certificate.
         node: String,
     },
+    /// The caller has the certificate of a manager, but was demoted or removed.
+    #[error("node {node} is not a manager of this cluster")]
+    NotManager { node: String },
     #[error("the certificate of client {name} was revoked (serial {serial})")]
     Revoked { name: String, serial: String },
     /// The certificate was signed by a replaced root.
@@ -174,6 +177,14 @@ impl Credential {
             None => Self::Nothing,
             Some(peer) if info.signer.former => Self::former(peer),
             Some(peer) => Self::of_peer(peer, &info.signer.root),
+        }
+    }
+
+    /// Returns the ID in the certificate of a manager.
+    pub(super) fn manager(&self) -> Option<NodeId> {
+        match self {
+            Self::Certificate { holder: Holder::Manager, name, .. } => name.parse().ok(),
+            Self::Certificate { .. } | Self::Local | Self::Former { .. } | Self::Nothing => None,
         }
     }
 
@@ -295,6 +306,11 @@ impl From<Denied> for Status {
                 "this address belongs to another cluster".to_owned(),
             ),
             Denied::NotMember { .. } => return not_member(denied.to_string()),
+            Denied::NotManager { .. } => (
+                Code::PermissionDenied,
+                "NOT_A_MANAGER",
+                "it was demoted or removed; run the command on a manager".to_owned(),
+            ),
             Denied::Revoked { name, .. } => {
                 (Code::PermissionDenied, "CERTIFICATE_REVOKED", revoked(name))
             }

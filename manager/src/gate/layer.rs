@@ -6,8 +6,12 @@ use std::{
     task::{Context, Poll},
 };
 
-use futures::future::BoxFuture;
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, select},
+};
 use http::{HeaderMap, Request, Response};
+use tokio::sync::watch;
 use tonic::{Code, Status, body::Body};
 use tower::{Layer, Service};
 use weft_model::{Node, State};
@@ -21,14 +25,15 @@ use weft_proto::{
 };
 
 use super::{
-    CallTarget, Caller, Credential, Holder, Origin, Rule, Shape, admit,
+    CallTarget, Caller, Credential, Holder, KnownManagers, Origin, Rule, Shape, admit,
     caller::{Denied, judge},
     ending::{EndSignal, end_signal, ending_request, ending_response},
     forward::{
         Leader, forward, intermediary, leader, leadership_moving, parse_origin, take_origin,
         to_node,
     },
-    relay, rule_of,
+    managers, relay, rule_of,
+    rules::FOLLOW,
 };
 use crate::{
     api::resolve,
@@ -53,6 +58,8 @@ pub struct ClusterFacts {
     pub revoked: BTreeSet<String>,
     /// Whether this node is a manager whose files are locked.
     pub locked: bool,
+    /// Whether the node has had no session for longer than an election or a restart takes.
+    pub adrift: bool,
 }
 
 /// Callback that returns the current [`ClusterFacts`].
@@ -67,12 +74,20 @@ pub struct AuthorizationLayer {
     slot: ManagerSlot,
     cluster_facts: ClusterFactsSource,
     identity: Option<Identities>,
+    managers: Option<watch::Receiver<KnownManagers>>,
 }
 
 impl AuthorizationLayer {
     /// Creates a layer that looks up the manager in `slot` for each call.
     pub fn new(slot: ManagerSlot, cluster_facts: ClusterFactsSource) -> Self {
-        Self { slot, cluster_facts, identity: None }
+        Self { slot, cluster_facts, identity: None, managers: None }
+    }
+
+    /// Accepts the calls of managers to this node only from those in `managers`.
+    #[must_use]
+    pub fn obeying(mut self, managers: watch::Receiver<KnownManagers>) -> Self {
+        self.managers = Some(managers);
+        self
     }
 
     /// Lets a worker relay calls of its administrators to managers, where the rules allow it.
@@ -159,6 +174,7 @@ impl AuthorizationLayer {
         let manager = self.slot.load_full();
         let manager = manager.as_deref();
         let sender = sender_of(&mut request, manager).map_err(answer)?;
+        let demotion = self.check_manager(rule, &sender, manager).await.map_err(answer)?;
         let caller = match (rule.place, manager) {
             (CallTarget::Leader, Some(manager)) => {
                 self.by_certificate(rule, &sender, Some(manager)).map_err(answer)?;
@@ -188,7 +204,8 @@ impl AuthorizationLayer {
                     take_node_header(request.headers_mut()).filter(|_| sender.forwarder.is_none());
                 let node = name.map(|name| named(manager, &name)).transpose().map_err(answer)?;
                 if let Some(node) = node.filter(|node| node.id != manager.node()) {
-                    let (request, ending) = with_end_signal(rule, &sender, Some(manager), request);
+                    let (request, ending) =
+                        with_end_signal(rule, &sender, Some(manager), demotion, request);
                     let core = Arc::clone(&manager.core);
                     let response = to_node(core, &node, request, &sender.origin).await;
                     return Err(Box::new(match ending {
@@ -224,13 +241,40 @@ impl AuthorizationLayer {
                 caller
             }
         };
-        let (mut request, ending) = with_end_signal(rule, &sender, manager, request);
+        let (mut request, ending) = with_end_signal(rule, &sender, manager, demotion, request);
         if matches!(caller, Caller::Reader(_)) {
             request.extensions_mut().insert(HideEnvironment);
         }
         request.extensions_mut().insert(sender.origin);
         request.extensions_mut().insert(caller);
         Ok(Authorized { request, ending })
+    }
+
+    /// Checks that a manager that calls this node still is one, and returns the signal for the end
+    /// of that. The state of this node's own manager may be as old as the caller's.
+    async fn check_manager(
+        &self,
+        rule: &Rule,
+        sender: &Sender,
+        own: Option<&Manager>,
+    ) -> Result<Option<EndSignal>, Status> {
+        let peer = sender.forwarder.as_ref().unwrap_or(&sender.origin.credential).manager();
+        let peer = peer.filter(|peer| Some(*peer) != own.map(Manager::node));
+        let (Some(peer), Some(known)) = (peer, &self.managers) else { return Ok(None) };
+        match rule.place {
+            CallTarget::Manager | CallTarget::Leader => Ok(None),
+            // A node that has lost its managers must be able to learn of new ones.
+            CallTarget::Node if rule.path == FOLLOW => {
+                let is_listed = known.borrow().lists(peer);
+                match own.is_some() || is_listed || (self.cluster_facts)().adrift {
+                    true => Ok(None),
+                    false => Err(Denied::NotManager { node: peer.to_string() }.into()),
+                }
+            }
+            CallTarget::Node | CallTarget::Named => {
+                managers::check(known.clone(), peer).await.map(Some)
+            }
+        }
     }
 
     /// Authorizes by the certificate alone: on workers, and on a follower, before it forwards the
@@ -282,7 +326,15 @@ impl AuthorizationLayer {
         }
         if let Some(forwarder) = &sender.forwarder {
             self.check_root(forwarder)?;
-            let forwarder = judge(forwarder, cluster.as_deref(), state)?;
+            let origin = &sender.origin.credential;
+            let is_own = *origin == Credential::Local || origin.manager() == forwarder.manager();
+            let forwarder = judge(forwarder, cluster.as_deref(), state).map_err(|denied| {
+                match denied {
+                    // Another node would take this for its own removal, and stop its tasks.
+                    Denied::NotMember { node } if !is_own => Denied::NotManager { node },
+                    other => other,
+                }
+            })?;
             if !matches!(forwarder, Caller::Manager(_)) {
                 return Err(Status::permission_denied("only a manager can forward calls"));
             }
@@ -369,15 +421,23 @@ fn with_end_signal(
     rule: &'static Rule,
     sender: &Sender,
     manager: Option<&Manager>,
+    demotion: Option<EndSignal>,
     request: Request<Body>,
 ) -> (Request<Body>, Option<EndSignal>) {
     let credential = sender.origin.credential.clone();
     // An administrator's access to the node's own containers does not depend on the state.
     let of_cluster = matches!(credential, Credential::Certificate { .. });
     let of_node = matches!(rule.place, CallTarget::Node | CallTarget::Named);
-    let lasts = rule.shape == Shape::Stream && (!of_node || of_cluster);
-    let Some(manager) = manager.filter(|_| lasts) else { return (request, None) };
-    let end_signal = end_signal(Arc::clone(&manager.core), credential, rule);
+    let by_state = manager
+        .filter(|_| rule.shape == Shape::Stream && (!of_node || of_cluster))
+        .map(|manager| end_signal(Arc::clone(&manager.core), credential, rule));
+    let end_signal = match (by_state, demotion.filter(|_| rule.shape == Shape::Stream)) {
+        (Some(one), Some(other)) => {
+            select(one, other).map(|first| first.factor_first().0).boxed().shared()
+        }
+        (Some(signal), None) | (None, Some(signal)) => signal,
+        (None, None) => return (request, None),
+    };
     let of_request = end_signal.clone();
     (request.map(|body| ending_request(body, of_request)), Some(end_signal))
 }

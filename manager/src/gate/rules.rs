@@ -102,6 +102,9 @@ use CallTarget::{Leader, Manager, Named, Node};
 /// The method for Raft messages.
 pub(super) const RAFT_CALL: &str = "/weft.v1.RaftService/Call";
 
+/// The method by which a leader tells nodes where the managers are.
+pub(super) const FOLLOW: &str = "/weft.v1.RecoveryService/Follow";
+
 /// The rules of all methods.
 pub const RULES: &[Rule] = &[
     call("/weft.v1.ClusterService/Init", Callers::LOCAL, Node),
@@ -255,7 +258,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.DispatcherService/ListTasks", Callers::NODE, Leader),
     call("/weft.v1.DispatcherService/GetTask", Callers::NODE, Leader),
     stream("/weft.v1.AgentService/Logs", Callers::MANAGER, Node),
-    call("/weft.v1.RecoveryService/Follow", Callers::MANAGER, Node),
+    call(FOLLOW, Callers::MANAGER, Node),
     call("/weft.v1.AgentService/GetContainer", Callers::MANAGER, Node),
     call("/weft.v1.AgentService/StopContainer", Callers::MANAGER, Node),
     call("/weft.v1.AgentService/KillContainer", Callers::MANAGER, Node),

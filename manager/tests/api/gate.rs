@@ -17,8 +17,8 @@ use weft_manager::{
     ca::authority::BACKDATE,
     clock::{Clock as _, SystemClock},
     gate::{
-        AuthorizationLayer, CallTarget, ClusterFacts, Credential, Denied, Holder, RULES, Rule,
-        Shape, admit, rule_of,
+        AuthorizationLayer, CallTarget, ClusterFacts, Credential, Denied, Holder, KnownManagers,
+        RULES, Rule, Shape, admit, rule_of,
     },
 };
 use weft_model::{
@@ -402,6 +402,52 @@ async fn a_worker_accepts_container_calls_forwarded_by_managers() {
     let request = Request::builder().uri(list).header("weft-node", "n2").body(Body::empty());
     let status = send(&gate, request.unwrap(), 'L', None).await.unwrap_err();
     assert_eq!(status.code(), Code::FailedPrecondition, "only managers reach other nodes");
+}
+
+#[tokio::test]
+async fn a_worker_obeys_only_the_managers_in_its_assignments() {
+    let members = Members::new().await;
+    let cluster = Some(members.node.cluster.to_string());
+    let known = tokio::sync::watch::Sender::new(KnownManagers::default());
+    let gate = |adrift| {
+        let facts = ClusterFacts { cluster: cluster.clone(), adrift, ..ClusterFacts::default() };
+        AuthorizationLayer::new(Arc::default(), Arc::new(move || facts.clone()))
+            .obeying(known.subscribe())
+    };
+    let call = async |path, node, adrift| {
+        let peer = members.certificate(tls::Role::Manager, node);
+        reach(&gate(adrift), path, 'M', Some(peer)).await.map_err(|status| status.code())
+    };
+    let (exec, follow) = ("/weft.v1.AgentService/Exec", "/weft.v1.RecoveryService/Follow");
+    tokio::time::pause();
+
+    known.send_replace(KnownManagers { ids: Some([members.manager].into()), confirmed: false });
+    assert_eq!(call(exec, members.manager, false).await, Err(Code::Unavailable));
+    assert_eq!(call(follow, members.manager, false).await, Ok(()));
+
+    known.send_modify(|known| known.confirmed = true);
+    assert_eq!(call(exec, members.manager, false).await, Ok(()));
+    let of_node = |rule: &&Rule| matches!(rule.place, CallTarget::Node | CallTarget::Named);
+    for rule in RULES.iter().filter(of_node) {
+        let refused = call(rule.path, members.demoted, false).await;
+        assert_eq!(refused, Err(Code::PermissionDenied), "{}", rule.path);
+    }
+    assert_eq!(call(follow, members.demoted, true).await, Ok(()));
+    assert_eq!(call(exec, members.demoted, true).await, Err(Code::PermissionDenied));
+}
+
+#[tokio::test]
+async fn a_removed_forwarder_does_not_make_a_worker_think_that_it_was_removed() {
+    let members = Members::new().await;
+    let gate = AuthorizationLayer::new(members.node.slot.clone(), Arc::new(ClusterFacts::default));
+    let worker = Credential::of_peer(&members.certificate(tls::Role::Worker, members.worker), "");
+    let note = serde_json::json!({"credential": worker, "source": null, "asked": null});
+    let request = Request::builder()
+        .uri("/weft.v1.DispatcherService/Session")
+        .header("weft-origin", note.to_string());
+    let gone = members.certificate(tls::Role::Manager, NodeId::from_bytes([99; 32]));
+    let status = send(&gate, request.body(Body::empty()).unwrap(), 'M', Some(gone)).await;
+    assert_eq!(reason_of(&status.unwrap_err()).as_deref(), Some("NOT_A_MANAGER"));
 }
 
 #[tokio::test]

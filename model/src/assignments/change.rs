@@ -59,14 +59,15 @@ impl Change {
             wireguard_port,
             members,
             managers,
+            manager_ids,
             labels,
             revoked_clients,
             roots,
         } = new;
         let same = (old.id, old.data_path_port, old.wireguard_port)
             == (*id, *data_path_port, *wireguard_port)
-            && (&old.managers, &old.revoked_clients, &old.roots)
-                == (managers, revoked_clients, roots);
+            && (&old.managers, &old.manager_ids, &old.revoked_clients, &old.roots)
+                == (managers, manager_ids, revoked_clients, roots);
         same.then(|| Self::Cluster {
             members: Patch::between(&old.members, members),
             labels: Patch::between(&old.labels, labels),
@@ -135,6 +136,7 @@ mod tests {
             wireguard_port: 51820,
             members: numbers.iter().map(|number| [192, 0, 2, *number].into()).collect(),
             managers: BTreeSet::new(),
+            manager_ids: BTreeSet::new(),
             labels: Arc::new(numbers.iter().copied().map(u64::from).collect()),
             revoked_clients: BTreeSet::new(),
             roots: None,

@@ -16,6 +16,7 @@ mod doctor;
 mod encrypted;
 mod encrypted_traffic;
 mod exercises;
+mod former_managers;
 mod grpc;
 mod guests;
 mod health;

@@ -103,6 +103,7 @@ mod tests {
             wireguard_port: 51_820,
             members: [].into(),
             managers: [].into(),
+            manager_ids: [].into(),
             labels: Default::default(),
             revoked_clients: [].into(),
             roots: None,

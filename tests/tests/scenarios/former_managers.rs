@@ -1,0 +1,39 @@
+//! Managers that were demoted or removed still have their certificates.
+
+use std::io::{BufRead as _, BufReader};
+
+use weft_tests::{Lab, TIMEOUT, eventually};
+
+use crate::publish::{weft, words};
+
+#[test]
+fn former_manager_has_no_access_to_a_worker() {
+    let lab = Lab::cluster("former-manager", 3, 1);
+    let (demoted, removed, worker) = (lab.host(2), lab.host(3), lab.host(4));
+    weft(&lab, &format!("--node n4 run -d --name c {} sleep 1000000", lab.image())).ok();
+    let exec = words("--node n4 exec c true");
+    removed.weft(&exec).ok();
+
+    removed.kill9();
+    eventually("the manager is removed", TIMEOUT, || weft(&lab, "node rm --force n3").text());
+    // It must not learn of its removal.
+    lab.cut_one_way(3, 1);
+    lab.cut_one_way(3, 2);
+    removed.start();
+    let refused = removed.weft(&exec);
+    assert!(refused.code != 0 && refused.stderr.contains("is not a manager"), "{refused}");
+
+    let argv = demoted.weft_argv(&["--node", "n4", "exec", "c", "sh", "-c", "echo; sleep 1000000"]);
+    let mut command = demoted.command(&argv.iter().map(String::as_str).collect::<Vec<_>>());
+    let mut open = command.stdout(std::process::Stdio::piped()).spawn().expect("weft starts");
+    let mut output = BufReader::new(open.stdout.take().expect("a pipe"));
+    output.read_line(&mut String::new()).expect("the command runs");
+    weft(&lab, "node demote n2").ok();
+    eventually("the open call ends", TIMEOUT, || {
+        open.try_wait().expect("a child process").ok_or("it runs".to_owned())
+    });
+
+    worker.restart();
+    eventually("a manager has access", TIMEOUT, || lab.host(1).weft(&exec).text());
+    assert_ne!(removed.weft(&exec).code, 0);
+}
