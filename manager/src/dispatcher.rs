@@ -13,6 +13,7 @@ mod handler;
 pub mod liveness;
 mod pace;
 mod sessions;
+mod specs;
 mod stopped;
 mod term;
 
@@ -25,6 +26,7 @@ pub(crate) use admission::Start;
 pub use handler::SessionHandler;
 pub(crate) use handler::{managers, move_aside, other_machines_at};
 pub use sessions::Sessions;
+pub(crate) use specs::check_total;
 
 use crate::store::ProposeError;
 

@@ -1,7 +1,7 @@
 //! Contents of secrets and configs in the assignments. A node gets them only while a task that
 //! needs them is starting; after that, only the container has them.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use weft_model::{
     State, Task,
@@ -13,8 +13,8 @@ use weft_template::{Template, TemplateError};
 
 use crate::templates;
 
-/// Size of a node's contents from which further tasks wait until others have started. It keeps the
-/// assignments below the maximum message size.
+/// Size of a node's contents from which further tasks wait until others have started. One task of
+/// each service is exempt, so that a service whose tasks never start holds up no other.
 const NODE_BYTES_MAX: usize = CONTAINER_BYTES_MAX;
 /// Functions that Docker adds for templates in secrets and configs.
 const FUNCTIONS: &[&str] = &["config", "env", "secret"];
@@ -25,10 +25,10 @@ pub(crate) fn add_contents(assignments: &mut Assignments, state: &State) {
         Item::Task(task) if task.is_starting() => Some(Arc::clone(task)),
         _ => None,
     });
-    let mut bytes = 0;
+    let (mut bytes, mut services) = (0, BTreeSet::new());
     for task in starting.collect::<Vec<_>>() {
-        if bytes >= NODE_BYTES_MAX {
-            return;
+        if !services.insert(task.service) && bytes >= NODE_BYTES_MAX {
+            continue;
         }
         match contents(&task, state) {
             Ok(contents) => {

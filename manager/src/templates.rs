@@ -2,20 +2,21 @@
 //! and mounts of a service's containers. Managers expand them in the assignments that they send, so
 //! that nodes of earlier versions get plain values.
 
-use std::{collections::BTreeMap, convert::Infallible, mem, sync::Arc};
+use std::{collections::BTreeMap, mem};
 
 use serde::Serialize;
 use serde_json::Value;
 use weft_model::{
     Service, State, Task,
-    assignments::{Assignments, Item},
     object::Slot,
     spec::{ContainerSpec, HOSTNAME_MAX, Invalid, Mount, ServiceSpec, check_volume_name},
 };
-use weft_template::{Template, TemplateError};
+use weft_template::{Spent, Template, TemplateError};
 
 /// Start of a template action.
 pub(crate) const ACTION: &str = "{{";
+/// Maximum size of the arguments, variables and mounts of a task after the expansion.
+const EXPANDED_MAX: usize = 1024 * 1024;
 /// Template fields that are expanded. Braces around anything else belong to the program in the
 /// container.
 const SUBJECTS: [&str; 3] = [".Service.", ".Node.", ".Task."];
@@ -128,7 +129,7 @@ pub(crate) fn in_slot(text: &str, service: &Service, slot: u32) -> Option<String
         scope.task = TaskScope { id: other(), name: other(), slot: slot.to_string() };
         let platform = Platform { os: "linux".to_owned(), architecture: other() };
         scope.node = NodeScope { id: other(), hostname: other(), platform };
-        expand(text, &scope.value()).ok()
+        expand(text, &scope.value(), &mut Spent::default()).ok()
     });
     first.filter(|first| Some(first) == second.as_ref() && check_volume_name(first).is_ok())
 }
@@ -136,35 +137,30 @@ pub(crate) fn in_slot(text: &str, service: &Service, slot: u32) -> Option<String
 /// Checks that the templates of a spec can be expanded.
 ///
 /// # Errors
-/// The first template that cannot.
+/// The first template that cannot, or whose result is too large.
 pub(crate) fn check(spec: &ServiceSpec) -> Result<(), Invalid> {
     if !is_expandable(&spec.container) {
         return Ok(());
     }
-    let scope = Scope::example(spec).value();
     // A host name cannot contain braces of its own.
     let is_ours = |field: &str, text: &str| {
         field == "--hostname" || SUBJECTS.iter().any(|subject| text.contains(subject))
     };
-    each_text(&mut spec.container.clone(), |field, text| match expand(text, &scope) {
-        Err(error) if is_ours(field, text) => {
-            Err(Invalid::new(field, &*text, error.to_string()).hint(HINT))
-        }
-        Err(_) | Ok(_) => Ok(()),
-    })
+    expand_texts(&mut spec.container.clone(), &Scope::example(spec).value(), is_ours)
 }
 
-/// Expands the templates in a node's assignments. Variables without `=` are to be unset, so they
-/// are removed.
-pub(crate) fn expand_all(assignments: &mut Assignments, state: &State) {
-    for item in assignments.items.others_mut() {
-        if let Item::Task(task) = item
-            && is_expandable(&task.container)
-        {
-            let scope = values(task, state);
-            expand_container(Arc::make_mut(&mut Arc::make_mut(task).container), &scope);
-        }
+/// Returns the spec of a task with its templates expanded, or `None` if it has none. Variables
+/// without `=` are to be unset, so they are removed.
+///
+/// # Errors
+/// If the result is too large.
+pub(crate) fn expanded(task: &Task, state: &State) -> Result<Option<ContainerSpec>, Invalid> {
+    if !is_expandable(&task.container) {
+        return Ok(None);
     }
+    let mut container = ContainerSpec::clone(&task.container);
+    expand_container(&mut container, &values(task, state))?;
+    Ok(Some(container))
 }
 
 fn is_expandable(container: &ContainerSpec) -> bool {
@@ -182,15 +178,9 @@ fn is_expandable(container: &ContainerSpec) -> bool {
         || container.mounts.iter().any(in_mount)
 }
 
-fn expand_container(container: &mut ContainerSpec, scope: &Value) {
+fn expand_container(container: &mut ContainerSpec, scope: &Value) -> Result<(), Invalid> {
     container.env.retain(|pair| pair.contains('='));
-    let Ok(()) = each_text(container, |_, text| {
-        // Braces that are not Weft's templates stay as they are.
-        if let Ok(expanded) = expand(text, scope) {
-            *text = expanded;
-        }
-        Ok::<_, Infallible>(())
-    });
+    expand_texts(container, scope, |_, _| false)?;
     if !container.hostname_template.is_empty() {
         container.hostname = mem::take(&mut container.hostname_template);
         // IDs are longer than Swarm's, so templates that fit there may not fit here.
@@ -198,6 +188,35 @@ fn expand_container(container: &mut ContainerSpec, scope: &Value) {
             container.hostname.pop();
         }
     }
+    Ok(())
+}
+
+/// Expands all templates. One that fails stays as it is, unless `must_expand` holds for its flag and
+/// text: braces may belong to the program in the container.
+fn expand_texts(
+    container: &mut ContainerSpec,
+    scope: &Value,
+    must_expand: impl Fn(&str, &str) -> bool,
+) -> Result<(), Invalid> {
+    let mut bytes: usize =
+        container.entrypoint.iter().chain(&container.args).map(String::len).sum();
+    let mut spent = Spent::default();
+    each_text(container, |field, text| {
+        match expand(text, scope, &mut spent) {
+            Ok(expanded) => *text = expanded,
+            Err(error) if must_expand(field, text) => {
+                return Err(Invalid::new(field, &*text, error.to_string()).hint(HINT));
+            }
+            Err(_) => {}
+        }
+        bytes += text.len();
+        if bytes > EXPANDED_MAX {
+            let reason = format!("at most {EXPANDED_MAX} bytes after templates are expanded");
+            return Err(Invalid::new("arguments, environment and mounts", bytes, reason)
+                .hint("put large texts into a config: weft config create"));
+        }
+        Ok(())
+    })
 }
 
 /// Calls `look` with the flag and value of every field that may hold a template.
@@ -226,9 +245,9 @@ fn each_text<E>(
     Ok(())
 }
 
-fn expand(text: &str, scope: &Value) -> Result<String, TemplateError> {
+fn expand(text: &str, scope: &Value, spent: &mut Spent) -> Result<String, TemplateError> {
     match text.contains(ACTION) {
-        true => Template::parse_verbatim(text)?.render(scope),
+        true => Template::parse_verbatim(text)?.render_after(scope, spent),
         false => Ok(text.to_owned()),
     }
 }
@@ -260,7 +279,7 @@ mod tests {
         let mut scope = Scope::example(&spec);
         scope.node.hostname = "n1".to_owned();
         let mut container = spec.container.clone();
-        expand_container(&mut container, &scope.value());
+        expand_container(&mut container, &scope.value()).unwrap();
         let wanted = [
             "NODE=n1",
             "ROLE=first",
@@ -281,7 +300,7 @@ mod tests {
         let mut spec = spec(&[], "n1-{{.Node.ID}}");
         let mut scope = Scope::example(&spec);
         scope.node.id = "a".repeat(64);
-        expand_container(&mut spec.container, &scope.value());
+        expand_container(&mut spec.container, &scope.value()).unwrap();
         assert_eq!(spec.container.hostname, format!("n1-{}", "a".repeat(61)));
     }
 

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::{
-    Lookup, MAX_OUTPUT, MAX_STEPS, MAX_VALUES, TemplateError, funcs,
+    Lookup, MAX_OUTPUT, MAX_STEPS, MAX_VALUES, Spent, TemplateError, funcs,
     parse::{Binding, Node, Operand, Pipeline},
     show,
 };
@@ -17,11 +17,16 @@ pub(super) fn render(
     nodes: &[Node],
     data: &Value,
     lookup: Lookup<'_>,
+    spent: &mut Spent,
 ) -> Result<String, TemplateError> {
-    let mut eval = Eval { out: String::new(), steps: 0, bytes: 0, variables: vec![], lookup };
-    eval.variables.push((String::new(), data.clone()));
-    eval.block(nodes, data)?;
-    Ok(eval.out)
+    let Spent { steps, bytes } = *spent;
+    let mut eval = Eval { out: String::new(), steps, bytes, variables: vec![], lookup };
+    let ended = eval.count(data).and_then(|()| {
+        eval.variables.push((String::new(), data.clone()));
+        eval.block(nodes, data)
+    });
+    *spent = Spent { steps: eval.steps, bytes: eval.bytes };
+    ended.map(|_| eval.out)
 }
 
 /// How a block ended.

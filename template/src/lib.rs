@@ -42,6 +42,13 @@ pub enum TemplateError {
 /// Returns the result of an additional function, given its name and its only argument.
 pub type Lookup<'a> = &'a dyn Fn(&str, &str) -> Option<String>;
 
+/// Work of earlier renderings that counts towards the limits of the next.
+#[derive(Debug, Default)]
+pub struct Spent {
+    steps: usize,
+    bytes: usize,
+}
+
 /// A parsed template, which can be rendered with any number of values.
 #[derive(Debug, Clone)]
 pub struct Template {
@@ -87,6 +94,11 @@ impl Template {
 
     /// Renders a template with additional functions.
     pub fn render_with(&self, data: &Value, lookup: Lookup<'_>) -> Result<String, TemplateError> {
-        eval::render(&self.nodes, data, lookup)
+        eval::render(&self.nodes, data, lookup, &mut Spent::default())
+    }
+
+    /// Like [`Self::render`], for one of many templates that share the limits on steps and values.
+    pub fn render_after(&self, data: &Value, spent: &mut Spent) -> Result<String, TemplateError> {
+        eval::render(&self.nodes, data, &|_, _| None, spent)
     }
 }

@@ -8,6 +8,9 @@ use std::{
 use tokio::sync::watch;
 use weft_model::{TaskId, command::TaskReport};
 
+/// Maximum length of a text in characters, as in the state. An error may quote a whole argument.
+const TEXT_MAX: usize = 1_000;
+
 /// The newest report of each task. It replaces an earlier one that was not sent; since states only
 /// move forward, nothing is lost.
 #[derive(Debug)]
@@ -36,7 +39,10 @@ impl Default for ReportQueue {
 
 impl ReportQueue {
     /// Adds a report.
-    pub fn note(&self, report: TaskReport) {
+    pub fn note(&self, mut report: TaskReport) {
+        for text in [&mut report.message, &mut report.error] {
+            *text = text.chars().take(TEXT_MAX).collect();
+        }
         let mut queue = self.lock();
         queue.next += 1;
         let number = queue.next;

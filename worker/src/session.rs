@@ -42,8 +42,9 @@ const DIAL_DEADLINE: Duration = Duration::from_millis(1500);
 const BACK_OFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 /// Delay before the assignments are saved again after a failure.
 const KEEP_AGAIN: Duration = Duration::from_secs(2);
-/// Maximum number of reports in one message.
-const REPORTS_MAX: usize = 500;
+/// Maximum number of reports in one message; with the longest texts they stay below a manager's
+/// limit of 4 MiB.
+const REPORTS_MAX: usize = 400;
 
 /// Reason why there is no session.
 #[derive(Clone, Debug, PartialEq, Eq)]

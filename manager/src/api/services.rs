@@ -210,6 +210,7 @@ fn parse_spec(state: &State, wire: &v1::ServiceSpec) -> Result<ServiceSpec, Stat
     if !state.supports(weft_model::spec::UnusedLog::LEVEL) {
         spec.unused_log = Default::default();
     }
+    crate::dispatcher::check_total(&spec).map_err(|error| invalid(&error))?;
     Ok(spec)
 }
 

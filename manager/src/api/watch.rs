@@ -115,11 +115,17 @@ struct OpenWatch {
     newest: watch::Receiver<u64>,
     filter: Filter,
     seen: u64,
-    ready: VecDeque<WatchResponse>,
+    ready: VecDeque<Queued>,
     /// Whether to send bookmarks while nothing changes.
     bookmarks: bool,
     /// Whether the last message was an error.
     ended: bool,
+}
+
+/// A message that is built when its turn comes: those of all tasks may have gigabytes.
+enum Queued {
+    Change { event: Event, state: Arc<State>, revision: u64 },
+    Bookmark,
 }
 
 impl OpenWatch {
@@ -129,9 +135,14 @@ impl OpenWatch {
         let state = self.manager.core.history.newest();
         let events = listing(&state);
         let wanted = events.iter().filter(|event| self.filter.wants(event));
-        self.ready = wanted.map(|event| self.message(event, &state, 0)).collect();
+        let queued = |event: &Event| Queued::Change {
+            event: event.clone(),
+            state: Arc::clone(&state),
+            revision: 0,
+        };
+        self.ready = wanted.map(queued).collect();
         self.seen = state.revision();
-        self.ready.push_back(self.bookmark());
+        self.ready.push_back(Queued::Bookmark);
     }
 
     fn bookmark(&self) -> WatchResponse {
@@ -160,8 +171,12 @@ impl OpenWatch {
         let wait = self.manager.core.timings.bookmark;
         let mut until = Instant::now() + wait;
         loop {
-            if let Some(message) = self.ready.pop_front() {
-                return Ok(message);
+            match self.ready.pop_front() {
+                Some(Queued::Change { event, state, revision }) => {
+                    return Ok(self.message(&event, &state, revision));
+                }
+                Some(Queued::Bookmark) => return Ok(self.bookmark()),
+                None => {}
             }
             self.newest.mark_unchanged();
             match self.manager.core.history.after(self.seen) {
@@ -205,8 +220,8 @@ impl OpenWatch {
                 // The objects that it refers to may have been removed as well.
                 Kind::Removed => &step.before,
             };
-            let message = self.message(event, state, revision);
-            self.ready.push_back(message);
+            let (event, state) = (event.clone(), Arc::clone(state));
+            self.ready.push_back(Queued::Change { event, state, revision });
         }
         self.seen = step.revision;
     }

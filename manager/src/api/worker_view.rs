@@ -19,7 +19,7 @@ use weft_proto::{
     },
 };
 
-use super::{nodes, resolve};
+use super::{nodes, pages, resolve};
 use crate::manager::Manager;
 
 pub(crate) async fn networks(
@@ -65,8 +65,10 @@ pub(crate) async fn tasks(
         task.service_name == request.service
             || task.service.to_string().starts_with(&request.service)
     });
-    let tasks = wanted.map(|found| task::task(&state, found)).collect();
-    Ok(ListTasksResponse { tasks, next_page_token: String::new() })
+    let page = (request.page_size, request.page_token.as_str());
+    let (tasks, next_page_token) =
+        pages::page(wanted, |found| found.id.to_string(), page, |found| task::task(&state, found))?;
+    Ok(ListTasksResponse { tasks, next_page_token })
 }
 
 /// Returns any task.

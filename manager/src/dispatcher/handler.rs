@@ -21,12 +21,11 @@ use weft_proto::convert::session::{AssignmentsUpdate, Reports};
 
 use super::{
     FromWorker, Hello, SessionEnd, Sessions, Start, ToWorker, Welcome, changes::Groups, pace::Pace,
-    sessions::Registered,
+    sessions::Registered, specs::Specs,
 };
 use crate::{
     clock::Clock,
     manager::{ManagerTimings, StateStore},
-    templates,
 };
 
 const HELLO_WAIT: Duration = Duration::from_secs(10);
@@ -89,6 +88,8 @@ impl<L: StateStore> SessionHandler<L> {
             node,
             registered,
             sent: None,
+            specs: Specs::default(),
+            rejected: Vec::new(),
             compared: 0,
             taken: None,
             tunnel: None,
@@ -115,6 +116,9 @@ struct Session<'a, L> {
     registered: Registered,
     /// Assignments sent last.
     sent: Option<(Assignments, Groups)>,
+    specs: Specs,
+    /// Reports about the tasks that were left out of them because they can never start.
+    rejected: Vec<TaskReport>,
     /// Revision up to which the state was compared with them.
     compared: u64,
     /// Number of reports that are in the log but not acknowledged yet.
@@ -175,6 +179,8 @@ impl<L: StateStore> Session<'_, L> {
                             let items = self.sent.as_ref().map_or(0, |(_, groups)| groups.item_count());
                             pace.sent(Instant::now(), items);
                         }
+                        let rejected = std::mem::take(&mut self.rejected);
+                        self.write_reports(rejected).await?;
                     }
                 }
                 () = outbound.closed() => return Err(SessionEnd::Closed),
@@ -232,7 +238,8 @@ impl<L: StateStore> Session<'_, L> {
             }
             FromWorker::Reports(first) => {
                 let (reports, after) = gather(first, inbound);
-                self.report(reports).await?;
+                self.write_reports(reports.reports).await?;
+                self.taken = Some(reports.number);
                 match after {
                     Some(message) => Box::pin(self.take(message, inbound)).await,
                     None => Ok(()),
@@ -242,12 +249,11 @@ impl<L: StateStore> Session<'_, L> {
     }
 
     /// Writes the reports that are new; a worker repeats reports after a broken session.
-    async fn report(&mut self, reports: Reports) -> Result<(), SessionEnd> {
+    async fn write_reports(&self, reports: Vec<TaskReport>) -> Result<(), SessionEnd> {
         let state = self.handler.state_store.view();
-        for command in report_commands(&state, self.node, reports.reports) {
+        for command in report_commands(&state, self.node, reports) {
             self.handler.write(vec![command]).await?;
         }
-        self.taken = Some(reports.number);
         Ok(())
     }
 
@@ -300,7 +306,7 @@ impl<L: StateStore> Session<'_, L> {
             return Ok(None);
         };
         let mut next = state.own_assignments(self.node);
-        templates::expand_all(&mut next, &state);
+        self.rejected = self.specs.apply(&mut next, &state);
         crate::secrets::add_contents(&mut next, &state);
         let nothing = Default::default();
         let (sent, sent_groups) = self.sent.as_ref().unwrap_or(&nothing);

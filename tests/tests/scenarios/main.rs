@@ -23,6 +23,7 @@ mod health;
 mod images;
 mod interop;
 mod lab;
+mod large_specs;
 mod latency;
 mod leave;
 mod macvlan;

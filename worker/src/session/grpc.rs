@@ -13,10 +13,6 @@ use weft_proto::{
 
 use super::{Dial, Ended, Pipe, QUEUE};
 
-/// Maximum size of a message: the complete assignments of a node whose networks have thousands of
-/// members.
-const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
-
 /// Opens sessions with the node's certificate.
 pub struct GrpcDial {
     identity: LiveIdentity,
@@ -32,8 +28,10 @@ impl GrpcDial {
 impl Dial for GrpcDial {
     async fn dial(&mut self, manager: SocketAddr) -> Result<Pipe, Ended> {
         let address: HostPort = manager.to_string().parse().map_err(|e| format!("{e}"))?;
+        // The leader keeps the assignments small. A node that refused them could not even be told
+        // to remove what makes them large.
         let mut client = DispatcherServiceClient::new(session_channel(&self.identity, &address))
-            .max_decoding_message_size(MESSAGE_BYTES_MAX);
+            .max_decoding_message_size(usize::MAX);
         let (up, outgoing) = mpsc::channel(QUEUE);
         let (to_worker, down) = mpsc::channel(QUEUE);
         let requests = ReceiverStream::new(outgoing).map(|message: FromWorker| message.to_wire());
