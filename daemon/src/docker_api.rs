@@ -17,6 +17,7 @@ use super::Settings;
 /// Bound sockets. Clients wait until they are served.
 pub struct Sockets {
     listeners: Vec<(UnixListener, Access)>,
+    paths: Vec<PathBuf>,
     api: PathBuf,
 }
 
@@ -33,7 +34,7 @@ impl Sockets {
                 Access::Read,
             ),
         ];
-        let mut listeners = Vec::new();
+        let (mut listeners, mut paths) = (Vec::new(), Vec::new());
         for (flag, path, group, access) in wanted {
             let Some(path) = path else {
                 anyhow::ensure!(group.is_none(), "a group for {flag} is set, but not its path");
@@ -42,8 +43,14 @@ impl Sockets {
             let path = path.strip_prefix("unix://").unwrap_or(path);
             let listener = bind(Path::new(path), group.as_deref(), &settings.run_dir);
             listeners.push((listener.with_context(|| format!("{flag} {path}"))?, access));
+            paths.push(path.into());
         }
-        Ok(Self { listeners, api: settings.socket() })
+        Ok(Self { listeners, paths, api: settings.socket() })
+    }
+
+    /// Returns the paths of these sockets and of Weft's own.
+    pub fn paths(&self) -> Vec<PathBuf> {
+        self.paths.iter().chain([&self.api]).cloned().collect()
     }
 
     /// Serves the sockets until the result is dropped.

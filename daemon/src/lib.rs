@@ -54,7 +54,9 @@ pub use hint::hint;
 pub use settings::Settings;
 
 use tokio_util::task::AbortOnDropHandle;
-use weft_worker::{doctor::platform::Platform, local::Pending, worker::StartError};
+use weft_worker::{
+    container::remount_sockets, doctor::platform::Platform, local::Pending, worker::StartError,
+};
 
 use listen::PendingAddresses;
 use node::Node;
@@ -115,6 +117,7 @@ pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
         AbortOnDropHandle::new(tokio::spawn(reload::run(hangup, args, Arc::clone(&node))));
     let _events = AbortOnDropHandle::new(tokio::spawn(events::run(node.watch_managers())));
     let unix = serve::unix(&node)?;
+    tokio::spawn(remount_sockets(node.worker().runtime(), docker.paths()));
     let docker = docker.serve();
     let metrics =
         metrics.map(|server| server.spawn(&waiting, metrics::Scraper::new(Arc::downgrade(&node))));

@@ -29,6 +29,7 @@ mod leave;
 mod macvlan;
 mod managers;
 mod metrics;
+mod mount_points;
 mod mtu;
 mod names;
 mod networks;

@@ -4,7 +4,7 @@
 //! the library gets no mounts. The helper creates them with mount(2) before it calls the library.
 //! Those that show the container's namespaces are created by a hook that runs in them.
 
-use std::fs::File;
+use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -12,12 +12,10 @@ use std::path::{Path, PathBuf};
 use libcontainer::oci_spec::runtime::Mount;
 use libcontainer::rootfs::utils::{is_bind, parse_mount};
 use nix::errno::Errno;
-use nix::fcntl::{OFlag, openat};
 use nix::mount::{MsFlags, mount};
-use nix::sys::stat::Mode;
 use serde_json::{Value, json};
 
-use super::rootfs::{make_dirs_inside, open_inside};
+use super::mount_points::{open, open_or_create, resolve};
 use super::{Error, chain};
 use super::{helper::verbs::MOUNT, layout::Layout};
 
@@ -72,11 +70,32 @@ pub(crate) fn hook(root: &Path, mounts: &str) -> Result<(), String> {
     make_all(root, mounts).map_err(|error| chain(&error))
 }
 
-pub(super) fn make_all(root: &Path, mounts: &str) -> Result<(), Error> {
-    let unreadable =
-        |error: serde_json::Error| Error::io("cannot read the mounts of", root)(error.into());
-    let mounts: Vec<Mount> = serde_json::from_str(mounts).map_err(unreadable)?;
+/// Creates the missing targets of the image's links on the way to the mount points, which the
+/// library does not do.
+pub(crate) fn complete_links(root: &Path, mounts: &str) -> Result<(), Error> {
+    let mounts = parse(root, mounts)?;
+    let targets = BTreeSet::from_iter(mounts.iter().map(|mount| mount.destination().as_path()));
     for mount in &mounts {
+        let target = mount.destination();
+        let failed = |source| Error::io("cannot mount", target)(source);
+        // Below another mount, the links of the image are covered.
+        if !target.ancestors().skip(1).any(|outer| targets.contains(outer))
+            && resolve(root, target).map_err(failed)? != *target
+        {
+            let bound = mount.source().as_deref().filter(|_| is_bind(mount));
+            open_or_create(root, target, bound).map_err(failed)?;
+        }
+    }
+    Ok(())
+}
+
+fn parse(root: &Path, mounts: &str) -> Result<Vec<Mount>, Error> {
+    serde_json::from_str(mounts)
+        .map_err(|error| Error::io("cannot read the mounts of", root)(error.into()))
+}
+
+pub(super) fn make_all(root: &Path, mounts: &str) -> Result<(), Error> {
+    for mount in &parse(root, mounts)? {
         let target = mount.destination();
         make(root, mount).map_err(|source| Error::io("cannot mount", target)(source))?;
     }
@@ -122,28 +141,4 @@ const PROPAGATION: MsFlags = MsFlags::MS_PRIVATE
 
 fn by_descriptor(target: &OwnedFd) -> PathBuf {
     format!("/proc/self/fd/{}", target.as_raw_fd()).into()
-}
-
-fn open(root: &Path, path: &Path) -> io::Result<OwnedFd> {
-    open_inside(&File::open(root)?.into(), path, OFlag::empty())
-}
-
-/// Opens a mount point inside `root`, creating it if missing: a directory, or a file if the source
-/// is not a directory, such as a socket.
-fn open_or_create(root: &Path, target: &Path, bound: Option<&Path>) -> io::Result<OwnedFd> {
-    if let Ok(found) = open(root, target) {
-        return Ok(found);
-    }
-    let failed = |error: Error| io::Error::other(chain(&error));
-    if bound.is_none_or(Path::is_dir) {
-        make_dirs_inside(root, target).map_err(failed)?;
-        return open(root, target);
-    }
-    let (Some(parent), Some(name)) = (target.parent(), target.file_name()) else {
-        return Err(Errno::EINVAL.into());
-    };
-    make_dirs_inside(root, parent).map_err(failed)?;
-    let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY | OFlag::O_CLOEXEC;
-    openat(open(root, parent)?, name, flags, Mode::from_bits_truncate(0o644))?;
-    open(root, target)
 }

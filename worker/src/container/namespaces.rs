@@ -75,6 +75,11 @@ pub(super) fn clone_mount(pid: i32, path: &Path) -> io::Result<File> {
 /// Mounts the result of [`clone_mount`].
 pub(super) fn attach(tree: &File, target: &Path) -> io::Result<()> {
     fs::create_dir_all(target)?;
+    attach_over(tree, target)
+}
+
+/// Like [`attach`], over a file or directory that exists.
+pub(super) fn attach_over(tree: &File, target: &Path) -> io::Result<()> {
     let (fd, flags) = (tree.as_raw_fd(), libc::MOVE_MOUNT_F_EMPTY_PATH);
     // SAFETY: both paths outlive the call.
     let done = target.with_nix_path(|to| unsafe {

@@ -36,7 +36,8 @@ use crate::container::stored::StoredContainer;
 use crate::container::user::{self, Identity};
 use crate::container::{
     ContainerConfig, EXIT_NOT_STARTED, Error, Mount, cgroup, mounts, namespaces, rootfs, secrets,
-    spec::is_slave, ulimits, wire,
+    spec::{is_slave, own_mounts},
+    ulimits, wire,
 };
 use crate::volumes::Volumes;
 
@@ -81,9 +82,16 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
     rootfs::make_dirs_inside(&layout.root(), config.cwd()).map_err(refused)?;
     set_network(&config).map_err(refused)?;
     bind_cgroups(layout, &applied).map_err(refused)?;
+    let own = serde_json::Value::from(own_mounts(&config, layout)).to_string();
+    mounts::complete_links(&layout.root(), &own).map_err(refused)?;
     mounts::make_early(layout).map_err(refused)?;
     hide_cgroups().map_err(refused)?;
-    let pid = build(&config, layout, &applied, identity)?;
+    let pid = build(&config, layout, &applied, identity).map_err(|unexplained| {
+        // The library does not say which mount has failed, or why.
+        let is_suspect = !mounts::library_cannot_mount();
+        let failed = is_suspect.then(|| mounts::make_all(&layout.root(), &own).err()).flatten();
+        failed.map_or(unexplained, refused)
+    })?;
     volumes::hand_over(&config.spec.mounts, &node_volumes, pid).map_err(refused)?;
     Ok(pid)
 }
