@@ -247,11 +247,12 @@ fn copy_of_a_node_is_rejected_and_can_join_as_a_new_node() {
     lab.nodes_ready(3);
     assert_eq!(tasks().lines().count(), 1, "leaving with the copy removed the original node");
     // A machine with a copy of the disk replaces the original one.
+    let original = host.weft(&["node", "inspect", "-f", "{{.ID}}", "n2"]).ok();
     copy.stop();
     worker.stop();
     copy.sh(&format!("rm -r {0}; cp -a {1} {0}", to.display(), from.display())).ok();
     copy.start();
-    wait_for_address(&lab, "n3", "10.99.0.3");
+    wait_for_address(&lab, &original, "10.99.0.3");
 }
 
 #[test]
