@@ -132,9 +132,10 @@ impl Watch {
                 Ok(remaining)
             }
             Err(status) if is_not_member(&status) => Ok(None),
-            // A manager of an earlier release.
-            Err(status) if status.code() == Code::Unimplemented && self.managers.len() == 1 => {
-                Ok(None)
+            // This manager or the leader is of an earlier release.
+            Err(status) if status.code() == Code::Unimplemented => {
+                self.managers.remove(0);
+                Err(status)
             }
             Err(status) => {
                 self.managers.rotate_left(1);
