@@ -307,7 +307,7 @@ impl From<Denied> for Status {
             ),
             Denied::NotMember { .. } => return not_member(denied.to_string()),
             Denied::NotManager { .. } => (
-                Code::PermissionDenied,
+                Code::FailedPrecondition,
                 "NOT_A_MANAGER",
                 "it was demoted or removed; run the command on a manager".to_owned(),
             ),

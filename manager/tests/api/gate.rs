@@ -430,10 +430,10 @@ async fn a_worker_obeys_only_the_managers_in_its_assignments() {
     let of_node = |rule: &&Rule| matches!(rule.place, CallTarget::Node | CallTarget::Named);
     for rule in RULES.iter().filter(of_node) {
         let refused = call(rule.path, members.demoted, false).await;
-        assert_eq!(refused, Err(Code::PermissionDenied), "{}", rule.path);
+        assert_eq!(refused, Err(Code::FailedPrecondition), "{}", rule.path);
     }
     assert_eq!(call(follow, members.demoted, true).await, Ok(()));
-    assert_eq!(call(exec, members.demoted, true).await, Err(Code::PermissionDenied));
+    assert_eq!(call(exec, members.demoted, true).await, Err(Code::FailedPrecondition));
 }
 
 #[tokio::test]

@@ -27,7 +27,7 @@ fn mounts_follow_links_to_nowhere_and_errors_name_the_mount() {
     run("kept:/data", "echo one >/data/file").ok();
     assert_eq!(run("kept:/away/below", "cat /away/below/file").ok(), "one");
     assert!(fs::metadata(&outside).is_err(), "a mount point was created on the host");
-    run("kept:/circle", "true").refused(125, &["cannot mount", "/circle"]);
+    run(&format!("{file}:/circle"), "true").refused(125, &["cannot mount", "/circle"]);
     run(&format!("{file}:/bin"), "true").refused(125, &["cannot mount", "/bin"]);
 }
 
