@@ -15,6 +15,7 @@ const FILES: &[&str] = &[
     "weft/v1/internal.proto",
     "weft/v1/secret.proto",
     "weft/v1/policy.proto",
+    "weft/v1/binding.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

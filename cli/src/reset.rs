@@ -85,6 +85,7 @@ fn warning(node: &Installed, keep_state: bool) -> String {
     if !keep_state {
         let state_dir = one_line(&node.state_dir.display().to_string());
         lines.push("  - all containers with their files and logs".to_owned());
+        lines.push("  - all volumes with their data".to_owned());
         lines.push(format!("  - the state of the node in {state_dir}"));
         if node.is_member() {
             lines.push("  - the node from its cluster".to_owned());

@@ -15,7 +15,7 @@ use weft_proto::{
     v1::{
         agent_service_client::AgentServiceClient,
         attachment_service_client::AttachmentServiceClient,
-        cluster_service_client::ClusterServiceClient,
+        binding_service_client::BindingServiceClient, cluster_service_client::ClusterServiceClient,
         container_layer_service_client::ContainerLayerServiceClient,
         container_service_client::ContainerServiceClient, event_service_client::EventServiceClient,
         image_service_client::ImageServiceClient,
@@ -93,6 +93,8 @@ stubs! {
     services -> ServiceServiceClient;
     stacks -> StackServiceClient;
     policies -> PolicyServiceClient;
+    /// Bindings of volumes to nodes.
+    bindings -> BindingServiceClient;
     tasks -> TaskServiceClient;
     /// Containers of tasks, on any node.
     task_containers -> TaskContainerServiceClient;
@@ -141,6 +143,11 @@ impl Client {
     #[must_use]
     pub fn on_node(&self, id: &str) -> Self {
         Self { node: TargetNode(id.parse().ok()), ..self.clone() }
+    }
+
+    /// Returns whether calls that concern one node are forwarded to the one of `--node`.
+    pub fn has_target_node(&self) -> bool {
+        self.node.0.is_some()
     }
 
     /// Returns a client of the daemon on this socket, which connects on first use.

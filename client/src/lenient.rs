@@ -6,10 +6,6 @@ use weft_proto::v1;
 
 use crate::output::escape::shown;
 
-/// Reason for ignoring the driver of a volume, and its options.
-pub const NO_VOLUME_PLUGINS: &str = "there are no volume plugins, so each node has its own data; to \
-                                     share it, use the driver `local` with `driver_opts` for NFS";
-
 /// Converts what tasks are spread over to a placement preference, or returns why it is ignored.
 pub fn spread(descriptor: &str) -> Result<String, String> {
     match descriptor.starts_with("node.labels.") {

@@ -132,6 +132,7 @@ const BIND: Shape = Object(&[
 const VOLUME_USE: Shape = Object(&[
     ("nocopy", Boolean),
     ("labels", PAIRS),
+    ("x-weft-scope", Choice("cluster node")),
     ("subpath", Refused("use a volume of its own for the directory")),
 ]);
 
@@ -185,6 +186,7 @@ const VOLUME: Shape = Object(&[
     ("name driver", Text),
     ("external", Boolean),
     ("driver_opts labels", PAIRS),
+    ("x-weft-scope", Choice("cluster node")),
     ("x-cluster-spec", Refused("mount shared storage with `driver_opts`, such as type: nfs")),
 ]);
 

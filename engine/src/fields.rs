@@ -61,10 +61,6 @@ pub fn is_zero(value: &Value) -> bool {
     }
 }
 
-fn field<'a>(fields: &'a mut Map<String, Value>, key: &str) -> Option<&'a mut Value> {
-    fields.iter_mut().find(|(given, _)| given.eq_ignore_ascii_case(key)).map(|(_, value)| value)
-}
-
 impl Fields<'_> {
     fn read_all<T>(mut self, read: impl FnOnce(&mut Fields<'_>) -> T) -> T {
         let result = read(&mut self);
@@ -100,13 +96,6 @@ impl Fields<'_> {
 
     pub fn remark(&mut self, warning: String) {
         self.report.warnings.push(warning);
-    }
-
-    /// Returns a nested field without reading it.
-    pub fn peek(&mut self, key: &str, below: &[&str]) -> Option<&mut Value> {
-        below.iter().try_fold(field(&mut self.unread, key)?, |value, key| {
-            field(value.as_object_mut()?, key)
-        })
     }
 
     /// Accepts a setting with a warning.

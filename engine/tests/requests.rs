@@ -43,11 +43,8 @@ mod tests {
 
     #[test]
     fn what_stack_files_may_have_causes_a_warning() {
-        let plugin = json!({"DriverConfig": {"Name": "rexray", "Options": {"size": "1"}}});
-        let mount = json!({"Type": "volume", "Target": "/a", "VolumeOptions": plugin});
         let spread = json!({"Spread": {"SpreadDescriptor": "node.id"}});
         for (template, key) in [
-            (json!({"ContainerSpec": {"Mounts": [mount]}}), "DriverConfig"),
             (json!({"Placement": {"Preferences": [spread]}}), "Preferences[0].Spread"),
             (json!({"LogDriver": {"Name": "gelf", "Options": {"a": "b"}}}), "LogDriver.Name"),
             (json!({"LogDriver": {"Name": "local", "Options": {"a": "b"}}}), "Options.a"),

@@ -4,6 +4,7 @@
 //! The handlers do not know about roles, certificates or forwarding: the authorization layer has
 //! handled them and has put the caller in the request's extensions.
 
+mod bindings;
 mod by_hand;
 mod changes;
 pub(crate) mod choose;
@@ -32,6 +33,7 @@ mod watch;
 pub(crate) mod worker_view;
 
 use tonic::{Request, Status, service::Routes};
+use weft_proto::v1::binding_service_server::BindingServiceServer;
 use weft_proto::v1::image_directory_service_server::ImageDirectoryServiceServer;
 use weft_proto::v1::service_image_service_server::ServiceImageServiceServer;
 use weft_proto::v1::{
@@ -63,6 +65,7 @@ pub fn add_services(routes: Routes, slot: ManagerSlot) -> Routes {
         .add_service(NodeServiceServer::new(api.clone()))
         .add_service(NetworkServiceServer::new(api.clone()))
         .add_service(PolicyServiceServer::new(api.clone()))
+        .add_service(BindingServiceServer::new(api.clone()))
         .add_service(ServiceServiceServer::new(api.clone()))
         .add_service(SecretServiceServer::new(api.clone()))
         .add_service(StackServiceServer::new(api.clone()))

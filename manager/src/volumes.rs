@@ -1,5 +1,8 @@
 //! Which volumes of a service are bound to a node, and where the data of an unbound one is.
 
+mod home;
+pub(crate) mod notices;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::{
@@ -10,6 +13,7 @@ use weft_model::{
 };
 
 use crate::templates;
+pub(crate) use home::{Home, home, is_exclusive};
 
 /// Level that allows bindings.
 pub(crate) const BINDINGS: Level = 2;
@@ -64,7 +68,7 @@ fn local_mounts(container: &ContainerSpec) -> impl Iterator<Item = (&str, Access
 /// Returns whether the volume was created with options, by `weft volume create` for example.
 fn is_mounted(state: &State, name: &str) -> bool {
     state.binding(name).is_none()
-        && state.nodes().any(|node| node.description.volumes.mounted.contains(name))
+        && state.nodes().any(|node| node.description.volumes.mounted.contains_key(name))
 }
 
 /// Returns the replicated services whose spec or tasks may mount a volume. Expanding templates
@@ -82,23 +86,36 @@ pub(crate) fn candidates<'a>(state: &'a State, name: &'a str) -> impl Iterator<I
     state.services().map(|service| &**service).filter(may_mount)
 }
 
-/// Returns each slot of a service that mounts a volume. Slot 1 counts also without replicas.
-fn slots_using<'a>(
-    state: &'a State,
-    service: &'a Service,
-    name: &'a str,
-) -> impl Iterator<Item = Use> {
-    let slots = 1..=service.spec.mode.replicas().unwrap_or(0).max(1);
-    slots
-        .flat_map(move |slot| uses(state, service, &service.spec.container, Slot::Replica(slot)))
-        .filter(move |usage| usage.name == name)
+/// Returns the slots of a replicated service. The first counts also without replicas.
+fn slots(service: &Service) -> impl Iterator<Item = Slot> + use<> {
+    (1..=service.spec.mode.replicas().unwrap_or(0).max(1)).map(Slot::Replica)
+}
+
+/// Returns the volumes that can be bound in all slots of a service.
+fn all_uses<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = Use> {
+    let container = &service.spec.container;
+    let has_any =
+        service.spec.mode.replicas().is_some() && local_mounts(container).next().is_some();
+    let slots = slots(service).take_while(move |_| has_any);
+    slots.flat_map(move |slot| uses(state, service, container, slot))
+}
+
+/// Returns the names of the services that mount each volume that can be bound.
+pub(crate) fn users(state: &State) -> BTreeMap<String, BTreeSet<String>> {
+    let mut users = BTreeMap::<_, BTreeSet<_>>::new();
+    for service in state.services() {
+        for usage in all_uses(state, service) {
+            users.entry(usage.name).or_default().insert(service.spec.name.clone());
+        }
+    }
+    users
 }
 
 /// Returns whether an unbound volume is to be bound, because of this use or another.
 pub(crate) fn needs_binding(state: &State, service: &Service, usage: &Use) -> bool {
     let is_sole = |other: &Service| {
         other.id != service.id
-            && slots_using(state, other, &usage.name).next().is_some_and(|it| it.is_sole)
+            && all_uses(state, other).find(|it| it.name == usage.name).is_some_and(|it| it.is_sole)
     };
     usage.is_sole || candidates(state, &usage.name).any(is_sole)
 }
@@ -150,7 +167,7 @@ pub(crate) fn used_by_any_on(state: &State, name: &str) -> BTreeSet<NodeId> {
 
 /// Returns the nodes that have files in a volume.
 pub(crate) fn copies(state: &State, name: &str) -> BTreeSet<NodeId> {
-    let nodes = state.nodes().filter(|node| node.description.volumes.filled.contains(name));
+    let nodes = state.nodes().filter(|node| node.description.volumes.filled.contains_key(name));
     nodes.map(|node| node.id).filter(|node| !state.is_forgotten(name, *node)).collect()
 }
 

@@ -164,7 +164,7 @@ pub struct ServiceCreateArgs {
     pub env_file: Vec<PathBuf>,
     #[command(flatten)]
     pub secrets: SecretFlags,
-    /// Attach a filesystem mount: type=volume,source=NAME,target=DIR,
+    /// Attach a filesystem mount: type=volume,source=NAME,target=DIR[,scope=node],
     /// type=bind,source=DIR,target=DIR[,readonly] or type=tmpfs,target=DIR
     #[arg(long, value_name = "MOUNT", value_parser = values::mount)]
     pub mount: Vec<v1::Mount>,

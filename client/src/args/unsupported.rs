@@ -34,7 +34,6 @@ const FLAGS: &[(&str, &str)] = &[
     ("images", "tree"),
     ("rmi", "no-prune platform"),
     ("volume create", "availability group limit-bytes required-bytes scope secret sharing type"),
-    ("volume ls", "cluster"),
     ("network connect", "driver-opt gw-priority link-local-ip"),
     ("inspect", "size s"),
     ("exec", "detach-keys privileged"),

@@ -10,7 +10,7 @@ pub enum VolumeCommand {
     Create(VolumeCreateArgs),
     /// List volumes
     #[command(visible_alias = "list")]
-    Ls(ListArgs),
+    Ls(VolumeLsArgs),
     /// Display detailed information on one or more volumes
     Inspect(VolumeInspectArgs),
     /// Remove one or more volumes
@@ -18,6 +18,10 @@ pub enum VolumeCommand {
     Rm(VolumeRmArgs),
     /// Remove unused volumes
     Prune(VolumePruneArgs),
+    /// Make the tasks that mount a volume use its copy on a node
+    Bind(VolumeBindArgs),
+    /// Let the tasks that mount a volume start without its data, on any node
+    Forget(VolumeForgetArgs),
 }
 
 #[derive(Debug, Args)]
@@ -63,4 +67,34 @@ pub struct VolumePruneArgs {
     /// Do not prompt for confirmation
     #[arg(short, long)]
     pub force: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct VolumeLsArgs {
+    #[command(flatten)]
+    pub list: ListArgs,
+    /// Display only the volumes that are bound to nodes of the cluster
+    #[arg(long)]
+    pub cluster: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct VolumeBindArgs {
+    /// Stop running tasks that use a copy on another node
+    #[arg(short, long)]
+    pub force: bool,
+    #[arg(value_name = "VOLUME")]
+    pub volume: String,
+    /// Node that has the data
+    #[arg(value_name = "NODE")]
+    pub target: String,
+}
+
+#[derive(Debug, Args)]
+pub struct VolumeForgetArgs {
+    /// Stop running tasks that use the volume
+    #[arg(short, long)]
+    pub force: bool,
+    #[arg(required = true, value_name = "VOLUME")]
+    pub volumes: Vec<String>,
 }

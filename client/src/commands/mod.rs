@@ -5,6 +5,7 @@ pub mod attached;
 pub mod attachments;
 pub mod autolock;
 mod backup;
+pub mod binding;
 pub mod ca;
 pub mod capabilities;
 pub mod cluster;

@@ -37,7 +37,8 @@ pub async fn run(
         NodeCommand::Update(args) => {
             let (name, rotate) = (args.node.clone(), args.rotate_key);
             if has_spec_changes(&args) {
-                update(client, "node update", request(args)).await?;
+                let notices = update(client, "node update", request(args)).await?;
+                super::binding::print_notices(&notices, context)?;
             }
             if rotate {
                 rotate_key(client, &name).await?;
@@ -223,14 +224,14 @@ async fn update(
     client: &Client,
     command: &str,
     request: v1::UpdateNodeRequest,
-) -> Result<(), CliError> {
-    client
+) -> Result<Vec<String>, CliError> {
+    let answer = client
         .call(&what(command, &request.node), || {
             let (mut stub, request) = (client.nodes(), request.clone());
             async move { stub.update(request).await }
         })
         .await?;
-    Ok(())
+    Ok(answer.notices)
 }
 
 async fn change_role(
@@ -303,7 +304,7 @@ fn note_on_even_managers(nodes: &[v1::Node]) -> Option<String> {
 }
 
 /// Removes a node; returns a warning if addresses stay reserved.
-async fn remove(client: &Client, name: &str, force: bool) -> Result<Option<String>, CliError> {
+async fn remove(client: &Client, name: &str, force: bool) -> Result<Vec<String>, CliError> {
     let request = v1::RemoveNodeRequest { node: name.to_owned(), force, request_id: request_id() };
     let answer = client
         .call(&what("node rm", name), || {
@@ -316,7 +317,8 @@ async fn remove(client: &Client, name: &str, force: bool) -> Result<Option<Strin
          hint: if the node is gone for good: weft node rm --force {}",
         answer.held, answer.node_id
     );
-    Ok((answer.held > 0).then_some(warning))
+    let notices = answer.notices.iter().map(|notice| format!("warning: {}", one_line(notice)));
+    Ok(notices.chain((answer.held > 0).then_some(warning)).collect())
 }
 
 /// Returns a node by name.

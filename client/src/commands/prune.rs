@@ -53,7 +53,7 @@ pub async fn system(
             None => super::volume::prune_anonymous(client).await,
         };
         let volumes = volumes.map_err(refused)?;
-        print_removed("Deleted Volumes:", &volumes.removed, context)?;
+        super::volume::print_pruned(&volumes, context)?;
         reclaimed += volumes.reclaimed;
     }
     let images = match &only {

@@ -126,10 +126,12 @@ impl Matching {
                 force: false,
                 request_id: request_id(),
             };
-            if (all || one.anonymous)
+            let is_selected = (all || one.anonymous)
                 && one.options.is_empty()
-                && self.matches(&one.labels, one.created)
-                && unless_used(client.volumes().remove(request).await)?.is_some()
+                && self.matches(&one.labels, one.created);
+            if is_selected && one.bound {
+                pruned.bound.extend(one.used_by.is_empty().then_some(one.name));
+            } else if is_selected && unless_used(client.volumes().remove(request).await)?.is_some()
             {
                 pruned.reclaimed += one.size;
                 pruned.removed.push(one.name);

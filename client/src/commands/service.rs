@@ -45,12 +45,8 @@ pub async fn run(
         ServiceCommand::Rollback(args) => rollback(client, &args, context).await,
         ServiceCommand::Logs(args) => logs::service(client, &args, context).await,
         ServiceCommand::Rm(args) => {
-            context
-                .each(&args.services, |name| async move {
-                    remove(client, name).await?;
-                    Ok(name.to_owned())
-                })
-                .await
+            let remove = async |name: &str| remove(client, name).await;
+            super::binding::each_with_notices(&args.services, remove, context).await
         }
     }
 }
@@ -106,6 +102,8 @@ async fn wait_converged(
     wait: WaitArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
+    // Also flushes the results before progress is printed to standard error.
+    super::binding::print_notices(&service.notices, context)?;
     if wait.detach {
         return Ok(());
     }
@@ -455,13 +453,13 @@ async fn rollback(
     wait_converged(client, after, Some(&before), Goal::Rollback, args.wait, context).await
 }
 
-async fn remove(client: &Client, name: &str) -> Result<(), CliError> {
+async fn remove(client: &Client, name: &str) -> Result<Vec<String>, CliError> {
     let request = v1::RemoveServiceRequest { service: name.to_owned(), request_id: request_id() };
-    client
+    let answer = client
         .call(&what("service rm", name), || {
             let (mut stub, request) = (client.services(), request.clone());
             async move { stub.remove(request).await }
         })
         .await?;
-    Ok(())
+    Ok(answer.notices)
 }

@@ -115,9 +115,10 @@ fn print_made(
     changes: Vec<v1::StackChange>,
     context: &mut Context<'_>,
 ) -> Result<Vec<v1::StackChange>, CliError> {
-    let mut in_use = Vec::new();
+    let (mut in_use, mut notices) = (Vec::new(), Vec::new());
     for change in changes {
         let v1::StackChange { kind, name, id, .. } = &change;
+        notices.extend_from_slice(&change.notices);
         match change.action() {
             StackAction::Create => context.line(&format!("Creating {kind} {name}"))?,
             StackAction::Update => context.line(&format!("Updating {kind} {name} (id: {id})"))?,
@@ -126,6 +127,6 @@ fn print_made(
             StackAction::Unspecified => {}
         }
     }
-    context.out.flush()?;
+    super::binding::print_notices(&notices, context)?;
     Ok(in_use)
 }

@@ -1,10 +1,12 @@
 //! `weft volume ...`
 
+use std::collections::BTreeMap;
+
 use tonic::{Code, Status};
-use weft_proto::v1;
+use weft_proto::{convert::status::hint_of, v1};
 
 use super::{
-    Context, details,
+    Context, binding, details,
     filter::Filters,
     prune_filter::{Matching, print_removed},
     reach::is_forbidden,
@@ -12,10 +14,10 @@ use super::{
 };
 use crate::{
     args::{
-        ListArgs,
         boolean::boolean,
         volume::{
-            VolumeCommand, VolumeCreateArgs, VolumeInspectArgs, VolumePruneArgs, VolumeRmArgs,
+            VolumeCommand, VolumeCreateArgs, VolumeInspectArgs, VolumeLsArgs, VolumePruneArgs,
+            VolumeRmArgs,
         },
     },
     client::{Client, request_id},
@@ -42,6 +44,8 @@ pub async fn run(
         VolumeCommand::Inspect(args) => inspect_volumes(client, &args, context).await,
         VolumeCommand::Rm(args) => rm(client, &args, context).await,
         VolumeCommand::Prune(args) => prune(client, &args, context).await,
+        VolumeCommand::Bind(args) => binding::bind(client, &args, context).await,
+        VolumeCommand::Forget(args) => binding::forget(client, &args, context).await,
     }
 }
 
@@ -56,36 +60,86 @@ async fn create(
         name => what("volume create", name),
     };
     let (labels, options) = (args.label.into_iter().collect(), args.opt.into_iter().collect());
-    let answer = client
-        .volumes()
-        .create(v1::CreateVolumeRequest { name, labels, options, request_id: request_id() })
-        .await;
+    let request = v1::CreateVolumeRequest { name, labels, options, request_id: request_id() };
+    let answer = client.volumes().create(request.clone()).await;
     let answer = answer.map_err(|status| client.refused(&what, &status))?.into_inner();
-    context.line(&one_line(&answer.volume.unwrap_or_default().name))
+    let volume = answer.volume.unwrap_or_default();
+    context.line(&one_line(&volume.name))?;
+    let has_options = request.options.is_empty() || request.options == volume.options;
+    if has_options && request.labels.iter().all(|(key, it)| volume.labels.get(key) == Some(it)) {
+        return Ok(());
+    }
+    let notice =
+        format!("volume {} exists with other options or labels, and keeps them", volume.name);
+    binding::print_notices(&[notice], context)
 }
 
-async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+async fn ls(
+    client: &Client,
+    args: &VolumeLsArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let VolumeLsArgs { list: args, cluster } = args;
     let filters = Filters::new(&args.filters, &["dangling", "driver", "label", "name"])?;
     filters.check("dangling", boolean)?;
     let names = filters.pattern("name")?;
+    let asks_for = |field| args.format.as_deref().is_some_and(|format| format.contains(field));
     // Sizes take time.
-    let sizes = args.format.as_deref().is_some_and(|format| format.contains(".Size"));
+    let sizes = asks_for(".Size");
     let answer = client
         .call("volume ls", || {
             let mut stub = client.volumes();
             async move { stub.list(v1::ListVolumesRequest { sizes }).await }
         })
         .await?;
-    let mut volumes = answer.volumes;
-    volumes.retain(|volume| {
-        names.matches(&volume.name)
+    // Scripts pass the names to commands that work on one node, so they get others only on request.
+    let is_table = !args.quiet && args.format.is_none() && !client.has_target_node();
+    let asks_for_bindings = *cluster || asks_for(".Node") || asks_for(".Services");
+    let bindings = match cluster {
+        true => binding::list(client).await?,
+        false if is_table || asks_for_bindings => binding::list_if_known(client, context).await?,
+        false => Vec::new(),
+    };
+    let columns = match asks_for_bindings || !bindings.is_empty() {
+        true => docker::volume::BOUND_COLUMNS,
+        false => docker::volume::COLUMNS,
+    };
+    let mut volumes = with_bindings(answer.volumes, bindings);
+    volumes.retain(|(volume, binding)| {
+        let is_dangling = volume.used_by.is_empty() && !volume.bound;
+        (binding.is_some() || !cluster)
+            && names.matches(&volume.name)
             && filters.word("driver", "local")
             && filters.labels("label", &volume.labels)
-            && filters.any("dangling", |value| boolean(value) == Ok(volume.used_by.is_empty()))
+            && filters.any("dangling", |value| boolean(value) == Ok(is_dangling))
     });
-    volumes.sort_by(|a, b| a.name.cmp(&b.name));
-    let rows: Vec<_> = volumes.iter().map(|volume| docker::volume::row(volume, sizes)).collect();
-    list::print(docker::volume::COLUMNS, &rows, style(args), context.out)
+    volumes.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
+    let row = |(volume, binding): &(v1::Volume, Option<v1::VolumeBinding>)| {
+        let is_here = !volume.mountpoint.is_empty() || binding.is_none();
+        let mut row = docker::volume::row(volume, sizes && is_here);
+        if columns.shown != docker::volume::COLUMNS.shown {
+            docker::volume::add_binding(&mut row, binding.as_ref());
+        }
+        row
+    };
+    list::print(columns, &volumes.iter().map(row).collect::<Vec<_>>(), style(args), context.out)
+}
+
+/// Returns the volumes of this node with their bindings, and those that are bound to other nodes.
+fn with_bindings(
+    own: Vec<v1::Volume>,
+    bindings: Vec<v1::VolumeBinding>,
+) -> Vec<(v1::Volume, Option<v1::VolumeBinding>)> {
+    let mut bindings: BTreeMap<_, _> =
+        bindings.into_iter().map(|it| (it.name.clone(), it)).collect();
+    let with_binding = |volume: v1::Volume| {
+        let binding = volume.bound.then(|| bindings.remove(&volume.name)).flatten();
+        (volume, binding)
+    };
+    let mut all: Vec<_> = own.into_iter().map(with_binding).collect();
+    let elsewhere = |(name, it)| (v1::Volume { name, bound: true, ..Default::default() }, Some(it));
+    all.extend(bindings.into_iter().map(elsewhere));
+    all
 }
 
 /// Returns a volume by name.
@@ -106,10 +160,20 @@ async fn inspect_volumes(
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
     details::print(&args.volumes, args.format.as_deref(), context, async |name| {
-        let volume = get(client, name).await;
-        let volume =
-            volume.map_err(|status| client.refused(&what("volume inspect", name), &status))?;
-        Ok(docker::volume::inspect(&volume))
+        let volume = match get(client, name).await {
+            Ok(volume) => volume,
+            Err(status) => {
+                let status = binding::explain(client, "inspect", name, status).await;
+                return Err(client.refused(&what("volume inspect", name), &status));
+            }
+        };
+        let mut value = docker::volume::inspect(&volume);
+        if volume.bound
+            && let Some(binding) = binding::locate(client, name).await.binding
+        {
+            value["Binding"] = docker::volume::binding(&binding);
+        }
+        Ok(value)
     })
     .await
 }
@@ -119,16 +183,21 @@ async fn rm(
     args: &VolumeRmArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    let force = args.force;
-    context
-        .each(&args.volumes, |name| async move {
-            let request =
-                v1::RemoveVolumeRequest { name: name.to_owned(), force, request_id: request_id() };
-            let answer = client.volumes().remove(request).await;
-            answer.map_err(|status| client.refused(&what("volume rm", name), &status))?;
-            Ok(name.to_owned())
-        })
-        .await
+    let remove = async |name: &str| {
+        // Without force, to learn whether the volume was here.
+        let request = v1::RemoveVolumeRequest {
+            name: name.to_owned(),
+            force: false,
+            request_id: request_id(),
+        };
+        let Err(own) = client.volumes().remove(request).await else { return Ok(Vec::new()) };
+        let status = binding::explain(client, "rm", name, own).await;
+        if !args.force || status.code() != Code::NotFound {
+            return Err(client.refused(&what("volume rm", name), &status));
+        }
+        Ok(Vec::from_iter(hint_of(&status).map(|hint| format!("{}: {hint}", status.message()))))
+    };
+    binding::each_with_notices(&args.volumes, remove, context).await
 }
 
 async fn prune(
@@ -150,8 +219,22 @@ async fn prune(
             .map(tonic::Response::into_inner),
     };
     let answer = answer.map_err(|status| client.refused("volume prune", &status))?;
-    print_removed("Deleted Volumes:", &answer.removed, context)?;
+    print_pruned(&answer, context)?;
     context.line(&format!("Total reclaimed space: {}", human(answer.reclaimed)))
+}
+
+/// Prints the volumes that were removed, and those that were kept because they are bound.
+pub fn print_pruned(
+    answer: &v1::PruneVolumesResponse,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    print_removed("Deleted Volumes:", &answer.removed, context)?;
+    let kept = |name: &String| {
+        format!(
+            "volume {name} has the data of a service, and stays; to delete it: weft volume rm {name}"
+        )
+    };
+    binding::print_notices(&answer.bound.iter().map(kept).collect::<Vec<_>>(), context)
 }
 
 /// Removes unused anonymous volumes for `system prune`. A client that may not change volumes

@@ -1,6 +1,7 @@
 //! Mounts of containers and services.
 
 use serde_json::{Value, json};
+use weft_model::spec::SCOPE_LABEL;
 use weft_proto::v1;
 
 use super::object;
@@ -29,10 +30,15 @@ pub(super) fn mount(mount: &v1::Mount) -> Value {
         "ReadOnly": mount.read_only,
     });
     if mount.r#type == "volume" {
+        let mut labels = mount.volume_labels.clone();
+        if !mount.volume_scope.is_empty() {
+            labels.insert(SCOPE_LABEL.to_owned(), mount.volume_scope.clone());
+        }
+        let driver = if mount.volume_driver.is_empty() { "local" } else { &mount.volume_driver };
         value["VolumeOptions"] = json!({
             "NoCopy": mount.volume_nocopy,
-            "Labels": object(&mount.volume_labels),
-            "DriverConfig": {"Name": "local", "Options": object(&mount.volume_options)},
+            "Labels": object(&labels),
+            "DriverConfig": {"Name": driver, "Options": object(&mount.volume_options)},
         });
     }
     value

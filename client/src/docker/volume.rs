@@ -29,6 +29,38 @@ pub const COLUMNS: Columns = Columns {
     id: "Name",
 };
 
+/// `weft volume ls` in a cluster with bound volumes.
+pub const BOUND_COLUMNS: Columns = Columns {
+    shown: &[
+        ("Driver", "DRIVER"),
+        ("Name", "VOLUME NAME"),
+        ("Node", "NODE"),
+        ("Services", "SERVICES"),
+    ],
+    ..COLUMNS
+};
+
+/// Adds the fields of a volume's binding to its row; they are empty without one.
+pub fn add_binding(row: &mut Row, binding: Option<&v1::VolumeBinding>) {
+    let v1::VolumeBinding { node_hostname, node_state, services, .. } =
+        binding.cloned().unwrap_or_default();
+    if binding.is_some() && node_state != "ready" {
+        row.table.insert("Node".into(), format!("{node_hostname} ({node_state})"));
+    }
+    row.fields.insert("Node".into(), node_hostname.into());
+    row.fields.insert("Services".into(), services.join(",").into());
+}
+
+/// Formats the binding of a volume.
+pub fn binding(binding: &v1::VolumeBinding) -> Value {
+    json!({
+        "Generation": binding.generation,
+        "Node": binding.node_hostname,
+        "NodeID": binding.node_id,
+        "Services": binding.services,
+    })
+}
+
 /// Formats a volume as a row. `sized` is whether its size is known.
 pub fn row(volume: &v1::Volume, sized: bool) -> Row {
     let mut row = Row::new([

@@ -4,7 +4,10 @@ use weft_compose::{Node, Result};
 use weft_proto::v1;
 
 use super::{Converter, pairs};
-use crate::{args::values, lenient};
+use crate::args::values;
+
+/// Key for the scope, in the definition of a volume or in one of its mounts.
+pub(super) const SCOPE: &str = "x-weft-scope";
 
 impl Converter<'_> {
     pub(super) fn mount(&mut self, node: &Node) -> Result<v1::Mount> {
@@ -26,11 +29,16 @@ impl Converter<'_> {
             tmpfs_mode: options.parse_key("mode", values::mount::mode)?.unwrap_or(0),
             volume_nocopy: options.flag("nocopy"),
             volume_labels: pairs(options, "labels"),
+            volume_scope: options.parse_key(SCOPE, values::mount::scope)?.unwrap_or_default(),
             ..Default::default()
         };
         if let Some(volume) = self.definition("volumes", &mount.source).filter(|_| kind == "volume")
         {
             mount.source = self.name("volumes", &mount.source);
+            if options.get(SCOPE).is_none() {
+                let scope = volume.parse_key(SCOPE, values::mount::scope)?;
+                mount.volume_scope = scope.unwrap_or_default();
+            }
             if !self.is_external(volume) {
                 self.define_volume(&mut mount, volume);
             }
@@ -38,11 +46,9 @@ impl Converter<'_> {
         Ok(mount)
     }
 
-    fn define_volume(&mut self, mount: &mut v1::Mount, volume: &Node) {
+    fn define_volume(&self, mount: &mut v1::Mount, volume: &Node) {
         mount.volume_labels.extend(self.labels(volume));
-        match volume.get("driver").filter(|driver| values::mount::driver(driver.text()).is_err()) {
-            None => mount.volume_options = pairs(volume, "driver_opts"),
-            Some(driver) => self.ignore(driver, lenient::NO_VOLUME_PLUGINS),
-        }
+        mount.volume_driver = values::mount::plugin(volume.text_of("driver"));
+        mount.volume_options = pairs(volume, "driver_opts");
     }
 }

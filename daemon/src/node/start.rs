@@ -160,7 +160,7 @@ impl Node {
 }
 
 /// Reports changed routes and resolvers to the leader, which must not choose overlapping subnets.
-/// Ports that cannot be published are reported at once, while the user waits for the service.
+/// Volumes, and ports that cannot be published, are reported at once: a service may wait for them.
 async fn refresh_facts(node: std::sync::Weak<Node>, joined: Arc<Joined>) {
     loop {
         let Some(node) = node.upgrade() else { return };
@@ -168,10 +168,13 @@ async fn refresh_facts(node: std::sync::Weak<Node>, joined: Arc<Joined>) {
         let mut status = node.worker.dataplane_status();
         let ports = status.borrow().unavailable_ports.clone();
         node.refresh_description(&joined).await;
+        let volumes = node.worker.volumes().clone();
+        let reported = joined.description.borrow().volumes.clone();
         drop(node);
         let changed = async { status.wait_for(|it| it.unavailable_ports != ports).await.is_ok() };
         tokio::select! {
             true = changed => {}
+            () = volumes.summary_changed(&reported) => {}
             () = tokio::time::sleep(FACTS_EVERY.max(began.elapsed() * FACTS_SHARE)) => {}
         }
     }

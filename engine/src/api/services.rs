@@ -87,10 +87,16 @@ pub async fn create(call: &Call) -> Reply {
     let request_id = request_id();
     let name = format!("service-{}", docker::Trunc::Yes.id(&request_id));
     let mut spec = v1::ServiceSpec { name, ..Default::default() };
-    let (_, warnings) = apply(call, &mut spec).await?;
+    let (_, mut warnings) = apply(call, &mut spec).await?;
     let answer =
         rpc!(call, services.create(CreateServiceRequest { spec: Some(spec), request_id })).await?;
-    reply::created(json!({"ID": answer.service.unwrap_or_default().id, "Warnings": warnings}))
+    let service = answer.service.unwrap_or_default();
+    // `docker stack deploy` does not show the warnings for a new service.
+    for notice in &service.notices {
+        tracing::warn!("{notice}");
+    }
+    warnings.extend(service.notices);
+    reply::created(json!({"ID": service.id, "Warnings": warnings}))
 }
 
 pub async fn update(call: &Call, name: &str) -> Reply {
@@ -109,9 +115,9 @@ pub async fn update(call: &Call, name: &str) -> Reply {
         _ => return Err(Error::invalid("invalid rollback: expected previous or none")),
     }
     let mut spec = spec.unwrap_or_default();
-    let (force, warnings) = apply(call, &mut spec).await?;
+    let (force, mut warnings) = apply(call, &mut spec).await?;
     let (spec, update_mask) = (Some(spec), Some(FieldMask { paths: vec!["*".into()] }));
-    rpc!(
+    let answer = rpc!(
         call,
         services.update(UpdateServiceRequest {
             service,
@@ -123,6 +129,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
         })
     )
     .await?;
+    warnings.extend(answer.service.unwrap_or_default().notices);
     reply::json(json!({"Warnings": warnings}))
 }
 

@@ -23,7 +23,9 @@ const RULES: [(&str, Rule); 4] = [
 
 pub fn with_usage(volume: &v1::Volume) -> Value {
     let mut value = docker::volume::inspect(volume);
-    value["UsageData"] = json!({"RefCount": volume.used_by.len(), "Size": volume.size});
+    // A bound volume is not dangling, also while its service has no container.
+    let users = volume.used_by.len().max(volume.bound.into());
+    value["UsageData"] = json!({"RefCount": users, "Size": volume.size});
     value
 }
 
@@ -78,7 +80,8 @@ pub async fn prune(call: &Call) -> Reply {
     // Before version 1.42, named volumes were always included.
     let named = filter::flag(call, "all")?.unwrap_or(call.version < 42);
     let mut volumes = all(call, true).await?;
-    volumes.retain(|volume| volume.used_by.is_empty() && (named || volume.anonymous));
+    volumes
+        .retain(|volume| volume.used_by.is_empty() && !volume.bound && (named || volume.anonymous));
     let mut rules = filter::prune_rules("/Labels", "/CreatedAt");
     rules.push(("all", Rule::Applied));
     let (mut removed, mut reclaimed) = (Vec::new(), 0);

@@ -1,5 +1,6 @@
 //! Objects that containers and services have in common.
 
+use weft_client::args::values;
 use weft_proto::v1;
 
 use crate::fields::Fields;
@@ -40,7 +41,7 @@ pub fn mount(fields: &mut Fields<'_>) -> v1::Mount {
             mount.volume_nocopy = volume.get("NoCopy");
             mount.volume_labels = volume.get("Labels");
             mount.volume_options = volume.within("DriverConfig", |driver| {
-                driver.only("Name", "local");
+                mount.volume_driver = values::mount::plugin(&driver.text("Name"));
                 driver.get("Options")
             });
         }),

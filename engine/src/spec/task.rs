@@ -1,7 +1,6 @@
 //! The `ContainerSpec` of a service.
 
-use serde_json::Value;
-use weft_client::{args::values, lenient};
+use weft_client::args::values;
 use weft_proto::v1;
 
 use super::parts;
@@ -26,7 +25,7 @@ pub fn container(fields: &mut Fields<'_>, spec: &mut v1::ContainerSpec) {
     spec.stop_signal = fields.parsed("StopSignal", values::signal).unwrap_or(0);
     spec.stop_grace_period = fields.duration("StopGracePeriod");
     spec.health = parts::health(fields);
-    spec.mounts = fields.list("Mounts", mount);
+    spec.mounts = fields.list("Mounts", parts::mount);
     spec.hosts = fields.each("Hosts", hosts).concat();
     spec.sysctls = fields.get("Sysctls");
     spec.cap_add = fields.words("CapabilityAdd");
@@ -41,18 +40,6 @@ pub fn container(fields: &mut Fields<'_>, spec: &mut v1::ContainerSpec) {
         spec.dns_options = dns.words("Options");
     });
     fields.within("Privileges", |fields| privileges(fields, spec));
-}
-
-fn mount(fields: &mut Fields<'_>) -> v1::Mount {
-    let driver = fields.peek("VolumeOptions", &["DriverConfig", "Name"]);
-    let is_plugin = driver
-        .and_then(|name| name.as_str())
-        .is_some_and(|name| values::mount::driver(name).is_err());
-    if is_plugin && let Some(config) = fields.peek("VolumeOptions", &["DriverConfig"]) {
-        *config = Value::Null;
-        fields.warn("VolumeOptions.DriverConfig", lenient::NO_VOLUME_PLUGINS);
-    }
-    parts::mount(fields)
 }
 
 /// Clients before version 1.44 do not know these settings, so missing ones keep their values.

@@ -30,6 +30,7 @@ use crate::{
     controller::keys,
     manager::{Manager, named},
     store::Status as StoreStatus,
+    volumes::notices,
 };
 
 /// Timeout for reading the links of a node.
@@ -101,8 +102,9 @@ impl NodeService for Api {
         };
         let (id, state) = manager.decide(name, choice).await?;
         let node = resolve::node(&state, &id, None)?;
+        let notices = notices::of_node(&state, &node);
         let node = Some(in_detail(&manager, &state, &node));
-        Ok(Response::new(UpdateNodeResponse { node }))
+        Ok(Response::new(UpdateNodeResponse { node, notices }))
     }
 
     async fn remove(
@@ -131,7 +133,8 @@ impl NodeService for Api {
         let (node_id, state) = manager.decide(name, choice).await?;
         let held = node_id.parse().map_or(0, |id| state.addresses_held_at(id));
         let held = u32::try_from(held).unwrap_or(u32::MAX);
-        Ok(Response::new(RemoveNodeResponse { node_id, held }))
+        let notices = node_id.parse().map_or(Vec::new(), |id| notices::of_removed_node(&state, id));
+        Ok(Response::new(RemoveNodeResponse { node_id, held, notices }))
     }
 
     async fn rotate_key(

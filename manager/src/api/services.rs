@@ -31,6 +31,7 @@ use crate::{
     ids::{IdSource, SeededIds},
     manager::named,
     templates,
+    volumes::notices,
 };
 
 #[tonic::async_trait]
@@ -47,7 +48,7 @@ impl ServiceService for Api {
         let wire = spec.unwrap_or_default();
         let choice = |state: &State, ids: &mut dyn IdSource| create(state, &wire, ids);
         let (id, state) = manager.decide(name, choice).await?;
-        let service = Some(shown(&state, &id)?);
+        let service = Some(changed(&state, &id)?);
         Ok(Response::new(CreateServiceResponse { service }))
     }
 
@@ -91,7 +92,7 @@ impl ServiceService for Api {
             requested_update(state, &service, &request)
         };
         let (id, state) = manager.decide(name, choice).await?;
-        let service = Some(shown(&state, &id)?);
+        let service = Some(changed(&state, &id)?);
         Ok(Response::new(UpdateServiceResponse { service }))
     }
 
@@ -122,7 +123,7 @@ impl ServiceService for Api {
             update(state, &service, previous.clone(), version, UpdateKind::Rollback)
         };
         let (id, state) = manager.decide(name, choice).await?;
-        let service = Some(shown(&state, &id)?);
+        let service = Some(changed(&state, &id)?);
         Ok(Response::new(RollbackServiceResponse { service }))
     }
 
@@ -133,11 +134,14 @@ impl ServiceService for Api {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
         let RemoveServiceRequest { service, .. } = request.into_inner();
+        let mut notices = Vec::new();
         let choice = |state: &State, _: &mut dyn IdSource| {
-            Ok(Command::RemoveService { id: resolve::service(state, &service)?.id })
+            let service = resolve::service(state, &service)?;
+            notices = notices::of_removed_service(state, &service);
+            Ok(Command::RemoveService { id: service.id })
         };
         let (service_id, _) = manager.decide(name, choice).await?;
-        Ok(Response::new(RemoveServiceResponse { service_id }))
+        Ok(Response::new(RemoveServiceResponse { service_id, notices }))
     }
 
     async fn logs(
@@ -192,6 +196,12 @@ pub(super) fn requested_update(
 fn shown(state: &State, text: &str) -> Result<v1::Service, Status> {
     let service = resolve::service(state, text)?;
     Ok(to_wire(state, &service))
+}
+
+/// Like [`shown`], for the answer to a change.
+fn changed(state: &State, text: &str) -> Result<v1::Service, Status> {
+    let service = resolve::service(state, text)?;
+    Ok(v1::Service { notices: notices::of_service(state, &service), ..to_wire(state, &service) })
 }
 
 /// Parses and validates a spec, with its networks looked up by name.

@@ -1,123 +1,16 @@
 //! Keeps tasks on the nodes that have the data of their volumes.
-#![expect(dead_code, reason = "the scheduler does not ask yet")]
+#![expect(dead_code, unused_imports, reason = "the scheduler does not ask yet")]
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use weft_model::{
     Command, Desired, NodeId, Service, State, Task, TaskId,
     object::{NodeState, Slot, VolumeBinding, VolumeMark, VolumeStage},
-    spec::Mount,
 };
 
 use super::draft::Draft;
-use crate::volumes::{
-    BINDINGS, Use, copies, has_started, needs_binding, node_name, used_by_any_on, used_on, uses,
-};
-
-/// The nodes on which a task finds its data.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Home {
-    Anywhere,
-    Node { node: NodeId, volume: String },
-    Nowhere { reason: String, hint: String },
-}
-
-/// Returns where a task of the service's current spec may run in this slot.
-pub(super) fn home(state: &State, service: &Service, slot: Slot) -> Home {
-    let container = &service.spec.container;
-    if let Some(driver) = container.mounts.iter().find_map(Mount::missing_driver) {
-        return Home::Nowhere {
-            reason: format!("missing plugin: no node has the volume driver {driver}"),
-            hint: "use the driver local; its options can mount NFS or another file system".into(),
-        };
-    }
-    let mut found = Home::Anywhere;
-    for usage in uses(state, service, container, slot) {
-        match (&found, home_of(state, service, slot, &usage)) {
-            (_, Home::Anywhere) => {}
-            (Home::Node { node: first, volume: one }, Home::Node { node, volume }) => {
-                if *first != node {
-                    let (first, second) = (node_name(state, *first), node_name(state, node));
-                    return Home::Nowhere {
-                        reason: format!("volume {one} is on {first}, but {volume} is on {second}"),
-                        hint: format!(
-                            "copy {volume} to {first}, then: weft volume bind {volume} {first}; or \
-                             give up its data: weft volume forget {volume}"
-                        ),
-                    };
-                }
-            }
-            (_, nowhere @ Home::Nowhere { .. }) => return nowhere,
-            (_, node @ Home::Node { .. }) => found = node,
-        }
-    }
-    found
-}
-
-fn home_of(state: &State, service: &Service, slot: Slot, usage: &Use) -> Home {
-    let name = &usage.name;
-    if let Some(binding) = state.binding(name) {
-        return on_member(state, name, binding.node, &binding.hostname);
-    }
-    if !needs_binding(state, service, usage) {
-        return Home::Anywhere;
-    }
-    let mut nodes = used_on(state, service, Some(slot), name);
-    if nodes.is_empty() || !usage.is_sole {
-        nodes = used_by_any_on(state, name);
-    }
-    if nodes.is_empty() {
-        nodes = copies(state, name);
-    }
-    // A constraint is the user's choice among several copies.
-    let allowed = |id: &&NodeId| {
-        let constraints = &service.spec.placement.constraints;
-        state.node(**id).is_some_and(|node| constraints.iter().all(|it| it.allows(node)))
-    };
-    let chosen: Vec<_> = nodes.iter().filter(allowed).collect();
-    match (&Vec::from_iter(&nodes)[..], &chosen[..]) {
-        ([], _) => Home::Anywhere,
-        ([node], _) | (_, [node]) => on_member(state, name, **node, &node.short()),
-        // Neither a reader nor one of several replicas prefers any copy.
-        _ if !usage.is_sole || !usage.writes => Home::Anywhere,
-        _ => {
-            let mut names: Vec<_> = nodes.iter().map(|node| node_name(state, *node)).collect();
-            names.sort();
-            Home::Nowhere {
-                reason: format!("volume {name} has data on several nodes: {}", names.join(", ")),
-                hint: match state.supports(BINDINGS) {
-                    true => format!("choose one: weft volume bind {name} NODE"),
-                    false => "choose one with --constraint-add node.hostname==NODE".to_owned(),
-                },
-            }
-        }
-    }
-}
-
-fn on_member(state: &State, volume: &str, node: NodeId, hostname: &str) -> Home {
-    if state.node(node).is_some() {
-        return Home::Node { node, volume: volume.to_owned() };
-    }
-    Home::Nowhere {
-        reason: format!("volume {volume} is on {hostname}, which was removed from the cluster"),
-        hint: match state.supports(BINDINGS) {
-            true => format!(
-                "if a node has the data: weft volume bind {volume} NODE; to start without it: \
-                 weft volume forget {volume}"
-            ),
-            false => "to start without the data, scale the service to 0 and back".to_owned(),
-        },
-    }
-}
-
-/// Returns whether the task of a slot writes a volume that is bound or will be, so that two tasks of
-/// the slot must never run at once.
-pub(super) fn is_exclusive(state: &State, service: &Service, slot: Slot) -> bool {
-    uses(state, service, &service.spec.container, slot).iter().any(|usage| {
-        usage.writes
-            && (state.binding(&usage.name).is_some() || needs_binding(state, service, usage))
-    })
-}
+use crate::volumes::{BINDINGS, has_started, needs_binding, used_by_any_on, used_on, uses};
+pub(super) use crate::volumes::{Home, home, is_exclusive};
 
 /// Binds the volumes of a task to the node that it is about to be assigned to.
 pub(super) fn bind(draft: &mut Draft, task: &Task, node: NodeId) {
@@ -153,6 +46,9 @@ pub(super) fn run(draft: &mut Draft) {
     for binding in unsettled.cloned().collect::<Vec<_>>() {
         settle(draft, &binding);
     }
+    if draft.scope.is_none() {
+        follow_rejoined_nodes(draft);
+    }
     let mut services = draft.services();
     services.retain(|service| !service.spec.container.mounts.is_empty());
     if !services.is_empty() && draft.state().supports(BINDINGS) {
@@ -164,7 +60,7 @@ pub(super) fn run(draft: &mut Draft) {
 fn is_mounted(state: &State, binding: &VolumeBinding) -> bool {
     state
         .node(binding.node)
-        .is_some_and(|it| it.description.volumes.mounted.contains(&binding.name))
+        .is_some_and(|it| it.description.volumes.mounted.contains_key(&binding.name))
 }
 
 fn settle(draft: &mut Draft, binding: &VolumeBinding) {
@@ -184,6 +80,21 @@ fn settle(draft: &mut Draft, binding: &VolumeBinding) {
             draft.decide(Command::Stop { task: task.id, desired: Desired::Shutdown });
         }
         draft.decide(Command::UnbindVolume { name, forget: BTreeSet::new() });
+    }
+}
+
+/// Moves bindings from removed nodes to the nodes that have those very volumes: a machine that joins
+/// again has a new ID.
+fn follow_rejoined_nodes(draft: &mut Draft) {
+    let state = draft.state().clone();
+    for binding in state.bindings().filter(|binding| state.node(binding.node).is_none()) {
+        let (name, mark) = (binding.name.clone(), binding.mark);
+        let having =
+            state.nodes().map(|node| (node.id, node.description.volumes.filled.get(&name)));
+        let having: Vec<_> = having.filter(|(_, it)| *it == Some(&mark.generation)).collect();
+        if let [(node, _)] = having[..] {
+            draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });
+        }
     }
 }
 

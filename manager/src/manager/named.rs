@@ -6,12 +6,13 @@ use tonic::Status;
 use weft_model::{Digest, Named};
 use weft_proto::Message;
 use weft_proto::v1::{
-    ClientCertificateRequest, CreateNetworkRequest, CreatePolicyRequest, CreateSecretRequest,
-    CreateServiceRequest, DeployStackRequest, JoinTokenRequest, PruneNetworksRequest,
-    PruneSecretsRequest, RemoveNetworkRequest, RemoveNodeRequest, RemovePolicyRequest,
-    RemoveSecretRequest, RemoveServiceRequest, RemoveStackRequest, RevokeClientCertificateRequest,
-    RollbackServiceRequest, RotateKeyRequest, RotateRootRequest, UnlockKeyRequest,
-    UpdateClusterRequest, UpdateNodeRequest, UpdateSecretRequest, UpdateServiceRequest,
+    BindVolumeRequest, ClientCertificateRequest, CreateNetworkRequest, CreatePolicyRequest,
+    CreateSecretRequest, CreateServiceRequest, DeployStackRequest, ForgetVolumeRequest,
+    JoinTokenRequest, PruneNetworksRequest, PruneSecretsRequest, RemoveNetworkRequest,
+    RemoveNodeRequest, RemovePolicyRequest, RemoveSecretRequest, RemoveServiceRequest,
+    RemoveStackRequest, RevokeClientCertificateRequest, RollbackServiceRequest, RotateKeyRequest,
+    RotateRootRequest, UnlockKeyRequest, UpdateClusterRequest, UpdateNodeRequest,
+    UpdateSecretRequest, UpdateServiceRequest,
 };
 
 use super::parse_request_id;
@@ -38,12 +39,14 @@ macro_rules! requests {
 }
 
 requests!(
+    BindVolumeRequest,
     ClientCertificateRequest,
     CreateNetworkRequest,
     CreateSecretRequest,
     CreatePolicyRequest,
     CreateServiceRequest,
     DeployStackRequest,
+    ForgetVolumeRequest,
     JoinTokenRequest,
     PruneNetworksRequest,
     PruneSecretsRequest,

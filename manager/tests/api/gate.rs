@@ -76,6 +76,7 @@ fn allowed(path: &str) -> &'static str {
         | ("weft.v1.NodeService", "List" | "Get" | "Links")
         | ("weft.v1.NetworkService" | "weft.v1.LocalNetworkService", "List" | "Get")
         | ("weft.v1.PolicyService", "List")
+        | ("weft.v1.BindingService", "List" | "Locate")
         | ("weft.v1.ServiceService", "List" | "Get" | "Logs")
         | ("weft.v1.SecretService", "List" | "Get")
         | ("weft.v1.TaskService", "List" | "Get")
@@ -91,6 +92,7 @@ fn allowed(path: &str) -> &'static str {
         ("weft.v1.JoinService", _) => "LMWCA",
         ("weft.v1.RaftService" | "weft.v1.AgentService" | "weft.v1.RecoveryService", _) => "M",
         ("weft.v1.ImageDirectoryService", _) | ("weft.v1.ImagePeerService", "ReadBlob") => "MW",
+        ("weft.v1.BindingService", "Release") => "MW",
         ("weft.v1.ImagePeerService", _) => "M",
         ("weft.v1.ContainerLayerService", "DiskUsage") => "LMCV",
         ("grpc.health.v1.Health", _) => "LMWCV",

@@ -1,8 +1,12 @@
 //! Bindings of volumes to the nodes that have their data.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    hash::Hasher,
+};
 
 use serde::{Deserialize, Serialize};
+use siphasher::sip::SipHasher24;
 
 use super::Meta;
 use crate::id::{NodeId, TaskId};
@@ -43,13 +47,23 @@ pub enum VolumeStage {
 /// The named volumes of a node that matter to the placement of tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeVolumes {
-    /// Volumes with files on the node's disk.
-    pub filled: BTreeSet<String>,
-    /// Volumes that mount another file system, such as NFS.
-    pub mounted: BTreeSet<String>,
+    /// Volumes with files on the node's disk, and their generations; 0: never bound.
+    pub filled: BTreeMap<String, u64>,
+    /// Volumes that mount another file system, such as NFS, and the digests of their options.
+    pub mounted: BTreeMap<String, u64>,
 }
 
 impl NodeVolumes {
     /// Maximum number of names of each kind that a node reports.
     pub const MAX: usize = 1_024;
+
+    /// Returns a number that stands for the options of a volume, which may contain a password.
+    pub fn digest(options: &BTreeMap<String, String>) -> u64 {
+        let mut hasher = SipHasher24::new();
+        for text in options.iter().flat_map(|(key, value)| [key, value]) {
+            hasher.write(text.as_bytes());
+            hasher.write(&[0]);
+        }
+        hasher.finish()
+    }
 }

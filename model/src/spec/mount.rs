@@ -11,6 +11,8 @@ use crate::schema::is_default;
 const MODE_MAX: u32 = 0o7777;
 /// Maximum length of a volume's name.
 const VOLUME_NAME_MAX: usize = 255;
+/// Label of a volume that stands for the [`VolumeScope`] of its mount, which Docker's API lacks.
+pub const SCOPE_LABEL: &str = "weft.scope";
 /// Resources of setrlimit(2), as Docker names them.
 pub const ULIMITS: [&str; 15] = [
     "core",

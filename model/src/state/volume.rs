@@ -94,7 +94,8 @@ impl State {
     /// Lets a later volume count where a node has removed a forgotten one.
     pub(super) fn note_removed_volumes(&mut self, node: NodeId, now: &NodeVolumes) {
         let Some(before) = self.node(node).cloned() else { return };
-        for name in before.description.volumes.filled.difference(&now.filled) {
+        let had = before.description.volumes.filled.keys();
+        for name in had.filter(|name| !now.filled.contains_key(*name)) {
             self.unforget(name, node);
         }
     }

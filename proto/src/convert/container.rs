@@ -5,7 +5,7 @@ use std::time::Duration;
 use weft_model::secret::SecretKind;
 use weft_model::spec::{
     Access, CgroupOptions, ContainerSpec, Health, HealthTest, Invalid, Limits, LogConfig,
-    LogDriver, Missing, Mount, Namespace, Propagation, Ulimit, VolumeScope,
+    LogDriver, Missing, Mount, Namespace, Propagation, SCOPE_LABEL, Ulimit, VolumeScope,
 };
 
 use super::{secret, value};
@@ -274,12 +274,18 @@ fn mount_of(wire: &v1::Mount) -> Result<Mount, Invalid> {
             access,
             nocopy: wire.volume_nocopy,
             options: value::map(wire.volume_options.clone()),
-            labels: value::map(wire.volume_labels.clone()),
+            labels: wire
+                .volume_labels
+                .clone()
+                .into_iter()
+                .filter(|(key, _)| key != SCOPE_LABEL)
+                .collect(),
             driver: match wire.volume_driver.as_str() {
                 "local" => String::new(),
                 other => other.to_owned(),
             },
-            scope: match wire.volume_scope.as_str() {
+            scope: match wire.volume_labels.get(SCOPE_LABEL).unwrap_or(&wire.volume_scope).as_str()
+            {
                 "" | "cluster" => VolumeScope::Cluster,
                 "node" => VolumeScope::Node,
                 other => {

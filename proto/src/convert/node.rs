@@ -1,6 +1,6 @@
 //! Conversion of nodes and their descriptions.
 
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::{collections::BTreeMap, net::SocketAddr};
 
 use weft_model::{
     Engine, Node, Rotation, Tunnel,
@@ -155,8 +155,8 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         nano_cpus: description.nano_cpus,
         memory_bytes: description.memory,
         used_prefixes: description.used_prefixes.iter().map(ToString::to_string).collect(),
-        filled_volumes: description.volumes.filled.iter().cloned().collect(),
-        mounted_volumes: description.volumes.mounted.iter().cloned().collect(),
+        filled_volumes: description.volumes.filled.clone(),
+        mounted_volumes: description.volumes.mounted.clone(),
         certificate_expires_at: description.certificate_expires.map(value::timestamp),
         no_ipv6: description.no_ipv6,
         machine: description.machine.clone(),
@@ -203,8 +203,8 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
             .map(|text| value::prefix("used prefix", text))
             .collect::<Result<_, _>>()?,
         volumes: NodeVolumes {
-            filled: volume_names(&wire.filled_volumes)?,
-            mounted: volume_names(&wire.mounted_volumes)?,
+            filled: volumes(&wire.filled_volumes)?,
+            mounted: volumes(&wire.mounted_volumes)?,
         },
         certificate_expires: wire.certificate_expires_at.as_ref().map(value::time),
         no_ipv6: wire.no_ipv6,
@@ -219,9 +219,9 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
     })
 }
 
-fn volume_names(names: &[String]) -> Result<BTreeSet<String>, Invalid> {
-    let checked = |name: &String| check_volume_name(name).map(|()| name.clone());
-    names.iter().take(NodeVolumes::MAX).map(checked).collect()
+fn volumes(wire: &BTreeMap<String, u64>) -> Result<BTreeMap<String, u64>, Invalid> {
+    let kept = wire.iter().take(NodeVolumes::MAX);
+    kept.map(|(name, value)| check_volume_name(name).map(|()| (name.clone(), *value))).collect()
 }
 
 /// Accepts a short text that can be shown in tables.
@@ -249,7 +249,10 @@ mod tests {
             nano_cpus: 2_000_000_000,
             memory: 1 << 30,
             used_prefixes: ["10.0.0.0/24".parse().unwrap()].into(),
-            volumes: NodeVolumes { filled: ["db".into()].into(), mounted: ["nfs".into()].into() },
+            volumes: NodeVolumes {
+                filled: [("db".into(), 7)].into(),
+                mounted: [("nfs".into(), 9)].into(),
+            },
             certificate_expires: Some(weft_model::Time(1_900_000_000_000)),
             no_ipv6: true,
             machine: "0123456789abcdef".into(),

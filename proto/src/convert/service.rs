@@ -263,6 +263,7 @@ pub fn service(state: &State, service: &Service) -> v1::Service {
         spec_version: service.spec_version,
         stuck: None,
         warnings: port::conflicts(&service.spec.ports, state.nodes().map(|node| &**node)),
+        notices: Vec::new(),
         defaults: Some(defaults(&service.spec)),
     }
 }

@@ -60,3 +60,4 @@ mod stored;
 mod updates;
 mod upgrade;
 mod vip;
+mod volumes;

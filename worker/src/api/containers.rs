@@ -215,6 +215,7 @@ impl ContainerService for Containers {
             request.into_inner();
         let (local, request) = (Arc::clone(self.sources.local()?), named(&request_id)?);
         let spec = spec.unwrap_or_default();
+        let mut warnings = super::volumes::ignored_options(&self.sources, &spec).await;
         let read = |spec: &v1::RunSpec, state: &State| run::spec_of(spec, &Resolver(state));
         let create = async move {
             let made = local.create(request, spec, read).await?;
@@ -226,7 +227,7 @@ impl ContainerService for Containers {
         let made = run_detached(create).await?;
         let (container_id, name) = (made.id.to_string(), made.name);
         let platform = made.platform.filter(|_| !platform_chosen);
-        let warnings = platform.iter().filter_map(platform_warning).collect();
+        warnings.extend(platform.iter().filter_map(platform_warning));
         Ok(Response::new(v1::CreateContainerResponse { container_id, name, warnings }))
     }
 

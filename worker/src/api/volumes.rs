@@ -1,12 +1,16 @@
 //! Service for the volumes of this node.
 
+use std::collections::BTreeSet;
+
 use tonic::{Code, Request, Response, Status};
 use weft_proto::{
     convert::{
         environment::shown_to,
         status::{hinted, invalid},
     },
-    v1::{self, volume_service_server::VolumeService},
+    v1::{
+        self, binding_service_client::BindingServiceClient, volume_service_server::VolumeService,
+    },
 };
 
 use super::{RetryCache, Sources};
@@ -46,12 +50,31 @@ impl Volumes {
         done.map_err(|error| Status::internal(error.to_string()))?.map_err(status)
     }
 
+    /// Returns the names of the volumes that are bound to this node.
+    fn bound(&self) -> BTreeSet<String> {
+        volumes::bound(&self.sources.assigned.borrow().1).into_keys().collect()
+    }
+
+    /// Frees the binding of a volume, whose next task would otherwise fail. Returns whether it had one.
+    async fn release(&self, name: &str) -> Result<bool, Status> {
+        let leader = self.sources.local.as_ref().and_then(|local| local.backend.leader());
+        let Some(leader) = leader.filter(|_| self.bound().contains(name)) else { return Ok(false) };
+        let release = |channel| async move {
+            let request = v1::ReleaseVolumeRequest { name: name.to_owned() };
+            BindingServiceClient::new(channel).release(request).await
+        };
+        leader.call_any(release).await.map(|_| true).map_err(|status| {
+            let text = format!("remove {name}: cannot free its binding: {}", status.message());
+            hinted(status.code(), text, Some("try again when the managers can be reached"))
+        })
+    }
+
     /// Removes a volume unless a container uses it. Returns the bytes of its files, or `None` if there
     /// is no such volume.
     async fn remove_one(&self, name: &str) -> Result<Option<u64>, Status> {
         let locked = name.to_owned();
         let Some(volume) = self.blocking(move |volumes| volumes.lock(&locked)).await? else {
-            return Ok(None);
+            return Ok(self.release(name).await?.then_some(0));
         };
         // With the lock, because a new container creates its volumes after its configuration.
         let usage = self.sources.usage().await?;
@@ -60,6 +83,7 @@ impl Volumes {
             let text = format!("remove {name}: volume is in use - [{}]", users.join(", "));
             return Err(hinted(Code::FailedPrecondition, text, Some("remove the container first")));
         }
+        self.release(name).await?;
         let remove = move |_: &volumes::Volumes| {
             let size = volume.size();
             volume.remove().map(|()| Some(size))
@@ -67,14 +91,19 @@ impl Volumes {
         self.blocking(remove).await
     }
 
-    /// Removes the anonymous volumes that no container uses, and with `all` the named ones.
+    /// Removes the anonymous volumes that no container uses, and with `all` the named ones. Bound
+    /// volumes stay: their services may only be between two tasks.
     async fn remove_unused(&self, all: bool) -> Result<v1::PruneVolumesResponse, Status> {
         let usage = self.sources.usage().await?;
-        let (mut removed, mut reclaimed) = (Vec::new(), 0);
+        let (mut removed, mut bound, mut reclaimed) = (Vec::new(), Vec::new(), 0);
         for volume in self.blocking(volumes::Volumes::list).await? {
             let unused = usage.of_volume(&volume.name).next().is_none();
             // The files of a volume with options are elsewhere.
             if !unused || !volume.options.is_empty() || !(all || volume.is_anonymous()) {
+                continue;
+            }
+            if self.bound().contains(&volume.name) {
+                bound.push(volume.name);
                 continue;
             }
             match self.remove_one(&volume.name).await {
@@ -87,7 +116,7 @@ impl Volumes {
                 Err(status) => return Err(status),
             }
         }
-        Ok(v1::PruneVolumesResponse { removed, reclaimed })
+        Ok(v1::PruneVolumesResponse { removed, reclaimed, bound })
     }
 }
 
@@ -106,7 +135,7 @@ impl VolumeService for Volumes {
         let create = async {
             let create = move |volumes: &volumes::Volumes| volumes.create(&name, &labels, &options);
             let volume = self.blocking(create).await?;
-            let volume = Some(shown(volume, &self.sources.usage().await?, 0));
+            let volume = Some(shown(volume, &self.sources.usage().await?, &self.bound(), 0));
             Ok(v1::CreateVolumeResponse { volume })
         };
         self.retries.once(&request.request_id, &request, create).await.map(Response::new)
@@ -122,7 +151,8 @@ impl VolumeService for Volumes {
             Ok(all.map(|volume| (size(&volume, sizes), volume)).collect::<Vec<_>>())
         };
         let (all, usage) = (self.blocking(list).await?, self.sources.usage().await?);
-        let volumes = all.into_iter().map(|(size, volume)| shown(volume, &usage, size));
+        let bound = self.bound();
+        let volumes = all.into_iter().map(|(size, volume)| shown(volume, &usage, &bound, size));
         let volumes = shown_to(request.extensions(), volumes.collect::<Vec<_>>());
         Ok(Response::new(v1::ListVolumesResponse { volumes }))
     }
@@ -137,7 +167,7 @@ impl VolumeService for Volumes {
             Ok((size(&volume, Sizes::Count), volume))
         };
         let (size, volume) = self.blocking(get).await?;
-        let volume = shown(volume, &self.sources.usage().await?, size);
+        let volume = shown(volume, &self.sources.usage().await?, &self.bound(), size);
         let volume = Some(shown_to(&caller, volume));
         Ok(Response::new(v1::GetVolumeResponse { volume }))
     }
@@ -168,14 +198,32 @@ impl VolumeService for Volumes {
     }
 }
 
+/// Returns a warning for each mount whose volume exists with other options than it asks for.
+pub(super) async fn ignored_options(sources: &Sources, spec: &v1::RunSpec) -> Vec<String> {
+    let mounts = spec.container.iter().flat_map(|container| &container.mounts);
+    let mounts: Vec<_> = mounts.filter(|mount| !mount.volume_options.is_empty()).cloned().collect();
+    if mounts.is_empty() {
+        return Vec::new();
+    }
+    let volumes = volumes::Volumes::new(&sources.state_dir);
+    let warning = move |mount: v1::Mount| {
+        let name =
+            volumes.get(&mount.source).ok().filter(|it| it.options != mount.volume_options)?.name;
+        Some(format!("volume {name} exists with other options, which stay in effect"))
+    };
+    let compare = tokio::task::spawn_blocking(|| mounts.into_iter().filter_map(warning).collect());
+    compare.await.unwrap_or_default()
+}
+
 fn size(volume: &Volume, sizes: Sizes) -> u64 {
     if sizes == Sizes::Count { volume.size() } else { 0 }
 }
 
-fn shown(volume: Volume, usage: &Usage, size: u64) -> v1::Volume {
+fn shown(volume: Volume, usage: &Usage, bound: &BTreeSet<String>, size: u64) -> v1::Volume {
     let name = |one: &Use| one.name.clone();
     v1::Volume {
         anonymous: volume.is_anonymous(),
+        bound: bound.contains(&volume.name),
         used_by: usage.of_volume(&volume.name).map(name).collect(),
         mountpoint: volume.mountpoint.display().to_string(),
         created: Some(volume.created.into()),
@@ -190,7 +238,9 @@ fn status(error: Error) -> Status {
     match &error {
         Error::Invalid(error) => invalid(error),
         Error::NotFound { .. } => Status::not_found(error.to_string()),
-        Error::Mounted { .. } => Status::failed_precondition(error.to_string()),
+        Error::Mounted { .. } | Error::Lost { .. } | Error::Outdated { .. } => {
+            Status::failed_precondition(error.to_string())
+        }
         Error::Io { .. } | Error::Mount { .. } | Error::Fill { .. } => {
             Status::internal(chain(&error))
         }

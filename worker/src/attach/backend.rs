@@ -67,6 +67,11 @@ pub trait AttachmentBackend: Send + Sync + 'static {
     /// Sets the certificate for the managers; `None` outside of a cluster.
     fn set_identity(&self, identity: Option<LiveIdentity>);
 
+    /// Returns the client for other calls to the managers, if the host has one.
+    fn leader(&self) -> Option<&Leader> {
+        None
+    }
+
     /// Returns the routers, if the host can have any.
     fn routers(&self) -> Option<&Routers> {
         None
@@ -128,6 +133,10 @@ impl AttachmentBackend for LiveBackend {
 
     fn set_identity(&self, identity: Option<LiveIdentity>) {
         self.leader.set_identity(identity);
+    }
+
+    fn leader(&self) -> Option<&Leader> {
+        Some(&self.leader)
     }
 
     fn routers(&self) -> Option<&Routers> {

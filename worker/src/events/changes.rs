@@ -86,6 +86,15 @@ pub fn cluster_changed(before: &State, after: &State) {
             change.publish("network", network.id, &network.spec.name, network, |_| Vec::new());
         }
     }
+    for Pair { old, new } in before.changed_bindings(after) {
+        // The stages of a binding are of no interest.
+        let is_same = old.zip(new).is_some_and(|(old, new)| old.node == new.node);
+        for (action, binding) in [("unbind", old), ("bind", new)] {
+            let Some(binding) = binding.filter(|_| !is_same) else { continue };
+            let attributes = [("name", binding.name.as_str()), ("node", &binding.hostname)];
+            publish_in(SWARM, "volume", action, binding.name.clone(), &attributes);
+        }
+    }
     for kind in [SecretKind::Secret, SecretKind::Config] {
         for (secret, change) in changes(before.secrets(kind), after.secrets(kind), |it| it.id) {
             change.publish(kind.word(), secret.id, &secret.spec.name, secret, |_| Vec::new());

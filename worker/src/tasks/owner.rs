@@ -250,6 +250,8 @@ impl Owner for TaskOwner<'_> {
         let endpoints = endpoints.ok_or_else(|| {
             Abort::failed("the addresses of the task are missing from the assignments of this node")
         })?;
+        let claimed = context.volumes.claim_all(&task.container.mounts, &assigned).await;
+        claimed.map_err(|error| Abort::failed(chain(&error)))?;
         let config = make::config(task, image, &endpoints, &context.host.now());
         Ok(Launch { config: Some(config), secrets })
     }

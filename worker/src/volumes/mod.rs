@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! STATE/volumes/NAME/_data        the files
-//!                    volume.json  labels, options, time of creation
+//!                    volume.json  labels, options, time of creation, generation
 //!                    fill         files of the image that are being moved to _data
 //!                    users.json   for a tmpfs: the processes that have it mounted
 //! ```
@@ -12,20 +12,22 @@
 //! the device's files.
 
 mod copy;
+mod fill;
+mod mark;
 mod record;
+mod summary;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use weft_model::object::NodeVolumes;
 use weft_model::spec::{Invalid, Mount, check_volume_name};
 
 pub(crate) use copy::attributes as copy_attributes;
+pub use mark::bound;
 use record::Record;
 
 /// Label of volumes that were created without a name (Docker's).
@@ -33,10 +35,6 @@ pub const ANONYMOUS: &str = "com.docker.volume.anonymous";
 const DIRECTORY: &str = "volumes";
 const DATA: &str = "_data";
 const RECORD: &str = "volume.json";
-/// Complete copy of the image's files.
-const FILL: &str = "fill";
-/// Incomplete copy.
-const NEW_FILL: &str = "fill.new";
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -66,6 +64,16 @@ pub enum Error {
     },
     #[error("another file system is mounted at {path:?}: unmount it first")]
     Mounted { path: PathBuf },
+    #[error(
+        "volume {name} is missing on its node; restore it and run `weft volume bind {name} NODE`, \
+         or start without its data: weft volume forget {name}"
+    )]
+    Lost { name: String },
+    #[error(
+        "volume {name} on this node is not the one that its tasks have used; to use it anyway: \
+         weft volume bind {name} NODE"
+    )]
+    Outdated { name: String },
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
@@ -82,6 +90,8 @@ pub struct Volume {
     /// `type`, `device` and `o`, as for mount(8).
     pub options: BTreeMap<String, String>,
     pub created: SystemTime,
+    /// Generation of its last binding; 0: it was never bound.
+    pub generation: u64,
 }
 
 impl Volume {
@@ -193,33 +203,20 @@ impl Volumes {
         Ok(all)
     }
 
-    /// Returns the volumes that the managers must know to place tasks.
-    pub fn summary(&self) -> NodeVolumes {
-        let mut summary = NodeVolumes::default();
-        let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
-        let names: BTreeSet<_> =
-            entries.filter_map(|it| it.file_name().into_string().ok()).collect();
-        for name in names.into_iter().filter(|name| check_volume_name(name).is_ok()) {
-            let kind = match self.get(&name) {
-                Ok(volume) if volume.is_anonymous() => continue,
-                Ok(volume) if !volume.options.is_empty() => &mut summary.mounted,
-                // The files count even if their record is damaged.
-                _ if is_empty(&self.data(&name)).is_ok_and(|empty| !empty) => &mut summary.filled,
-                _ => continue,
-            };
-            if kind.len() < NodeVolumes::MAX {
-                kind.insert(name);
-            }
-        }
-        summary
-    }
-
     /// Removes what calls that a crash interrupted have left.
     pub fn remove_leftovers(&self) {
         let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
-        for entry in entries.filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"."))
-        {
-            drop(Removed(entry.path()));
+        for entry in entries {
+            let (path, partial) = (entry.path(), entry.path().join(fill::NEW_FILL));
+            if entry.file_name().as_encoded_bytes().starts_with(b".") {
+                drop(Removed(path));
+            } else if partial.exists()
+                // A container that an earlier daemon is creating may still be copying.
+                && let Ok(held) = File::open(&path)
+                && held.try_lock().is_ok()
+            {
+                drop(Removed(partial));
+            }
         }
     }
 
@@ -276,46 +273,6 @@ impl Locked {
         self.volume.size()
     }
 
-    /// Copies a directory of the image to an empty volume, with the directory's owner and mode. After
-    /// a crash the next call continues.
-    ///
-    /// # Errors
-    /// If a file cannot be copied.
-    pub fn fill(&self, source: &Path) -> Result<(), Error> {
-        let fill = || -> io::Result<()> {
-            // The entries are moved, not the directory: another container may have it mounted.
-            let (data, mut beside) = (self.data(), self.path.clone());
-            if fs::metadata(data)?.dev() != fs::metadata(&beside)?.dev()
-                || !self.options().is_empty()
-            {
-                beside = data.join(".weft");
-            }
-            let (new, done) = (beside.join(NEW_FILL), beside.join(FILL));
-            copy::remove(&new)?;
-            if !done.exists() {
-                if !is_empty(data)? {
-                    return Ok(());
-                }
-                DirBuilder::new().recursive(true).create(&beside)?;
-                if copy::tree(source, &new)? > 0 {
-                    nix::unistd::syncfs(File::open(&new)?)?;
-                }
-                fs::rename(&new, &done)?;
-            }
-            for entry in fs::read_dir(&done)? {
-                let entry = entry?;
-                fs::rename(entry.path(), data.join(entry.file_name()))?;
-            }
-            copy::attributes(&done, data)?;
-            fs::remove_dir(&done)?;
-            if beside != self.path {
-                fs::remove_dir(&beside)?;
-            }
-            Ok(())
-        };
-        fill().map_err(|source| Error::Fill { path: self.data().to_owned(), source })
-    }
-
     /// Removes the volume.
     ///
     /// # Errors
@@ -346,15 +303,6 @@ impl Drop for Removed {
 
 fn announce(action: &str, name: &str) {
     crate::events::publish("volume", action, name, &[("driver", "local")]);
-}
-
-fn is_empty(data: &Path) -> io::Result<bool> {
-    for entry in fs::read_dir(data)? {
-        if entry?.file_name() != OsStr::new(".weft") {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 fn sync(directory: &Path) -> io::Result<()> {

@@ -19,6 +19,12 @@ pub(super) struct Record {
     labels: BTreeMap<String, String>,
     #[serde(default)]
     options: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) generation: u64,
+}
+
+fn is_zero(generation: &u64) -> bool {
+    *generation == 0
 }
 
 impl Record {
@@ -28,7 +34,7 @@ impl Record {
     ) -> Self {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let created = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-        Self { created, labels: labels.clone(), options: options.clone() }
+        Self { created, labels: labels.clone(), options: options.clone(), generation: 0 }
     }
 
     /// Returns `None` if there is no file.
@@ -54,6 +60,7 @@ impl Record {
             mountpoint,
             labels: self.labels,
             options: self.options,
+            generation: self.generation,
             created: created.unwrap_or(SystemTime::UNIX_EPOCH),
         }
     }

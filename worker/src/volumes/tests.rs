@@ -2,6 +2,9 @@
 
 use std::os::unix::fs::{chown, symlink};
 
+use weft_model::object::{VolumeMark, VolumeStage};
+
+use super::fill::{FILL, NEW_FILL};
 use super::*;
 
 fn volumes() -> (tempfile::TempDir, Volumes) {
@@ -104,4 +107,64 @@ fn anonymous_volumes_are_named_once() {
     let named = mounts.clone();
     name_anonymous(&mut mounts);
     assert_eq!(mounts, named);
+}
+
+#[test]
+fn failed_fill_leaves_no_partial_copy() {
+    let (dir, volumes) = volumes();
+    volumes.create("db", &map(&[]), &map(&[])).unwrap();
+    let volume = volumes.lock("db").unwrap().unwrap();
+    let partial = volume.path.join(NEW_FILL);
+    assert!(matches!(volume.fill(&dir.path().join("missing")), Err(Error::Fill { .. })));
+    assert!(!partial.exists());
+
+    fs::create_dir(&partial).unwrap();
+    volumes.remove_leftovers();
+    assert!(partial.exists(), "the holder of the lock is still copying");
+    drop(volume);
+    volumes.remove_leftovers();
+    assert!(!partial.exists());
+}
+
+#[test]
+fn share_is_filled_once_by_several_nodes() {
+    const FILES: usize = 300;
+    let dir = tempfile::tempdir().unwrap();
+    let (image, share) = (dir.path().join("image"), dir.path().join("share"));
+    fs::create_dir(&image).unwrap();
+    fs::create_dir(&share).unwrap();
+    (0..FILES).for_each(|number| fs::write(image.join(number.to_string()), "").unwrap());
+    let start = std::sync::Barrier::new(4);
+    let node = || {
+        let (_dir, volumes) = volumes();
+        volumes.create("files", &map(&[]), &map(&[("type", "nfs"), ("device", ":/")])).unwrap();
+        let mut volume = volumes.lock("files").unwrap().unwrap();
+        volume.volume.mountpoint.clone_from(&share);
+        start.wait();
+        volume.fill(&image).unwrap();
+        assert!((0..FILES).all(|number| share.join(number.to_string()).exists()));
+    };
+    std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(node))));
+    assert_eq!(fs::read_dir(&share).unwrap().count(), FILES);
+}
+
+#[test]
+fn only_a_reserved_volume_is_created_and_only_its_generation_is_accepted() {
+    use VolumeStage::{Adopted, Marked, Reserved};
+    let (_dir, volumes) = volumes();
+    let claim =
+        |generation, stage| volumes.claim("db", &map(&[]), VolumeMark { generation, stage });
+    for stage in [Adopted, Marked] {
+        assert!(matches!(claim(5, stage), Err(Error::Lost { .. })));
+    }
+    claim(5, Reserved).unwrap();
+    claim(5, Marked).unwrap();
+    assert!(matches!(claim(6, Marked), Err(Error::Outdated { .. })));
+    claim(6, Adopted).unwrap();
+    claim(6, Marked).unwrap();
+    assert_eq!(volumes.summary().filled, [].into(), "an empty volume attracts no task");
+    fs::write(volumes.data("db").join("table"), "").unwrap();
+    assert_eq!(volumes.summary().filled, [("db".to_owned(), 6)].into());
+    fs::remove_dir_all(volumes.data("db")).unwrap();
+    assert!(matches!(claim(6, Marked), Err(Error::Lost { .. })));
 }

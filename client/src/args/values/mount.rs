@@ -67,7 +67,11 @@ pub fn mount(text: &str) -> Result<v1::Mount, String> {
             "volume-nocopy" => mount.volume_nocopy = boolean(value)?,
             "volume-label" => mount.volume_labels.extend([label(value)?]),
             "volume-opt" => mount.volume_options.extend([option(value)?]),
-            "volume-driver" => drop(driver(value)?),
+            "volume-driver" => mount.volume_driver = plugin(value),
+            "scope" => {
+                mount.volume_scope = scope(value)?;
+                of_volume = Some(key.to_owned());
+            }
             "bind-propagation" => mount.propagation = value.into(),
             "consistency" => {}
             other => return Err(format!("unsupported: {}", shown(other))),
@@ -132,6 +136,20 @@ fn volume_name(name: &str) -> Result<String, String> {
         })?;
     }
     Ok(name.to_owned())
+}
+
+/// Returns the driver of a volume as in a spec, where `local` is left out.
+pub fn plugin(name: &str) -> String {
+    if name == "local" { String::new() } else { name.to_owned() }
+}
+
+/// Parses the scope of a volume, and returns it as in a spec, where the default is left out.
+pub fn scope(text: &str) -> Result<String, String> {
+    match text {
+        "cluster" => Ok(String::new()),
+        "node" => Ok(text.to_owned()),
+        other => Err(format!("scope {:?} must be cluster or node", shown(other))),
+    }
 }
 
 /// Checks the driver of a volume.
@@ -271,12 +289,16 @@ mod tests {
         assert_eq!(found.volume_labels, BTreeMap::from([pair("a", "b")]));
         let options = BTreeMap::from([pair("o", "addr=10.0.0.9,rw"), pair("type", "nfs")]);
         assert_eq!(found.volume_options, options);
+        assert_eq!((found.volume_driver.as_str(), found.volume_scope.as_str()), ("", ""));
+        let found = mount("src=data,dst=/data,volume-driver=rexray,scope=node").unwrap();
+        assert_eq!((found.volume_driver.as_str(), found.volume_scope.as_str()), ("rexray", "node"));
         assert_eq!(mount("type=volume,dst=/data").unwrap().source, "");
         for (text, wanted) in [
             ("source=data", "the target must be"),
             ("source=a/b,target=/data", "use an absolute path"),
             ("type=npipe,target=/data", "unsupported: type=npipe"),
-            ("target=/data,volume-driver=rexray", "unsupported: volume driver rexray"),
+            ("target=/data,scope=host", "must be cluster or node"),
+            ("type=tmpfs,target=/b,scope=node", "scope cannot be combined"),
             ("type=bind,source=/a,target=/b,volume-nocopy", "volume-nocopy cannot be combined"),
             ("type=volume,target=/b,tmpfs-size=1m", "tmpfs-size cannot be combined"),
             ("target=/b,\"volume-opt=a", "missing closing quote"),

@@ -13,7 +13,7 @@ use crate::{
     },
     client::{Client, request_id},
     commands::{
-        Context,
+        Context, binding,
         converge::{self, Goal, Target},
         image::pin,
         service, service_plan,
@@ -50,6 +50,7 @@ pub async fn deploy(
     let warnings: Vec<_> = changes.iter().flat_map(|it| warnings(it, flags.plan)).collect();
     let in_use = if flags.plan {
         changes.iter().try_for_each(|change| print_planned(change, context))?;
+        changes.iter().try_for_each(|change| binding::print_notices(&change.notices, context))?;
         Vec::new()
     } else {
         print_made(changes, context)?

@@ -146,6 +146,10 @@ impl VolumeService for Fake {
     }
     async fn prune(&self, request: Request<PruneVolumesRequest>) -> Answer<PruneVolumesResponse> {
         let name = if request.into_inner().all { "data" } else { "0123" };
-        Ok(Response::new(PruneVolumesResponse { removed: vec![name.into()], reclaimed: 2_000 }))
+        Ok(Response::new(PruneVolumesResponse {
+            removed: vec![name.into()],
+            reclaimed: 2_000,
+            bound: Vec::new(),
+        }))
     }
 }

@@ -28,6 +28,7 @@ use crate::{
     api::{by_hand, networks, plan, secrets, services},
     ids::IdSource,
     store::MAX_PROPOSAL_BYTES,
+    volumes::notices,
 };
 
 impl Draft {
@@ -55,6 +56,12 @@ impl Draft {
         }
         self.check_size()?;
         self.services(&request.services, ids)?;
+        // Only now, because services may share a volume.
+        for change in self.changes.iter_mut().filter(|change| change.kind == "service") {
+            if let Some(service) = change.id.parse().ok().and_then(|id| self.state.service(id)) {
+                change.notices = notices::of_service(&self.state, service);
+            }
+        }
         self.remove(&request.prune, obsolete)
     }
 

@@ -7,6 +7,7 @@ use weft_model::{
 use weft_proto::v1::{StackAction, StackChange};
 
 use super::{Draft, change};
+use crate::volumes::notices;
 
 impl Draft {
     /// Removes the selected objects of a stack, except for those in use.
@@ -21,6 +22,11 @@ impl Draft {
             }
             let users = users(&self.state, &command);
             if users.is_empty() {
+                if let Command::RemoveService { id } = &command
+                    && let Some(service) = self.state.service(*id)
+                {
+                    object.notices = notices::of_removed_service(&self.state, service);
+                }
                 self.apply(command, object)?;
             } else {
                 object.set_action(StackAction::InUse);

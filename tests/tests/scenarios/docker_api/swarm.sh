@@ -95,6 +95,12 @@ prints '*2/2 completed*' docker service ls -f mode=replicated-job
 gives 1 '*GenericResources: not supported*' docker service create -d --generic-resource ssd=1 "$IMAGE"
 prints '*LogDriver.Name has no effect*' docker service update -d --log-driver gelf app_web
 prints '*read as true*' "$WEFT" network create -d overlay -o encrypted=yes secure
+prints '*volume driver rexray*' docker service create -d --name far \
+  --mount src=far,dst=/far,volume-driver=rexray,volume-opt=size=20,volume-label=weft.scope=node "$IMAGE"
+docker service scale -d far=2
+prints '*"weft.scope": "node"*"rexray"*"size": "20"*' docker service inspect far
+gives 125 '*rexray*plugin not found*' docker run --mount src=far,dst=/far,volume-driver=rexray "$IMAGE"
+docker service rm far
 docker service rm job
 docker stack rm app
 prints '' docker secret ls -q

@@ -1,0 +1,191 @@
+//! The API for the bindings of volumes.
+
+use std::collections::BTreeSet;
+
+use tonic::{Code, Request, Response, Status};
+use weft_model::{
+    Command, Desired, NodeId, State, Task,
+    object::{VolumeBinding, VolumeStage},
+    spec::check_volume_name,
+};
+use weft_proto::{
+    convert::status::{hinted, invalid},
+    v1::{self, binding_service_server::BindingService},
+};
+
+use super::{Api, origin_of, resolve};
+use crate::{
+    dispatcher::grpc::calling_node,
+    ids::IdSource,
+    manager::named,
+    volumes::{self, node_name},
+};
+
+#[tonic::async_trait]
+impl BindingService for Api {
+    async fn list(
+        &self,
+        _: Request<v1::ListBindingsRequest>,
+    ) -> Result<Response<v1::ListBindingsResponse>, Status> {
+        let state = self.manager()?.current().await?;
+        let mut users = volumes::users(&state);
+        let with_users = |binding: &VolumeBinding| v1::VolumeBinding {
+            services: users.remove(&binding.name).into_iter().flatten().collect(),
+            ..shown(&state, binding)
+        };
+        let bindings = state.bindings().map(|binding| &**binding).map(with_users).collect();
+        Ok(Response::new(v1::ListBindingsResponse { bindings }))
+    }
+
+    async fn locate(
+        &self,
+        request: Request<v1::LocateVolumeRequest>,
+    ) -> Result<Response<v1::LocateVolumeResponse>, Status> {
+        let (state, name) = (self.manager()?.current().await?, &request.get_ref().name);
+        let binding = state.binding(name).map(|binding| v1::VolumeBinding {
+            services: volumes::users(&state).remove(name).into_iter().flatten().collect(),
+            ..shown(&state, binding)
+        });
+        let having = state.nodes().map(|node| &node.description).filter(|node| {
+            node.volumes.filled.contains_key(name) || node.volumes.mounted.contains_key(name)
+        });
+        let mut nodes: Vec<_> = having.map(|node| node.hostname.clone()).collect();
+        nodes.sort();
+        Ok(Response::new(v1::LocateVolumeResponse { binding, nodes }))
+    }
+
+    async fn bind(
+        &self,
+        request: Request<v1::BindVolumeRequest>,
+    ) -> Result<Response<v1::BindVolumeResponse>, Status> {
+        let asked = origin_of(&request)?.asked;
+        let request = request.into_inner();
+        let name = &request.name;
+        check_volume_name(name).map_err(|error| invalid(&error))?;
+        let choice = |state: &State, _: &mut dyn IdSource| {
+            let node = resolve::node(state, &request.node, asked)?;
+            if node.description.volumes.mounted.contains_key(name) {
+                let message = format!("volume {name} mounts another file system");
+                let hint = "to keep tasks on the node, use --constraint node.hostname==NODE";
+                return Err(hinted(Code::FailedPrecondition, message, Some(hint)));
+            }
+            let mut others = known_copies(state, name);
+            others.remove(&node.id);
+            let notices = others.iter().map(|other| left_behind(state, name, *other)).collect();
+            let mut commands = stop_users(state, name, Some(node.id), request.force)?;
+            let (mark, markers) = (state.new_mark(VolumeStage::Adopted), BTreeSet::new());
+            commands.push(Command::UnbindVolume { name: name.clone(), forget: others });
+            commands.push(Command::BindVolume { name: name.clone(), node: node.id, mark, markers });
+            Ok((commands, v1::BindVolumeResponse { notices }))
+        };
+        let answer = self.manager()?.core.decide_all(named(&request)?, choice).await?;
+        Ok(Response::new(answer.unwrap_or_default()))
+    }
+
+    async fn forget(
+        &self,
+        request: Request<v1::ForgetVolumeRequest>,
+    ) -> Result<Response<v1::ForgetVolumeResponse>, Status> {
+        let request = request.into_inner();
+        let name = &request.name;
+        check_volume_name(name).map_err(|error| invalid(&error))?;
+        let choice = |state: &State, _: &mut dyn IdSource| {
+            let forget = known_copies(state, name);
+            if forget.is_empty() {
+                let message = format!("volume {name} is not bound to a node");
+                return Err(hinted(Code::NotFound, message, Some("weft volume ls --cluster")));
+            }
+            let next = format!(
+                "the next task that mounts {name} may run on any node, and starts with an empty \
+                 volume unless that node has one"
+            );
+            let left = forget.iter().map(|node| left_behind(state, name, *node));
+            let notices = [next].into_iter().chain(left).collect();
+            let mut commands = stop_users(state, name, None, request.force)?;
+            commands.push(Command::UnbindVolume { name: name.clone(), forget });
+            Ok((commands, v1::ForgetVolumeResponse { notices }))
+        };
+        let answer = self.manager()?.core.decide_all(named(&request)?, choice).await?;
+        Ok(Response::new(answer.unwrap_or_default()))
+    }
+
+    async fn release(
+        &self,
+        request: Request<v1::ReleaseVolumeRequest>,
+    ) -> Result<Response<v1::ReleaseVolumeResponse>, Status> {
+        let (node, name) = (calling_node(&request)?, &request.get_ref().name);
+        let choice = |state: &State, _: &mut dyn IdSource| {
+            if state.binding(name).is_none_or(|binding| binding.node != node) {
+                return Ok((Vec::new(), ()));
+            }
+            // The node's description names the volume for a while longer.
+            let forget =
+                volumes::copies(state, name).into_iter().filter(|it| *it == node).collect();
+            Ok((vec![Command::UnbindVolume { name: name.clone(), forget }], ()))
+        };
+        self.manager()?.core.decide_all(None, choice).await?;
+        Ok(Response::new(v1::ReleaseVolumeResponse {}))
+    }
+}
+
+/// Returns the nodes that would attract the tasks that mount a volume.
+fn known_copies(state: &State, name: &str) -> BTreeSet<NodeId> {
+    let mut nodes = volumes::copies(state, name);
+    nodes.extend(volumes::used_by_any_on(state, name));
+    nodes.extend(state.binding(name).map(|binding| binding.node));
+    nodes
+}
+
+fn left_behind(state: &State, name: &str, node: NodeId) -> String {
+    let hostname = node_name(state, node);
+    match state.node(node) {
+        Some(_) => format!(
+            "the data of {name} on {hostname} is not used any more; to delete it: weft --node \
+             {hostname} volume rm {name}"
+        ),
+        None => format!("the data of {name} on the removed node is not used any more"),
+    }
+}
+
+/// Returns the commands that stop the tasks that use a volume on other nodes than `except`.
+fn stop_users(
+    state: &State,
+    name: &str,
+    except: Option<NodeId>,
+    force: bool,
+) -> Result<Vec<Command>, Status> {
+    let mut users: Vec<&Task> = Vec::new();
+    for service in volumes::candidates(state, name) {
+        let tasks = state.tasks_of(service.id).map(|task| &**task);
+        let assigned = tasks.filter(|it| it.is_live() && it.node.is_some() && it.node != except);
+        users.extend(assigned.filter(|task| volumes::mounts(state, service, task, name)));
+    }
+    let runs_on = |task: &Task| {
+        state.node(task.node?).filter(|node| node.in_touch() && volumes::has_started(task))
+    };
+    if let Some((task, node)) = users.iter().find_map(|task| Some((task, runs_on(task)?)))
+        && !force
+    {
+        let message =
+            format!("volume {name} is in use by {} on {}", task.name(), node.description.hostname);
+        let hint = "use --force to stop the task and leave its data behind";
+        return Err(hinted(Code::FailedPrecondition, message, Some(hint)));
+    }
+    Ok(users
+        .iter()
+        .map(|task| Command::Stop { task: task.id, desired: Desired::Shutdown })
+        .collect())
+}
+
+fn shown(state: &State, binding: &VolumeBinding) -> v1::VolumeBinding {
+    let node = state.node(binding.node);
+    v1::VolumeBinding {
+        name: binding.name.clone(),
+        node_id: binding.node.to_string(),
+        node_hostname: node.map_or(&binding.hostname, |it| &it.description.hostname).clone(),
+        node_state: node.map_or("removed", |node| node.state.word()).to_owned(),
+        generation: binding.mark.generation,
+        created: binding.mark.stage != VolumeStage::Reserved,
+        services: Vec::new(),
+    }
+}
