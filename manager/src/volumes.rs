@@ -86,25 +86,33 @@ pub(crate) fn candidates<'a>(state: &'a State, name: &'a str) -> impl Iterator<I
     state.services().map(|service| &**service).filter(may_mount)
 }
 
-/// Returns the slots of a replicated service. The first counts also without replicas.
-fn slots(service: &Service) -> impl Iterator<Item = Slot> + use<> {
-    (1..=service.spec.mode.replicas().unwrap_or(0).max(1)).map(Slot::Replica)
+/// Returns the slots that a service has or is about to get. The first counts also without replicas.
+fn slots(state: &State, service: &Service) -> BTreeSet<Slot> {
+    let first = (1..=service.spec.mode.replicas().unwrap_or(0).max(1)).map(Slot::Replica);
+    // Scaling down may leave gaps between the numbers.
+    let kept = state.tasks_of(service.id).filter(|task| task.desired != Desired::Remove);
+    first.chain(kept.map(|task| task.slot)).collect()
 }
 
 /// Returns the volumes that can be bound in all slots of a service.
-fn all_uses<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = Use> {
+pub(crate) fn all_uses<'a>(
+    state: &'a State,
+    service: &'a Service,
+) -> impl Iterator<Item = (Slot, Use)> {
     let container = &service.spec.container;
     let has_any =
         service.spec.mode.replicas().is_some() && local_mounts(container).next().is_some();
-    let slots = slots(service).take_while(move |_| has_any);
-    slots.flat_map(move |slot| uses(state, service, container, slot))
+    let slots = has_any.then(|| slots(state, service)).into_iter().flatten();
+    slots.flat_map(move |slot| {
+        uses(state, service, container, slot).into_iter().map(move |usage| (slot, usage))
+    })
 }
 
 /// Returns the names of the services that mount each volume that can be bound.
 pub(crate) fn users(state: &State) -> BTreeMap<String, BTreeSet<String>> {
     let mut users = BTreeMap::<_, BTreeSet<_>>::new();
     for service in state.services() {
-        for usage in all_uses(state, service) {
+        for (_, usage) in all_uses(state, service) {
             users.entry(usage.name).or_default().insert(service.spec.name.clone());
         }
     }
@@ -115,7 +123,10 @@ pub(crate) fn users(state: &State) -> BTreeMap<String, BTreeSet<String>> {
 pub(crate) fn needs_binding(state: &State, service: &Service, usage: &Use) -> bool {
     let is_sole = |other: &Service| {
         other.id != service.id
-            && all_uses(state, other).find(|it| it.name == usage.name).is_some_and(|it| it.is_sole)
+            && all_uses(state, other)
+                .map(|(_, it)| it)
+                .find(|it| it.name == usage.name)
+                .is_some_and(|it| it.is_sole)
     };
     usage.is_sole || candidates(state, &usage.name).any(is_sole)
 }

@@ -1,15 +1,18 @@
 //! Keeps tasks on the nodes that have the data of their volumes.
-#![expect(dead_code, unused_imports, reason = "the scheduler does not ask yet")]
+#![expect(dead_code, reason = "the scheduler does not ask yet")]
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use weft_model::{
     Command, Desired, NodeId, Service, State, Task, TaskId,
-    object::{NodeState, Slot, VolumeBinding, VolumeMark, VolumeStage},
+    object::{NodeState, VolumeBinding, VolumeMark, VolumeStage},
 };
 
 use super::draft::Draft;
-use crate::volumes::{BINDINGS, has_started, needs_binding, used_by_any_on, used_on, uses};
+use crate::volumes::{
+    BINDINGS, Use, all_uses, has_started, needs_binding, used_by_any_on, used_on, uses,
+};
+#[allow(unused_imports)]
 pub(super) use crate::volumes::{Home, home, is_exclusive};
 
 /// Binds the volumes of a task to the node that it is about to be assigned to.
@@ -99,19 +102,15 @@ fn follow_rejoined_nodes(draft: &mut Draft) {
 }
 
 fn adopt(draft: &mut Draft, service: &Service) {
-    for slot in (1..=service.spec.mode.replicas().unwrap_or(0)).map(Slot::Replica) {
-        for usage in uses(draft.state(), service, &service.spec.container, slot) {
-            let (state, name) = (draft.state(), usage.name);
-            if !usage.is_sole
-                || state.binding(&name).is_some()
-                || used_on(state, service, Some(slot), &name).is_empty()
-            {
-                continue;
-            }
-            if let [node] = Vec::from_iter(used_by_any_on(state, &name))[..] {
-                let mark = state.new_mark(VolumeStage::Adopted);
-                draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });
-            }
+    let sole = all_uses(draft.state(), service).filter(|(_, usage)| usage.is_sole);
+    for (slot, Use { name, .. }) in sole.collect::<Vec<_>>() {
+        let state = draft.state();
+        if state.binding(&name).is_none()
+            && !used_on(state, service, Some(slot), &name).is_empty()
+            && let [node] = Vec::from_iter(used_by_any_on(state, &name))[..]
+        {
+            let mark = state.new_mark(VolumeStage::Adopted);
+            draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });
         }
     }
 }

@@ -20,7 +20,12 @@ pub(crate) fn of_service(state: &State, service: &Service) -> Vec<String> {
     if mounts.is_empty() {
         return notices;
     }
-    notices.extend(slots(service).filter_map(|slot| obstacle(state, service, slot)).take(MAX));
+    notices.extend(
+        slots(state, service)
+            .into_iter()
+            .filter_map(|slot| obstacle(state, service, slot))
+            .take(MAX),
+    );
     notices.extend(shared_by_replicas(state, service));
     let orders = [Some(service.spec.update), service.spec.rollback].into_iter().flatten();
     if orders.map(|it| it.order).any(|order| order == UpdateOrder::StartFirst)
