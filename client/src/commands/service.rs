@@ -415,6 +415,7 @@ async fn scale(
         match result {
             Ok((before, after)) => {
                 context.line(&format!("{name} scaled to {replicas}"))?;
+                super::binding::print_notices(&after.notices, context)?;
                 scaled.retain(|earlier: &Target| earlier.id() != after.id);
                 scaled.push(Target::new(after, Some(&before), Goal::Converge));
             }
