@@ -70,6 +70,9 @@ fn complete_template(template: &mut Value, spec: Option<&v1::ContainerSpec>) {
         container,
         json!({"Image": spec.image, "OpenStdin": spec.open_stdin, "Isolation": "default"}),
     );
+    if spec.init_declined {
+        container["Init"] = false.into();
+    }
     name_stop_signal(container);
     for key in ["Secrets", "Configs"] {
         items(container, key).for_each(|file| hide(file, &["ContentVersion"]));

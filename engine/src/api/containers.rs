@@ -14,7 +14,6 @@ use weft_proto::v1;
 use crate::{
     call::Call,
     error::{Error, Result},
-    fields::is_zero,
     reply::{self, Reply},
     swarm_json::name_stop_signal,
 };
@@ -116,10 +115,11 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
     let mut value = container_value(call.client(), &container).await;
     name_stop_signal(&mut value["Config"]);
     // In Docker, these are null unless they were set.
-    for key in ["Init", "PidsLimit"] {
-        if is_zero(&value["HostConfig"][key]) {
-            value["HostConfig"][key] = Value::Null;
-        }
+    if !container.spec.as_ref().is_some_and(|spec| spec.init || spec.init_declined) {
+        value["HostConfig"]["Init"] = Value::Null;
+    }
+    if value["HostConfig"]["PidsLimit"] == 0 {
+        value["HostConfig"]["PidsLimit"] = Value::Null;
     }
     for network in &container.networks {
         value["NetworkSettings"]["Networks"][&network.network_name]["Aliases"] =

@@ -31,7 +31,8 @@ pub fn read(config: &mut Fields<'_>, run: &mut v1::RunSpec, container: &mut v1::
     container.dns_options = config.words("DnsOptions");
     container.mounts = mounts(config, run);
     container.shm_size = config.get("ShmSize");
-    container.init = config.get("Init");
+    let init = config.optional("Init");
+    (container.init, container.init_declined) = (init == Some(true), init == Some(false));
     container.ulimits = config.list("Ulimits", parts::ulimit);
     container.oom_score_adj = config.get("OomScoreAdj");
     container.log = config.object("LogConfig", |log| v1::LogConfig {

@@ -9,6 +9,11 @@ use crate::fields::Fields;
 /// Replaces all settings that Docker's spec has.
 pub fn container(fields: &mut Fields<'_>, spec: &mut v1::ContainerSpec) {
     fields.only("Isolation", "default");
+    let init = fields.optional("Init");
+    // A change between false and null alone must not replace the tasks of an existing service.
+    if spec.image.is_empty() || spec.init || init == Some(true) {
+        (spec.init, spec.init_declined) = (init == Some(true), init == Some(false));
+    }
     spec.image = fields.text("Image");
     spec.entrypoint = fields.words("Command");
     spec.args = fields.words("Args");
@@ -18,7 +23,6 @@ pub fn container(fields: &mut Fields<'_>, spec: &mut v1::ContainerSpec) {
     spec.workdir = fields.text("Dir");
     spec.user = fields.text("User");
     spec.groups = fields.words("Groups");
-    spec.init = fields.get("Init");
     spec.tty = fields.get("TTY");
     spec.open_stdin = fields.get("OpenStdin");
     spec.read_only = fields.get("ReadOnly");

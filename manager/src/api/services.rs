@@ -219,6 +219,7 @@ fn parse_spec(state: &State, wire: &v1::ServiceSpec) -> Result<ServiceSpec, Stat
     // A setting without effect is no reason to refuse a service during an upgrade.
     if !state.supports(weft_model::spec::UnusedLog::LEVEL) {
         spec.unused_log = Default::default();
+        spec.container.init_declined = false;
     }
     crate::dispatcher::check_total(&spec).map_err(|error| invalid(&error))?;
     Ok(spec)

@@ -97,6 +97,9 @@ pub struct ContainerSpec {
     /// Whether the first process is a small init.
     #[serde(default)]
     pub init: bool,
+    /// Whether `init` was given as false, which Docker's clients tell from a missing one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub init_declined: bool,
     #[serde(default)]
     pub health: Option<Health>,
     /// Whether programs cannot gain privileges (`no_new_privs`).

@@ -48,6 +48,7 @@ pub fn spec(spec: &ContainerSpec) -> v1::ContainerSpec {
         sysctls: value::map(spec.sysctls.clone()),
         read_only: spec.read_only,
         init: spec.init,
+        init_declined: spec.init_declined,
         health: spec.health.as_ref().map(health),
         no_new_privileges: spec.no_new_privileges,
         seccomp_unconfined: spec.seccomp_unconfined,
@@ -99,6 +100,7 @@ pub fn spec_of(wire: &v1::ContainerSpec) -> Result<ContainerSpec, Invalid> {
     spec.cap_add.clone_from(&wire.cap_add);
     spec.cap_drop.clone_from(&wire.cap_drop);
     (spec.privileged, spec.read_only, spec.init) = (wire.privileged, wire.read_only, wire.init);
+    spec.init_declined = wire.init_declined && !wire.init;
     spec.sysctls = value::map(wire.sysctls.clone());
     spec.health = wire.health.as_ref().map(health_of).transpose()?;
     spec.no_new_privileges = wire.no_new_privileges;

@@ -58,11 +58,12 @@ docker network connect --alias new net box
 docker start box
 gives 1 '*already attached to network net*' docker network connect net box
 prints "?new ${id:0:12}?" aliases
+prints null docker inspect -f '{{json .HostConfig.Init}}' box
 docker rm -f box
 
 secret=$(printf word | docker secret create token -)
 prints token docker secret inspect -f '{{.Spec.Name}}' "${secret:0:1}"
-service web --network net --constraint engine.labels.disk==ssd --secret source=token,target=../token "$IMAGE" sleep 1000
+service web --init=false --network net --constraint engine.labels.disk==ssd --secret source=token,target=../token "$IMAGE" sleep 1000
 service nowhere --constraint engine.labels.disk!=ssd "$IMAGE" sleep 1000
 eventually prints "running $network" of_task web '{{.Status.State}} {{range .Spec.Networks}}{{.Target}}{{end}}'
 eventually prints 'pending <nil>' of_task nowhere '{{.Status.State}} {{.Status.ContainerStatus}}'
@@ -72,7 +73,7 @@ prints '* 400 *in use*' api DELETE /secrets/token
 first=$(task web)
 container=$(docker inspect -f '{{.Status.ContainerStatus.ContainerID}}' "${first:0:12}")
 prints word docker exec "web.1.$first" cat /run/token
-prints '<nil> <nil>' docker inspect -f '{{.HostConfig.Init}} {{.HostConfig.PidsLimit}}' "$container"
+prints 'false <nil>' docker inspect -f '{{.HostConfig.Init}} {{.HostConfig.PidsLimit}}' "$container"
 for label in "task.id=$first" service.name=web "node.id=$node"; do
   prints "$container" docker ps -q --no-trunc -f "label=com.docker.swarm.$label"
   prints "$container" "$WEFT" ps -q --no-trunc -f "label=com.docker.swarm.$label"
