@@ -14,7 +14,7 @@ use crate::{
 /// Opens a store that refuses large layers, so that each input ends quickly.
 pub fn store(dir: &Path) -> Result<Store, Error> {
     let mut store = Store::open(dir)?;
-    store.limits = Limits { size: 1 << 20, entries: 1_000 };
+    store.limits = Limits { size: 1 << 20, entries: 1_000, ..Limits::LAYER };
     Ok(store)
 }
 

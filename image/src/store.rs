@@ -69,6 +69,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether a layer did not fit on the disk.
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Self::Unpack { source: tar::Error::DiskFull { .. }, .. })
+    }
+
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
         move |source| Error::Io { action, path: path.to_owned(), source }
     }
@@ -122,7 +127,17 @@ pub struct Store {
     /// The store's directory. It stays open, so that `syncfs` reports every failed write.
     disk: File,
     pub(crate) limits: Limits,
+    reserve: Reserve,
     state: Mutex<State>,
+}
+
+/// Returns the bytes of the disk that new layers must leave free.
+struct Reserve(Box<dyn Fn() -> u64 + Send + Sync>);
+
+impl std::fmt::Debug for Reserve {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}", (self.0)())
+    }
 }
 
 #[derive(Debug, Default)]
@@ -142,7 +157,8 @@ impl Store {
         }
         let disk = File::open(dir).map_err(Error::io("open", dir))?;
         let (dir, state) = (dir.to_owned(), Mutex::default());
-        let store = Store { dir, disk, limits: Limits::LAYER, state };
+        let store =
+            Store { dir, disk, limits: Limits::LAYER, reserve: Reserve(Box::new(|| 0)), state };
         store.remove_leftovers("layers")?;
         store.remove_leftovers("images")?;
         store.recover()?;
@@ -151,6 +167,12 @@ impl Store {
         store.state().names = names;
         store.remove_abandoned_layers(remove::ABANDONED_AFTER)?;
         Ok(store)
+    }
+
+    /// Sets the bytes of the disk that must stay free. `reserve` is asked for each new layer.
+    #[must_use]
+    pub fn with_reserve(self, reserve: impl Fn() -> u64 + Send + Sync + 'static) -> Store {
+        Store { reserve: Reserve(Box::new(reserve)), ..self }
     }
 
     /// Adds an image, and returns its ID. A power cut before the next [`Store::sync`] removes it.

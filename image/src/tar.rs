@@ -8,6 +8,7 @@ mod overlay;
 mod pax;
 mod read;
 pub(crate) mod recipe;
+mod room;
 mod sparse;
 pub(crate) mod unpack;
 pub(crate) mod xattr;
@@ -24,14 +25,16 @@ pub(crate) struct Limits {
     /// Length of the uncompressed archive in bytes.
     pub size: u64,
     pub entries: u64,
+    /// Bytes of the disk that unpacking leaves free.
+    pub reserve: u64,
 }
 
 impl Limits {
     /// Limits of a layer. The largest public images (CUDA, machine learning) have layers of some 10
     /// GB and 100,000 entries.
-    pub const LAYER: Limits = Limits { size: 256 << 30, entries: 2_000_000 };
+    pub const LAYER: Limits = Limits { size: 256 << 30, entries: 2_000_000, reserve: 0 };
     /// Limits of an archive of images with all their layers.
-    pub const ARCHIVE: Limits = Limits { size: 2 << 40, entries: 1_000_000 };
+    pub const ARCHIVE: Limits = Limits { size: 2 << 40, entries: 1_000_000, reserve: 0 };
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -46,8 +49,11 @@ pub enum Error {
     TooManyEntries(u64),
     #[error("the archive is larger than the limit of {} GB unpacked", .0 >> 30)]
     TooLarge(u64),
-    #[error("{path:?} needs {} MB, but the disk has only {} MB left", .size >> 20, .free >> 20)]
-    DiskFull { path: String, size: u64, free: u64 },
+    #[error(
+        "no space left for {path:?}: it needs {} MB, and the disk has {} MB, of which {} MB must stay free",
+        .size.div_ceil(1 << 20), .free >> 20, .reserve >> 20
+    )]
+    DiskFull { path: String, size: u64, free: u64, reserve: u64 },
     #[error("entry {path:?}: {reason}")]
     Entry { path: String, reason: &'static str },
     #[error("cannot unpack {path:?}: {source}")]

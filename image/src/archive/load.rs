@@ -101,8 +101,8 @@ impl<'a> Contents<'a> {
         let id = match known {
             Some(id) => id,
             None => {
-                let id = store.unpack_unknown(layer)?;
-                self.holds.push(store.hold(&[id]));
+                let (id, hold) = store.unpack_unknown(layer)?;
+                self.holds.push(hold);
                 self.new.push(id);
                 id
             }

@@ -9,7 +9,7 @@ use crate::{
     config::{History, ImageConfig},
     digest::Digest,
     name::ImageName,
-    store::{Error, NewImage, Store},
+    store::{Error, Hold, NewImage, Store},
 };
 
 /// Description of the new image.
@@ -34,12 +34,13 @@ impl Store {
         let platform = config.platform();
         (config.os, config.architecture) = (platform.os, platform.architecture);
         config.rootfs.kind = "layers".to_owned();
-        config.rootfs.diff_ids.push(self.unpack_changes(trees)?);
+        let (layer, _hold) = self.unpack_changes(trees)?;
+        config.rootfs.diff_ids.push(layer);
         let config = serde_json::to_vec(&config).map_err(Error::Config)?;
         self.commit(&NewImage { config: &config, manifest: None, names: name.as_slice() })
     }
 
-    fn unpack_changes(&self, trees: &Trees) -> Result<Digest, Error> {
+    fn unpack_changes(&self, trees: &Trees) -> Result<(Digest, Hold<'_>), Error> {
         let failed = || Error::io("read the container's", Path::new("/"));
         let (reader, writer) = io::pipe().map_err(failed())?;
         thread::scope(|scope| {

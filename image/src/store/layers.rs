@@ -97,19 +97,19 @@ impl Store {
         if self.has_layer(diff_id) {
             return self.layer(diff_id);
         }
-        self.unpack_expecting(Some(diff_id), archive).map(|(_, layer)| layer)
+        self.unpack_expecting(Some(diff_id), archive).map(|(_, layer, _)| layer)
     }
 
-    /// Unpacks a layer whose diff ID is not known.
-    pub(crate) fn unpack_unknown(&self, archive: impl Read) -> Result<Digest, Error> {
-        self.unpack_expecting(None, archive).map(|(diff_id, _)| diff_id)
+    /// Unpacks a layer whose diff ID is not known, so that the caller could not hold it before.
+    pub(crate) fn unpack_unknown(&self, archive: impl Read) -> Result<(Digest, Hold<'_>), Error> {
+        self.unpack_expecting(None, archive).map(|(diff_id, _, hold)| (diff_id, hold))
     }
 
     fn unpack_expecting(
         &self,
         expected: Option<&Digest>,
         archive: impl Read,
-    ) -> Result<(Digest, Layer), Error> {
+    ) -> Result<(Digest, Layer, Hold<'_>), Error> {
         let new = self.new_dir("layers")?;
         let path = |name: &str| new.0.join(name);
         let files = path("files");
@@ -121,7 +121,7 @@ impl Store {
         let (root, recipe) = made.map_err(Error::io("create", &files))?;
         let (root, recipe, kept) = (OwnedFd::from(root), BufWriter::new(recipe), path("kept"));
         let (sender, receiver) = sync_channel(BUFFERS);
-        let limits = self.limits;
+        let limits = tar::Limits { reserve: (self.reserve.0)(), ..self.limits };
         let (digest, unpacked) = thread::scope(|scope| {
             let unpacker = scope.spawn(move || {
                 clear_thread_umask().map_err(tar::Error::Read)?;
@@ -143,13 +143,13 @@ impl Store {
             implied.into_iter().flat_map(|path| [path, vec![0]].concat()).collect();
         write(&path("implied"), &implied)?;
         write(&path("layer.json"), &serde_json::to_vec(&layer).map_err(Error::Config)?)?;
-        let to = self.layer_dir(&digest);
+        let (to, hold) = (self.layer_dir(&digest), self.hold(&[digest]));
         match fs::rename(&new.0, &to) {
             // A concurrent call was first.
             Err(_) if self.has_layer(&digest) => {}
             renamed => renamed.map_err(Error::io("create layer", &to))?,
         }
-        Ok((digest, layer))
+        Ok((digest, layer, hold))
     }
 
     /// Writes the original archive of a layer, uncompressed, and checks all files of the layer.

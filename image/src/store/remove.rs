@@ -63,12 +63,15 @@ impl Store {
     }
 
     /// Removes the images without a tag, or all images with `all`, except those that containers use
-    /// (`in_use`, by ID). Also removes old layers of failed pulls.
+    /// (`in_use`, by ID). Also removes the layers of failed pulls.
     pub fn prune(&self, all: bool, in_use: &BTreeSet<Digest>) -> Result<Removed, Error> {
         let mut gone = self.images();
         gone.retain(|image| (all || image.tags.is_empty()) && !in_use.contains(&image.id));
-        let removed = self.delete(&gone)?;
-        self.remove_abandoned_layers(ABANDONED_AFTER)?;
+        // First: on a full disk, the names can only be written afterwards.
+        let (layers, freed) = self.remove_abandoned_layers(Duration::ZERO)?;
+        let mut removed = self.delete(&gone)?;
+        removed.layers.extend(layers);
+        removed.freed += freed;
         Ok(removed)
     }
 
@@ -116,11 +119,12 @@ impl Store {
         Ok((removed, freed))
     }
 
-    /// Removes layers without an image that are at least as old as `min_age`.
-    pub(super) fn remove_abandoned_layers(&self, min_age: Duration) -> Result<(), Error> {
+    /// Removes layers without an image that are at least as old as `min_age`, and that no pull holds.
+    /// Returns them and their size.
+    pub fn remove_abandoned_layers(&self, min_age: Duration) -> Result<(Vec<Digest>, u64), Error> {
         let mut layers = self.layers()?;
         layers.retain(|layer| age(&self.layer_dir(layer)) >= min_age);
-        self.remove_unused(&layers).map(drop)
+        self.remove_unused(&layers)
     }
 
     /// Renames a directory, which is removed when the returned value is dropped.

@@ -200,6 +200,17 @@ fn names_images_and_layers_are_removed() {
 }
 
 #[test]
+fn prune_removes_the_layers_that_no_image_has_and_no_pull_holds() {
+    let (_dir, store) = store();
+    let (abandoned, hold) = store.unpack_unknown(&layer("a")[..]).unwrap();
+    drop(hold);
+    let (held, _hold) = store.unpack_unknown(&layer("b")[..]).unwrap();
+    let removed = store.prune(false, &BTreeSet::new()).unwrap();
+    assert_eq!((removed.layers, removed.freed), (vec![abandoned], 1));
+    assert_eq!(store.layers().unwrap(), [held]);
+}
+
+#[test]
 fn held_layers_are_not_removed() {
     let (_dir, store) = store();
     let bytes = layer("a");

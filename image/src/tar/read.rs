@@ -1,6 +1,7 @@
 //! Reader for the members of an archive, one after the other from a stream.
 
 use std::io::{self, Read, Write};
+use std::mem::take;
 
 use nix::sys::time::TimeSpec;
 
@@ -56,8 +57,9 @@ impl<R: Read, W: Write> Reader<R, W> {
     }
 
     pub(crate) fn next(&mut self) -> Result<Option<Member>, Error> {
-        let unread = std::mem::take(&mut self.content) + std::mem::take(&mut self.padding);
-        if self.copy_to_rest(unread)? < unread {
+        let (unread, padding) = (take(&mut self.content), take(&mut self.padding));
+        // Some builders end an archive with the last byte of its last file.
+        if self.copy_to_rest(unread + padding)? < unread {
             return Err(Error::Truncated);
         }
         let (mut pax, mut path, mut link) = (Pax::default(), None, None);

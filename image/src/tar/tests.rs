@@ -332,7 +332,7 @@ fn directories_keep_their_times() {
 
 #[test]
 fn limits_of_size_and_entries() {
-    let small = Limits { size: 1 << 20, entries: 3 };
+    let small = Limits { size: 1 << 20, entries: 3, ..Limits::LAYER };
     let unpack = |bytes: &[u8]| {
         Layer::in_dir(tempfile::tempdir().unwrap(), bytes, small)
             .err()
@@ -355,14 +355,17 @@ fn limits_of_size_and_entries() {
 #[test]
 fn damaged_archives_are_refused() {
     let good = archive(&[Entry::file("f", &[b'x'; 600])]);
-    for length in [100, 512, 700, 1200] {
+    for length in [100, 512, 700, 1111] {
         assert!(matches!(Layer::try_new(&good[..length]), Err(Error::Truncated)), "{length}");
     }
     let mut broken = good.clone();
     broken[3] ^= 1;
     assert!(matches!(Layer::try_new(&broken), Err(Error::Header(_))));
     assert!(refused(&[Entry::new(b'Z', "f")]).contains("unknown type"));
-    // The blocks at the end are optional, and data may follow them.
+    // The last padding and the blocks at the end are optional, and data may follow them.
+    for length in [1112, 1200] {
+        assert_eq!(Layer::try_new(&good[..length]).unwrap().meta("f").len(), 600);
+    }
     assert!(Layer::try_new(&good[..good.len() - 1024]).is_ok());
     assert!(Layer::try_new(&[&good[..], &[7; 9000]].concat()).is_ok());
     assert!(Layer::try_new(b"").is_ok());

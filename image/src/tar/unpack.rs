@@ -11,7 +11,6 @@ use std::rc::Rc;
 use nix::errno::Errno;
 use nix::fcntl::{AtFlags, OFlag, openat, readlinkat};
 use nix::sys::stat::{Mode, SFlag, fstatat, makedev, mkdirat, mknodat};
-use nix::sys::statvfs::fstatvfs;
 use nix::unistd::{linkat, symlinkat};
 
 use super::attributes::{
@@ -20,11 +19,10 @@ use super::attributes::{
 use super::dir::{clean, is_within, join, open_in, open_plain, split};
 use super::overlay::{Whiteouts, make_opaque};
 use super::recipe::{Content, Writer, kept};
+use super::room::Room;
 use super::sparse::Piece;
-use super::{Error, Kind, Limits, Member, Reader, lossy};
+use super::{Error, Kind, Limits, Member, Reader};
 
-/// Minimum size of files for which the free space is checked first.
-const LARGE_FILE: u64 = 64 << 20;
 /// Maximum number of symbolic links to follow, as in the kernel.
 const MAX_LINKS: u32 = 40;
 const WHITEOUT: &[u8] = b".wh.";
@@ -54,6 +52,7 @@ struct Dir {
 struct Unpacker<'a, R, W: Write> {
     reader: Reader<R, Writer<W>>,
     root: &'a OwnedFd,
+    room: Room<'a>,
     /// Directory for the contents of replaced files.
     kept: &'a Path,
     generations: HashMap<Vec<u8>, u32>,
@@ -83,6 +82,7 @@ pub(crate) fn unpack<R: Read, W: Write>(
     let mut unpacker = Unpacker {
         reader: Reader::new(archive, recipe, limits),
         root,
+        room: Room::new(root, limits.reserve),
         kept,
         generations: HashMap::new(),
         whiteouts: Whiteouts::default(),
@@ -119,6 +119,7 @@ impl<R: Read, W: Write> Unpacker<'_, R, W> {
             self.directories.insert(Vec::new(), member);
             return Ok(());
         }
+        self.room.begin(&member.path, member.size)?;
         self.links = 0;
         let dir = self.open_dir(up)?;
         if name == OPAQUE {
@@ -265,7 +266,6 @@ impl<R: Read, W: Write> Unpacker<'_, R, W> {
         };
         let made = match member.kind {
             Kind::File => {
-                self.check_room(member)?;
                 let flags = OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_CLOEXEC;
                 let file = openat(&dir.fd, name, flags, mode).map(|fd| Some(File::from(fd)));
                 return file.map_err(|errno| Error::unpack(&member.path)(errno.into()));
@@ -294,18 +294,6 @@ impl<R: Read, W: Write> Unpacker<'_, R, W> {
         }
     }
 
-    fn check_room(&self, member: &Member) -> Result<(), Error> {
-        if member.size < LARGE_FILE {
-            return Ok(());
-        }
-        let disk = fstatvfs(self.root).map_err(|e| Error::unpack(&member.path)(e.into()))?;
-        let free = disk.blocks_available() as u64 * disk.fragment_size() as u64;
-        if free >= member.size {
-            return Ok(());
-        }
-        Err(Error::DiskFull { path: lossy(&member.path), size: member.size, free })
-    }
-
     /// Writes content and attributes of a new file.
     fn fill(&mut self, mut file: File, real: &[u8], member: &Member) -> Result<(), Error> {
         let whole = [Piece { offset: 0, size: member.size }];
@@ -319,6 +307,7 @@ impl<R: Read, W: Write> Unpacker<'_, R, W> {
             while left > 0 {
                 let wanted = left.min(self.buffer.len() as u64) as usize;
                 let count = self.reader.content(&mut self.buffer[..wanted])?;
+                self.room.take(real, count as u64, left)?;
                 file.write_all(&self.buffer[..count]).map_err(Error::unpack(real))?;
                 left -= count as u64;
             }

@@ -44,6 +44,10 @@ impl Cluster {
         Self { identity, managers }
     }
 
+    pub(super) fn is_manager(&self) -> bool {
+        self.identity.subject().role == weft_proto::tls::Role::Manager
+    }
+
     pub(super) async fn sources(&self, task: TaskId) -> Result<v1::ImageSourcesResponse, Error> {
         let request = &v1::ImageSourcesRequest { task_id: task.to_string() };
         let call = |channel| async move { Directory::new(channel).sources(request.clone()).await };

@@ -51,6 +51,22 @@ pub enum Error {
     Panicked,
 }
 
+impl Error {
+    /// Whether a layer did not fit on the disk.
+    pub(super) fn is_disk_full(&self) -> bool {
+        match self {
+            Self::Store(error) => error.is_disk_full(),
+            Self::Archive(error) => {
+                matches!(&**error, archive::Error::Store(error) if error.is_disk_full())
+            }
+            Self::Pull(error) => {
+                matches!(&**error, pull::Error::Store(error) if error.is_disk_full())
+            }
+            _ => false,
+        }
+    }
+}
+
 macro_rules! shared {
     ($($variant:ident($error:ty)),*) => {
         $(impl From<$error> for Error {

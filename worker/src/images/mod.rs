@@ -14,6 +14,7 @@ mod merge;
 mod pin;
 mod pull;
 mod push;
+mod reserve;
 mod service;
 mod sources;
 
@@ -52,7 +53,7 @@ pub struct Images {
     client: Client,
     background: Background,
     pulls: pull::Pulls,
-    cluster: Mutex<Option<Arc<Cluster>>>,
+    cluster: Arc<Mutex<Option<Arc<Cluster>>>>,
     /// Wakes the housekeeping after layers were written.
     written: Arc<Notify>,
     /// Written to while images are removed, read while a container reserves one.
@@ -97,13 +98,16 @@ impl Images {
     /// # Errors
     /// If it cannot be read.
     pub fn open(state_dir: &Path, settings: Settings) -> Result<Self, Error> {
+        let (dir, cluster) = (state_dir.join(DIRECTORY), Arc::default());
+        let store = Store::open(&dir)?;
+        let reserve = reserve::of(state_dir, &dir, Arc::clone(&cluster));
         Ok(Self {
-            store: Arc::new(Store::open(&state_dir.join(DIRECTORY))?),
+            store: Arc::new(store.with_reserve(reserve)),
             state_dir: state_dir.to_owned(),
             client: Client::new(settings),
             background: Background::default(),
             pulls: pull::Pulls::default(),
-            cluster: Mutex::default(),
+            cluster,
             written: Arc::default(),
             removal: RwLock::default(),
             reserved: Arc::default(),
@@ -207,7 +211,10 @@ impl Images {
 
     /// Prevents new containers from using images until the removal ends.
     pub async fn remove(&self) -> Removal<'_> {
-        Removal { images: self, _exclusive: self.removal.write().await }
+        let _exclusive = self.removal.write().await;
+        // Before the caller lists the containers: one that is stored meanwhile drops its reservation.
+        let reserved = lock(&self.reserved).keys().copied().collect();
+        Removal { images: self, reserved, _exclusive }
     }
 
     /// Runs work that blocks, with a low priority.
@@ -232,6 +239,7 @@ impl Images {
         work: impl FnOnce(&Store) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let result = self.blocking(work).await;
+        reserve::give_back(&self.store, result.as_ref().err().cloned()).await;
         self.written.notify_one();
         result
     }
@@ -271,6 +279,7 @@ impl Images {
 /// Exclusive access for the removal of images.
 pub struct Removal<'a> {
     images: &'a Images,
+    reserved: BTreeSet<Digest>,
     _exclusive: RwLockWriteGuard<'a, ()>,
 }
 
@@ -285,7 +294,7 @@ impl Removal<'_> {
         mut used: BTreeSet<Digest>,
         work: impl FnOnce(&Store, &BTreeSet<Digest>) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
-        used.extend(lock(&self.images.reserved).keys());
+        used.extend(&self.reserved);
         self.images.blocking(move |store| work(store, &used)).await
     }
 }

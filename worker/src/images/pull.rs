@@ -142,6 +142,7 @@ impl Images {
         let sender = Arc::new(sender);
         running.push(Running { subject, progress: Arc::clone(&sender) });
         let (pulls, written) = (self.pulls.clone(), Arc::clone(&self.written));
+        let store = Arc::clone(&self.store);
         let mut pulling = Box::pin(work(Reporter(Arc::clone(&sender))));
         background.spawn(async move {
             let result = loop {
@@ -152,6 +153,7 @@ impl Images {
                     }
                 }
             };
+            super::reserve::give_back(&store, result.as_ref().err().cloned()).await;
             pulls.forget(&sender);
             written.notify_one();
             sender.send_modify(|progress| progress.result = Some(result));

@@ -118,8 +118,11 @@ impl<'a> Sources<'a> {
                 pull::unpack(store, diff_id, pieces).await
             };
             let Err(error) = copy.await else { return Ok(()) };
+            if error.is_disk_full() {
+                return Err(error);
+            }
             self.give_up(peer, &error);
-            // A failure to unpack, such as a full disk, says more than a missing registry.
+            // A failure to unpack says more than a missing registry.
             failure = Some(error).filter(|error| matches!(error, Error::Pull(_))).or(failure);
         }
         let registry = self.registry(wanted.image).await;

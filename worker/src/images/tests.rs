@@ -68,3 +68,14 @@ async fn reserved_image_is_not_removed() {
     drop(prepared);
     assert_eq!(prune().await.unwrap(), [id]);
 }
+
+#[tokio::test]
+async fn image_is_kept_if_its_container_is_stored_after_the_containers_were_listed() {
+    let (_dir, images) = open();
+    add(&images, "web", r#"{"Cmd": ["a"]}"#);
+    let prepared = images.prepare(&ContainerSpec::new("web", &[])).await.unwrap();
+    let (removal, listed) = (images.remove().await, BTreeSet::new());
+    drop(prepared);
+    let removed = removal.run(listed, |store, used| Ok(store.prune(true, used)?.images)).await;
+    assert_eq!(removed.unwrap(), []);
+}

@@ -108,15 +108,18 @@ impl Usage {
 
     fn summary(&self) -> [Row; 3] {
         let images = |some: &[&v1::Image]| self.of_layers(some.iter().flat_map(|one| &one.layers));
+        // Layers of failed pulls belong to no image.
+        let all_layers: u64 = self.sizes.image_layers.values().sum();
+        let abandoned = all_layers - self.of_layers(self.images.iter().flat_map(|one| &one.layers));
         let containers =
             |some: &[&v1::Container]| some.iter().map(|one| self.of_container(one)).sum();
         let volumes = |some: &[&v1::Volume]| some.iter().map(|one| one.size).sum();
         let runs =
             |one: &v1::Container| ["running", "paused", "restarting"].contains(&&*one.status);
         [
-            total("Images", &self.images, |image| image.containers > 0, images),
-            total("Containers", &self.containers, runs, containers),
-            total("Local Volumes", &self.volumes, |volume| !volume.used_by.is_empty(), volumes),
+            total("Images", &self.images, |image| image.containers > 0, images, abandoned),
+            total("Containers", &self.containers, runs, containers, 0),
+            total("Local Volumes", &self.volumes, |volume| !volume.used_by.is_empty(), volumes, 0),
         ]
     }
 
@@ -149,9 +152,10 @@ fn total<T>(
     all: &[T],
     is_active: impl Fn(&T) -> bool,
     size: impl Fn(&[&T]) -> u64,
+    abandoned: u64,
 ) -> Row {
     let active: Vec<&T> = all.iter().filter(|one| is_active(one)).collect();
-    let used = size(&all.iter().collect::<Vec<_>>());
+    let used = size(&all.iter().collect::<Vec<_>>()) + abandoned;
     let free = used - size(&active);
     let percent =
         free.saturating_mul(100).checked_div(used).map(|percent| format!(" ({percent}%)"));

@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use weft_tests::{Host, Lab, eventually};
+use weft_tests::{ARCHITECTURE, Host, Lab, eventually};
 
 use super::{TIMEOUT, load, resume, shows, stall, start};
 
@@ -111,4 +111,35 @@ fn killed_daemon_and_power_cut_leave_only_complete_images() {
     // Saving compares every file with the digest of its layer.
     host.weft(&["save", "-o", &lab.dir().join("all.tar").display().to_string(), &early, &late])
         .ok();
+}
+
+#[test]
+fn image_that_does_not_fit_leaves_a_manager_its_reserve_and_no_layers() {
+    let lab = Lab::new("image-large", 2);
+    let (manager, worker) = (lab.host(1), lab.host(2));
+    let state = manager.state_dir().display().to_string();
+    manager
+        .sh(&format!("mkdir -p {state}; mount -t tmpfs -o size=200m,mode=700 weft {state}"))
+        .ok();
+    lab.hosts().for_each(start);
+    lab.found(1, 1);
+    manager
+        .sh(&format!(
+            "fallocate -l $(($(df -m --output=avail {state} | tail -1) - 90))m {state}/fill"
+        ))
+        .ok();
+    let layers = "for n in 1 2 3 4; do mkdir $n; head -c 4M /dev/zero | split -b 64k - $n/; tar -cf $n.tar $n; done";
+    let archive = lab.build_image("large:1", ARCHITECTURE, layers).display().to_string();
+    manager.weft(&["load", "-i", &archive]).refused(1, &["no space left", "80 MB must stay free"]);
+
+    worker.weft(&["load", "-i", &archive]).ok();
+    let place = format!("--constraint=node.hostname=={}", manager.name());
+    manager.weft(&["service", "create", "-d", "--name", "large", &place, "large:1"]).ok();
+    shows(manager, &["service", "ps", "--no-trunc", "large"], "no space left");
+    manager.weft(&["service", "rm", "large"]).ok();
+    eventually("no layer is left", TIMEOUT, || {
+        manager.weft(&["image", "prune", "-f"]).text()?;
+        let left = in_store(manager, "ls -A $D/layers");
+        if left.is_empty() { Ok(()) } else { Err(left) }
+    });
 }
