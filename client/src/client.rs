@@ -152,7 +152,7 @@ impl Client {
 
     /// Returns a client of the daemon on this socket, which connects on first use.
     pub fn local(socket: &Path) -> Self {
-        let (channel, uri) = (tls::unix_channel(socket), format!("unix://{}", socket.display()));
+        let (channel, uri) = (tls::inner_channel(socket), format!("unix://{}", socket.display()));
         Self { channel, uri, typed: None, node: TargetNode::default() }
     }
 

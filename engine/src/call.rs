@@ -127,5 +127,5 @@ pub struct Connection {
     pub client: Arc<Client>,
     pub access: Access,
     pub execs: Arc<Execs>,
-    pub(crate) _permit: OwnedSemaphorePermit,
+    pub(crate) permit: OwnedSemaphorePermit,
 }

@@ -10,7 +10,7 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     sync::mpsc,
 };
-use tonic::Status;
+use tonic::{Code, Status};
 use weft_client::commands::escape::{Escape, Keys, Typed};
 
 use crate::{
@@ -73,6 +73,9 @@ async fn send(
     loop {
         match tokio::time::timeout(PROBE_INTERVAL, frames.next()).await {
             Ok(Some(Ok(frame))) => writer.write_all(&frame).await?,
+            Ok(Some(Err(status))) if status.code() == Code::DataLoss => {
+                return writer.write_all(&output.failure(status.message())).await;
+            }
             Ok(Some(Err(status))) => {
                 let message = format!("{}\n", status.message());
                 return writer.write_all(&output.stderr(message.as_bytes())).await;

@@ -110,6 +110,11 @@ impl Output {
         if self.stderr { self.frame(2, data) } else { Bytes::new() }
     }
 
+    /// Returns an error of the daemon, with which Docker's clients fail.
+    pub fn failure(self, message: &str) -> Bytes {
+        self.frame(3, format!("{message}\n").as_bytes())
+    }
+
     fn frame(self, stream: u8, data: &[u8]) -> Bytes {
         let mut frame = BytesMut::with_capacity(8 + data.len());
         if !self.tty {

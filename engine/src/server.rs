@@ -2,8 +2,12 @@
 
 use std::{convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
 
-use http::{HeaderValue, Request};
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
+use http::{HeaderValue, Method, Request, StatusCode, header::CONNECTION};
+use hyper::{
+    body::{Body as _, Incoming},
+    server::conn::http1,
+    service::service_fn,
+};
 use hyper_util::rt::TokioIo;
 use tokio::{
     net::{UnixListener, UnixStream},
@@ -23,6 +27,10 @@ use crate::{
 
 /// Maximum concurrent connections to one socket; more wait in the kernel's queue.
 const MAX_CONNECTIONS: usize = 1024;
+/// Connections that streams such as followed logs may not take, so that commands still get one.
+const SPARE_CONNECTIONS: usize = 64;
+/// Maximum bytes of a request's head, and of a response that waits for its client.
+const BUFFER: usize = 64 << 10;
 /// HTTP connections per gRPC connection. The latter carries a limited number of calls, which
 /// followed logs and attached terminals must not use up.
 const CONNECTIONS_PER_CLIENT: usize = 32;
@@ -51,7 +59,7 @@ pub async fn serve(listener: UnixListener, api: PathBuf, access: Access) {
             clients.push(Arc::clone(&client));
             client
         });
-        let connection = Connection { client, access, execs: Arc::clone(&execs), _permit: permit };
+        let connection = Connection { client, access, execs: Arc::clone(&execs), permit };
         connections.spawn(serve_connection(socket, Arc::new(connection)));
     }
 }
@@ -60,7 +68,7 @@ async fn serve_connection(socket: UnixStream, connection: Arc<Connection>) {
     let service = service_fn(move |request| respond(Arc::clone(&connection), request));
     let mut builder = http1::Builder::new();
     // Scripts compare header names as Docker writes them.
-    builder.title_case_headers(true);
+    builder.title_case_headers(true).max_buf_size(BUFFER);
     let serving = builder.serve_connection(TokioIo::new(socket), service).with_upgrades();
     if let Err(error) = serving.await {
         tracing::debug!(%error, "connection on the Docker socket failed");
@@ -73,6 +81,12 @@ async fn respond(
 ) -> Result<Response, Infallible> {
     let call = Call::new(connection, request);
     let mut response = routes::dispatch(&call).await.unwrap_or_else(Error::into_response);
+    let is_stream = call.method == Method::GET && response.size_hint().exact().is_none();
+    if is_stream && call.connection.permit.semaphore().available_permits() < SPARE_CONNECTIONS {
+        let message = "too many clients follow logs, events or statistics on this socket";
+        response = Error::new(StatusCode::SERVICE_UNAVAILABLE, message).into_response();
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
     call.drain().await;
     let status = response.status().as_u16();
     tracing::debug!(method = %call.method, path = call.path, status, "Engine API request");

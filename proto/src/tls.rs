@@ -68,7 +68,9 @@ pub use roots::{Signer, root_id};
 pub use seal::{Cipher, NotOpened};
 pub use token::{JoinToken, TokenFormatError, ca_digest};
 pub use trust::{IssuedError, OTHER_ROOT, issued_by};
-pub use unix::{UnixConnected, bind_unix, stream_channel, unix_channel, unix_incoming};
+pub use unix::{
+    UnixConnected, bind_unix, inner_channel, stream_channel, unix_channel, unix_incoming,
+};
 
 /// ALPN name of HTTP/2, the only protocol inside TLS (RFC 7301, RFC 9113 section 3.1).
 pub const ALPN_H2: &[u8] = b"h2";

@@ -14,3 +14,18 @@ pub fn bound_heaps() {
     #[cfg(target_env = "gnu")]
     let _ = unsafe { libc::mallopt(libc::M_ARENA_MAX, ARENAS) };
 }
+
+/// Interval at which freed memory goes back to the kernel.
+const TRIM_INTERVAL: std::time::Duration = std::time::Duration::from_secs(10);
+
+/// Returns freed memory to the kernel from time to time. On its own, the allocator returns only the
+/// end of a heap, so that one small object keeps the buffers of all past clients in memory.
+pub(crate) async fn trim_heaps() {
+    loop {
+        tokio::time::sleep(TRIM_INTERVAL).await;
+        // SAFETY: malloc_trim takes a plain value, and works under the allocator's own locks.
+        #[cfg(target_env = "gnu")]
+        #[allow(unsafe_code, reason = "the allocator has no other interface")]
+        let _ = tokio::task::spawn_blocking(|| unsafe { libc::malloc_trim(0) }).await;
+    }
+}

@@ -128,6 +128,7 @@ impl Worker {
             gc_threshold: config.image_gc_threshold,
         };
         worker.running.get_mut().spawn(housekeeping.run());
+        worker.running.get_mut().spawn(crate::memory::trim_heaps());
         Ok(worker)
     }
 

@@ -177,6 +177,9 @@ pub struct ExecArgs {
 
 #[derive(Debug, Clone, Args)]
 pub struct LogFlags {
+    /// Show the labels and variables that the log options select
+    #[arg(long)]
+    pub details: bool,
     /// Follow log output
     #[arg(short, long)]
     pub follow: bool,

@@ -13,7 +13,6 @@ const FLAGS: &[(&str, &str)] = &[
     ("network create", "config-from config-only ipam-driver ipam-opt ipv4"),
     ("service create", "credential-spec generic-resource isolation runtime"),
     ("service update", "credential-spec generic-resource-add generic-resource-rm isolation"),
-    ("service logs", "details"),
     (
         "run",
         "annotation attach a blkio-weight blkio-weight-device cgroup-parent cgroupns cpu-rt-period \
@@ -37,7 +36,6 @@ const FLAGS: &[(&str, &str)] = &[
     ("network connect", "driver-opt gw-priority link-local-ip"),
     ("inspect", "size s"),
     ("exec", "detach-keys privileged"),
-    ("logs", "details"),
     ("update", "blkio-weight cpu-rt-period cpu-rt-runtime cpuset-mems"),
     ("stop", "signal s"),
 ];

@@ -1,9 +1,13 @@
 //! `weft logs` and `weft service logs`. Each output stream of a container goes to the same local
 //! stream.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
 
 use jiff::Timestamp;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use weft_proto::v1;
 
 use super::{
@@ -72,7 +76,7 @@ pub async fn container(
         if until.is_some() && record.time.as_ref().and_then(time::timestamp) > until {
             break;
         }
-        outputs.write(&record, "", "", args.flags.timestamps, context)?;
+        outputs.write(&record, "", "", &args.flags, context)?;
     }
     Ok(())
 }
@@ -96,9 +100,20 @@ pub async fn service(
     while let Some(message) = stream.message().await.map_err(refused)? {
         let prefix = if args.raw { String::new() } else { prefixes.of(&message, args) };
         let Some(record) = &message.record else { continue };
-        outputs.write(record, &message.task_id, &prefix, args.flags.timestamps, context)?;
+        outputs.write(record, &message.task_id, &prefix, &args.flags, context)?;
     }
     Ok(())
+}
+
+/// Returns the details of a record, and `more`, in Docker's form: `a=1,b=x+y`.
+pub fn details(record: &v1::LogRecord, more: &[(&str, &str)]) -> String {
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b' ');
+    let escape = |text| utf8_percent_encode(text, ESCAPED).to_string().replace(' ', "+");
+    let own = record.labels.iter().chain(&record.env).map(|(key, value)| (&**key, &**value));
+    let all: BTreeMap<&str, &str> = own.chain(more.iter().copied()).collect();
+    let pairs = all.into_iter().map(|(key, value)| format!("{}={}", escape(key), escape(value)));
+    pairs.collect::<Vec<_>>().join(",")
 }
 
 /// Line prefixes, padded to the longest one so far.
@@ -140,11 +155,12 @@ impl Outputs {
         record: &v1::LogRecord,
         source: &str,
         prefix: &str,
-        timestamps: bool,
+        flags: &LogFlags,
         context: &mut Context<'_>,
     ) -> Result<(), CliError> {
-        let time = timestamps.then(|| format!("{} ", time::rfc3339(record.time.as_ref())));
-        let head = time.unwrap_or_default() + prefix;
+        let time = flags.timestamps.then(|| format!("{} ", time::rfc3339(record.time.as_ref())));
+        let details = flags.details.then(|| details(record, &[]) + " ");
+        let head = time.unwrap_or_default() + prefix + &details.unwrap_or_default();
         let [stdout, stderr] = &mut self.0;
         let (lines, out): (_, &mut (dyn std::io::Write + Send)) = match record.stream() {
             v1::LogStream::Stderr => (stderr, &mut *context.err),

@@ -773,6 +773,7 @@ async fn service_logs_have_prefixes_and_separate_streams() {
             time: at(0),
             stream: stream.into(),
             data: text.as_bytes().to_vec(),
+            ..Default::default()
         }),
         ..Default::default()
     };

@@ -3,14 +3,15 @@
 use std::future::{pending, ready};
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
 use tonic::Status;
 use weft_client::{
+    commands::logs::details,
     output::time,
     protobuf::{ProtoTimestamp, timestamp},
 };
-use weft_proto::v1;
+use weft_proto::{convert::environment::Environment as _, v1};
 
 use super::{containers, services, tasks};
 use crate::{
@@ -67,24 +68,52 @@ pub fn frames(output: Output, prefix: &str, record: &v1::LogRecord) -> Bytes {
     frames.collect::<Vec<_>>().concat().into()
 }
 
-/// Streams records, each with the text that the parameter `details` asks for.
+/// IDs of a line's task, service and node, by the names of their details.
+type Origin = Vec<(&'static str, String)>;
+
+/// Streams records.
 fn respond(
     call: &Call,
     range: Range,
     tty: bool,
-    records: impl Stream<Item = std::result::Result<(String, v1::LogRecord), Status>> + Send + 'static,
+    records: impl Stream<Item = std::result::Result<(Origin, v1::LogRecord), Status>> + Send + 'static,
 ) -> Reply {
     let output = output(call, tty);
     let (with_time, with_details) = (call.query.flag("timestamps"), call.query.flag("details"));
-    let parts = records.try_filter_map(move |(details, record)| {
+    let is_read_only = call.is_read_only();
+    let parts = records.try_filter_map(move |(origin, mut record)| {
+        if is_read_only {
+            record.hide_environment();
+        }
         let time = record.time.as_ref().and_then(time::timestamp).unwrap_or_default();
-        let prefix =
-            [with_time.then(|| format!("{time:.9} ")), with_details.then(|| details + " ")];
+        let origin: Vec<_> = origin.iter().map(|(name, id)| (*name, id.as_str())).collect();
+        let prefix = [
+            with_time.then(|| format!("{time:.9} ")),
+            with_details.then(|| details(&record, &origin) + " "),
+        ];
         let prefix: String = prefix.into_iter().flatten().collect();
         let wanted = range.until.is_none_or(|until| time <= until);
         ready(Ok(wanted.then(|| frames(output, &prefix, &record))))
     });
-    reply::stream(output.content_type(call.version), parts.take_until(range.end()))
+    let parts = parts.take_until(range.end()).flat_map(move |part| match part {
+        Ok(part) => stream::iter([Ok(part)]).left_stream(),
+        Err(status) => failure(output, status).right_stream(),
+    });
+    reply::stream(output.content_type(call.version), parts)
+}
+
+/// Tells the client why a log ends, and makes it fail.
+fn failure(
+    output: Output,
+    status: Status,
+) -> impl Stream<Item = std::result::Result<Bytes, Status>> {
+    let text = output.failure(&format!("Error grabbing logs: {}", status.message()));
+    // Without frames, only an aborted connection is an error. The text is flushed in the pause.
+    let abort = stream::iter(output.tty.then_some(status)).then(|status| async {
+        tokio::task::yield_now().await;
+        Err(status)
+    });
+    stream::iter([Ok(text)]).chain(abort)
 }
 
 pub async fn container(call: &Call, name: &str) -> Reply {
@@ -92,14 +121,14 @@ pub async fn container(call: &Call, name: &str) -> Reply {
     let container = containers::get(call, name).await?;
     let tty = container.spec.is_some_and(|spec| spec.tty);
     if container.started_at.is_none() {
-        return respond(call, range, tty, futures::stream::empty());
+        return respond(call, range, tty, stream::empty());
     }
     let records = rpc!(
         call,
         containers.logs(ContainerLogsRequest { container: container.id, follow, tail, since })
     )
     .await?;
-    respond(call, range, tty, records.map_ok(|record| (String::new(), record)))
+    respond(call, range, tty, records.map_ok(|record| (Origin::new(), record)))
 }
 
 pub async fn service(call: &Call, name: &str) -> Reply {
@@ -118,10 +147,13 @@ async fn of_tasks(call: &Call, target: String, service: String, tty: bool) -> Re
     let lines =
         rpc!(call, services.logs(ServiceLogsRequest { target, follow, tail, since })).await?;
     let records = lines.map_ok(move |line| {
-        let task = weft_client::docker::task::swarm_task_id(&line.task_id);
-        let ids = [("node", line.node_id.as_str()), ("service", &service), ("task", task)];
-        let details = ids.map(|(kind, id)| format!("com.docker.swarm.{kind}.id={id}")).join(",");
-        (details, line.record.unwrap_or_default())
+        let task = weft_client::docker::task::swarm_task_id(&line.task_id).to_owned();
+        let origin = vec![
+            ("com.docker.swarm.node.id", line.node_id),
+            ("com.docker.swarm.service.id", service.clone()),
+            ("com.docker.swarm.task.id", task),
+        ];
+        (origin, line.record.unwrap_or_default())
     });
     respond(call, range, tty, records)
 }

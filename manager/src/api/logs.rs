@@ -1,124 +1,153 @@
 //! Logs of a service: reads them from the nodes of its tasks and merges them.
 
-use std::{pin::Pin, sync::Arc};
+mod task;
 
-use futures::{
-    Stream, StreamExt as _,
-    stream::{self, BoxStream},
+use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
+
+use futures::{Stream, StreamExt as _, stream::FuturesUnordered};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep_until},
 };
-use tonic::{Request, Status, transport::Channel};
-use weft_model::{Node, State, Task};
-use weft_proto::v1::{
-    AgentLogsRequest, ServiceLogsRequest, ServiceLogsResponse,
-    agent_service_client::AgentServiceClient,
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Extensions, Status};
+use weft_model::{ServiceId, State, Task, TaskId};
+use weft_proto::{
+    convert::environment::shown_to,
+    v1::{AgentLogsRequest, ServiceLogsRequest, ServiceLogsResponse},
 };
 
 use super::resolve;
 use crate::manager::Manager;
+use task::TaskLog;
 
 /// Maximum number of tasks whose logs are read at once.
 const TASKS_MAX: usize = 1_000;
+/// Queued lines for one caller.
+const QUEUE: usize = 8;
+/// Minimum time between two searches for new tasks.
+const PACE: Duration = Duration::from_millis(50);
+/// Time without a new task after which a job whose tasks have ended is over.
+const JOB_SETTLED: Duration = Duration::from_secs(2);
 
 pub(super) type Lines = Pin<Box<dyn Stream<Item = Result<ServiceLogsResponse, Status>> + Send>>;
 
-/// Returns the log lines of all tasks as they arrive. If a node cannot be reached, the stream ends
-/// with an error that names it, after the lines of the others.
+type Sender = mpsc::Sender<Result<ServiceLogsResponse, Status>>;
+
+#[derive(Clone, Copy)]
+enum Target {
+    Service(ServiceId),
+    Task(TaskId),
+}
+
+impl Target {
+    fn named(state: &State, text: &str) -> Result<Self, Status> {
+        resolve::service(state, text).map(|service| Self::Service(service.id)).or_else(
+            |no_service| {
+                resolve::task(state, text).map(|task| Self::Task(task.id)).map_err(|_| no_service)
+            },
+        )
+    }
+
+    fn tasks(self, state: &State) -> Vec<Arc<Task>> {
+        match self {
+            Self::Service(id) => state.tasks_of(id).cloned().collect(),
+            Self::Task(id) => state.task(id).into_iter().cloned().collect(),
+        }
+    }
+}
+
+/// Returns the log lines of all tasks as they arrive. If some could not be read, the stream ends
+/// with an error that names them, after the lines of the others.
 pub(super) fn gather(
-    manager: &Manager,
+    manager: Manager,
     state: &State,
     request: &ServiceLogsRequest,
+    caller: Extensions,
 ) -> Result<Lines, Status> {
-    let tasks = target_tasks(state, &request.target)?;
-    let mut lines = Vec::new();
-    let mut unreachable = Vec::new();
-    for task in tasks {
-        let Some(node) = task.node.and_then(|node| state.node(node)) else { continue };
-        let name = &node.description.hostname;
-        match manager.core.channels.node(&node.description.address.to_string(), node.id) {
-            Ok(channel) => lines.push(ask(channel, Arc::clone(node), task, request)),
-            Err(error) => unreachable.push(format!("{name}: {error}")),
+    let target = Target::named(state, &request.target)?;
+    let tasks = target.tasks(state);
+    check_count(tasks.len())?;
+    let ServiceLogsRequest { follow, tail, since, .. } = *request;
+    let question = AgentLogsRequest { task_id: String::new(), follow, tail, since };
+    let (sender, lines) = mpsc::channel(QUEUE);
+    tokio::spawn(async move {
+        tokio::select! {
+            result = merge(&manager, target, tasks, question, &sender) => if let Err(status) = result {
+                // Fails if the caller has disconnected.
+                let _ = sender.send(Err(status)).await;
+            },
+            () = sender.closed() => {}
         }
-    }
-    let end = if unreachable.is_empty() {
-        stream::empty().boxed()
-    } else {
-        let message = format!("cannot read the logs of {}", unreachable.join("; "));
-        stream::iter([Err(Status::unavailable(message))]).boxed()
-    };
-    let (good, failed) = (lines, end);
-    Ok(Box::pin(last_errors(stream::select_all(good).chain(failed).boxed())))
-}
-
-/// Returns the given task, or all tasks of the given service.
-fn target_tasks(state: &State, target: &str) -> Result<Vec<Arc<Task>>, Status> {
-    let tasks: Vec<_> = match resolve::service(state, target) {
-        Ok(service) => state.tasks_of(service.id).cloned().collect(),
-        Err(no_service) => match resolve::task(state, target) {
-            Ok(task) => vec![task],
-            Err(_) => return Err(no_service),
-        },
-    };
-    if tasks.len() > TASKS_MAX {
-        let message =
-            format!("the service has {} tasks, and logs are limited to {TASKS_MAX}", tasks.len());
-        return Err(Status::resource_exhausted(message));
-    }
-    Ok(tasks)
-}
-
-/// Returns the log lines of one task.
-fn ask(
-    channel: Channel,
-    node: Arc<Node>,
-    task: Arc<Task>,
-    request: &ServiceLogsRequest,
-) -> BoxStream<'static, Result<ServiceLogsResponse, Status>> {
-    let question = AgentLogsRequest {
-        task_id: task.id.to_string(),
-        follow: request.follow,
-        tail: request.tail,
-        since: request.since,
-    };
-    let hostname = node.description.hostname.clone();
-    let opened = async move {
-        let mut client = AgentServiceClient::new(channel);
-        client.logs(Request::new(question)).await.map(tonic::Response::into_inner)
-    };
-    let lines = stream::once(opened).flat_map(|opened| match opened {
-        Ok(lines) => lines.boxed(),
-        Err(status) => stream::iter([Err(status)]).boxed(),
     });
-    lines
-        .map(move |record| match record {
-            Ok(record) => Ok(ServiceLogsResponse {
-                task_id: task.id.to_string(),
-                task_name: task.name(),
-                node_id: node.id.to_string(),
-                node_hostname: node.description.hostname.clone(),
-                record: Some(record),
-            }),
-            Err(status) => Err(Status::new(
-                status.code(),
-                format!("{} on node {hostname}: {}", task.name(), status.message()),
-            )),
-        })
-        .boxed()
+    Ok(ReceiverStream::new(lines).map(move |line| line.map(|line| shown_to(&caller, line))).boxed())
 }
 
-/// Delays errors until all lines have arrived, and then returns them as one.
-fn last_errors(
-    lines: BoxStream<'static, Result<ServiceLogsResponse, Status>>,
-) -> impl Stream<Item = Result<ServiceLogsResponse, Status>> + Send {
-    stream::unfold((lines, Vec::new()), |(mut lines, mut errors)| async move {
-        while let Some(line) = lines.next().await {
-            match line {
-                Ok(line) => return Some((Ok(line), (lines, errors))),
-                Err(status) => errors.push(status),
-            }
+fn check_count(tasks: usize) -> Result<(), Status> {
+    if tasks <= TASKS_MAX {
+        return Ok(());
+    }
+    let message = format!("the service has {tasks} tasks, and logs are limited to {TASKS_MAX}");
+    Err(Status::resource_exhausted(message))
+}
+
+/// Reads the logs of `tasks`. A follower of a service also gets those of its later tasks.
+async fn merge(
+    manager: &Manager,
+    target: Target,
+    tasks: Vec<Arc<Task>>,
+    question: AgentLogsRequest,
+    sender: &Sender,
+) -> Result<(), Status> {
+    let read = |task, tail| {
+        TaskLog::new(manager, task, AgentLogsRequest { tail, ..question.clone() }, sender).run()
+    };
+    let mut known: BTreeSet<TaskId> = tasks.iter().map(|task| task.id).collect();
+    let mut logs: FuturesUnordered<_> =
+        tasks.into_iter().map(|task| read(task, question.tail)).collect();
+    let mut errors: Vec<Status> = Vec::new();
+    let mut changes = manager.store().watch();
+    // Tasks may have been created since `tasks` was read.
+    changes.mark_changed();
+    let (mut next_search, mut last_end) = (Instant::now(), Instant::now());
+    loop {
+        let state = manager.view();
+        let service = match target {
+            Target::Service(id) if question.follow => state.service(id),
+            Target::Service(_) | Target::Task(_) => None,
+        };
+        // What no task can answer, as with the log driver `none`, the next one cannot either.
+        let is_refused = errors.iter().any(|error| error.code() == Code::FailedPrecondition);
+        if logs.is_empty() && (service.is_none() || is_refused) {
+            break;
         }
-        let first = errors.first()?.code();
-        let words: Vec<_> = errors.iter().map(Status::message).collect();
-        let status = Status::new(first, words.join("; "));
-        Some((Err(status), (stream::empty().boxed(), Vec::new())))
-    })
+        let is_job = service.is_some_and(|service| service.spec.mode.is_job());
+        let is_followed = service.is_some();
+        drop(state);
+        let changed = async {
+            sleep_until(next_search).await;
+            changes.changed().await
+        };
+        let is_settling = is_job && logs.is_empty() && !known.is_empty();
+        tokio::select! {
+                   Some(result) = logs.next() => {
+        last_end = Instant::now();
+        errors.extend(result.err());
+        }
+                   changed = changed, if is_followed => {
+                       changed.map_err(|_| Status::unavailable("this manager is shutting down"))?;
+                       next_search = Instant::now() + PACE;
+                       let tasks = target.tasks(&manager.view());
+                       let now = tasks.iter().map(|task| task.id).collect();
+                       let new = tasks.into_iter().filter(|task| !known.contains(&task.id));
+                       logs.extend(new.map(|task| read(task, None)));
+                       known = now;
+                       check_count(logs.len())?;
+                   }
+                   () = sleep_until(last_end + JOB_SETTLED), if is_settling => break,
+               }
+    }
+    let Some(first) = errors.first() else { return Ok(()) };
+    let words: Vec<_> = errors.iter().map(Status::message).collect();
+    Err(Status::new(first.code(), words.join("; ")))
 }

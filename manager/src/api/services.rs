@@ -150,7 +150,8 @@ impl ServiceService for Api {
     ) -> Result<Response<logs::Lines>, Status> {
         let manager = self.manager()?;
         let state = manager.current().await?;
-        Ok(Response::new(logs::gather(&manager, &state, &request.into_inner())?))
+        let (_, caller, request) = request.into_parts();
+        Ok(Response::new(logs::gather(manager, &state, &request, caller)?))
     }
 }
 

@@ -7,7 +7,7 @@ use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
 use weft_model::{Node, Task, object::NodeState};
 use weft_proto::{
     convert::{
-        environment::{Environment as _, HideEnvironment},
+        environment::{Environment as _, HideEnvironment, shown_to},
         status::{elsewhere, hinted},
     },
     v1::{
@@ -21,6 +21,7 @@ use weft_proto::{
 };
 
 use super::{Api, resolve};
+use crate::manager::{self, Reserved};
 
 /// Timeout for the node's first answer, and for the caller's first message.
 const ANSWER: Duration = Duration::from_secs(10);
@@ -32,6 +33,7 @@ struct ContainerLocation {
     client: AgentServiceClient<Channel>,
     node: Arc<Node>,
     task: Arc<Task>,
+    stream: manager::Stream,
 }
 
 impl Api {
@@ -48,9 +50,11 @@ impl Api {
             return Err(hinted(Code::FailedPrecondition, message, Some(&hint)));
         };
         let address = node.description.address.to_string();
-        let channel = manager.core.channels.node(&address, node.id);
-        let channel = channel.map_err(|error| Status::internal(error.to_string()))?;
-        let location = ContainerLocation { client: AgentServiceClient::new(channel), node, task };
+        let reserved = manager.core.channels.reserve_node(&address, node.id);
+        let Reserved { channel, stream } =
+            reserved.map_err(|error| Status::internal(error.to_string()))?;
+        let client = AgentServiceClient::new(channel);
+        let location = ContainerLocation { client, node, task, stream };
         if current.is_some() && location.node.state == NodeState::Down {
             return Err(location.unreachable("the node is down"));
         }
@@ -72,6 +76,19 @@ impl ContainerLocation {
             Ok(answer) => answer.map_err(|status| self.refused(&status)),
             Err(_) => Err(self.unreachable(&format!("no answer for {ANSWER:?}"))),
         }
+    }
+
+    /// Passes on the node's messages, and keeps their stream reserved until they end.
+    fn messages<T: Send + 'static>(self, messages: Streaming<T>) -> Messages<T> {
+        let named = move |status: Status| {
+            let _reserved = &self.stream;
+            // A status that the node has sent has no source.
+            match std::error::Error::source(&status) {
+                Some(_) => self.unreachable(status.message()),
+                None => status,
+            }
+        };
+        messages.map(move |message| message.map_err(&named)).boxed()
     }
 
     fn refused(&self, status: &Status) -> Status {
@@ -100,7 +117,7 @@ impl ContainerLocation {
 
 #[tonic::async_trait]
 impl TaskContainerService for Api {
-    type LogsStream = Streaming<LogRecord>;
+    type LogsStream = Messages<LogRecord>;
     type ExecStream = Messages<ExecResponse>;
 
     async fn get(
@@ -125,10 +142,13 @@ impl TaskContainerService for Api {
         &self,
         request: Request<ContainerLogsRequest>,
     ) -> Result<Response<Self::LogsStream>, Status> {
-        let ContainerLogsRequest { container, follow, tail, since } = request.into_inner();
+        let (_, caller, ContainerLogsRequest { container, follow, tail, since }) =
+            request.into_parts();
         let location = self.locate(&container).await?;
         let request = AgentLogsRequest { task_id: location.id(), follow, tail, since };
-        location.answer(location.client.clone().logs(request)).await
+        let answer = location.answer(location.client.clone().logs(request)).await?;
+        let shown = move |record: Result<_, _>| record.map(|record| shown_to(&caller, record));
+        Ok(answer.map(|records| location.messages(records).map(shown).boxed()))
     }
 
     async fn stop(
@@ -165,7 +185,7 @@ impl TaskContainerService for Api {
         let start = stream::iter([ExecRequest { request: Some(start) }]);
         let answer =
             location.answer(location.client.clone().exec(start.chain(passed_on(requests)))).await?;
-        Ok(answer.map(|answers| answers.boxed()))
+        Ok(answer.map(|answers| location.messages(answers)))
     }
 }
 

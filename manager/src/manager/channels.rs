@@ -99,6 +99,7 @@ impl Channels {
     }
 
     /// Returns the connection to `node` at `address`; it fails if another node answers there.
+    /// Only for calls that end soon: all others need [`Self::reserve_node`].
     pub(crate) fn node(&self, address: &str, node: NodeId) -> Result<Channel, HostPortError> {
         self.reserve_node(address, node).map(|reserved| reserved.channel)
     }

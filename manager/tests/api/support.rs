@@ -97,7 +97,7 @@ impl AgentService for Agent {
     ) -> Result<tonic::Response<Self::LogsStream>, Status> {
         let task = request.into_inner().task_id;
         let line = |stream: LogStream, text: String| {
-            Ok(LogRecord { time: None, stream: stream.into(), data: text.into_bytes() })
+            Ok(LogRecord { stream: stream.into(), data: text.into_bytes(), ..Default::default() })
         };
         let lines = vec![
             line(LogStream::Stdout, format!("out of {task}")),

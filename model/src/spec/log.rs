@@ -9,9 +9,10 @@ use super::Invalid;
 const DEFAULT_ROTATION: Rotation = Rotation { size: 8 << 20, files: 3 };
 const FILES_MAX: usize = 1_000;
 const TAG_MAX: usize = 256;
-/// Docker's options for details that Weft's log files do not have.
-const IGNORED: [&str; 7] =
-    ["compress", "env", "env-regex", "labels", "labels-regex", "max-buffer-size", "mode"];
+/// Options that select the details of `logs --details`.
+const DETAILS: [&str; 4] = ["env", "env-regex", "labels", "labels-regex"];
+/// Docker's options that mean nothing for Weft's log files.
+const IGNORED: [&str; 3] = ["compress", "max-buffer-size", "mode"];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LogDriver {
@@ -76,7 +77,7 @@ impl LogConfig {
                     format!("must be one line of at most {TAG_MAX} bytes")
                 }
                 "max-size" | "max-file" | "tag" => continue,
-                key if IGNORED.contains(&key) => continue,
+                key if DETAILS.contains(&key) || IGNORED.contains(&key) => continue,
                 _ => "must be max-size, max-file or tag".to_owned(),
             };
             return Err(Invalid::new("--log-opt", format!("{key}={value}"), reason));

@@ -48,6 +48,18 @@ impl Environment for v1::Volume {
     }
 }
 
+impl Environment for v1::LogRecord {
+    fn hide_environment(&mut self) {
+        self.env.clear();
+    }
+}
+
+impl Environment for v1::ServiceLogsResponse {
+    fn hide_environment(&mut self) {
+        self.record.hide_environment();
+    }
+}
+
 impl Environment for v1::Mount {
     fn hide_environment(&mut self) {
         without_passwords(&mut self.volume_options);

@@ -26,6 +26,8 @@ use super::connect::with_windows;
 
 /// Maximum concurrent connections to one socket; more wait in the kernel's queue.
 pub const MAX_UNIX_CONNECTIONS: usize = 256;
+/// Bytes in flight on a stream of [`inner_channel`].
+const INNER_WINDOW: u32 = 128 << 10;
 /// Number of connections that may wait for the server.
 const READY_CONNECTIONS: usize = 16;
 /// Owner and group may connect; membership in the group decides who administrates the node.
@@ -114,13 +116,28 @@ pub fn unix_channel(path: &Path) -> Channel {
     stream_channel(move || UnixStream::connect(path.clone()))
 }
 
+/// Like [`unix_channel`], for a client in the daemon's own process. Its streams have a small window,
+/// because what they hold for a reader that has stalled is the daemon's memory.
+pub fn inner_channel(path: &Path) -> Channel {
+    let path = path.to_owned();
+    channel_over(INNER_WINDOW, move || UnixStream::connect(path.clone()))
+}
+
 /// Returns a channel over the streams of `connect`, which is called on first use.
-pub fn stream_channel<F>(mut connect: impl FnMut() -> F + Send + 'static) -> Channel
+pub fn stream_channel<F>(connect: impl FnMut() -> F + Send + 'static) -> Channel
+where
+    F: Future<Output = io::Result<UnixStream>> + Send + 'static,
+{
+    channel_over(super::serve::STREAM_WINDOW, connect)
+}
+
+fn channel_over<F>(window: u32, mut connect: impl FnMut() -> F + Send + 'static) -> Channel
 where
     F: Future<Output = io::Result<UnixStream>> + Send + 'static,
 {
     // The authority of the URI is not used.
-    let endpoint = with_windows(Endpoint::from_static("http://localhost"));
+    let endpoint =
+        with_windows(Endpoint::from_static("http://localhost")).initial_stream_window_size(window);
     // No keep-alive: the kernel reports when the daemon is gone, and a busy daemon must not count
     // as gone.
     endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {

@@ -34,6 +34,7 @@ mod mtu;
 mod names;
 mod networks;
 mod observe;
+mod output;
 mod overlay;
 mod partitions;
 mod plugins;

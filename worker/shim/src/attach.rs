@@ -1,34 +1,35 @@
 //! Clients that are attached to the container's main process.
 //!
 //! Each has a socket (SOCK_SEQPACKET). The shim sends the log's records, one per packet: a header
-//! as in the log, then the data. A record of stream 0 has the number of log bytes (a u64) that the
-//! client has missed. The client sends input, and shuts down its sending side to close the input.
-//! The socket is closed when the container has ended and all output was sent.
+//! as in the log, then the data. The client sends input, and shuts down its sending side to close
+//! the input. When the container has ended and all output was sent, a client that has asked for it
+//! gets a header of stream 3, and the socket is closed.
 //!
-//! Nothing waits for a client: a slow one keeps its position in the log and continues from there.
-//! It misses what was rotated out meanwhile.
+//! The container's output is not read while a client is behind, so a slow client slows the
+//! container down as a pipe does. The container's end waits for no client.
 
+use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
-use crate::log::{HEADER, Header, Log};
+use crate::log::{self, Header};
 use crate::sys;
 
 /// Maximum number of attached clients.
 pub const MAX_ATTACHED: usize = 64;
 /// Maximum bytes of an input packet; the daemon sends no larger ones.
 const INPUT: usize = 4 << 10;
-/// Records sent to a client that catches up, before others get their turn.
-const RECORDS: usize = 16;
-/// Stream number of a record that reports lost output.
-const LOST: u8 = 0;
+/// Stream number of the record that follows all output.
+const END: u8 = 3;
+/// Size of a socket's buffer after the container's end: more than its pipes can have held.
+const LAST_BUFFER: libc::c_int = 8 << 20;
 
 pub struct Attached {
     socket: OwnedFd,
-    /// Position in the log of the next record to send.
-    at: u64,
-    /// Lost bytes of the log that have not been reported yet.
-    lost: u64,
+    /// Records for which the socket had no room: one read of each stream, or the contents of the
+    /// pipes after the container's end.
+    backlog: VecDeque<(Header, Vec<u8>)>,
+    wants_end: bool,
     /// Accepts no more output.
     output_closed: bool,
     /// May still send input.
@@ -50,11 +51,11 @@ pub enum InputProgress {
 }
 
 impl Attached {
-    pub fn new(socket: OwnedFd, input_open: bool, log: &Log) -> Self {
+    pub fn new(socket: OwnedFd, input_open: bool, wants_end: bool) -> Self {
         Self {
             socket,
-            at: log.end(),
-            lost: 0,
+            backlog: VecDeque::new(),
+            wants_end,
             output_closed: false,
             input_open,
             hung_up: false,
@@ -63,12 +64,12 @@ impl Attached {
     }
 
     /// Returns the events to poll for. `open` tells whether the main process has an input.
-    pub fn polled(&self, log: &Log, open: bool) -> libc::pollfd {
+    pub fn polled(&self, open: bool) -> libc::pollfd {
         let mut events = 0;
         if open && self.input_open && self.input.is_empty() {
             events |= libc::POLLIN;
         }
-        if self.behind(log) {
+        if self.behind() {
             events |= libc::POLLOUT;
         }
         // A closed socket is always ready.
@@ -81,78 +82,56 @@ impl Attached {
         !self.input.is_empty()
     }
 
-    pub fn behind(&self, log: &Log) -> bool {
-        !self.output_closed && (self.lost > 0 || self.at != log.end())
+    pub fn behind(&self) -> bool {
+        !self.backlog.is_empty()
     }
 
     /// Whether the client is finished.
-    pub fn is_done(&self, log: &Log, ended: bool) -> bool {
+    pub fn is_done(&self, ended: bool) -> bool {
         let fed = ended || !self.input_open;
-        let told = self.output_closed || self.hung_up || (ended && !self.behind(log));
+        let told = self.output_closed || self.hung_up || (ended && !self.behind());
         fed && told
     }
 
     pub fn ready(&mut self, events: libc::c_short) {
         if events & (libc::POLLHUP | libc::POLLERR) != 0 {
             self.hung_up = true;
-            self.output_closed = true;
+            self.close_output();
         }
     }
 
-    /// Sends a new record, unless the client is behind. `from` and `to` are the ends of the log
-    /// before and after the record.
-    pub fn offer(&mut self, from: u64, to: u64, header: &Header, data: &[u8]) {
-        if self.output_closed || self.at != from || self.lost > 0 {
-            return;
-        }
-        match self.send(header, data) {
-            Sent::Whole => self.at = to,
-            // The record is not in the log, so it cannot be sent later.
-            Sent::Later if from == to => self.lost += data.len() as u64,
-            Sent::Later | Sent::Never => {}
+    fn close_output(&mut self) {
+        self.output_closed = true;
+        self.backlog = VecDeque::new();
+    }
+
+    /// Sends a record, or keeps it until the socket has room.
+    pub fn offer(&mut self, header: &Header, data: &[u8]) {
+        if !self.output_closed {
+            self.backlog.push_back((*header, data.to_vec()));
+            self.catch_up();
         }
     }
 
-    /// Sends records that the client has missed, as far as its socket accepts them.
-    pub fn catch_up(&mut self, log: &Log, buffer: &mut [u8]) {
-        for _ in 0..RECORDS {
-            if !self.behind(log) {
-                return;
-            }
-            let skipped = log.first().saturating_sub(self.at);
-            self.at += skipped;
-            self.lost += skipped;
-            if self.lost > 0 {
-                let mut header = [0; HEADER];
-                header[12] = LOST;
-                match self.send(&header, &self.lost.to_le_bytes()) {
-                    Sent::Whole => self.lost = 0,
-                    Sent::Later | Sent::Never => return,
-                }
-                continue;
-            }
-            let Ok((header, n)) = log.read(self.at, buffer) else {
-                // The log files were modified. Continue with new records.
-                self.lost += log.end() - self.at;
-                self.at = log.end();
-                continue;
-            };
-            match self.send(&header, &buffer[..n]) {
-                Sent::Whole => self.at += (HEADER + n) as u64,
-                Sent::Later | Sent::Never => return,
+    /// Sends waiting records, as far as the socket accepts them.
+    pub fn catch_up(&mut self) {
+        while let Some((header, data)) = self.backlog.front() {
+            match sys::send_parts(self.socket.as_raw_fd(), header, data) {
+                Ok(()) => drop(self.backlog.pop_front()),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
+                Err(_) => return self.close_output(),
             }
         }
     }
 
-    fn send(&mut self, header: &Header, data: &[u8]) -> Sent {
-        match sys::send_parts(self.socket.as_raw_fd(), header, data) {
-            Ok(()) => Sent::Whole,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Sent::Later,
-            Err(_) => {
-                self.output_closed = true;
-                Sent::Never
-            }
+    /// Leaves the rest of the output in the socket, where it outlives the shim.
+    pub fn finish(&mut self) {
+        self.refuse_input();
+        sys::enlarge_send_buffer(&self.socket, LAST_BUFFER);
+        if self.wants_end {
+            self.offer(&log::header(0, END, &[]), &[]);
         }
+        self.catch_up();
     }
 
     /// Forwards input from the client to the main process.
@@ -196,10 +175,4 @@ impl Attached {
         self.input = Vec::new();
         sys::shut_reading(&self.socket);
     }
-}
-
-enum Sent {
-    Whole,
-    Later,
-    Never,
 }

@@ -2,23 +2,45 @@
 //! library, because every container pays for its size.
 
 use std::fmt::Write as _;
+use std::{fs::File, io, os::unix::fs::FileExt, path::Path};
 
-use crate::{Args, log::Log, sys};
+use crate::{Args, rotating::Rotating, sys};
 
 const STREAMS: [&str; 2] = ["stdout", "stderr"];
 
-pub struct JsonLog(Log);
+pub struct JsonLog(Rotating);
 
 impl JsonLog {
     pub fn open(args: &Args) -> Self {
-        Self(Log::at(args.state_dir.join("json.log"), &args.log))
+        let path = args.state_dir.join("json.log");
+        // Fails before the first run.
+        let _ = cut_torn_end(&path);
+        Self(Rotating::open(path, &args.log))
     }
 
     pub fn append(&mut self, stream: usize, line: &[u8]) {
         let (text, stream, time) = (escape(line), STREAMS[stream], rfc3339(sys::now_ns()));
         let entry = format!("{{\"log\":\"{text}\",\"stream\":\"{stream}\",\"time\":\"{time}\"}}\n");
-        self.0.record(&[], entry.as_bytes());
+        self.0.make_room(entry.len());
+        // A container must not stop because of its log.
+        let _ = self.0.append(&[], entry.as_bytes());
     }
+}
+
+/// Removes what a power cut has left after the last line, since it would spoil the next one.
+fn cut_torn_end(path: &Path) -> io::Result<()> {
+    let file = File::options().read(true).write(true).open(path)?;
+    let (mut end, mut buffer) = (file.metadata()?.len(), [0; 4096]);
+    while end > 0 {
+        let start = end.saturating_sub(buffer.len() as u64);
+        let part = &mut buffer[..(end - start) as usize];
+        file.read_exact_at(part, start)?;
+        if let Some(last) = part.iter().rposition(|byte| *byte == b'\n') {
+            return file.set_len(start + last as u64 + 1);
+        }
+        end = start;
+    }
+    file.set_len(0)
 }
 
 fn escape(line: &[u8]) -> String {

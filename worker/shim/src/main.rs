@@ -21,6 +21,7 @@ mod net;
 mod pipe;
 mod proxy;
 mod reactor;
+mod rotating;
 mod serve;
 mod status;
 mod sys;

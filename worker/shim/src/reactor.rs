@@ -20,10 +20,11 @@ use crate::proxy::Proxy;
 use crate::serve::{self, Client, MAX_CLIENTS, Waiting};
 use crate::status::{Phase, Status};
 use crate::{Args, sys};
+use output::Pace;
 
 /// Number of polled descriptors before those of clients.
 const FIXED: usize = 8;
-/// How long the shim waits for clients that have not read all output.
+/// How long the shim waits for clients whose sockets cannot hold the rest of the output.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(2);
 /// Exit code of a container that the runtime could not start (Docker's).
 const NOT_STARTED: i32 = 125;
@@ -36,7 +37,8 @@ pub struct Shim {
     signals: OwnedFd,
     dns: Option<Dns>,
     status: Status,
-    log: Log,
+    /// `None` with the log driver `none`.
+    log: Option<Log>,
     lines: Option<Lines>,
     starting: Option<Starting>,
     oom_file: String,
@@ -100,7 +102,7 @@ impl Shim {
             let ready = |index: usize| polled[index].revents != 0;
             // Output before children: all output must be in the log before the exit is reported.
             if ready(2) || ready(3) {
-                self.copy_output();
+                self.copy_output(Pace::OfClients);
             }
             if ready(4) {
                 self.on_report();
@@ -127,12 +129,14 @@ impl Shim {
         let [listening, moving] = self.proxy.as_ref().map_or([-1, -1], Proxy::polled);
         let has_pending_input = self.attached.iter().any(Attached::has_pending_input);
         let stdin = if has_pending_input { raw(&self.stdio.stdin) } else { -1 };
+        let held = self.is_held_up();
+        let output = |fd| if held { -1 } else { raw(fd) };
         let input = |fd| libc::pollfd { fd, events: libc::POLLIN, revents: 0 };
         let fixed: [libc::pollfd; FIXED] = [
             input(accepting),
             input(self.signals.as_raw_fd()),
-            input(raw(&self.stdio.stdout)),
-            input(raw(&self.stdio.stderr)),
+            input(output(&self.stdio.stdout)),
+            input(output(&self.stdio.stderr)),
             input(report),
             libc::pollfd { fd: stdin, events: libc::POLLOUT, revents: 0 },
             input(listening),
@@ -140,7 +144,7 @@ impl Shim {
         ];
         let clients = self.clients.iter().map(|c| input(c.socket.as_raw_fd()));
         let open = self.stdio.stdin.is_some();
-        let attached = self.attached.iter().map(|a| a.polled(&self.log, open));
+        let attached = self.attached.iter().map(|a| a.polled(open));
         fixed.into_iter().chain(clients).chain(attached).collect()
     }
 
@@ -156,8 +160,11 @@ impl Shim {
     /// time.
     fn may_end(&self) -> bool {
         let Some(since) = self.ending.filter(|_| !self.alive()) else { return false };
-        let told = !self.attached.iter().any(|a| a.behind(&self.log));
-        told || since.elapsed() >= DRAIN_DEADLINE
+        !self.is_held_up() || since.elapsed() >= DRAIN_DEADLINE
+    }
+
+    fn is_held_up(&self) -> bool {
+        self.attached.iter().any(Attached::behind)
     }
 
     fn alive(&self) -> bool {
@@ -186,7 +193,7 @@ impl Shim {
     }
 
     fn save(&mut self) {
-        self.status.log_lost = self.log.lost;
+        self.status.log_lost = self.log.as_ref().map_or(0, |log| log.lost);
         // If the disk is full, the state is still available on the socket.
         let _ = self.status.save(&self.state_dir);
     }

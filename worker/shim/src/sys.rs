@@ -52,6 +52,15 @@ pub fn send_parts(fd: RawFd, first: &[u8], second: &[u8]) -> io::Result<()> {
     if sent < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
+/// Sets the size of a socket's send buffer. In a user namespace, net.core.wmem_max limits it.
+pub fn enlarge_send_buffer(socket: &OwnedFd, bytes: libc::c_int) {
+    let (value, length) = ((&raw const bytes).cast(), size_of_val(&bytes) as libc::socklen_t);
+    for option in [libc::SO_SNDBUF, libc::SO_SNDBUFFORCE] {
+        // SAFETY: the value is an int that outlives the call.
+        unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, option, value, length) };
+    }
+}
+
 /// Prevents the socket's other side from sending.
 pub fn shut_reading(socket: &OwnedFd) {
     // SAFETY: shutdown takes a descriptor we own and a plain value.

@@ -107,7 +107,8 @@ impl AgentService for Agent {
         let id = ContainerId::new(self::task_id(&task_id)?.to_string()).map_err(refusal::status)?;
         let query = ContainerLogsRequest { container: task_id, follow, tail, since };
         let query = logs::query(&query)?;
-        match logs::read(&self.sources, &id, query).await {
+        // The manager hides what its own caller may not see.
+        match logs::read(&self.sources, &id, query, tonic::Extensions::new()).await {
             Err(status) if status.code() == tonic::Code::NotFound => Err(no_container(id.as_str())),
             other => other.map(Response::new),
         }

@@ -1,6 +1,6 @@
 //! Live input and output of a container's main process.
 
-use std::{pin::Pin, sync::Arc};
+use std::{io, pin::Pin, sync::Arc};
 
 use tokio::sync::mpsc;
 use tokio_stream::{Stream, wrappers::ReceiverStream};
@@ -21,7 +21,7 @@ use crate::{
     local::{Attachment, Local},
 };
 
-/// Queued responses for a slow caller; the container's log keeps the rest.
+/// Queued responses for a slow caller. Beyond them, the container waits.
 const ANSWER_QUEUE: usize = 16;
 
 pub(super) type Attached =
@@ -87,11 +87,22 @@ async fn run(
     let (session, run) = started.map_err(refusal::status)?;
     let AttachSession { output, stdin, terminal } = session;
     let feeding = feed(local, id, stdin, terminal, requests);
-    tokio::select! {
+    // Together: after a slow caller has read all output, a later run may have ended.
+    let whole = async { tokio::join!(send_output(output, answers), attachment.ended(run)) };
+    let (sent, end) = tokio::select! {
         status = feeding => return Err(status),
-        sent = send_output(output, answers) => sent?,
+        both = whole => both,
+    };
+    let end = end.ok_or_else(|| Status::unknown("the container's exit code is not known"))?;
+    match sent {
+        Ok(()) => {}
+        Err(loss) if end.exit_code == 0 => return Err(loss),
+        // The caller fails anyway, and the exit code tells more.
+        Err(loss) => {
+            let text = format!("weft: {}\n", loss.message());
+            let _ = answers.send(answer(Response::Stderr(text.into_bytes()))).await;
+        }
     }
-    let end = attachment.ended(run).await;
     answer(Response::ExitCode(end.exit_code))
 }
 
@@ -99,25 +110,32 @@ fn answer(response: Response) -> Result<AttachContainerResponse, Status> {
     Ok(AttachContainerResponse { response: Some(response) })
 }
 
+/// Sends the output to its end, and fails if some of it is missing.
 async fn send_output(mut output: AttachOutput, answers: &Answers) -> Result<(), Status> {
+    let incomplete = |why: &str| Status::data_loss(format!("the output is incomplete: {why}"));
+    let mut result = Ok(());
     while let Some(record) = output.next().await {
-        let record = record.map_err(|error| Status::internal(error.to_string()))?;
         let response = match record {
-            AttachRecord::Data { stream: OutputStream::Stdout, data } => {
+            Ok(AttachRecord::Data { stream: OutputStream::Stdout, data }) => {
                 Response::Stdout(data.into())
             }
-            AttachRecord::Data { stream: OutputStream::Stderr, data } => {
+            Ok(AttachRecord::Data { stream: OutputStream::Stderr, data }) => {
                 Response::Stderr(data.into())
             }
-            AttachRecord::Lost(bytes) => {
+            Ok(AttachRecord::Lost(bytes)) => {
+                result = Err(incomplete("the container wrote faster than it was read"));
                 Response::Stderr(format!("weft: {bytes} bytes of output were lost\n").into_bytes())
             }
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                return Err(incomplete("the container's shim ended before it had sent all of it"));
+            }
+            Err(error) => return Err(incomplete(&error.to_string())),
         };
         if answers.send(answer(response)).await.is_err() {
-            return Ok(());
+            break;
         }
     }
-    Ok(())
+    result
 }
 
 /// Handles the caller's messages until an error. A caller that closes its side still gets output.

@@ -171,10 +171,10 @@ impl ContainerService for Containers {
         &self,
         request: Request<ContainerLogsRequest>,
     ) -> Result<Response<Self::LogsStream>, Status> {
-        let request = request.into_inner();
+        let (_, caller, request) = request.into_parts();
         let query = logs::query(&request)?;
         let found = self.sources.find_container(&request.container).await?;
-        logs::read(&self.sources, &found.id, query).await.map(Response::new)
+        logs::read(&self.sources, &found.id, query, caller).await.map(Response::new)
     }
 
     async fn stop(

@@ -2,12 +2,17 @@
 
 use std::{pin::Pin, time::SystemTime};
 
-use futures::Stream;
-use tonic::Status;
-use weft_proto::v1::{self, ContainerLogsRequest};
+use futures::{Stream, StreamExt as _};
+use tonic::{Code, Extensions, Status};
+use weft_proto::{
+    convert::{environment::shown_to, status::hinted},
+    v1::{self, ContainerLogsRequest},
+};
 
 use super::{Sources, refusal};
-use crate::container::{ContainerId, LogQuery, LogRecord, LogStream, OutputStream};
+use crate::container::{
+    ContainerId, LogDetails, LogError, LogQuery, LogRecord, LogStream, OutputStream,
+};
 
 /// Ordered log records. A slow reader blocks the reading of the files; a disconnect ends it.
 pub(super) type Records = Pin<Box<dyn Stream<Item = Result<v1::LogRecord, Status>> + Send>>;
@@ -31,20 +36,26 @@ pub(super) async fn read(
     sources: &Sources,
     id: &ContainerId,
     query: LogQuery,
+    caller: Extensions,
 ) -> Result<Records, Status> {
     let records = sources.runtime.logs(id, query).await.map_err(refusal::status)?;
-    Ok(Box::pin(futures::stream::unfold(records, next)))
+    let records = futures::stream::unfold(records, next);
+    Ok(Box::pin(records.map(move |record| record.map(|record| shown_to(&caller, record)))))
 }
 
 async fn next(mut records: LogStream) -> Option<(Result<v1::LogRecord, Status>, LogStream)> {
     let item = match records.next().await? {
-        Ok(record) => Ok(wire(record)),
-        Err(error) => Err(Status::internal(format!("failed to read the output: {error}"))),
+        Ok(record) => Ok(wire(record, records.details.clone())),
+        Err(error @ LogError::Read(_)) => Err(Status::internal(error.to_string())),
+        Err(error @ LogError::Overtaken) => {
+            let hint = "read faster, or keep more with --log-opt max-size and max-file";
+            Err(hinted(Code::DataLoss, error.to_string(), Some(hint)))
+        }
     };
     Some((item, records))
 }
 
-fn wire(record: LogRecord) -> v1::LogRecord {
+fn wire(record: LogRecord, details: LogDetails) -> v1::LogRecord {
     let stream = match record.stream {
         OutputStream::Stdout => v1::LogStream::Stdout,
         OutputStream::Stderr => v1::LogStream::Stderr,
@@ -53,5 +64,7 @@ fn wire(record: LogRecord) -> v1::LogRecord {
         time: Some(record.time.into()),
         stream: stream.into(),
         data: record.data.into(),
+        labels: details.labels.into_iter().collect(),
+        env: details.env.into_iter().collect(),
     }
 }

@@ -1,8 +1,8 @@
 //! The daemon's side of live streams to a container's main process.
 //!
 //! Each session is one `SOCK_SEQPACKET` socket pair whose other end belongs to the shim;
-//! `shim/src/attach.rs` describes the protocol. Output that a session has not read yet stays in the
-//! log files, so a slow client costs no memory and never blocks the container.
+//! `shim/src/attach.rs` describes the protocol. A session that does not read slows the container
+//! down.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -25,8 +25,10 @@ const HEADER: usize = 16;
 const MAX_PACKET: usize = 64 << 10;
 /// Bytes of input per packet. The shim holds them while the process does not read.
 const INPUT_CHUNK: usize = 4 << 10;
-/// Stream number of a record that reports lost output.
+/// Stream number of the record with which a shim of 0.2.0 reports lost output.
 const LOST: u8 = 0;
+/// Stream number of the record that follows all output.
+const END: u8 = 3;
 
 /// Streams that a client requests from the main process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +60,7 @@ pub enum AttachRecord {
         stream: OutputStream,
         data: Bytes,
     },
-    /// Bytes of both streams that were rotated out of the log before this slow client read them.
+    /// Bytes of both streams that a shim of 0.2.0, which waits for no client, has dropped.
     Lost(u64),
 }
 
@@ -67,6 +69,8 @@ pub enum AttachRecord {
 pub struct AttachOutput {
     socket: Arc<AsyncFd<OwnedFd>>,
     wanted: AttachConfig,
+    /// Whether the shim will confirm the end of the output.
+    end_is_due: bool,
     buffer: Vec<u8>,
 }
 
@@ -75,18 +79,26 @@ impl AttachOutput {
     /// Cancel-safe.
     ///
     /// # Errors
-    /// If the shim sends something other than records.
+    /// `UnexpectedEof` if the shim has ended before it sent all output; `InvalidData` if it sends
+    /// something other than records.
     pub async fn next(&mut self) -> Option<io::Result<AttachRecord>> {
         loop {
             let buffer = &mut self.buffer;
             let receive = |fd: &OwnedFd| Ok(recv(fd.as_raw_fd(), buffer, MsgFlags::MSG_DONTWAIT)?);
             let n = match self.socket.async_io(Interest::READABLE, receive).await {
-                // The shim has died, and the container with it.
-                Err(error) if error.kind() == io::ErrorKind::ConnectionReset => return None,
+                // The shim has closed its end with unread input. Its output is still in the socket.
+                Err(error) if error.kind() == io::ErrorKind::ConnectionReset => continue,
                 Err(error) => return Some(Err(error)),
-                Ok(0) => return None,
+                Ok(0) => {
+                    let is_cut = std::mem::take(&mut self.end_is_due);
+                    return is_cut.then(|| Err(io::ErrorKind::UnexpectedEof.into()));
+                }
                 Ok(n) => n,
             };
+            if n == HEADER && self.buffer[12] == END {
+                self.end_is_due = false;
+                continue;
+            }
             match record(&self.buffer[..n]) {
                 Some(AttachRecord::Data { stream: OutputStream::Stdout, .. })
                     if !self.wanted.stdout => {}
@@ -169,14 +181,14 @@ pub(super) async fn attach(
     if let Some(size) = wanted.size.filter(|_| config.spec.tty) {
         shim.resize(size).await?;
     }
-    shim.attach(theirs.as_fd(), feeding).await?;
+    let end_is_due = shim.attach(theirs.as_fd(), feeding).await?;
     // SAFETY: an OwnedFd keeps its descriptor, the same one, open until it is dropped.
     let socket = unsafe { AsyncFd::register(ours) }
         .map_err(|error| Error::Os { what: "socket pair", source: error.into() })?;
     let socket = Arc::new(socket);
     Ok(AttachSession {
         stdin: feeding.then(|| AttachInput { socket: socket.clone() }),
-        output: AttachOutput { socket, wanted, buffer: vec![0; MAX_PACKET] },
+        output: AttachOutput { socket, wanted, end_is_due, buffer: vec![0; MAX_PACKET] },
         terminal: config.spec.tty.then(|| AttachTerminal { id: config.id.clone(), layout }),
     })
 }

@@ -10,6 +10,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::{OwnedMutexGuard, broadcast, watch};
 use tokio::task::AbortHandle;
@@ -36,6 +37,8 @@ mod volumes;
 pub use config::EmbeddedConfig;
 pub use copy::Copying;
 
+/// How long a container may still write after its release has ended its watcher.
+const RELEASE_TIME: Duration = Duration::from_secs(1);
 /// Container ends that a receiver may lag behind.
 const ENDED_QUEUE: usize = 1024;
 
@@ -159,6 +162,21 @@ impl Embedded {
             let _ = ended.send(Ended { id, phase });
         });
         free.insert(task.abort_handle());
+    }
+
+    /// Resolves when the present run of a container writes no more output. It waits through the
+    /// container's watcher, because a shim serves only a few connections at once.
+    fn end_of_run(&self, id: &ContainerId) -> impl Future<Output = ()> + Send + use<> {
+        let watchers = self.inner.watchers.lock().unwrap_or_else(PoisonError::into_inner);
+        let (watcher, me, id) = (watchers.get(id).cloned(), self.clone(), id.clone());
+        async move {
+            let patience = if watcher.is_some() { RELEASE_TIME } else { Duration::MAX };
+            while watcher.as_ref().is_some_and(|watcher| !watcher.is_finished()) {
+                tokio::time::sleep(super::logs::FOLLOW_POLL).await;
+            }
+            // Whatever the result, nothing more will be written.
+            let _ = tokio::time::timeout(patience, super::Runtime::wait(&me, &id)).await;
+        }
     }
 
     fn is_watched(&self, id: &ContainerId) -> bool {

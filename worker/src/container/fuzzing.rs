@@ -5,7 +5,10 @@ use std::io;
 use super::ports::HostPort;
 use super::status::ShimStatus;
 use super::{AttachRecord, Status, attach, cgroup, stored, user, wire};
-use super::{lines::LogRecord, logs};
+use super::{
+    lines::LogRecord,
+    logs::format::{Piece, Rest, Scanner},
+};
 
 /// Returns the fields of each frame in the pieces read from a socket.
 ///
@@ -43,12 +46,16 @@ pub fn attach_record(packet: &[u8]) -> Option<AttachRecord> {
     attach::record(packet)
 }
 
-/// Removes the complete records from the bytes of a container log.
-///
-/// # Errors
-/// If the log is damaged.
-pub fn log(bytes: &mut Vec<u8>) -> io::Result<Vec<LogRecord>> {
-    logs::parse(bytes)
+/// Returns the output in a container's log file that is read in two parts.
+pub fn log(first: &[u8], second: &[u8]) -> Vec<LogRecord> {
+    let (mut scanner, mut bytes) = (Scanner::default(), first.to_vec().into());
+    let mut pieces = scanner.scan(&mut bytes, Rest::More);
+    pieces.extend(scanner.scan(&mut [&bytes[..], second].concat().into(), Rest::Nothing));
+    let output = |piece| match piece {
+        Piece::Output { record, .. } => Some(record),
+        Piece::Run | Piece::Gap(_) => None,
+    };
+    pieces.into_iter().filter_map(output).collect()
 }
 
 /// Looks up a user in the text of passwd and group: user ID, group ID, all groups, home.

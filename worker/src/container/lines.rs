@@ -4,6 +4,8 @@ use std::time::SystemTime;
 
 use bytes::{Bytes, BytesMut};
 
+use super::logs::format::{Gap, Piece};
+
 /// Maximum buffered bytes of an unfinished line. A longer line continues in the next record.
 const HELD: usize = 1 << 20;
 
@@ -13,25 +15,56 @@ const HELD: usize = 1 << 20;
 pub(super) struct Lines {
     /// Unfinished lines of standard output and standard error.
     open: [Option<LogRecord>; 2],
+    /// Whether each stream has had output.
+    begun: [bool; 2],
+    /// Time of the last piece.
+    time: Option<SystemTime>,
 }
 
 impl Lines {
     /// Adds pieces and returns the lines that they complete.
-    pub(super) fn join(&mut self, pieces: Vec<LogRecord>) -> Vec<LogRecord> {
+    pub(super) fn join(&mut self, pieces: Vec<Piece>) -> Vec<LogRecord> {
         let mut lines = Vec::with_capacity(pieces.len());
         for piece in pieces {
-            if piece.data.is_empty() {
-                lines.extend(self.next_run());
-            } else {
-                lines.extend(self.push(piece));
+            match piece {
+                Piece::Output { mut record, within_line, .. } => {
+                    self.time = Some(record.time);
+                    let is_first =
+                        !std::mem::replace(&mut self.begun[record.stream as usize], true);
+                    if is_first
+                        && within_line
+                        && let Some(end) = record.data.iter().position(|byte| *byte == b'\n')
+                    {
+                        // The beginning of this line was rotated out.
+                        record.data = record.data.slice(end + 1..);
+                    }
+                    lines.extend(self.push(record));
+                }
+                Piece::Run => lines.extend(self.end_lines()),
+                Piece::Gap(gap) => {
+                    lines.extend(self.end_lines());
+                    lines.push(self.notice(gap));
+                }
             }
         }
         lines
     }
 
+    fn notice(&self, gap: Gap) -> LogRecord {
+        let text = match gap {
+            Gap::Damaged => "weft: a damaged part of the log is missing here\n",
+            Gap::NotWritten => "weft: output is missing here: the disk was full or has failed\n",
+            Gap::Overtaken => {
+                "weft: output is missing here: it was rotated out before it was read\n"
+            }
+        };
+        let time = self.time.unwrap_or(SystemTime::UNIX_EPOCH);
+        LogRecord { time, stream: OutputStream::Stderr, data: text.into(), notice: true }
+    }
+
     fn push(&mut self, piece: LogRecord) -> Option<LogRecord> {
         let open = &mut self.open[piece.stream as usize];
-        let LogRecord { time, stream, data } = piece;
+        let LogRecord { time, stream, data, .. } = piece;
         let data = match open.take() {
             Some(begun) => joined(&begun.data, &data),
             None => data,
@@ -42,12 +75,12 @@ impl Lines {
             None => 0,
         };
         let rest = data.slice(end..);
-        *open = (!rest.is_empty()).then_some(LogRecord { time, stream, data: rest });
-        (end > 0).then(|| LogRecord { time, stream, data: data.slice(..end) })
+        *open = (!rest.is_empty()).then_some(LogRecord::new(time, stream, rest));
+        (end > 0).then(|| LogRecord::new(time, stream, data.slice(..end)))
     }
 
-    /// Ends the unfinished lines, since another run of the container begins.
-    fn next_run(&mut self) -> impl Iterator<Item = LogRecord> {
+    /// Ends the unfinished lines, since the next output does not continue them.
+    fn end_lines(&mut self) -> impl Iterator<Item = LogRecord> {
         self.finish().map(|line| LogRecord { data: joined(&line.data, b"\n"), ..line })
     }
 
@@ -79,6 +112,14 @@ pub struct LogRecord {
     pub time: SystemTime,
     pub stream: OutputStream,
     pub data: Bytes,
+    /// Whether this is a line of Weft's own, about missing output.
+    pub notice: bool,
+}
+
+impl LogRecord {
+    pub(super) fn new(time: SystemTime, stream: OutputStream, data: Bytes) -> Self {
+        Self { time, stream, data, notice: false }
+    }
 }
 
 #[cfg(test)]
@@ -91,7 +132,7 @@ mod tests {
 
     fn piece(at: u64, stream: OutputStream, data: &str) -> LogRecord {
         let time = SystemTime::UNIX_EPOCH + Duration::from_secs(at);
-        LogRecord { time, stream, data: Bytes::copy_from_slice(data.as_bytes()) }
+        LogRecord::new(time, stream, Bytes::copy_from_slice(data.as_bytes()))
     }
 
     #[test]
@@ -104,7 +145,7 @@ mod tests {
         assert_eq!(both, Some(piece(3, Stdout, "50%...100%\nnext\n")));
         assert_eq!(lines.finish().collect::<Vec<_>>(), [piece(3, Stdout, "last")]);
         lines.push(piece(4, Stderr, "fatal"));
-        assert_eq!(lines.next_run().collect::<Vec<_>>(), [piece(4, Stderr, "fatal\n")]);
+        assert_eq!(lines.end_lines().collect::<Vec<_>>(), [piece(4, Stderr, "fatal\n")]);
         assert_eq!(lines.finish().count(), 0);
     }
 

@@ -1,8 +1,42 @@
-//! Log drivers, as settings of the shim.
+//! Log drivers, as settings of the shim, and the details that their options add to lines.
 
-use weft_model::spec::{LogConfig, LogDriver};
+use std::collections::BTreeMap;
+
+use regex::Regex;
+use weft_model::spec::{ContainerSpec, LogConfig, LogDriver};
 
 use super::{ContainerConfig, Error};
+
+/// Labels and environment variables that the log options of a container select.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogDetails {
+    pub labels: BTreeMap<String, String>,
+    pub env: BTreeMap<String, String>,
+}
+
+impl LogDetails {
+    pub(super) fn of(spec: &ContainerSpec) -> Self {
+        let labels = spec.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let env = spec.env.iter().filter_map(|entry| entry.split_once('='));
+        Self { labels: select(&spec.log, "labels", labels), env: select(&spec.log, "env", env) }
+    }
+}
+
+/// Returns the pairs whose names are listed in `option`, or match `option-regex`.
+fn select<'a>(
+    log: &LogConfig,
+    option: &str,
+    pairs: impl Iterator<Item = (&'a str, &'a str)>,
+) -> BTreeMap<String, String> {
+    let value = |key: &str| log.options.get(key).filter(|value| !value.is_empty());
+    let listed = value(option);
+    let pattern = value(&format!("{option}-regex")).and_then(|text| Regex::new(text).ok());
+    let selected = pairs.filter(|(name, _)| {
+        listed.is_some_and(|list| list.split(',').any(|one| one == *name))
+            || pattern.as_ref().is_some_and(|pattern| pattern.is_match(name))
+    });
+    selected.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
 
 pub(super) fn check_readable(log: &LogConfig) -> Result<(), Error> {
     if log.driver == Some(LogDriver::None) { Err(Error::NoLog) } else { Ok(()) }

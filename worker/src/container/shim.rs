@@ -145,18 +145,19 @@ impl Shim {
         Ok(DnsSockets { udp, tcp: tcp.into(), port })
     }
 
-    /// Passes the shim its end of an attached client's socket pair.
+    /// Passes the shim its end of an attached client's socket pair. Returns whether the shim will
+    /// confirm the end of the output.
     pub(super) async fn attach(
         &mut self,
         socket: BorrowedFd<'_>,
         feeding: bool,
-    ) -> Result<(), Error> {
+    ) -> Result<bool, Error> {
         let feeding: &[u8] = if feeding { b"1" } else { b"0" };
-        match self.ask_with_deadline("attach", &[b"attach", feeding], &[socket]).await {
+        match self.ask_with_deadline("attach", &[b"attach", feeding, b"end"], &[socket]).await {
             Err(Error::ShimRefused { reason, .. }) if reason == "not running" => {
                 Err(Error::NotRunning { id: self.id.clone() })
             }
-            other => other.map(drop),
+            other => other.map(|(fields, _)| fields.get(1).is_some_and(|word| word == b"end")),
         }
     }
 

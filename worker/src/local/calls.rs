@@ -47,12 +47,11 @@ impl Attachment {
         (&mut self.told).await.ok()
     }
 
-    /// Waits for the end of that run.
-    pub async fn ended(mut self, run: u64) -> RunOutcome {
+    /// Waits for the end of that run. Returns `None` if the container is gone without one.
+    pub async fn ended(mut self, run: u64) -> Option<RunOutcome> {
         let ended =
             self.live.wait_for(|live| live.ended.as_ref().is_some_and(|end| end.run >= run));
-        let none = RunOutcome { run, exit_code: 0, error: String::new() };
-        ended.await.ok().and_then(|live| live.ended.clone()).unwrap_or(none)
+        ended.await.ok().and_then(|live| live.ended.clone())
     }
 }
 

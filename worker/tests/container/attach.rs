@@ -1,5 +1,9 @@
 //! Tests of clients attached to a container's main process.
 
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use weft_worker::container::{
     AttachConfig, AttachOutput, AttachRecord, AttachSession, ContainerConfig, ContainerId, Error,
     OutputStream, Runtime, WindowSize,
@@ -132,47 +136,64 @@ fn shared_input_stays_open_after_a_client() {
 }
 
 #[test]
-fn slow_client_does_not_block_and_learns_of_lost_output() {
+fn slow_client_slows_the_container_down_and_gets_all_output() {
     let lab = Lab::new("slow");
     block_on(async {
-        for (name, lines, loses) in [("a", 500_000_u64, false), ("b", 2_500_000, true)] {
-            // Lines of 16 bytes: 8 MB fit into the log, 40 MB do not.
-            let script = format!("yes 0123456789abcde | head -n {lines}");
-            let id = created(&lab, lab.shell(name, &script)).await;
-            let slow = attached(&lab, &id, OUTPUT).await;
-            lab.embedded.start(&id).await.expect("start");
-            assert_eq!(lab.embedded.wait(&id).await.expect("it ends").code, 0);
-            let (out, _, lost) = all(slow.output).await;
-            assert_eq!(lost > 0, loses, "{lost} lost of {name}");
-            if !loses {
-                assert_eq!(out.len() as u64, lines * 16);
-            }
-            assert!(out.ends_with(b"0123456789abcde\n"));
-            // Lost bytes include the headers of their records.
-            assert!(out.len() as u64 + lost >= lines * 16, "{} and {lost}", out.len());
-        }
+        // Far more than the log keeps.
+        let mut config = lab.shell("a", "head -c 5000000 /dev/zero; echo end >&2");
+        config.spec.log.options.insert("max-size".into(), "100k".into());
+        let id = created(&lab, config).await;
+        let slow = attached(&lab, &id, OUTPUT).await;
+        let pid = lab.embedded.start(&id).await.expect("start");
+        waits_for_its_reader(pid).await;
+        let (out, err, lost) = all(slow.output).await;
+        assert_eq!((out.len(), err.as_slice(), lost), (5_000_000, b"end\n".as_slice(), 0));
+    });
+}
+
+/// Waits until a child of `pid` sleeps after it has written more than a pipe holds.
+async fn waits_for_its_reader(pid: i32) {
+    let read = |path: String| std::fs::read_to_string(path).unwrap_or_default();
+    let is_held_up = |child: &str| {
+        let io = read(format!("/proc/{child}/io"));
+        let written = io.lines().find_map(|line| line.strip_prefix("wchar: ")?.parse().ok());
+        written > Some(150_000) && read(format!("/proc/{child}/stat")).contains(") S ")
+    };
+    let children = || read(format!("/proc/{pid}/task/{pid}/children"));
+    eventually("the writer waits", || children().split_whitespace().any(is_held_up)).await;
+}
+
+#[test]
+fn output_outlives_the_container_and_a_deaf_client_holds_up_no_removal() {
+    let lab = Lab::new("parting");
+    block_on(async {
+        let mut config = lab.shell("a", "yes; true");
+        config.spec.open_stdin = true;
+        let id = created(&lab, config).await;
+        let AttachSession { output, stdin, .. } = attached(&lab, &id, ALL).await;
+        let pid = lab.embedded.start(&id).await.expect("start");
+        // More than the process's pipe holds, so that the shim leaves input unread.
+        stdin.expect("an input").write_all(&[0; 100_000]).await.expect("fed");
+        waits_for_its_reader(pid).await;
+        lab.embedded.kill(&id, 9).await.expect("kill");
+        lab.embedded.wait(&id).await.expect("wait");
+        let logged = lab.output(&id).await.0;
+        lab.embedded.remove(&id).await.expect("remove");
+        lab.assert_nothing_left();
+        assert_eq!(all(output).await.0.len(), logged.len());
     });
 }
 
 #[test]
-fn removal_waits_briefly_for_reading_clients() {
-    let lab = Lab::new("parting");
+fn client_learns_that_its_output_is_cut_when_the_shim_dies() {
+    let lab = Lab::new("cutoff");
     block_on(async {
-        let script = "yes 0123456789abcde | head -n 200000";
-        let id = created(&lab, lab.shell("a", script)).await;
-        let client = attached(&lab, &id, OUTPUT).await;
-        lab.embedded.start(&id).await.expect("start");
-        lab.embedded.wait(&id).await.expect("wait");
-        let (removed, (out, _, lost)) = tokio::join!(lab.embedded.remove(&id), all(client.output));
-        removed.expect("remove");
-        assert_eq!((out.len(), lost), (16 * 200_000, 0));
-        // A client that never reads delays the removal only briefly.
-        let id = created(&lab, lab.shell("b", script)).await;
-        let _deaf = attached(&lab, &id, OUTPUT).await;
-        lab.embedded.start(&id).await.expect("start");
-        lab.embedded.wait(&id).await.expect("wait");
-        lab.embedded.remove(&id).await.expect("remove");
-        lab.assert_nothing_left();
+        let (id, _) = lab.started(lab.shell("a", "exec sleep 1000")).await;
+        let mut client = attached(&lab, &id, OUTPUT).await;
+        let shim = lab.embedded.status(&id).await.expect("status").shim_pid;
+        kill(Pid::from_raw(shim), Signal::SIGKILL).expect("kill");
+        let end = client.output.next().await.expect("an error").expect_err("no record");
+        assert_eq!(end.kind(), std::io::ErrorKind::UnexpectedEof);
     });
 }
 

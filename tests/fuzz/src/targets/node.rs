@@ -108,16 +108,10 @@ pub fn shim(input: &[u8]) {
         }
         3 => drop(fuzzing::attach_record(bytes)),
         _ => {
-            let cut = usize::from(*cut).min(bytes.len());
-            let mut whole = bytes.to_vec();
-            let all = fuzzing::log(&mut whole);
-            let mut pending = bytes[..cut].to_vec();
-            let Ok(mut records) = fuzzing::log(&mut pending) else { return };
-            pending.extend(&bytes[cut..]);
-            let Ok(more) = fuzzing::log(&mut pending) else { return };
-            records.extend(more);
+            let (first, second) = bytes.split_at(usize::from(*cut).min(bytes.len()));
+            let records = fuzzing::log(first, second);
             fuzzing::check_records(&records, bytes.len());
-            assert_eq!(all.ok(), Some(records));
+            assert_eq!(fuzzing::log(&[], bytes), records);
         }
     }
 }

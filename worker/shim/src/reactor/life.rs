@@ -123,7 +123,7 @@ impl Shim {
         self.status.signal = signal;
         self.status.finished = sys::now_ns();
         self.stdio = Stdio::default();
-        self.attached.iter_mut().for_each(Attached::refuse_input);
+        self.attached.iter_mut().for_each(Attached::finish);
         self.save();
         self.respond_to_waiting(Waiting::Exit, |client, text| client.ok(text));
     }

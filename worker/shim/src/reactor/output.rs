@@ -14,28 +14,39 @@ const OUTPUT_READS: usize = 8;
 /// Maximum capacity of a pipe (the default of fs.pipe-max-size).
 const MAX_PIPE: usize = 1 << 20;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// Reading stops when an attached client is behind.
+    OfClients,
+    Full,
+}
+
 impl Shim {
     /// Copies the available output, at most a pipe's capacity, so that clients are not starved.
-    pub(super) fn copy_output(&mut self) {
+    pub(super) fn copy_output(&mut self, pace: Pace) {
         let mut buffer = [0u8; OUTPUT_BUFFER];
         for (stream, slot) in [(1u8, &mut self.stdio.stdout), (2, &mut self.stdio.stderr)] {
             for _ in 0..OUTPUT_READS {
                 let Some(fd) = slot.as_ref() else { break };
                 match sys::read_some(fd.as_raw_fd(), &mut buffer) {
                     Ok(Some(0)) | Err(_) => *slot = None,
-                    Ok(Some(_)) if self.log.transient && self.attached.is_empty() => {}
                     Ok(Some(n)) => {
                         if let Some(lines) = &mut self.lines {
                             lines.write(stream, &buffer[..n]);
                         }
-                        let (header, from) =
-                            (log::header(sys::now_ns(), stream, &buffer[..n]), self.log.end());
-                        self.log.record(&header, &buffer[..n]);
+                        let header = log::header(sys::now_ns(), stream, &buffer[..n]);
+                        if let Some(log) = &mut self.log {
+                            log.output(header, &buffer[..n]);
+                        }
                         for attached in &mut self.attached {
-                            attached.offer(from, self.log.end(), &header, &buffer[..n]);
+                            attached.offer(&header, &buffer[..n]);
                         }
                     }
                     Ok(None) => break,
+                }
+                // After the read, so that a busy stdout does not starve stderr.
+                if pace == Pace::OfClients && self.attached.iter().any(Attached::behind) {
+                    break;
                 }
             }
         }
@@ -46,20 +57,19 @@ impl Shim {
         // earlier output. The limit, the capacity of a pipe, is for writers outside of the
         // namespace.
         for _ in 0..MAX_PIPE / (OUTPUT_BUFFER * OUTPUT_READS) {
-            self.copy_output();
+            self.copy_output(Pace::Full);
         }
         if let Some(lines) = &mut self.lines {
             lines.finish();
         }
     }
 
-    /// Sends missed output to the attached clients, and forwards their input to the first process.
+    /// Sends waiting output to the attached clients, and forwards their input to the first process.
     pub(super) fn serve_attached(&mut self, polled: &[libc::pollfd]) {
-        let mut buffer = [0u8; OUTPUT_BUFFER];
         let mut ended = false;
         for (attached, polled) in self.attached.iter_mut().zip(polled) {
             attached.ready(polled.revents);
-            attached.catch_up(&self.log, &mut buffer);
+            attached.catch_up();
             let Some(stdin) = &self.stdio.stdin else { continue };
             match attached.feed(stdin.as_raw_fd()) {
                 InputProgress::Nothing => {}
@@ -72,6 +82,6 @@ impl Shim {
             self.attached.iter_mut().for_each(Attached::refuse_input);
         }
         let over = self.status.phase == Phase::Exited;
-        self.attached.retain(|attached| !attached.is_done(&self.log, over));
+        self.attached.retain(|attached| !attached.is_done(over));
     }
 }

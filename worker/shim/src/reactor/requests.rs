@@ -46,7 +46,7 @@ impl Shim {
                 None => client.error(libc::ENOENT, "no DNS sockets in a shared network namespace"),
             },
             b"start" => self.start(client, &fields[1..], passed.pop()),
-            b"attach" => self.attach(client, fields.get(1), passed.pop()),
+            b"attach" => self.attach(client, &fields[1..], passed.pop()),
             b"resize" => self.resize(client, &fields[1..]),
             b"ports" => self.ports(client, fields.get(1)),
             b"publish" => self.publish(client, &fields[1..], passed),
@@ -102,7 +102,7 @@ impl Shim {
     fn attach(
         &mut self,
         client: &mut Client,
-        feeding: Option<&Vec<u8>>,
+        fields: &[Vec<u8>],
         socket: Option<OwnedFd>,
     ) -> io::Result<()> {
         let Some(socket) = socket else { return client.error(libc::EINVAL, "received no socket") };
@@ -112,9 +112,10 @@ impl Shim {
         if self.attached.len() >= MAX_ATTACHED {
             return client.error(libc::EAGAIN, "too many clients are attached");
         }
-        let feeding = feeding.is_some_and(|word| word == b"1");
-        self.attached.push(Attached::new(socket, feeding, &self.log));
-        client.ok("")
+        let feeding = fields.first().is_some_and(|word| word == b"1");
+        let wants_end = fields.get(1).is_some_and(|word| word == b"end");
+        self.attached.push(Attached::new(socket, feeding, wants_end));
+        client.ok(if wants_end { "end" } else { "" })
     }
 
     fn resize(&mut self, client: &mut Client, size: &[Vec<u8>]) -> io::Result<()> {

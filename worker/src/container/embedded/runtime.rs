@@ -249,15 +249,10 @@ impl Runtime for Embedded {
 
     async fn logs(&self, id: &ContainerId, query: LogQuery) -> Result<LogStream, Error> {
         let layout = self.exists(id)?;
-        let log =
-            StoredContainer::load(&layout)?.map(|kept| kept.config.spec.log).unwrap_or_default();
-        log_driver::check_readable(&log)?;
-        let (me, id) = (self.clone(), id.clone());
-        let ended = async move {
-            // Whatever the result, nothing more will be written.
-            let _ = me.wait(&id).await;
-        };
-        Ok(logs::stream(layout.log(), query, ended))
+        let spec = StoredContainer::load(&layout)?.map(|kept| kept.config.spec);
+        spec.iter().try_for_each(|spec| log_driver::check_readable(&spec.log))?;
+        let details = spec.as_ref().map(log_driver::LogDetails::of).unwrap_or_default();
+        Ok(logs::stream(layout.log(), query, details, self.end_of_run(id)))
     }
 
     async fn exec(&self, id: &ContainerId, config: ExecConfig) -> Result<ExecSession, Error> {

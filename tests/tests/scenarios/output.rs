@@ -1,0 +1,153 @@
+//! Output is whole or the command says why, and those who follow it block nobody.
+
+use std::{
+    fs::{self, File},
+    io::Write as _,
+    path::PathBuf,
+    process::Child,
+};
+
+use weft_tests::{Host, Lab, eventually};
+
+use crate::run_commands::{TIMEOUT, run, weft};
+
+/// A command of `weft` in the background, with both of its streams in a file.
+struct Follower {
+    process: Child,
+    file: PathBuf,
+}
+
+impl Follower {
+    fn start(lab: &Lab, line: &str) -> Self {
+        let (output, file) = tempfile::NamedTempFile::new_in(lab.dir()).unwrap().keep().unwrap();
+        let argv = lab.host(1).weft_argv(&line.split(' ').collect::<Vec<_>>());
+        let mut command = lab.host(1).command(&argv.iter().map(String::as_str).collect::<Vec<_>>());
+        let process = command.stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap();
+        Self { process, file }
+    }
+
+    fn text(&self) -> String {
+        fs::read_to_string(&self.file).unwrap()
+    }
+
+    #[track_caller]
+    fn hears(&self, text: &str, times: usize) {
+        eventually(&format!("{text:?} arrives {times} times"), TIMEOUT, || {
+            let heard = self.text();
+            if heard.matches(text).count() == times { Ok(()) } else { Err(heard) }
+        });
+    }
+
+    #[track_caller]
+    fn succeeds(&mut self) {
+        let end = || self.process.try_wait().unwrap().ok_or_else(|| "it runs".to_owned());
+        let status = eventually("the follower ends", TIMEOUT, end);
+        assert!(status.success(), "{}", self.text());
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn append(path: &str, bytes: &[u8]) {
+    File::options().append(true).open(path).unwrap().write_all(bytes).unwrap();
+}
+
+#[test]
+fn service_logs_follow_new_tasks_and_wait_for_a_node() {
+    let lab = Lab::cluster("follow", 1, 1);
+    let (manager, worker) = (lab.host(1), lab.host(2));
+    let place = format!("node.hostname=={}", worker.name());
+    let flags = ["--constraint", &place, "-e", "V=one", "-e", "KEY=x", "--log-opt", "env=V"];
+    lab.service("talk", &flags, &["sh", "-c", "echo release $V; exec sleep 1000"]);
+    let mut all = Follower::start(&lab, "service logs -f --raw --details talk");
+    all.hears("V=one release one\n", 1);
+
+    let say = |host: &Host, text: &str| {
+        host.container("talk").sh(&format!("echo {text} >/proc/1/fd/1")).ok();
+    };
+    worker.kill9();
+    all.hears("is unreachable", 1);
+    worker.start();
+    lab.nodes_ready(2);
+    say(worker, "again");
+    all.hears("again", 1);
+
+    weft(manager, "service update -d --env-add V=two talk").ok();
+    all.hears("V=two release two\n", 1);
+    weft(manager, "service scale -d talk=2").ok();
+    all.hears("release two", 2);
+    all.hears("again", 1);
+    weft(manager, "service rm talk").ok();
+    all.succeeds();
+}
+
+#[test]
+fn service_logs_skip_tasks_without_a_container_and_end_with_a_job() {
+    let lab = Lab::cluster("job-logs", 1, 0);
+    let (host, image) = (lab.host(1), lab.image());
+    let mount = "--mount type=bind,source=/missing,target=/m";
+    weft(host, &format!("service create -d --name bad {mount} {image} true")).ok();
+    eventually("a task has failed", TIMEOUT, || {
+        let tasks = weft(host, "service ps --no-trunc bad").text()?;
+        if tasks.contains("/missing") { Ok(()) } else { Err(tasks) }
+    });
+    assert_eq!(weft(host, "service logs bad").ok(), "");
+
+    let job = "--mode replicated-job --replicas 3 --max-concurrent 1";
+    weft(host, &format!("service create -d --name job {job} {image} echo done")).ok();
+    let mut follower = Follower::start(&lab, "service logs -f --raw job");
+    follower.succeeds();
+    assert_eq!(follower.text(), "done\n".repeat(3));
+}
+
+#[test]
+fn followers_block_neither_a_node_nor_a_container() {
+    let lab = Lab::cluster("followers", 1, 0);
+    let host = lab.host(1);
+    lab.service("talk", &["--replicas", "5"], &["sh", "-c", "echo hello; exec sleep 1000"]);
+    // More streams than a connection carries, and more followers than a shim has connections.
+    let followers: Vec<_> =
+        (0..27).map(|_| Follower::start(&lab, "service logs -f talk")).collect();
+    followers.iter().for_each(|follower| follower.hears("hello", 5));
+    assert_eq!(weft(host, "service logs talk").ok().lines().count(), 5);
+    weft(host, &format!("kill {}", host.containers("talk")[0].id())).ok();
+}
+
+#[test]
+fn both_log_formats_survive_a_torn_end() {
+    let lab = Lab::alone("torn-log", 1);
+    let host = lab.host(1);
+    run(
+        &lab,
+        "--name talk --log-driver json-file",
+        "test -e /seen && echo after || echo before; : >/seen",
+    )
+    .ok();
+    let json = weft(host, "inspect -f {{.LogPath}} talk").ok();
+    append(&json, b"{\"log\":\"to\0\0\0");
+    append(&json.replace("json.log", "log"), &[0; 3001]);
+    weft(host, "start -a talk").ok();
+    let logs = weft(host, "logs talk");
+    assert_eq!(logs.ok(), "before\nafter");
+    assert!(logs.stderr.contains("damaged"), "{logs}");
+    let line = |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["log"].clone();
+    let text = fs::read_to_string(json).unwrap();
+    assert_eq!(text.lines().map(line).collect::<Vec<_>>(), ["before\n", "after\n"]);
+}
+
+#[test]
+fn full_disk_loses_no_attached_output_and_leaves_a_mark_in_the_log() {
+    let lab = Lab::new("full-log", 1);
+    let host = lab.host(1);
+    let dir = host.state_dir().join("containers").display().to_string();
+    host.sh(&format!("mkdir -p {dir}; mount -t tmpfs -o size=2m weft {dir}")).ok();
+    host.start();
+    assert_eq!(run(&lab, "--name big", "yes | head -c 4000000").stdout.len(), 4_000_000);
+    let logs = weft(host, "logs big");
+    assert!(logs.stderr.contains("the disk was full"), "{}", logs.stderr);
+}
