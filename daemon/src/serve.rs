@@ -78,10 +78,12 @@ impl UnixServer {
     /// The error that stopped the server.
     pub async fn run(self) -> Result<(), tonic::transport::Error> {
         let (gate, routes) = services(&self.node);
+        let incoming = unix_incoming(self.listener);
         unix_server()
+            .layer(incoming.crowd_layer())
             .layer(gate)
             .add_routes(routes)
-            .serve_with_incoming(unix_incoming(self.listener))
+            .serve_with_incoming(incoming)
             .await
     }
 }

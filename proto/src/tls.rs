@@ -23,6 +23,7 @@ mod checked;
 pub mod config;
 pub mod connect;
 pub mod connection;
+pub mod crowd;
 pub mod identity;
 pub mod live;
 mod member;

@@ -116,8 +116,10 @@ async fn merge(
             Target::Service(id) if question.follow => state.service(id),
             Target::Service(_) | Target::Task(_) => None,
         };
-        // What no task can answer, as with the log driver `none`, the next one cannot either.
-        let is_refused = errors.iter().any(|error| error.code() == Code::FailedPrecondition);
+        // After such a refusal, as with the log driver `none`, later tasks would give no lines either.
+        let is_refused = errors.iter().any(|error| {
+            matches!(error.code(), Code::FailedPrecondition | Code::ResourceExhausted)
+        });
         if logs.is_empty() && (service.is_none() || is_refused) {
             break;
         }

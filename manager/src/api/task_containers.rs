@@ -145,6 +145,8 @@ impl TaskContainerService for Api {
         let (_, caller, ContainerLogsRequest { container, follow, tail, since }) =
             request.into_parts();
         let location = self.locate(&container).await?;
+        let address = location.node.description.address.to_string();
+        self.manager()?.core.channels.admit_log(&address, location.node.id)?;
         let request = AgentLogsRequest { task_id: location.id(), follow, tail, since };
         let answer = location.answer(location.client.clone().logs(request)).await?;
         let shown = move |record: Result<_, _>| record.map(|record| shown_to(&caller, record));

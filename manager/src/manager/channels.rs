@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use tonic::transport::Channel;
+use tonic::{Status, transport::Channel};
 use weft_model::NodeId;
 use weft_proto::tls::{
     CHECK_CLOCKS, HostPort, LiveIdentity, address::HostPortError, channel, member_channel,
@@ -19,6 +19,10 @@ const ADDRESSES_MAX: usize = 256;
 /// Maximum number of streams per connection. The server accepts 128; a call beyond that would wait
 /// until a stream ends, which may never happen with a watch.
 const STREAMS_MAX: usize = 100;
+
+/// Streams to one node from which no further log is read. A node accepts 64 connections from one
+/// address, and Raft, sessions and commands need some of them.
+const LOGS_MAX: usize = 3_000;
 
 /// Raft messages from this size in bytes use the second connection.
 const LARGE_MESSAGE: usize = 16 * 1024;
@@ -47,6 +51,12 @@ struct Connection {
     channel: Channel,
     /// Reference count: one clone per stream.
     streams: Arc<()>,
+}
+
+impl Connection {
+    fn streams(&self) -> usize {
+        Arc::strong_count(&self.streams) - 1
+    }
 }
 
 /// A reserved stream on a connection.
@@ -110,9 +120,19 @@ impl Channels {
         address: &str,
         node: NodeId,
     ) -> Result<Reserved, HostPortError> {
-        let key = format!("{node}@{address}");
         let dial = |identity: &_, to: &_| member_channel(identity, to, &node.to_string());
-        self.get(key, address, dial)
+        self.get(node_key(address, node), address, dial)
+    }
+
+    /// Checks that the connections to `node` have room for another log.
+    pub(crate) fn admit_log(&self, address: &str, node: NodeId) -> Result<(), Status> {
+        let open = self.open();
+        let connections = open.by_address.get(&node_key(address, node)).into_iter().flatten();
+        if connections.map(Connection::streams).sum::<usize>() >= LOGS_MAX {
+            let message = format!("{LOGS_MAX} logs of this node are being read already");
+            return Err(Status::resource_exhausted(message));
+        }
+        Ok(())
     }
 
     fn open(&self) -> MutexGuard<'_, Open> {
@@ -133,11 +153,10 @@ impl Channels {
         let host_port: HostPort = address.parse()?;
         let mut open = self.open();
         let connections = open.by_address.entry(key).or_default();
-        let streams = |connection: &Connection| Arc::strong_count(&connection.streams) - 1;
         // Connections beyond the first are closed once they are idle.
         let mut first = true;
-        connections.retain(|connection| std::mem::take(&mut first) || streams(connection) > 0);
-        let free = connections.iter().position(|connection| streams(connection) < STREAMS_MAX);
+        connections.retain(|connection| std::mem::take(&mut first) || connection.streams() > 0);
+        let free = connections.iter().position(|connection| connection.streams() < STREAMS_MAX);
         let index = free.unwrap_or_else(|| {
             let channel = dial(&self.0.identity, &host_port);
             connections.push(Connection { channel, streams: Arc::new(()) });
@@ -147,4 +166,8 @@ impl Channels {
         let stream = Stream { _streams: Arc::clone(streams) };
         Ok(Reserved { channel: channel.clone(), stream })
     }
+}
+
+fn node_key(address: &str, node: NodeId) -> String {
+    format!("{node}@{address}")
 }

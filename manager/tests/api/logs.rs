@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use tonic::{Code, Status};
 use weft_model::spec::Role;
 use weft_proto::v1::{
-    ServiceLogsRequest, ServiceLogsResponse, service_service_client::ServiceServiceClient,
+    GetContainerRequest, ServiceLogsRequest, ServiceLogsResponse,
+    service_service_client::ServiceServiceClient,
+    task_container_service_client::TaskContainerServiceClient,
 };
 
 use crate::support::{Node, refused};
@@ -54,4 +56,29 @@ async fn logs_come_from_all_nodes_and_an_unreachable_one_is_named() {
     let mut client = ServiceServiceClient::new(node.local());
     let request = ServiceLogsRequest { target: "nothing".into(), ..Default::default() };
     refused(client.logs(request).await, Code::NotFound);
+}
+
+#[tokio::test]
+async fn followers_of_a_node_are_limited_and_leave_room_for_commands() {
+    let node = Node::first().await;
+    let workers = [node.join("w1", Role::Worker).await];
+    let _session = workers[0].session(&node).await.unwrap();
+    node.runs_on_all("web", &workers, &[]).await;
+    let request = ServiceLogsRequest { target: "web".into(), follow: true, ..Default::default() };
+    let (mut followers, mut task) = (Vec::new(), String::new());
+    for _ in 0..30 {
+        let client = ServiceServiceClient::new(node.local());
+        let follow = async |_| {
+            let mut stream = client.clone().logs(request.clone()).await.unwrap().into_inner();
+            (stream.message().await.unwrap().unwrap(), stream)
+        };
+        for (line, stream) in futures::future::join_all((0..100).map(follow)).await {
+            assert!(line.record.unwrap().data.starts_with(b"out of"));
+            followers.push(stream);
+            task = line.task_id;
+        }
+    }
+    assert_eq!(lines(&node, "web").await.1.unwrap().code(), Code::ResourceExhausted);
+    let mut containers = TaskContainerServiceClient::new(node.local());
+    containers.get(GetContainerRequest { container: task }).await.unwrap();
 }

@@ -88,14 +88,14 @@ struct Agent;
 
 #[tonic::async_trait]
 impl AgentService for Agent {
-    type LogsStream = tokio_stream::Iter<std::vec::IntoIter<Result<LogRecord, Status>>>;
+    type LogsStream = Pin<Box<dyn Stream<Item = Result<LogRecord, Status>> + Send>>;
     type ExecStream = Pin<Box<dyn Stream<Item = Result<ExecResponse, Status>> + Send>>;
 
     async fn logs(
         &self,
         request: Request<AgentLogsRequest>,
     ) -> Result<tonic::Response<Self::LogsStream>, Status> {
-        let task = request.into_inner().task_id;
+        let AgentLogsRequest { task_id: task, follow, .. } = request.into_inner();
         let line = |stream: LogStream, text: String| {
             Ok(LogRecord { stream: stream.into(), data: text.into_bytes(), ..Default::default() })
         };
@@ -103,7 +103,9 @@ impl AgentService for Agent {
             line(LogStream::Stdout, format!("out of {task}")),
             line(LogStream::Stderr, format!("err of {task}")),
         ];
-        Ok(tonic::Response::new(tokio_stream::iter(lines)))
+        let rest = futures::StreamExt::take(futures::stream::pending(), follow.into());
+        let lines = futures::StreamExt::chain(tokio_stream::iter(lines), rest);
+        Ok(tonic::Response::new(Box::pin(lines)))
     }
 
     async fn get_container(

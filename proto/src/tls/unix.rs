@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::Stream;
@@ -23,9 +24,10 @@ use tracing::debug;
 use super::authority::AuthorityFilter;
 use super::backoff::AcceptBackoff;
 use super::connect::with_windows;
+use super::crowd::{CrowdLayer, SPARE_CONNECTIONS};
 
 /// Maximum concurrent connections to one socket; more wait in the kernel's queue.
-pub const MAX_UNIX_CONNECTIONS: usize = 256;
+pub const MAX_UNIX_CONNECTIONS: usize = 256 + SPARE_CONNECTIONS;
 /// Bytes in flight on a stream of [`inner_channel`].
 const INNER_WINDOW: u32 = 128 << 10;
 /// Number of connections that may wait for the server.
@@ -99,15 +101,24 @@ pub struct UnixConnection {
 #[derive(Debug)]
 pub struct UnixIncoming {
     ready: mpsc::Receiver<UnixConnection>,
+    room: Arc<Semaphore>,
     _loop: JoinSet<()>,
+}
+
+impl UnixIncoming {
+    /// Returns the layer that keeps some of these connections free of followers.
+    pub fn crowd_layer(&self) -> CrowdLayer {
+        CrowdLayer(Arc::clone(&self.room))
+    }
 }
 
 /// Accepts connections on `listener`. Must be called within a tokio runtime.
 pub fn unix_incoming(listener: UnixListener) -> UnixIncoming {
     let (sender, ready) = mpsc::channel(READY_CONNECTIONS);
     let mut accepting = JoinSet::new();
-    accepting.spawn(accept_loop(listener, sender));
-    UnixIncoming { ready, _loop: accepting }
+    let room = Arc::new(Semaphore::new(MAX_UNIX_CONNECTIONS));
+    accepting.spawn(accept_loop(listener, Arc::clone(&room), sender));
+    UnixIncoming { ready, room, _loop: accepting }
 }
 
 /// Returns a channel to the server on the socket `path`, which connects on first use.
@@ -151,8 +162,11 @@ pub fn caller_of<T>(request: &tonic::Request<T>) -> Option<&UnixConnected> {
     request.extensions().get::<UnixConnected>()
 }
 
-async fn accept_loop(listener: UnixListener, sender: mpsc::Sender<UnixConnection>) {
-    let room = std::sync::Arc::new(Semaphore::new(MAX_UNIX_CONNECTIONS));
+async fn accept_loop(
+    listener: UnixListener,
+    room: Arc<Semaphore>,
+    sender: mpsc::Sender<UnixConnection>,
+) {
     let mut backoff = AcceptBackoff::default();
     loop {
         let Ok(permit) = room.clone().acquire_owned().await else { return };

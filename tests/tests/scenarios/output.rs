@@ -2,11 +2,13 @@
 
 use std::{
     fs::{self, File},
-    io::Write as _,
+    io::{Read as _, Write as _},
+    os::unix::net::UnixStream,
     path::PathBuf,
     process::Child,
 };
 
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use weft_tests::{Host, Lab, eventually};
 
 use crate::run_commands::{TIMEOUT, run, weft};
@@ -150,4 +152,32 @@ fn full_disk_loses_no_attached_output_and_leaves_a_mark_in_the_log() {
     assert_eq!(run(&lab, "--name big", "yes | head -c 4000000").stdout.len(), 4_000_000);
     let logs = weft(host, "logs big");
     assert!(logs.stderr.contains("the disk was full"), "{}", logs.stderr);
+}
+
+#[test]
+fn crowded_sockets_refuse_followers_and_serve_commands() {
+    // This process and the daemon each hold about a thousand connections.
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, soft.max(4096).min(hard), hard).unwrap();
+    let lab = Lab::new("crowd", 1);
+    let (host, docker) = (lab.host(1), lab.dir().join("docker.sock"));
+    host.start_with(&["--docker-socket", docker.to_str().unwrap()]);
+    host.wait_until_ready();
+    let crowd = |path: PathBuf, count| -> Vec<_> {
+        (0..count).map(|_| UnixStream::connect(&path).unwrap()).collect()
+    };
+    let idle = crowd(host.run_dir().join("weft.sock"), 260);
+    weft(host, "events --until 0s").refused(1, &["too many clients"]);
+    weft(host, "ps").ok();
+
+    let get = |path: &str| {
+        let (mut socket, mut status) = (UnixStream::connect(&docker).unwrap(), [0; 12]);
+        write!(socket, "GET {path} HTTP/1.1\r\nHost: weft\r\n\r\n").unwrap();
+        socket.read_exact(&mut status).unwrap();
+        String::from_utf8_lossy(&status[9..]).into_owned()
+    };
+    assert_eq!(get("/events"), "200");
+    drop(idle);
+    let _idle = crowd(docker.clone(), 965);
+    assert_eq!([get("/events"), get("/containers/json")], ["503", "200"]);
 }

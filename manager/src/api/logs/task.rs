@@ -88,6 +88,7 @@ impl<'a> TaskLog<'a> {
     /// Asks the node once, and passes on its answer.
     async fn read(&mut self, node: &Node) -> Result<(), Status> {
         let address = node.description.address.to_string();
+        self.manager.core.channels.admit_log(&address, node.id)?;
         let reserved = self.manager.core.channels.reserve_node(&address, node.id);
         let Reserved { channel, stream: _reserved } =
             reserved.map_err(|error| Status::unavailable(error.to_string()))?;
