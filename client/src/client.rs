@@ -221,6 +221,10 @@ impl Client {
     pub fn refused(&self, what: &str, status: &Status) -> CliError {
         match transport_reason(status) {
             Some(why) => CliError::Unreachable { uri: self.uri.clone(), why },
+            // A status that the daemon has sent has no source.
+            None if std::error::Error::source(status).is_some() => {
+                CliError::refused(what, "lost the connection to the daemon")
+            }
             None => match self.hint_elsewhere(status) {
                 Some(hint) => refusal(what, status).with_hint(hint),
                 None => refusal(what, status),

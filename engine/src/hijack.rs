@@ -24,6 +24,8 @@ pub const QUEUE: usize = 16;
 const READ_SIZE: usize = 32 << 10;
 /// Interval at which a silent session checks whether its client is still there.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// Time without input after which the connection of a session that has ended is closed.
+const INPUT_PAUSE: Duration = Duration::from_secs(1);
 
 /// The way to the standard input of a process.
 pub struct Input<T> {
@@ -52,12 +54,13 @@ pub fn serve<T: Send + 'static>(
         // The session still counts as a connection.
         let _connection = connection;
         let Ok(socket) = upgrade.await else { return };
-        let (reader, writer) = tokio::io::split(TokioIo::new(socket));
+        let (mut reader, writer) = tokio::io::split(TokioIo::new(socket));
         tokio::select! {
-            () = receive(reader, input, output.tty) => {}
+            () = receive(&mut reader, input, output.tty) => return,
             // An error means that the client has disconnected.
             _ = send(writer, frames, output) => {}
         }
+        discard(reader).await;
     });
     let mut response = reply::complete(StatusCode::SWITCHING_PROTOCOLS, content_type, Bytes::new());
     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
@@ -74,17 +77,26 @@ async fn send(
         match tokio::time::timeout(PROBE_INTERVAL, frames.next()).await {
             Ok(Some(Ok(frame))) => writer.write_all(&frame).await?,
             Ok(Some(Err(status))) if status.code() == Code::DataLoss => {
-                return writer.write_all(&output.failure(status.message())).await;
+                writer.write_all(&output.failure(status.message())).await?;
+                return writer.shutdown().await;
             }
             Ok(Some(Err(status))) => {
                 let message = format!("{}\n", status.message());
-                return writer.write_all(&output.stderr(message.as_bytes())).await;
+                writer.write_all(&output.stderr(message.as_bytes())).await?;
+                return writer.shutdown().await;
             }
             Ok(None) => return writer.shutdown().await,
             // Only a write tells a closed connection from the end of the input.
             Err(_) => writer.write(&[]).await.map(drop)?,
         }
     }
+}
+
+/// Reads input until it pauses. A client whose input is left unread gets a reset instead of the end
+/// of the output, and fails.
+async fn discard(mut reader: impl AsyncRead + Unpin) {
+    let mut buffer = vec![0; READ_SIZE];
+    while let Ok(Ok(1..)) = tokio::time::timeout(INPUT_PAUSE, reader.read(&mut buffer)).await {}
 }
 
 /// Forwards the input, and returns when the client detaches.

@@ -118,6 +118,9 @@ fn followers_block_neither_a_node_nor_a_container() {
     followers.iter().for_each(|follower| follower.hears("hello", 5));
     assert_eq!(weft(host, "service logs talk").ok().lines().count(), 5);
     weft(host, &format!("kill {}", host.containers("talk")[0].id())).ok();
+    host.kill9();
+    followers[0].hears("lost the connection to the daemon", 1);
+    host.start();
 }
 
 #[test]

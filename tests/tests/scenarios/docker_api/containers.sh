@@ -47,6 +47,8 @@ gives 3 'hidden' docker exec web sh -c 'env | sed -n s/PASSWORD=//p; exit 3'
 head -c 3000000 /dev/urandom >random
 docker exec -i web cat <random >copy
 cmp random copy
+# The command leaves input unread, which must not reset the connection.
+prints 1 docker exec -i web sh -c "sleep 0.2; echo 1" </dev/zero
 docker exec -d web touch /tmp/detached
 eventually docker exec web ls /tmp/detached
 prints '2*Z two' docker logs -t --tail 1 web
