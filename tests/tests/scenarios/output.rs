@@ -21,15 +21,22 @@ struct Follower {
 
 impl Follower {
     fn start(lab: &Lab, line: &str) -> Self {
-        let (output, file) = tempfile::NamedTempFile::new_in(lab.dir()).unwrap().keep().unwrap();
+        let (output, file) = tempfile::NamedTempFile::new_in(lab.dir())
+            .expect("a new file")
+            .keep()
+            .expect("the file is kept");
         let argv = lab.host(1).weft_argv(&line.split(' ').collect::<Vec<_>>());
         let mut command = lab.host(1).command(&argv.iter().map(String::as_str).collect::<Vec<_>>());
-        let process = command.stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap();
+        let process = command
+            .stdout(output.try_clone().expect("a second descriptor"))
+            .stderr(output)
+            .spawn()
+            .expect("weft runs");
         Self { process, file }
     }
 
     fn text(&self) -> String {
-        fs::read_to_string(&self.file).unwrap()
+        fs::read_to_string(&self.file).expect("the file is readable")
     }
 
     #[track_caller]
@@ -42,7 +49,8 @@ impl Follower {
 
     #[track_caller]
     fn succeeds(&mut self) {
-        let end = || self.process.try_wait().unwrap().ok_or_else(|| "it runs".to_owned());
+        let end =
+            || self.process.try_wait().expect("weft has run").ok_or_else(|| "it runs".to_owned());
         let status = eventually("the follower ends", TIMEOUT, end);
         assert!(status.success(), "{}", self.text());
     }
@@ -56,7 +64,12 @@ impl Drop for Follower {
 }
 
 fn append(path: &str, bytes: &[u8]) {
-    File::options().append(true).open(path).unwrap().write_all(bytes).unwrap();
+    File::options()
+        .append(true)
+        .open(path)
+        .expect("the log exists")
+        .write_all(bytes)
+        .expect("the disk has room");
 }
 
 #[test]
