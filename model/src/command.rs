@@ -154,6 +154,9 @@ pub struct TaskReport {
     /// Whether the health check has failed too often, so that the task is about to end.
     #[serde(default)]
     pub unhealthy: bool,
+    /// See [`crate::Task::prepared`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub prepared: bool,
 }
 
 /// Origin of a new service spec.
@@ -163,6 +166,8 @@ pub enum UpdateKind {
     Update,
     /// The spec before the last change.
     Rollback,
+    /// A change that leads to the same tasks, and continues a paused update.
+    Resume,
 }
 
 /// A decided change.
@@ -336,7 +341,19 @@ pub enum Command {
         /// See [`crate::Task::takes_over`].
         #[serde(default, skip_serializing_if = "crate::schema::is_default")]
         takes_over: bool,
+        /// See [`crate::Task::held`].
+        #[serde(default, skip_serializing_if = "is_default")]
+        held: bool,
+        /// Task whose spec is used instead of the service's.
+        #[serde(default, skip_serializing_if = "is_default")]
+        like: Option<TaskId>,
     },
+    /// Lets a held task start.
+    Proceed { task: TaskId },
+    /// Stores that a task of an earlier spec also matches the spec with this version.
+    Retain { task: TaskId, spec_version: u64 },
+    /// Asks the node of a running task to confirm that it still runs.
+    Doubt { task: TaskId },
     /// Assigns addresses to a new task.
     Attach {
         task: TaskId,
@@ -474,6 +491,9 @@ impl Command {
                 | Self::SetUpdateStatus { .. }
                 | Self::RemoveService { .. }
                 | Self::CreateTask { .. }
+                | Self::Proceed { .. }
+                | Self::Retain { .. }
+                | Self::Doubt { .. }
                 | Self::Attach { .. }
                 | Self::Assign { .. }
                 | Self::Explain { .. }

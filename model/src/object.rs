@@ -16,7 +16,7 @@ pub use cluster::{Cluster, ClusterSpec, DAEMON_GRACE, ExtraToken, Secret, Secret
 pub use container::{Container, Endpoint, HealthState, LastRun, PortBinding, Wanted};
 pub use network::{Attachment, ExternalAttachment, Holder, Network, Subnet};
 pub use node::{Node, NodeDescription, NodeState, RemovedNode};
-pub use service::{Drain, Service, Slot, Task, TaskStatus, UpdateState, UpdateStatus};
+pub use service::{Cause, Drain, Service, Slot, Task, TaskStatus, UpdateState, UpdateStatus};
 pub use volume::{NodeVolumes, VolumeBinding, VolumeMark, VolumeStage};
 
 use crate::time::Time;

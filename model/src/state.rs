@@ -51,6 +51,7 @@ use crate::{
     rejected::Rejected,
     schema::{Level, is_default},
     secret::Secret,
+    task_state::TaskState,
     time::Time,
 };
 
@@ -195,9 +196,26 @@ impl State {
                 self.bind_volume(name, *node, *mark, markers)
             }
             Command::UnbindVolume { name, forget } => Ok(self.unbind_volume(name, forget)),
-            Command::CreateTask { id, service, slot, attempt, start_at, takes_over } => {
-                self.create_task(*id, *service, *slot, *attempt, *start_at, *takes_over)
+            Command::CreateTask {
+                id,
+                service,
+                slot,
+                attempt,
+                start_at,
+                takes_over,
+                held,
+                like,
+            } => {
+                self.create_task(*id, *service, *slot, *attempt, *start_at, *takes_over)?;
+                self.make_successor(*id, *held, *like)
             }
+            Command::Proceed { task } => self.edit_task(*task, |task| task.held = false),
+            Command::Retain { task, spec_version } => {
+                self.edit_task(*task, |task| task.spec_version = *spec_version)
+            }
+            Command::Doubt { task } => self.edit_task(*task, |task| {
+                task.unconfirmed = task.status.state == TaskState::Running;
+            }),
             Command::Attach { task, attachments } => self.attach(*task, attachments),
             Command::Assign { task, node } => self.assign(*task, *node),
             Command::Explain { task, stuck } => self.explain(*task, stuck.as_ref()),

@@ -93,6 +93,7 @@ mod tests {
             pid: 0,
             released: false,
             unhealthy: false,
+            prepared: false,
         }
     }
 

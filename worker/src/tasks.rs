@@ -5,6 +5,7 @@
 //! directories.
 
 mod make;
+mod outcome;
 mod owner;
 mod secrets;
 mod sockets;

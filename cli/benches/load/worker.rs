@@ -100,5 +100,6 @@ fn running(task: TaskId) -> TaskReport {
         pid: 1,
         released: false,
         unhealthy: false,
+        prepared: false,
     }
 }

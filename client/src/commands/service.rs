@@ -301,6 +301,7 @@ fn update_request(
         version: before.meta.as_ref().map_or(0, |meta| meta.version),
         spec: Some(spec),
         force,
+        refuse_if_stuck: false,
         update_mask: Some(FieldMask { paths: vec!["*".to_owned()] }),
         request_id: request_id(),
     }
@@ -312,7 +313,7 @@ async fn change(
     client: &Client,
     command: &str,
     name: &str,
-    force: bool,
+    (force, refuse_if_stuck): (bool, bool),
     change: impl Fn(&mut v1::ServiceSpec) -> Result<(), CliError>,
 ) -> Result<(v1::Service, v1::Service), CliError> {
     let mut conflicts = 0;
@@ -320,7 +321,8 @@ async fn change(
         let before = get(client, command, name).await?;
         let mut spec = before.spec.clone().unwrap_or_default();
         change(&mut spec)?;
-        let request = update_request(&before, spec, force);
+        let request =
+            v1::UpdateServiceRequest { refuse_if_stuck, ..update_request(&before, spec, force) };
         let result = client
             .try_call(|| {
                 let (mut stub, request) = (client.services(), request.clone());
@@ -372,7 +374,9 @@ async fn update(
         let request = update_request(&before, spec, changes.force);
         return service_plan::print(client, &args.service, request, context).await;
     }
-    let (before, after) = change(client, "service update", &args.service, changes.force, |spec| {
+    // A command that waits would only fail later, and leave the update begun.
+    let options = (changes.force, !args.wait.detach);
+    let (before, after) = change(client, "service update", &args.service, options, |spec| {
         pinned.apply(spec);
         service_spec::update(spec, changes, id_of)
     })
@@ -408,7 +412,7 @@ async fn scale(
     let mut scaled = Vec::new();
     let mut failed = None;
     for (name, replicas) in &args.scales {
-        let result = change(client, "service scale", name, false, |spec| {
+        let result = change(client, "service scale", name, (false, false), |spec| {
             service_spec::scale(spec, *replicas)
         })
         .await;

@@ -49,6 +49,7 @@ pub fn state(state: v1::TaskState) -> &'static str {
 pub fn desired(desired: v1::DesiredState) -> &'static str {
     match desired {
         v1::DesiredState::Unspecified | v1::DesiredState::Running => "running",
+        v1::DesiredState::Ready => "ready",
         v1::DesiredState::Shutdown => "shutdown",
         v1::DesiredState::Remove => "remove",
     }

@@ -125,6 +125,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
             spec,
             force,
             update_mask,
+            refuse_if_stuck: false,
             request_id
         })
     )

@@ -34,15 +34,16 @@ impl ServiceImageService for Api {
             return Ok(Response::new(v1::ResolveImageResponse::default()));
         }
         spec.check().map_err(|error| invalid(&error))?;
-        let (pin, warning) = match in_registry(&manager, request).await {
-            Ok(pin) => (Some(pin), String::new()),
+        let (pin, warning, missing) = match in_registry(&manager, request).await {
+            Ok(pin) => (Some(pin), String::new(), false),
             Err(status) if status.code() == Code::InvalidArgument => return Err(status),
             Err(status) => {
-                let (pin, instead) = in_cluster(&manager, &spec.image).await?;
-                (pin, format!("image {}: {}; {instead}", spec.image, status.message()))
+                let (pin, instead, is_on_a_node) = in_cluster(&manager, &spec.image).await?;
+                let missing = status.code() == Code::NotFound && !is_on_a_node;
+                (pin, format!("image {}: {}; {instead}", spec.image, status.message()), missing)
             }
         };
-        Ok(Response::new(v1::ResolveImageResponse { pin, warning }))
+        Ok(Response::new(v1::ResolveImageResponse { pin, warning, missing }))
     }
 }
 
@@ -55,11 +56,12 @@ async fn in_registry(
     Ok(own.resolve_remote(request).await?.into_inner())
 }
 
-/// Returns the pin to use without the registry, and a text that says where it is from.
+/// Returns the pin to use without the registry, a text that says where it is from, and whether a
+/// node or a service has the image.
 async fn in_cluster(
     manager: &Manager,
     image: &str,
-) -> Result<(Option<v1::ImagePin>, String), Status> {
+) -> Result<(Option<v1::ImagePin>, String, bool), Status> {
     let (state, own) = (manager.view(), manager.node());
     let lookup = |mut client: Client| {
         let request = v1::ResolveImageRequest { image: image.to_owned(), credentials: None };
@@ -67,6 +69,7 @@ async fn in_cluster(
     };
     let mut found = ask_nodes(manager, |_| true, lookup).await;
     let earlier = of_service(&state, image);
+    let exists = !found.is_empty() || earlier.is_some();
     // A registry's earlier answer outweighs a tag that was pulled at an unknown time, and the word
     // of a worker. So does a digest in the name.
     let from_registry = earlier.as_ref().is_some_and(|(pin, _)| !pin.digest.is_empty());
@@ -78,8 +81,12 @@ async fn in_cluster(
     let best = found.iter().map(|(node, _)| rank(node)).min();
     found.retain(|(node, _)| Some(rank(node)) == best);
     Ok(match agreed(image, &found)?.or(earlier) {
-        Some((pin, origin)) => (Some(pin), format!("using the image of {origin}")),
-        None => (None, "each node looks it up by itself, and may get another version".to_owned()),
+        Some((pin, origin)) => (Some(pin), format!("using the image of {origin}"), exists),
+        None => (
+            None,
+            "each node looks it up by itself, and may get another version".to_owned(),
+            exists,
+        ),
     })
 }
 

@@ -1,9 +1,14 @@
 //! Preview of a service update: its changes and its cost.
 
-use tonic::Status;
+use tonic::{Code, Status};
 use weft_model::{Command, Proposal, Service, State, spec::ServiceSpec};
 use weft_proto::{
-    convert::{differences, service::spec, status::refused, value},
+    convert::{
+        differences,
+        service::spec,
+        status::{hinted, refused},
+        value,
+    },
     v1,
 };
 
@@ -16,10 +21,8 @@ pub(super) fn of(
     before: &Service,
     update: Command,
 ) -> Result<v1::PlanUpdateResponse, Status> {
-    let proposal = Proposal { request: None, now: state.now(), commands: vec![update] };
-    state.raise_for(&proposal).map_err(|error| refused(&error))?;
-    let (next, applied) = state.attempt(&proposal).map_err(|error| refused(&error))?;
-    let after = resolve::service(&next, &applied.id)?;
+    let next = applied(state, update)?;
+    let after = resolve::service(&next, &before.id.to_string())?;
     let cost = forecast::of(&next, &after, &mut SeededIds::random());
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     Ok(v1::PlanUpdateResponse {
@@ -32,6 +35,26 @@ pub(super) fn of(
         waiting_time: Some(value::duration(cost.waiting)),
         stuck: cost.pending.map(|pending| value::stuck(&pending, None)),
     })
+}
+
+/// Returns the state after a command.
+pub(super) fn applied(state: &State, command: Command) -> Result<State, Status> {
+    let proposal = Proposal { request: None, now: state.now(), commands: vec![command] };
+    state.raise_for(&proposal).map_err(|error| refused(&error))?;
+    Ok(state.attempt(&proposal).map_err(|error| refused(&error))?.0)
+}
+
+/// Refuses an update that leads to `next` if it cannot replace a single task.
+pub(super) fn refuse_if_stuck(next: &State, before: &Service) -> Result<(), Status> {
+    let after = next.service(before.id).filter(|it| it.spec_version != before.spec_version);
+    match after.and_then(|after| forecast::obstacle(next, after, &mut SeededIds::random())) {
+        Some(stuck) => {
+            let message = format!("the update cannot begin: {}", stuck.reason);
+            let hint = format!("{}; with --detach, the update waits for that", stuck.hint);
+            Err(hinted(Code::FailedPrecondition, message, Some(&hint)))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Returns the fields in which two specs differ.

@@ -7,7 +7,7 @@ use std::{
 
 use tonic::{Code, Request, Response, Status};
 use weft_model::{
-    Command, Service, ServiceId, State,
+    Command, Service, ServiceId, State, Task,
     command::UpdateKind,
     spec::{Invalid, ServicePort, ServiceSpec},
 };
@@ -89,7 +89,11 @@ impl ServiceService for Api {
         let name = named(&request)?;
         let choice = |state: &State, _: &mut dyn IdSource| {
             let service = resolve::service(state, &request.service)?;
-            requested_update(state, &service, &request)
+            let command = requested_update(state, &service, &request)?;
+            if request.refuse_if_stuck {
+                plan::refuse_if_stuck(&plan::applied(state, command.clone())?, &service)?;
+            }
+            Ok(command)
         };
         let (id, state) = manager.decide(name, choice).await?;
         let service = Some(changed(&state, &id)?);
@@ -190,7 +194,21 @@ pub(super) fn requested_update(
         }
     }
     let expect = (request.version != 0).then_some(request.version);
-    update(state, service, spec, expect, UpdateKind::Update)
+    let kind = if resumes(state, service, &spec) { UpdateKind::Resume } else { UpdateKind::Update };
+    update(state, service, spec, expect, kind)
+}
+
+/// Returns whether a spec repeats a paused update, at most with other settings for updates. Any
+/// other change, such as scaling, must not spread a release that has failed.
+fn resumes(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
+    let present = &*service.spec;
+    let repeated = || ServiceSpec {
+        update: present.update,
+        deployed: present.deployed.clone(),
+        registry_auth: present.registry_auth.clone(),
+        ..spec.clone()
+    };
+    service.is_paused() && repeated() == *present && state.supports(Task::HANDOVER_LEVEL)
 }
 
 /// Finds a service by name, ID or ID prefix and converts it for the API.

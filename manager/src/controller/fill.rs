@@ -1,26 +1,67 @@
-//! Keeps one task in a slot, with a back-off between restarts.
+//! Keeps one task in a slot: creates it if there is none, and stops duplicates.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use weft_model::{
-    Command, Desired, Service, Task, TaskId, TaskState, Time,
-    object::Slot,
-    spec::{RestartCondition, UpdateOrder},
-};
+use weft_model::{Command, Desired, Service, State, Task, TaskId, object::Slot};
 
 use super::{
     draft::Draft,
-    slots::{ended_by_itself, fills, is_ending, runs},
+    restart::{self, Start},
+    slots::{
+        self, best, fills, has_started, is_current, is_ending, is_in_touch, may_stay, node_of,
+        serves,
+    },
+    volumes::{self, Home},
 };
 use crate::ids::IdSource;
 
-/// Maximum back-off, as a multiple of the policy's delay. It doubles with each consecutive failure.
-const BACK_OFF_MAX: u32 = 32;
-/// A task that ran this long was healthy: its failure resets the back-off.
-const HEALTHY: Duration = Duration::from_secs(60);
+/// A task to create.
+pub(super) struct NewTask<'a> {
+    pub slot: Slot,
+    pub start: Start,
+    /// See [`Task::takes_over`].
+    pub takes_over: bool,
+    /// See [`Task::held`].
+    pub held: bool,
+    pub predecessor: Option<&'a Task>,
+}
 
-/// Ensures that a slot with the given tasks has exactly one live task. Returns whether it created
-/// one.
+pub(super) fn create(
+    draft: &mut Draft,
+    service: &Service,
+    new: NewTask<'_>,
+    ids: &mut dyn IdSource,
+) {
+    let NewTask { slot, start, takes_over, held, predecessor } = new;
+    let like = predecessor.filter(|task| keeps_spec(draft.state(), service, task));
+    draft.decide(Command::CreateTask {
+        id: TaskId::from_bytes(ids.bytes()),
+        service: service.id,
+        slot,
+        attempt: start.attempt,
+        start_at: start.at,
+        takes_over,
+        held,
+        like: like.map(|task| task.id),
+    });
+}
+
+/// Returns whether the successor of a task gets that task's spec: a release that has failed must
+/// not spread by crashes, reboots and drains.
+fn keeps_spec(state: &State, service: &Service, task: &Task) -> bool {
+    let has_secrets = task.container.secret_versions().all(|version| {
+        state.secret(version.id).is_some_and(|secret| secret.content(version.number).is_some())
+    });
+    service.is_paused()
+        && !is_current(service, task)
+        // The nodes of volumes are looked up by the service's spec.
+        && task.container.mounts == service.spec.container.mounts
+        && task.networks.iter().all(|usage| state.network(usage.network).is_some())
+        && has_secrets
+        && state.supports(Task::HANDOVER_LEVEL)
+}
+
+/// Creates a task in a slot that has none, if the restart policy allows it. Returns whether it did.
 pub(super) fn fill(
     draft: &mut Draft,
     service: &Service,
@@ -29,95 +70,69 @@ pub(super) fn fill(
     takes_over: bool,
     ids: &mut dyn IdSource,
 ) -> bool {
-    let filling: Vec<_> =
-        tasks.iter().filter(|task| fills(draft.state(), task)).map(Arc::clone).collect();
-    if !filling.is_empty() {
-        keep_one(draft, service, &filling);
+    let state = draft.state();
+    if tasks.iter().any(|task| fills(state, task) || is_ending(state, task)) {
         return false;
     }
-    if tasks.iter().any(|task| is_ending(draft.state(), task)) {
+    // A task on a node that is down may still write to its volume when the node returns.
+    let held = tasks.iter().any(|task| !task.status.state.is_final())
+        && volumes::is_exclusive(state, service, slot);
+    if held && !state.supports(Task::HANDOVER_LEVEL) {
         return false;
     }
-    let start = match tasks.first().filter(|newest| ended_by_itself(newest)) {
-        Some(newest) if newest.spec_version == service.spec_version => {
-            // Keep the task in the history, whether it is restarted or not.
-            if newest.desired == Desired::Running {
-                draft.decide(Command::Stop { task: newest.id, desired: Desired::Shutdown });
-            }
-            restart(service, newest, tasks, draft.now())
+    let predecessor = last(state, tasks);
+    let start = match predecessor {
+        Some(last) if is_current(service, last) || keeps_spec(state, service, last) => {
+            restart::after(service, last, tasks, draft.now())
         }
-        Some(_) | None => Some((0, draft.now())),
+        Some(_) | None => Some(Start::first(draft.now())),
     };
-    let Some((attempt, start_at)) = start else { return false };
-    let id = TaskId::from_bytes(ids.bytes());
-    draft.decide(Command::CreateTask {
-        id,
-        service: service.id,
-        slot,
-        attempt,
-        start_at,
-        takes_over,
-    });
+    let Some(start) = start else { return false };
+    create(draft, service, NewTask { slot, start, takes_over, held, predecessor }, ids);
     true
 }
 
-/// Returns the number of consecutive failures and the start time of the task that replaces an ended
-/// one, if the policy allows a restart.
-fn restart(service: &Service, ended: &Task, slot: &[Arc<Task>], now: Time) -> Option<(u32, Time)> {
-    let policy = service.spec.restart;
-    let wanted = match policy.condition {
-        RestartCondition::Any => true,
-        RestartCondition::OnFailure => ended.status.state != TaskState::Complete,
-        RestartCondition::None => false,
+/// Returns the task that has left an empty slot last, by its end or by the loss of its node.
+fn last<'a>(state: &State, tasks: &'a [Arc<Task>]) -> Option<&'a Task> {
+    let left = |task: &Task| match node_of(state, task) {
+        Some(node) if !task.status.state.is_final() => node.since,
+        Some(_) | None => task.status.since,
     };
-    // A job that fails after a long run has failed all the same.
-    let was_healthy = !service.spec.mode.is_job()
-        && ended.ran_since.is_some_and(|run| ended.status.since.since(run) >= HEALTHY);
-    let attempt = if was_healthy { 1 } else { ended.attempt + 1 };
-    if policy.has_window() {
-        let counts = |task: &&Arc<Task>| {
-            task.spec_version == ended.spec_version
-                && task.attempt > 0
-                && ended.status.since.since(task.meta.created) < policy.window
-        };
-        let allowed = wanted && slot.iter().filter(counts).count() < policy.max_attempts as usize;
-        // With a back-off, the attempts would leave the window before they reach the limit.
-        return allowed.then(|| (attempt, now.max(ended.status.since + policy.delay)));
-    }
-    let exhausted = policy.max_attempts > 0 && ended.attempt >= policy.max_attempts;
-    if !wanted || exhausted {
-        return None;
-    }
-    let factor = 1u32.checked_shl(attempt - 1).unwrap_or(BACK_OFF_MAX).clamp(1, BACK_OFF_MAX);
-    Some((attempt, now.max(ended.status.since + policy.delay * factor)))
+    let kept = tasks.iter().filter(|task| task.desired != Desired::Remove);
+    kept.map(|task| &**task).max_by_key(|task| (left(task), task.meta.created, task.attempt))
 }
 
-/// Keeps one of several tasks in a slot: preferably of the current spec, then the oldest, so that a
-/// node that reconnects keeps its tasks and their addresses. During a start-first update one old
-/// task stays until the new one runs; more would hold addresses that it needs.
-fn keep_one(draft: &mut Draft, service: &Service, filling: &[Arc<Task>]) {
-    let current = |task: &Task| task.spec_version == service.spec_version;
-    let ready = |task: &Task| {
-        task.node.and_then(|node| draft.state().node(node)).is_some_and(|node| node.in_touch())
-    };
-    let rank = |task: &&Arc<Task>| {
-        let settled = runs(task) && ready(task);
-        (current(task), settled, std::cmp::Reverse((task.meta.created, task.id)))
-    };
-    let Some(attachments) = filling.iter().max_by_key(rank) else { return };
-    let starting = current(attachments) && !runs(attachments);
-    let start_first = service.update_config().order == UpdateOrder::StartFirst;
-    let until_then = filling
-        .iter()
-        .filter(|task| start_first && starting && !current(task))
-        .max_by_key(rank)
-        .map(|task| task.id);
-    let others: Vec<_> = filling
-        .iter()
-        .map(|task| task.id)
-        .filter(|task| *task != attachments.id && Some(*task) != until_then)
-        .collect();
-    for task in others {
-        draft.decide(Command::Stop { task, desired: Desired::Shutdown });
+/// Stops the duplicates in a slot, and lets a held task start when it is alone.
+pub(super) fn settle(draft: &mut Draft, service: &Service, tasks: &[Arc<Task>]) {
+    let state = draft.state();
+    let present: Vec<_> = tasks.iter().filter(|task| fills(state, task)).collect();
+    if let [only] = present[..] {
+        let is_alone = !tasks.iter().any(|task| is_ending(state, task));
+        if only.held && is_alone && is_in_touch(state, only) {
+            draft.decide(Command::Proceed { task: only.id });
+        }
+        return;
     }
+    let Some(slot) = present.first().map(|task| task.slot) else { return };
+    // The volume was given up while the task's node was down, and its successor has another.
+    let home = volumes::home(state, service, slot);
+    let (stale, present): (Vec<_>, Vec<_>) = present.into_iter().partition(|task| {
+        matches!(home, Home::Node { node, .. } if task.node.is_some_and(|own| own != node))
+            && task.container.mounts == service.spec.container.mounts
+    });
+    let (staying, leaving): (Vec<_>, Vec<_>) =
+        present.into_iter().partition(|task| may_stay(state, service, task));
+    let surplus = [stale, duplicates(state, &staying), duplicates(state, &leaving)];
+    surplus.into_iter().flatten().for_each(|task| slots::stop(draft, task));
+}
+
+/// Returns the tasks that the best one makes unnecessary.
+fn duplicates<'a>(state: &State, tasks: &[&'a Arc<Task>]) -> Vec<&'a Arc<Task>> {
+    let Some(kept) = best(state, tasks) else { return Vec::new() };
+    let is_surplus = |task: &Task| match has_started(task) {
+        // The report of a node that has just returned decides which of the two is kept.
+        true => serves(state, kept) && !(task.unconfirmed && is_in_touch(state, task)),
+        false => task.held || task.node.is_none() || !kept.unconfirmed,
+    };
+    tasks.iter().copied().filter(|task| task.id != kept.id && is_surplus(task)).collect()
 }

@@ -1,6 +1,6 @@
 //! Filters for the nodes of a task, with the reasons for rejecting nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::{
     Node, Service, State, Task,
@@ -32,6 +32,9 @@ pub(super) enum FilterReason {
     NotItsNode,
 }
 
+/// Number of nodes rejected for each reason.
+pub(super) type Reasons = BTreeMap<FilterReason, usize>;
+
 /// Returns whether the node's kernel supports the networks of the service.
 pub(super) fn carries_networks(state: &State, service: &Service, node: &Node) -> bool {
     let mut networks =
@@ -44,13 +47,12 @@ pub(super) fn runs_image(service: &Service, node: &Node) -> bool {
     service.spec.container.image_pin.as_ref().is_none_or(|pin| pin.runs_on(&node.description))
 }
 
-/// Checks one node for one task. `held` is the number of the service's tasks on the node.
+/// Checks one node for one task.
 pub(super) fn check(
     state: &State,
     service: &Service,
     task: &Task,
     node: &Node,
-    held: usize,
 ) -> Result<(), FilterReason> {
     if let Slot::Node(bound) = task.slot
         && bound != node.id
@@ -82,25 +84,45 @@ pub(super) fn check(
         return Err(FilterReason::HostPort(port.to_string()));
     }
     let most = placement.max_replicas_per_node;
-    if most > 0 && held >= most as usize {
+    if most > 0 && other_slots(state, task, node) >= most as usize {
         return Err(FilterReason::Replicas(most));
     }
     check_room(state, task, node)
 }
 
+/// Returns whether the node would run more than the maximum of replicas while the task and its
+/// predecessor overlap. Without this last resort, such an update could never begin.
+pub(super) fn overlap_exceeds_replicas(
+    state: &State,
+    service: &Service,
+    task: &Task,
+    node: &Node,
+) -> bool {
+    let most = service.spec.placement.max_replicas_per_node as usize;
+    !task.held && most > 0 && other_slots(state, task, node) + 1 >= most
+}
+
+/// Returns the number of the service's other slots that have a live task on the node.
+fn other_slots(state: &State, task: &Task, node: &Node) -> usize {
+    let others = state.tasks_on(node.id).filter(|other| {
+        other.service == task.service && other.slot != task.slot && other.is_live()
+    });
+    others.map(|other| other.slot).collect::<BTreeSet<_>>().len()
+}
+
 /// Checks that the node has room for the task beside the reservations of its other tasks.
 fn check_room(state: &State, task: &Task, node: &Node) -> Result<(), FilterReason> {
-    let wanted = task.reservations;
-    if wanted == Reservations::default() {
+    if task.reservations == Reservations::default() {
         return Ok(());
     }
     let lacking = |counts: fn(&Task) -> bool| {
-        let (mut memory, mut cpus) = (node.description.memory, node.description.nano_cpus);
-        for other in state.tasks_on(node.id).filter(|other| counts(other)) {
-            memory = memory.saturating_sub(other.reservations.memory);
-            cpus = cpus.saturating_sub(other.reservations.nano_cpus);
-        }
-        (wanted.memory > memory).then_some("memory").or((wanted.nano_cpus > cpus).then_some("CPUs"))
+        let others = state.tasks_on(node.id).map(|other| &**other).filter(|other| counts(other));
+        let tasks: Vec<_> = others.chain([task]).collect();
+        let exceeds = |limit, amount: fn(&Reservations) -> u64| {
+            amount(&task.reservations) > 0 && reserved(&tasks, amount) > limit
+        };
+        let memory = exceeds(node.description.memory, |it| it.memory).then_some("memory");
+        memory.or(exceeds(node.description.nano_cpus, |it| it.nano_cpus).then_some("CPUs"))
     };
     if lacking(|other| !other.status.state.is_final()).is_none() {
         return Ok(());
@@ -108,12 +130,45 @@ fn check_room(state: &State, task: &Task, node: &Node) -> Result<(), FilterReaso
     Err(lacking(Task::is_live).map_or(FilterReason::Releasing, FilterReason::Insufficient))
 }
 
+/// Returns the most that the tasks need at one time. A held task starts only when the others of its
+/// slot have ended.
+fn reserved(tasks: &[&Task], amount: fn(&Reservations) -> u64) -> u64 {
+    let mut slots = BTreeMap::<_, [u64; 2]>::new();
+    for task in tasks {
+        let sum = &mut slots.entry((task.service, task.slot)).or_default()[usize::from(task.held)];
+        *sum = sum.saturating_add(amount(&task.reservations));
+    }
+    slots.into_values().fold(0, |all, [started, held]| all.saturating_add(started.max(held)))
+}
+
+/// Returns why the node with a task's volume does not take the task, and a hint.
+pub(super) fn explain_home(node: &Node, volume: &str, reason: FilterReason) -> (String, String) {
+    let name = &node.description.hostname;
+    let forget = format!("to start elsewhere with an empty volume: weft volume forget {volume}");
+    let (why, hint) = match &reason {
+        FilterReason::OutOfTouch => {
+            let how = if node.state == NodeState::Down { "down" } else { "unreachable" };
+            (format!("is {how}"), format!("start {name}; {forget}"))
+        }
+        FilterReason::Unavailable(how) => {
+            (format!("is {how}"), format!("weft node update --availability active {name}"))
+        }
+        FilterReason::Constraint(constraint) => {
+            (format!("does not satisfy {constraint}"), format!("change the constraint; {forget}"))
+        }
+        _ => {
+            let reasons = Reasons::from([(reason, 1)]);
+            (format!("cannot take it: {}", explain(&reasons)), hint(&reasons, false).to_owned())
+        }
+    };
+    (format!("volume {volume} is on {name}, which {why}"), hint)
+}
+
 /// Formats the reasons with their number of nodes: `no suitable node (2 nodes drained; 1 node
 /// unreachable)`.
-pub(super) fn explain(reasons: &BTreeMap<FilterReason, usize>) -> String {
+pub(super) fn explain(reasons: &Reasons) -> String {
     let parts: Vec<_> = reasons
         .iter()
-        .filter(|(reason, _)| **reason != FilterReason::NotItsNode)
         .map(|(reason, count)| {
             let nodes = if *count == 1 { "1 node".to_owned() } else { format!("{count} nodes") };
             match reason {
@@ -148,9 +203,8 @@ pub(super) fn explain(reasons: &BTreeMap<FilterReason, usize>) -> String {
 /// Returns a hint for the first of the reasons; empty if it passes by itself. A constraint comes
 /// last, because it excludes nodes on purpose. `overlaps` says whether the task has to start beside
 /// the one that it replaces.
-pub(super) fn hint(reasons: &BTreeMap<FilterReason, usize>, overlaps: bool) -> &'static str {
-    let helpful = reasons.keys().filter(|reason| **reason != FilterReason::NotItsNode);
-    match helpful.min_by_key(|reason| matches!(reason, FilterReason::Constraint(_))) {
+pub(super) fn hint(reasons: &Reasons, overlaps: bool) -> &'static str {
+    match reasons.keys().min_by_key(|reason| matches!(reason, FilterReason::Constraint(_))) {
         Some(FilterReason::Releasing) => "",
         Some(FilterReason::Insufficient(_)) if overlaps => {
             "use --update-order stop-first, lower --reserve-memory or --reserve-cpu, or add nodes"

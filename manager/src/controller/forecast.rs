@@ -5,15 +5,15 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use weft_model::{
     Command, Desired, Service, State, Task, TaskState,
     command::TaskReport,
-    object::{PendingReason, UpdateState},
+    object::{PendingReason, Slot},
     spec::UpdateOrder,
 };
 
 use super::{
     draft::Draft,
-    orchestrator::{is_misplaced, is_unwanted},
-    run_rounds,
-    slots::{fills, runs, wanted_slots},
+    orchestrator, rollout, run_rounds,
+    slots::{awaits_node, fills, is_current, matches_spec, may_stay, must_move, node_of, serves},
+    volumes,
 };
 use crate::ids::IdSource;
 
@@ -25,7 +25,7 @@ pub(crate) struct Forecast {
     pub batches: usize,
     /// Fewest running tasks at any time.
     pub min_running: usize,
-    /// Sum of the delays and the final monitoring period.
+    /// Sum of the delays and the monitoring periods.
     pub waiting: Duration,
     /// Reason why a new task would not start.
     pub pending: Option<PendingReason>,
@@ -34,41 +34,92 @@ pub(crate) struct Forecast {
 /// Returns the cost for a state in which the service already has its new spec.
 pub(crate) fn of(state: &State, service: &Service, ids: &mut dyn IdSource) -> Forecast {
     let config = service.update_config();
-    let outdated = |task: &Task| task.spec_version != service.spec_version;
-    let misplaced = |task: &Task| is_misplaced(state, service, task);
-    let live = state.tasks_of(service.id).filter(|task| fills(state, task));
-    let (removed, kept): (Vec<_>, Vec<_>) = live.partition(|task| {
-        is_unwanted(state, service, task.slot)
-            || (service.spec.mode.is_job() && outdated(task))
-            || (service.spec.mode.replicas().is_none() && misplaced(task))
-    });
-    let completed = state.tasks_of(service.id).filter(|task| service.is_completed_by(task));
-    let filled: BTreeSet<_> = kept.iter().copied().chain(completed).map(|task| task.slot).collect();
-    let rolls = service.update.as_ref().is_some_and(|update| {
-        matches!(update.state, UpdateState::Updating | UpdateState::RollbackStarted)
-    });
-    let replaced: Vec<_> = kept.iter().copied().filter(|task| rolls && outdated(task)).collect();
-    // Misplaced tasks are stopped at once, not in batches.
-    let rolled = replaced.iter().filter(|task| !misplaced(task)).count();
-    let running = kept.iter().filter(|task| runs(task) && !misplaced(task)).count();
-    let batch =
-        if config.parallelism == 0 { rolled } else { rolled.min(config.parallelism as usize) };
-    let batches = rolled.div_ceil(batch.max(1)) + usize::from(rolled < replaced.len());
-    let stop_first = config.order == UpdateOrder::StopFirst;
+    let mut draft = draft_of(state, service);
+    orchestrator::run(&mut draft, ids);
+    let next = draft.state();
+    let is_excluded = |task: &Task| {
+        let excludes = |node: &Arc<_>| !matches_spec(next, service, node);
+        matches!(task.slot, Slot::Node(_)) && node_of(next, task).is_some_and(excludes)
+    };
+    let filled = |state: &State| -> BTreeSet<Slot> {
+        let tasks = state.tasks_of(service.id);
+        tasks.filter(|task| fills(state, task)).map(|task| task.slot).collect()
+    };
+    let present = state.tasks_of(service.id).filter(|task| fills(state, task));
+    let (removed, kept): (Vec<_>, Vec<_>) =
+        present.filter_map(|it| next.task(it.id)).partition(|task| {
+            let ends = service.spec.mode.is_job() || task.desired == Desired::Remove;
+            (ends && !task.is_live()) || is_excluded(task)
+        });
+    let stays = |task: &&Arc<Task>| task.is_live() && may_stay(next, service, task);
+    let replaced: Vec<_> = kept.iter().copied().filter(|task| !stays(task)).collect();
+    let batch = match config.parallelism {
+        0 => replaced.len(),
+        most => replaced.len().min(most as usize),
+    };
+    let batches = replaced.len().div_ceil(batch.max(1));
+    let stops_first = config.order == UpdateOrder::StopFirst
+        || replaced.iter().any(|task| volumes::is_exclusive(next, service, task.slot));
+    let running = kept.iter().filter(|task| serves(next, task)).count();
+    let kept_slots: BTreeSet<_> = kept.iter().map(|task| task.slot).collect();
+    let added = match service.spec.mode.replicas() {
+        Some(replicas) if service.spec.mode.is_job() => {
+            let done = next.tasks_of(service.id).filter(|task| service.is_completed_by(task));
+            (replicas as usize).saturating_sub(kept_slots.len() + done.count())
+        }
+        _ => filled(next).difference(&kept_slots).count(),
+    };
     let at_the_end = pending(state, service, &[&removed[..], &replaced[..]].concat(), ids);
-    // New tasks that start first need room beside the old ones.
-    let at_the_start = if stop_first { None } else { pending(state, service, &removed, ids) };
     Forecast {
         replaced: replaced.len(),
-        added: wanted_slots(state, service).iter().filter(|slot| !filled.contains(slot)).count(),
+        added,
         removed: removed.len(),
         batches,
-        min_running: running.saturating_sub(if stop_first { batch } else { 0 }),
-        waiting: batches
-            .checked_sub(1)
-            .map_or(Duration::ZERO, |delays| config.delay * delays as u32 + config.final_watch()),
-        pending: at_the_end.or(at_the_start),
+        min_running: running.saturating_sub(if stops_first { batch } else { 0 }),
+        waiting: match batches as u32 {
+            0 => Duration::ZERO,
+            1 => config.first_watch().max(config.final_watch()),
+            batches => {
+                let first = config.first_watch().max(config.delay);
+                first + config.delay * (batches - 2) + config.final_watch()
+            }
+        },
+        // Successors need room beside the tasks that are replaced later.
+        pending: at_the_end.or_else(|| pending(state, service, &removed, ids)),
     }
+}
+
+/// Returns why the update of a replicated service cannot replace even one of its serving tasks.
+pub(crate) fn obstacle(
+    state: &State,
+    service: &Service,
+    ids: &mut dyn IdSource,
+) -> Option<PendingReason> {
+    service.update_in_progress().and(service.spec.mode.replicas())?;
+    let mut draft = draft_of(state, service);
+    run_rounds(&mut draft, ids);
+    let next = draft.state();
+    let old: BTreeSet<_> = rollout::leaving(next, service)
+        .filter(|task| serves(next, task) && !must_move(next, service, task))
+        .map(|task| task.slot)
+        .collect();
+    let successors = || {
+        let new = next.tasks_of(service.id).filter(|it| it.is_live() && is_current(service, it));
+        new.filter(|task| old.contains(&task.slot))
+    };
+    // Tasks that are stopping may free what is missing.
+    let may_pass = awaits_node(next, service)
+        || next.tasks_of(service.id).any(|task| !task.is_live() && !task.released);
+    if may_pass || successors().any(|task| task.stuck.is_none()) {
+        return None;
+    }
+    successors().filter_map(|task| task.stuck.clone()).find(|pending| !pending.hint.is_empty())
+}
+
+fn draft_of(state: &State, service: &Service) -> Draft {
+    let mut draft = Draft::new(state, state.now());
+    draft.scope = Some([service.id].into());
+    draft
 }
 
 /// Runs the controllers as if the `ended` tasks were gone, and returns why a task stays pending.
@@ -78,9 +129,9 @@ fn pending(
     ended: &[&Arc<Task>],
     ids: &mut dyn IdSource,
 ) -> Option<PendingReason> {
-    let mut draft = Draft::new(state, state.now());
+    let mut draft = draft_of(state, service);
     for task in ended {
-        draft.decide(Command::Stop { task: task.id, desired: Desired::Shutdown });
+        draft.decide(Command::Stop { task: task.id, desired: task.desired.max(Desired::Shutdown) });
         let Some(node) = task.node else { continue };
         let report = TaskReport {
             task: task.id,
@@ -91,11 +142,11 @@ fn pending(
             pid: 0,
             released: true,
             unhealthy: false,
+            prepared: false,
         };
         draft.decide(Command::Report { node, reports: vec![report] });
     }
     run_rounds(&mut draft, ids);
-    let new =
-        draft.state().tasks_of(service.id).filter(|task| task.spec_version == service.spec_version);
+    let new = draft.state().tasks_of(service.id).filter(|task| is_current(service, task));
     new.filter_map(|task| task.stuck.clone()).find(|pending| !pending.hint.is_empty())
 }

@@ -1,16 +1,23 @@
 //! Runs each slot of a job until a task of the current spec has succeeded.
 
-use weft_model::{Command, Desired, Service, Task, spec::Mode};
+use std::collections::BTreeSet;
+
+use weft_model::{Desired, Service, Task, object::Slot, spec::Mode};
 
 use super::{
     draft::Draft,
     fill::fill,
-    slots::{self, fills, is_ending, wanted_slots},
+    slots::{self, fills, is_ending},
 };
 use crate::ids::IdSource;
 
 /// Starts tasks in the unfinished slots, as many at once as the job allows.
-pub(super) fn run(draft: &mut Draft, service: &Service, ids: &mut dyn IdSource) {
+pub(super) fn run(
+    draft: &mut Draft,
+    service: &Service,
+    wanted: &BTreeSet<Slot>,
+    ids: &mut dyn IdSource,
+) {
     stop_superseded(draft, service);
     let mut slots = slots::of(draft.state(), service);
     let state = draft.state().clone();
@@ -22,7 +29,7 @@ pub(super) fn run(draft: &mut Draft, service: &Service, ids: &mut dyn IdSource) 
         }
         _ => usize::MAX,
     };
-    for slot in wanted_slots(&state, service) {
+    for &slot in wanted {
         let tasks = slots.remove(&slot).unwrap_or_default();
         let is_done = tasks.iter().any(|task| service.is_completed_by(task));
         let may_run = room > 0 || tasks.iter().any(|task| is_active(task));
@@ -38,7 +45,7 @@ fn stop_superseded(draft: &mut Draft, service: &Service) {
         let is_done = tasks.iter().any(|task| service.is_completed_by(task));
         for task in tasks.iter().filter(|task| task.desired == Desired::Running) {
             if is_done || task.spec_version != service.spec_version {
-                draft.decide(Command::Stop { task: task.id, desired: Desired::Shutdown });
+                slots::stop(draft, task);
             }
         }
     }

@@ -13,11 +13,17 @@ pub(crate) mod forecast;
 pub(crate) mod ingress;
 mod jobs;
 pub(crate) mod keys;
+mod load;
 mod orchestrator;
 mod reaper;
+mod replace;
+mod restart;
+mod rollout;
 mod root;
+mod scale;
 mod scheduler;
 mod slots;
+mod spread;
 mod start_order;
 #[cfg(test)]
 mod tests;
@@ -98,10 +104,12 @@ fn run_rounds(draft: &mut Draft, ids: &mut dyn IdSource) {
         draft.forget_wakes();
         ingress::run(draft, ids);
         volumes::run(draft);
+        update::run(draft);
         orchestrator::run(draft, ids);
-        update::run(draft, ids);
         allocator::run(draft, ids);
         scheduler::run(draft);
+        // After the scheduler, whose newest reasons it goes by.
+        replace::run(draft, ids);
         reaper::run(draft);
         root::run(draft);
         if draft.decisions() == decided || draft.is_full() {

@@ -1,74 +1,92 @@
-//! Creates and stops tasks until each service has the tasks that it should have.
+//! Keeps one task in each slot that a service should have. Tasks that still serve are left to
+//! [`replace`](super::replace).
 
-use weft_model::{Command, Desired, Service, State, Task, object::Slot};
+use std::{collections::BTreeMap, sync::Arc};
+
+use weft_model::{Command, Desired, NodeId, Service, State, Task, TaskState};
 
 use super::{
     draft::Draft,
-    fill::fill,
-    jobs,
-    slots::{self, is_suitable, wanted_slots},
+    fill::{fill, settle},
+    jobs, scale,
+    slots::{self, has_started, is_away, is_current, matches_spec, may_stay, must_move, node_of},
+    volumes::{self, Home},
 };
 use crate::ids::IdSource;
 
 /// Reconciles the tasks of every service.
 pub(super) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
     for service in draft.services() {
-        leave_unsuitable_nodes(draft, &service);
+        retain(draft, &service);
+        review(draft, &service);
+        let wanted = scale::run(draft, &service);
+        // Decisions about one slot do not change the others.
+        let mut slots = slots::of(draft.state(), &service);
+        slots.values().for_each(|tasks| settle(draft, &service, tasks));
         if service.spec.mode.is_job() {
-            jobs::run(draft, &service, ids);
-        } else {
-            // Filling one slot does not change the others.
-            let mut tasks = slots::of(draft.state(), &service);
-            let has_served = tasks.values().flatten().any(|task| task.ran_since.is_some());
-            let takes_over = has_served && draft.state().hands_over(&service);
-            for slot in wanted_slots(draft.state(), &service) {
-                let tasks = tasks.remove(&slot).unwrap_or_default();
-                fill(draft, &service, slot, &tasks, takes_over, ids);
-            }
+            jobs::run(draft, &service, &wanted, ids);
+            continue;
         }
-        stop_unwanted(draft, &service);
+        let has_served = slots.values().flatten().any(|task| task.ran_since.is_some());
+        let takes_over = has_served && draft.state().hands_over(&service);
+        for slot in wanted {
+            let tasks = slots.remove(&slot).unwrap_or_default();
+            fill(draft, &service, slot, &tasks, takes_over, ids);
+        }
     }
 }
 
-/// Returns whether the slot is no longer needed.
-pub(super) fn is_unwanted(state: &State, service: &Service, slot: Slot) -> bool {
-    match (service.spec.mode.replicas(), slot) {
-        (Some(replicas), Slot::Replica(number)) => number > replicas,
-        (Some(_), Slot::Node(_)) | (None, Slot::Replica(_)) => true,
-        (None, Slot::Node(node)) => state.node(node).is_none(),
-    }
-}
-
-/// Returns whether the task is on a node that is not suitable for it.
-pub(super) fn is_misplaced(state: &State, service: &Service, task: &Task) -> bool {
-    let node = task.node.and_then(|node| state.node(node));
-    node.is_some_and(|node| !is_suitable(state, service, node))
-}
-
-/// Stops tasks on nodes that were drained or no longer satisfy the constraints.
-fn leave_unsuitable_nodes(draft: &mut Draft, service: &Service) {
-    let unsuitable: Vec<_> = draft
-        .state()
-        .tasks_of(service.id)
-        .filter(|task| task.is_live())
-        .filter(|task| is_misplaced(draft.state(), service, task))
-        .map(|task| task.id)
+/// Marks the tasks of earlier specs as current if new ones would be no different.
+fn retain(draft: &mut Draft, service: &Service) {
+    let state = draft.state().clone();
+    let live = || state.tasks_of(service.id).filter(|task| task.is_live());
+    let mut same: Vec<_> = live()
+        .filter(|task| !is_current(service, task) && state.has_spec(task, &service.spec))
+        .filter(|task| node_of(&state, task).is_none_or(|it| matches_spec(&state, service, it)))
         .collect();
-    for task in unsuitable {
-        draft.decide(Command::Stop { task, desired: Desired::Shutdown });
+    if same.is_empty() || service.spec.mode.is_job() || !state.supports(Task::HANDOVER_LEVEL) {
+        return;
+    }
+    same.sort_by_key(|task| task.slot);
+    let mut held = BTreeMap::<NodeId, u32>::new();
+    for node in live().filter(|task| is_current(service, task)).filter_map(|task| task.node) {
+        *held.entry(node).or_default() += 1;
+    }
+    let most = service.spec.placement.max_replicas_per_node;
+    for task in same {
+        if let Some(held) = task.node.map(|node| held.entry(node).or_default()) {
+            if most > 0 && *held >= most {
+                continue;
+            }
+            *held += 1;
+        }
+        draft.decide(Command::Retain { task: task.id, spec_version: service.spec_version });
     }
 }
 
-/// Stops the tasks of slots that are no longer needed.
-fn stop_unwanted(draft: &mut Draft, service: &Service) {
-    let unwanted = |slot: Slot| is_unwanted(draft.state(), service, slot);
-    let tasks: Vec<_> = draft
-        .state()
-        .tasks_of(service.id)
-        .filter(|task| unwanted(task.slot) && task.desired != Desired::Remove)
-        .map(|task| task.id)
-        .collect();
-    for task in tasks {
-        draft.decide(Command::Stop { task, desired: Desired::Remove });
+/// Decides what follows for each task from its own state and that of its node.
+fn review(draft: &mut Draft, service: &Service) {
+    let state = draft.state().clone();
+    for task in state.tasks_of(service.id).filter(|task| task.desired == Desired::Running) {
+        if task.status.state.is_final() || is_useless(&state, service, task) {
+            slots::stop(draft, task);
+        } else if is_away(&state, task)
+            && task.status.state == TaskState::Running
+            && !task.unconfirmed
+            && state.supports(Task::HANDOVER_LEVEL)
+        {
+            draft.decide(Command::Doubt { task: task.id });
+        }
     }
+}
+
+/// Returns whether a live task has to go, and there is no successor to wait for.
+fn is_useless(state: &State, service: &Service, task: &Arc<Task>) -> bool {
+    if !has_started(task) {
+        return !may_stay(state, service, task) || (task.held && is_away(state, task));
+    }
+    let is_movable = service.spec.mode.replicas().is_some() && !service.spec.mode.is_job();
+    must_move(state, service, task)
+        && !(is_movable && task.is_ready())
+        && !matches!(volumes::home(state, service, task.slot), Home::Node { .. })
 }

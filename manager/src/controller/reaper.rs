@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use weft_model::{Command, Desired, ServiceId, Task, TaskId, object::Slot};
 
-use super::draft::Draft;
+use super::{draft::Draft, slots::was_retired};
 
 /// Deletes tasks that were to be removed and have ended, and all but the newest tasks in each
 /// slot's history.
@@ -29,7 +29,11 @@ pub(super) fn run(draft: &mut Draft) {
             kept = kept.max(service.spec.restart.max_attempts.saturating_add(1));
         }
         let is_success = |task: &Task| service.is_some_and(|service| service.is_completed_by(task));
-        let old = tasks.iter().skip(kept as usize).filter(|task| !is_success(task));
+        // While its successors fail, a replaced task shows that the slot is part of a batch.
+        let is_failing = tasks.iter().any(|task| task.attempt > 0 && task.is_live());
+        let retired = tasks.iter().find(|task| is_failing && was_retired(task)).map(|task| task.id);
+        let is_needed = |task: &Task| is_success(task) || Some(task.id) == retired;
+        let old = tasks.iter().skip(kept as usize).filter(|task| !is_needed(task));
         gone.extend(old.map(|task| task.id));
     }
     for task in gone {

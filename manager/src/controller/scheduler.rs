@@ -1,71 +1,26 @@
 //! Assigns tasks to nodes, spread within the constraints, or records why no node is suitable.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use weft_model::{
     Command, Desired, Node, NodeId, Service, ServiceId, State, Task, TaskState,
     object::{PendingReason, Slot},
-    spec::UpdateOrder,
 };
 
 use super::{
     draft::Draft,
-    filter::{self, FilterReason},
+    filter::{self, FilterReason, Reasons},
+    load::Load,
     start_order,
+    volumes::{self, Home},
 };
 
-/// Number of live tasks on each node.
-#[derive(Default)]
-struct Load {
-    all: BTreeMap<NodeId, usize>,
-    /// The nodes by their number of tasks, then by their own number.
-    ranking: BTreeMap<(usize, u64, NodeId), Arc<Node>>,
-    /// Only the services with waiting tasks.
-    by_service: BTreeMap<ServiceId, BTreeMap<NodeId, usize>>,
-}
-
-impl Load {
-    fn of(state: &State, waiting: &[Arc<Task>]) -> Self {
-        let services: BTreeSet<_> = waiting.iter().map(|task| task.service).collect();
-        let mut load = Self::default();
-        for task in state.tasks().filter(|task| task.is_live()) {
-            let Some(node) = task.node else { continue };
-            *load.all.entry(node).or_default() += 1;
-            if services.contains(&task.service) {
-                *load.by_service.entry(task.service).or_default().entry(node).or_default() += 1;
-            }
-        }
-        load.ranking = state.nodes().map(|node| (load.rank(node), Arc::clone(node))).collect();
-        load
-    }
-
-    fn rank(&self, node: &Node) -> (usize, u64, NodeId) {
-        (self.all.get(&node.id).copied().unwrap_or(0), node.number, node.id)
-    }
-
-    fn add(&mut self, service: ServiceId, node: Arc<Node>) {
-        self.ranking.remove(&self.rank(&node));
-        *self.all.entry(node.id).or_default() += 1;
-        *self.by_service.entry(service).or_default().entry(node.id).or_default() += 1;
-        self.ranking.insert(self.rank(&node), node);
-    }
-
-    /// Returns a function that counts the tasks of a service on a node.
-    fn of_service(&self, service: ServiceId) -> impl Fn(&Node) -> usize {
-        let tasks = self.by_service.get(&service);
-        move |node| tasks.and_then(|tasks| tasks.get(&node.id)).copied().unwrap_or(0)
-    }
-}
-
-/// Number of nodes rejected for each reason.
-type Reasons = BTreeMap<FilterReason, usize>;
+/// Reason why a task has no node, and a hint.
+type Obstacle = (String, String);
 
 /// Assigns a node to every task that has its addresses and whose start time has come.
 pub(super) fn run(draft: &mut Draft) {
-    let waiting: Vec<_> = draft
+    let mut waiting: Vec<_> = draft
         .state()
         .unassigned_tasks()
         .filter(|task| task.status.state == TaskState::Pending && task.desired == Desired::Running)
@@ -74,10 +29,12 @@ pub(super) fn run(draft: &mut Draft) {
     if waiting.is_empty() {
         return;
     }
-    let mut load = Load::of(draft.state(), &waiting);
+    // In the order of the slots, scaling down by the spread tends to leave the lowest numbers.
+    waiting.sort_by_key(|task| (task.service, task.slot));
+    let mut load = Load::of(draft.state(), &waiting, draft.now());
     // If no node is suitable for one replica, none is for the next of the same spec.
-    let mut unplaceable: BTreeMap<(ServiceId, u64), Reasons> = BTreeMap::new();
-    let mut obstacles = BTreeMap::new();
+    let mut unplaceable: BTreeMap<(ServiceId, u64), Obstacle> = BTreeMap::new();
+    let mut dependencies = BTreeMap::new();
     for task in waiting {
         if draft.is_full() {
             return;
@@ -86,88 +43,103 @@ pub(super) fn run(draft: &mut Draft) {
             draft.wake(task.start_at);
             continue;
         }
-        let is_replica = matches!(task.slot, Slot::Replica(_));
+        let state = draft.state();
+        let Some(service) = state.service(task.service).cloned() else { continue };
+        let dependency = || start_order::obstacle(state, &service);
+        let dependency = dependencies.entry(service.id).or_insert_with(dependency).clone();
+        let (home, before) = (volumes::home(state, &service, task.slot), predecessor(&load, &task));
+        let is_like_others =
+            matches!((&home, task.slot, before), (Home::Anywhere, Slot::Replica(_), None));
         let same = (task.service, task.spec_version);
-        if let Some(reasons) = unplaceable.get(&same).filter(|_| is_replica) {
-            explain(draft, &task, reasons);
-            continue;
-        }
-        let Some(service) = draft.state().service(task.service).cloned() else { continue };
-        let obstacle = || start_order::obstacle(draft.state(), &service);
-        if let Some((reason, hint)) = obstacles.entry(service.id).or_insert_with(obstacle) {
-            set_pending(draft, &task, reason.clone(), hint);
-            continue;
-        }
-        match choose(draft.state(), &load, &service, &task) {
+        let known = unplaceable.get(&same).filter(|_| is_like_others).cloned();
+        let placed = match dependency.or(known) {
+            Some(obstacle) => Err(obstacle),
+            None => place(state, &load, &service, &task, home),
+        };
+        match placed {
             Ok(node) => {
+                volumes::bind(draft, &task, node.id);
                 draft.decide(Command::Assign { task: task.id, node: node.id });
                 load.add(service.id, node);
             }
-            Err(reasons) => {
-                explain(draft, &task, &reasons);
-                if is_replica {
-                    unplaceable.insert(same, reasons);
+            Err(obstacle) => {
+                set_pending(draft, &task, &obstacle);
+                if is_like_others {
+                    unplaceable.insert(same, obstacle);
                 }
             }
         }
     }
 }
 
-/// Chooses a suitable node: first the one with the fewest tasks of the service under each spread
-/// label, then with the fewest tasks of the service, then with the fewest tasks.
+/// Returns the node of the live task that `task` is going to replace.
+fn predecessor(load: &Load, task: &Task) -> Option<NodeId> {
+    let slot = load.of_service(task.service)?.slots.get(&task.slot)?;
+    slot.iter().filter(|other| other.is_live()).find_map(|other| other.node)
+}
+
+fn place(
+    state: &State,
+    load: &Load,
+    service: &Service,
+    task: &Task,
+    home: Home,
+) -> Result<Arc<Node>, Obstacle> {
+    let overlaps = !task.held && predecessor(load, task).is_some();
+    let (node, volume) = match home {
+        Home::Anywhere => {
+            return choose(state, load, service, task).map_err(|reasons| {
+                (filter::explain(&reasons), filter::hint(&reasons, overlaps).to_owned())
+            });
+        }
+        Home::Node { node, volume } => (state.node(node), volume),
+        Home::Nowhere { reason, hint } => return Err((reason, hint)),
+    };
+    let node = node.ok_or_else(|| {
+        let reason = format!("volume {volume} is on a node that was removed");
+        (reason, format!("to start with an empty volume: weft volume forget {volume}"))
+    })?;
+    match filter::check(state, service, task, node) {
+        Ok(()) => Ok(Arc::clone(node)),
+        Err(reason) => Err(filter::explain_home(node, &volume, reason)),
+    }
+}
+
+/// Chooses a suitable node. In this order, it prefers one that stays within the maximum of replicas,
+/// one on which the service does not keep failing, one with few tasks of the service, one with few
+/// tasks, and that of the task's predecessor.
 fn choose(
     state: &State,
     load: &Load,
     service: &Service,
     task: &Task,
 ) -> Result<Arc<Node>, Reasons> {
-    let held = load.of_service(service.id);
-    let labels = &service.spec.placement.spread;
-    let by_value: Vec<_> =
-        labels.iter().map(|label| by_value(state, load, service, label)).collect();
-    let (mut reasons, mut best) = (Reasons::new(), None::<(Vec<usize>, _)>);
-    for node in load.ranking.values() {
-        let spread =
-            labels.iter().zip(&by_value).map(|(label, tasks)| tasks[&node.spec.labels.get(label)]);
-        let tasks: Vec<usize> = spread.chain([held(node)]).collect();
-        if best.as_ref().is_some_and(|(fewest, _)| *fewest <= tasks) {
+    let (mut reasons, mut best) = (Reasons::new(), None::<(_, &Arc<Node>)>);
+    let Some(own) = load.of_service(service.id) else { return Err(reasons) };
+    let before = predecessor(load, task);
+    for (tasks, node) in load.nodes() {
+        let is_same = before == Some(node.id);
+        let exceeds = is_same && filter::overlap_exceeds_replicas(state, service, task, node);
+        let (is_faulty, crowding) = (own.faulty.contains(&node.id), own.spread.crowding(node));
+        // No later node can be better.
+        let is_ideal = before.is_none() && !is_faulty && crowding.iter().all(|count| *count == 0);
+        let rank = (exceeds, is_faulty, crowding, tasks, !is_same);
+        if best.as_ref().is_some_and(|(best, _)| *best <= rank) {
             continue;
         }
-        match filter::check(state, service, task, node, held(node)) {
-            // No later node can be better.
-            Ok(()) if tasks.iter().all(|count| *count == 0) => return Ok(Arc::clone(node)),
-            Ok(()) => best = Some((tasks, node)),
+        match filter::check(state, service, task, node) {
+            Ok(()) if is_ideal => return Ok(Arc::clone(node)),
+            Ok(()) => best = Some((rank, node)),
+            Err(FilterReason::NotItsNode) => {}
             Err(reason) => *reasons.entry(reason).or_default() += 1,
         }
     }
     best.map(|(_, node)| Arc::clone(node)).ok_or(reasons)
 }
 
-/// Counts the service's tasks on all nodes that share a value of the label.
-fn by_value<'a>(
-    state: &'a State,
-    load: &Load,
-    service: &Service,
-    label: &str,
-) -> BTreeMap<Option<&'a String>, usize> {
-    let (held, mut tasks) = (load.of_service(service.id), BTreeMap::new());
-    for node in state.nodes() {
-        *tasks.entry(node.spec.labels.get(label)).or_default() += held(node);
-    }
-    tasks
-}
-
-fn explain(draft: &mut Draft, task: &Task, reasons: &Reasons) {
-    let overlaps = draft.state().service(task.service).is_some_and(|service| {
-        service.update.as_ref().is_some_and(|update| update.completed.is_none())
-            && service.update_config().order == UpdateOrder::StartFirst
-    });
-    set_pending(draft, task, filter::explain(reasons), filter::hint(reasons, overlaps));
-}
-
-fn set_pending(draft: &mut Draft, task: &Task, reason: String, hint: &str) {
-    if task.stuck.as_ref().is_none_or(|stuck| stuck.reason != reason) {
-        let hint = hint.to_owned();
+fn set_pending(draft: &mut Draft, task: &Task, (reason, hint): &Obstacle) {
+    if task.stuck.as_ref().is_none_or(|stuck| stuck.reason != *reason) {
+        let (reason, hint) = (reason.clone(), hint.clone());
         let stuck = Some(PendingReason { reason, hint, since: draft.now() });
         draft.decide(Command::Explain { task: task.id, stuck });
     }

@@ -1,14 +1,14 @@
-//! The tasks of a service by slot.
+//! The tasks of a service by slot, and how each stands to its service and its node.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use weft_model::{
-    Node, Service, State, Task, TaskState,
-    object::{NodeState, Slot},
+    Command, Desired, Node, Service, State, Task, TaskState, Time,
+    object::{Cause, NodeState, Slot},
     spec::Availability,
 };
 
-use super::filter::{carries_networks, runs_image};
+use super::{draft::Draft, filter::carries_networks};
 
 /// Tasks by slot, newest first.
 pub(super) type Slots = BTreeMap<Slot, Vec<Arc<Task>>>;
@@ -25,6 +25,16 @@ pub(super) fn of(state: &State, service: &Service) -> Slots {
     slots
 }
 
+/// Stops a task. One that never had a node is not worth a place in the history.
+pub(super) fn stop(draft: &mut Draft, task: &Task) {
+    let desired = if task.node.is_some() { Desired::Shutdown } else { Desired::Remove };
+    draft.decide(Command::Stop { task: task.id, desired });
+}
+
+pub(super) fn node_of<'a>(state: &'a State, task: &Task) -> Option<&'a Arc<Node>> {
+    state.node(task.node?)
+}
+
 /// Returns whether the task fills its slot: it should run, has not ended, and its node is not down.
 pub(super) fn fills(state: &State, task: &Task) -> bool {
     task.is_live() && !is_away(state, task)
@@ -32,11 +42,12 @@ pub(super) fn fills(state: &State, task: &Task) -> bool {
 
 /// Returns whether the task is on a node that is down.
 pub(super) fn is_away(state: &State, task: &Task) -> bool {
-    let node = task.node.and_then(|node| state.node(node));
-    node.is_some_and(|node| match node.state {
-        NodeState::Down => true,
-        NodeState::Unknown | NodeState::Ready | NodeState::Silent => false,
-    })
+    node_of(state, task).is_some_and(|node| node.state == NodeState::Down)
+}
+
+/// Returns whether the task's node hears what the managers decide.
+pub(super) fn is_in_touch(state: &State, task: &Task) -> bool {
+    node_of(state, task).is_some_and(|node| node.in_touch())
 }
 
 /// Returns whether the task was told to stop but has not ended yet, on a node that can still report
@@ -45,42 +56,79 @@ pub(super) fn is_ending(state: &State, task: &Task) -> bool {
     !task.is_live() && !task.status.state.is_final() && !is_away(state, task)
 }
 
-/// Returns whether the task ended without being stopped.
-pub(super) fn ended_by_itself(task: &Task) -> bool {
-    match task.status.state {
-        TaskState::Complete | TaskState::Failed | TaskState::Rejected => true,
-        TaskState::New
-        | TaskState::Pending
-        | TaskState::Assigned
-        | TaskState::Accepted
-        | TaskState::Preparing
-        | TaskState::Starting
-        | TaskState::Running
-        | TaskState::Shutdown
-        | TaskState::Orphaned => false,
-    }
+/// Returns whether the task is known to do its work.
+pub(super) fn serves(state: &State, task: &Task) -> bool {
+    task.is_ready() && is_in_touch(state, task)
 }
 
-pub(super) fn runs(task: &Task) -> bool {
-    task.status.state == TaskState::Running
+/// Returns whether the command of a task that has not ended was started.
+pub(super) fn has_started(task: &Task) -> bool {
+    task.status.state >= TaskState::Starting
 }
 
-/// Returns the slots that should have a task.
-pub(super) fn wanted_slots(state: &State, service: &Service) -> Vec<Slot> {
-    if let Some(replicas) = service.spec.mode.replicas() {
-        return (1..=replicas).map(Slot::Replica).collect();
-    }
-    let eligible = |node: &&Arc<Node>| {
-        is_suitable(state, service, node)
-            && runs_image(service, node)
-            && node.spec.availability == Availability::Active
-    };
-    state.nodes().filter(eligible).map(|node| Slot::Node(node.id)).collect()
+/// Returns whether the task ended by a fault of its own.
+pub(super) fn has_failed(task: &Task) -> bool {
+    matches!(task.cause(), Some(Cause::Failed | Cause::Unhealthy))
+}
+
+/// Returns whether the managers have stopped the task after it had begun to serve.
+pub(super) fn was_retired(task: &Task) -> bool {
+    task.ran_since.is_some()
+        && task.desired == Desired::Shutdown
+        && task.cause().is_none_or(|cause| cause == Cause::Stopped)
+}
+
+/// Returns for how long the task has run, until its end or until `now`.
+pub(super) fn run_time(task: &Task, now: Time) -> Option<std::time::Duration> {
+    let end = if task.status.state.is_final() { task.status.since } else { now };
+    task.ran_since.map(|start| end.since(start))
+}
+
+pub(super) fn is_current(service: &Service, task: &Task) -> bool {
+    task.spec_version == service.spec_version
+}
+
+/// Returns whether an operator has excluded the task's node. Constraints that came after the task
+/// do not count: they take effect by an update, which may fail.
+pub(super) fn must_move(state: &State, service: &Service, task: &Task) -> bool {
+    node_of(state, task).is_some_and(|node| {
+        node.spec.availability == Availability::Drain
+            || (is_current(service, task) && !is_suitable(state, service, node))
+    })
+}
+
+/// Returns whether the task needs no successor. A paused update asks for none.
+pub(super) fn may_stay(state: &State, service: &Service, task: &Task) -> bool {
+    (is_current(service, task) || service.is_paused()) && !must_move(state, service, task)
 }
 
 /// Returns whether the node is suitable for tasks of the service.
 pub(super) fn is_suitable(state: &State, service: &Service, node: &Node) -> bool {
-    node.spec.availability != Availability::Drain
-        && carries_networks(state, service, node)
+    node.spec.availability != Availability::Drain && matches_spec(state, service, node)
+}
+
+/// Returns whether the node has what the spec asks for, whatever its availability.
+pub(super) fn matches_spec(state: &State, service: &Service, node: &Node) -> bool {
+    carries_networks(state, service, node)
         && service.spec.placement.constraints.iter().all(|constraint| constraint.allows(node))
+}
+
+/// Returns whether a suitable node is neither connected nor given up, so that it is too early to
+/// say that a task has no place.
+pub(super) fn awaits_node(state: &State, service: &Service) -> bool {
+    state.nodes().any(|node| {
+        matches!(node.state, NodeState::Unknown | NodeState::Silent)
+            && is_suitable(state, service, node)
+    })
+}
+
+/// Returns the task that is most worth keeping. The oldest of equals wins, so that a node that
+/// returns keeps its tasks, unless the cluster cannot ask whether these still run.
+pub(super) fn best<'a>(state: &State, tasks: &[&'a Arc<Task>]) -> Option<&'a Arc<Task>> {
+    let confirms = tasks.len() > 1 && state.supports(Task::HANDOVER_LEVEL);
+    tasks.iter().copied().max_by_key(|task| {
+        let age = (task.meta.created, task.id);
+        let oldest = confirms.then_some(std::cmp::Reverse(age));
+        (serves(state, task), has_started(task), oldest, age)
+    })
 }

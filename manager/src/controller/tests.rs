@@ -1,6 +1,7 @@
 //! Tests of the controllers on a small cluster with simulated workers.
 
 mod policies;
+mod replacing;
 mod world;
 
 use std::{sync::Arc, time::Duration};
@@ -64,7 +65,7 @@ fn a_full_subnet_explains_the_pending_task() {
 }
 
 #[test]
-fn scaling_down_removes_the_highest_slots() {
+fn scaling_down_an_even_spread_removes_the_highest_slots() {
     let mut world = World::new(2, "10.0.0.0/24");
     world.web(5, |_| {});
     world.settle();
@@ -164,6 +165,7 @@ fn an_unhealthy_task_is_hidden_and_replaced_once_it_has_ended() {
         pid: 1,
         released: false,
         unhealthy: true,
+        prepared: false,
     };
     world.apply(Command::Report { node: node_id(1), reports: vec![report] });
     world.settle();
@@ -224,7 +226,7 @@ fn a_node_that_returns_after_an_update_stops_its_old_tasks() {
     world.set_node(2, NodeState::Down);
     world.settle();
     world.update(|spec| spec.container.env.push("A=1".into()));
-    world.settle();
+    world.finish();
     world.set_node(2, NodeState::Ready);
     world.settle();
     let live = world.live();
@@ -256,7 +258,7 @@ fn draining_stops_tasks_and_explains_pending_ones() {
         let node: &Node = world.state.node(node_id(number)).unwrap();
         let spec = NodeSpec { availability: Availability::Drain, ..node.spec.clone() };
         world.apply(Command::UpdateNode { id: node_id(number), expect: None, spec });
-        world.settle();
+        world.finish();
         assert_eq!(world.running_on(number), 0);
     }
     let stuck = world.live()[0].stuck.clone().unwrap();
@@ -320,7 +322,7 @@ fn an_update_replaces_one_task_at_a_time() {
                     world.live().iter().filter(|t| t.status.state == TaskState::Running).count();
                 least = least.min(running);
                 world.run_workers();
-                world.now = world.now + Duration::from_millis(10);
+                world.now = world.now + Duration::from_secs(1);
             }
             let status = world.state.service(WEB).unwrap().update.clone().unwrap();
             assert_eq!(status.state, UpdateState::Completed, "{order:?} {value}");
@@ -351,11 +353,7 @@ fn a_start_first_update_completes_with_two_tasks_in_a_slot() {
     world.update(|spec| spec.container.env = vec!["A=1".into()]);
     world.run_controllers();
     set(&mut world, NodeState::Ready);
-    for _ in 0..30 {
-        world.run_controllers();
-        world.run_workers();
-        world.now = world.now + Duration::from_millis(10);
-    }
+    world.finish();
     let update = world.state.service(WEB).unwrap().update.clone().unwrap();
     assert_eq!(update.state, UpdateState::Completed);
     assert_eq!(world.live().len(), 3);
@@ -379,7 +377,7 @@ fn an_update_pauses_when_a_task_fails() {
     let status = world.state.service(WEB).unwrap().update.clone().unwrap();
     assert_eq!(status.state, UpdateState::Paused);
     let old = world.live().iter().filter(|task| task.spec_version == 1).count();
-    assert_eq!(old, 2, "the others are left alone");
+    assert_eq!(old, 3, "the successor has failed before its predecessor was stopped");
 }
 
 #[test]

@@ -1,5 +1,4 @@
 //! Keeps tasks on the nodes that have the data of their volumes.
-#![expect(dead_code, reason = "the scheduler does not ask yet")]
 
 use std::{collections::BTreeSet, sync::Arc};
 

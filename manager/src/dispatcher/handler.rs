@@ -432,7 +432,8 @@ pub(super) fn report_commands(
     node: NodeId,
     reports: Vec<TaskReport>,
 ) -> Vec<Command> {
-    let news = reports.into_iter().filter(|report| is_new(state, report));
+    let reports = reports.into_iter().map(|report| keep_end(state, report));
+    let news = reports.filter(|report| is_new(state, report));
     let news: Vec<_> = news.map(cut).collect();
     news.chunks(REPORTS_MAX)
         .map(|batch| Command::Report { node, reports: batch.to_vec() })
@@ -445,10 +446,16 @@ fn cut(report: TaskReport) -> TaskReport {
     TaskReport { message: cut(report.message), error: cut(report.error), ..report }
 }
 
+/// Keeps the first end of a task: a node that restarts may have forgotten its cause.
+fn keep_end(state: &State, report: TaskReport) -> TaskReport {
+    let ended = state.task(report.task).map(|task| task.status.state).filter(|it| it.is_final());
+    TaskReport { state: ended.map_or(report.state, |end| end.min(report.state)), ..report }
+}
+
 fn is_new(state: &State, report: &TaskReport) -> bool {
     state.task(report.task).is_some_and(|task| {
         report.state > task.status.state
-            || report.is_pull_progress(task)
+            || report.is_progress(task)
             || (report.released && !task.released)
             || (report.unhealthy && !task.status.unhealthy && !task.status.state.is_final())
     })

@@ -141,5 +141,6 @@ fn rejection(task: &Task, error: &Invalid) -> TaskReport {
         pid: 0,
         released: false,
         unhealthy: false,
+        prepared: false,
     }
 }

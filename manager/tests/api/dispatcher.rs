@@ -284,6 +284,7 @@ async fn reports_are_acknowledged_and_written_only_if_new() {
         pid: 1,
         released: false,
         unhealthy: false,
+        prepared: false,
     };
     for number in 1..=3 {
         let reports = Reports { number, reports: vec![report.clone()] };

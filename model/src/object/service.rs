@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Meta, PendingReason};
 use crate::{
     id::{AttachmentId, NetworkId, NodeId, ServiceId, TaskId},
-    schema::is_default,
+    schema::{Level, is_default},
     spec::{ContainerSpec, NetworkUse, Reservations, ServicePort, ServiceSpec, UpdateConfig},
     task_state::{Desired, TaskState},
     time::Time,
@@ -78,6 +78,18 @@ impl Service {
             && task.spec_version == self.spec_version
             && task.status.state == TaskState::Complete
             && task.desired != Desired::Remove
+    }
+
+    /// Returns the update or rollback that is replacing tasks.
+    pub fn update_in_progress(&self) -> Option<&UpdateStatus> {
+        let states = [UpdateState::Updating, UpdateState::RollbackStarted];
+        self.update.as_ref().filter(|update| states.contains(&update.state))
+    }
+
+    /// Returns whether an update or rollback was paused by a failure.
+    pub fn is_paused(&self) -> bool {
+        let states = [UpdateState::Paused, UpdateState::RollbackPaused];
+        self.update.as_ref().is_some_and(|update| states.contains(&update.state))
     }
 
     /// Returns the settings of the current or most recent update. For a rollback, those of the spec
@@ -152,7 +164,19 @@ pub struct Task {
     /// Whether the task joins a VIP that is in use, and so gets connections only once it listens.
     #[serde(default, skip_serializing_if = "is_default")]
     pub takes_over: bool,
-    /// `Service::spec_version` at the creation of the task.
+    /// Whether the task must only be prepared, because its predecessor has not ended yet.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub held: bool,
+    /// Whether the node of a held task has its image and has created its container.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub prepared: bool,
+    /// Whether the task's node was down, and has not reported since that the task still runs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unconfirmed: bool,
+    /// [`ServiceSpec::force_update`] of the task's spec; 0 below [`Task::HANDOVER_LEVEL`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub force_update: u64,
+    /// The newest `Service::spec_version` that the task is known to match.
     pub spec_version: u64,
     pub node: Option<NodeId>,
     pub desired: Desired,
@@ -175,7 +199,44 @@ pub struct Task {
     pub released: bool,
 }
 
+/// Cause of a task's end. Policies go by it, because programs choose their exit codes freely.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// Exited with code 0 by itself.
+    Finished,
+    /// Exited with another code, or could not be started.
+    Failed,
+    /// Stopped because its health check failed.
+    Unhealthy,
+    /// Its node was shut down, lost its power, or was removed.
+    NodeLost,
+    /// Stopped at the request of the managers.
+    Stopped,
+}
+
 impl Task {
+    /// Schema level from which tasks are held, retained and confirmed.
+    pub const HANDOVER_LEVEL: Level = 2;
+
+    /// Returns why the task has ended; `None` if it has not.
+    pub fn cause(&self) -> Option<Cause> {
+        Some(match self.status.state {
+            TaskState::Complete => Cause::Finished,
+            TaskState::Failed if self.status.unhealthy => Cause::Unhealthy,
+            TaskState::Failed | TaskState::Rejected => Cause::Failed,
+            // A requested stop is no error.
+            TaskState::Shutdown if self.status.error.is_empty() => Cause::Stopped,
+            TaskState::Shutdown | TaskState::Orphaned => Cause::NodeLost,
+            TaskState::New
+            | TaskState::Pending
+            | TaskState::Assigned
+            | TaskState::Accepted
+            | TaskState::Preparing
+            | TaskState::Starting
+            | TaskState::Running => return None,
+        })
+    }
+
     /// Returns the task's name: `web.1`, or `web.<short node ID>` for a global service.
     pub fn name(&self) -> String {
         match self.slot {
@@ -208,7 +269,10 @@ impl Task {
 
     /// Returns whether the task should run, runs and is healthy.
     pub fn is_ready(&self) -> bool {
-        self.is_live() && self.status.state == TaskState::Running && !self.status.unhealthy
+        self.is_live()
+            && self.status.state == TaskState::Running
+            && !self.status.unhealthy
+            && !self.unconfirmed
     }
 
     /// Returns whether the task should run and still can.

@@ -7,9 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::{Invalid, service::check_delay};
 use crate::schema::is_default;
 
-/// Default time to watch the last new task of an update that can be rolled back, as in Docker.
-const MONITOR: Duration = Duration::from_secs(5);
-
 /// Order of stopping and starting when a task is replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpdateOrder {
@@ -65,6 +62,8 @@ impl Default for UpdateConfig {
 impl UpdateConfig {
     /// The value of `max_failures_ppm` that stands for all slots.
     pub const ALL_SLOTS: u32 = 1_000_000;
+    /// Default time to watch a new task, as in Docker.
+    pub const MONITOR: Duration = Duration::from_secs(5);
 
     /// Returns whether the update goes on although `failed` of `slots` slots have failed.
     pub fn tolerates(&self, failed: usize, slots: usize) -> bool {
@@ -73,11 +72,19 @@ impl UpdateConfig {
                 <= slots as u64 * u64::from(self.max_failures_ppm)
     }
 
+    /// Returns how long a task of the first batch must run before further tasks are replaced.
+    pub fn first_watch(&self) -> Duration {
+        match self.failure_action {
+            FailureAction::Continue => Duration::ZERO,
+            FailureAction::Pause | FailureAction::Rollback => self.monitor.unwrap_or(Self::MONITOR),
+        }
+    }
+
     /// Returns how long the last new task is watched before the update is complete. By then there is
     /// nothing left to pause, so by default only a possible rollback is worth the wait.
     pub fn final_watch(&self) -> Duration {
         let rolls_back = self.failure_action == FailureAction::Rollback;
-        self.monitor.unwrap_or(if rolls_back { MONITOR } else { Duration::ZERO })
+        self.monitor.unwrap_or(if rolls_back { Self::MONITOR } else { Duration::ZERO })
     }
 
     /// `flags` is the common start of the flags in errors.

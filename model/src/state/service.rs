@@ -54,15 +54,21 @@ impl State {
         self.take_vips(spec, &service.vips, vips)?;
         let mut next = Service::clone(&service);
         next.meta.touch(self.now);
-        if !service.spec.differs_only_in_deployed(spec) {
+        // The spec before the paused update stays the target of a rollback.
+        if kind != UpdateKind::Resume && !service.spec.differs_only_in_deployed(spec) {
             next.previous = Some(Arc::clone(&service.spec));
         }
         next.spec = Arc::clone(spec);
         next.vips = vips.clone();
-        if !service.spec.makes_same_tasks(spec) {
+        let replaces = !service.spec.makes_same_tasks(spec);
+        if replaces {
             next.spec_version = next.meta.version;
+        }
+        if replaces || kind == UpdateKind::Resume {
             let (state, message) = match kind {
-                UpdateKind::Update => (UpdateState::Updating, "update in progress"),
+                UpdateKind::Update | UpdateKind::Resume => {
+                    (UpdateState::Updating, "update in progress")
+                }
                 UpdateKind::Rollback => (UpdateState::RollbackStarted, "rollback in progress"),
             };
             let message = message.to_owned();

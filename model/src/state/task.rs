@@ -9,6 +9,7 @@ use crate::{
     mac,
     object::{Attachment, Drain, Holder, Meta, PendingReason, Slot, Task, TaskStatus},
     rejected::Rejected,
+    spec::ServiceSpec,
     task_state::{Desired, TaskState},
     time::Time,
 };
@@ -51,6 +52,13 @@ impl State {
             ports: Arc::new(service.spec.ports.clone()),
             drain: None,
             takes_over,
+            held: false,
+            prepared: false,
+            unconfirmed: false,
+            force_update: match self.level >= Task::HANDOVER_LEVEL {
+                true => service.spec.force_update,
+                false => 0,
+            },
             spec_version: service.spec_version,
             node: None,
             desired: Desired::Running,
@@ -65,6 +73,37 @@ impl State {
         };
         self.tasks.insert_mut(id, Arc::new(task));
         Ok(Applied::of(id))
+    }
+
+    /// Applies the options of [`crate::Command::CreateTask`] to a new task.
+    pub(super) fn make_successor(
+        &mut self,
+        id: TaskId,
+        held: bool,
+        like: Option<TaskId>,
+    ) -> Result<Applied, Rejected> {
+        let mut task = Task::clone(self.task(id).ok_or_else(|| not_found("task", id))?);
+        task.held = held;
+        if let Some(like) = like {
+            let like = self.task(like).ok_or_else(|| not_found("task", like))?;
+            task.container = Arc::clone(&like.container);
+            task.networks = Arc::clone(&like.networks);
+            task.ports = Arc::clone(&like.ports);
+            task.reservations = like.reservations;
+            task.force_update = like.force_update;
+            task.spec_version = like.spec_version;
+        }
+        self.tasks.insert_mut(id, Arc::new(task));
+        Ok(Applied::of(id))
+    }
+
+    /// Returns whether a new task of `spec` would be the same as `task`, apart from its node.
+    pub fn has_spec(&self, task: &Task, spec: &ServiceSpec) -> bool {
+        *task.container == spec.container
+            && self.task_networks(spec).is_ok_and(|networks| *task.networks == networks)
+            && *task.ports == spec.ports
+            && task.reservations == spec.reservations
+            && task.force_update == spec.force_update
     }
 
     pub(super) fn attach(
@@ -134,9 +173,7 @@ impl State {
         id: TaskId,
         stuck: Option<&PendingReason>,
     ) -> Result<Applied, Rejected> {
-        self.task(id).ok_or_else(|| not_found("task", id))?;
-        self.change_task(id, |task| task.stuck = stuck.cloned());
-        Ok(Applied::of(id))
+        self.edit_task(id, |task| task.stuck = stuck.cloned())
     }
 
     pub(super) fn stop(&mut self, id: TaskId, desired: Desired) -> Result<Applied, Rejected> {
@@ -199,6 +236,8 @@ impl State {
                     if report.state == TaskState::Running {
                         task.ran_since = Some(now);
                     }
+                    task.unconfirmed = false;
+                    task.prepared |= report.prepared;
                     task.status = TaskStatus {
                         state: report.state,
                         since: now,
@@ -209,9 +248,14 @@ impl State {
                         unhealthy: report.unhealthy,
                     };
                 });
-            } else if report.is_pull_progress(task) {
+            } else if report.is_progress(task) {
                 let message = report.message.chars().take(MESSAGE_MAX).collect();
-                self.change_task(report.task, |task| task.status.message = message);
+                self.change_task(report.task, |task| {
+                    task.status.message = message;
+                    task.status.unhealthy |= report.unhealthy;
+                    task.prepared |= report.prepared;
+                    task.unconfirmed = false;
+                });
             } else if report.unhealthy && !task.status.unhealthy && !task.status.state.is_final() {
                 self.change_task(report.task, |task| task.status.unhealthy = true);
             }
@@ -257,6 +301,17 @@ impl State {
         });
     }
 
+    /// Changes a task that must exist.
+    pub(super) fn edit_task(
+        &mut self,
+        id: TaskId,
+        change: impl FnOnce(&mut Task),
+    ) -> Result<Applied, Rejected> {
+        self.task(id).ok_or_else(|| not_found("task", id))?;
+        self.change_task(id, change);
+        Ok(Applied::of(id))
+    }
+
     pub(super) fn change_task(&mut self, id: TaskId, change: impl FnOnce(&mut Task)) {
         if let Some(found) = self.task(id) {
             let mut task = Task::clone(found);
@@ -268,12 +323,17 @@ impl State {
 }
 
 impl TaskReport {
-    /// Returns whether the report has news about the pull of the task's image. Release 0.1.0
-    /// ignores such reports, but cannot be in a cluster that has images by name.
-    pub fn is_pull_progress(&self, task: &Task) -> bool {
-        task.container.by_name
-            && [self.state, task.status.state] == [TaskState::Preparing; 2]
-            && self.message != task.status.message
+    /// Returns whether the report has news although the task's state stays the same. Earlier
+    /// releases ignore some of these reports, but cannot be in a cluster that has such tasks.
+    pub fn is_progress(&self, task: &Task) -> bool {
+        let is_pulling = task.container.by_name && self.message != task.status.message;
+        match [self.state, task.status.state] {
+            [TaskState::Preparing, TaskState::Preparing] => {
+                is_pulling || (self.prepared && !task.prepared)
+            }
+            [TaskState::Running, TaskState::Running] => task.unconfirmed,
+            _ => false,
+        }
     }
 }
 

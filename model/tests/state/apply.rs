@@ -256,6 +256,8 @@ fn tries() -> impl Strategy<Value = Try> {
     let tasks = prop_oneof![
         (0u8..12, few(), 1u32..4).prop_map(|(id, of, slot)| Command::CreateTask {
             takes_over: false,
+            held: false,
+            like: None,
             id: task(id),
             service: service(of),
             slot: Slot::Replica(slot),
@@ -278,6 +280,7 @@ fn tries() -> impl Strategy<Value = Try> {
                 pid: 1,
                 released,
                 unhealthy,
+                prepared: false,
             };
             Command::Report { node: node(on), reports: vec![report] }
         }),

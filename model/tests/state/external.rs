@@ -91,6 +91,8 @@ impl World {
             attempt: 0,
             start_at,
             takes_over: false,
+            held: false,
+            like: None,
         });
         let addresses = self.state.choose_addresses(OPEN).unwrap();
         let attachment = NewAttachment { id: id(9), network: OPEN, addresses };

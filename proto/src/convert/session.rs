@@ -184,6 +184,7 @@ mod tests {
             pid: 7,
             released: true,
             unhealthy: true,
+            prepared: false,
         };
         let reports = Reports { number: 2, reports: vec![report] };
         let bytes = reports.to_wire();

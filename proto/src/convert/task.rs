@@ -33,7 +33,10 @@ pub fn task(state: &State, task: &Task) -> v1::Task {
         node_id: task.node.map(|node| node.to_string()).unwrap_or_default(),
         node_hostname: node.map(|node| node.description.hostname.clone()).unwrap_or_default(),
         container: Some(container::spec(&task.container)),
-        desired_state: desired(task.desired).into(),
+        desired_state: match task.held && task.desired == Desired::Running {
+            true => v1::DesiredState::Ready.into(),
+            false => desired(task.desired).into(),
+        },
         status: Some(status),
         attachments: attachments(state, task),
         ports: port::of_task(state, task),

@@ -126,13 +126,14 @@ fn missed_changes(before: &State, state: &State) -> Vec<String> {
 }
 
 impl Seen {
-    /// Returns new tasks that were created too early: another task of the same slot may still run.
+    /// Returns tasks that were allowed to start too early: another task of the same slot may still run.
     fn created_too_early(&mut self, state: &State) -> Vec<String> {
         let mut found = Vec::new();
         let update_orders = state.services().map(|service| (service.id, service.spec.update.order));
         self.update_orders.extend(update_orders);
         for task in state.tasks() {
-            if !self.tasks.insert(task.id) {
+            // A held task counts from when it may start.
+            if (task.held && task.is_live()) || !self.tasks.insert(task.id) {
                 continue;
             }
             let others = state.tasks_of(task.service).filter(|other| {
@@ -155,9 +156,9 @@ impl Seen {
 }
 
 /// Returns whether `next` may be created in the slot of `task`. This is so if `task` has ended, if
-/// its node is down, or if a start-first update replaces it.
+/// its node is down, if `next` is held until then, or if the service starts successors first.
 fn may_be_replaced(state: &State, order: Option<UpdateOrder>, task: &Task, next: &Task) -> bool {
-    let replaced = order == Some(UpdateOrder::StartFirst) && task.spec_version < next.spec_version;
+    let replaced = next.held || order == Some(UpdateOrder::StartFirst);
     let Some(node) = task.node else {
         // A task without a node must never get one from now on.
         return !task.is_live() || replaced;

@@ -78,6 +78,8 @@ pub(super) struct Site {
     pub(super) tracker: AssignmentTracker,
     /// Error of the wall clock in milliseconds, positive if it is fast.
     pub(super) skew: i64,
+    /// Schema level that the host announces until its first restart.
+    pub(super) first_level: Level,
     /// Whether this host has created the cluster.
     pub(super) created_cluster: Arc<AtomicBool>,
     /// Whether the next start recovers the cluster.
@@ -161,8 +163,7 @@ pub(super) async fn run(site: Site, slots: Slots, start: u64) {
         Some(member) => member,
         None => join(&site).await,
     };
-    // Half of the hosts announce release 0.1.0 until their first restart.
-    let level = if start == 1 && site.id.is_multiple_of(2) { 0 } else { LEVEL };
+    let level = if start == 1 { site.first_level } else { LEVEL };
     site.tracker.set_level(level);
     let boot = format!("{:032x}", random.random::<u128>());
     let seed = random.random();

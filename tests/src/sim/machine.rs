@@ -78,6 +78,8 @@ pub(super) struct Container {
     pub(super) phase: Phase,
     /// Process ID of the shim, or 0.
     pub(super) shim: i32,
+    /// Whether the machine has lost its power since the container was created.
+    pub(super) rebooted: bool,
     pub(super) pid: Option<i32>,
     /// Receives the exit status.
     pub(super) end: watch::Sender<Option<Exit>>,
@@ -135,6 +137,7 @@ impl Machine {
         for container in inner.containers.values_mut() {
             container.shim = 0;
             container.pid = None;
+            container.rebooted = true;
             if !matches!(container.phase, Phase::Exited(_)) {
                 container.phase = Phase::Failed { reason: "its shim died".to_owned() };
             }
@@ -324,6 +327,7 @@ impl Inner {
     pub(super) fn found(&self) -> Vec<Found> {
         let found = self.containers.iter().map(|(id, container)| Found {
             paused: false,
+            rebooted: container.rebooted,
             id: id.clone(),
             config: container.config.clone(),
             status: container.status(),

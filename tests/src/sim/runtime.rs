@@ -80,7 +80,8 @@ impl Runtime for FakeRuntime {
             }
             let phase = Phase::Failed { reason: "incomplete".to_owned() };
             let end = watch::Sender::new(None);
-            let container = Container { config: None, phase, shim: 0, pid: None, end };
+            let container =
+                Container { config: None, phase, shim: 0, rebooted: false, pid: None, end };
             inner.containers.insert(id.clone(), container);
         }
         self.work().await;

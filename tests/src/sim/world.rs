@@ -20,7 +20,7 @@ use weft_manager::{
     Manager,
     ca::{Authority, Subject},
 };
-use weft_model::{object::NodeState, spec::Role};
+use weft_model::{object::NodeState, schema::LEVEL, spec::Role};
 use weft_proto::tls::{LiveIdentity, Role as TlsRole};
 
 use super::{
@@ -110,6 +110,8 @@ impl World {
         let audit = Audit::new(trace.clone());
         let links = Links::new(net.clone(), clock.clone());
         let identity = identity();
+        // Half of the hosts have an earlier release in two of three runs.
+        let oldest = [0, LEVEL, LEVEL - 1][(seed % 3) as usize];
         let hosts = (1..=HOSTS)
             .map(|id| {
                 Host::new(Site {
@@ -126,6 +128,7 @@ impl World {
                     machine: Machine::new(clock.clone(), random.random()),
                     tracker: AssignmentTracker::new(host_name(id), trace.clone()),
                     skew: random.random_range(-SKEW_MAX..=SKEW_MAX),
+                    first_level: if id.is_multiple_of(2) { oldest } else { LEVEL },
                     created_cluster: Arc::default(),
                     force_new_cluster: Arc::default(),
                 })

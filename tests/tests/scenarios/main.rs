@@ -42,6 +42,7 @@ mod policies;
 mod publish;
 mod recovery;
 mod removal;
+mod replacing;
 mod restart;
 mod root_rotation;
 mod run;

@@ -26,7 +26,7 @@ fn update_is_planned_and_rolled_back_when_a_task_fails() {
         "~ mode.replicated.replicas: 2 -> 3",
         "~ update.delay: 0s -> 2s",
         "Tasks: 2 replaced, 1 added, 0 removed",
-        "Batches: 2, with 1m2s of delays and monitoring",
+        "Batches: 2, with 2m0s of delays and monitoring",
         "Running throughout: at least 1",
     ];
     assert_eq!(plan, expected.join("\n"));

@@ -218,11 +218,12 @@ impl Embedded {
             Ok(mut shim) => shim.state().await.map(|report| (report, shim)),
             Err(error) => Err(error),
         };
+        let rebooted = asked.is_err() && pid::is_of_earlier_boot(&layout);
         let (status, shim) = match asked {
             Ok((report, shim)) => (report.status, Some(shim)),
             Err(_) => (self.without_shim(layout).await?, None),
         };
-        Ok((found(id, kept, status), shim))
+        Ok((Found { rebooted, ..found(id, kept, status) }, shim))
     }
 
     /// Returns the status of a container whose shim does not answer, after killing what it left
@@ -327,7 +328,8 @@ impl Embedded {
 fn found(id: &ContainerId, kept: Option<StoredContainer>, status: Status) -> Found {
     let paused = status.pid.is_some() && kept.as_ref().is_some_and(|kept| kept.applied.is_frozen());
     let (config, missing) = kept.map(|kept| (kept.config, kept.applied.missing)).unzip();
-    Found { id: id.clone(), config, status, paused, missing: missing.unwrap_or_default() }
+    let missing = missing.unwrap_or_default();
+    Found { id: id.clone(), config, status, paused, rebooted: false, missing }
 }
 
 /// Returns the final phase that an exited shim has saved, if any.

@@ -110,6 +110,8 @@ pub struct Found {
     pub config: Option<ContainerConfig>,
     pub status: Status,
     pub paused: bool,
+    /// Whether the host was shut down or reset since the container was created.
+    pub rebooted: bool,
     pub missing: Vec<String>,
 }
 

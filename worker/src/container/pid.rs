@@ -10,6 +10,12 @@ pub(super) fn saved_status(layout: &Layout) -> Option<ShimStatus> {
     ShimStatus::parse(&fs::read_to_string(layout.status()).ok()?)
 }
 
+/// Returns whether a container without a shim was created before the last boot or reset. The run
+/// directory need not be in memory.
+pub(super) fn is_of_earlier_boot(layout: &Layout) -> bool {
+    !layout.run.exists() || saved_status(layout).is_some_and(|report| report.boot != boot_id())
+}
+
 /// Returns the first process of a running container.
 pub(super) fn running_pid(layout: &Layout) -> Option<i32> {
     let report = saved_status(layout).filter(|report| report.boot == boot_id())?;

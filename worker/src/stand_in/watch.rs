@@ -167,5 +167,15 @@ fn end_of(task: TaskId, exit_code: Option<i32>) -> TaskReport {
         None => (TaskState::Failed, "failed", "the container no longer exists".to_owned()),
     };
     let message = message.to_owned();
-    TaskReport { task, state, message, error, exit_code, pid: 0, released: false, unhealthy: false }
+    TaskReport {
+        task,
+        state,
+        message,
+        error,
+        exit_code,
+        pid: 0,
+        released: false,
+        unhealthy: false,
+        prepared: false,
+    }
 }

@@ -10,7 +10,7 @@ use weft_model::{
     spec::ContainerSpec,
 };
 
-use super::{make, secrets, traffic, unhealthy};
+use super::{make, outcome::TaskOutcome, secrets, traffic, unhealthy};
 use crate::{
     container::{Exit, Found, Image, Phase, chain},
     context::Context,
@@ -23,51 +23,6 @@ use crate::{
 };
 
 type Wanted = watch::Receiver<Option<Arc<Task>>>;
-
-/// Result of a task.
-struct TaskOutcome {
-    state: TaskState,
-    message: String,
-    error: String,
-    exit_code: Option<i32>,
-}
-
-impl TaskOutcome {
-    fn failed(error: impl ToString) -> Self {
-        Self {
-            state: TaskState::Failed,
-            message: "failed".to_owned(),
-            error: error.to_string(),
-            exit_code: None,
-        }
-    }
-
-    fn shutdown() -> Self {
-        Self {
-            state: TaskState::Shutdown,
-            message: "shutdown".to_owned(),
-            error: String::new(),
-            exit_code: None,
-        }
-    }
-
-    /// Returns the result of a task whose container has ended.
-    fn of(exit: &Exit, was_wanted: bool) -> Self {
-        let (state, message, error) = match (was_wanted, exit.code) {
-            (false, _) => (TaskState::Shutdown, "shutdown", String::new()),
-            (true, 0) => (TaskState::Complete, "finished", String::new()),
-            (true, code) => {
-                let why = match &exit.error {
-                    Some(error) => error.clone(),
-                    None if exit.oom => format!("task: out of memory ({code})"),
-                    None => format!("task: non-zero exit ({code})"),
-                };
-                (TaskState::Failed, "failed", why)
-            }
-        };
-        Self { state, message: message.to_owned(), error, exit_code: Some(exit.code) }
-    }
-}
 
 /// Runs a task, and returns when nothing of it is left and it is no longer assigned.
 pub(super) async fn run(
@@ -127,13 +82,16 @@ impl TaskOwner<'_> {
     async fn run(&mut self, found: Option<Found>) -> TaskOutcome {
         let (driver, runtime) = (self.driver, &self.driver.context.runtime);
         match found {
+            Some(found) if found.rebooted => {
+                return TaskOutcome::interrupted(self.is_wanted());
+            }
             Some(found) => match &found.status.phase {
                 Phase::Running => {
                     self.merge_image_of(&found).await;
                     driver.adopt(self, &found).await;
                     return self.supervise(found.status.pid.unwrap_or(0)).await;
                 }
-                Phase::Exited(exit) => return TaskOutcome::of(exit, self.is_wanted()),
+                Phase::Exited(exit) => return self.outcome(exit),
                 Phase::Failed { reason } => return TaskOutcome::failed(reason),
                 // Partly created: start over with the same addresses.
                 Phase::Created | Phase::Starting => {
@@ -143,9 +101,7 @@ impl TaskOwner<'_> {
                 }
             },
             None if self.task.status.state > TaskState::Preparing => {
-                return TaskOutcome::failed(
-                    "the container no longer exists, possibly because the host was restarted",
-                );
+                return TaskOutcome::failed("the container no longer exists");
             }
             None => {}
         }
@@ -202,25 +158,42 @@ impl TaskOwner<'_> {
 
     async fn supervise(&mut self, pid: i32) -> TaskOutcome {
         self.running.pid = u32::try_from(pid).unwrap_or(0);
-        traffic::wait_listening(&*self.driver.context.runtime, &self.task, pid).await;
+        let runtime = &*self.driver.context.runtime;
+        tokio::select! {
+            () = traffic::wait_listening(runtime, &self.task, pid) => {}
+            exit = runtime.wait(&self.driver.id) => {
+                return exit.map_or_else(|error| TaskOutcome::failed(chain(&error)), |exit| self.outcome(&exit));
+            }
+        }
         // A container that was healthy under an earlier daemon stays healthy until a check fails.
         let was_healthy = self.task.status.state == TaskState::Running;
         let initial = if was_healthy { HealthState::Healthy } else { HealthState::Starting };
         let spec = Arc::clone(&self.task.container);
         match (self.driver.supervise(self, &spec, initial).await, self.stopped.take()) {
             (Some(Ok(exit)), Some(end)) => TaskOutcome { exit_code: Some(exit.code), ..end },
-            (Some(Ok(exit)), None) => TaskOutcome::of(&exit, self.is_wanted()),
+            (Some(Ok(exit)), None) => self.outcome(&exit),
             (Some(Err(error)), _) => TaskOutcome::failed(chain(&error)),
             (None, _) => TaskOutcome::shutdown(),
         }
+    }
+
+    fn outcome(&mut self, exit: &Exit) -> TaskOutcome {
+        let memory = Some(self.task.container.limits.memory).filter(|bytes| *bytes > 0);
+        TaskOutcome::of(exit, self.is_wanted(), memory)
+    }
+
+    /// Returns whether the newest assignment of the task has a property.
+    fn is(&self, has: fn(&Task) -> bool) -> bool {
+        self.wanted.borrow().as_deref().is_some_and(has)
     }
 
     /// Reports the container's end, releases its networks, and reports the release.
     async fn end(self, end: TaskOutcome) {
         let context = &self.driver.context;
         context.health.forget(self.task.id);
-        let mut ended = task_report(self.task.id, end.state, &end.message);
+        let mut ended = task_report(self.task.id, end.state, end.message);
         ended.error = end.error;
+        ended.unhealthy = end.unhealthy;
         ended.exit_code = end.exit_code;
         report(context, ended.clone());
         self.driver.disconnect().await;
@@ -258,7 +231,18 @@ impl Owner for TaskOwner<'_> {
 
     async fn created(&mut self) -> Result<(), Abort> {
         self.prepared = None;
-        Ok(())
+        if self.is(|task| task.held) {
+            let waiting = "waits for the previous task to end";
+            let waiting = task_report(self.task.id, TaskState::Preparing, waiting);
+            report(&self.driver.context, TaskReport { prepared: true, ..waiting });
+        }
+        while self.is_wanted() {
+            if !self.is(|task| task.held) {
+                return Ok(());
+            }
+            self.changed().await;
+        }
+        Err(Abort::Cancelled)
     }
 
     fn sandbox(&self, netns: PathBuf, dns_port: Option<u16>) -> Option<SandboxConfig> {
@@ -305,11 +289,12 @@ impl Owner for TaskOwner<'_> {
                     // Removes the task from DNS and load balancing.
                     report(context, TaskReport { unhealthy: true, ..self.running.clone() });
                 }
-                TaskOutcome::failed(unhealthy::reason(probes.back()))
+                TaskOutcome::unhealthy(unhealthy::reason(probes.back()))
             }
             Some(Health { state: HealthState::Starting, .. }) => return Verdict::Continue,
             Some(Health { state: HealthState::Healthy, .. }) | None => {
-                if !std::mem::replace(&mut self.is_reported, true) {
+                let was_reported = std::mem::replace(&mut self.is_reported, true);
+                if !was_reported || self.is(|task| task.unconfirmed) {
                     report(context, self.running.clone());
                 }
                 return Verdict::Continue;
@@ -334,5 +319,6 @@ fn task_report(task: TaskId, state: TaskState, message: &str) -> TaskReport {
         pid: 0,
         released: false,
         unhealthy: false,
+        prepared: false,
     }
 }

@@ -33,7 +33,8 @@ pub(super) fn unavailable_port(reconciler: &DataplaneReconciler, task: &Task) ->
 }
 
 /// Waits until a new task without a health check listens on one of its published TCP ports. Without
-/// such ports it waits for any port, unless it is one of the first tasks of its service.
+/// such ports it waits for any port, unless it is one of the first tasks of its service. The caller
+/// watches for the end of the process.
 pub(super) async fn wait_listening(runtime: &dyn Runtime, task: &Task, pid: i32) {
     let tcp = task.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
     let targets: Vec<u16> = tcp.map(|port| port.target).collect();
@@ -47,7 +48,7 @@ pub(super) async fn wait_listening(runtime: &dyn Runtime, task: &Task, pid: i32)
     let counts = |port: &u16| targets.is_empty() || targets.contains(port);
     let listens = |sockets: Sockets| sockets.listening.iter().any(counts);
     let listening = async {
-        while !Sockets::of(runtime, pid).await.is_none_or(listens) {
+        while !Sockets::of(runtime, pid).await.is_some_and(listens) {
             sleep(POLL).await;
         }
     };

@@ -31,7 +31,8 @@ pub fn image_of(spec: &v1::ServiceSpec) -> &str {
     spec.container.as_ref().map_or("", |container| &container.image)
 }
 
-/// Looks up an image, and prints a warning if its registry does not have it.
+/// Looks up an image. Refuses one that is known not to exist, and prints a warning if only nodes
+/// have it or the registry gives no answer.
 pub async fn resolve(
     client: &Client,
     what: &str,
@@ -58,6 +59,12 @@ pub async fn resolve(
         Err(status) if status.code() == Code::Unimplemented => v1::ResolveImageResponse::default(),
         answer => answer.map_err(|status| client.refused(what, &status))?,
     };
+    if answer.missing {
+        let why = format!("image {} was not found in the registry or on any node", one_line(image));
+        let hint = "check the name; if the image will be pushed or loaded later, use \
+                    --no-resolve-image, or --resolve-image never for a stack";
+        return Err(CliError::refused(what, why).or_hint(hint));
+    }
     if !answer.warning.is_empty() {
         writeln!(context.err, "warning: {}", one_line(&answer.warning))?;
     }

@@ -36,6 +36,7 @@ pub async fn deploy(
     let before = services(client, what).await?;
     pin_images(client, &mut request.services, &before, flags, context).await?;
     (request.plan, request.request_id) = (flags.plan, request_id());
+    request.refuse_if_stuck = !flags.wait.detach;
     let answer = client.try_call(|| {
         let (mut stub, request) = (client.stacks(), request.clone());
         async move { stub.deploy(request).await }

@@ -7,8 +7,9 @@ use std::{
 
 use tonic::{Code, Status};
 use weft_model::{
-    Command, Network, Service,
-    spec::{NetworkSpec, PoolSpec},
+    Command, Network, Service, State,
+    command::UpdateKind,
+    spec::{NetworkSpec, PoolSpec, PublishMode, Reservations},
     stack,
 };
 use weft_proto::{
@@ -55,6 +56,7 @@ impl Draft {
             self.secret(wire, rolls, ids).map_err(about(kind_of(wire), &wire.name))?;
         }
         self.check_size()?;
+        let before = self.state.clone();
         self.services(&request.services, ids)?;
         // Only now, because services may share a volume.
         for change in self.changes.iter_mut().filter(|change| change.kind == "service") {
@@ -62,7 +64,30 @@ impl Draft {
                 change.notices = notices::of_service(&self.state, service);
             }
         }
-        self.remove(&request.prune, obsolete)
+        self.remove(&request.prune, obsolete)?;
+        if request.refuse_if_stuck && !request.plan {
+            self.refuse_if_stuck(&before)?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a deployment with an update that cannot begin.
+    fn refuse_if_stuck(&self, before: &State) -> Result<(), Status> {
+        let changed = before.changed_services(&self.state);
+        let occupies = |service: &Service| {
+            service.spec.reservations != Reservations::default()
+                || service.spec.ports.iter().any(|port| port.mode == PublishMode::Host)
+        };
+        let occupying: Vec<_> =
+            changed.iter().filter_map(|pair| pair.old).filter(|old| occupies(old)).collect();
+        for (old, new) in changed.iter().filter_map(|pair| pair.both()) {
+            // The change of another service may make room.
+            if !occupies(new) || occupying.iter().all(|other| other.id == old.id) {
+                plan::refuse_if_stuck(&self.state, old)
+                    .map_err(about("service", &old.spec.name))?;
+            }
+        }
+        Ok(())
     }
 
     /// Names the usual cause of a log entry that is too large.
@@ -144,14 +169,16 @@ impl Draft {
         let request = replacement(&present, wire.clone());
         let mut command = services::requested_update(&self.state, &present, &request)?;
         let mut change = change(Update, "service", &wire.name);
-        if let Command::UpdateService { spec, .. } = &mut command {
+        if let Command::UpdateService { spec, kind, .. } = &mut command {
             Arc::make_mut(spec).deployed.clear();
-            // An update without changes would lose the previous spec, and with it the rollback.
-            if *spec == present.spec {
+            if *kind == UpdateKind::Resume {
+                change.note = "resumes its paused update".to_owned();
+            } else if *spec == present.spec {
+                // An update without changes would lose the previous spec, and with it the rollback.
                 return Ok(());
             }
             // The file has taken over the changes that were made by hand.
-            if spec.differs_only_in_deployed(&present.spec) {
+            if *kind != UpdateKind::Resume && spec.differs_only_in_deployed(&present.spec) {
                 return self.apply_silently(command).map(drop);
             }
             change.fields = plan::changes(&self.state, &present.spec, spec);

@@ -12,26 +12,26 @@ use crate::{controller::forecast, fixtures::new_node};
 const SECRET: SecretId = SecretId::from_bytes([5; 32]);
 
 impl World {
-    fn running(nodes: u8, replicas: u32, change: impl FnOnce(&mut ServiceSpec)) -> Self {
+    pub(super) fn running(nodes: u8, replicas: u32, change: impl FnOnce(&mut ServiceSpec)) -> Self {
         let mut world = Self::new(nodes, "10.0.0.0/24");
         world.web(replicas, change);
         world.settle();
         world
     }
 
-    fn pass(&mut self, seconds: u64) {
+    pub(super) fn pass(&mut self, seconds: u64) {
         self.now = self.now + Duration::from_secs(seconds);
         self.settle();
     }
 
     /// Ends the n-th live task.
-    fn end(&mut self, index: usize, state: TaskState) {
+    pub(super) fn end(&mut self, index: usize, state: TaskState) {
         let task = self.live().remove(index);
         self.report(task.node.unwrap(), &task, state);
         self.run_controllers();
     }
 
-    fn update_state(&self) -> UpdateState {
+    pub(super) fn update_state(&self) -> UpdateState {
         self.state.service(WEB).unwrap().update.as_ref().unwrap().state
     }
 }
@@ -60,15 +60,19 @@ fn a_late_failure_is_rolled_back_with_the_rollback_settings() {
         spec.rollback = Some(UpdateConfig { parallelism: 0, ..UpdateConfig::default() });
     });
     world.settle();
+    world.pass(5);
     world.pass(4);
     world.end(2, TaskState::Failed);
-    assert!(world.live().iter().all(|task| task.is_starting()), "all are replaced at once");
-    world.settle();
+    let starting = world.live().iter().filter(|task| task.is_starting()).count();
+    assert_eq!(starting, 3, "all are replaced at once");
+    world.finish();
     let status = world.state.service(WEB).unwrap().update.clone().unwrap();
     assert!(status.message.starts_with("rollback completed: web.3 failed"), "{status:?}");
 
     world.update(|spec| spec.force_update += 1);
     world.settle();
+    world.pass(5);
+    assert_eq!(world.update_state(), UpdateState::Updating);
     world.pass(5);
     assert_eq!(world.update_state(), UpdateState::Completed);
 }
@@ -84,13 +88,13 @@ fn an_update_goes_on_until_the_failure_ratio_is_exceeded() {
             let fails = |task: &Arc<Task>| {
                 task.status.state == TaskState::Assigned && task.slot <= Slot::Replica(failing)
             };
-            for _ in 0..20 {
+            for _ in 0..30 {
                 world.run_controllers();
                 while let Some(index) = world.live().iter().position(fails) {
                     world.end(index, TaskState::Failed);
                 }
                 world.run_workers();
-                world.now = world.now + Duration::from_millis(10);
+                world.now = world.now + Duration::from_secs(1);
             }
             assert_eq!(world.update_state(), expected, "{order:?}");
             let last_is_new = world.live().last().unwrap().spec_version > 1;
@@ -106,7 +110,7 @@ fn the_update_of_a_global_service_skips_a_drained_node() {
     world.apply(Command::UpdateNode { id: node_id(2), expect: None, spec });
     world.settle();
     world.update(|spec| spec.force_update += 1);
-    world.settle();
+    world.finish();
     assert_eq!(world.update_state(), UpdateState::Completed);
 }
 
@@ -131,13 +135,7 @@ fn only_restarts_within_the_window_count() {
 fn nodes_are_filled_only_up_to_their_resources() {
     let mut world = World::new(2, "10.0.0.0/24");
     for (number, memory, nano_cpus) in [(1, 25, 9), (2, 90, 1)] {
-        let description =
-            NodeDescription { memory, nano_cpus, ..new_node(number, Role::Worker).description };
-        world.apply(Command::DescribeNode {
-            id: node_id(number),
-            description,
-            raft_incarnation: None,
-        });
+        world.describe(number, |it| (it.memory, it.nano_cpus) = (memory, nano_cpus));
     }
     world.web(4, |spec| spec.reservations = Reservations { memory: 10, nano_cpus: 1 });
     world.settle();
@@ -159,7 +157,9 @@ fn nodes_are_filled_only_up_to_their_resources() {
         let cost = forecast::of(&world.state, world.state.service(WEB).unwrap(), &mut world.ids);
         assert_eq!((cost.replaced, cost.batches, cost.min_running), (3, 3, min_running));
         assert_eq!(cost.pending.is_some(), blocked);
-        world.settle();
+        let service = world.state.service(WEB).unwrap();
+        assert_eq!(forecast::obstacle(&world.state, service, &mut world.ids).is_some(), blocked);
+        world.finish();
         assert_eq!(world.update_state() == UpdateState::Updating, blocked);
     }
 }
@@ -186,7 +186,10 @@ fn a_job_retries_failures_within_its_concurrency_and_runs_again_when_forced() {
 fn a_global_job_runs_once_on_each_node_including_new_ones() {
     let mut world = World::running(1, 0, |spec| spec.mode = Mode::GlobalJob);
     world.end(0, TaskState::Complete);
-    world.apply(Command::AddNode { node: new_node(2, Role::Worker), secret: [1; 16] });
+    world.apply(Command::AddNode {
+        node: world::current(new_node(2, Role::Worker)),
+        secret: [1; 16],
+    });
     world.set_node(2, NodeState::Ready);
     world.pass(60);
     assert_eq!([1, 2].map(|number| world.running_on(number)), [0, 1]);
@@ -223,7 +226,7 @@ fn a_secret_reaches_only_starting_tasks_and_keeps_only_versions_in_use() {
             data,
             services: vec![WEB],
         });
-        world.settle();
+        world.finish();
     }
     let secret = world.state.secret(SECRET).unwrap();
     assert_eq!(
@@ -247,18 +250,15 @@ fn tasks_behind_a_vip_hand_over_only_above_the_first_level() {
     for is_raised in [false, true] {
         let mut world = World::new(1, "10.0.0.0/24");
         if is_raised {
-            let engine_version = weft_model::schema::VERSION.to_owned();
-            let description =
-                NodeDescription { engine_version, ..new_node(1, Role::Manager).description };
-            let id = node_id(1);
-            world.apply(Command::DescribeNode { id, description, raft_incarnation: None });
             world.apply(Command::RaiseLevel { level: weft_model::schema::LEVEL });
+        } else {
+            world.describe(1, |it| it.engine_version = "0.1.0".to_owned());
         }
         world.web(1, |_| {});
         world.settle();
         let first = world.live().remove(0);
         world.update(|spec| (spec.mode, spec.force_update) = (Mode::Replicated { replicas: 2 }, 1));
-        world.settle();
+        world.finish();
         let takes_over: Vec<_> = world.live().iter().map(|task| task.takes_over).collect();
         assert_eq!((first.takes_over, takes_over), (false, vec![is_raised, is_raised]));
         assert_eq!(world.state.task(first.id).unwrap().drain.is_some(), is_raised);

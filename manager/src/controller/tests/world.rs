@@ -4,9 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use weft_model::{
     Command, Desired, NetworkId, NodeId, Proposal, ServiceId, State, Task, TaskState, Time,
-    command::{TaskReport, UpdateKind},
-    object::{ClusterSpec, NodeState, Subnet},
-    spec::{ContainerSpec, NetworkSpec, NetworkUse, Role, ServiceSpec},
+    command::{NewNode, TaskReport, UpdateKind},
+    object::{ClusterSpec, NodeDescription, NodeState, Subnet},
+    spec::{ContainerSpec, NetworkSpec, NetworkUse, NodeSpec, Role, ServiceSpec},
 };
 
 use crate::{
@@ -51,10 +51,10 @@ impl World {
             incremental: Incremental::default(),
         };
         let cluster = cluster(ClusterSpec::default(), world.now);
-        let node = new_node(1, Role::Manager);
+        let node = current(new_node(1, Role::Manager));
         world.apply(Command::CreateCluster { cluster: Box::new(cluster), node });
         for number in 2..=nodes {
-            let node = new_node(number, Role::Worker);
+            let node = current(new_node(number, Role::Worker));
             world.apply(Command::AddNode { node, secret: [1; 16] });
         }
         for number in 1..=nodes {
@@ -81,8 +81,12 @@ impl World {
     }
 
     pub(super) fn apply(&mut self, command: Command) {
-        self.index += 1;
         let proposal = Proposal { request: None, now: self.now, commands: vec![command] };
+        if let Some(raise) = self.state.raise_for(&proposal).unwrap() {
+            self.index += 1;
+            self.state.apply(self.index, &Proposal { commands: vec![raise], ..proposal.clone() });
+        }
+        self.index += 1;
         let outcome = self.state.apply(self.index, &proposal);
         outcome.into_result().unwrap();
         assert_eq!(self.state.check(), vec![]);
@@ -140,7 +144,9 @@ impl World {
                 continue;
             };
             let next = match task.desired {
-                Desired::Running if task.status.state < TaskState::Running => TaskState::Running,
+                Desired::Running if task.held && task.prepared => continue,
+                Desired::Running if task.held => TaskState::Preparing,
+                Desired::Running if task.is_starting() || task.unconfirmed => TaskState::Running,
                 Desired::Running => continue,
                 Desired::Shutdown | Desired::Remove if !task.released => TaskState::Shutdown,
                 Desired::Shutdown | Desired::Remove => continue,
@@ -159,6 +165,7 @@ impl World {
             pid: 0,
             released: state.is_final(),
             unhealthy: false,
+            prepared: task.held,
         };
         self.apply(Command::Report { node, reports: vec![report] });
     }
@@ -178,6 +185,28 @@ impl World {
         panic!("the cluster does not settle");
     }
 
+    /// Settles, and lets time pass until the controllers wait for nothing more.
+    pub(super) fn finish(&mut self) {
+        self.settle();
+        while let Some(at) = self.wake_at {
+            self.now = at;
+            self.settle();
+        }
+    }
+
+    pub(super) fn change_node(&mut self, number: u8, change: impl FnOnce(&mut NodeSpec)) {
+        let mut spec = self.state.node(node_id(number)).unwrap().spec.clone();
+        change(&mut spec);
+        self.apply(Command::UpdateNode { id: node_id(number), expect: None, spec });
+    }
+
+    pub(super) fn describe(&mut self, number: u8, change: impl FnOnce(&mut NodeDescription)) {
+        let id = node_id(number);
+        let mut description = self.state.node(id).unwrap().description.clone();
+        change(&mut description);
+        self.apply(Command::DescribeNode { id, description, raft_incarnation: None });
+    }
+
     pub(super) fn live(&self) -> Vec<Arc<Task>> {
         let mut live: Vec<_> = self.state.tasks().filter(|task| task.is_live()).cloned().collect();
         live.sort_by_key(|task| (task.slot, task.id));
@@ -187,6 +216,12 @@ impl World {
     pub(super) fn running_on(&self, number: u8) -> usize {
         self.live().iter().filter(|task| task.node == Some(node_id(number))).count()
     }
+}
+
+/// Gives a node this release.
+pub(super) fn current(mut node: NewNode) -> NewNode {
+    node.description.engine_version = weft_model::schema::VERSION.to_owned();
+    node
 }
 
 fn web_spec(replicas: u32) -> ServiceSpec {

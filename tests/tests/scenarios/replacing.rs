@@ -1,0 +1,66 @@
+//! Tasks keep serving through bad releases, and come back after a reboot.
+
+use weft_tests::{Lab, TIMEOUT, eventually};
+
+use super::secrets::shell;
+
+/// A program that exits with 0 when it is asked to stop.
+const POLITE: &str = r#"trap "exit 0" TERM; sleep 1000 & wait"#;
+
+#[test]
+fn bad_releases_leave_the_good_tasks_running() {
+    let lab = Lab::cluster("bad-releases", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh(&format!(
+        "weft service create --name web --replicas 2 --update-failure-action rollback \
+         --health-cmd 'test -z $SICK' --health-interval 200ms --health-retries 1 \
+         $IMAGE sh -c '{POLITE}'"
+    ))
+    .ok();
+    let containers = || sh("weft ps -q | sort").ok();
+    let (before, spec) = (containers(), sh("weft service inspect web").json());
+
+    sh("weft service update --constraint-add node.labels.a==b web")
+        .refused(1, &["cannot begin", "node.labels.a==b", "--detach"]);
+    assert_eq!(sh("weft service inspect web").json(), spec);
+
+    for (flags, cause) in [
+        ("--image rootfs:/absent", "/absent"),
+        ("--mount-add type=bind,src=/absent,dst=/data", "/absent"),
+        ("--update-order start-first --env-add SICK=1", "unhealthy"),
+        ("--update-order start-first --args 'sleep 1'", "finished"),
+    ] {
+        sh(&format!("weft service update {flags} web")).refused(1, &["rolled back", cause]);
+        eventually(&format!("only the first tasks run after {flags}"), TIMEOUT, || {
+            Some(containers()).filter(|now| *now == before).ok_or_else(containers)
+        });
+    }
+}
+
+#[test]
+fn tasks_that_a_shutdown_has_stopped_have_not_finished() {
+    let lab = Lab::cluster("shutdown", 1, 0);
+    let (host, sh) = (lab.host(1), |script: &str| shell(&lab, 1, script));
+    for (name, condition) in [("web", "on-failure"), ("once", "none")] {
+        let flags = format!("--name {name} --restart-condition {condition}");
+        sh(&format!("weft service create {flags} $IMAGE sh -c '{POLITE}'")).ok();
+    }
+    sh(&format!(
+        "mkdir out; weft service create -d --name backup --mode replicated-job \
+         --mount type=bind,src=$PWD/out,dst=/out $IMAGE \
+         sh -c 'test -e /out/begun && exec touch /out/whole; trap \"exit 0\" TERM; \
+                touch /out/begun; {POLITE}'"
+    ))
+    .ok();
+    eventually("the job has begun", TIMEOUT, || sh("test -e out/begun").text());
+
+    host.stop();
+    let state = host.state_dir().display().to_string();
+    host.weft(&["system", "reset", "--force", "--keep-state", "--state-dir", &state]).ok();
+    host.start();
+
+    eventually("the job is run to its end", TIMEOUT, || sh("test -e out/whole").text());
+    eventually("the service is back", TIMEOUT, || sh("weft exec web.1 true").text());
+    let history = sh("weft service ps --no-trunc --format '{{.DesiredState}}: {{.Error}}' once");
+    assert_eq!(history.ok().replace('"', ""), "Shutdown: stopped by a restart of its node");
+}
