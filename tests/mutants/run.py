@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Plants the bugs of bugs.toml in a copy of the sources, and checks that the simulation finds each."""
+"""Plants the bugs of bugs.toml in a copy of the sources, and checks that the simulation finds each.
+
+Arguments select the bugs whose names contain one of them.
+"""
 
 import json
 import os
@@ -45,12 +48,23 @@ def fails(program: str, bug: str, seed: int) -> bool:
     return subprocess.run(command, env=env, capture_output=True, check=False).returncode != 0
 
 
+def rollouts_fail(program: str, bug: str) -> bool:
+    command = [program, "rollouts_keep_the_rules", "--exact"]
+    env = os.environ | {"WEFT_BUG": bug}
+    return subprocess.run(command, env=env, capture_output=True, check=False).returncode != 0
+
+
 def main() -> None:
     bugs = tomllib.loads(Path(__file__).with_name("bugs.toml").read_text())
     with tempfile.TemporaryDirectory() as directory:
         program = build(Path(directory) / "weft", bugs)
+    if rollouts_fail(program, ""):
+        sys.exit("error: the simulation of rollouts also fails without a planted bug")
     found = set()
-    for bug in bugs:
+    for bug in filter(lambda bug: any(word in bug for word in sys.argv[1:] or [""]), bugs):
+        if "/controller/" in bugs[bug]["file"] and rollouts_fail(program, bug):
+            print(f"{bug}: found by the simulation of rollouts", flush=True)
+            continue
         seed = next((seed for seed in SEEDS if fails(program, bug, seed)), None)
         print(f"{bug}: {f'found by seed {seed}' if seed else 'NOT FOUND'}", flush=True)
         found.add(seed)

@@ -54,6 +54,26 @@ const MUST_HAPPEN: [&str; 33] = [
     "drill: recovery",
 ];
 
+/// The same for the simulation of the controllers, with the cases that its invariants distinguish.
+const MUST_ROLL_OUT: [&str; 16] = [
+    "good release",
+    "bad release",
+    "rollback",
+    "scale",
+    "constraint",
+    "drain",
+    "pause",
+    "label",
+    "reboot",
+    "cut cable",
+    "leader change",
+    "overlap",
+    "handover",
+    "bad handover",
+    "eviction",
+    "removal",
+];
+
 /// Runs a seed in a separate process, and returns its output and whether it succeeded.
 fn run(seed: u64) -> (String, bool) {
     let own = std::env::current_exe().expect("this program has a path");
@@ -127,6 +147,24 @@ fn invariants_hold_4() {
 #[test]
 fn invariants_hold_5() {
     batch(4);
+}
+
+/// Runs the controllers' simulation with all seeds, or with the one in `WEFT_SEED` and its trace.
+#[test]
+fn rollouts_keep_the_rules() {
+    let one = std::env::var(SEED).ok().and_then(|text| text.parse().ok());
+    let last = if weft_tests::soak() { SOAK } else { SEEDS };
+    let mut missing = Vec::from(MUST_ROLL_OUT);
+    for seed in one.map_or(1..=last, |seed| seed..=seed) {
+        let report = weft_tests::sim::rollouts::run(seed);
+        if one.is_some() {
+            report.trace.iter().for_each(|line| println!("{line}"));
+        }
+        let first = report.violations.first();
+        assert!(first.is_none(), "{first:?}; {SEED}={seed} prints the trace");
+        missing.retain(|kind| !report.counts.contains_key(kind));
+    }
+    assert!(one.is_some() || missing.is_empty(), "events that never occurred: {missing:?}");
 }
 
 #[test]

@@ -10,6 +10,8 @@
 //! addresses change owners: a node is isolated while the key of a peer is rotated, or all
 //! containers end while one kernel rejects every operation.
 //!
+//! [`rollouts`] is a second, much faster simulation of the controllers alone.
+//!
 //! `tests/mutants` checks the simulation itself, with planted bugs.
 //!
 //! Reading order: [`world`] (the run), `chaos`, `host`, `daemon`, `net`, `link`, `machine`,
@@ -34,6 +36,7 @@ mod machine;
 mod net;
 mod operator;
 mod request;
+pub mod rollouts;
 mod runtime;
 mod trace;
 pub mod world;
