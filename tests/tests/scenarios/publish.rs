@@ -3,6 +3,7 @@
 mod bad_input;
 pub mod client;
 pub mod drain;
+mod same_port;
 
 use std::{
     collections::BTreeSet,

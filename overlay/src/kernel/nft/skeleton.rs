@@ -20,6 +20,10 @@ const RULES: [(Table, &str); 5] = [
 
 /// Chain of the sandbox's table whose only rule depends on the kernel; see [`queue::expressions`].
 const HOLD: &str = "hold";
+/// The rule `ct original zone set @ll,80,16` of the sandbox's table, which a kernel without
+/// `CONFIG_NF_CONNTRACK_ZONES` lacks. The end of a node's MAC is that of its address.
+const ZONE: &str =
+    "rule zone\n  payload dreg=1 base=0 offset=10 len=2\n  ct key=17 direction=0x00 sreg=1\n";
 
 /// Returns whether the table of a sandbox can send packets to a queue.
 pub(crate) fn can_hold_packets(skeletons: &Skeletons) -> bool {
@@ -49,11 +53,12 @@ fn build(socket: &mut Socket, table: Table, text: &str) -> Result<Skeleton, Kern
         return Err(missing::find(socket, family, &rules).unwrap_or(refusal));
     }
     if table == Table::Sandbox {
-        let is_accepted =
+        let mut is_accepted =
             |rule: &Ruleset| transaction::send(socket, ruleset::create(family, rule)).is_ok();
         let texts = queue::expressions().map(|expression| format!("rule {HOLD}\n{expression}"));
-        let hold = texts.iter().filter_map(|text| listing::read(text)).find(is_accepted);
-        rules.rules.extend(hold.into_iter().flat_map(|hold| hold.rules));
+        let hold = texts.iter().filter_map(|text| listing::read(text)).find(&mut is_accepted);
+        let zone = listing::read(ZONE).filter(&mut is_accepted);
+        rules.rules.extend(hold.into_iter().chain(zone).flat_map(|more| more.rules));
     }
     let listed =
         ruleset::dump(socket, family)?.ok_or_else(|| broken("the kernel lists no rules"))?;
