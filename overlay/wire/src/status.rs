@@ -24,7 +24,7 @@ pub enum Reason {
     UnderLoad,
     /// No node has the destination MAC address.
     NoDestination,
-    /// There is no session, and its queue is full.
+    /// There is no session and its queue is full, or the packet belongs to one that has ended.
     NoSession,
     /// The kernel did not accept it.
     Device,

@@ -112,9 +112,9 @@ pub fn reason(error: &WireGuardError) -> Reason {
         WireGuardError::InvalidPacket => Reason::ForeignInside,
         WireGuardError::NoCurrentSession | WireGuardError::ConnectionExpired => Reason::NoSession,
         WireGuardError::DestinationBufferTooSmall | WireGuardError::LockFailed => Reason::Device,
-        WireGuardError::UnexpectedPacket
-        | WireGuardError::WrongIndex
-        | WireGuardError::WrongKey
+        // Packets of a handshake or session that was replaced while they were on their way.
+        WireGuardError::UnexpectedPacket | WireGuardError::WrongIndex => Reason::NoSession,
+        WireGuardError::WrongKey
         | WireGuardError::InvalidTai64nTimestamp
         | WireGuardError::InvalidMac
         | WireGuardError::InvalidAeadTag => Reason::Forged,

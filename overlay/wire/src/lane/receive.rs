@@ -124,7 +124,7 @@ impl Lane {
     fn take_data(&mut self, arrival: &Arrival<'_>) {
         let Arrival { datagram, source, ecn, .. } = *arrival;
         let Some(slot) = session(datagram, 4).and_then(|it| self.links.by_session(it)) else {
-            self.counters.dropped(None, Reason::Forged);
+            self.drop_without_session(source);
             self.recover_session(source);
             return;
         };
@@ -205,9 +205,15 @@ impl Lane {
     /// Processes a handshake response or a cookie; both have our session index at byte `at`.
     fn take_response(&mut self, datagram: &[u8], source: SocketAddr, at: usize) {
         let Some(slot) = session(datagram, at).and_then(|it| self.links.by_session(it)) else {
-            return self.counters.dropped(None, Reason::Forged);
+            return self.drop_without_session(source);
         };
         self.handshake_message(slot, datagram, source);
+    }
+
+    /// Counts a packet of an unknown session. A node sends those after either side has restarted.
+    fn drop_without_session(&mut self, source: SocketAddr) {
+        let is_node = self.setup.tables.nodes_by_address.contains_key(&source.ip());
+        self.counters.dropped(None, if is_node { Reason::NoSession } else { Reason::Forged });
     }
 
     /// Writes all frames in the arena to their devices.

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use weft_wire::{Client, ClientError};
+use weft_wire::{Client, ClientError, Reason};
 
 use crate::lab::{TAP, VNI, World, check_stream, send_stream, wait_until};
 
@@ -37,6 +37,11 @@ fn flows_survive_a_killed_engine() {
     // The other node did not wait the 15 s until it would start a handshake itself.
     let age = world.hosts[0].status().peers[&2].handshake_age.unwrap();
     assert!(age.as_secs() < 60, "{age:?}");
+    let drops = world.hosts[1].status().drops;
+    assert!(
+        !drops.contains_key(&Reason::Forged),
+        "the old session's packets are honest: {drops:?}"
+    );
 }
 
 #[test]
