@@ -59,6 +59,8 @@ pub struct Dataplane {
     pub fast_path: bool,
     /// Addresses of sandboxes on overlays that accept only these connections from other members.
     pub protected: BTreeMap<IpAddr, BTreeSet<Allowed>>,
+    /// The same for members on other nodes, with the connections from this one.
+    pub protected_elsewhere: BTreeMap<IpAddr, BTreeSet<Allowed>>,
     /// Point-to-point links between sandboxes, by their own key.
     pub point_to_point: BTreeMap<String, PointToPointLink>,
     /// Limits on changes to the host.

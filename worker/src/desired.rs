@@ -196,6 +196,7 @@ impl<'a> AssignmentIndex<'a> {
             draining: self.draining(),
             silent: self.silent(node.id),
             protected: self.protected(node.id),
+            protected_elsewhere: self.protected_elsewhere(node.id),
             ..Dataplane::default()
         };
         self.add_ingress(node.id, &mut plane);

@@ -88,6 +88,7 @@ pub(crate) fn outside(dataplane: &Dataplane, facts: Facts) -> Wanted {
     }
     publish::compile(&mut host, dataplane, facts);
     ingress::compile(&mut host, dataplane);
+    policy::elsewhere(&mut host, dataplane);
     let tunnel = tunnel::compile(&mut host, dataplane, facts);
     wanted.state.namespaces.extend(tunnel.map(|objects| (Netns::Tunnel, objects)));
     wanted.point_to_point = point_to_point::pairs(dataplane);

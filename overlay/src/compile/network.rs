@@ -173,6 +173,10 @@ fn encrypted(
         put_all(host, bridge_entries(bridge, &device, *mac, &member.addresses));
     }
     put_all(host, tunnel::rows(&device, members, way));
+    // Only on an ingress network is the host a member.
+    if !dataplane.ingress.networks.contains_key(&NetworkKey::Vni(vni)) {
+        put(host, element(Set::MembersOnly, vec![name(&device)]));
+    }
 }
 
 /// Returns the three entries of a remote attachment.

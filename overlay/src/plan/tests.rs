@@ -244,8 +244,9 @@ fn tunnel_is_filtered_before_it_is_connected() {
     assert_eq!(inside, expected);
     let vxlan = ops.iter().map(ToString::to_string).filter(|line| line.contains("wx010000"));
     let vxlan: Vec<String> = vxlan.collect();
+    assert_eq!(vxlan[0], r#"nft add element bridge weft members_only { "wx010000" }"#);
     assert!(
-        vxlan[0].starts_with("ip link add wx010000 type vxlan id 65536 dstport 4789"),
+        vxlan[1].starts_with("ip link add wx010000 type vxlan id 65536 dstport 4789"),
         "{vxlan:#?}"
     );
     assert!(vxlan.iter().any(|line| line.contains("dst 100.64.0.4 self")), "{vxlan:#?}");

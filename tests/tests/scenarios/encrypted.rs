@@ -510,3 +510,20 @@ fn kernel_wireguard_cannot_be_selected_without_support() {
         host.weft(&["info"]).text()
     });
 }
+
+#[test]
+fn frames_of_the_host_itself_do_not_count_as_spoofed() {
+    let lab = lab("enc-quiet", 2);
+    all_reach_all(&lab, 2);
+    // The link is up, so it carries the first frames of these devices.
+    lab.host(1)
+        .weft(&["network", "create", "-d", "overlay", "-o", "encrypted", "--ipv6", "new"])
+        .ok();
+    lab.clients("new");
+    lab.host(1).sh("busybox ping -c1 -W1 10.20.0.77 || true").ok();
+    all_reach_all(&lab, 2);
+    for host in lab.hosts() {
+        let findings = host.weft(&["doctor"]).stdout;
+        assert!(findings.contains("1 encrypted links work"), "{findings}");
+    }
+}

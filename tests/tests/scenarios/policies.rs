@@ -76,3 +76,32 @@ fn first_policy_denies_everything_else() {
     allowed(&others[0], |c| c.tcp("db", 80));
     weft(&lab, "policy rm web-to-db").refused(1, &["no such policy"]);
 }
+
+#[test]
+fn address_of_an_allowed_client_gives_no_access_while_the_server_is_out_of_touch() {
+    let lab = Lab::cluster("policies-reuse", 1, 1);
+    weft(&lab, "network create -d overlay --attachable --subnet 10.20.0.0/29 shop").ok();
+    let on = |n| format!("--network shop --endpoint-mode dnsrr --constraint node.hostname==n{n}");
+    lab.serve("db", &words(&on(2)));
+    lab.serve("web", &words(&on(1)));
+    weft(&lab, "policy create --network shop --from web --to db").ok();
+    let (web, db) = (lab.host(1).container("web"), lab.host(2).container("db"));
+    let [old, server] = [&web, &db].map(|c| c.address("shop").expect("an address"));
+    denied(&lab.run("other", &words("--network shop"), &["sleep", "1000"]), |c| c.tcp(&server, 80));
+    allowed(&web, |c| c.tcp(&server, 80));
+    lab.host(2).eventually("the node of the server knows the client", 30, |host| {
+        host.sh(&format!("nft list set bridge weft trusted4 | grep {old}")).text()
+    });
+
+    lab.host(2).kill9();
+    weft(&lab, "service rm web").ok();
+    lab.host(1).eventually("the address is free again", 30, |host| {
+        let line =
+            format!("run -d --name heir --network shop --ip {old} {} sleep 1000", lab.image());
+        host.weft(&words(&line)).text()
+    });
+    let heir = lab.host(1).container_named("heir");
+    heir.tcp(&server, 80).expect_err("the policy denies it");
+    heir.udp(&server, 80).expect_err("the policy denies it");
+    lab.host(2).start();
+}

@@ -260,6 +260,12 @@ sets! {
     GatewayMacs = Bridge "gateways" [Mac] => [];
     /// Ports that accept only the connections that policies allow.
     Protected = Bridge "protected" [Name] => [];
+    /// Tasks on other nodes that accept only the connections that policies allow.
+    Guarded4 = Bridge "guarded4" [V4] => [];
+    /// The same, IPv6.
+    Guarded6 = Bridge "guarded6" [V6] => [];
+    /// Ports to the other nodes on which the host itself may not send.
+    MembersOnly = Bridge "members_only" [Name] => [];
     /// Client and server between which everything is allowed.
     Trusted4 = Bridge "trusted4" [V4 V4] => [];
     /// The same, IPv6.

@@ -3,9 +3,9 @@
 use super::{LinuxKernel, Results, sandbox, sockets};
 use crate::kernel::route::{child, link};
 use crate::kernel::socket::Socket;
-use crate::kernel::state::{Link, LinkKind, Netns, Object, Op, Verb};
+use crate::kernel::state::{Link, LinkKind, Netns, Object, Op, Setting, Verb};
 use crate::kernel::wire::Message;
-use crate::kernel::{KernelError, tap, wireguard};
+use crate::kernel::{KernelError, sysctl, tap, wireguard};
 use crate::names;
 
 pub(super) fn execute(kernel: &mut LinuxKernel, ops: &[Op]) -> Results {
@@ -148,7 +148,8 @@ fn make_tunnelled(
     link: &Link,
 ) -> Result<(), KernelError> {
     if link.kind == LinkKind::Tap {
-        return make_tap(&mut sockets(kernel, netns)?.route, name, link);
+        make_tap(&mut sockets(kernel, netns)?.route, name, link)?;
+        return disable_ipv6(name);
     }
     let LinuxKernel { home, host, tunnel, .. } = kernel;
     let space = tunnel.as_mut().ok_or(KernelError::NoTunnel)?;
@@ -161,7 +162,19 @@ fn make_tunnelled(
     answered(route, create)?.map_err(|errno| match link.kind {
         LinkKind::WireGuard => wireguard::refusal(errno),
         _ => KernelError::errno("creating a VXLAN device in the tunnel's namespace", errno),
-    })
+    })?;
+    if *netns == Netns::Host { disable_ipv6(name) } else { Ok(()) }
+}
+
+/// Keeps a device of the host from reporting its multicast groups when it comes up. The other nodes
+/// would count the reports as spoofed, because its MAC is not that of a member.
+fn disable_ipv6(name: &str) -> Result<(), KernelError> {
+    let path = format!("net/ipv6/conf/{name}/disable_ipv6");
+    // A device has no such parameter without IPv6 in the kernel, or with too small an MTU.
+    if sysctl::read([&path]).is_empty() {
+        return Ok(());
+    }
+    sysctl::write(&path, &Setting::Is("1".to_owned()))
 }
 
 /// Creates a persistent TAP device.
