@@ -1,5 +1,7 @@
 //! The network service.
 
+mod local_names;
+
 use tonic::{Request, Response, Status};
 use weft_model::{Command, NetworkId, Rejected, State};
 use weft_proto::{
@@ -14,6 +16,7 @@ use weft_proto::{
     },
 };
 
+pub(super) use self::local_names::refuse_local_names;
 use super::{Api, choose, pages, resolve};
 use crate::manager::named;
 
@@ -28,6 +31,7 @@ impl NetworkService for Api {
         let CreateNetworkRequest { spec, .. } = request.into_inner();
         let spec = spec_of(&spec.unwrap_or_default()).map_err(|error| invalid(&error))?;
         spec.check().map_err(|error| invalid(&error))?;
+        refuse_local_names(&manager, &[&spec.name]).await?;
         let choice = |state: &State, ids: &mut dyn crate::ids::IdSource| create(state, &spec, ids);
         let (id, state) = manager.decide(name, choice).await?;
         let network = resolve::network(&state, &id)?;

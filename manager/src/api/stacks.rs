@@ -21,6 +21,9 @@ impl StackService for Api {
         request: Request<v1::DeployStackRequest>,
     ) -> Result<Response<v1::DeployStackResponse>, Status> {
         let request = request.into_inner();
+        let networks: Vec<_> =
+            request.networks.iter().map(|network| network.name.as_str()).collect();
+        super::networks::refuse_local_names(&self.manager()?, &networks).await?;
         let choice = |state: &State, ids: &mut dyn IdSource| {
             let mut draft = Draft::new(state);
             draft.deploy(&request, ids)?;

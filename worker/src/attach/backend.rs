@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tonic::Status;
 use weft_proto::{
     tls::LiveIdentity,
-    v1::{GetSecretRequest, SecretSpec},
+    v1::{GetSecretRequest, Network, SecretSpec},
 };
 
 use super::{
@@ -63,6 +63,11 @@ pub trait AttachmentBackend: Send + Sync + 'static {
 
     /// Reads a secret from the managers, with the errors of [`Self::ask`].
     async fn read_secret(&self, request: &GetSecretRequest) -> Result<SecretSpec, Status>;
+
+    /// Returns the network of the cluster with this name or ID, if the managers tell of one.
+    async fn network(&self, _name: &str) -> Option<Network> {
+        None
+    }
 
     /// Sets the certificate for the managers; `None` outside of a cluster.
     fn set_identity(&self, identity: Option<LiveIdentity>);
@@ -129,6 +134,10 @@ impl AttachmentBackend for LiveBackend {
 
     async fn read_secret(&self, request: &GetSecretRequest) -> Result<SecretSpec, Status> {
         self.leader.read_secret(request).await
+    }
+
+    async fn network(&self, name: &str) -> Option<Network> {
+        self.leader.network(name).await.ok()?
     }
 
     fn set_identity(&self, identity: Option<LiveIdentity>) {

@@ -9,8 +9,8 @@ use weft_proto::{
     convert::status::{hinted, locked},
     tls::{HostPort, LiveIdentity, channel},
     v1::{
-        AttachForeignRequest, DetachForeignRequest, ForeignReadyRequest, GetSecretRequest,
-        SecretSpec, dispatcher_service_client::DispatcherServiceClient,
+        AttachForeignRequest, DetachForeignRequest, ForeignReadyRequest, GetNetworkRequest,
+        GetSecretRequest, Network, SecretSpec, dispatcher_service_client::DispatcherServiceClient,
     },
 };
 
@@ -70,6 +70,16 @@ impl Leader {
     pub async fn read_secret(&self, request: &GetSecretRequest) -> Result<SecretSpec, Status> {
         let read = |mut client: Client| async move { client.read_secret(request.clone()).await };
         Ok(self.call(read).await?.into_inner())
+    }
+
+    /// Looks up a network of the cluster.
+    ///
+    /// # Errors
+    /// As for [`Self::ask`].
+    pub async fn network(&self, name: &str) -> Result<Option<Network>, Status> {
+        let request = || GetNetworkRequest { network: name.to_owned() };
+        let get = |mut client: Client| async move { client.get_network(request()).await };
+        Ok(self.call(get).await?.into_inner().network)
     }
 
     async fn call<T, F>(&self, send: impl Fn(Client) -> F) -> Result<T, Status>

@@ -138,7 +138,7 @@ impl Local {
         Err(ambiguous(word, &several).into())
     }
 
-    fn is_member(&self) -> bool {
+    pub(super) fn is_member(&self) -> bool {
         !matches!(self.context.assigned.borrow().0, crate::reconciler::Source::Alone)
     }
 

@@ -1,6 +1,6 @@
 //! Networks that users create on this node.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use ipnet::IpNet;
 use sha2::{Digest as _, Sha256};
@@ -20,6 +20,9 @@ use crate::{
 
 /// File with the machine ID, from which unique local IPv6 prefixes are derived.
 const MACHINE_ID: &str = "/etc/machine-id";
+/// How long the managers may take to tell whether a name is in use. A node's own networks do not
+/// depend on them.
+const NAME_CHECK: Duration = Duration::from_secs(3);
 
 /// Prefixes that a new subnet must not overlap, with their owners.
 #[derive(Clone, Default)]
@@ -75,6 +78,10 @@ impl Local {
         spec.check().map_err(Rejected::from)?;
         let repeated = request.as_ref().is_some_and(|n| self.state().repeated(n).is_some());
         if !repeated {
+            if let Some(other) = self.cluster_network(&spec.name).await {
+                let (kind, name) = ("network".to_owned(), spec.name);
+                return Err(Rejected::Exists { kind, name, id: other.short() }.into());
+            }
             devices::check_new(&spec)?;
             plugins::check_new(&spec).await?;
             if spec.wants_ipv6() && !facts::has_ipv6() {
@@ -103,6 +110,25 @@ impl Local {
         }
         self.wait_reconciled(made.state.revision()).await;
         Ok(id)
+    }
+
+    /// Returns the cluster's network of this name, as far as the node can find out.
+    async fn cluster_network(&self, name: &str) -> Option<NetworkId> {
+        if !self.is_member() {
+            return None;
+        }
+        let assigned = self.context.assigned.borrow().1.clone();
+        let Ok(answer) = tokio::time::timeout(NAME_CHECK, self.backend.network(name)).await else {
+            let mut known = AssignmentIndex::new(&assigned).networks.into_iter();
+            return known.find(|(_, it)| it.name.eq_ignore_ascii_case(name)).map(|(id, _)| id);
+        };
+        // The managers also find a network by the beginning of its ID.
+        let found = answer?;
+        found
+            .id
+            .parse()
+            .ok()
+            .filter(|_| found.spec.is_some_and(|it| it.name.eq_ignore_ascii_case(name)))
     }
 
     /// Returns the prefixes that the host already uses. A network on a host device may overlap

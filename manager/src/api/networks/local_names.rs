@@ -1,0 +1,61 @@
+//! Keeps the cluster's networks from taking the names of the nodes' own. Those are not in the
+//! state, so the nodes are asked.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, stream};
+use tonic::{Code, Request, Status};
+use weft_model::Node;
+use weft_proto::{
+    convert::status::hinted,
+    v1::{self, local_network_service_client::LocalNetworkServiceClient},
+};
+
+use crate::manager::Manager;
+
+/// Time for all nodes together to answer. One that does not must not block the cluster.
+const ANSWER: Duration = Duration::from_secs(2);
+/// Maximum number of nodes that are asked at once.
+const PARALLEL: usize = 32;
+
+/// Refuses those of `names` that are new to the cluster and in use on a node.
+pub(in crate::api) async fn refuse_local_names(
+    manager: &Manager,
+    names: &[&str],
+) -> Result<(), Status> {
+    let state = manager.view();
+    let mut new = names.to_vec();
+    new.retain(|name| !state.networks().any(|it| it.spec.name.eq_ignore_ascii_case(name)));
+    let Some(own) = state.node(manager.node()).filter(|_| !new.is_empty()) else { return Ok(()) };
+    let mut calls = Vec::new();
+    for node in state.nodes().filter(|node| node.in_touch()) {
+        calls.push(networks_of(manager, own, node));
+    }
+    let answers = stream::iter(calls).buffer_unordered(PARALLEL);
+    let mut answers = pin!(answers.take_until(tokio::time::sleep(ANSWER)));
+    while let Some(answer) = answers.next().await {
+        let Some((node, networks)) = answer else { continue };
+        let mut taken = networks.into_iter().filter_map(|network| Some(network.spec?.name));
+        if let Some(name) = taken.find(|it| new.iter().any(|name| name.eq_ignore_ascii_case(it))) {
+            let host = &node.description.hostname;
+            let message = format!("network with name {name} already exists on node {host}");
+            let hint = format!("choose another name, or: weft --node {host} network rm {name}");
+            return Err(hinted(Code::AlreadyExists, message, Some(&hint)));
+        }
+    }
+    Ok(())
+}
+
+/// Lists the networks of a node as `weft --node` does. A worker accepts the call only if a manager
+/// has forwarded it, so it goes to this manager's own port.
+async fn networks_of(
+    manager: &Manager,
+    own: &Node,
+    node: &Arc<Node>,
+) -> Option<(Arc<Node>, Vec<v1::Network>)> {
+    let line = manager.core.channels.node(&own.description.address.to_string(), own.id).ok()?;
+    let mut request = Request::new(v1::ListNetworksRequest::default());
+    request.metadata_mut().insert("weft-node", node.id.to_string().parse().ok()?);
+    let answer = LocalNetworkServiceClient::new(line).list(request).await.ok()?;
+    Some((Arc::clone(node), answer.into_inner().networks))
+}
