@@ -8,7 +8,7 @@ use weft_model::{
     command::Named,
     id::RequestId,
     object::{Endpoint, LastRun, Wanted},
-    spec::Scope,
+    spec::{Driver, NetworkMode, Scope},
 };
 use weft_overlay::Mac;
 use weft_proto::{
@@ -251,7 +251,19 @@ fn networks(
     indexed: &AssignmentIndex<'_>,
 ) -> Vec<v1::ContainerNetwork> {
     let shown = |endpoint: &Endpoint| network(container, endpoint, state, indexed);
-    container.endpoints.iter().filter_map(shown).collect()
+    let without_interface = state.networks().filter(|network| {
+        let (mode, driver) = (container.spec.network, network.spec.driver);
+        matches!(
+            (mode, driver),
+            (NetworkMode::Host, Driver::Host) | (NetworkMode::None, Driver::Null)
+        )
+    });
+    let by_name = without_interface.map(|network| v1::ContainerNetwork {
+        network_id: network.id.to_string(),
+        network_name: network.spec.name.clone(),
+        ..Default::default()
+    });
+    container.endpoints.iter().filter_map(shown).chain(by_name).collect()
 }
 
 /// Describes the connection of a container to a network.
