@@ -1,7 +1,7 @@
 //! Identity of a DNS client: its networks determine the names that it can see, and where other
 //! queries are sent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use crate::upstreams::Upstreams;
@@ -20,6 +20,12 @@ pub struct DnsClient {
     pub ndots: Option<u8>,
     /// Names that only this client can see, in lower case; they precede those of its networks.
     pub links: BTreeMap<String, Linked>,
+    /// Search domains of its resolv.conf, in lower case and without a dot at the end.
+    pub search: Vec<String>,
+    /// Its stack, whose names ([`crate::in_stack`]) hide all others.
+    pub stack: Option<String>,
+    /// Names, in lower case, that also lead it to [starting](crate::NetworkNames::starting) members.
+    pub peers: BTreeSet<String>,
 }
 
 /// Addresses of a name that only one client can see.

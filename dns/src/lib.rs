@@ -26,4 +26,6 @@ pub mod zone;
 pub use dns_client::DnsClient;
 pub use server::{ServeError, Server, Stats};
 pub use upstreams::Upstreams;
-pub use zone::{NetworkNames, RemoteNameFilter, SharedNames, Synced, Zones, remote_name_hash};
+pub use zone::{
+    NetworkNames, RemoteNameFilter, SharedNames, Synced, Zones, in_stack, remote_name_hash,
+};

@@ -55,6 +55,10 @@ pub const FORWARD_IN_FLIGHT: usize = 128;
 /// Clients of one sandbox that wait for a slot or an answer; further ones get REFUSED. A program
 /// that looks up 2,000 names at once, with both address types, stays below.
 pub const FORWARD_WAITING: usize = 4_096;
+/// Time in which a client that got no records for a name is expected to try its search domains.
+pub const SEARCH_TIME: Duration = Duration::from_secs(2);
+/// Such expected queries of one sandbox; the oldest are forgotten.
+pub const SEARCH_QUERIES: usize = 1_024;
 
 /// Cached answers of all sandboxes.
 pub const CACHE_ENTRIES: usize = 4_096;

@@ -3,17 +3,19 @@
 //! Guarantee: networks that the client is not on do not affect its answers. Only the client's own
 //! networks are searched. Of all others, only two things are used: their address ranges, whose
 //! reverse names do not exist for the client, and labels in use elsewhere, which do not exist for
-//! it either.
+//! it either. The services of its own stack hide others of their name, wherever they are.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use crate::dns_client::{DnsClient, Outside};
 use crate::reverse::{self, Rest, Reverse};
 use crate::wire::{CLASS_IN, rtype};
-use crate::zone::{Network, Synced, Zones};
+use crate::zone::{Addresses, Network, Synced, Zones, in_stack};
 
 /// The first label of the names that list every task of a service.
 const TASKS: &str = "tasks";
+/// Length of a node's short ID, which is the slot of a global service's task.
+const NODE_DIGITS: usize = 12;
 
 /// A question, with its name in the form of [`crate::wire::name::text`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +63,19 @@ pub fn resolve<'z>(
     view.conclude(finding, question)
 }
 
+/// Returns whether a name belongs to a service or container of the client, so that nothing outside
+/// may stand in for it.
+pub(crate) fn is_claimed(zones: &Zones, dns_client: &DnsClient, name: &str) -> bool {
+    let view = View::new(zones, dns_client);
+    match view.member(name, rtype::A) {
+        Some(_) => true,
+        None => {
+            !view.is_network(name)
+                && matches!(view.unknown(name), Finding::Exists | Finding::Missing)
+        }
+    }
+}
+
 /// Result of searching the zones, before the rules for forwarding are applied.
 enum Finding<'z> {
     Addresses(Resolution<'z>),
@@ -95,53 +110,98 @@ impl<'z> View<'z> {
         self.dns_client.networks.iter().filter_map(move |key| zones.network(key))
     }
 
-    /// Searches the client's own names first, then the whole name on every network, then each way
-    /// to split it into `name.network`.
+    fn is_network(&self, name: &str) -> bool {
+        self.networks().any(|network| network.name == name)
+    }
+
+    /// Returns each way to read a name as `member.network`.
+    fn qualified<'n>(&self, name: &'n str) -> impl Iterator<Item = (&'z Network, &'n str)> {
+        splits(name).flat_map(|(member, suffix)| {
+            let named = self.networks().filter(move |network| network.name == suffix);
+            named.map(move |network| (network, member))
+        })
+    }
+
     fn forward(&self, name: &str, rtype: u16) -> Finding<'z> {
+        self.member(name, rtype).unwrap_or_else(|| self.unknown(name))
+    }
+
+    /// Searches the client's own names first, then the whole name on every network, then each way
+    /// to split it into `name.network`. Its stack comes before the other members of the networks.
+    fn member(&self, name: &str, rtype: u16) -> Option<Finding<'z>> {
         if let Some(linked) = self.dns_client.links.get(name) {
-            return match rtype {
-                rtype::A if !linked.v4.is_empty() => Finding::Addresses(Resolution::V4(&linked.v4)),
-                rtype::AAAA if !linked.v6.is_empty() => {
-                    Finding::Addresses(Resolution::V6(&linked.v6))
-                }
-                _ => Finding::Exists,
-            };
+            return Some(records(&linked.v4, &linked.v6, rtype).unwrap_or(Finding::Exists));
         }
-        let whole = self.networks().map(|network| (network, name));
-        let parts = splits(name).flat_map(|(name, suffix)| {
-            self.networks()
-                .filter(move |network| network.name == suffix)
-                .map(move |network| (network, name))
-        });
-        let mut exists = false;
-        for (network, name) in whole.chain(parts) {
-            let Some(addresses) = network.addresses(name) else { continue };
-            exists = true;
-            match rtype {
-                rtype::A if !addresses.v4.is_empty() => {
-                    return Finding::Addresses(Resolution::V4(&addresses.v4));
-                }
-                rtype::AAAA if !addresses.v6.is_empty() => {
-                    return Finding::Addresses(Resolution::V6(&addresses.v6));
-                }
-                _ => {}
-            }
+        let whole = || self.networks().map(|network| (network, name));
+        let stack = self.dns_client.stack.as_deref();
+        stack
+            .and_then(|_| self.first(whole(), stack, rtype))
+            .or_else(|| self.is_of_stack(service_of(name)).then_some(Finding::Missing))
+            .or_else(|| self.first(whole(), None, rtype))
+            .or_else(|| stack.and_then(|_| self.first(self.qualified(name), stack, rtype)))
+            .or_else(|| self.first(self.qualified(name), None, rtype))
+    }
+
+    /// Returns the records of the first place that has some; `None` if no place has the name.
+    fn first<'n>(
+        &self,
+        places: impl Iterator<Item = (&'z Network, &'n str)>,
+        stack: Option<&str>,
+        rtype: u16,
+    ) -> Option<Finding<'z>> {
+        let mut found =
+            places.filter_map(|(network, name)| self.addresses(network, stack, name)).peekable();
+        found.peek()?;
+        Some(found.find_map(|it| records(&it.v4, &it.v6, rtype)).unwrap_or(Finding::Exists))
+    }
+
+    fn addresses(
+        &self,
+        network: &'z Network,
+        stack: Option<&str>,
+        name: &str,
+    ) -> Option<&'z Addresses> {
+        let key = stack.map(|stack| in_stack(stack, name));
+        let key = key.as_deref().unwrap_or(name);
+        match self.dns_client.peers.contains(name) {
+            true => network.addresses_with_starting(key),
+            false => network.addresses(key),
         }
-        if exists { Finding::Exists } else { self.unknown(name) }
+    }
+
+    /// Returns whether this is the short name of a service of the client's stack, on any network.
+    fn is_of_stack(&self, name: &str) -> bool {
+        let is_used = |stack| self.zones.remote_names().contains(&in_stack(stack, name));
+        is_label(name) && self.dns_client.stack.as_deref().is_some_and(is_used)
+    }
+
+    /// Returns whether this is a service's name with a search domain that `ndots` makes the client
+    /// try before the name itself.
+    fn precedes_service(&self, name: &str) -> bool {
+        let ndots = usize::from(self.dns_client.ndots.unwrap_or(0));
+        let mut searched = splits(name).take(ndots);
+        searched.any(|(short, domain)| {
+            self.dns_client.search.iter().any(|search| search == domain) && self.is_service(short)
+        })
+    }
+
+    fn is_service(&self, name: &str) -> bool {
+        let mut places = self.networks().map(|network| (network, name)).chain(self.qualified(name));
+        self.is_of_stack(service_of(name))
+            || places.any(|(network, name)| network.has_service(service_of(name)))
     }
 
     /// Handles a name that is not on any of the client's networks.
     fn unknown(&self, name: &str) -> Finding<'z> {
-        let is_network = |suffix: &str| self.networks().any(|network| network.name == suffix);
-        if is_network(name) || self.is_about_known(name) {
+        if self.is_network(name) || self.is_about_known(name) {
             return Finding::Exists;
         }
-        if is_tasks(name) || self.is_slot_of_known(name) {
+        if is_tasks(name) || self.is_slot_of_known(name) || self.precedes_service(name) {
             return Finding::Missing;
         }
         // Networks may have the name of a top-level domain (`dev`), so other names below one may be
         // real hosts. Until all names have arrived, any of them may still be a member's.
-        let mut members = splits(name).filter(|(_, suffix)| is_network(suffix)).peekable();
+        let mut members = splits(name).filter(|(_, suffix)| self.is_network(suffix)).peekable();
         if members.peek().is_some() {
             let ours = self.synced == Synced::NotYet || members.any(|(member, _)| is_tasks(member));
             return if ours { Finding::Missing } else { Finding::Unclaimed };
@@ -162,11 +222,10 @@ impl<'z> View<'z> {
         rest.len() < name.len() && self.networks().any(|network| network.addresses(rest).is_some())
     }
 
-    /// Returns whether this is `<slot>.<service>` of a known service that has no such slot.
+    /// Returns whether this is the name of a slot that a known service does not have.
     fn is_slot_of_known(&self, name: &str) -> bool {
-        name.split_once('.').is_some_and(|(slot, service)| {
-            slot.bytes().all(|byte| byte.is_ascii_digit())
-                && self.networks().any(|network| network.addresses(service).is_some())
+        service_of_slot(name).is_some_and(|service| {
+            self.networks().any(|network| network.addresses(service).is_some())
         })
     }
 
@@ -230,6 +289,33 @@ impl<'z> View<'z> {
             Finding::External => Resolution::Forward,
         }
     }
+}
+
+/// Returns the addresses of the type that is asked for, if there are any.
+fn records<'z>(v4: &'z [Ipv4Addr], v6: &'z [Ipv6Addr], rtype: u16) -> Option<Finding<'z>> {
+    match rtype {
+        rtype::A if !v4.is_empty() => Some(Finding::Addresses(Resolution::V4(v4))),
+        rtype::AAAA if !v6.is_empty() => Some(Finding::Addresses(Resolution::V6(v6))),
+        _ => None,
+    }
+}
+
+/// Returns the service of `tasks.<service>` or of a slot's name, or else the name itself.
+fn service_of(name: &str) -> &str {
+    match name.split_once('.') {
+        Some((TASKS, service)) => service,
+        _ => service_of_slot(name).unwrap_or(name),
+    }
+}
+
+/// Returns the service of `<slot>.<service>` or `<service>.<slot>`.
+fn service_of_slot(name: &str) -> Option<&str> {
+    let is_slot = |label: &str| match label.len() {
+        NODE_DIGITS => label.bytes().all(|byte| byte.is_ascii_hexdigit()),
+        _ => label.bytes().all(|byte| byte.is_ascii_digit()),
+    };
+    let (first, last) = (name.split_once('.')?, name.rsplit_once('.')?);
+    is_slot(first.0).then_some(first.1).or_else(|| is_slot(last.1).then_some(last.0))
 }
 
 /// Returns each way to split a name at a dot, with the shortest first part first.

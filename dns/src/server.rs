@@ -6,6 +6,7 @@
 //! and queries wait in the sockets until the next server takes over.
 
 mod sandbox;
+mod search;
 mod tcp;
 mod thread;
 mod totals;

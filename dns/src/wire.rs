@@ -9,6 +9,8 @@ pub mod reply;
 
 /// Length of the fixed header.
 pub const HEADER: usize = 12;
+/// Position of the number of answers in a message.
+pub const ANSWER_COUNT: usize = 6;
 /// Internet class.
 pub const CLASS_IN: u16 = 1;
 

@@ -25,10 +25,19 @@ pub struct NetworkNames {
     /// Addresses of each name (`web`, `tasks.web`, `ab12cd34ef56`), without the name of the
     /// network.
     pub names: BTreeMap<String, Vec<IpAddr>>,
+    /// Further addresses of names, of members that are not ready yet. Only their
+    /// [peers](crate::DnsClient::peers) get them.
+    pub starting: BTreeMap<String, Vec<IpAddr>>,
     /// Canonical `<name>.<network>` of each address.
     pub reverse: BTreeMap<IpAddr, String>,
-    /// Further names, which change less often and are reused by later zones.
+    /// Names of services, which change less often and are reused by later zones.
     pub shared: SharedNames,
+}
+
+/// Returns the key of a name that only the members of a stack see. No question can ask for the key
+/// itself, because a space in a name is escaped.
+pub fn in_stack(stack: &str, name: &str) -> String {
+    format!("{stack} {name}").to_ascii_lowercase()
 }
 
 /// Whether the node has received a complete set of names since it started.
@@ -126,6 +135,8 @@ pub(crate) struct Network {
     /// A name that is in both tables has all its addresses in this one.
     own: Names,
     shared: SharedNames,
+    /// All addresses of the names that have starting members.
+    with_starting: Names,
 }
 
 /// Names and their reverse records, in the form used for answers.
@@ -157,6 +168,16 @@ impl Names {
             .filter_map(|(address, name)| Some((address, name::encode(&name)?)))
             .collect();
         Self { addresses, pointers }
+    }
+
+    /// Adds to each name the addresses that it has in another table.
+    fn merge<'a>(&mut self, other: impl Fn(&str) -> Option<&'a Addresses>) {
+        for (name, addresses) in &mut self.addresses {
+            if let Some(Addresses { v4, v6 }) = other(name) {
+                let v6 = v6.iter().copied().map(IpAddr::V6);
+                addresses.extend(v4.iter().copied().map(IpAddr::V4).chain(v6));
+            }
+        }
     }
 }
 
@@ -207,17 +228,23 @@ impl SharedNames {
 impl Network {
     fn new(input: NetworkNames) -> Self {
         let (mut own, shared) = (Names::new(input.names, input.reverse), input.shared);
-        for (name, addresses) in &mut own.addresses {
-            if let Some(Addresses { v4, v6 }) = shared.addresses(name) {
-                let v6 = v6.iter().copied().map(IpAddr::V6);
-                addresses.extend(v4.iter().copied().map(IpAddr::V4).chain(v6));
-            }
-        }
-        Self { name: input.name.to_ascii_lowercase(), subnets: input.subnets, own, shared }
+        own.merge(|name| shared.addresses(name));
+        let mut with_starting = Names::new(input.starting, []);
+        with_starting.merge(|name| own.addresses.get(name).or_else(|| shared.addresses(name)));
+        let name = input.name.to_ascii_lowercase();
+        Self { name, subnets: input.subnets, own, shared, with_starting }
     }
 
     pub(crate) fn addresses(&self, name: &str) -> Option<&Addresses> {
         self.own.addresses.get(name).or_else(|| self.shared.addresses(name))
+    }
+
+    pub(crate) fn addresses_with_starting(&self, name: &str) -> Option<&Addresses> {
+        self.with_starting.addresses.get(name).or_else(|| self.addresses(name))
+    }
+
+    pub(crate) fn has_service(&self, name: &str) -> bool {
+        self.shared.addresses(name).is_some()
     }
 
     /// Returns the canonical name of an address, in wire form.

@@ -37,6 +37,7 @@ use crate::{
     schema::is_default,
     secret::{SecretData, SecretVersion},
     spec::{Driver, EndpointMode, IpvlanMode, MacvlanMode, NetworkSpec, Role, Scope, ServicePort},
+    stack,
     state::State,
     task_state::{Desired, TaskState},
     tunnel::NodeKey,
@@ -230,6 +231,8 @@ impl Segment {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceItem {
     pub name: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stack: Option<String>,
     /// How DNS queries for the name are answered.
     pub endpoint_mode: EndpointMode,
     /// Aliases and virtual addresses on each of the node's networks.
@@ -267,6 +270,9 @@ pub struct EndpointItem {
     /// Whether the endpoint is a running task on an overlay, and its node has stopped sending heartbeats.
     #[serde(default, skip_serializing_if = "is_default")]
     pub silent: bool,
+    /// Whether the endpoint is a task whose container is started but not ready yet.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub starting: bool,
 }
 
 /// Whether DNS and VIPs include an endpoint.
@@ -300,6 +306,7 @@ fn service_item(service: &Service, is_known: impl Fn(NetworkId) -> bool) -> (Key
     });
     let item = ServiceItem {
         name: service.spec.name.clone(),
+        stack: stack::name(&service.spec.labels).map(str::to_owned),
         endpoint_mode: service.spec.endpoint_mode,
         networks: networks.collect(),
     };
@@ -438,6 +445,11 @@ impl State {
             && (self.marks_silent_tasks() || node.is_stopped())
             && self.network(attachment.network).is_some_and(|network| network.vni.is_some())
             && matches!(attachment.holder, Holder::Task(task) if runs(task));
+        let starts = |id| {
+            self.task(id).is_some_and(|it| it.is_live() && it.status.state == TaskState::Starting)
+        };
+        let starting =
+            node.in_touch() && matches!(attachment.holder, Holder::Task(task) if starts(task));
         Some(EndpointItem {
             network: attachment.network,
             addresses: attachment.addresses.clone(),
@@ -449,6 +461,7 @@ impl State {
             visible,
             ports: Vec::new(),
             silent,
+            starting,
         })
     }
 }

@@ -9,7 +9,6 @@ use std::{
 };
 
 use ipnet::IpNet;
-use weft_dns::{NetworkNames, SharedNames};
 use weft_model::{
     Assignments, AttachmentId, NetworkId, NodeId, ServiceId, Task, TaskId,
     assignments::{
@@ -24,6 +23,7 @@ use weft_overlay::{
 
 mod ingress;
 pub mod local;
+mod names;
 mod policy;
 mod services;
 mod silent;
@@ -250,34 +250,6 @@ impl<'a> AssignmentIndex<'a> {
                 .collect(),
             peers: others().map(|member| member.vtep).collect(),
         })
-    }
-
-    /// Returns the names on a network. A name whose holders are all hidden is kept without
-    /// addresses, so that it is not forwarded to other servers.
-    fn names(&self, id: NetworkId, item: &NetworkItem, services: SharedNames) -> NetworkNames {
-        let mut names: BTreeMap<String, Vec<IpAddr>> = BTreeMap::new();
-        let mut reverse = BTreeMap::new();
-        for member in self.endpoints.values().filter(|member| member.network == id) {
-            let visible = member.visible == Visibility::Shown;
-            for name in &member.names {
-                let entry = names.entry(name.to_ascii_lowercase()).or_default();
-                if visible {
-                    entry.extend(&member.addresses);
-                }
-            }
-            if let Some(name) = member.names.first().filter(|_| visible) {
-                let full = format!("{name}.{}", item.name);
-                reverse.extend(member.addresses.iter().map(|address| (*address, full.clone())));
-            }
-        }
-        NetworkNames {
-            key: id.to_string(),
-            name: item.name.clone(),
-            subnets: item.subnets.iter().map(|(cidr, _)| *cidr).collect(),
-            names,
-            reverse,
-            shared: services,
-        }
     }
 
     /// Returns the VTEPs that this node accepts packets from.

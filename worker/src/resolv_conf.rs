@@ -38,6 +38,7 @@ pub struct Resolving {
     pub upstreams: Upstreams,
     /// Number of dots from which a name is absolute, if set.
     pub ndots: Option<u8>,
+    pub search: Vec<String>,
 }
 
 impl HostConf {
@@ -66,7 +67,7 @@ impl HostConf {
         let mut upstreams = conf.upstreams(|name| if_nametoindex(name).ok());
         // The names of exposed networks are for the host, not for its containers.
         upstreams.servers.retain(|server| !is_host_router(server.ip()));
-        Resolving { upstreams, ndots: conf.ndots() }
+        Resolving { upstreams, ndots: conf.ndots(), search: conf.search() }
     }
 
     /// Returns all servers of the host, including a stub and those behind it.

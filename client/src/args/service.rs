@@ -196,7 +196,7 @@ pub struct ServiceCreateArgs {
     #[arg(long, value_name = "K=V", value_parser = values::key_value)]
     pub sysctl: Vec<(String, String)>,
     /// Set one or more custom host-to-IP mappings
-    #[arg(long, value_name = "NAME:IP", value_parser = values::host)]
+    #[arg(long, value_name = "NAME:IP", value_parser = values::run::add_host)]
     pub host: Vec<String>,
     /// Set custom DNS servers
     #[arg(long, value_name = "IP", value_parser = values::address)]
@@ -309,7 +309,7 @@ pub struct ServiceChanges {
     #[arg(long, value_name = "NAME")]
     pub ulimit_rm: Vec<String>,
     /// Add a custom host-to-IP mapping
-    #[arg(long, value_name = "NAME:IP", value_parser = values::host)]
+    #[arg(long, value_name = "NAME:IP", value_parser = values::run::add_host)]
     pub host_add: Vec<String>,
     /// Remove a custom host-to-IP mapping
     #[arg(long, value_name = "NAME:IP")]

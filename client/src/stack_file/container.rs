@@ -102,9 +102,6 @@ impl Converter<'_> {
         let mut hosts = Vec::new();
         for item in node.items() {
             match item.text().contains([':', '=']) {
-                true if item.text().ends_with("host-gateway") => {
-                    self.ignore(item, "host-gateway is not available to services; give an address");
-                }
                 true => hosts.push(item.parse(values::run::add_host)?),
                 false => self.ignore(item, "expected NAME:IP"),
             }

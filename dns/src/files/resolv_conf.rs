@@ -176,6 +176,12 @@ impl ResolvConf {
         self.number("ndots").map(|ndots| u8::try_from(ndots).unwrap_or(u8::MAX))
     }
 
+    /// Returns the search domains, in lower case and without a dot at the end.
+    pub fn search(&self) -> Vec<String> {
+        let domains = self.search.iter().map(|it| it.trim_end_matches('.').to_ascii_lowercase());
+        domains.filter(|domain| !domain.is_empty()).collect()
+    }
+
     /// Returns the servers that our resolver uses on the container's behalf. `index` returns the
     /// index of an interface by its name (`fe80::1%eth0`).
     pub fn upstreams(&self, index: impl Fn(&str) -> Option<u32>) -> Upstreams {

@@ -9,11 +9,13 @@ use arc_swap::ArcSwap;
 use rand::Rng;
 use tokio::sync::watch;
 
+use super::search::Searches;
 use super::{Origin, Shared};
 use crate::answer::{Answer, ForwardedQuery, Transport, answer};
 use crate::dns_client::DnsClient;
 use crate::forward::Quota;
-use crate::wire::Rcode;
+use crate::resolve::is_claimed;
+use crate::wire::{ANSWER_COUNT, Rcode, query, u16_at};
 
 /// One sandbox.
 #[derive(Debug)]
@@ -23,6 +25,7 @@ pub(crate) struct Sandbox {
     /// Whether its identity is known.
     known: watch::Sender<bool>,
     quota: Quota,
+    searches: Searches,
     pub(crate) counters: Counters,
 }
 
@@ -43,6 +46,7 @@ impl Sandbox {
             known: watch::Sender::new(dns_client.is_some()),
             dns_client: ArcSwap::from_pointee(dns_client.unwrap_or_default()),
             quota: Quota::default(),
+            searches: Searches::default(),
             counters: Counters::default(),
         }
     }
@@ -69,14 +73,29 @@ impl Sandbox {
         Counters::add(&self.counters.queries, 1);
         Counters::add(&self.counters.query_bytes, message.len());
         let (zones, dns_client) = (self.shared.zones.load(), self.dns_client.load());
+        // Only the queries of a client with search domains are parsed a second time.
+        let searchable = || dns_client.search.first().and_then(|_| query::parse(message).ok());
         match answer(&zones, &dns_client, message, transport, rng, out) {
             Answer::Reply => {
+                if u16_at(out, ANSWER_COUNT) == Some(0)
+                    && let Some(query) = searchable()
+                    && is_claimed(&zones, &dns_client, &query.name)
+                {
+                    self.searches.begin(&query, &dns_client.search, Instant::now());
+                }
                 self.shared.counts.answered(Origin::Own, out);
                 Step::Reply
             }
             Answer::Silence => {
                 self.shared.counts.unanswered();
                 Step::Silence
+            }
+            Answer::Forward(external)
+                if searchable().is_some_and(|query| self.searches.take(&query, Instant::now())) =>
+            {
+                *out = external.reply(Rcode::NxDomain);
+                self.shared.counts.answered(Origin::Own, out);
+                Step::Reply
             }
             Answer::Forward(external) => self.forward(external, &dns_client, out),
         }

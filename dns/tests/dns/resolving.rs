@@ -3,9 +3,9 @@
 use weft_dns::dns_client::Outside;
 use weft_dns::resolve::{Question, Resolution, resolve};
 use weft_dns::wire::{CLASS_IN, name, rtype};
-use weft_dns::{DnsClient, Synced, Upstreams, Zones};
+use weft_dns::{DnsClient, Synced, Upstreams, Zones, in_stack};
 
-use crate::support::{dns_client, zones};
+use crate::support::{dns_client, ip, network, remote_names, zones};
 
 const A: u16 = rtype::A;
 const AAAA: u16 = rtype::AAAA;
@@ -96,6 +96,8 @@ fn cluster_names_are_never_forwarded() {
             ("tasks.nope", A, "nxdomain"),
             ("tasks.nope.front", A, "nxdomain"),
             ("9.web", A, "nxdomain"),
+            ("web.9", A, "nxdomain"),
+            ("0123456789ab.web", A, "nxdomain"),
             // A network may have the name of a top-level domain.
             ("nope.front", A, "forward"),
             ("www.example.front", AAAA, "forward"),
@@ -217,4 +219,85 @@ fn zone_transfers_and_other_classes_are_refused() {
         let question = Question { name: "web", rtype: A, class };
         assert_eq!(resolve(&zones, &dns_client(&["n1"]), &question), Resolution::Refuse);
     }
+}
+
+/// Returns a network that the stacks `test` and `live` share, and the own one of `live`. Its `cache`
+/// is on neither, and its `queue` has no task.
+fn stacks() -> Zones {
+    let mut common = network("n1", "common", &["10.0.1.0/24"], &[]);
+    let mut own = network("n2", "own", &["10.0.2.0/24"], &[]);
+    for (on, stack, name, addresses) in [
+        (1, "test", "db", &["10.0.1.2", "fd00:1::2"][..]),
+        (1, "test", "tasks.db", &["10.0.1.3"]),
+        (1, "test", "cache", &["10.0.1.4"]),
+        (1, "test", "tasks.cache", &["10.0.1.5"]),
+        (1, "test", "queue", &["10.0.1.6"]),
+        (1, "test", "proxy", &["10.0.1.7"]),
+        (1, "test", "web", &["10.0.1.8"]),
+        (1, "Live", "web", &["10.0.1.9"]),
+        (2, "Live", "DB", &["10.0.2.2"]),
+        (2, "Live", "tasks.db", &["10.0.2.3"]),
+        (2, "Live", "queue", &[]),
+    ] {
+        let names = if on == 1 { &mut common.shared } else { &mut own.shared };
+        let addresses: Vec<_> = addresses.iter().map(|text| ip(text)).collect();
+        names.add(name, &addresses);
+        names.add(&in_stack(stack, name), &addresses);
+    }
+    own.starting.insert(in_stack("Live", "tasks.db"), vec![ip("10.0.2.4")]);
+    own.names.insert("box".into(), vec![ip("10.0.2.9")]);
+    Zones::new([common, own], remote_names(&[&in_stack("Live", "cache")]), Synced::Complete)
+}
+
+fn in_live() -> DnsClient {
+    DnsClient { stack: Some("Live".into()), ..dns_client(&["n1", "n2"]) }
+}
+
+#[test]
+fn own_stack_hides_the_names_of_others() {
+    let table = [
+        ("db", A, "10.0.2.2"),
+        ("db", AAAA, "nodata"),
+        ("tasks.db", A, "10.0.2.3"),
+        ("web", A, "10.0.1.9"),
+        ("web.common", A, "10.0.1.9"),
+        ("queue", A, "nodata"),
+        ("cache", A, "nxdomain"),
+        ("tasks.cache", A, "nxdomain"),
+        ("1.cache", A, "nxdomain"),
+        ("cache.common", A, "10.0.1.4"),
+        ("db.common", A, "10.0.1.2"),
+        ("proxy", A, "10.0.1.7"),
+    ];
+    check(&stacks(), &in_live(), &table);
+    let outsider = dns_client(&["n1"]);
+    check(&stacks(), &outsider, &[("web", A, "10.0.1.8,10.0.1.9"), ("cache", A, "10.0.1.4")]);
+}
+
+#[test]
+fn only_peers_get_starting_members() {
+    let peer = DnsClient { peers: ["tasks.db".to_owned()].into(), ..in_live() };
+    let both = "10.0.2.3,10.0.2.4";
+    check(&stacks(), &peer, &[("tasks.db", A, both), ("tasks.db.own", A, both)]);
+    check(&stacks(), &in_live(), &[("tasks.db", A, "10.0.2.3")]);
+}
+
+#[test]
+fn search_domains_do_not_precede_a_service() {
+    let with = |ndots| DnsClient { ndots, search: vec!["corp.example".into()], ..in_live() };
+    let table = [
+        ("db.corp.example", A, "nxdomain"),
+        ("db.corp.example", MX, "nxdomain"),
+        ("cache.corp.example", A, "nxdomain"),
+        ("tasks.db.corp.example", A, "nxdomain"),
+        ("db.own.corp.example", A, "nxdomain"),
+        ("db.1.corp.example", A, "nxdomain"),
+        // With two dots, the client has asked for this name itself first.
+        ("tasks.db.own.corp.example", A, "forward"),
+        ("db.other.example", A, "forward"),
+        ("printer.corp.example", A, "forward"),
+        ("box.corp.example", A, "forward"),
+    ];
+    check(&stacks(), &with(Some(2)), &table);
+    check(&stacks(), &with(None), &[("db.corp.example", A, "forward")]);
 }

@@ -7,7 +7,7 @@ use std::{
 
 use siphasher::sip::SipHasher24;
 
-use crate::{id::ClusterId, object::Service, state::State};
+use crate::{id::ClusterId, object::Service, stack, state::State};
 
 /// Returns the hash that stands for a name in use: `SipHash`-2-4 of the lower-cased name, keyed
 /// with the first half of the cluster's ID.
@@ -27,7 +27,7 @@ pub fn label_key(cluster: ClusterId) -> [u8; 16] {
     key
 }
 
-/// The hashes of the names and aliases of all services.
+/// The hashes of the names and aliases of all services, and of `STACK NAME` for those of stacks.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ServiceLabels {
     hashes: Arc<BTreeSet<u64>>,
@@ -87,5 +87,10 @@ impl ServiceLabels {
 
 fn hashes(key: &[u8; 16], service: &Service) -> impl Iterator<Item = u64> {
     let aliases = service.spec.networks.iter().flat_map(|usage| &usage.aliases);
-    std::iter::once(&service.spec.name).chain(aliases).map(|label| keyed_hash(key, label))
+    let in_stack = stack::name(&service.spec.labels).and_then(|stack| {
+        let short = service.spec.name.strip_prefix(stack)?.strip_prefix('_')?;
+        Some(keyed_hash(key, &format!("{stack} {short}")))
+    });
+    let names = std::iter::once(&service.spec.name).chain(aliases);
+    names.map(|label| keyed_hash(key, label)).chain(in_stack)
 }

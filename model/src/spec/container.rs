@@ -55,6 +55,9 @@ pub struct ContainerSpec {
     pub secrets: Vec<SecretUse>,
     /// Additional entries of /etc/hosts.
     pub hosts: Vec<(String, IpAddr)>,
+    /// Names in /etc/hosts for the node that a task runs on, for services only.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub host_gateway: Vec<String>,
     /// Name servers instead of the host's.
     pub dns: Vec<IpAddr>,
     /// Search domains instead of the host's.
@@ -246,7 +249,8 @@ impl ContainerSpec {
         if !self.hostname.is_empty() {
             check_hostname("--hostname", &self.hostname)?;
         }
-        self.hosts.iter().try_for_each(|(name, _)| check_hostname("--host", name))?;
+        let mut hosts = self.hosts.iter().map(|(name, _)| name).chain(&self.host_gateway);
+        hosts.try_for_each(|name| check_hostname("--host", name))?;
         for domain in &self.dns_search {
             if domain != "." {
                 check_hostname("--dns-search", domain)?;

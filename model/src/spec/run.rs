@@ -173,6 +173,9 @@ impl RunSpec {
         if self.auto_remove && self.restart != Restart::No {
             return Err(Invalid::new("--restart", self.restart, "cannot be combined with --rm"));
         }
+        if let Some(name) = self.container.host_gateway.first() {
+            return Err(Invalid::new("--add-host", name, "host-gateway needs the default bridge"));
+        }
         self.check_mode()?;
         self.check_publish()?;
         if let Some((port, protocol)) = self.expose.iter().find(|(port, _)| *port == 0) {

@@ -10,6 +10,7 @@ use super::{
 use crate::{
     id::{NetworkId, NodeId},
     object::{Node, NodeState, Service},
+    stack,
 };
 
 /// The nodes whose [assignments](crate::Assignments) may differ between two states.
@@ -119,6 +120,8 @@ fn renamed(service: &Pair<'_, Service>) -> bool {
         let aliases = |service: &Service| -> Vec<_> {
             service.spec.networks.iter().map(|usage| usage.aliases.clone()).collect()
         };
-        old.spec.name != new.spec.name || aliases(old) != aliases(new)
+        old.spec.name != new.spec.name
+            || stack::name(&old.spec.labels) != stack::name(&new.spec.labels)
+            || aliases(old) != aliases(new)
     })
 }

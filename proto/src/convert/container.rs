@@ -26,7 +26,7 @@ pub fn spec(spec: &ContainerSpec) -> v1::ContainerSpec {
         mounts: spec.mounts.iter().map(mount).collect(),
         secrets: secret::references(&spec.secrets, SecretKind::Secret),
         configs: secret::references(&spec.secrets, SecretKind::Config),
-        hosts: spec.hosts.iter().map(|(name, address)| format!("{name}:{address}")).collect(),
+        hosts: hosts(spec),
         dns: spec.dns.iter().map(ToString::to_string).collect(),
         dns_search: spec.dns_search.clone(),
         dns_options: spec.dns_options.clone(),
@@ -88,7 +88,12 @@ pub fn spec_of(wire: &v1::ContainerSpec) -> Result<ContainerSpec, Invalid> {
     spec.labels = value::map(wire.labels.clone());
     spec.mounts = wire.mounts.iter().map(mount_of).collect::<Result<_, _>>()?;
     spec.secrets = secret::uses_of(wire);
-    spec.hosts = wire.hosts.iter().map(|line| host_of(line)).collect::<Result<_, _>>()?;
+    for line in &wire.hosts {
+        match line.strip_suffix(HOST_GATEWAY) {
+            Some(name) => spec.host_gateway.push(name.to_owned()),
+            None => spec.hosts.push(host_of(line)?),
+        }
+    }
     let servers = wire.dns.iter();
     spec.dns = servers.map(|text| value::address("--dns", text)).collect::<Result<_, _>>()?;
     spec.dns_search.clone_from(&wire.dns_search);
@@ -300,6 +305,14 @@ fn mount_of(wire: &v1::Mount) -> Result<Mount, Invalid> {
 }
 
 /// Parses `NAME:ADDRESS`, whose address may contain colons.
+/// Suffix that stands for the host's own address in an entry of the hosts file, as in Docker.
+pub const HOST_GATEWAY: &str = ":host-gateway";
+
+fn hosts(spec: &ContainerSpec) -> Vec<String> {
+    let fixed = spec.hosts.iter().map(|(name, address)| format!("{name}:{address}"));
+    fixed.chain(spec.host_gateway.iter().map(|name| format!("{name}{HOST_GATEWAY}"))).collect()
+}
+
 fn host_of(line: &str) -> Result<(String, std::net::IpAddr), Invalid> {
     let (name, address) =
         line.split_once(':').ok_or_else(|| Invalid::new("--host", line, "must be NAME:ADDRESS"))?;

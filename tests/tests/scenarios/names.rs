@@ -1,5 +1,7 @@
 //! Names that containers can resolve, and queries that are forwarded.
 
+mod meaning;
+
 use weft_tests::{Container, Lab};
 
 fn resolves_to(c: &Container<'_>, name: &str, want: &[String]) {

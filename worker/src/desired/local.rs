@@ -6,11 +6,12 @@ use std::{
 };
 
 use ipnet::IpNet;
-use weft_dns::{NetworkNames, dns_client::Linked};
+use weft_dns::{NetworkNames, dns_client::Linked, in_stack};
 use weft_model::{
     Container, ContainerId, Network as Object, NetworkId, PointToPointEnd, PointToPointLink, State,
     object::{Endpoint, Holder, PortBinding},
     spec::{Driver, Protocol},
+    stack,
 };
 use weft_overlay::{
     Bridge, Dataplane, Ipvlan, Kind, Macvlan, Network, Opening, Ovs, Publish, Subnet, names,
@@ -18,6 +19,9 @@ use weft_overlay::{
 
 use super::{NetworkView, key_of, key_without_vni};
 use crate::local::defaults::DEFAULT_BRIDGE;
+
+/// Label in which Docker Compose names the project of a container.
+const COMPOSE_PROJECT: &str = "com.docker.compose.project";
 
 impl NetworkView<'_> {
     /// Adds this node's own networks, published ports and point-to-point links.
@@ -155,8 +159,12 @@ impl NetworkView<'_> {
     fn add_names(&self, names: &mut NetworkNames, container: &Container, endpoint: &Endpoint) {
         let there = self.has_sandbox(container.id);
         let own = [container.spec.name.clone(), container.id.short()];
-        for name in own.iter().chain(&endpoint.spec.aliases) {
-            let entry = names.names.entry(name.to_ascii_lowercase()).or_default();
+        let aliases = &endpoint.spec.aliases;
+        let of_stack = stack_of(container)
+            .into_iter()
+            .flat_map(|stack| aliases.iter().map(|alias| in_stack(stack, alias)));
+        for name in own.iter().chain(aliases).map(|it| it.to_ascii_lowercase()).chain(of_stack) {
+            let entry = names.names.entry(name).or_default();
             if there {
                 entry.extend(self.addresses(endpoint));
             }
@@ -183,6 +191,12 @@ impl NetworkView<'_> {
         };
         endpoint.spec.links.iter().filter(|_| has_names(self.own, endpoint)).map(link).collect()
     }
+}
+
+/// Returns the stack or the Compose project of a container.
+pub(super) fn stack_of(container: &Container) -> Option<&str> {
+    let labels = &container.spec.container.labels;
+    stack::name(labels).or_else(|| labels.get(COMPOSE_PROJECT).map(String::as_str))
 }
 
 /// Converts a point-to-point link for the data plane, which creates it while both ends exist.

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use weft_dns::SharedNames;
+use weft_dns::{SharedNames, in_stack};
 use weft_model::{
     Change, NetworkId, ServiceId,
     assignments::{Item, Key, ServiceItems},
@@ -132,9 +132,13 @@ impl Inputs {
             EndpointMode::Vip => &here.vips,
             EndpointMode::Dnsrr => tasks,
         };
-        let names = std::iter::once(&service.name).chain(&here.aliases);
+        let both = |name: &String| [(format!("tasks.{name}"), tasks), (name.clone(), answer)];
+        let of_stack = service.stack.iter().flat_map(|stack| {
+            let aliases = here.aliases.iter().flat_map(both);
+            aliases.map(|(name, addresses)| (in_stack(stack, &name), addresses))
+        });
         let names =
-            names.flat_map(|name| [(format!("tasks.{name}"), tasks), (name.clone(), answer)]);
+            std::iter::once(&service.name).chain(&here.aliases).flat_map(both).chain(of_stack);
         let canonical = format!("{}.{}", service.name, self.networks.get(&network)?);
         Some(Records { names: names.collect(), vips: &here.vips, canonical, tasks })
     }
@@ -188,6 +192,7 @@ mod tests {
             visible: Visibility::Shown,
             ports: Vec::new(),
             silent: false,
+            starting: false,
         };
         (Key::Endpoint(AttachmentId::from_bytes([host; 32])), Item::Endpoint(item))
     }
@@ -217,6 +222,7 @@ mod tests {
             let services = (2..).zip(services).map(|(host, (number, (aliases, dnsrr)))| {
                 let item = ServiceItem {
                     name: format!("s{number}"),
+                    stack: (host % 2 == 0).then(|| "shop".to_owned()),
                     endpoint_mode: if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip },
                     networks: [(NETWORK, ServiceNames { aliases, vips: vec![address(host)] })]
                         .into(),
@@ -248,6 +254,7 @@ mod tests {
         let names = ServiceNames { aliases: Vec::new(), vips: vec![address(2)] };
         let service = ServiceItem {
             name: "web".into(),
+            stack: None,
             endpoint_mode: EndpointMode::Vip,
             networks: [(NETWORK, names)].into(),
         };

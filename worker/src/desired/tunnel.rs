@@ -146,6 +146,7 @@ mod tests {
             names: vec![],
             visible: Visibility::Shown,
             silent: false,
+            starting: false,
             ports: vec![],
         };
         (On::Endpoint(AttachmentId::from_bytes([number; 32])), Item::Endpoint(item))

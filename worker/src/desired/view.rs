@@ -1,6 +1,10 @@
 //! All networks and sandboxes of the node, whether they belong to the cluster or to the node.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::LazyLock};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::LazyLock,
+};
 
 use ipnet::IpNet;
 use weft_dns::{DnsClient, RemoteNameFilter, Synced, Zones, dns_client::Outside};
@@ -14,7 +18,7 @@ use weft_overlay::{Dataplane, Mac, NetnsRef, NetworkKey, Port, Sandbox};
 
 use super::{
     AssignmentIndex, LocalSandbox, LocalSandboxes, ServiceTables, key_of, key_without_vni,
-    local::{network_has_names, prefixed},
+    local::{network_has_names, prefixed, stack_of},
     network_key, with_prefixes,
 };
 use crate::resolv_conf::Resolving;
@@ -87,6 +91,18 @@ impl<'a> NetworkView<'a> {
     ) -> DnsClient {
         let interfaces = self.interfaces(holder, local);
         let members = || interfaces.iter().map(|(member, ..)| member);
+        let (stack, peers) = match holder {
+            Holder::Task(id) => self
+                .cluster
+                .tasks
+                .get(&id)
+                .map(|task| (self.cluster.stack_of(task), self.cluster.peer_names(task))),
+            Holder::Container(id) => {
+                self.own.container(id).map(|it| (stack_of(it).map(str::to_owned), BTreeSet::new()))
+            }
+            Holder::External(_) => None,
+        }
+        .unwrap_or_default();
         DnsClient {
             networks: members()
                 .filter(|it| it.has_names)
@@ -96,6 +112,9 @@ impl<'a> NetworkView<'a> {
             outside: if members().all(|it| it.internal) { Outside::Closed } else { Outside::Open },
             ndots: resolving.ndots,
             links: self.endpoints(holder).iter().flat_map(|it| self.links(it)).collect(),
+            search: resolving.search,
+            stack,
+            peers,
         }
     }
 

@@ -8,13 +8,13 @@ use weft_model::{
     command::{Force, Named},
     spec::{Mount, Protocol, RunSpec},
 };
-use weft_proto::{convert::container::spec_of, v1};
+use weft_proto::{
+    convert::container::{HOST_GATEWAY, spec_of},
+    v1,
+};
 
 use super::{Local, choose, engine::Done, error::CallError, shared};
 use crate::{container::Image, images::Prepared, volumes};
-
-/// Suffix that stands for the host's own address in an entry of the hosts file, as in Docker.
-const HOST_GATEWAY: &str = ":host-gateway";
 
 /// A created container.
 pub struct CreatedContainer {

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use weft_dns::files::{HostEntry, Ipv6, Overrides, hosts};
-use weft_model::{AttachmentId, Task, TaskId, assignments::EndpointItem};
+use weft_model::{Assignments, AttachmentId, Task, TaskId, assignments::EndpointItem};
 
 use crate::{
     container::{ContainerConfig, ContainerId, Image, NetNamespace},
+    desired::AssignmentIndex,
     host_network, labels,
     resolv_conf::HostConf,
 };
@@ -28,8 +29,10 @@ pub(super) fn config(
     task: &Task,
     image: Image,
     endpoints: &[&EndpointItem],
+    assigned: &Assignments,
     host: &HostConf,
 ) -> ContainerConfig {
+    let extra = extra_hosts(task, assigned);
     let mut config = ContainerConfig::of_spec(container_id(task.id), &task.container, image);
     config.name = task.container_name();
     // A task never runs twice, and its environment may contain passwords.
@@ -41,10 +44,10 @@ pub(super) fn config(
             config.spec.hostname = host_network::hostname();
         }
         config.resolv_conf = host_network::resolv_conf(host, &overrides(task));
-        config.hosts = host_network::hosts(&extra_hosts(task));
+        config.hosts = host_network::hosts(&extra);
     } else {
         config.resolv_conf = host.with(&overrides(task)).text();
-        config.hosts = hosts_text(task, config.effective_hostname(), endpoints);
+        config.hosts = hosts_text(&extra, config.effective_hostname(), endpoints);
     }
     config.spec.labels = container_labels(task);
     config
@@ -59,14 +62,14 @@ pub(super) fn overrides(task: &Task) -> Overrides {
     }
 }
 
-fn extra_hosts(task: &Task) -> Vec<HostEntry> {
-    let hosts = task.container.hosts.iter();
-    hosts
-        .map(|(name, address)| HostEntry { address: *address, names: vec![name.clone()] })
-        .collect()
+fn extra_hosts(task: &Task, assigned: &Assignments) -> Vec<HostEntry> {
+    let (fixed, names) = (task.container.hosts.iter().cloned(), &task.container.host_gateway);
+    let node = names.first().and_then(|_| AssignmentIndex::new(assigned).host_gateway(task));
+    let of_node = names.iter().filter_map(|name| Some((name.clone(), node?)));
+    fixed.chain(of_node).map(|(name, address)| HostEntry { address, names: vec![name] }).collect()
 }
 
-fn hosts_text(task: &Task, hostname: &str, endpoints: &[&EndpointItem]) -> String {
+fn hosts_text(extra: &[HostEntry], hostname: &str, endpoints: &[&EndpointItem]) -> String {
     // Other tasks cannot reach an address on the ingress network, which has no names.
     let own: Vec<_> = endpoints
         .iter()
@@ -75,7 +78,7 @@ fn hosts_text(task: &Task, hostname: &str, endpoints: &[&EndpointItem]) -> Strin
         .map(|address| HostEntry { address: *address, names: vec![hostname.to_owned()] })
         .collect();
     let v6 = own.iter().any(|entry| entry.address.is_ipv6());
-    hosts(&extra_hosts(task), &own, if v6 { Ipv6::Enabled } else { Ipv6::Disabled })
+    hosts(extra, &own, if v6 { Ipv6::Enabled } else { Ipv6::Disabled })
 }
 
 fn container_labels(task: &Task) -> BTreeMap<String, String> {

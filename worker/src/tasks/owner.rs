@@ -225,7 +225,7 @@ impl Owner for TaskOwner<'_> {
         })?;
         let claimed = context.volumes.claim_all(&task.container.mounts, &assigned).await;
         claimed.map_err(|error| Abort::failed(chain(&error)))?;
-        let config = make::config(task, image, &endpoints, &context.host.now());
+        let config = make::config(task, image, &endpoints, &assigned, &context.host.now());
         Ok(Launch { config: Some(config), secrets })
     }
 

@@ -9,15 +9,13 @@ use std::{
 
 use weft_dns::{
     files::upstreams_from_resolv_conf,
-    wire::{CLASS_IN, Rcode, flag, name, record, rtype, u16_at},
+    wire::{ANSWER_COUNT, CLASS_IN, Rcode, flag, name, record, rtype, u16_at},
 };
 
 use super::TIMEOUT;
 
 /// The container can write to its files, so only this much is read.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// Position of the number of answers in a message.
-const ANSWER_COUNT: usize = 6;
 /// Number of search domains that musl and older versions of glibc use.
 const SEARCH_MAX: usize = 6;
 

@@ -71,6 +71,7 @@ fn endpoint(network: NetworkId, addresses: &[&str], mac: u8, name: &str) -> Item
         names: vec![name.to_owned(), "web.1".to_owned()],
         visible: Visibility::Shown,
         silent: false,
+        starting: false,
         ports: vec![],
     })
 }
@@ -85,6 +86,7 @@ fn assignments(config: &mut ContainerConfig) -> Assignments {
     let names = ServiceNames { aliases: vec!["www".to_owned()], vips: vec![address("10.1.0.2")] };
     let service = ServiceItem {
         name: "web".to_owned(),
+        stack: None,
         endpoint_mode: EndpointMode::Vip,
         networks: BTreeMap::from([(OUTER, names)]),
     };

@@ -33,7 +33,7 @@ fn zones(synced: Synced) -> Zones {
         subnets,
         names,
         reverse,
-        shared: Default::default(),
+        ..NetworkNames::default()
     };
     let elsewhere =
         RemoteNameFilter::new(KEY, std::sync::Arc::new([remote_name_hash(&KEY, "hidden")].into()));

@@ -1,0 +1,126 @@
+//! DNS names of the members of cluster networks.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr},
+};
+
+use weft_dns::{NetworkNames, SharedNames, in_stack};
+use weft_model::{
+    NetworkId, Task,
+    assignments::{EndpointItem, NetworkItem, ServiceItem, Visibility},
+    spec::EndpointMode,
+    stack,
+};
+
+use super::AssignmentIndex;
+
+type Table = BTreeMap<String, Vec<IpAddr>>;
+
+impl AssignmentIndex<'_> {
+    /// Returns the names on a network. A name whose holders are all hidden is kept without
+    /// addresses, so that it is not forwarded to other servers.
+    pub(super) fn names(
+        &self,
+        id: NetworkId,
+        item: &NetworkItem,
+        services: SharedNames,
+    ) -> NetworkNames {
+        let (mut names, mut not_ready, mut starting) = (Table::new(), Table::new(), Table::new());
+        let mut reverse = BTreeMap::new();
+        for member in self.endpoints.values().filter(|member| member.network == id) {
+            let service = member.service.and_then(|id| self.service(id));
+            let shown = member.visible == Visibility::Shown;
+            let own = member.names.iter().map(|name| name.to_ascii_lowercase());
+            for name in own.chain(service.map(|it| slot_aliases(it, member)).unwrap_or_default()) {
+                if member.starting {
+                    not_ready.entry(name.clone()).or_default().extend(&member.addresses);
+                }
+                names.entry(name).or_default().extend(member.addresses.iter().filter(|_| shown));
+            }
+            if let Some(service) = service.filter(|_| member.starting) {
+                for name in task_lists(service, id) {
+                    let own = service.stack.as_ref().map(|stack| in_stack(stack, &name));
+                    for name in own.into_iter().chain([name]) {
+                        starting.entry(name).or_default().extend(&member.addresses);
+                    }
+                }
+            }
+            if let Some(name) = member.names.first().filter(|_| shown || member.starting) {
+                let full = format!("{name}.{}", item.name);
+                reverse.extend(member.addresses.iter().map(|address| (*address, full.clone())));
+            }
+        }
+        // A slot's name stays with the task that serves until its successor does.
+        for (name, addresses) in not_ready {
+            if let Some(ready) = names.get_mut(&name).filter(|ready| ready.is_empty()) {
+                *ready = addresses;
+            }
+        }
+        NetworkNames {
+            key: id.to_string(),
+            name: item.name.clone(),
+            subnets: item.subnets.iter().map(|(cidr, _)| *cidr).collect(),
+            names,
+            starting,
+            reverse,
+            shared: services,
+        }
+    }
+
+    /// Returns the address at which a task reaches the node that it runs on.
+    pub(crate) fn host_gateway(&self, task: &Task) -> Option<IpAddr> {
+        if task.container.host_network {
+            return Some(Ipv4Addr::LOCALHOST.into());
+        }
+        let networks = task.attachments.iter().filter_map(|id| self.member(*id));
+        let mut routed = networks.filter(|(_, it)| it.segment.is_none() && !it.internal);
+        routed.find_map(|(member, network)| match &network.ingress {
+            Some(gateways) => gateways.get(&member.node)?.addresses.first().copied(),
+            None => network.subnets.first().map(|(_, gateway)| *gateway),
+        })
+    }
+
+    /// Returns the stack of a task. Its own label still tells when its service has been removed.
+    pub(super) fn stack_of(&self, task: &Task) -> Option<String> {
+        let of_service = self.service(task.service).and_then(|service| service.stack.clone());
+        of_service.or_else(|| stack::name(&task.container.labels).map(str::to_owned))
+    }
+
+    /// Returns the names that lead a task to its starting peers. A task that runs has none: it may
+    /// use the same names to spread requests.
+    pub(super) fn peer_names(&self, task: &Task) -> BTreeSet<String> {
+        let service = self.service(task.service).filter(|_| task.is_starting());
+        let lists = |it| task.networks.iter().flat_map(move |usage| task_lists(it, usage.network));
+        service.into_iter().flat_map(lists).collect()
+    }
+}
+
+fn aliases(service: &ServiceItem, network: NetworkId) -> impl Iterator<Item = &String> {
+    service.networks.get(&network).into_iter().flat_map(|names| &names.aliases)
+}
+
+/// Returns the names that are answered with the addresses of a service's tasks.
+fn task_lists(service: &ServiceItem, network: NetworkId) -> impl Iterator<Item = String> {
+    let names = std::iter::once(&service.name).chain(aliases(service, network));
+    names.map(|name| name.to_ascii_lowercase()).flat_map(|name| {
+        let list = format!("tasks.{name}");
+        (service.endpoint_mode == EndpointMode::Dnsrr).then_some(name).into_iter().chain([list])
+    })
+}
+
+/// Returns `1.db` and `db.1` for a task of a service with the alias `db`. Those of a stack exist
+/// only inside it, because every stack may have a `db`.
+fn slot_aliases(service: &ServiceItem, task: &EndpointItem) -> Vec<String> {
+    let mut names = task.names.iter();
+    let slot = names.rfind(|name| name.split_once('.').is_some_and(|(_, of)| of == service.name));
+    let Some((slot, _)) = slot.and_then(|name| name.split_once('.')) else { return Vec::new() };
+    let labels =
+        aliases(service, task.network).filter(|it| !it.contains('.') && **it != service.name);
+    let names = labels.flat_map(|alias| [format!("{slot}.{alias}"), format!("{alias}.{slot}")]);
+    let key = |name: String| match &service.stack {
+        Some(stack) => in_stack(stack, &name),
+        None => name.to_ascii_lowercase(),
+    };
+    names.map(key).collect()
+}
