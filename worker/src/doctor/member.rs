@@ -382,7 +382,7 @@ fn dropped(peer: &TunnelPeer) -> Option<Finding> {
             format!("packets of the link with node {} were dropped", peer.hostname),
             format!("since the start of the link: {}", counts(&bad)),
             format!(
-                "on {}: weft doctor; a container there may use addresses that are not its own",
+                "nothing if the counts stay the same, as after an outage; else on {}: weft doctor",
                 peer.hostname
             ),
         )
