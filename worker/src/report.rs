@@ -98,6 +98,13 @@ mod tests {
     }
 
     #[test]
+    fn long_texts_are_truncated() {
+        let reports = ReportQueue::default();
+        reports.note(TaskReport { error: "é".repeat(100_000), ..report(1, TaskState::Failed) });
+        assert_eq!(reports.since(0).0[0].error, "é".repeat(TEXT_MAX));
+    }
+
+    #[test]
     fn newest_report_of_each_task_is_returned_until_removed() {
         let reports = ReportQueue::default();
         reports.note(report(1, TaskState::Preparing));

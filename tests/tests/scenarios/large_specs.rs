@@ -48,6 +48,10 @@ fn limits_apply_after_templates_are_expanded() {
     let large = format!("{{{{$a := printf \"%1000s\" .Task.Slot}}}}{doubling}{{{{$a}}}}");
     let limit = "after templates are expanded";
     create(&lab, &format!("X={large}"), "--name all", "true").refused(1, &[limit, "hint: "]);
+    let loops =
+        r#"{{$a := split (printf "%400s" .Task.Slot) ""}}{{range $a}}{{range $a}}{{end}}{{end}}"#;
+    let slow: String = (0..10).map(|n| format!("V{n}={loops}\n")).collect();
+    create(&lab, &slow, "--name slow", "true").refused(1, &["steps"]);
 
     let second = format!("X={{{{if eq .Task.Slot \"2\"}}}}{large}{{{{end}}}}");
     create(&lab, &second, "--name one --replicas 2 --restart-condition none", "sleep 1000000").ok();
