@@ -1,6 +1,9 @@
 //! Managers that were demoted or removed still have their certificates.
 
-use std::io::{BufRead as _, BufReader};
+use std::{
+    io::{BufRead as _, BufReader},
+    process::Stdio,
+};
 
 use weft_tests::{Lab, TIMEOUT, eventually};
 
@@ -25,7 +28,8 @@ fn former_manager_has_no_access_to_a_worker() {
 
     let argv = demoted.weft_argv(&["--node", "n4", "exec", "c", "sh", "-c", "echo; sleep 1000000"]);
     let mut command = demoted.command(&argv.iter().map(String::as_str).collect::<Vec<_>>());
-    let mut open = command.stdout(std::process::Stdio::piped()).spawn().expect("weft starts");
+    command.stderr(Stdio::null());
+    let mut open = command.stdout(Stdio::piped()).spawn().expect("weft starts");
     let mut output = BufReader::new(open.stdout.take().expect("a pipe"));
     output.read_line(&mut String::new()).expect("the command runs");
     weft(&lab, "node demote n2").ok();
