@@ -4,13 +4,12 @@ use tonic::Status;
 use weft_client::commands::reach::{has_no_cluster, is_not_manager};
 use weft_proto::convert::details::{field_of, object_of, reason_of};
 
-pub const NOT_A_MANAGER: &str = "This node is not a swarm manager";
 pub const NO_TOKEN: &str = "A valid join token is necessary to join this cluster";
 
 /// Returns what Docker says in place of a status, if that differs from its message.
 pub fn of(status: &Status) -> Option<String> {
     if has_no_cluster(status) || is_not_manager(status) {
-        return Some(NOT_A_MANAGER.to_owned());
+        return Some("This node is not a swarm manager.".to_owned());
     }
     let words = match reason_of(status)?.as_str() {
         "LOCKED" => "Swarm is encrypted and needs to be unlocked before it can be used",
@@ -18,7 +17,7 @@ pub fn of(status: &Status) -> Option<String> {
         "INVALID_UNLOCK_KEY" => "invalid key",
         "INVALID_TOKEN" => NO_TOKEN,
         "OTHER_ROOT" => "remote CA does not match fingerprint",
-        "ALREADY_A_MEMBER" => "This node is already part of a swarm",
+        "ALREADY_A_MEMBER" => "This node is already part of a swarm.",
         "NO_QUORUM" => {
             "The swarm does not have a leader. Make sure more than half of the managers are online."
         }

@@ -25,7 +25,7 @@ gives 1 '*join token is necessary*' docker swarm join 10.99.0.1:2377
 gives 1 '*not part of a swarm*' docker swarm leave
 docker swarm init --advertise-addr 10.99.0.1 --default-addr-pool 10.20.0.0/16 --dispatcher-heartbeat 11s
 prints '*Swarm: active/manager*' api GET /_ping
-gives 1 '*already part of a swarm*' docker swarm init
+gives 1 '*already part of a swarm.*' docker swarm init
 prints '* 400 *swarm is not locked*' api POST /swarm/unlock '{"UnlockKey": "a"}'
 gives 1 '*minimum certificate expiry time*' docker swarm update --cert-expiry 15m
 node=$(docker node ls -q)
