@@ -10,6 +10,9 @@ use weft_model::{Command, Node, NodeId, State, object::NodeState};
 
 use super::stopped::{STOPPED, has_members, mark};
 
+/// The message is stored, so it names no time; that follows from the node's `since`.
+const NO_HEARTBEAT: &str = "no heartbeat";
+
 /// Liveness data of one leader.
 #[derive(Clone, Debug)]
 pub struct Liveness {
@@ -100,10 +103,9 @@ impl Liveness {
         let known = if on_the_way { known + self.silent } else { known };
         let last = heard.map_or(known, |heard| heard.max(known));
         let away = now.saturating_duration_since(last);
-        let words = |limit: Duration| format!("no heartbeat for {} s", limit.as_secs_f32());
         if away >= self.down {
-            let why = if node.is_stopped() { STOPPED.to_owned() } else { words(self.down) };
-            return (Some((NodeState::Down, why)), None);
+            let why = if node.is_stopped() { STOPPED } else { NO_HEARTBEAT };
+            return (Some((NodeState::Down, why.to_owned())), None);
         }
         let until = Some(last + if away >= self.silent { self.down } else { self.silent });
         let silent = match node.state {
@@ -111,6 +113,6 @@ impl Liveness {
             // Only a heartbeat makes a node ready again.
             NodeState::Down => false,
         };
-        (silent.then(|| (NodeState::Silent, words(self.silent))), until)
+        (silent.then(|| (NodeState::Silent, NO_HEARTBEAT.to_owned())), until)
     }
 }

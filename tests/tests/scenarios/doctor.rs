@@ -229,7 +229,7 @@ fn wrong_clock_and_failed_task_are_reported_on_their_node() {
     let create =
         [&["service", "create", "-d", "--name", "bad"][..], &fails, &[&image, "false"]].concat();
     lab.host(1).weft(&create).ok();
-    reports(lab.host(1), "problem tasks: bad.1 failed ");
+    reports(lab.host(1), "problem tasks: service bad: bad.1 failed: task: non-zero exit (1)");
     let (elsewhere, _) = faults(lab.host(2));
     assert!(!elsewhere.iter().any(|line| line.contains("tasks:")), "{elsewhere:?}");
 }
