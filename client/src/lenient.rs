@@ -17,8 +17,8 @@ pub fn spread(descriptor: &str) -> Result<String, String> {
 /// Removes the log options with a value that Weft refuses. Returns each setting that has no effect,
 /// with the reason: an option by its key, the driver as `None`.
 pub fn log(log: &mut v1::LogConfig) -> Vec<(Option<String>, String)> {
-    let v1::LogConfig { mut driver, mut options } = log.clone();
-    let unused = UnusedLog::take(&mut driver, &mut options);
+    let (unused, mut options) = (UnusedLog::among(&log.driver, &log.options), log.options.clone());
+    options.retain(|key, _| !unused.options.contains_key(key));
     if !unused.driver.is_empty() {
         let why = "Weft lacks this driver, so the logs stay on the nodes; to send them to a server, \
                    use journald and forward the journal";

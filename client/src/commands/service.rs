@@ -1,7 +1,8 @@
 //! `weft service ...`
 
 use tonic::Code;
-use weft_proto::{convert::unused_log, v1, well_known::FieldMask};
+use weft_model::spec::UnusedLog;
+use weft_proto::{v1, well_known::FieldMask};
 
 use super::{
     Context,
@@ -90,7 +91,9 @@ async fn create(
 
 /// Names the log settings that have no effect.
 fn warn_of_unused(spec: &v1::ServiceSpec, context: &mut Context<'_>) -> Result<(), CliError> {
-    unused_log::of(spec).warnings().iter().try_for_each(|warning| files::warn(warning, context))
+    let logs = spec.container.iter().flat_map(|container| &container.log);
+    logs.flat_map(|log| UnusedLog::among(&log.driver, &log.options).warnings())
+        .try_for_each(|warning| files::warn(&warning, context))
 }
 
 /// Waits until the service has converged, unless `--detach` is given.

@@ -111,6 +111,11 @@ fn size(text: &str) -> Option<u64> {
     (bytes >= 1.0).then_some(bytes as u64)
 }
 
+/// Returns whether Weft's drivers accept an option and do nothing with it.
+pub(super) fn is_ignored(option: &str) -> bool {
+    IGNORED.contains(&option)
+}
+
 fn files(text: &str) -> Option<usize> {
     text.parse().ok().filter(|count| (1..=FILES_MAX).contains(count))
 }

@@ -33,6 +33,14 @@ impl UnusedLog {
         Self { driver: String::new(), options: unknown }
     }
 
+    /// Returns all given settings without effect, including the options that containers accept.
+    pub fn among(driver: &str, options: &BTreeMap<String, String>) -> Self {
+        let (mut driver, mut options) = (driver.to_owned(), options.clone());
+        let mut unused = Self::take(&mut driver, &mut options);
+        unused.options.extend(options.into_iter().filter(|(key, _)| super::log::is_ignored(key)));
+        unused
+    }
+
     /// Returns whether Weft's own drivers take an option of this name.
     pub fn is_known_option(key: &str) -> bool {
         // Every option takes this value.

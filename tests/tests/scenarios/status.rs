@@ -59,10 +59,12 @@ fn failing_update_and_lost_node_are_shown() {
     let counts = "weft service ls --format '{{.Name}}={{.Replicas}}'";
     shows(&lab, 1, counts, &["db=0/1", "each=1/1", "web=2/2"]);
     shows(&lab, 1, "weft service ps db", &["Orphaned", "its node n2 is down"]);
-    let wanted = sh("weft service ps -f desired-state=running db web each");
-    assert!(!wanted.ok().contains("Orphaned"), "{wanted}");
+    let wanted = sh("weft service ps -f desired-state=running --format '{{.Node}}' db web each");
+    assert!(!wanted.ok().contains("n2"), "{wanted}");
     sh("weft exec db true").refused(125, &["node n2", "down"]);
     shows(&lab, 1, "weft top", &["node n2 is down for", "problem: service db"]);
+    let updated = sh("weft service update --env-add A=1 each");
+    assert!(updated.code == 0 && updated.stderr.contains("not updated on n2 (down)"), "{updated}");
     lab.heal();
     shows(&lab, 1, counts, &["db=1/1", "each=2/2", "web=2/2"]);
 }
@@ -112,6 +114,9 @@ fn deployment_names_what_it_ignores_and_undoes() {
     let changed = sh("weft service update --log-driver fluentd app_db");
     assert!(changed.stderr.contains("log driver fluentd has no effect"), "{changed}");
     assert_eq!(sh("weft service ps -q app_db").ok(), before);
+    let options = "--log-driver local --log-opt mode=non-blocking --log-opt shade=blue";
+    let plan = sh(&format!("weft service update --plan {options} app_db"));
+    assert_eq!(plan.stderr.matches("has no effect").count(), 2, "{plan}");
     sh("weft service update --log-driver local --log-opt max-size=big app_db").refused(1, &["10m"]);
     sh("weft service update -d --limit-memory 64m --mount-add type=tmpfs,dst=/t app_db").ok();
     let pretty = ["Memory:\t64MiB", "Target:\t/t", "Networks:\tapp_default", "Name:\t\tfluentd"];
