@@ -85,6 +85,12 @@ impl State {
         if proposal.commands.iter().any(places_by_engine_label) {
             return Some((ENGINE_LABELS, "a constraint on engine.labels".to_owned()));
         }
+        let named =
+            schema::needs(&proposal.commands).map(|(level, part)| (level, part.to_string()));
+        // The checks below find level 1, and must not hide a higher one.
+        if named.as_ref().is_some_and(|(level, _)| *level > 1) {
+            return named;
+        }
         let rotates = |command: &Command| matches!(command, Command::RotateRoot { .. });
         if proposal.commands.iter().any(rotates) {
             return Some((ROOT_ROTATION, "a rotation of the root certificate".to_owned()));
@@ -96,8 +102,6 @@ impl State {
             let what = "the demotion of one of several unreachable managers";
             return Some((DEMOTION_OF_UNREACHABLE, what.to_owned()));
         }
-        let named =
-            schema::needs(&proposal.commands).map(|(level, part)| (level, part.to_string()));
         let outside = || {
             let used = proposal.commands.iter().any(|command| self.leaves_range(command));
             used.then(|| (ADDRESSES_OUTSIDE_RANGE, "an address outside of --ip-range".to_owned()))

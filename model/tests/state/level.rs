@@ -116,3 +116,20 @@ fn a_transaction_needs_the_new_level_and_applies_all_or_nothing() {
     state.apply(4, &proposal).into_result().unwrap();
     assert_eq!(state.services().count(), 1);
 }
+
+#[test]
+fn secret_does_not_hide_a_newer_feature_in_the_same_proposal() {
+    use weft_model::secret::{SecretKind, SecretSpec};
+    let spec = SecretSpec {
+        kind: SecretKind::Secret,
+        name: "key".into(),
+        labels: [].into(),
+        template: false,
+    };
+    let id = weft_model::SecretId::from_bytes([1; 32]);
+    let commands = vec![
+        Command::CreateSecret { id, spec, data: vec![1].into() },
+        Command::UnbindVolume { name: "data".into(), forget: [].into() },
+    ];
+    assert!(with("0.2.0").raise_for(&Proposal { commands, ..Proposal::default() }).is_err());
+}
