@@ -173,12 +173,12 @@ impl<D: Dial> Session<D> {
     }
 
     async fn serve(&mut self, manager: SocketAddr, mut pipe: Pipe) -> Result<(), Ended> {
-        let hello = Hello {
+        let mut hello = Hello {
             description: self.description.borrow_and_update().clone(),
             boot_id: self.boot.clone(),
             raft_incarnation: self.raft_incarnation.borrow_and_update().clone(),
         };
-        send(&pipe, FromWorker::Hello(hello)).await?;
+        send(&pipe, FromWorker::Hello(hello.clone())).await?;
         let mut reports = self.reports.changes();
         let mut acks = AckTracker::default();
         let mut sent = SentReports::default();
@@ -203,8 +203,15 @@ impl<D: Dial> Session<D> {
                 _ = reports.changed() => self.send_reports(&pipe, &mut sent).await?,
                 _ = self.end.changed() => self.send_tunnel_report(&pipe).await?,
                 _ = self.reconcile_status.changed() => {}
-                // The node's description has changed, and is sent with the next session.
-                _ = self.description.changed() => return Ok(()),
+                changed = self.description.changed() => {
+                    let next = self.description.borrow_and_update().clone();
+                    hello.description.volumes.clone_from(&next.volumes);
+                    // Volumes change too often for a new session, which any other change needs.
+                    if changed.is_err() || hello.description != next {
+                        return Ok(());
+                    }
+                    send(&pipe, FromWorker::Hello(hello.clone())).await?;
+                }
                 _ = self.raft_incarnation.changed() => return Ok(()),
             }
             let applied = self.reconcile_status.borrow_and_update().revision;
