@@ -2,6 +2,7 @@
 
 mod policies;
 mod replacing;
+mod volumes;
 mod world;
 
 use std::{sync::Arc, time::Duration};

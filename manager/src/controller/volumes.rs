@@ -11,7 +11,6 @@ use super::draft::Draft;
 use crate::volumes::{
     BINDINGS, Use, all_uses, has_started, needs_binding, used_by_any_on, used_on, uses,
 };
-#[allow(unused_imports)]
 pub(super) use crate::volumes::{Home, home, is_exclusive};
 
 /// Binds the volumes of a task to the node that it is about to be assigned to.

@@ -1,0 +1,258 @@
+//! Tests of the bindings of volumes.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use weft_model::{
+    Command, ServiceId, TaskState,
+    command::{Force, TaskReport},
+    object::{NodeState, VolumeStage},
+    schema,
+    spec::{Access, Availability, ContainerSpec, Mode, Mount, ServiceSpec, VolumeScope},
+};
+
+use super::world::World;
+use crate::fixtures::node_id;
+
+fn world(nodes: u8) -> World {
+    World::new(nodes, "10.0.0.0/24")
+}
+
+fn volume(name: &str) -> Mount {
+    Mount::Volume {
+        name: name.to_owned(),
+        target: format!("/{name}"),
+        access: Access::ReadWrite,
+        nocopy: false,
+        options: [].into(),
+        labels: [].into(),
+        driver: String::new(),
+        scope: VolumeScope::Cluster,
+    }
+}
+
+fn with_data(spec: &mut ServiceSpec) {
+    spec.container.mounts.push(volume("data"));
+}
+
+fn on(number: u8) -> impl FnOnce(&mut ServiceSpec) {
+    move |spec| {
+        spec.placement.constraints = vec![format!("node.hostname==n{number}").parse().unwrap()]
+    }
+}
+
+/// Creates a service besides `web`.
+fn other(world: &mut World, number: u8, replicas: u32, change: impl FnOnce(&mut ServiceSpec)) {
+    let container = ContainerSpec::new("rootfs:/x", &["sh"]);
+    let mut spec = ServiceSpec::replicated(&format!("s{number}"), replicas, container);
+    change(&mut spec);
+    let id = ServiceId::from_bytes([number; 32]);
+    world.apply(Command::CreateService { id, spec: Arc::new(spec), vips: [].into() });
+}
+
+fn report_copy(world: &mut World, number: u8, name: &str, generation: u64) {
+    world.describe(number, |node| {
+        node.volumes.filled.insert(name.to_owned(), generation);
+    });
+}
+
+fn bindings(world: &World) -> Vec<String> {
+    world.state.bindings().map(|it| format!("{} {}", it.name, it.hostname)).collect()
+}
+
+#[track_caller]
+fn assert_pending(world: &World, expected: &str) {
+    let reasons: Vec<_> = world.live().iter().filter_map(|task| task.stuck.clone()).collect();
+    assert!(reasons.iter().any(|it| it.reason.contains(expected)), "{reasons:?}");
+}
+
+#[test]
+fn only_volumes_with_one_place_for_their_data_are_bound() {
+    type Change = fn(&mut Mount);
+    let keep: Change = |_| {};
+    let cache: Change = |mount| {
+        let Mount::Volume { scope, .. } = mount else { return };
+        *scope = VolumeScope::Node;
+    };
+    let nfs: Change = |mount| {
+        let Mount::Volume { options, .. } = mount else { return };
+        options.insert("type".into(), "nfs".into());
+    };
+    let replicas = |replicas| Mode::Replicated { replicas };
+    for (name, mode, change, expected) in [
+        ("data", replicas(1), keep, &["data n1"][..]),
+        ("{{.Service.Name}}-data", replicas(1), keep, &["web-data n1"]),
+        ("data{{.Task.Slot}}", replicas(2), keep, &["data1 n1", "data2 n2"]),
+        ("data", replicas(2), keep, &[]),
+        ("data", Mode::Global, keep, &[]),
+        ("data-{{.Node.Hostname}}", replicas(1), keep, &[]),
+        ("{{.Task.Name}}", replicas(1), keep, &[]),
+        ("", replicas(1), keep, &[]),
+        ("data", replicas(1), cache, &[]),
+        ("data", replicas(1), nfs, &[]),
+    ] {
+        let (mut world, mut mount) = (world(2), volume(name));
+        change(&mut mount);
+        world.web(1, |spec| (spec.mode, spec.container.mounts) = (mode, vec![mount]));
+        world.settle();
+        assert_eq!(bindings(&world), expected, "{name} {mode:?}");
+        assert!(world.state.bindings().all(|it| it.mark.stage == VolumeStage::Marked));
+    }
+}
+
+#[test]
+fn services_that_share_a_volume_run_on_its_node() {
+    let mut world = world(3);
+    // The replicas are placed first, before the volume has a binding.
+    other(&mut world, 1, 3, with_data);
+    world.web(1, with_data);
+    world.settle();
+    world.update(|spec| spec.mode = Mode::Replicated { replicas: 2 });
+    world.settle();
+    assert_eq!([1, 2, 3].map(|number| world.running_on(number)), [5, 0, 0]);
+}
+
+#[test]
+fn task_that_never_created_its_volume_pins_nothing() {
+    for node_dies in [true, false] {
+        let mut world = world(2);
+        world.web(1, with_data);
+        world.run_controllers();
+        assert_eq!(bindings(&world), ["data n1"]);
+        if node_dies {
+            world.set_node(1, NodeState::Down);
+        } else {
+            let task = world.live()[0].id;
+            let report = TaskReport {
+                task,
+                state: TaskState::Failed,
+                message: String::new(),
+                error: "no such image".into(),
+                exit_code: None,
+                pid: 0,
+                released: true,
+                unhealthy: false,
+                prepared: false,
+            };
+            world.apply(Command::Report { node: node_id(1), reports: vec![report] });
+            world.update(on(2));
+        }
+        world.finish();
+        assert_eq!((bindings(&world), world.running_on(2)), (vec!["data n2".to_owned()], 1));
+        assert!(world.live().iter().all(|task| task.is_ready() && task.node == Some(node_id(2))));
+    }
+}
+
+#[test]
+fn task_goes_to_the_only_copy_and_waits_among_several() {
+    let mut world = world(3);
+    report_copy(&mut world, 3, "data", 0);
+    world.web(1, with_data);
+    world.settle();
+    assert_eq!(bindings(&world), ["data n3"]);
+
+    let mut world = self::world(3);
+    [2, 3].into_iter().for_each(|number| report_copy(&mut world, number, "data", 0));
+    world.web(1, with_data);
+    world.settle();
+    assert_pending(&world, "volume data has data on several nodes: n2, n3");
+    world.update(on(2));
+    world.finish();
+    assert_eq!(bindings(&world), ["data n2"]);
+}
+
+#[test]
+fn volume_that_a_node_created_with_options_is_not_bound() {
+    let mut world = world(2);
+    world.web(1, with_data);
+    world.settle();
+    world.describe(1, |node| node.volumes.mounted = [("data".to_owned(), 1)].into());
+    world.settle();
+    world.set_node(1, NodeState::Down);
+    world.settle();
+    assert_eq!((bindings(&world).len(), world.running_on(2)), (0, 1));
+}
+
+#[test]
+fn task_stays_during_an_upgrade_and_its_volume_is_bound_afterwards() {
+    let mut world = world(2);
+    world.describe(1, |node| node.engine_version = "0.2.0".into());
+    world.change_node(1, |spec| spec.availability = Availability::Pause);
+    world.web(1, with_data);
+    world.settle();
+    world.change_node(1, |spec| spec.availability = Availability::Active);
+    world.set_node(2, NodeState::Down);
+    world.settle();
+    assert_eq!((bindings(&world).len(), world.running_on(1)), (0, 0));
+
+    world.set_node(2, NodeState::Ready);
+    // An earlier release has left a copy behind.
+    report_copy(&mut world, 1, "data", 0);
+    world.describe(1, |node| node.engine_version = schema::VERSION.into());
+    world.settle();
+    assert_eq!(bindings(&world), ["data n2"]);
+    let stage = |world: &World| world.state.binding("data").unwrap().mark.stage;
+    assert_eq!(stage(&world), VolumeStage::Adopted);
+    world.update(|spec| spec.force_update += 1);
+    world.finish();
+    assert_eq!((stage(&world), world.running_on(2)), (VolumeStage::Marked, 1));
+}
+
+#[test]
+fn services_keep_the_copies_that_they_used_before_an_upgrade() {
+    let mut world = world(2);
+    world.describe(1, |node| node.engine_version = "0.2.0".into());
+    other(&mut world, 1, 1, with_data);
+    world.web(1, with_data);
+    world.settle();
+    let before = world.live();
+    assert_ne!(before[0].node, before[1].node);
+    world.describe(1, |node| node.engine_version = schema::VERSION.into());
+    world.update(|spec| spec.force_update += 1);
+    world.finish();
+    let places = |tasks: Vec<Arc<weft_model::Task>>| {
+        tasks.iter().map(|task| (task.service, task.node)).collect::<BTreeSet<_>>()
+    };
+    assert_eq!((bindings(&world).len(), places(world.live())), (0, places(before)));
+}
+
+#[test]
+fn binding_follows_its_volume_to_a_node_that_has_joined_again() {
+    let mut world = world(3);
+    report_copy(&mut world, 2, "data", 0);
+    world.web(1, with_data);
+    world.settle();
+    let generation = world.state.binding("data").unwrap().mark.generation;
+    world.apply(Command::RemoveNode { id: node_id(2), force: Force::Yes });
+    report_copy(&mut world, 1, "data", generation - 1);
+    world.settle();
+    assert_pending(&world, "volume data is on n2, which was removed");
+    report_copy(&mut world, 3, "data", generation);
+    world.settle();
+    assert_eq!((bindings(&world), world.running_on(3)), (vec!["data n3".to_owned()], 1));
+}
+
+#[test]
+fn binding_from_a_backup_yields_to_a_newer_copy() {
+    let mut world = world(2);
+    world.web(1, with_data);
+    world.settle();
+    let generation = world.state.binding("data").unwrap().mark.generation;
+    report_copy(&mut world, 2, "data", generation + 1);
+    let task = world.live().remove(0);
+    world.report(node_id(1), &task, TaskState::Failed);
+    world.finish();
+    assert_pending(&world, "volume data is bound to n1, but n2 has a newer copy");
+}
+
+#[test]
+fn volumes_on_different_nodes_keep_a_task_pending() {
+    let mut world = world(2);
+    report_copy(&mut world, 1, "data", 0);
+    report_copy(&mut world, 2, "logs", 0);
+    world.web(1, |spec| spec.container.mounts = vec![volume("data"), volume("logs")]);
+    world.settle();
+    assert_pending(&world, "volume data is on n1, but logs is on n2");
+    world.apply(Command::UnbindVolume { name: "logs".into(), forget: [node_id(2)].into() });
+    world.settle();
+    assert_eq!(bindings(&world), ["data n1", "logs n1"]);
+}
