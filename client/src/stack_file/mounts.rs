@@ -40,15 +40,17 @@ impl Converter<'_> {
                 mount.volume_scope = scope.unwrap_or_default();
             }
             if !self.is_external(volume) {
-                self.define_volume(&mut mount, volume);
+                self.define_volume(&mut mount, volume)?;
             }
         }
         Ok(mount)
     }
 
-    fn define_volume(&self, mount: &mut v1::Mount, volume: &Node) {
+    fn define_volume(&self, mount: &mut v1::Mount, volume: &Node) -> Result<()> {
         mount.volume_labels.extend(self.labels(volume));
-        mount.volume_driver = values::mount::plugin(volume.text_of("driver"));
+        mount.volume_driver =
+            volume.parse_key("driver", values::mount::plugin)?.unwrap_or_default();
         mount.volume_options = pairs(volume, "driver_opts");
+        Ok(())
     }
 }

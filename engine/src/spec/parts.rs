@@ -41,7 +41,8 @@ pub fn mount(fields: &mut Fields<'_>) -> v1::Mount {
             mount.volume_nocopy = volume.get("NoCopy");
             mount.volume_labels = volume.get("Labels");
             mount.volume_options = volume.within("DriverConfig", |driver| {
-                mount.volume_driver = values::mount::plugin(&driver.text("Name"));
+                mount.volume_driver =
+                    driver.parsed("Name", values::mount::plugin).unwrap_or_default();
                 driver.get("Options")
             });
         }),

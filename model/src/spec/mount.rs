@@ -154,11 +154,7 @@ impl Mount {
         if bad(target) || target == "/" {
             return Err(Invalid::new("--mount target", target, "must be an absolute path below /"));
         }
-        if let Some(driver) = self.missing_driver()
-            && (driver.len() > VOLUME_NAME_MAX || !driver.bytes().all(|it| it.is_ascii_graphic()))
-        {
-            return Err(Invalid::new("--mount volume-driver", driver, "is not a driver's name"));
-        }
+        self.missing_driver().map_or(Ok(()), check_volume_driver)?;
         match self {
             Self::Bind { source, .. } if bad(source) => {
                 Err(Invalid::new("--mount source", source, "must be an absolute path"))
@@ -192,6 +188,15 @@ pub fn check_volume_name(name: &str) -> Result<(), Invalid> {
     }
     let reason = "must be 2 to 255 letters, digits, \"_\", \".\" and \"-\", and begin with a letter or digit";
     Err(Invalid::new("volume name", name, reason).hint("use an absolute path to mount a directory"))
+}
+
+/// # Errors
+/// If the text cannot be the name of a volume plugin.
+pub fn check_volume_driver(name: &str) -> Result<(), Invalid> {
+    if name.len() <= VOLUME_NAME_MAX && name.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Ok(());
+    }
+    Err(Invalid::new("volume driver", name, "must be at most 255 ASCII characters, without spaces"))
 }
 
 impl Ulimit {

@@ -85,8 +85,10 @@ impl State {
     pub(super) fn unbind_volume(&mut self, name: &str, forget: &BTreeSet<NodeId>) -> Applied {
         self.bindings.remove_mut(name);
         let earlier = self.forgotten.get(name).into_iter().flat_map(|nodes| nodes.iter());
-        let members = earlier.chain(forget).filter(|node| self.node(**node).is_some());
-        let nodes = members.copied().collect();
+        // The old tasks of a removed node still tell that it had the volume.
+        let is_known =
+            |node: &NodeId| self.node(*node).is_some() || self.tasks_on(*node).next().is_some();
+        let nodes = earlier.chain(forget).copied().filter(is_known).collect();
         self.set_forgotten(name, nodes);
         Applied::of(name)
     }

@@ -72,7 +72,8 @@ fn binding_outlives_its_service_and_ends_with_its_volume() {
     remove_service(&lab, "db").ok();
     sh("weft --node n2 volume rm data").ok();
     assert_eq!(sh(BINDINGS).ok(), "");
-    let events = "weft events --since 1h --until 0s -f type=volume --format '{{.Action}} {{.ID}}'";
+    let events =
+        "weft events --since 1h --until 0s -f type=volume --format '{{.Action}} {{.Actor.ID}}'";
     shows(&lab, events, "bind data\nunbind data");
     create_db(&lab, "").ok();
     assert_eq!(sh(BINDINGS).ok(), "data n1 db");

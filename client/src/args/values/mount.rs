@@ -2,7 +2,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use weft_model::spec::{cdi_name, check_volume_name};
+use weft_model::spec::{cdi_name, check_volume_driver, check_volume_name};
 use weft_proto::v1;
 
 use super::{boolean, bytes, label, option};
@@ -67,7 +67,7 @@ pub fn mount(text: &str) -> Result<v1::Mount, String> {
             "volume-nocopy" => mount.volume_nocopy = boolean(value)?,
             "volume-label" => mount.volume_labels.extend([label(value)?]),
             "volume-opt" => mount.volume_options.extend([option(value)?]),
-            "volume-driver" => mount.volume_driver = plugin(value),
+            "volume-driver" => mount.volume_driver = plugin(value)?,
             "scope" => {
                 mount.volume_scope = scope(value)?;
                 of_volume = Some(key.to_owned());
@@ -139,8 +139,9 @@ fn volume_name(name: &str) -> Result<String, String> {
 }
 
 /// Returns the driver of a volume as in a spec, where `local` is left out.
-pub fn plugin(name: &str) -> String {
-    if name == "local" { String::new() } else { name.to_owned() }
+pub fn plugin(name: &str) -> Result<String, String> {
+    check_volume_driver(name).map_err(|error| error.to_string())?;
+    Ok(if name == "local" { String::new() } else { name.to_owned() })
 }
 
 /// Parses the scope of a volume, and returns it as in a spec, where the default is left out.

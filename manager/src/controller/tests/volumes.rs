@@ -256,3 +256,16 @@ fn volumes_on_different_nodes_keep_a_task_pending() {
     world.settle();
     assert_eq!(bindings(&world), ["data n1", "logs n1"]);
 }
+
+#[test]
+fn task_starts_elsewhere_once_the_volume_of_a_removed_node_is_forgotten() {
+    let mut world = world(2);
+    report_copy(&mut world, 2, "data", 0);
+    world.web(1, with_data);
+    world.settle();
+    world.apply(Command::RemoveNode { id: node_id(2), force: Force::Yes });
+    world.settle();
+    world.apply(Command::UnbindVolume { name: "data".into(), forget: [node_id(2)].into() });
+    world.finish();
+    assert_eq!((bindings(&world), world.running_on(1)), (vec!["data n1".to_owned()], 1));
+}
