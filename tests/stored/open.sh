@@ -1,10 +1,12 @@
 #!/bin/bash
-# Starts two hosts with the state directories that a release has left, and prints what their commands show.
-# In a network, mount and process namespace of its own: open.sh DIRECTORY WEFT
+# Starts two hosts with the state directories that a release has left. For each file in DIRECTORY/shown, writes what the
+# same command shows with WEFT to OUTPUT/shown. If the release has a backup, a third host restores it for OUTPUT/restored.
+# In a network, mount and process namespace of its own: open.sh DIRECTORY WEFT OUTPUT
 set -euo pipefail
-stored=$1 weft=$2
+stored=$1 weft=$2 output=$3
 PATH=$(dirname "$weft"):$PATH
 
+# The root directory of the containers of 0.1.0.
 image() {
   local root=/srv/weft-stored-image name
   mkdir -p $root/{bin,etc,tmp,proc,sys,dev,www}
@@ -17,52 +19,90 @@ image() {
   echo stored >$root/www/index.html
 }
 
-ip link set lo up
-ip link add switch type bridge
-ip link set switch up
-mount -t tmpfs none /srv
-image
 holders=()
-for n in 1 2; do
+on() { nsenter -t "${holders[$1]}" -n -m -u "${@:2}"; }
+
+eventually() {
+  local end=$((SECONDS + 90))
+  until "$@" >"$output/last" 2>&1; do
+    [ $SECONDS -lt $end ] || { echo "timeout: $*" && cat "$output/last" && exit 1; }
+    sleep 0.2
+  done
+}
+
+boot() {
+  local n=$1 layer
   unshare -n -m -u --propagation private sh -ec "hostname h$n
     for place in /run /var/lib; do mount -t tmpfs none \$place; done
     mkdir -p /run/weft /var/lib/weft
-    tar -xzf '$stored/h$n.tar.gz' -C /var/lib/weft
-    touch /run/ready
+    touch /run/booted-$n
     exec sleep 600" &
-  holder=$!
-  holders+=("$holder")
-  until [ -e "/proc/$holder/root/run/ready" ]; do sleep 0.1; done
-  ip link add "port$n" type veth peer name eth0 netns "$holder"
-  ip link set "port$n" master switch up
-  nsenter -t "$holder" -n sh -ec "ip link set lo up; ip address add 10.99.0.$n/24 dev eth0; ip link set eth0 up
+  holders[n]=$!
+  eventually test -e "/proc/$!/root/run/booted-$n"
+  [ ! -e "$stored/h$n.tar.gz" ] || on "$n" tar -xzpf "$stored/h$n.tar.gz" --numeric-owner -C /var/lib/weft
+  # The archives leave out the only program of their images.
+  for layer in $(on "$n" find /var/lib/weft -path '*/images/*/bin/sh' -printf '%h\n'); do
+    on "$n" cp "$(command -v busybox)" "$layer"
+  done
+  ip link add "port$n" master switch up type veth peer name eth0 netns "${holders[n]}"
+  on "$n" sh -ec "ip link set lo up; ip address add 10.99.0.$n/24 dev eth0; ip link set eth0 up
     ip route add default via 10.99.0.254"
-  nsenter -t "$holder" -n -m -u weft daemon >&2 &
+  on "$n" weft daemon >&2 &
+  eventually on "$n" weft info
+}
+
+# Prints the output for a file of `shown`: show HOST FILE
+show() {
+  local kind=${2%s.json}
+  case $2 in
+    cluster.json) on "$1" weft cluster inspect ;;
+    containers.json) on "$1" sh -c 'weft ps -aq | xargs weft inspect' ;;
+    *s.json) on "$1" sh -c "weft $kind ls -q | sort -u | xargs weft $kind inspect" ;;
+    *-ls.txt) on "$1" weft "${2%-ls.txt}" ls ;;
+    policies.txt) on "$1" weft policy ls ;;
+    ps.txt) on "$1" weft ps -a ;;
+    logs.txt) on "$1" weft logs ended ;;
+    names.txt) on "$1" weft exec db nslookup front ;;
+    data.txt)
+      on "$1" weft exec db cat /notes/a /data/a
+      on "$1" weft exec store.1 cat /rows/a
+      on "$1" weft run --rm snapshot:1 cat /tmp/a
+      ;;
+    *) echo "error: no command for $2" >&2 && return 1 ;;
+  esac
+}
+
+# Managers show the tasks of before the reboot until the nodes have reported, so the nodes' own lists count as well.
+all_tasks_run() {
+  local wanted running
+  wanted=$(grep -oE ' [0-9]+/' "$stored/shown/service-ls.txt" | tr -d / | awk '{ sum += $1 } END { print sum }')
+  running=$({ on 1 weft ps --format '{{.Names}}' && on 2 weft ps --format '{{.Names}}'; } | grep -cF .)
+  echo "$running of $wanted tasks run"
+  [ "$running" = "$wanted" ] && on 1 weft service ls | diff -b "$stored/shown/service-ls.txt" -
+}
+
+ip link set lo up
+ip link add switch up type bridge
+mount -t tmpfs none /srv
+image
+mkdir "$output/shown" "$output/restored"
+boot 1
+boot 2
+eventually all_tasks_run
+for name in db front; do eventually on 1 weft exec $name true; done
+for file in "$stored"/shown/*; do
+  show 1 "${file##*/}" | sed 's|/var/lib/weft|STATE|' >"$output/shown/${file##*/}"
 done
 
-on_first() { nsenter -t "${holders[0]}" -n -m -u "$@"; }
-services() { on_first weft service ls --format '{{.Name}} {{.Replicas}}' 2>/dev/null | sort | tr '\n' ' '; }
-# Managers show the tasks of before the reboot until the nodes have reported: the nodes' own lists count.
-tasks() {
-  local holder
-  for holder in "${holders[@]}"; do
-    nsenter -t "$holder" -n -m -u weft ps --format '{{.Names}}' 2>/dev/null || true
-  done | grep -cE '^(agent|rr|web)\.' || true
-}
-for _ in $(seq 600); do
-  if [ "$(tasks)" = 7 ] && [ "$(services)" = 'agent 2/2 nowhere 0/1 rr 2/2 web 3/3 ' ]; then break; fi
-  sleep 0.1
-done
-echo "services $(services)"
-show() {
-  # shellcheck disable=SC2046 # one argument for each name; names have no spaces
-  on_first weft "$1" inspect --format "$3" $(on_first sh -c "$2")
-}
-show network 'weft network ls -q' 'network {{.Name}} {{.Id}}{{range .IPAM.Config}} {{.Subnet}}{{end}}'
-show service 'weft service ls -q' 'service {{.Spec.Name}} {{.ID}}'
-show service 'echo agent web' 'vips {{.Spec.Name}}{{range .Endpoint.VirtualIPs}} {{.Addr}}{{end}}'
-show container 'weft ps -aq --no-trunc' \
-  'container {{.Name}} {{.Id}} {{.State.Status}}{{range .NetworkSettings.Networks}} {{.IPAddress}}{{end}}'
 # Autolock encrypts what the release has stored in the clear.
-on_first weft cluster update --autolock >&2
-echo "clear keys $(on_first grep -rl 'PRIVATE KEY' /var/lib/weft | wc -l)"
+on 1 weft cluster update --autolock >&2
+if on 1 grep -rl 'PRIVATE KEY' /var/lib/weft; then echo "error: these keys are not encrypted" && exit 1; fi
+
+if [ -e "$stored/cluster.backup" ]; then
+  for n in 1 2; do ip link set port$n down; done
+  boot 3
+  on 3 weft cluster restore --advertise-addr 10.99.0.3 "$stored/cluster.backup" >&2
+  for file in services.json secrets.json configs.json policies.txt stack-ls.txt; do
+    show 3 $file >"$output/restored/$file"
+  done
+fi

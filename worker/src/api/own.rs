@@ -165,8 +165,12 @@ pub(super) fn container(
         ..v1::Container::default()
     };
     if let Some(config) = found.and_then(|found| found.config.as_ref()) {
-        // With the node's defaults.
-        out.spec = Some(convert::container::spec(&config.spec));
+        // The runtime adds only these. The rest of its copy is incomplete if 0.1.0 wrote it.
+        let mut shown = spec.clone();
+        shown.log.clone_from(&config.spec.log);
+        shown.ulimits.clone_from(&config.spec.ulimits);
+        shown.hostname.clone_from(&config.spec.hostname);
+        out.spec = Some(convert::container::spec(&shown));
     }
     describe::add_own_paths(&out.id.clone(), found, state_dir, &mut out);
     add_status(container, &live, found.is_some_and(|found| found.paused), &mut out);
