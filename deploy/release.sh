@@ -6,6 +6,7 @@ cd "$(dirname "$0")/.."
 version=${1:?usage: release.sh VERSION}
 case $version in
   0.1.0) commit=6a1a018 ;;
+  0.2.0) commit=1ca916d6 ;;
   *) echo "error: unknown release $version" >&2; exit 1 ;;
 esac
 home=${CARGO_TARGET_DIR:-$PWD/target}/releases

@@ -1,6 +1,6 @@
-//! Rolling upgrade of a cluster from release 0.1.0 to this one.
+//! Rolling upgrade of a cluster from each earlier release to this one.
 //!
-//! The soak includes this test, because `deploy/release.sh` has to build the old release once.
+//! The soak includes these tests, because `deploy/release.sh` has to build the old releases once.
 
 use std::{
     fs,
@@ -30,11 +30,22 @@ const WRITER: &str = "cd \"$1\"; i=0; rm -f stop made refused; while [ ! -e stop
     then echo w$i >>made; else echo \"$said\" >>refused; fi; done";
 
 #[test]
-fn rolling_upgrade_interrupts_nothing() {
+fn rolling_upgrade_from_0_1_0_interrupts_nothing() {
+    upgrade("0.1.0", &["--network", "host"]);
+}
+
+#[test]
+fn rolling_upgrade_from_0_2_0_interrupts_nothing() {
+    upgrade("0.2.0", &["--constraint", "engine.labels.retired!=yes"]);
+}
+
+/// Upgrades a cluster of `release`. `newer` are flags of a service that this release lacks.
+fn upgrade(release: &str, newer: &[&str]) {
     if !soak() {
         return;
     }
-    let old = program("0.1.0");
+    let old = program(release);
+    let runs_old = format!("runs {release}");
     let lab = Lab::new("upgrade", 4);
     for host in lab.hosts() {
         host.runs(&old);
@@ -65,6 +76,10 @@ fn rolling_upgrade_interrupts_nothing() {
     let load =
         Load::start([0, 1, 2, 3].map(|n| (clients[n].pid().expect("pid") as u32, vip.clone())));
 
+    let image = lab.image();
+    let create = |flags: &[&'static str]| {
+        [&["service", "create", "--name", "new"], flags, newer, &[&image, "sleep", "1000"]].concat()
+    };
     let leader = lab.leader(1).expect("a leader");
     let mut order = vec![leader];
     order.extend((1..=4).filter(|n| *n != leader));
@@ -104,39 +119,24 @@ fn rolling_upgrade_interrupts_nothing() {
         if *n != last
             && lab.leader(1).is_ok_and(|leader| order[..order.len() - 1].contains(&leader))
         {
-            let image = lab.image();
-            let host_network = [
-                "service",
-                "create",
-                "-d",
-                "--name",
-                "new",
-                "--network",
-                "host",
-                &image,
-                "sleep",
-                "1000",
-            ];
             let leads = lab.leader(1).expect("a leader");
-            // A leader with 0.1.0 does not support the option.
+            // A leader of the old release does not support the option.
             if order.iter().take_while(|done| *done != n).chain([n]).any(|done| *done == leads) {
-                lab.host(*n).weft(&host_network).refused(1, &["on every node", "runs 0.1.0"]);
+                lab.host(*n).weft(&create(&["-d"])).refused(1, &["on every node", &runs_old]);
             }
         }
     }
     drop(load);
     let _ = flow.kill();
     let _ = flow.wait();
-    let image = lab.image();
-    let args = ["service", "create", "--name", "new", "--network", "host", &image, "sleep", "1000"];
-    lab.host(1).weft(&args).ok();
+    lab.host(1).weft(&create(&[])).ok();
     let joiner = &lab.more_hosts(5, 1)[0];
     joiner.runs(&old);
     joiner.start();
     let (token, manager) = (lab.token("worker"), format!("{}:2377", lab.host(1).ip()));
     joiner
         .weft(&["cluster", "join", "--token", &token, &manager])
-        .refused(1, &["runs Weft 0.1.0", "install"]);
+        .refused(1, &[&format!("runs Weft {release}"), "install"]);
     eventually("the service is listed", PATIENCE, || {
         lab.host(1).weft(&["service", "ps", "web"]).text()
     });
