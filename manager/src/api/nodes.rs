@@ -27,7 +27,7 @@ use weft_proto::{
 
 use super::{Api, changes, origin_of, pages, resolve, votes};
 use crate::{
-    controller::keys,
+    controller::{forecast, keys},
     manager::{Manager, named},
     store::Status as StoreStatus,
     volumes::notices,
@@ -102,7 +102,8 @@ impl NodeService for Api {
         };
         let (id, state) = manager.decide(name, choice).await?;
         let node = resolve::node(&state, &id, None)?;
-        let notices = notices::of_node(&state, &node);
+        let notices =
+            [notices::of_node(&state, &node), forecast::evictions(&state, &node)].concat();
         let node = Some(in_detail(&manager, &state, &node));
         Ok(Response::new(UpdateNodeResponse { node, notices }))
     }

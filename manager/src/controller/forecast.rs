@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use weft_model::{
-    Command, Desired, Service, State, Task, TaskState,
+    Command, Desired, Node, Service, State, Task, TaskState,
     command::TaskReport,
     object::{PendingReason, Slot},
     spec::UpdateOrder,
@@ -11,9 +11,9 @@ use weft_model::{
 
 use super::{
     draft::Draft,
-    orchestrator, rollout, run_rounds,
+    filter, orchestrator, rollout, run_rounds,
     slots::{awaits_node, fills, is_current, matches_spec, may_stay, must_move, node_of, serves},
-    volumes,
+    volumes::{self, Home},
 };
 use crate::ids::IdSource;
 
@@ -114,6 +114,23 @@ pub(crate) fn obstacle(
         return None;
     }
     successors().filter_map(|task| task.stuck.clone()).find(|pending| !pending.hint.is_empty())
+}
+
+/// Returns a warning for each service that has to leave a node, and has no other to go to.
+pub(crate) fn evictions(state: &State, node: &Node) -> Vec<String> {
+    let warning = |task: &Task| {
+        let service = state.service(task.service).filter(|it| !it.spec.mode.is_job())?;
+        let moves = matches!(task.slot, Slot::Replica(_))
+            && must_move(state, service, task)
+            && volumes::home(state, service, task.slot) == Home::Anywhere;
+        let fits = |other: &Arc<Node>| filter::check(state, service, task, other).is_ok();
+        (moves && !state.nodes().any(fits)).then(|| {
+            let (name, host) = (&service.spec.name, &node.description.hostname);
+            format!("no other node can take the tasks of service {name}; those on {host} stop")
+        })
+    };
+    let running = state.tasks_on(node.id).filter(|task| task.is_ready());
+    running.filter_map(|task| warning(task)).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 fn draft_of(state: &State, service: &Service) -> Draft {

@@ -35,6 +35,12 @@ fn bad_releases_leave_the_good_tasks_running() {
             Some(containers()).filter(|now| *now == before).ok_or_else(containers)
         });
     }
+
+    let drained = sh(&format!("weft node update --availability drain {}", lab.host(1).name()));
+    assert!(
+        drained.stderr.contains("no other node can take the tasks of service web"),
+        "{drained}"
+    );
 }
 
 #[test]
