@@ -33,12 +33,17 @@ fn result(answer: &[u8]) -> &[u8] {
     &answer[answer.windows(6).position(|name| name == b"result").expect("a result")..]
 }
 
-/// Removes the name `SLOT.SERVICE` of each task, which 0.1.0 does not assign.
-fn without_slot_names(mut assignments: Assignments) -> Assignments {
+/// Removes what 0.1.0 does not assign: the name `SLOT.SERVICE` of each task, the mark of starting
+/// tasks, and the IDs of the managers.
+fn without_later_additions(mut assignments: Assignments) -> Assignments {
     for item in assignments.items.others_mut() {
         if let Item::Endpoint(endpoint) = item {
             let name = endpoint.names.pop().expect("a name");
             assert!(name.ends_with(".web") || name.ends_with(".agent"), "{name}");
+            endpoint.starting = false;
+        }
+        if let Item::Cluster(cluster) = item {
+            assert_eq!(std::mem::take(&mut cluster.manager_ids).len(), cluster.managers.len());
         }
     }
     assignments
@@ -93,7 +98,7 @@ async fn workers_get_the_same_assignments_from_both_releases() {
         held.take(update.changes, update.results_in);
         // The recording may end before the follower has the leader's last entries.
         if let Some(state) = states.get(&held.revision) {
-            assert_eq!(*held, without_slot_names(state.assignments(node)));
+            assert_eq!(*held, without_later_additions(state.assignments(node)));
         }
     }
     assert_eq!(workers.len(), 3);

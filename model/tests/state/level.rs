@@ -61,11 +61,11 @@ fn feature_requires_support_on_all_nodes_and_then_excludes_older_ones() {
     assert_eq!(schema::needs(&create(|_| {})), None);
     assert_eq!(old.raise_for(&create(|_| {})), Ok(None));
     let refused = old.raise_for(&create(|spec| spec.host_network = true)).unwrap_err().to_string();
-    assert_eq!(refused, format!("host network needs Weft {VERSION} on every node: n2 runs 0.1.0"));
+    assert_eq!(refused, "host network needs Weft 0.2.0 on every node: n2 runs 0.1.0");
 
     let mut state = with(VERSION);
     let raise = state.raise_for(&create(|spec| spec.host_network = true)).unwrap();
-    assert_eq!(raise, Some(Command::RaiseLevel { level: LEVEL }));
+    assert_eq!(raise, Some(Command::RaiseLevel { level: 1 }));
     apply(&mut state, raise.unwrap()).unwrap();
     assert_eq!(state.raise_for(&create(|spec| spec.host_network = true)), Ok(None));
     let description = description(2, "0.1.0");
@@ -80,8 +80,8 @@ fn autolock_requires_support_on_all_nodes() {
     let update = Command::UpdateCluster { expect: None, spec };
     let proposal = Proposal { request: None, now: Time(2), commands: vec![update] };
     let refused = with("0.1.0").raise_for(&proposal).unwrap_err().to_string();
-    assert_eq!(refused, format!("autolock needs Weft {VERSION} on every node: n2 runs 0.1.0"));
-    assert_eq!(with(VERSION).raise_for(&proposal), Ok(Some(Command::RaiseLevel { level: LEVEL })));
+    assert_eq!(refused, "autolock needs Weft 0.2.0 on every node: n2 runs 0.1.0");
+    assert_eq!(with(VERSION).raise_for(&proposal), Ok(Some(Command::RaiseLevel { level: 1 })));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use weft_model::{
     command::{Force, NewNode},
     object::{ClientCertificate, ClientRole, ExtraToken, NodeDescription, NodeState},
     root::{FormerRoot, RootRotation, RootsItem},
-    schema::{LEVEL, VERSION},
+    schema::VERSION,
     spec::Role,
 };
 
@@ -193,10 +193,9 @@ fn rotation_requires_support_on_all_nodes() {
     let old = cluster("0.1.0");
     let proposal = |command| Proposal { request: None, now: Time(1), commands: vec![command] };
     let refused = old.raise_for(&proposal(rotate(to_root("1", "0")))).unwrap_err().to_string();
-    let wanted = format!(
-        "a rotation of the root certificate needs Weft {VERSION} on every node: n2 runs 0.1.0, n3 runs 0.1.0"
-    );
+    let wanted = "a rotation of the root certificate needs Weft 0.2.0 on every node: \
+                  n2 runs 0.1.0, n3 runs 0.1.0";
     assert_eq!(refused, wanted);
     let raise = cluster(VERSION).raise_for(&proposal(rotate(to_root("1", "0")))).unwrap();
-    assert_eq!(raise, Some(Command::RaiseLevel { level: LEVEL }));
+    assert_eq!(raise, Some(Command::RaiseLevel { level: 1 }));
 }
