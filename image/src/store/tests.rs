@@ -47,7 +47,8 @@ fn wrong_and_broken_layers_are_refused() {
     let (_dir, store) = store();
     let error = store.unpack(&Digest::of(b"x"), &layer("a")[..]).unwrap_err();
     assert!(matches!(error, Error::WrongDigest { .. }));
-    let cut = &layer("a")[..600];
+    // After the header, before the content of the file.
+    let cut = &layer("a")[..512];
     assert!(matches!(store.unpack(&Digest::of(cut), cut), Err(Error::Unpack { .. })));
     struct Broken;
     impl io::Read for Broken {
