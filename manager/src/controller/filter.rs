@@ -158,7 +158,8 @@ pub(super) fn explain_home(node: &Node, volume: &str, reason: FilterReason) -> (
         }
         _ => {
             let reasons = Reasons::from([(reason, 1)]);
-            (format!("cannot take it: {}", explain(&reasons)), hint(&reasons, false).to_owned())
+            let reason = format!("{}: volume {volume} is on {name}", explain(&reasons));
+            return (reason, hint(&reasons, false).to_owned());
         }
     };
     (format!("volume {volume} is on {name}, which {why}"), hint)

@@ -6,7 +6,7 @@ use super::{State, expect_version, not_found};
 use crate::{
     command::{Applied, UpdateKind},
     id::{NetworkId, ServiceId},
-    object::{Meta, Service, UpdateState, UpdateStatus},
+    object::{Meta, Service, Task, UpdateState, UpdateStatus},
     rejected::Rejected,
     spec::{EndpointMode, Invalid, ServiceSpec},
     task_state::Desired,
@@ -63,6 +63,12 @@ impl State {
         let replaces = !service.spec.makes_same_tasks(spec);
         if replaces {
             next.spec_version = next.meta.version;
+        }
+        // Docker's client would take the old status for the result of this change.
+        let is_rolled_back =
+            |status: &mut UpdateStatus| status.state == UpdateState::RollbackCompleted;
+        if self.level >= Task::HANDOVER_LEVEL && !service.spec.differs_only_in_deployed(spec) {
+            next.update.take_if(is_rolled_back);
         }
         if replaces || kind == UpdateKind::Resume {
             let (state, message) = match kind {

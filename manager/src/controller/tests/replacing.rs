@@ -45,6 +45,8 @@ fn a_rollback_keeps_the_tasks_that_the_update_has_not_reached() {
     assert_eq!(world.update_state(), UpdateState::RollbackCompleted);
     assert_eq!(world.ids()[1..], before[1..]);
     assert!(world.live().iter().all(|task| task.container.env.is_empty()));
+    world.scale(4);
+    assert_eq!(world.state.service(WEB).unwrap().update, None, "scaling was not rolled back");
 }
 
 #[test]
