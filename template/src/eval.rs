@@ -12,6 +12,9 @@ use super::{
 /// name is an error in the template.
 const FREE_MAPS: [&str; 6] =
     ["Labels", "Options", "AuxiliaryAddresses", "Label", "Sysctls", "Annotations"];
+/// Fields that Docker's JSON omits while they are nil, and that its templates can test all the same.
+const OPTIONAL: [&str; 6] =
+    ["UpdateStatus", "PreviousSpec", "JobStatus", "ManagerStatus", "ContainerStatus", "Health"];
 
 pub(super) fn render(
     nodes: &[Node],
@@ -342,7 +345,9 @@ fn walk(start: &Value, path: &[String]) -> Result<Value, TemplateError> {
         value = match value {
             Value::Object(map) => match lookup(map, name) {
                 Some(found) => found,
-                None if FREE_MAPS.contains(&above) => &Value::Null,
+                None if FREE_MAPS.contains(&above) || OPTIONAL.contains(&name.as_str()) => {
+                    &Value::Null
+                }
                 None => return exec(at(), format!("map has no entry for key {name:?}")),
             },
             Value::Null => {

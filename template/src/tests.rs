@@ -102,6 +102,7 @@ fn conditions_pipelines_and_variables() {
         ("{{range .Config.Env}}{{if eq . \"A=1\"}}{{continue}}{{end}}{{.}}{{break}}{{end}}", "B=2"),
         ("{{$.Name}}{{with .State}}{{$.Id}}{{end}}", "/web0123"),
         ("{{`raw \\n`}}{{\"cooked\\n\"}}", "raw \\ncooked\n"),
+        ("{{if .UpdateStatus}}yes{{else}}no{{end}}", "no"),
         ("{{.Nil}}{{.Real}}{{print 1 2 \"x\" 3}}", "<no value>1.51 2x3"),
         ("{{.State | json}}", "{\"Pid\":42,\"Running\":true,\"ExitCode\":0}"),
     ];
