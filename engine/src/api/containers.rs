@@ -122,6 +122,9 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
         value["HostConfig"]["PidsLimit"] = Value::Null;
     }
     for network in &container.networks {
+        if matches!(network.network_name.as_str(), "bridge" | "host" | "none") {
+            continue;
+        }
         value["NetworkSettings"]["Networks"][&network.network_name]["Aliases"] =
             aliases(&container, &network.network_name).into();
     }

@@ -188,6 +188,16 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
 }
 
 pub async fn prune(call: &Call) -> Reply {
+    // The tasks of a removed service leave their networks after their containers have ended.
+    let mut left = all(call).await?;
+    left.retain(|it| it["Scope"] == "swarm" && !is_builtin(it) && it["Services"].is_null());
+    let stopped = async {
+        for network in &left {
+            let _ = tasks_stopped(call, text(network, "/Id")).await;
+        }
+    };
+    // After an error or the timeout, the network counts as used.
+    let _ = tokio::time::timeout(STOP_TIME, stopped).await;
     let unused = all(call).await?.into_iter().filter(is_unused).collect();
     let mut removed = Vec::new();
     for network in filter::select(call, &filter::prune_rules("/Labels", "/Created"), unused)? {

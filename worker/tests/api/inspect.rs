@@ -131,7 +131,11 @@ fn running_container_is_fully_described() {
         }
         assert_eq!(got.args, ["sleep", "1000"]);
         assert!(got.env.contains(&"A=1".to_owned()), "{:?}", got.env);
-        assert_eq!(got.labels.clone().into_iter().collect::<BTreeMap<_, _>>(), labels);
+        let (swarm, own): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            got.labels.clone().into_iter().partition(|(key, _)| key.starts_with("com.docker."));
+        assert_eq!(own, labels);
+        assert_eq!(swarm["com.docker.swarm.service.name"], "web");
+        assert_eq!(swarm["com.docker.swarm.task.name"], name);
         assert_eq!((got.pid, got.exit_code, got.oom_killed), (pid as u32, None, false));
         assert!(got.created_at.is_some() && got.started_at.is_some() && got.finished_at.is_none());
         let limits = got.limits.expect("limits");

@@ -90,11 +90,11 @@ eventually prints 1/1 docker service ls -f name=web --format '{{.Replicas}}'
 service job --mode replicated-job "$IMAGE" sleep 1000
 eventually prints 'Complete Running*' docker service ps --format '{{.DesiredState}} {{.CurrentState}}' job
 docker service rm web nowhere job
+prints 'Deleted Networks: *net*' docker network prune -f
 
 docker tag "$IMAGE" 10.99.0.1:1/local
 prints '' service local --no-resolve-image 10.99.0.1:1/local sleep 1000
 docker service rm local
-docker network rm net
 
 # A node that has left comes back with another port, and a manager recovers right after its loss.
 last() { DOCKER_HOST=$LAST_HOST docker "$@"; }
