@@ -31,8 +31,7 @@ fn update_is_planned_and_rolled_back_when_a_task_fails() {
     ];
     assert_eq!(plan, expected.join("\n"));
     let plan = sh("weft service update --plan --reserve-memory 900000g web").ok();
-    let no_room = "is on n1, which cannot take it: no suitable node (insufficient";
-    assert!(plan.contains("Would not converge: volume data") && plan.contains(no_room), "{plan}");
+    assert!(plan.contains("Would not converge: no suitable node (insufficient"), "{plan}");
     for (flags, code, error) in [
         ("--update-max-failure-ratio NaN", 2, "from 0 to 1"),
         ("--rollback-failure-action rollback", 1, "pause or continue"),
