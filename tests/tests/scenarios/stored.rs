@@ -1,4 +1,5 @@
 //! The state directories of earlier releases show everything that they showed with that release.
+#![allow(clippy::unwrap_used)]
 
 use std::{fs, path::Path};
 
