@@ -49,13 +49,26 @@ if [ ${#missing[@]} -gt 0 ]; then
 fi
 # Clients for the tests of the Docker API are only unpacked, because their packages would start daemons.
 clients=/usr/local/lib/weft-tests
-if [ "$what" = lab ] && [ ! -x $clients/usr/bin/prometheus ]; then
+if [ "$what" = lab ]; then
   downloads=$(mktemp -d)
-  trap 'rm -r "$downloads"' EXIT
+  trap '"${root[@]}" rm -r "$downloads"' EXIT
+fi
+if [ "$what" = lab ] && [ ! -x $clients/usr/bin/prometheus ]; then
   "${root[@]}" apt-get update -qq
   # Debian 13 has the docker command in a package of its own.
   (cd "$downloads" && { apt-get download -qq docker-cli prometheus 2>/dev/null || apt-get download -qq docker.io prometheus; })
   for package in "$downloads"/*.deb; do "${root[@]}" dpkg-deb -x "$package" $clients; done
+fi
+# So are the servers in the storm's images, with the packages that they need and this host lacks.
+servers=$clients/servers
+if [ "$what" = lab ] && [ ! -d $servers ]; then
+  mkdir -p "$downloads/servers/partial"
+  "${root[@]}" apt-get update -qq
+  "${root[@]}" apt-get install -y -qq --no-install-recommends --download-only -o APT::Sandbox::User=root \
+    -o "Dir::Cache::archives=$downloads/servers" postgresql nginx redis-tools python3-psycopg2 </dev/null >/dev/null
+  "${root[@]}" mkdir -p $servers.new
+  "${root[@]}" find "$downloads/servers" -name '*.deb' -exec dpkg-deb -x {} $servers.new ';'
+  "${root[@]}" mv $servers.new $servers
 fi
 command -v cargo >/dev/null || {
   echo "error: cargo is missing: install Rust 1.90 or newer" >&2

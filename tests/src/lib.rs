@@ -26,3 +26,9 @@ pub use lab::{
 pub fn soak() -> bool {
     std::env::var_os("WEFT_SOAK").is_some_and(|value| value == "1")
 }
+
+/// Returns the number in an environment variable, such as a seed.
+pub fn setting(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")))
+}

@@ -93,7 +93,9 @@ impl Host {
     /// Simulates a power failure: kills all processes, and removes the run directory, network
     /// devices and firewall rules. The state directory stays.
     pub fn lose_power(&self) {
-        self.kill9();
+        if !self.has_died() {
+            self.kill9();
+        }
         eventually("all processes have ended", TIMEOUT, || {
             let holder = self.holder().cast_signed();
             let left: Vec<i32> =
@@ -104,7 +106,10 @@ impl Host {
             }
             if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
         });
-        fs::remove_dir_all(self.run_dir()).expect("the run directory can be removed");
+        // An orderly shutdown has removed it already.
+        if self.run_dir().exists() {
+            fs::remove_dir_all(self.run_dir()).expect("the run directory can be removed");
+        }
         self.sh("for link in $(ls /sys/class/net); do \
                case $link in lo|eth0) ;; *) ip link del $link 2>/dev/null || true;; esac; \
              done; nft flush ruleset")
