@@ -1,0 +1,123 @@
+//! The intended differences from Swarm: the rows of the table in docs/swarm.md.
+
+use crate::{
+    command::{
+        Command::{self, *},
+        Fault, Mode,
+    },
+    pair::{Step, sum},
+};
+
+pub struct Difference {
+    /// First cell of the row.
+    pub case: &'static str,
+    /// Commands of which the last one shows the difference.
+    pub example: &'static [Command],
+    /// Returns whether this is the case, and both clusters have done what the row says.
+    pub explains: fn(&Step) -> bool,
+}
+
+const THREE: Command = Create(Mode::Replicated(3), "");
+const STOP_FIRST: &str = "stop-first";
+
+/// Returns whether Weft has left all tasks as they were.
+fn untouched(step: &Step) -> bool {
+    step.weft.kept == step.before && step.weft.running == step.before
+}
+
+fn keeps_what_swarm_stops(step: &Step) -> bool {
+    step.has_same_spec()
+        && (step.weft.code, step.weft.update()) == (step.swarm.code, step.swarm.update())
+        && untouched(step)
+        && sum(step.swarm.kept) < sum(step.before)
+}
+
+pub const DIFFERENCES: &[Difference] = &[
+    Difference {
+        case: "a `stop-first` update to an image that does not exist",
+        example: &[THREE, BadUpdate { fault: Fault::NoImage, order: STOP_FIRST, action: "pause" }],
+        explains: |step| {
+            matches!(step.command, BadUpdate { fault: Fault::NoImage, order: STOP_FIRST, .. })
+                && keeps_what_swarm_stops(step)
+        },
+    },
+    Difference {
+        case: "a `stop-first` update whose new task finds no node",
+        example: &[Label(1, false), Label(2, false), Label(3, false), THREE, Constrain(true)],
+        explains: |step| step.swarm.update() == "updating" && keeps_what_swarm_stops(step),
+    },
+    Difference {
+        case: "`start-first` on a node that is at `--replicas-max-per-node`",
+        example: &[
+            Create(Mode::Replicated(3), "--replicas-max-per-node 1"),
+            Update { value: 1, order: "start-first", parallelism: 1 },
+        ],
+        explains: |step| {
+            step.swarm.service.as_ref().is_some_and(|service| service.start_first)
+                && (step.weft.update(), step.swarm.update()) == ("completed", "updating")
+                && step.weft.running == step.before
+        },
+    },
+    Difference {
+        case: "a drain",
+        example: &[
+            Create(
+                Mode::Replicated(3),
+                "--update-order start-first --health-cmd true --health-interval 2s",
+            ),
+            Availability(3, "drain"),
+        ],
+        explains: |step| {
+            step.agrees()
+                && step.weft.fewest == sum(step.before)
+                && step.swarm.fewest < sum(step.before)
+        },
+    },
+    Difference {
+        case: "a task with a named volume on a drained or lost node",
+        example: &[
+            Availability(1, "pause"),
+            Availability(2, "pause"),
+            Create(Mode::Replicated(1), "--mount source=data,target=/var/data"),
+            Availability(1, "active"),
+            Availability(3, "drain"),
+        ],
+        explains: |step| {
+            matches!(step.command, Availability(_, "drain"))
+                && sum(step.before) == 1
+                && untouched(step)
+                && (sum(step.swarm.running), sum(step.swarm.kept)) == (1, 0)
+        },
+    },
+    Difference {
+        case: "a node returns whose tasks still run",
+        example: &[
+            Availability(1, "pause"),
+            Availability(2, "pause"),
+            Create(Mode::Replicated(1), ""),
+            Outage(3),
+        ],
+        explains: |step| {
+            matches!(step.command, Outage(_)) && untouched(step) && sum(step.swarm.kept) == 0
+        },
+    },
+    Difference {
+        case: "an update or rollback that replaces no task",
+        example: &[THREE, Constrain(true)],
+        explains: |step| {
+            let states = (step.weft.update(), step.swarm.update());
+            step.agrees_but_for_the_update()
+                && matches!(states, ("completed", "") | ("" | "completed", "rollback_completed"))
+        },
+    },
+    Difference {
+        case: "scaling or labelling a job",
+        example: &[Create(Mode::ReplicatedJob(2), ""), Scale(3)],
+        explains: |step| {
+            matches!(step.command, Scale(_) | Annotate(_))
+                && step.weft.service.as_ref().is_some_and(|service| service.job)
+                && step.has_same_spec()
+                && step.weft.completed < step.swarm.completed
+        },
+    },
+];
