@@ -76,7 +76,8 @@ async fn create(
     let what = what("service create", &spec.name);
     warn_of_unused(&spec, context)?;
     let image = pin::image_of(&spec);
-    pin::resolve(client, &what, image, args.settings.pin, context).await?.apply(&mut spec);
+    let missing = pin::Missing::of(true, args.wait.detach);
+    pin::resolve(client, &what, image, args.settings.pin, missing, context).await?.apply(&mut spec);
     let request = v1::CreateServiceRequest { spec: Some(spec), request_id: request_id() };
     let answer = client
         .call(&what, || {
@@ -397,7 +398,7 @@ async fn pin_update(
     let (flags, mut pinned) = (args.changes.settings.pin, pin::Pinned::default());
     if let Some(image) = &args.changes.image {
         let what = what("service update", &args.service);
-        return pin::resolve(client, &what, image, flags, context).await;
+        return pin::resolve(client, &what, image, flags, pin::Missing::Refuse, context).await;
     }
     if flags.with_registry_auth {
         let spec = get(client, "service update", &args.service).await?.spec.unwrap_or_default();

@@ -211,6 +211,10 @@ fn service_pulls_its_image_on_each_node() {
     let name = publish(&lab, host, &registry.address);
     host.weft(&["service", "create", "--name", "web", "--mode", "global", &name]).ok();
     let missing = format!("{}/team/none:1", registry.address);
+    let before = host.weft(&["service", "inspect", "web"]).json();
+    host.weft(&["service", "update", "-d", "--image", &missing, "web"])
+        .refused(1, &["not found in the registry or on any node", "--no-resolve-image"]);
+    assert_eq!(host.weft(&["service", "inspect", "web"]).json(), before);
     host.weft(&["service", "create", "-d", "--name", "none", &missing]).ok();
     eventually("the reason of a failed pull is shown", TIMEOUT, || {
         let list = host.weft(&["service", "ps", "--no-trunc", "none"]).text()?;

@@ -26,18 +26,32 @@ impl Pinned {
     }
 }
 
+/// Handling of an image that is known not to exist.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Missing {
+    Refuse,
+    /// For a new service that nobody waits for: its image may be on its way, and nothing is at stake.
+    Warn,
+}
+
+impl Missing {
+    pub fn of(is_new: bool, detach: bool) -> Self {
+        if is_new && detach { Self::Warn } else { Self::Refuse }
+    }
+}
+
 /// Returns the name of a service's image.
 pub fn image_of(spec: &v1::ServiceSpec) -> &str {
     spec.container.as_ref().map_or("", |container| &container.image)
 }
 
-/// Looks up an image. Refuses one that is known not to exist, and prints a warning if only nodes
-/// have it or the registry gives no answer.
+/// Looks up an image. Prints a warning if only nodes have it, or the registry gives no answer.
 pub async fn resolve(
     client: &Client,
     what: &str,
     image: &str,
     args: PinArgs,
+    missing: Missing,
     context: &mut Context<'_>,
 ) -> Result<Pinned, CliError> {
     if image.starts_with(ROOTFS) {
@@ -59,7 +73,7 @@ pub async fn resolve(
         Err(status) if status.code() == Code::Unimplemented => v1::ResolveImageResponse::default(),
         answer => answer.map_err(|status| client.refused(what, &status))?,
     };
-    if answer.missing {
+    if answer.missing && missing == Missing::Refuse {
         let why = format!("image {} was not found in the registry or on any node", one_line(image));
         let hint = "check the name; if the image will be pushed or loaded later, use \
                     --no-resolve-image, or --resolve-image never for a stack";

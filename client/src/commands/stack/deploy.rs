@@ -141,10 +141,11 @@ async fn pin_images(
             ResolveImage::Never => true,
         };
         let args = PinArgs { no_resolve_image, with_registry_auth: flags.with_registry_auth };
-        let pinned = match pins.entry((image.clone(), no_resolve_image)) {
+        let missing = pin::Missing::of(old.is_none(), flags.wait.detach);
+        let pinned = match pins.entry((image.clone(), no_resolve_image, missing)) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                new.insert(pin::resolve(client, &image, &image, args, context).await?)
+                new.insert(pin::resolve(client, &image, &image, args, missing, context).await?)
             }
         };
         // Without a pin in the request, a service keeps its own.
