@@ -206,7 +206,7 @@ impl Manager {
         backend: Backend,
         transport: impl Transport,
     ) -> Result<Self, StartError> {
-        let channels = Channels::new(config.identity.clone());
+        let channels = Channels::simulated(config.identity.clone());
         Self::assemble(config, channels, backend, transport).await
     }
 

@@ -85,7 +85,9 @@ fn run(seed: u64) -> (String, bool) {
         .expect("this program can be started");
     let text = String::from_utf8_lossy(&output.stdout).into_owned()
         + &String::from_utf8_lossy(&output.stderr);
-    (text, output.status.success())
+    // A task of a simulated daemon that panics does not end the process.
+    let is_good = output.status.success() && !text.contains("panicked at");
+    (text, is_good)
 }
 
 fn command(seed: u64) -> String {
@@ -100,6 +102,8 @@ fn command(seed: u64) -> String {
 #[ignore = "the other tests run it with a seed in WEFT_SEED"]
 fn one_seed() {
     let seed = std::env::var(SEED).ok().and_then(|text| text.parse().ok()).unwrap_or(1);
+    // Keeps a call that bypasses the simulated network off the real one. Only root may do this.
+    let _ = nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET);
     let ending = weft_tests::sim::run(seed, |line| println!("{line}"));
     println!("seed {seed}: {}", ending.figures);
     assert!(ending.violations.is_empty(), "seed {seed}: {:#?}", ending.violations);

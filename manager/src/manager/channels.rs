@@ -33,6 +33,8 @@ pub(crate) struct Channels(Arc<Inner>);
 
 struct Inner {
     identity: LiveIdentity,
+    /// Whether the addresses are those of a simulation, which must never reach a real network.
+    is_simulated: bool,
     open: Mutex<Open>,
     /// Errors of the managers whose last Raft message failed because of a clock, by address.
     wrong_clocks: Mutex<BTreeMap<String, String>>,
@@ -72,7 +74,17 @@ pub(crate) struct Stream {
 
 impl Channels {
     pub(crate) fn new(identity: LiveIdentity) -> Self {
-        Self(Arc::new(Inner { identity, open: Mutex::default(), wrong_clocks: Mutex::default() }))
+        Self::of(identity, false)
+    }
+
+    /// Returns channels that refuse every address.
+    pub(crate) fn simulated(identity: LiveIdentity) -> Self {
+        Self::of(identity, true)
+    }
+
+    fn of(identity: LiveIdentity, is_simulated: bool) -> Self {
+        let (open, wrong_clocks) = Default::default();
+        Self(Arc::new(Inner { identity, is_simulated, open, wrong_clocks }))
     }
 
     /// Records the error of the last Raft message to `address`, if it had one.
@@ -150,6 +162,9 @@ impl Channels {
         address: &str,
         dial: impl FnOnce(&LiveIdentity, &HostPort) -> Channel,
     ) -> Result<Reserved, HostPortError> {
+        if self.0.is_simulated {
+            return Err(HostPortError::Host);
+        }
         let host_port: HostPort = address.parse()?;
         let mut open = self.open();
         let connections = open.by_address.entry(key).or_default();
