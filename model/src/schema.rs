@@ -86,6 +86,11 @@ pub fn needs(value: &impl Serialize) -> Option<(Level, Part)> {
 /// later.
 const REPEATED: &str = "NodeDescription";
 
+/// Fields of assignments that a node of an earlier release skips without harm: it then behaves as
+/// that release always has. They are derived, and never in the log.
+const ADVISORY: [(&str, &str); 3] =
+    [("ClusterItem", "manager_ids"), ("EndpointItem", "starting"), ("ServiceItem", "stack")];
+
 type Schema = BTreeMap<&'static str, BTreeSet<(&'static str, &'static str)>>;
 
 static SCHEMAS: LazyLock<Vec<Schema>> =
@@ -113,7 +118,7 @@ fn cached_level(part: &Part) -> Level {
 }
 
 fn level_of_part(part: &Part) -> Level {
-    if part.type_name == REPEATED {
+    if part.type_name == REPEATED || ADVISORY.contains(&(part.type_name, part.name)) {
         return 0;
     }
     let has = |schema: &Schema| match schema.get(part.type_name) {

@@ -122,10 +122,12 @@ impl AssignmentTracker {
         }
         known.take(update.changes.clone(), update.results_in);
         let mut inner = self.lock();
-        if inner.level == 0
-            && let Some((_, part)) = schema::needs(&update.changes)
+        if inner.level < schema::LEVEL
+            && let Some((level, part)) = schema::needs(&update.changes)
+            && level > inner.level
         {
-            inner.trace.violated(&inner.name, format!("release 0.1.0 cannot read {part:?}"));
+            let release = schema::release(inner.level);
+            inner.trace.violated(&inner.name, format!("release {release} cannot read {part:?}"));
         }
         inner.receive(known);
     }
