@@ -366,12 +366,12 @@ fn containers_of_two_hosts_reach_each_other_on_an_overlay() {
 fn output_and_exit_code_of_a_removed_container_are_complete() {
     let lab = Lab::alone("reader", 1);
     let (host, image, weft) = (lab.host(1), lab.image(), weft_binary().display().to_string());
-    // The output exceeds all buffers, and the reader only continues after `--rm` has removed the
-    // container.
-    let run = format!("{weft} run --rm {image} sh -c 'seq 1 500000; exit 7'");
-    let reader =
-        format!("read first; while [ -n \"$({weft} ps -aq)\" ]; do :; done; cat >/dev/null");
+    // The output exceeds a pipe, but not the buffers beyond which the container would wait. The
+    // reader only continues after `--rm` has removed the container.
+    let run = format!("{weft} run --rm {image} sh -c 'seq 1 30000; exit 7'");
+    let reader = format!("read first; while [ -n \"$({weft} ps -aq)\" ]; do :; done; wc -l");
     let said =
         host.sh(&format!("timeout 60 sh -c \"{run}; echo ended \\$? >&2\" | {{ {reader}; }}"));
     assert!(said.stderr.contains("ended 7"), "{said}");
+    assert_eq!(said.ok(), "29999");
 }
