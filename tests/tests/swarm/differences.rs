@@ -5,7 +5,7 @@ use crate::{
         Command::{self, *},
         Fault, Mode,
     },
-    pair::{Step, sum},
+    pair::{Outcome, Step, sum},
 };
 
 pub struct Difference {
@@ -106,8 +106,25 @@ pub const DIFFERENCES: &[Difference] = &[
         example: &[THREE, Constrain(true)],
         explains: |step| {
             let states = (step.weft.update(), step.swarm.update());
+            // Swarm does not end the rollback of a global service whose nodes are all paused.
+            let never_ends = states.1 == "rollback_started"
+                && ["", "completed", "rollback_completed"].contains(&states.0);
             step.agrees_but_for_the_update()
-                && matches!(states, ("completed", "") | ("" | "completed", "rollback_completed"))
+                && (matches!(states, ("completed", "") | ("" | "completed", "rollback_completed"))
+                    || (never_ends && untouched(step)))
+        },
+    },
+    Difference {
+        case: "the previous spec after an automatic rollback",
+        example: &[
+            THREE,
+            BadUpdate { fault: Fault::NoProgram, order: STOP_FIRST, action: "rollback" },
+        ],
+        explains: |step| {
+            let was_broken = |it: &Outcome| it.service.as_ref().is_some_and(|it| it.was_broken);
+            step.agrees_but_for_the_update()
+                && step.weft.update() == step.swarm.update()
+                && (was_broken(&step.weft), was_broken(&step.swarm)) == (true, false)
         },
     },
     Difference {

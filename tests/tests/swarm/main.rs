@@ -49,7 +49,7 @@ fn random_commands_have_the_same_outcome() {
                 };
                 println!("  intended: {}", known.case);
             }
-            if step.swarm.update() == "updating" || !pair.align() {
+            if ["updating", "rollback_started"].contains(&step.swarm.update()) || !pair.align() {
                 println!("  the update is stuck, or the clusters have no like nodes");
                 break;
             }

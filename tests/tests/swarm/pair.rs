@@ -71,9 +71,10 @@ pub fn sum(counts: [usize; HOSTS]) -> usize {
 
 impl Step {
     pub fn agrees(&self) -> bool {
-        self.agrees_but_for_the_update() && self.weft.update() == self.swarm.update()
+        self.agrees_but_for_the_update() && self.weft.service == self.swarm.service
     }
 
+    /// Like [`Self::agrees`], without the state of the update and the previous spec.
     pub fn agrees_but_for_the_update(&self) -> bool {
         let (weft, swarm) = (&self.weft, &self.swarm);
         self.has_same_spec()
@@ -84,7 +85,11 @@ impl Step {
 
     pub fn has_same_spec(&self) -> bool {
         let spec = |outcome: &Outcome| {
-            outcome.service.clone().map(|service| Service { update: String::new(), ..service })
+            outcome.service.clone().map(|service| Service {
+                update: String::new(),
+                was_broken: false,
+                ..service
+            })
         };
         spec(&self.weft) == spec(&self.swarm)
     }

@@ -111,7 +111,7 @@ def settings(service, fault):
             "StopSignal": "SIGINT",
             "Volumes": {f"/{DATA}": {}},
             # A busy disk holds up the database for seconds.
-            "Healthcheck": check("pg_isready -h 127.0.0.1", timeout=15, start_period=60),
+            "Healthcheck": check("pg_isready -h 127.0.0.1 -t 15", timeout=15, start_period=60),
         },
         "cache": {"Cmd": ["redis-server", "--protected-mode", "no", "--save", ""]},
     }[service]
