@@ -110,8 +110,8 @@ impl World {
         let audit = Audit::new(trace.clone());
         let links = Links::new(net.clone(), clock.clone());
         let identity = identity();
-        // Half of the hosts have an earlier release in two of three runs.
-        let oldest = [0, LEVEL, LEVEL - 1][(seed % 3) as usize];
+        // Half of the hosts have an earlier release in most runs. The drill of an upgrade needs 0.1.0.
+        let oldest = if seed % 4 == 2 { 0 } else { [0, LEVEL, LEVEL - 1][(seed % 3) as usize] };
         let hosts = (1..=HOSTS)
             .map(|id| {
                 Host::new(Site {
