@@ -81,11 +81,13 @@ impl Departed {
 struct Entry {
     /// Tuple of the client's packets, as the kernel encodes it.
     original: Vec<u8>,
+    /// Tuple of the replies, in the same form.
+    reply: Vec<u8>,
     /// Address that the client sends to.
     destination: IpAddr,
     /// Address that the replies come from.
     backend: IpAddr,
-    /// Distinguishes the entry from a new connection with the same ports.
+    /// A hash of the entry's address in memory and of `original`, which a later entry may repeat.
     id: Option<Vec<u8>>,
     is_answered: bool,
     /// Whether the client may be waiting for data from the backend.
@@ -95,12 +97,13 @@ struct Entry {
 impl Entry {
     fn parse(body: &[u8]) -> Option<Self> {
         let get = |which| attribute(body, FIXED, which);
-        let original = get(CTA_TUPLE_ORIG)?;
+        let (original, reply) = (get(CTA_TUPLE_ORIG)?, get(CTA_TUPLE_REPLY)?);
         let status = get(CTA_STATUS).and_then(|value| get_u32(value, 0)).map(u32::from_be);
         Some(Self {
             destination: end(original, End::Destination)?,
-            backend: end(get(CTA_TUPLE_REPLY)?, End::Source)?,
+            backend: end(reply, End::Source)?,
             original: original.to_vec(),
+            reply: reply.to_vec(),
             id: get(CTA_ID).map(<[u8]>::to_vec),
             is_answered: status.is_none_or(|status| status & IPS_SEEN_REPLY != 0),
             is_open: get(CTA_PROTOINFO).and_then(is_open).unwrap_or(true),
@@ -121,10 +124,12 @@ impl Entry {
         at(client, CTA_PROTO_SRC_PORT).zip(at(self.destination, CTA_PROTO_DST_PORT))
     }
 
+    /// Names the entry by its replies. A client may have reused the port of a closed connection
+    /// since the dump, and then only the backend tells the new connection from the old one.
     fn request(&self, verb: u16) -> Message {
         let fixed = [family_byte(self.destination), 0, 0, 0];
         let mut message = Message::new(kind(verb), NLM_F_REQUEST | NLM_F_ACK, &fixed);
-        message.put(CTA_TUPLE_ORIG | NLA_F_NESTED, &self.original);
+        message.put(CTA_TUPLE_REPLY | NLA_F_NESTED, &self.reply);
         message
     }
 
@@ -216,4 +221,30 @@ fn end(tuple: &[u8], end: End) -> Option<IpAddr> {
         End::Destination => (CTA_IP_V4_DST, CTA_IP_V6_DST),
     };
     attribute(ip, 0, v4).or(attribute(ip, 0, v6)).and_then(get_ip)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        super::wire::{encode, messages},
+        *,
+    };
+
+    fn tuple(source: [u8; 4], destination: [u8; 4]) -> Vec<u8> {
+        let ends = [(CTA_IP_V4_SRC, source.to_vec()), (CTA_IP_V4_DST, destination.to_vec())];
+        encode(&[(CTA_TUPLE_IP, encode(&ends))])
+    }
+
+    #[test]
+    fn deletion_cannot_match_a_connection_to_another_backend() {
+        let (client, vip, backend) = ([10, 0, 0, 5], [10, 0, 0, 2], [10, 0, 0, 7]);
+        let tuples =
+            [(CTA_TUPLE_ORIG, tuple(client, vip)), (CTA_TUPLE_REPLY, tuple(backend, client))];
+        let entry = Entry::parse(&[vec![0; FIXED], encode(&tuples)].concat()).unwrap();
+        let request = entry.deletion().finish(1);
+        let body = messages(&request).next().unwrap().body;
+        // The kernel prefers the original tuple if it gets both.
+        assert_eq!(attribute(body, FIXED, CTA_TUPLE_ORIG), None);
+        assert_eq!(attribute(body, FIXED, CTA_TUPLE_REPLY), Some(&tuple(backend, client)[..]));
+    }
 }
