@@ -119,7 +119,12 @@ fn credentials_reach_the_nodes_only_on_request_and_only_for_their_registry() {
     user("service update -d --with-registry-auth web");
     runs(worker, "web", &id);
     assert!(!user("service inspect web").contains("tester"));
-    assert_eq!(worker.sh(&format!("grep -rlw tester {}", worker.state_dir().display())).code, 1);
+    // The search fails with 2 if the daemon removes a file meanwhile.
+    let found = eventually("the worker's files are searched", TIMEOUT, || {
+        let found = worker.sh(&format!("grep -rlw tester {}", worker.state_dir().display()));
+        if found.code == 2 && found.stdout.is_empty() { Err(found.to_string()) } else { Ok(found) }
+    });
+    assert_eq!(found.code, 1, "{found}");
 
     // The other registry would accept the same password.
     user(&format!("service update -d --image {other} web"));
