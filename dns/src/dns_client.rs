@@ -22,7 +22,7 @@ pub struct DnsClient {
     pub links: BTreeMap<String, Linked>,
     /// Search domains of its resolv.conf, in lower case and without a dot at the end.
     pub search: Vec<String>,
-    /// Its stack, whose names ([`crate::in_stack`]) hide all others.
+    /// The client's stack, whose names ([`crate::in_stack`]) hide all others.
     pub stack: Option<String>,
     /// Names, in lower case, that also lead it to [starting](crate::NetworkNames::starting) members.
     pub peers: BTreeSet<String>,

@@ -1,8 +1,8 @@
 //! `weft stand-in`: the process that answers for a daemon that was stopped on purpose.
 //!
-//! It tells the managers every second that the host is up, and which containers have ended. A host
-//! that fails is therefore noticed as fast as with a daemon. It changes nothing on the host, and
-//! exits when the managers no longer need it.
+//! The stand-in tells the managers every second that the host is up, and which containers have
+//! ended. A host that fails is therefore noticed as fast as with a daemon. It changes nothing on
+//! the host, and exits when the managers no longer need it.
 
 mod watch;
 

@@ -1,4 +1,4 @@
-//! What the scheduler knows about the tasks of each node.
+//! Task counts and recent failures of each node, for the scheduler.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! What a change means for the data in volumes, in words for the user.
+//! Warnings about the effect of a change on the data in volumes.
 
 use std::collections::BTreeSet;
 

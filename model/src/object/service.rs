@@ -208,7 +208,7 @@ pub enum Cause {
     Failed,
     /// Stopped because its health check failed.
     Unhealthy,
-    /// Its node was shut down, lost its power, or was removed.
+    /// The task's node was shut down, lost its power, or was removed.
     NodeLost,
     /// Stopped at the request of the managers.
     Stopped,

@@ -25,7 +25,7 @@ pub struct VolumeBinding {
     pub markers: BTreeSet<TaskId>,
 }
 
-/// What a node must find on its disk before a task gets a bound volume.
+/// The mark that a node must find on its disk before a task gets a bound volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeMark {
     /// Greater than that of every earlier binding of the name. The node stores it with the volume.
@@ -33,7 +33,7 @@ pub struct VolumeMark {
     pub stage: VolumeStage,
 }
 
-/// What is known about a bound volume.
+/// Known state of a bound volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeStage {
     /// The volume need not exist yet. The binding ends if no task gets as far as creating it.

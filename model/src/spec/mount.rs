@@ -86,7 +86,7 @@ pub enum Mount {
     },
 }
 
-/// What the name of a volume means to the tasks of a service.
+/// Meaning of a volume's name for the tasks of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeScope {
     /// The same data wherever possible: tasks run on the node that the volume is bound to.

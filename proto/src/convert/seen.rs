@@ -1,4 +1,4 @@
-//! What is known about tasks. The state keeps the last report of a node that is down, because its
+//! Observed state of tasks. The state keeps the last report of a node that is down, because its
 //! containers may still run; no count or answer presents that report as current.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -28,7 +28,7 @@ const NODES: u8 = 4;
 /// Result of a run.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// What happened, one line each.
+    /// Events, one line each.
     pub trace: Vec<String>,
     pub violations: Vec<String>,
     /// How often each kind of event or check has occurred.

@@ -1,4 +1,4 @@
-//! What the commands say about failures, lost nodes, and settings that are ignored or undone.
+//! Messages of the commands about failures, lost nodes, and settings that are ignored or undone.
 
 use std::{fs, time::Duration};
 

@@ -1,4 +1,4 @@
-//! What happens in a storm.
+//! Events of a storm.
 
 use rand::{RngExt as _, rngs::StdRng, seq::SliceRandom as _};
 
@@ -18,17 +18,17 @@ pub enum Event {
     Lose(Target, Loss, Absence),
 }
 
-/// What is wrong with a release.
+/// Fault of a bad release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     NoImage,
-    /// It exits with 1 before it listens.
+    /// Exits with 1 before it listens.
     Crashes,
-    /// It fails its health check, and exits with 0 on SIGTERM.
+    /// Fails its health check, and exits with 0 on SIGTERM.
     Sick,
-    /// It serves for a few seconds, and exits with 1.
+    /// Serves for a few seconds, and exits with 1.
     Dies,
-    /// It serves for a few seconds, and stops answering.
+    /// Serves for a few seconds, and stops answering.
     Hangs,
 }
 

@@ -31,7 +31,7 @@ pub enum Outcome {
     Failed(String),
 }
 
-/// What an outage excuses.
+/// Failures that an outage excuses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Excuse {
     /// A node is lost, and the others have not yet taken over.

@@ -21,7 +21,7 @@ const QUIET: Duration = Duration::from_secs(3);
 const STUCK: Duration = Duration::from_secs(25);
 pub const STEP: Duration = Duration::from_millis(250);
 
-/// What `docker service inspect` says.
+/// Output of `docker service inspect`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
     /// State of the last update, or an empty string.

@@ -19,7 +19,7 @@ pub struct Node {
     pub labelled: bool,
 }
 
-/// What a command has done to one cluster. The nodes are in the order of Weft's.
+/// Effect of a command on one cluster. The nodes are in the order of Weft's.
 pub struct Outcome {
     pub code: i32,
     pub service: Option<Service>,

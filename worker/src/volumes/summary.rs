@@ -1,4 +1,4 @@
-//! What the managers must know about the volumes of this node to place tasks.
+//! Summary of this node's volumes, with which the managers place tasks.
 
 use std::{collections::BTreeSet, fs, time::Duration};
 

@@ -14,7 +14,7 @@ const BAR: usize = 42;
 /// Length of the longest state of a task.
 const STATE: usize = 9;
 
-/// What the lines of a view stand for.
+/// Subject of the lines of a view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
     Tasks,

@@ -17,7 +17,7 @@ use super::{
     operator::Release,
 };
 
-/// What the invariants remember.
+/// State that the invariants keep between decisions.
 #[derive(Default)]
 pub(super) struct Rules {
     /// Slots whose serving task was stopped, and that have not served since.

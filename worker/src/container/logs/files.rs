@@ -14,7 +14,7 @@ pub(super) struct Reader {
     current: Option<Current>,
     /// Number of the file that had the last output; 0 if it is not known.
     number: u16,
-    /// What it means if the number of the current file does not follow that of the last one.
+    /// The gap to report if the number of the current file does not follow that of the last one.
     jump: Option<Gap>,
 }
 

@@ -39,7 +39,7 @@ pub(in crate::container) enum Gap {
     Overtaken,
 }
 
-/// What follows the scanned bytes in their file.
+/// The content that follows the scanned bytes in their file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::container) enum Rest {
     More,
