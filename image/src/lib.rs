@@ -10,6 +10,7 @@ pub mod copy;
 pub mod digest;
 #[doc(hidden)]
 pub mod fuzzing;
+pub mod json;
 pub mod manifest;
 pub mod name;
 pub mod platform;
