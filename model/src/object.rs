@@ -1,6 +1,7 @@
 //! Objects of the cluster. Specs come from users and statuses from observers; everything else is
 //! decided by the leader and set by commands.
 
+mod bound;
 mod client;
 mod cluster;
 mod container;
@@ -11,6 +12,7 @@ mod volume;
 
 use serde::{Deserialize, Serialize};
 
+pub use bound::BoundPorts;
 pub use client::{ClientCertificate, ClientRole, SERIALS_BETWEEN};
 pub use cluster::{Cluster, ClusterSpec, DAEMON_GRACE, ExtraToken, Secret, SecretKey, Tokens};
 pub use container::{Container, Endpoint, HealthState, LastRun, PortBinding, Wanted};

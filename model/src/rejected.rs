@@ -119,10 +119,7 @@ impl Rejected {
     /// Returns a suggestion for the user.
     pub fn hint(&self) -> Option<String> {
         match self {
-            Self::NotFound { kind, .. } if kind == CLIENT_CERTIFICATE => {
-                Some("weft cluster client-cert --ls".to_owned())
-            }
-            Self::NotFound { kind, .. } => Some(format!("weft {kind} ls")),
+            Self::NotFound { kind, .. } => listing(kind).map(str::to_owned),
             Self::Exists { kind, name, .. } if kind == "secret" || kind == "config" => {
                 Some(format!("to change its content: weft {kind} update {name} FILE"))
             }
@@ -160,4 +157,22 @@ impl Rejected {
             Self::Token => Some("on a manager: weft cluster join-token worker|manager".to_owned()),
         }
     }
+}
+
+/// Returns the command that lists the objects of a kind.
+fn listing(kind: &str) -> Option<&'static str> {
+    Some(match kind {
+        "attachment" => "weft attach ls",
+        CLIENT_CERTIFICATE => "weft cluster client-cert --ls",
+        "config" => "weft config ls",
+        "container" => "weft container ls --all",
+        "network" => "weft network ls",
+        "node" => "weft node ls",
+        "policy" => "weft policy ls",
+        "secret" => "weft secret ls",
+        "service" => "weft service ls",
+        "task" => "weft service ps SERVICE",
+        "volume" => "weft volume ls",
+        _ => return None,
+    })
 }

@@ -61,17 +61,17 @@ impl State {
     }
 
     fn check_ports(&self, found: &mut Vec<String>) {
-        let mut bound: Vec<(&str, &crate::object::PortBinding)> = Vec::new();
+        let mut bound = crate::object::BoundPorts::default();
         for container in self.containers() {
             let name = &container.spec.name;
             for port in &container.ports {
-                if let Some((other, _)) = bound.iter().find(|(_, other)| other.overlaps(port)) {
+                if let Some(other) = bound.user(port) {
                     found.push(format!(
                         "{other} and {name} both publish host port {}",
                         port.host_port
                     ));
                 }
-                bound.push((name, port));
+                bound.insert(port, name);
             }
         }
     }

@@ -51,17 +51,6 @@ pub struct PortBinding {
     pub protocol: Protocol,
 }
 
-impl PortBinding {
-    /// Returns whether a packet could match both bindings.
-    pub fn overlaps(&self, other: &Self) -> bool {
-        let family = self.host_ip.is_ipv4() == other.host_ip.is_ipv4();
-        let address = self.host_ip == other.host_ip
-            || self.host_ip.is_unspecified()
-            || other.host_ip.is_unspecified();
-        self.protocol == other.protocol && self.host_port == other.host_port && family && address
-    }
-}
-
 /// Health of a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HealthState {

@@ -1,6 +1,10 @@
 //! Configuration of a container.
 
-use std::{collections::BTreeMap, net::IpAddr, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +18,8 @@ use crate::{schema::is_default, secret::SecretUse};
 /// Maximum total size of arguments and environment variables in bytes. The kernel's limit for
 /// `execve` is higher, but messages should not be larger.
 const ARGUMENT_BYTES_MAX: usize = 1024 * 1024;
+/// Maximum number of mounts. A mount namespace has room for 100,000 (`fs.mount-max`).
+const MOUNTS_MAX: usize = 32_768;
 /// Default time between TERM and KILL, as in Docker.
 pub const STOP_GRACE: Duration = Duration::from_secs(10);
 /// Maximum time between TERM and KILL.
@@ -189,6 +195,7 @@ impl ContainerSpec {
         self.image_pin.iter().try_for_each(|pin| pin.check())?;
         self.check_arguments()?;
         self.check_names()?;
+        self.check_mounts()?;
         self.check_secrets()?;
         check_label_count(&self.labels)?;
         if self.stop_grace > STOP_GRACE_MAX {
@@ -210,16 +217,22 @@ impl ContainerSpec {
             return Err(Invalid::new("--oom-score-adj", self.oom_score_adj, reason));
         }
         self.health.as_ref().map_or(Ok(()), Health::check)?;
-        self.mounts.iter().try_for_each(Mount::check)?;
         self.ulimits.iter().try_for_each(Ulimit::check)?;
-        self.devices.iter().try_for_each(|device| check_host_device(device))?;
-        for (index, mount) in self.mounts.iter().enumerate() {
-            let target = mount.target();
-            if self.mounts[..index].iter().any(|other| other.target() == target) {
-                return Err(Invalid::new("--mount target", target, "is mounted twice"));
-            }
+        self.devices.iter().try_for_each(|device| check_host_device(device))
+    }
+
+    fn check_mounts(&self) -> Result<(), Invalid> {
+        if self.mounts.len() > MOUNTS_MAX {
+            let reason = format!("at most {MOUNTS_MAX}");
+            let invalid = Invalid::new("number of mounts", self.mounts.len(), reason);
+            return Err(invalid.hint("mount a directory that contains the files"));
         }
-        Ok(())
+        self.mounts.iter().try_for_each(Mount::check)?;
+        let mut seen = BTreeSet::new();
+        match self.mounts.iter().map(Mount::target).find(|target| !seen.insert(*target)) {
+            Some(target) => Err(Invalid::new("--mount target", target, "is mounted twice")),
+            None => Ok(()),
+        }
     }
 
     fn check_arguments(&self) -> Result<(), Invalid> {
@@ -228,19 +241,25 @@ impl ContainerSpec {
             return Err(Invalid::new("command", "", "a rootfs image has no default command")
                 .hint("put the command after the image: IMAGE COMMAND [ARG...]"));
         }
-        let mut bytes = 0;
-        for text in self.entrypoint.iter().chain(&self.args).chain(&self.env) {
-            if text.contains('\0') {
-                return Err(Invalid::new("argument", text, "may not contain a NUL byte"));
-            }
-            bytes += text.len();
+        // Errors show no value of a variable, which may be a password.
+        if let Some(pair) = self.env.iter().find(|pair| pair.contains('\0')) {
+            let name = pair.split(['=', '\0']).next().unwrap_or_default();
+            return Err(Invalid::new("--env", name, "may not contain a NUL byte"));
         }
+        let words = || self.entrypoint.iter().chain(&self.args);
+        if let Some(word) = words().find(|word| word.contains('\0')) {
+            return Err(Invalid::new("argument", word, "may not contain a NUL byte"));
+        }
+        let bytes: usize = words().chain(&self.env).map(String::len).sum();
         if bytes > ARGUMENT_BYTES_MAX {
             let reason = format!("at most {ARGUMENT_BYTES_MAX} bytes");
             return Err(Invalid::new("arguments and environment", bytes, reason));
         }
-        match self.env.iter().find(|pair| pair.is_empty() || pair.starts_with('=')) {
-            Some(pair) => Err(Invalid::new("--env", pair, "must be KEY=VALUE")),
+        match self.env.iter().position(|pair| pair.is_empty() || pair.starts_with('=')) {
+            Some(index) => {
+                let reason = format!("must be KEY=VALUE, but variable {} has no name", index + 1);
+                Err(Invalid::new("--env", "", reason))
+            }
             None => Ok(()),
         }
     }
@@ -385,5 +404,35 @@ mod tests {
             spoil(&mut spec);
             assert_eq!(spec.check().unwrap_err().field, *field);
         }
+    }
+
+    #[test]
+    fn errors_show_no_passwords() {
+        let spoilers: [fn(&mut ContainerSpec); 3] = [
+            |s| s.env.push("=hunter2".into()),
+            |s| s.env.push("KEY=hunter2\0".into()),
+            |s| drop(s.log.options.insert("splunk-token".into(), "hunter2".into())),
+        ];
+        for spoil in spoilers {
+            let mut spec = ContainerSpec::new("app", &[]);
+            spoil(&mut spec);
+            let error = spec.check().unwrap_err().to_string();
+            assert!(!error.contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn mounts_are_limited() {
+        let mut spec = ContainerSpec::new("app", &[]);
+        let tmpfs = |n| Mount::Tmpfs {
+            target: format!("/{n}"),
+            size: None,
+            mode: None,
+            options: Vec::new(),
+        };
+        spec.mounts.extend((0..MOUNTS_MAX).map(tmpfs));
+        assert_eq!(spec.check(), Ok(()));
+        spec.mounts.push(tmpfs(MOUNTS_MAX));
+        assert_eq!(spec.check().unwrap_err().field, "number of mounts");
     }
 }

@@ -78,7 +78,14 @@ impl LogConfig {
                 }
                 "max-size" | "max-file" | "tag" => continue,
                 key if DETAILS.contains(&key) || IGNORED.contains(&key) => continue,
-                _ => "must be max-size, max-file or tag".to_owned(),
+                // The value may be a token for another log driver.
+                _ => {
+                    return Err(Invalid::new(
+                        "--log-opt",
+                        key,
+                        "must be max-size, max-file or tag",
+                    ));
+                }
             };
             return Err(Invalid::new("--log-opt", format!("{key}={value}"), reason));
         }

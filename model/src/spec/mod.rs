@@ -16,6 +16,7 @@ mod policy;
 mod pool;
 mod port;
 mod protocol;
+mod publish;
 mod restart;
 mod run;
 mod security;
@@ -32,7 +33,7 @@ pub use mount::{
     Access, Missing, Mount, Propagation, SCOPE_LABEL, ULIMITS, Ulimit, VolumeScope, cdi_name,
     check_volume_driver, check_volume_name,
 };
-pub use name::{check_device, check_label_count, check_name, escape};
+pub use name::{check_device, check_label_count, check_name, check_new_device, escape};
 pub use namespace::Namespace;
 pub use network::{Driver, NetworkSpec, Scope};
 pub use node::{Availability, NodeSpec, Role};
@@ -42,6 +43,7 @@ pub use policy::{POLICY_PORTS_MAX, Policy};
 pub use pool::PoolSpec;
 pub use port::{PublishMode, SERVICE_PORTS_MAX, ServicePort};
 pub use protocol::{InvalidWord, Protocol};
+pub use publish::check_port_count;
 pub use restart::Restart;
 pub use run::{EndpointSpec, Link, NetworkMode, PublishSpec, RunSpec};
 pub use service::{

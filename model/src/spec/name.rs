@@ -42,6 +42,22 @@ pub fn check_device(field: &str, name: &str) -> Result<(), Invalid> {
     Err(Invalid::new(field, name, reason))
 }
 
+/// Validates the name of a device that is to be created. [`check_device`] accepts more, because
+/// stored commands pass through it again.
+///
+/// # Errors
+/// [`Invalid`] for a name that the kernel would change or refuse.
+pub fn check_new_device(field: &str, name: &str) -> Result<(), Invalid> {
+    check_device(field, name)?;
+    if name.contains('%') {
+        return Err(Invalid::new(field, name, "may not contain %, which the kernel replaces"));
+    }
+    if matches!(name, "all" | "default") {
+        return Err(Invalid::new(field, name, "is reserved by the kernel"));
+    }
+    Ok(())
+}
+
 /// Validates the number and size of labels.
 ///
 /// # Errors
@@ -92,5 +108,13 @@ mod tests {
             check_name("network name", "x\"; flush\u{1b}").unwrap_err().to_string(),
             "invalid network name \"x\\\"; flush\\u{1b}\": must match [a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}"
         );
+    }
+
+    #[test]
+    fn new_devices() {
+        assert_eq!(check_new_device("name", "br0.5"), Ok(()));
+        for bad in ["x%d", "%", "all", "default", "a/b"] {
+            assert!(check_new_device("name", bad).is_err(), "{bad}");
+        }
     }
 }

@@ -16,6 +16,8 @@ const MTU_MIN: u32 = 576;
 const MTU_MIN_IPV6: u32 = 1280;
 /// Maximum MTU of a veth device.
 const MTU_MAX: u32 = 65_535;
+/// Maximum number of subnets of a network.
+const SUBNETS_MAX: usize = 1_024;
 /// Reserved network names.
 const PREDEFINED: [&str; 5] = ["bridge", "host", "none", "ingress", "default"];
 /// Predefined networks of every node.
@@ -204,7 +206,12 @@ impl NetworkSpec {
             let reason = "there is only the predefined one";
             return Err(Invalid::new("--driver", self.driver.word(), reason));
         }
-        self.check_body()
+        if self.pools.len() > SUBNETS_MAX {
+            let reason = format!("at most {SUBNETS_MAX} subnets");
+            return Err(Invalid::new("--subnet", self.pools.len(), reason));
+        }
+        self.check_body()?;
+        self.bridge_name().map_or(Ok(()), |name| super::check_new_device("bridge name", name))
     }
 
     /// Validates every field of a predefined network.

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::{ContainerSpec, Invalid, Scope, check_name, protocol::Protocol, restart::Restart};
 use crate::{
     id::{ContainerId, NetworkId},
-    object::PortBinding,
     schema::is_default,
 };
 
@@ -127,19 +126,6 @@ impl RunSpec {
         self.endpoints = endpoints;
         self
     }
-
-    /// Returns whether the user requested this binding.
-    pub fn publishes(&self, binding: &PortBinding) -> bool {
-        let asked = |publish: &PublishSpec| {
-            let (first, last) = publish.host_ports.unwrap_or((1, u16::MAX));
-            publish.port == binding.port
-                && publish.protocol == binding.protocol
-                && publish.host_ip.is_none_or(|address| address == binding.host_ip)
-                && (first..=last).contains(&binding.host_port)
-        };
-        let exposed = || self.expose.contains(&(binding.port, binding.protocol));
-        self.publish.iter().any(asked) || (self.publish_all && exposed())
-    }
 }
 
 /// Maximum number of networks of a container, and of aliases and links on one network.
@@ -214,25 +200,6 @@ impl RunSpec {
         }
     }
 
-    fn check_publish(&self) -> Result<(), Invalid> {
-        for (index, publish) in self.publish.iter().enumerate() {
-            let (first, last) = publish.host_ports.unwrap_or((1, u16::MAX));
-            let value = || format!("{first}-{last}:{}/{}", publish.port, publish.protocol);
-            if publish.port == 0 || first == 0 || first > last {
-                let reason = "ports must be from 1 to 65535, and ranges ascending";
-                return Err(Invalid::new("--publish", value(), reason));
-            }
-            if publish.host_ip.is_some_and(|address| address.is_multicast()) {
-                return Err(Invalid::new("--publish", value(), "the address is multicast"));
-            }
-            if self.publish[..index].iter().any(|earlier| earlier.conflicts_with(publish)) {
-                let reason = "the host port is given twice";
-                return Err(Invalid::new("--publish", value(), reason));
-            }
-        }
-        Ok(())
-    }
-
     fn check_endpoints(&self) -> Result<(), Invalid> {
         if self.endpoints.is_empty() == (self.network == NetworkMode::Networks) {
             let reason = "must be networks, or one of host, none and container:NAME";
@@ -250,25 +217,6 @@ impl RunSpec {
             }
         }
         Ok(())
-    }
-}
-
-impl PublishSpec {
-    /// Returns whether both request the same host port.
-    fn conflicts_with(&self, other: &Self) -> bool {
-        let fixed = |publish: &Self| {
-            publish.host_ports.filter(|(first, last)| first == last).map(|(first, _)| first)
-        };
-        let address = match (self.host_ip, other.host_ip) {
-            (Some(a), Some(b)) => {
-                a.is_ipv4() == b.is_ipv4() && (a == b || a.is_unspecified() || b.is_unspecified())
-            }
-            // Only the daemon knows its default address.
-            (None, Some(_)) | (Some(_), None) => false,
-            (None, None) => true,
-        };
-        let port = fixed(self).is_some() && fixed(self) == fixed(other);
-        self.protocol == other.protocol && port && address
     }
 }
 

@@ -8,7 +8,7 @@ use super::{State, not_found};
 use crate::{
     command::{Applied, Force, NewEndpoint},
     id::{AttachmentId, ContainerId, NetworkId},
-    object::{Container, LastRun, Meta, PortBinding, Wanted},
+    object::{BoundPorts, Container, LastRun, Meta, PortBinding, Wanted},
     rejected::Rejected,
     spec::{EndpointSpec, NetworkMode, RunSpec},
 };
@@ -24,13 +24,13 @@ impl State {
         self.containers.get(&id)
     }
 
-    /// Returns the containers with published ports that conflict with this one.
-    pub fn users_of_port<'a>(
-        &'a self,
-        binding: &'a PortBinding,
-    ) -> impl Iterator<Item = &'a Arc<Container>> {
-        self.containers()
-            .filter(|container| container.ports.iter().any(|port| port.overlaps(binding)))
+    /// Returns the published ports of all containers but one, with the names of their containers.
+    pub fn ports_beside(&self, id: ContainerId) -> BoundPorts<&str> {
+        let mut bound = BoundPorts::default();
+        for other in self.containers().filter(|other| other.id != id) {
+            other.ports.iter().for_each(|port| bound.insert(port, other.spec.name.as_str()));
+        }
+        bound
     }
 
     /// Returns the containers that share the network namespace of this one.
@@ -271,21 +271,19 @@ impl State {
         if container.spec.network != NetworkMode::Networks && !ports.is_empty() {
             return Err(forbidden(container, "publish ports", "it has no network of its own"));
         }
-        for (index, binding) in ports.iter().enumerate() {
-            if !container.spec.publishes(binding) {
-                let port = format!("{}/{}", binding.port, binding.protocol);
-                return Err(forbidden(
-                    container,
-                    "publish ports",
-                    &format!("{port} was not requested"),
-                ));
-            }
-            let own = ports[..index].iter().any(|earlier| earlier.overlaps(binding));
-            let other = self.users_of_port(binding).find(|other| other.id != container.id);
-            if own || other.is_some() {
-                let user = other.map_or(&container.spec.name, |other| &other.spec.name);
+        if let Some(binding) = container.spec.unrequested(ports) {
+            let why = format!("{}/{} was not requested", binding.port, binding.protocol);
+            return Err(forbidden(container, "publish ports", &why));
+        }
+        if ports.is_empty() {
+            return Ok(());
+        }
+        let mut bound = self.ports_beside(container.id);
+        for binding in ports {
+            if let Some(user) = bound.user(binding) {
                 return Err(port_taken(binding, user));
             }
+            bound.insert(binding, &container.spec.name);
         }
         Ok(())
     }

@@ -164,8 +164,15 @@ impl State {
             let invalid = Invalid::new("--network", &network.spec.name, "is an ingress network");
             return Err(invalid.hint("a service joins it with --publish").into());
         }
+        let wanted: BTreeSet<_> = spec.ports.iter().map(ServicePort::key).collect();
+        let others =
+            self.publishing_services().filter(|it| !wanted.is_empty() && Some(it.id) != own);
+        let rivals: Vec<_> = others
+            .flat_map(|it| it.spec.ports.iter().map(move |port| (it.spec.name.as_str(), port)))
+            .filter(|(_, port)| wanted.contains(&port.key()))
+            .collect();
         for port in &spec.ports {
-            if let Some(user) = self.user_of_port(own, port) {
+            if let Some(user) = self.user_of_port(&rivals, port) {
                 return Err(Rejected::Forbidden {
                     what: format!("port {port} cannot be published"),
                     why: format!("it is already in use by {user}"),
@@ -176,7 +183,8 @@ impl State {
         Ok(())
     }
 
-    fn user_of_port(&self, own: Option<ServiceId>, port: &ServicePort) -> Option<String> {
+    /// `rivals` are ports of other services, with their names.
+    fn user_of_port(&self, rivals: &[(&str, &ServicePort)], port: &ServicePort) -> Option<String> {
         let cluster = &self.cluster()?.spec;
         let udp = [cluster.data_path_port, cluster.wireguard_port].map(|n| (Protocol::Udp, n));
         let tcp = self.nodes().map(|node| (Protocol::Tcp, node.description.address.port()));
@@ -186,8 +194,7 @@ impl State {
         let collides = |other: &ServicePort| {
             other.key() == port.key() && [other.mode, port.mode].contains(&PublishMode::Ingress)
         };
-        let mut others = self.publishing_services().filter(|service| Some(service.id) != own);
-        let user = others.find(|service| service.spec.ports.iter().any(collides))?;
-        Some(format!("service {}", user.spec.name))
+        let (user, _) = rivals.iter().find(|(_, other)| collides(other))?;
+        Some(format!("service {user}"))
     }
 }

@@ -1,6 +1,9 @@
 //! Subnets for node-local networks, and lookup of containers and networks by name or ID.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use ipnet::IpNet;
 use weft_ipam::{AddressPool, choose_local, choose_unique_local, is_default_route, overlaps};
@@ -32,8 +35,8 @@ impl Subnet {
     /// Completes a subnet that the user may have given in part: the default gateway is the first
     /// address that is not auxiliary, as in Docker.
     pub fn of(cidr: IpNet, pool: &PoolSpec) -> Self {
-        let taken = |address: &_| pool.auxiliary.values().any(|other| other == address);
-        let first = || cidr.hosts().find(|ip| *ip != cidr.network() && !taken(ip));
+        let taken: BTreeSet<_> = pool.auxiliary.values().collect();
+        let first = || cidr.hosts().find(|ip| *ip != cidr.network() && !taken.contains(ip));
         Self {
             cidr,
             gateway: pool.gateway.or_else(first).unwrap_or_else(|| cidr.addr()),

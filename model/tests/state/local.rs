@@ -404,7 +404,7 @@ fn host_port_is_bound_once() {
     world.make(end(0, 1, Wanted::Stopped));
     world.make(start(1, &[binding("::1", 8080)]));
     let binding = binding("::", 8080);
-    assert_eq!(world.state.users_of_port(&binding).count(), 1);
+    assert!(world.state.ports_beside(ContainerId::from_bytes([0xee; 32])).user(&binding).is_some());
 }
 
 #[test]

@@ -5,7 +5,10 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 use weft_model::{Rejected, spec::Invalid};
 
-use super::field;
+use super::{
+    field,
+    status::{DETAIL_MAX, shortened},
+};
 
 /// Header or trailer with the details.
 pub const HEADER: &str = "grpc-status-details-bin";
@@ -28,7 +31,7 @@ pub fn with_message(status: &Status, message: String) -> Status {
 
 /// Adds a reason with its metadata.
 fn with_info(status: Status, reason: &str, about: &[(&str, String)]) -> Status {
-    let about = about.iter().map(|(key, value)| ((*key).to_owned(), value.clone()));
+    let about = about.iter().map(|(key, value)| ((*key).to_owned(), shortened(value, DETAIL_MAX)));
     with_details(
         status,
         ErrorDetails::with_error_info(
@@ -49,8 +52,8 @@ fn with_details(status: Status, details: ErrorDetails) -> Status {
 
 /// Adds the invalid field.
 pub(super) fn with_field(status: Status, invalid: &Invalid) -> Status {
-    let mut details =
-        ErrorDetails::with_bad_request_violation(field::path(&invalid.field), &invalid.reason);
+    let reason = shortened(&invalid.reason, DETAIL_MAX);
+    let mut details = ErrorDetails::with_bad_request_violation(field::path(&invalid.field), reason);
     details.set_error_info("INVALID_FIELD", DOMAIN, std::collections::HashMap::new());
     with_details(status, details)
 }

@@ -32,14 +32,40 @@ fn names_only(variables: &mut [String]) {
     }
 }
 
-/// Removes the passwords from the mount options of a volume.
+/// Removes the passwords from the options of a volume. Only a plugin knows which of its own options
+/// are passwords, so these lose all values.
 fn without_passwords(options: &mut BTreeMap<String, String>) {
-    let Some(all) = options.get_mut("o") else { return };
-    let shown = |option: &str| match option.split_once('=') {
-        Some((name, _)) if name.contains("pass") => name.to_owned(),
-        _ => option.to_owned(),
-    };
-    *all = all.split(',').map(shown).collect::<Vec<_>>().join(",");
+    for (key, value) in options {
+        match key.as_str() {
+            "type" | "size" => {}
+            "o" => *value = public_mount_options(value),
+            "device" => *value = public_device(value),
+            _ => value.clear(),
+        }
+    }
+}
+
+fn public_mount_options(all: &str) -> String {
+    const PRIVATE: [&str; 4] = ["pass", "secret", "key", "token"];
+    // CIFS doubles a comma in a password, and takes a password after the user: `user=NAME%PASSWORD`.
+    let all = all.replace(",,", "");
+    let shown = all.split(',').map(|option| {
+        let name = option.split('=').next().unwrap_or_default();
+        match PRIVATE.iter().any(|word| name.to_ascii_lowercase().contains(word)) {
+            true => name,
+            false => option.split('%').next().unwrap_or_default(),
+        }
+    });
+    shown.collect::<Vec<_>>().join(",")
+}
+
+/// Removes `USER:PASSWORD@` from a URL.
+fn public_device(device: &str) -> String {
+    match device.split_once("//").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?)))
+    {
+        Some((scheme, (_, place))) => format!("{scheme}//{place}"),
+        None => device.to_owned(),
+    }
 }
 
 impl Environment for v1::Volume {
@@ -156,6 +182,21 @@ mod tests {
         ];
         for text in texts {
             assert!(text.contains("PASSWORD") && !text.contains("hunter2"), "{text}");
+        }
+    }
+
+    #[test]
+    fn passwords_of_volumes_are_hidden() {
+        for (key, value, shown) in [
+            ("o", "addr=a,Password=hunter2,,x,vers=3", "addr=a,Password,vers=3"),
+            ("o", "name=me,secret=hunter2,user=me%hunter2", "name=me,secret,user=me"),
+            ("device", "https://me:hunter2@dav/a", "https://dav/a"),
+            ("device", "//server/share", "//server/share"),
+            ("sftp-pass", "hunter2", ""),
+        ] {
+            let mut options = BTreeMap::from([(key.to_owned(), value.to_owned())]);
+            without_passwords(&mut options);
+            assert_eq!(options[key], shown);
         }
     }
 }

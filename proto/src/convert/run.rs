@@ -62,6 +62,7 @@ pub fn spec_of<R: Resolve>(wire: &v1::RunSpec, resolve: &R) -> Result<RunSpec, R
     let mut publish = Vec::new();
     for port in &wire.publish {
         publish.extend(publish_of(port)?);
+        weft_model::spec::check_port_count("--publish", publish.len())?;
     }
     let restart = match wire.restart.as_str() {
         "" => Restart::No,
@@ -71,6 +72,7 @@ pub fn spec_of<R: Resolve>(wire: &v1::RunSpec, resolve: &R) -> Result<RunSpec, R
     let mut expose = Vec::new();
     for text in &wire.expose {
         expose.extend(exposed_of(text)?);
+        weft_model::spec::check_port_count("--expose", expose.len())?;
     }
     Ok(RunSpec {
         name: wire.name.clone(),
@@ -125,6 +127,10 @@ fn endpoints_of<R: Resolve>(
     for one in given {
         let mut endpoint = endpoint_of(one, resolve)?;
         endpoint.links.extend(links_of(&wire.links, resolve)?);
+        // Each network gets a copy of the links, so their limit applies before the next copy.
+        if !wire.links.is_empty() && given.len() > 1 {
+            endpoint.check()?;
+        }
         endpoints.push(endpoint);
     }
     Ok(endpoints)

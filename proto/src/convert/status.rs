@@ -21,13 +21,31 @@ pub const RETRY: &str = "retry with the same request id";
 const COPY: &str = "copy";
 const NO_QUORUM: &str = "no-quorum";
 
+/// Maximum length of a message, and of a hint or detail, in bytes. A status travels in HTTP/2
+/// headers, with its message encoded twice, and clients end a call whose headers pass 16 KiB.
+const MESSAGE_MAX: usize = 2_400;
+pub(super) const DETAIL_MAX: usize = 1_000;
+
 /// Returns a status with an optional hint.
 pub fn hinted(code: Code, message: impl Into<String>, hint: Option<&str>) -> Status {
-    let mut status = Status::new(code, message);
+    let mut status = Status::new(code, shortened(&message.into(), MESSAGE_MAX));
     if let Some(hint) = hint.filter(|hint| !hint.is_empty()) {
+        let hint = shortened(hint, DETAIL_MAX);
         status.metadata_mut().insert_bin(HINT, MetadataValue::from_bytes(hint.as_bytes()));
     }
     status
+}
+
+/// Leaves out the middle of a text of more than `most` bytes. A message names its subject first
+/// and its cause last.
+pub(super) fn shortened(text: &str, most: usize) -> String {
+    if text.len() <= most {
+        return text.to_owned();
+    }
+    let end = (0..=most / 2).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
+    let mut starts = text.len() - most / 2..text.len();
+    let start = starts.find(|at| text.is_char_boundary(*at)).unwrap_or(text.len());
+    format!("{}...{}", &text[..end], &text[start..])
 }
 
 /// Returns the error for a write that failed, but may have been applied.
@@ -183,5 +201,17 @@ mod tests {
         assert_eq!(violations[0].field, "spec.update.delay");
         assert_eq!(violations[0].description, "at most 24h");
         assert_eq!(reason_of(&status).as_deref(), Some("INVALID_FIELD"));
+    }
+
+    #[test]
+    fn status_about_a_long_name_fits_in_the_headers() {
+        let name = "\u{20ac}".repeat(20_000) + "z";
+        let status =
+            refused(&Rejected::InUse { kind: "network".into(), name, users: vec!["a".into()] });
+        assert!(status.message().contains("..."), "{status:?}");
+        let mut headers = http::HeaderMap::new();
+        status.add_header(&mut headers).unwrap();
+        let sizes = headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 32);
+        assert!(sizes.sum::<usize>() < 16 << 10);
     }
 }

@@ -10,7 +10,7 @@ use weft_ipam::port;
 use weft_model::{
     AttachmentId, Container, NetworkId, Rejected, State,
     command::NewEndpoint,
-    object::PortBinding,
+    object::{BoundPorts, PortBinding},
     spec::{EndpointSpec, Protocol, RunSpec, Scope},
 };
 use weft_overlay::mac_for;
@@ -65,26 +65,34 @@ pub(super) struct Ports<'a> {
     pub is_taken: &'a dyn Fn(Protocol, IpAddr, u16) -> bool,
 }
 
+/// The bindings of one start so far.
+struct Chosen<'a> {
+    bindings: Vec<PortBinding>,
+    /// These bindings, and those of the other containers.
+    used: BoundPorts<&'a str>,
+}
+
 impl Ports<'_> {
     /// Chooses the port bindings for a start.
     pub fn choose(mut self, container: &Container) -> Result<Vec<PortBinding>, Rejected> {
         let spec = &container.spec;
-        let mut chosen: Vec<PortBinding> = Vec::new();
+        let mut chosen =
+            Chosen { bindings: Vec::new(), used: self.state.ports_beside(container.id) };
         for publish in &spec.publish {
             let addresses = self.addresses(container, publish.host_ip);
             let (first, last) = publish.host_ports.unwrap_or((port::FIRST, port::LAST));
             let wanted = (publish.port, publish.protocol);
-            self.add(container, &mut chosen, &addresses, wanted, (first, last))?;
+            self.add(&mut chosen, &addresses, wanted, (first, last))?;
         }
         if spec.publish_all {
             let done: BTreeSet<_> = spec.publish.iter().map(|p| (p.port, p.protocol)).collect();
             for wanted in spec.expose.iter().filter(|wanted| !done.contains(wanted)) {
                 let addresses = self.addresses(container, None);
                 let range = (port::FIRST, port::LAST);
-                self.add(container, &mut chosen, &addresses, *wanted, range)?;
+                self.add(&mut chosen, &addresses, *wanted, range)?;
             }
         }
-        Ok(chosen)
+        Ok(chosen.bindings)
     }
 
     fn addresses(&self, container: &Container, asked: Option<IpAddr>) -> Vec<IpAddr> {
@@ -104,8 +112,7 @@ impl Ports<'_> {
     /// Binds the same port on all of the addresses.
     fn add(
         &mut self,
-        container: &Container,
-        chosen: &mut Vec<PortBinding>,
+        chosen: &mut Chosen<'_>,
         addresses: &[IpAddr],
         (port, protocol): (u16, Protocol),
         (first, last): (u16, u16),
@@ -121,9 +128,7 @@ impl Ports<'_> {
         };
         let used = |host_port| {
             bindings(host_port).any(|binding| {
-                let other = |user: &&std::sync::Arc<Container>| user.id != container.id;
-                chosen.iter().any(|earlier| earlier.overlaps(&binding))
-                    || self.state.users_of_port(&binding).any(|user| other(&user))
+                chosen.used.user(&binding).is_some()
                     || (self.is_taken)(protocol, binding.host_ip, host_port)
             })
         };
@@ -139,15 +144,16 @@ impl Ports<'_> {
             })?,
         };
         self.cursor = Some(host_port);
-        chosen.extend(bindings(host_port));
+        for binding in bindings(host_port) {
+            chosen.used.insert(&binding, "");
+            chosen.bindings.push(binding);
+        }
         Ok(())
     }
 }
 
 /// Returns the exposed ports that a container does not publish.
 pub(crate) fn unpublished(container: &Container) -> Vec<(u16, Protocol)> {
-    let published = |port: u16, protocol: Protocol| {
-        container.ports.iter().any(|binding| (binding.port, binding.protocol) == (port, protocol))
-    };
-    local::ports(container).into_iter().filter(|(port, kind)| !published(*port, *kind)).collect()
+    let published: BTreeSet<_> = container.ports.iter().map(|it| (it.port, it.protocol)).collect();
+    local::ports(container).into_iter().filter(|port| !published.contains(port)).collect()
 }
