@@ -26,7 +26,11 @@ use weft_proto::{
         UpdateClusterRequest, UpdateClusterResponse, cluster_service_server::ClusterService,
     },
 };
-use weft_worker::{api::RetryCache, container::Phase, facts};
+use weft_worker::{
+    api::RetryCache,
+    container::{AppArmor, Phase},
+    facts,
+};
 
 use super::{
     autolock, lifecycle,
@@ -266,6 +270,7 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
         system_time: Some(std::time::SystemTime::now().into()),
         kernel_version: facts.kernel,
         cgroup_version: cgroup_version().to_owned(),
+        apparmor: AppArmor::prepare().summary(),
         cpus: u32::try_from(facts.nano_cpus / 1_000_000_000).unwrap_or(u32::MAX),
         memory_bytes: facts.memory,
         data_path: Some(data_path(node)),

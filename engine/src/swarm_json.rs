@@ -82,6 +82,9 @@ fn complete_template(template: &mut Value, spec: Option<&v1::ContainerSpec>) {
         container["Privileges"] =
             json!({"NoNewPrivileges": spec.no_new_privileges, "Seccomp": {"Mode": mode}});
     }
+    if spec.apparmor_profile == "unconfined" {
+        container["Privileges"]["AppArmor"] = json!({"Mode": "disabled"});
+    }
     for (line, host) in items(container, "Hosts").zip(&spec.hosts) {
         let (name, address) = host.split_once(':').unwrap_or_default();
         *line = format!("{address} {name}").into();

@@ -221,7 +221,7 @@ pub struct SecurityFlags {
     /// Give extended privileges to this container
     #[arg(long)]
     pub privileged: bool,
-    /// Security options: no-new-privileges (disable setuid programs), seccomp=FILE, seccomp=unconfined (allow all system calls) or systempaths=unconfined
+    /// Security options: no-new-privileges (disable setuid programs), seccomp=FILE, seccomp=unconfined (allow all system calls), apparmor=PROFILE, apparmor=unconfined or systempaths=unconfined
     #[arg(long, value_name = "OPTION", value_parser = parts::security_opt)]
     pub security_opt: Vec<parts::SecurityOpt>,
     /// Set a namespaced kernel parameter

@@ -127,6 +127,7 @@ pub fn secure(spec: &mut v1::ContainerSpec, option: &SecurityOpt) -> Result<(), 
             (spec.seccomp_unconfined, spec.seccomp_profile) = (false, profile.to_string());
         }
         SecurityOpt::SystemPathsUnconfined => spec.system_paths_unconfined = true,
+        SecurityOpt::AppArmor(profile) => spec.apparmor_profile.clone_from(profile),
         SecurityOpt::Given => {}
     }
     Ok(())

@@ -216,6 +216,9 @@ pub fn info_text(info: &v1::InfoResponse) -> String {
     }
     text.line(0, "Kernel Version", &info.kernel_version);
     text.line(0, "Cgroup Version", &info.cgroup_version);
+    if !info.apparmor.is_empty() {
+        text.line(0, "AppArmor", &info.apparmor);
+    }
     text.line(0, "CPUs", info.cpus);
     text.line(0, "Total Memory", gibibytes(info.memory_bytes));
     text.line(0, "Weft Root Dir", &info.state_dir);

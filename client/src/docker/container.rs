@@ -221,7 +221,7 @@ pub fn inspect(container: &v1::Container) -> Value {
         "Platform": "linux",
         "MountLabel": "",
         "ProcessLabel": "",
-        "AppArmorProfile": "",
+        "AppArmorProfile": container.apparmor_profile,
         "ExecIDs": null,
         "GraphDriver": {"Name": "overlayfs", "Data": null},
         "HostConfig": host::host_config(container),

@@ -10,6 +10,11 @@ pub(super) fn labels(info: &v1::InfoResponse) -> Vec<String> {
     info.labels.iter().map(|(key, value)| format!("{key}={value}")).collect()
 }
 
+fn security_options(info: &v1::InfoResponse) -> Vec<&'static str> {
+    let apparmor = (info.apparmor == "weft-default").then_some("name=apparmor");
+    apparmor.into_iter().chain(["name=seccomp,profile=builtin", "name=cgroupns"]).collect()
+}
+
 pub(super) fn info(info: &v1::InfoResponse) -> Value {
     json!({
         "ContainersPaused": info.containers_paused,
@@ -37,7 +42,7 @@ pub(super) fn info(info: &v1::InfoResponse) -> Value {
         "Runtimes": {RUNTIME: {"path": "weft"}},
         "DefaultRuntime": RUNTIME,
         "InitBinary": "weft-init",
-        "SecurityOptions": ["name=seccomp,profile=builtin", "name=cgroupns"],
+        "SecurityOptions": security_options(info),
         "LiveRestoreEnabled": true,
         "ExperimentalBuild": false,
     })

@@ -400,7 +400,7 @@ fn unsupported_docker_features_have_exit_code_125() {
         ("service create --isolation=x nginx", "unsupported: --isolation"),
         ("secret create --driver vault x -", "unsupported: --driver"),
         ("service create --mount type=npipe,target=/x x", "unsupported: type=npipe"),
-        ("run --security-opt apparmor=own x", "unsupported: --security-opt apparmor=own"),
+        ("run --security-opt label=user:a x", "unsupported: --security-opt label=user:a"),
         ("network create --ipam-driver x n", "unsupported: --ipam-driver"),
         ("daemon --ipv6", "unsupported: --ipv6"),
         ("daemon --fixed-cidr-v6 fd00::/64", "unsupported: --fixed-cidr-v6"),

@@ -159,6 +159,7 @@ fn security(config: &mut Fields<'_>, container: &mut v1::ContainerSpec) {
                     }
                 }
             }
+            SecurityOpt::AppArmor(profile) => container.apparmor_profile = profile,
             SecurityOpt::Given => {}
         }
     }

@@ -48,8 +48,11 @@ pub fn container(fields: &mut Fields<'_>, spec: &mut v1::ContainerSpec) {
 
 /// Clients before version 1.44 do not know these settings, so missing ones keep their values.
 fn privileges(fields: &mut Fields<'_>, spec: &mut v1::ContainerSpec) {
-    // Containers have neither an AppArmor profile nor an SELinux label.
-    fields.within("AppArmor", |profile| profile.only("Mode", "disabled"));
+    fields.object("AppArmor", |apparmor| {
+        let is_disabled = apparmor.choice("Mode", &[("default", 0), ("disabled", 1)]) == 1;
+        spec.apparmor_profile = if is_disabled { "unconfined" } else { "" }.to_owned();
+    });
+    // Containers have no SELinux label.
     fields.within("SELinuxContext", |context| context.only("Disable", true));
     spec.no_new_privileges = fields.optional("NoNewPrivileges").unwrap_or(spec.no_new_privileges);
     fields.object("Seccomp", |seccomp| {

@@ -240,6 +240,9 @@ fn parse_spec(state: &State, wire: &v1::ServiceSpec) -> Result<ServiceSpec, Stat
         spec.unused_log = Default::default();
         spec.container.init_declined = false;
     }
+    if !state.supports(weft_model::spec::ContainerSpec::APPARMOR_LEVEL) {
+        spec.container.forget_builtin_apparmor();
+    }
     crate::dispatcher::check_total(&spec).map_err(|error| invalid(&error))?;
     Ok(spec)
 }

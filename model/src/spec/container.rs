@@ -156,6 +156,9 @@ pub struct ContainerSpec {
     /// System call filter in Docker's JSON format; empty: the built-in one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub seccomp_profile: String,
+    /// Name of an AppArmor profile, or `unconfined`; empty: the node chooses.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub apparmor_profile: String,
     #[serde(default, skip_serializing_if = "is_default")]
     pub ulimits: Vec<Ulimit>,
     /// Devices of the host, `HOST[:CONTAINER[:rwm]]`, or CDI names.

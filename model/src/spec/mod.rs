@@ -46,6 +46,7 @@ pub use protocol::{InvalidWord, Protocol};
 pub use publish::check_port_count;
 pub use restart::Restart;
 pub use run::{EndpointSpec, Link, NetworkMode, PublishSpec, RunSpec};
+pub use security::{APPARMOR_OF_DOCKER, APPARMOR_UNCONFINED};
 pub use service::{
     EndpointMode, Mode, NetworkUse, Placement, RESTART_DELAY, Reservations, RestartCondition,
     RestartPolicy, ServiceSpec,

@@ -69,8 +69,24 @@ const USER_MAX: usize = 32;
 const SIGNAL_MAX: i32 = 64;
 /// Maximum bytes of a seccomp profile; Docker's own has about 10,000.
 const PROFILE_MAX: usize = 128 << 10;
+/// Maximum bytes of the name of an AppArmor profile.
+const APPARMOR_MAX: usize = 255;
+/// Stands for no AppArmor profile.
+pub const APPARMOR_UNCONFINED: &str = "unconfined";
+/// Docker's name for its default AppArmor profile, which stands for Weft's.
+pub const APPARMOR_OF_DOCKER: &str = "docker-default";
 
 impl ContainerSpec {
+    /// The first level whose specs can name an AppArmor profile.
+    pub const APPARMOR_LEVEL: crate::schema::Level = 2;
+
+    /// Removes a choice of AppArmor profile that restricts nothing beyond the default.
+    pub fn forget_builtin_apparmor(&mut self) {
+        if [APPARMOR_UNCONFINED, APPARMOR_OF_DOCKER].contains(&self.apparmor_profile.as_str()) {
+            self.apparmor_profile.clear();
+        }
+    }
+
     /// Rejects kernel settings of the network: in the host's network namespace, they would change
     /// the host.
     pub(super) fn check_on_host(&self) -> Result<(), Invalid> {
@@ -88,6 +104,11 @@ impl ContainerSpec {
         if self.seccomp_profile.len() > PROFILE_MAX {
             let reason = format!("at most {PROFILE_MAX} bytes");
             return Err(Invalid::new("seccomp profile size", self.seccomp_profile.len(), reason));
+        }
+        let apparmor = &self.apparmor_profile;
+        if apparmor.len() > APPARMOR_MAX || apparmor.contains(char::is_control) {
+            let reason = format!("at most {APPARMOR_MAX} bytes, without control characters");
+            return Err(Invalid::new("AppArmor profile", apparmor, reason));
         }
         if self.ipc.is_shared()
             && let Some(name) = self.sysctls.keys().find(|name| !name.starts_with(NET))

@@ -62,6 +62,7 @@ pub fn spec(spec: &ContainerSpec) -> v1::ContainerSpec {
         oom_score_adj: spec.oom_score_adj,
         system_paths_unconfined: spec.system_paths_unconfined,
         seccomp_profile: spec.seccomp_profile.clone(),
+        apparmor_profile: spec.apparmor_profile.clone(),
         ulimits: spec.ulimits.iter().map(ulimit).collect(),
         devices: spec.devices.clone(),
         groups: spec.groups.clone(),
@@ -120,6 +121,7 @@ pub fn spec_of(wire: &v1::ContainerSpec) -> Result<ContainerSpec, Invalid> {
     spec.oom_score_adj = wire.oom_score_adj;
     spec.system_paths_unconfined = wire.system_paths_unconfined;
     spec.seccomp_profile.clone_from(&wire.seccomp_profile);
+    spec.apparmor_profile.clone_from(&wire.apparmor_profile);
     spec.ulimits = wire.ulimits.iter().map(ulimit_of).collect();
     spec.devices.clone_from(&wire.devices);
     spec.groups.clone_from(&wire.groups);
@@ -407,6 +409,7 @@ pub(super) mod tests {
                         ipc: Namespace::None,
                         gpus: vec!["all".into()],
                         oom_score_adj: -7,
+                        apparmor_profile: "own".into(),
                         ulimits: vec![Ulimit { name: "nofile".into(), soft: 1, hard: -1 }],
                         devices: vec!["/dev/null".into()],
                         groups: vec!["audio".into()],

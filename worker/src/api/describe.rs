@@ -125,6 +125,7 @@ fn add_config(config: &ContainerConfig, out: &mut v1::Container) {
     out.env.clone_from(&config.spec.env);
     out.labels = labels::shown(&out.id, &config.name, &config.spec.labels);
     config.effective_hostname().clone_into(&mut out.hostname);
+    out.apparmor_profile.clone_from(&config.apparmor);
     out.user.clone_from(&config.spec.user);
     out.workdir.clone_from(&config.spec.workdir);
     out.limits = out.spec.insert(convert::container::spec(&config.spec)).limits;

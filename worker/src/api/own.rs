@@ -171,6 +171,7 @@ pub(super) fn container(
         shown.ulimits.clone_from(&config.spec.ulimits);
         shown.hostname.clone_from(&config.spec.hostname);
         out.spec = Some(convert::container::spec(&shown));
+        out.apparmor_profile.clone_from(&config.apparmor);
     }
     describe::add_own_paths(&out.id.clone(), found, state_dir, &mut out);
     add_status(container, &live, found.is_some_and(|found| found.paused), &mut out);

@@ -130,6 +130,9 @@ pub struct ContainerConfig {
     /// Additions for the spec's CDI devices. The runtime looks them up for each run.
     #[serde(default)]
     pub cdi: cdi::Edits,
+    /// AppArmor profile, which the runtime chooses for each run; empty: none.
+    #[serde(default)]
+    pub apparmor: String,
 }
 
 impl ContainerConfig {
@@ -152,6 +155,7 @@ impl ContainerConfig {
             network: NetNamespace::Own,
             stdin_once: spec.open_stdin,
             cdi: cdi::Edits::default(),
+            apparmor: String::new(),
         }
     }
 

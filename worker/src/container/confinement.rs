@@ -18,6 +18,8 @@ pub(super) struct Confinement {
     pub profile: String,
     /// Prevent programs such as `sudo` or those with file capabilities from gaining privileges.
     pub no_new_privileges: bool,
+    /// AppArmor profile; empty: none.
+    pub apparmor: String,
 }
 
 impl Confinement {
@@ -29,6 +31,7 @@ impl Confinement {
             filtered: !config.spec.privileged && !config.spec.seccomp_unconfined,
             profile: config.spec.seccomp_profile.clone(),
             no_new_privileges: config.spec.no_new_privileges,
+            apparmor: config.apparmor.clone(),
         })
     }
 }

@@ -15,6 +15,7 @@ use async_trait::async_trait;
 use tokio::sync::broadcast;
 use weft_model::secret::SecretData;
 
+mod apparmor;
 mod attach;
 mod capabilities;
 mod cdi;
@@ -53,6 +54,7 @@ mod ulimits;
 mod user;
 mod wire;
 
+pub use apparmor::AppArmor;
 pub use attach::{
     AttachConfig, AttachInput, AttachOutput, AttachRecord, AttachSession, AttachTerminal,
 };

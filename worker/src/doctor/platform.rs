@@ -8,6 +8,7 @@ use nix::{
 };
 
 use super::{Finding, Severity};
+use crate::container::AppArmor;
 
 /// Oldest supported version of Linux.
 const OLDEST: (u32, u32) = (5, 10);
@@ -21,6 +22,7 @@ pub struct Platform {
     pub release: String,
     pub overlayfs: bool,
     pub seccomp: bool,
+    pub apparmor: AppArmor,
     /// Common controllers that no mounted cgroup hierarchy has.
     pub missing_controllers: Vec<&'static str>,
 }
@@ -31,10 +33,12 @@ impl Platform {
         let release = nix::sys::utsname::uname().map(|names| names.release().to_owned());
         let status = fs::read_to_string("/proc/self/status").ok();
         let mounts = fs::read_to_string("/proc/self/mounts");
+        let is_root = nix::unistd::geteuid().is_root();
         Self {
             release: release.unwrap_or_default().to_string_lossy().into_owned(),
             overlayfs: has_overlayfs(),
             seccomp: status.is_none_or(|status| status.contains("\nSeccomp:")),
+            apparmor: if is_root { AppArmor::prepare() } else { AppArmor::Off },
             missing_controllers: mounts.as_deref().map(missing_controllers).unwrap_or_default(),
         }
     }
@@ -89,8 +93,23 @@ impl Platform {
             let text = format!("Linux {release} with overlayfs, cgroups, seccomp");
             findings.push(Finding::ok("kernel", text));
         }
+        findings.extend(apparmor(&self.apparmor));
         findings
     }
+}
+
+fn apparmor(state: &AppArmor) -> Option<Finding> {
+    let fix = match state {
+        AppArmor::Off => return None,
+        AppArmor::Ready => {
+            let text = format!("containers get the profile {}", state.summary());
+            return Some(Finding::ok("apparmor", text));
+        }
+        AppArmor::NoParser => "apt install apparmor, or: zypper install apparmor-parser",
+        AppArmor::Refused(_) => "correct this cause and restart the daemon; LXC needs nesting",
+    };
+    let why = "containers run without a profile, so the host's profiles apply to their programs";
+    Some(Finding::warning("apparmor", format!("AppArmor is on, but {}", state.summary()), why, fix))
 }
 
 /// Returns the first two numbers of a release such as `5.10.0-28-amd64`.

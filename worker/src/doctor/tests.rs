@@ -44,6 +44,7 @@ fn healthy() -> Facts {
             release: "5.10.0-28-amd64".to_owned(),
             overlayfs: true,
             seccomp: true,
+            apparmor: crate::container::AppArmor::Off,
             missing_controllers: vec![],
         },
         kernel: Ok(kernel),
@@ -149,6 +150,9 @@ const TABLE: &[Row] = {
             f.host.platform.release = "5.4.0-42".into();
         }),
         (Problem, "kernel", "overlayfs is not available", |f| f.host.platform.overlayfs = false),
+        (Warning, "apparmor", "apparmor_parser is missing", |f| {
+            f.host.platform.apparmor = crate::container::AppArmor::NoParser
+        }),
         (Problem, "kernel", "seccomp is not available", |f| f.host.platform.seccomp = false),
         (Warning, "kernel", "controllers are missing: memory", |f| {
             f.host.platform.missing_controllers.push("memory");

@@ -246,6 +246,8 @@ pub enum SecurityOpt {
     /// Name of a file with a profile.
     SeccompProfile(String),
     SystemPathsUnconfined,
+    /// Name of a loaded profile, or `unconfined`.
+    AppArmor(String),
     /// Accepted without effect, because containers already behave like this.
     Given,
 }
@@ -261,9 +263,11 @@ pub fn security_opt(text: &str) -> Result<SecurityOpt, String> {
         ("seccomp", "builtin") => Ok(SecurityOpt::SeccompUnconfined(false)),
         ("seccomp", file) if !file.is_empty() => Ok(SecurityOpt::SeccompProfile(file.to_owned())),
         ("systempaths", "unconfined") => Ok(SecurityOpt::SystemPathsUnconfined),
-        // Containers have neither an AppArmor profile nor an SELinux label.
-        ("apparmor", "unconfined") | ("label", "disable") => Ok(SecurityOpt::Given),
-        ("seccomp" | "apparmor" | "label" | "systempaths" | "writable-cgroups", _) => {
+        ("apparmor", "") => Err("expected apparmor=PROFILE or apparmor=unconfined".to_owned()),
+        ("apparmor", profile) => Ok(SecurityOpt::AppArmor(profile.to_owned())),
+        // Containers have no SELinux label.
+        ("label", "disable") => Ok(SecurityOpt::Given),
+        ("seccomp" | "label" | "systempaths" | "writable-cgroups", _) => {
             Err(format!("unsupported: --security-opt {}", shown(text)))
         }
         _ => {
@@ -368,20 +372,21 @@ mod tests {
 
     #[test]
     fn security_options() {
-        use SecurityOpt::{Given, NoNewPrivileges, SeccompUnconfined};
+        use SecurityOpt::{AppArmor, Given, NoNewPrivileges, SeccompUnconfined};
         let cases = [
             ("no-new-privileges", NoNewPrivileges(true)),
             ("no-new-privileges=true", NoNewPrivileges(true)),
             ("no-new-privileges:true", NoNewPrivileges(true)),
             ("no-new-privileges=false", NoNewPrivileges(false)),
             ("seccomp=unconfined", SeccompUnconfined(true)),
-            ("apparmor=unconfined", Given),
+            ("apparmor=unconfined", AppArmor("unconfined".into())),
+            ("apparmor:own", AppArmor("own".into())),
             ("label=disable", Given),
         ];
         for (text, wanted) in cases {
             assert_eq!(security_opt(text), Ok(wanted), "{text}");
         }
-        for text in ["writable-cgroups=true", "apparmor=own", "label=type:own"] {
+        for text in ["writable-cgroups=true", "label=type:own"] {
             let wanted = format!("unsupported: --security-opt {text}");
             assert_eq!(security_opt(text), Err(wanted));
         }

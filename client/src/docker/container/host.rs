@@ -151,7 +151,9 @@ fn device(text: &str) -> Value {
 /// Formats the options like `--security-opt`; null if there are none, as in Docker.
 fn security_options(spec: &v1::ContainerSpec) -> Value {
     let profile = format!("seccomp={}", spec.seccomp_profile);
+    let apparmor = format!("apparmor={}", spec.apparmor_profile);
     let options = [
+        (apparmor.as_str(), !spec.apparmor_profile.is_empty()),
         ("no-new-privileges", spec.no_new_privileges),
         ("seccomp=unconfined", spec.seccomp_unconfined),
         (profile.as_str(), !spec.seccomp_profile.is_empty()),

@@ -19,8 +19,8 @@ use super::{Embedded, copy, events, saved_exit};
 use crate::container::{
     AttachConfig, AttachSession, ContainerConfig, ContainerId, Created, DnsSockets, Ended, Error,
     EtcFile, ExecConfig, ExecSession, Exit, Found, HostPort, LogQuery, LogStream, NetNamespace,
-    Phase, Runtime, Status, attach, cgroup, exec, log_driver, logs, make, pid, ports, rootfs,
-    secrets::Offer, shim::Shim, stored::StoredContainer,
+    Phase, Runtime, Status, apparmor, attach, cgroup, exec, log_driver, logs, make, pid, ports,
+    rootfs, secrets::Offer, shim::Shim, stored::StoredContainer,
 };
 
 /// How long a process may take to exit after SIGKILL.
@@ -75,6 +75,7 @@ impl Runtime for Embedded {
         let made = self
             .make(&id, move |inner, layout| {
                 config.cdi = inner.cdi(&config.spec)?;
+                config.apparmor = apparmor::choose(&config)?;
                 make::prepare(&config, layout, &inner.cgroups, &inner.protected)
             })
             .await;
@@ -99,6 +100,7 @@ impl Runtime for Embedded {
         self.make(id, move |inner, layout| {
             let mut kept = StoredContainer::load(layout)?.ok_or(Error::NotFound { id: of })?;
             kept.config.cdi = inner.cdi(&kept.config.spec)?;
+            kept.config.apparmor = apparmor::choose(&kept.config)?;
             make::renew(kept, layout, &inner.cgroups, &inner.protected)
         })
         .await

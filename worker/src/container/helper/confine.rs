@@ -9,12 +9,14 @@ use super::process::{Refused, die_with_parent};
 use super::user::become_user;
 use crate::container::confinement::Confinement;
 use crate::container::user::Identity;
-use crate::container::{EXIT_NOT_STARTED, seccomp};
+use crate::container::{EXIT_NOT_STARTED, apparmor, seccomp};
 
 /// Switches to the container's user, with the privileges of the container's processes.
 pub(super) fn confine(confinement: &Confinement, identity: &Identity) -> Result<(), Refused> {
+    apparmor::enter(&confinement.apparmor)
+        .map_err(|e| failed(format!("AppArmor profile {:?}: {e}", confinement.apparmor)))?;
     if confinement.filtered {
-        // First, since it needs CAP_SYS_ADMIN unless `no_new_privs` is set.
+        // Early, since it needs CAP_SYS_ADMIN unless `no_new_privs` is set.
         let program = match confinement.profile.as_str() {
             "" => seccomp::compile(&confinement.capabilities),
             text => seccomp::custom::compile(text, &confinement.capabilities).map_err(failed)?,
