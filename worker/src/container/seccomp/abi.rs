@@ -111,7 +111,11 @@ pub(super) fn x86() -> Vec<Abi> {
 }
 
 pub(super) fn arm64() -> Vec<Abi> {
-    let wide = named(|number| Some(aarch64::Sysno::new(number)?.name()));
+    let wide = named(|number| match aarch64::Sysno::new(number)? {
+        // The library has its own name for this call.
+        aarch64::Sysno::fstatat => Some("newfstatat"),
+        call => Some(call.name()),
+    });
     let mut narrow = named(|number| Some(arm::Sysno::new(number)?.name()));
     narrow.extend(ARM_PRIVATE);
     vec![Abi { audit: AUDIT_AARCH64, calls: wide }, Abi { audit: AUDIT_ARM, calls: narrow }]

@@ -85,6 +85,7 @@ fn arm_programs_run_on_arm64() {
     let plain = filter(&abi::arm64(), &[]);
     let table = [
         ("read", AARCH64, 63, ALLOW),
+        ("newfstatat", AARCH64, 79, ALLOW),
         ("read", ARM, 3, ALLOW),
         ("set_tls", ARM, 0xf_0005, ALLOW),
         ("usr26", ARM, 0xf_0003, errno(ENOSYS)),
@@ -95,6 +96,15 @@ fn arm_programs_run_on_arm64() {
     for (name, architecture, number, wanted) in table {
         assert_eq!(run(&plain, architecture, number, 0), wanted, "{name} {number}");
     }
+}
+
+/// A profile that is written on x86-64 must mean the same on arm64.
+#[test]
+fn calls_of_arm64_have_the_names_of_x86() {
+    let known: Vec<_> = abi::x86().into_iter().flat_map(|abi| abi.calls).map(|it| it.1).collect();
+    let calls = abi::arm64().remove(0).calls;
+    let own: Vec<_> = calls.iter().map(|it| it.1).filter(|name| !known.contains(name)).collect();
+    assert_eq!(own, [""; 0]);
 }
 
 #[test]
