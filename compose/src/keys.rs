@@ -177,9 +177,9 @@ const NETWORK: Shape = Object(&[
     ("enable_ipv4", Ignored("a network has IPv4 unless all of its subnets are IPv6")),
 ]);
 const IPAM: Shape = Object(&[
-    ("driver", Choice("default")),
+    ("driver", Text),
     ("config", List(&Object(&[("subnet ip_range gateway", Text), ("aux_addresses", PAIRS)]))),
-    ("options", UNSUPPORTED),
+    ("options", PAIRS),
 ]);
 
 const VOLUME: Shape = Object(&[

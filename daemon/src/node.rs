@@ -181,6 +181,7 @@ impl Node {
             memory: facts.memory,
             used_prefixes: facts.used_prefixes,
             volumes: self.worker.volumes().summary(),
+            plugins: Default::default(),
             certificate_expires: identity.map(expires),
             no_ipv6: !facts::has_ipv6(),
             machine: self.machine.clone(),

@@ -6,6 +6,7 @@ mod drain;
 mod heartbeat;
 mod keys;
 mod members;
+mod plugins;
 
 use std::{sync::Arc, time::Duration};
 
@@ -55,6 +56,7 @@ async fn lead(core: &Arc<Core>, term: u64) {
     scope.spawn(keys::run(Arc::clone(core)));
     scope.spawn(heartbeat::run(Arc::clone(core)));
     scope.spawn(members::run(Arc::clone(core)));
+    scope.spawn(plugins::run(Arc::clone(core)));
     // No task ends by itself; if one panics, restart all of them.
     if let Some(Err(error)) = scope.join_next().await {
         warn!(%error, "a leader task panicked; restarting all leader tasks");

@@ -11,6 +11,7 @@ mod config;
 mod decide;
 mod founding;
 mod named;
+mod plugins;
 mod raft_line;
 pub(crate) mod shared;
 mod state_store;
@@ -47,6 +48,7 @@ pub use config::{ManagerConfig, ManagerTimings};
 pub(crate) use decide::parse_request_id;
 pub use founding::new_cluster;
 pub(crate) use named::named;
+pub(crate) use plugins::Granted;
 pub(crate) use raft_line::STREAM_LIFETIME;
 use shared::Core;
 pub use state_store::StateStore;
@@ -227,6 +229,7 @@ impl Manager {
             identity: config.identity,
             clock: config.clock,
             timings: config.timings,
+            plugins: config.plugins,
             sessions: Sessions::default(),
             channels,
             wrong_tokens: Mutex::default(),

@@ -32,11 +32,11 @@ pub use self::{
 };
 use crate::{
     id::{AttachmentId, ClusterId, NetworkId, NodeId, ServiceId, TaskId},
-    object::{ExternalAttachment, Holder, Node, NodeState, Service, Task, VolumeMark},
+    object::{ExternalAttachment, Holder, Network, Node, NodeState, Service, Task, VolumeMark},
     root::RootsItem,
     schema::is_default,
     secret::{SecretData, SecretVersion},
-    spec::{Driver, EndpointMode, IpvlanMode, MacvlanMode, NetworkSpec, Role, Scope, ServicePort},
+    spec::{Driver, EndpointMode, IpvlanMode, MacvlanMode, Role, Scope, ServicePort},
     stack,
     state::State,
     task_state::{Desired, TaskState},
@@ -163,7 +163,7 @@ pub struct NetworkItem {
     pub internal: bool,
     /// Requested MTU.
     pub mtu: Option<u32>,
-    /// Physical segment that the members are connected to; `None` for an overlay.
+    /// Connection between the members; `None` for an overlay.
     #[serde(default)]
     pub segment: Option<Segment>,
     /// Whether traffic between nodes is encrypted.
@@ -176,7 +176,8 @@ pub struct NetworkItem {
     pub policies: Vec<PolicyItem>,
 }
 
-/// A physical segment, reached through a device that every node has.
+/// A connection that Weft does not make: a physical segment, reached through a device that every
+/// node has, or the network of a plugin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Segment {
     /// Members have their own MAC addresses.
@@ -193,36 +194,50 @@ pub enum Segment {
         /// Layer at which packets are assigned to members.
         mode: IpvlanMode,
     },
+    /// A plugin provides the interfaces.
+    Plugin(PluginItem),
+}
+
+/// Settings for the driver of a network on each node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PluginItem {
+    pub name: String,
+    /// Whether the driver has scope global, and is told of the nodes.
+    pub global: bool,
+    /// Options of the user, and those that the driver has added at the leader.
+    pub options: BTreeMap<String, String>,
+    /// Address space of the subnets, if they are from a plugin.
+    pub space: Option<String>,
+    pub auxiliary: Vec<(String, IpAddr)>,
+}
+
+impl PluginItem {
+    /// Returns the settings of a network whose driver is a plugin.
+    pub fn of(network: &Network) -> Option<Self> {
+        let allocation = network.allocation.as_deref();
+        let driver = allocation.and_then(|it| it.driver.as_ref());
+        let options =
+            network.spec.options.iter().chain(driver.into_iter().flat_map(|it| &it.options));
+        Some(Self {
+            name: network.spec.plugin.clone()?,
+            global: driver.is_some(),
+            options: options.map(|(key, value)| (key.clone(), value.clone())).collect(),
+            space: allocation.and_then(|it| Some(it.pools.first()?.space.clone())),
+            auxiliary: network.subnets.iter().flat_map(|it| it.auxiliary.clone()).collect(),
+        })
+    }
 }
 
 impl Segment {
     /// Returns the segment of a cluster network, or `None` for an overlay.
-    fn of(spec: &NetworkSpec) -> Option<Self> {
-        let parent = spec.parent().filter(|_| spec.on_segment())?.to_owned();
+    fn of(network: &Network) -> Option<Self> {
+        let spec = &network.spec;
+        let parent = || spec.parent().map(ToOwned::to_owned);
         match spec.driver {
-            Driver::Macvlan => Some(Self::Macvlan { parent, mode: spec.macvlan_mode() }),
-            Driver::Ipvlan => Some(Self::Ipvlan { parent, mode: spec.ipvlan_mode() }),
-            Driver::Overlay
-            | Driver::Bridge
-            | Driver::Host
-            | Driver::Null
-            | Driver::Ovs
-            | Driver::Plugin => None,
-        }
-    }
-
-    /// Returns the driver's name on the command line.
-    pub fn word(&self) -> &'static str {
-        match self {
-            Self::Macvlan { .. } => Driver::Macvlan.word(),
-            Self::Ipvlan { .. } => Driver::Ipvlan.word(),
-        }
-    }
-
-    /// Returns the parent device on the node.
-    pub fn parent(&self) -> &str {
-        match self {
-            Self::Macvlan { parent, .. } | Self::Ipvlan { parent, .. } => parent,
+            Driver::Macvlan => Some(Self::Macvlan { parent: parent()?, mode: spec.macvlan_mode() }),
+            Driver::Ipvlan => Some(Self::Ipvlan { parent: parent()?, mode: spec.ipvlan_mode() }),
+            Driver::Plugin => PluginItem::of(network).map(Self::Plugin),
+            Driver::Overlay | Driver::Bridge | Driver::Host | Driver::Null | Driver::Ovs => None,
         }
     }
 }
@@ -391,7 +406,7 @@ impl State {
                 subnets: network.subnets.iter().map(|s| (s.cidr, s.gateway)).collect(),
                 internal: network.spec.internal,
                 mtu: network.spec.mtu(),
-                segment: Segment::of(&network.spec),
+                segment: Segment::of(network),
                 encrypted: network.encrypted,
                 ingress: None,
                 policies: self.policy_items(network),

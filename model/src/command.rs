@@ -18,8 +18,9 @@ use crate::{
         AttachmentId, ContainerId, NetworkId, NodeId, PointToPointId, SecretId, ServiceId, TaskId,
     },
     object::{
-        ClientCertificate, Cluster, ClusterSpec, ExtraToken, LastRun, NodeDescription, NodeState,
-        PendingReason, PortBinding, Secret, Slot, Subnet, UpdateStatus, VolumeMark, Wanted,
+        Allocation, ClientCertificate, Cluster, ClusterSpec, ExtraToken, LastRun, NodeDescription,
+        NodeState, PendingReason, PortBinding, Release, Secret, Slot, Subnet, UpdateStatus,
+        VolumeMark, Wanted,
     },
     point_to_point::PointToPointEnd,
     rejected::Rejected,
@@ -246,6 +247,19 @@ pub enum Command {
         /// Subnets; free when the leader checked.
         subnets: Vec<Subnet>,
     },
+    /// Creates a network for which plugins have allocated resources.
+    CreatePluginNetwork {
+        id: NetworkId,
+        spec: NetworkSpec,
+        /// See `CreateNetwork`.
+        vni: Option<u32>,
+        subnets: Vec<Subnet>,
+        allocation: Arc<Allocation>,
+    },
+    /// Gives a service its virtual addresses on a network whose addresses come from a plugin.
+    SetVip { service: ServiceId, network: NetworkId, addresses: Vec<IpAddr> },
+    /// Stores that a plugin has taken a resource back.
+    Released { release: Release },
     /// Creates or updates a predefined network of the node; the daemon's settings may have changed.
     SetPredefined {
         /// ID of the network if it is created.
@@ -517,7 +531,9 @@ impl Command {
                 ClusterSpec { certificate_expiry: *expiry, ..ClusterSpec::default() }.check()
             }
             Self::CreateSecret { spec, data, .. } => spec.check(Some(data)),
-            Self::CreateNetwork { spec, .. } => spec.check(),
+            Self::CreateNetwork { spec, .. } | Self::CreatePluginNetwork { spec, .. } => {
+                spec.check()
+            }
             Self::CreatePolicy { policy, .. } => policy.check(),
             Self::CreateService { spec, .. } | Self::UpdateService { spec, .. } => spec.check(),
             Self::CreateContainer { spec, .. } => spec.check(),

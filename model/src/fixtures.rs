@@ -35,6 +35,7 @@ pub fn description(number: u8) -> NodeDescription {
         used_prefixes: Default::default(),
         volumes: Default::default(),
         certificate_expires: None,
+        plugins: Default::default(),
         no_ipv6: false,
         machine: String::new(),
         labels: Default::default(),

@@ -7,6 +7,7 @@ mod cluster;
 mod container;
 mod network;
 mod node;
+mod plugin;
 mod service;
 mod volume;
 
@@ -18,6 +19,7 @@ pub use cluster::{Cluster, ClusterSpec, DAEMON_GRACE, ExtraToken, Secret, Secret
 pub use container::{Container, Endpoint, HealthState, LastRun, PortBinding, Wanted};
 pub use network::{Attachment, ExternalAttachment, Holder, Network, Subnet};
 pub use node::{Node, NodeDescription, NodeState, RemovedNode};
+pub use plugin::{Allocation, DriverState, NodePlugin, PluginPool, PluginResource, Release};
 pub use service::{Cause, Drain, Service, Slot, Task, TaskStatus, UpdateState, UpdateStatus};
 pub use volume::{NodeVolumes, VolumeBinding, VolumeMark, VolumeStage};
 

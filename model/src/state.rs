@@ -19,6 +19,7 @@ mod local;
 mod lookup;
 mod network;
 mod node;
+mod plugin;
 mod point_to_point;
 mod policy;
 mod predefined;
@@ -45,7 +46,7 @@ use crate::{
     id::{AttachmentId, ContainerId, NodeId, PointToPointId, RequestId, SecretId},
     object::{
         Attachment, ClientCertificate, Cluster, Container, ExternalAttachment, Network, Node,
-        RemovedNode, Service, Task, VolumeBinding,
+        Release, RemovedNode, Service, Task, VolumeBinding,
     },
     point_to_point::PointToPointLink,
     rejected::Rejected,
@@ -90,6 +91,8 @@ pub struct State {
     /// The nodes whose copy of a volume attracts no tasks.
     #[serde(default, skip_serializing_if = "is_default")]
     forgotten: Map<String, BTreeSet<NodeId>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    releases: Arc<BTreeSet<Release>>,
     // Older snapshots lack these fields.
     #[serde(default, rename = "foreigners")]
     externals: Map<AttachmentId, ExternalAttachment>,
@@ -173,6 +176,14 @@ impl State {
             Command::CreateNetwork { id, spec, vni, subnets } => {
                 self.create_network(*id, spec, *vni, subnets)
             }
+            Command::CreatePluginNetwork { id, spec, vni, subnets, allocation } => {
+                self.create_network(*id, spec, *vni, subnets)?;
+                self.set_allocation(*id, allocation)
+            }
+            Command::SetVip { service, network, addresses } => {
+                self.set_vip(*service, *network, addresses)
+            }
+            Command::Released { release } => Ok(self.drop_releases(std::slice::from_ref(release))),
             Command::RemoveNetwork { id } => self.remove_network(*id),
             Command::SetGateway { network, node, addresses } => {
                 self.set_gateway(*network, *node, addresses)

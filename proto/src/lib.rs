@@ -18,6 +18,7 @@ pub mod well_known {
 /// Encoding and decoding of all messages.
 pub use prost::Message;
 
+pub mod allocator;
 pub mod convert;
 pub mod file;
 pub mod session;

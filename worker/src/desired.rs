@@ -188,7 +188,7 @@ impl<'a> AssignmentIndex<'a> {
         let networks = self
             .networks
             .iter()
-            .map(|(id, network)| (network_key(*id, network), self.network(node, *id, network)))
+            .filter_map(|(id, it)| Some((network_key(*id, it), self.network(node, *id, it)?)))
             .collect();
         let mut plane = Dataplane {
             underlay: Some(underlay),
@@ -203,8 +203,9 @@ impl<'a> AssignmentIndex<'a> {
         plane
     }
 
-    fn network(&self, node: &NodeItem, id: NetworkId, item: &NetworkItem) -> Network {
-        Network {
+    /// Returns `None` for the network of a plugin, which provides the interfaces itself.
+    fn network(&self, node: &NodeItem, id: NetworkId, item: &NetworkItem) -> Option<Network> {
+        Some(Network {
             id: id.to_string(),
             subnets: item
                 .subnets
@@ -223,8 +224,9 @@ impl<'a> AssignmentIndex<'a> {
                 Some(Segment::Ipvlan { parent, mode }) => {
                     Kind::Ipvlan(Ipvlan { parent: Some(parent.clone()), mode: *mode })
                 }
+                Some(Segment::Plugin(_)) => return None,
             },
-        }
+        })
     }
 
     /// Returns the members of a network on other nodes.

@@ -58,6 +58,12 @@ pub struct NetworkCreateArgs {
     /// Reserve an IP address, such as that of a router
     #[arg(long, value_name = "NAME=IP", value_parser = values::aux_address)]
     pub aux_address: Vec<(String, IpAddr)>,
+    /// Plugin that assigns the subnets and addresses
+    #[arg(long, value_name = "DRIVER")]
+    pub ipam_driver: Option<String>,
+    /// Set an option of that plugin
+    #[arg(long, value_name = "K=V", value_parser = values::option)]
+    pub ipam_opt: Vec<(String, String)>,
     /// Assign an IPv6 subnet as well
     #[arg(long)]
     pub ipv6: bool,
@@ -76,7 +82,7 @@ pub struct NetworkCreateArgs {
     /// Set a driver option, such as com.docker.network.driver.mtu=1400 or encrypted
     #[arg(short, long, value_name = "K=V", value_parser = values::option)]
     pub opt: Vec<(String, String)>,
-    /// Network scope [default: cluster for overlay, otherwise local]
+    /// Network scope [default: cluster for overlay and global plugins, otherwise local]
     #[arg(long, value_enum)]
     pub scope: Option<ScopeArg>,
     pub name: String,

@@ -10,7 +10,7 @@ const FLAGS: &[(&str, &str)] = &[
     ("cluster update", "dispatcher-heartbeat external-ca max-snapshots snapshot-interval"),
     ("daemon", "default-gateway default-gateway-v6 fixed-cidr-v6 ip-masq ip6tables iptables ipv6"),
     ("daemon", "add-runtime default-runtime userns-remap"),
-    ("network create", "config-from config-only ipam-driver ipam-opt ipv4"),
+    ("network create", "config-from config-only ipv4"),
     ("service create", "credential-spec generic-resource isolation runtime"),
     ("service update", "credential-spec generic-resource-add generic-resource-rm isolation"),
     (

@@ -7,7 +7,7 @@ use std::{cell::RefCell, collections::HashMap};
 
 use serde_json::Value;
 use tonic::{Code, Status};
-use weft_proto::v1;
+use weft_proto::{convert::network::is_for_managers, v1};
 
 pub use find::find;
 pub use options::spec;
@@ -73,26 +73,9 @@ async fn create(
         writeln!(context.err, "warning: {warning}")?;
     }
     let scope = NetworkScope::of(&spec);
-    let request = v1::CreateNetworkRequest { spec: Some(spec), request_id: request_id() };
-    let what = what("network create", &args.name);
-    let answer = match scope {
-        NetworkScope::Cluster => {
-            client
-                .call(&what, || {
-                    let (mut stub, request) = (client.networks(), request.clone());
-                    async move { stub.create(request).await }
-                })
-                .await?
-        }
-        NetworkScope::Node => {
-            client
-                .call(&what, || {
-                    let (mut stub, request) = (client.local_networks(), request.clone());
-                    async move { stub.create(request).await }
-                })
-                .await?
-        }
-    };
+    let answer = create_in(client, scope, spec).await;
+    let answer =
+        answer.map_err(|status| client.refused(&what("network create", &args.name), &status))?;
     // A node checks the parents of its own networks, but the managers know no devices.
     if scope == NetworkScope::Cluster
         && client.is_local()
@@ -102,6 +85,33 @@ async fn create(
         writeln!(context.err, "warning: this host has no device {}; {why}", one_line(parent))?;
     }
     context.line(&answer.network.unwrap_or_default().id)
+}
+
+/// Creates a network. Only the node knows whether a plugin has scope global.
+///
+/// # Errors
+/// The refusal of the node or the managers.
+pub async fn create_in(
+    client: &Client,
+    scope: NetworkScope,
+    spec: v1::NetworkSpec,
+) -> Result<v1::CreateNetworkResponse, Status> {
+    let request = v1::CreateNetworkRequest { spec: Some(spec.clone()), request_id: request_id() };
+    if scope == NetworkScope::Node {
+        let call = || {
+            let (mut stub, request) = (client.local_networks(), request.clone());
+            async move { stub.create(request).await }
+        };
+        match client.try_call(call).await {
+            Err(status) if is_for_managers(&spec, &status) => {}
+            answer => return answer,
+        }
+    }
+    let call = || {
+        let (mut stub, request) = (client.networks(), request.clone());
+        async move { stub.create(request).await }
+    };
+    client.try_call(call).await
 }
 
 /// Where a network is managed.

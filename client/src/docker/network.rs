@@ -21,6 +21,10 @@ pub const COLUMNS: Columns = Columns {
     id: "ID",
 };
 
+/// The built-in drivers.
+pub(super) const DRIVERS: [&str; 7] =
+    ["bridge", "host", "ipvlan", "macvlan", "null", "overlay", "ovs"];
+
 const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
 /// Returns the scope; the default depends on the driver.
@@ -70,7 +74,7 @@ pub fn inspect(network: &v1::Network, nodes: &[v1::Node], verbose: bool) -> Valu
         "EnableIPv4": true,
         "EnableIPv6": has_v6(network, &spec),
         "IPAM": {
-            "Driver": "default",
+            "Driver": if spec.ipam_driver.is_empty() { "default" } else { spec.ipam_driver.as_str() },
             "Options": (!spec.ipam_options.is_empty()).then(|| object(&spec.ipam_options)),
             "Config": ipam.iter().map(ipam_config).collect::<Vec<_>>(),
         },

@@ -1,10 +1,16 @@
 //! Nodes.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
+use weft_model::spec::LogDriver;
 use weft_proto::v1;
 
 use super::{Trunc, meta, object, tunnel};
-use crate::output::list::{Columns, Row};
+use crate::output::{
+    escape::one_line,
+    list::{Columns, Row},
+};
 
 /// `weft node ls`
 pub const COLUMNS: Columns = Columns {
@@ -94,6 +100,16 @@ pub fn row(node: &v1::Node, own: &str, trunc: Trunc) -> Row {
     row
 }
 
+/// Returns the kinds and names of a node's plugins. As in Docker, the built-in drivers are among
+/// them.
+fn plugins(node: &v1::Node) -> impl Iterator<Item = (&str, &str)> {
+    let mut all = BTreeSet::from([("Volume", "local")]);
+    all.extend(LogDriver::ALL.map(|driver| ("Log", driver.word())));
+    all.extend(super::network::DRIVERS.map(|driver| ("Network", driver)));
+    all.extend(node.plugins.iter().map(|it| (it.kind.as_str(), it.name.as_str())));
+    all.into_iter()
+}
+
 /// Formats a node with all details. `links` are the links reported by the node itself, if
 /// available.
 pub fn inspect(node: &v1::Node, links: Option<&v1::NodeLinksResponse>) -> Value {
@@ -113,7 +129,11 @@ pub fn inspect(node: &v1::Node, links: Option<&v1::NodeLinksResponse>) -> Value 
             "Hostname": node.hostname,
             "Platform": {"Architecture": node.architecture, "OS": node.os},
             "Resources": {"NanoCPUs": node.nano_cpus, "MemoryBytes": node.memory_bytes},
-            "Engine": {"EngineVersion": node.engine_version, "Labels": object(&node.engine_labels)},
+            "Engine": {
+                "EngineVersion": node.engine_version,
+                "Labels": object(&node.engine_labels),
+                "Plugins": Vec::from_iter(plugins(node).map(|(kind, name)| json!({"Type": kind, "Name": name}))),
+            },
         },
         "Status": {
             "State": state(node.state()),
@@ -180,6 +200,13 @@ pub fn pretty(
     lines.push("Resources:".to_owned());
     lines.push(format!(" CPUs:\t\t\t{}", node.nano_cpus / 1_000_000_000));
     lines.push(format!(" Memory:\t\t{}MiB", node.memory_bytes >> 20));
+    lines.push("Plugins:".to_owned());
+    for kind in ["Log", "Network", "IPAM", "Volume"] {
+        let names = Vec::from_iter(plugins(node).filter(|it| it.0 == kind).map(|it| it.1));
+        if !names.is_empty() {
+            lines.push(format!(" {kind}:\t\t{}", one_line(&names.join(", "))));
+        }
+    }
     lines.push(format!("Engine Version:\t\t{}", node.engine_version));
     if let Some(own) = &node.tunnel {
         lines.extend(tunnel::pretty(own, links, now));

@@ -131,6 +131,9 @@ networks:
     attachable: true
     enable_ipv6: true
     ipam:
+      driver: acme/ipam:2
+      options:
+        zone: a
       config:
         - subnet: 10.9.0.0/24
           ip_range: 10.9.0.0/25

@@ -92,11 +92,18 @@ impl Converter<'_> {
             Some((driver, name)) if name == "bridge" => {
                 self.ignore(driver, "a bridge is on one node only, so the network is an overlay");
             }
+            // The tag of a plugin is case-sensitive.
+            Some((driver, name)) if name.contains(':') => spec.driver = driver.text().to_owned(),
             Some((_, name)) if !name.is_empty() => spec.driver = name,
             _ => {}
         }
         if let Some(warning) = lenient::encrypted(&mut spec) {
             self.warnings.push(node.get("driver_opts").unwrap_or(node).diagnostic(warning));
+        }
+        if let Some(ipam) = node.get("ipam") {
+            spec.ipam_driver =
+                ipam.get("driver").map(|it| it.text().to_owned()).unwrap_or_default();
+            spec.ipam_options = pairs(ipam, "options");
         }
         let pools = node.get("ipam").map_or(&[][..], |ipam| ipam.items_of("config"));
         spec.ipam = pools.iter().map(pool).collect::<Result<_>>()?;

@@ -453,6 +453,10 @@ async fn info_and_pretty_output() {
     Resources:
      CPUs:			2
      Memory:		1024MiB
+    Plugins:
+     Log:		journald, json-file, local, none
+     Network:		bridge, host, ipvlan, macvlan, null, overlay, ovs
+     Volume:		local
     Engine Version:		0.1.0
     "#);
     insta::assert_snapshot!(daemon.run(&["service", "inspect", "--pretty", "web"]).await.out, @r#"

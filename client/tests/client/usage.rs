@@ -401,7 +401,7 @@ fn unsupported_docker_features_have_exit_code_125() {
         ("secret create --driver vault x -", "unsupported: --driver"),
         ("service create --mount type=npipe,target=/x x", "unsupported: type=npipe"),
         ("run --security-opt label=user:a x", "unsupported: --security-opt label=user:a"),
-        ("network create --ipam-driver x n", "unsupported: --ipam-driver"),
+        ("network create --config-from x n", "unsupported: --config-from"),
         ("daemon --ipv6", "unsupported: --ipv6"),
         ("daemon --fixed-cidr-v6 fd00::/64", "unsupported: --fixed-cidr-v6"),
         ("cluster init --max-snapshots 3", "unsupported: --max-snapshots"),

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 use weft_client::{
     client::request_id,
-    commands::network::{NetworkScope, find},
+    commands::network::{NetworkScope, create_in, find},
     docker,
     output::escape::shown,
 };
@@ -95,17 +95,12 @@ pub async fn create(call: &Call) -> Reply {
         tracing::warn!(network = %shown(&spec.name), "{warning}");
     }
     let is_ingress = spec.ingress;
-    let (spec, request_id) = (Some(spec), request_id());
-    let answer = match of_cluster {
-        true => {
-            match rpc!(call, networks.create(CreateNetworkRequest { spec, request_id })).await {
-                Err(status) if is_ingress => return Err(no_second_ingress(call, status).await),
-                answer => answer?,
-            }
+    let scope = if of_cluster { NetworkScope::Cluster } else { NetworkScope::Node };
+    let answer = match create_in(call.client(), scope, spec).await {
+        Err(status) if is_ingress && of_cluster => {
+            return Err(no_second_ingress(call, status).await);
         }
-        false => {
-            rpc!(call, local_networks.create(CreateNetworkRequest { spec, request_id })).await?
-        }
+        answer => answer?,
     };
     reply::created(
         json!({"Id": answer.network.unwrap_or_default().id, "Warning": warnings.join("; ")}),

@@ -28,10 +28,11 @@ pub fn network(body: &mut Fields<'_>) -> v1::NetworkSpec {
         ..Default::default()
     };
     body.within("IPAM", |ipam| {
-        ipam.only("Driver", "default");
+        spec.ipam_driver = ipam.text("Driver");
         spec.ipam = ipam.list("Config", subnet);
         spec.ipam_options = ipam.get("Options");
-        if spec.ipam_options.keys().any(|key| key != SERIAL) {
+        let is_built_in = matches!(spec.ipam_driver.as_str(), "" | "default");
+        if is_built_in && spec.ipam_options.keys().any(|key| key != SERIAL) {
             ipam.warn("Options", "addresses are always assigned in order");
         }
     });

@@ -34,8 +34,8 @@ pub(crate) fn subnets(
     let given = |pool: &&PoolSpec| pool.subnet.is_some();
     for pool in spec.pools.iter().filter(given) {
         if let Some(cidr) = pool.subnet {
-            // All nodes have a route to the prefix of their own segment.
-            if !spec.on_segment() {
+            // All nodes have a route to the prefix of their own segment, and so may a plugin's.
+            if !spec.on_segment() && spec.plugin.is_none() {
                 refuse_used(state, cidr)?;
             }
             chosen.push(subnet(cidr, pool));

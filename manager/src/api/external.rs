@@ -16,8 +16,7 @@ use weft_proto::{
 use super::resolve;
 use crate::{
     gate::Caller,
-    ids::IdSource,
-    manager::{Manager, parse_request_id},
+    manager::{Granted, Manager, parse_request_id},
 };
 
 /// Chooses the addresses and writes the attachment. Its ID is also the request ID, so that a retry
@@ -42,7 +41,7 @@ pub(crate) async fn attach(
     }
     check_name("--name", &request.name).map_err(|error| invalid(&error))?;
     let given = addresses(&request.addresses)?;
-    let choice = |state: &State, _: &mut dyn IdSource| {
+    let choice = |state: &State, granted: &Granted| -> Result<Command, Status> {
         let network = resolve::network(state, &request.network)?;
         let service = match request.service.as_str() {
             "" => None,
@@ -60,13 +59,22 @@ pub(crate) async fn attach(
         // Report a network that is not attachable before one that is full.
         if network.spec.attachable {
             refuse_outside_of_range(state, &network, &given)?;
-            let chosen = state.choose_addresses_beside(network.id, &given);
+            let chosen = state
+                .choose_addresses_beside(network.id, granted.get(&network.id).unwrap_or(&given));
             external.addresses = chosen.map_err(|error| refused(&error))?;
         }
         Ok(Command::AttachExternal { external })
     };
     let name = parse_request_id(&request.id)?.map(Named::from);
-    manager.decide(name, choice).await.map(drop)
+    let state = manager.view();
+    let network = resolve::network(&state, &request.network).ok();
+    let network = network.filter(|it| it.spec.attachable && state.external(id).is_none());
+    let networks = Vec::from_iter(network.map(|it| it.id));
+    let choice = &choice;
+    let decide = |granted: Granted| async move {
+        manager.decide(name, |state, _| choice(state, &granted)).await.map(drop)
+    };
+    manager.core.with_addresses(&networks, &given, decide).await
 }
 
 /// Managers of 0.1.0 do not reserve addresses outside `--ip-range`, so with one of them the

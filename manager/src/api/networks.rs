@@ -1,9 +1,12 @@
 //! The network service.
 
+mod allocated;
 mod local_names;
 
+use std::sync::Arc;
+
 use tonic::{Request, Response, Status};
-use weft_model::{Command, NetworkId, Rejected, State};
+use weft_model::{Command, NetworkId, Rejected, State, spec::Driver};
 use weft_proto::{
     convert::{
         network::{network as to_wire, spec_of},
@@ -16,7 +19,10 @@ use weft_proto::{
     },
 };
 
-pub(super) use self::local_names::refuse_local_names;
+pub(super) use self::{
+    allocated::{Allocated, with_allocations},
+    local_names::refuse_local_names,
+};
 use super::{Api, choose, pages, resolve};
 use crate::manager::named;
 
@@ -32,8 +38,12 @@ impl NetworkService for Api {
         let spec = spec_of(&spec.unwrap_or_default()).map_err(|error| invalid(&error))?;
         spec.check().map_err(|error| invalid(&error))?;
         refuse_local_names(&manager, &[&spec.name]).await?;
-        let choice = |state: &State, ids: &mut dyn crate::ids::IdSource| create(state, &spec, ids);
-        let (id, state) = manager.decide(name, choice).await?;
+        let (own, specs) = (crate::manager::Manager::clone(&manager), vec![spec.clone()]);
+        let decide = move |allocated: Arc<Allocated>| {
+            let (manager, name, spec) = (own.clone(), name.clone(), spec.clone());
+            async move { manager.decide(name, |state, ids| create(state, &spec, ids, &allocated)).await }
+        };
+        let (id, state) = with_allocations(&manager, specs, decide).await?;
         let network = resolve::network(&state, &id)?;
         Ok(Response::new(CreateNetworkResponse { network: Some(to_wire(&state, &network)) }))
     }
@@ -75,6 +85,8 @@ impl NetworkService for Api {
             Ok(Command::RemoveNetwork { id: resolve::network(state, &network)?.id })
         };
         let (network_id, _) = manager.decide(name, choice).await?;
+        let removed = network_id.parse::<NetworkId>().ok();
+        allocated::wait_released(&manager, |_, id| Some(id) == removed).await;
         Ok(Response::new(RemoveNetworkResponse { network_id }))
     }
 
@@ -101,15 +113,19 @@ pub(super) fn create(
     state: &State,
     spec: &weft_model::spec::NetworkSpec,
     ids: &mut dyn crate::ids::IdSource,
+    allocated: &Allocated,
 ) -> Result<Command, Status> {
     let id = NetworkId::from_bytes(ids.bytes());
     // Report a name that is taken before a subnet that overlaps.
     state.refuse_taken(id, spec).map_err(|error| refused(&error))?;
     let cluster = cluster(state)?;
-    let vni = (!spec.on_segment()).then(|| choose::vni(state, &cluster)).transpose();
+    let vni = (spec.driver == Driver::Overlay).then(|| choose::vni(state, &cluster)).transpose();
     let vni = vni.map_err(|error| refused(&error))?;
-    let subnets = choose::subnets(state, &cluster, spec).map_err(|error| refused(&error))?;
-    Ok(Command::CreateNetwork { id, spec: spec.clone(), vni, subnets })
+    let subnets = || choose::subnets(state, &cluster, spec).map_err(|error| refused(&error));
+    if spec.needs_allocation() {
+        return allocated.command(spec, vni, || Ok((id, subnets()?)));
+    }
+    Ok(Command::CreateNetwork { id, spec: spec.clone(), vni, subnets: subnets()? })
 }
 
 /// Returns the name of a network in this state, or its ID if it is not there.
@@ -133,7 +149,7 @@ pub(super) fn pruned(outcome: weft_model::Outcome) -> Result<Vec<String>, Status
 }
 
 /// Returns the cluster, which exists in every state but the first.
-pub(super) fn cluster(state: &State) -> Result<std::sync::Arc<weft_model::Cluster>, Status> {
+pub(super) fn cluster(state: &State) -> Result<Arc<weft_model::Cluster>, Status> {
     let missing = || Status::unavailable("the cluster is still being created");
     state.cluster().cloned().ok_or_else(missing)
 }

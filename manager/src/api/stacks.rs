@@ -4,6 +4,8 @@ mod deploy;
 mod obstacles;
 mod remove;
 
+use std::sync::Arc;
+
 use tonic::{Request, Response, Status};
 use weft_model::{Command, Proposal, State};
 use weft_proto::{
@@ -11,8 +13,14 @@ use weft_proto::{
     v1::{self, StackAction, stack_service_server::StackService},
 };
 
-use super::Api;
-use crate::{ids::IdSource, manager::named};
+use super::{
+    Api,
+    networks::{Allocated, with_allocations},
+};
+use crate::{
+    ids::IdSource,
+    manager::{Manager, named},
+};
 
 #[tonic::async_trait]
 impl StackService for Api {
@@ -24,13 +32,17 @@ impl StackService for Api {
         let networks: Vec<_> =
             request.networks.iter().map(|network| network.name.as_str()).collect();
         super::networks::refuse_local_names(&self.manager()?, &networks).await?;
-        let choice = |state: &State, ids: &mut dyn IdSource| {
-            let mut draft = Draft::new(state);
-            draft.deploy(&request, ids)?;
-            let commands = if request.plan { Vec::new() } else { draft.commands };
-            Ok((commands, (draft.state, draft.changes)))
+        let (manager, request) = (self.manager()?, Arc::new(request));
+        let answer = if request.plan {
+            decide(&manager, &request, &Allocated::trial()).await?
+        } else {
+            let (own, shared) = (Manager::clone(&manager), Arc::clone(&request));
+            let deploy = move |allocated: Arc<Allocated>| {
+                let (manager, request) = (own.clone(), Arc::clone(&shared));
+                async move { decide(&manager, &request, &allocated).await }
+            };
+            with_allocations(&manager, deploy::valid_networks(&request), deploy).await?
         };
-        let answer = self.manager()?.core.decide_all(named(&request)?, choice).await?;
         let (state, mut changes) = answer.unwrap_or_default();
         if request.plan {
             obstacles::add(state, &mut changes);
@@ -58,6 +70,21 @@ impl StackService for Api {
             None => answer(&*manager.current().await?, Vec::new()),
         }))
     }
+}
+
+/// Decides a deployment. Returns the new state and the changes, unless the request is repeated.
+async fn decide(
+    manager: &Manager,
+    request: &v1::DeployStackRequest,
+    allocated: &Allocated,
+) -> Result<Option<(State, Vec<v1::StackChange>)>, Status> {
+    let choice = |state: &State, ids: &mut dyn IdSource| {
+        let mut draft = Draft::new(state);
+        draft.deploy(request, ids, allocated)?;
+        let commands = if request.plan { Vec::new() } else { draft.commands };
+        Ok((commands, (draft.state, draft.changes)))
+    };
+    manager.core.decide_all(named(request)?, choice).await
 }
 
 /// A copy of the state with the changes decided so far.

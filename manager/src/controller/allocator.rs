@@ -10,12 +10,13 @@ use weft_model::{
 use super::draft::Draft;
 use crate::ids::IdSource;
 
-/// Assigns addresses to all tasks without any.
+/// Assigns addresses to all tasks without any, except those that need one from a plugin.
 pub(super) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
     let waiting: Vec<_> = draft
         .state()
         .unassigned_tasks()
         .filter(|task| task.status.state == TaskState::New && task.desired == Desired::Running)
+        .filter(|task| !task.networks.iter().any(|it| draft.state().has_ipam_driver(it.network)))
         .cloned()
         .collect();
     // Tasks of the same spec need the same networks, so they would fail for the same reason.

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::{
     Node, Service, State, Task,
-    object::{NodeState, Slot},
-    spec::{Availability, Reservations},
+    object::{NodePlugin, NodeState, Slot},
+    spec::{Availability, Mount, Reservations},
 };
 
 /// Reason why a node is unsuitable for a task.
@@ -22,6 +22,8 @@ pub(super) enum FilterReason {
     Platform,
     /// The node's kernel has no IPv6, but a network of the service needs it.
     NoIpv6,
+    /// The named network or volume driver does not answer on the node.
+    Plugin(String),
     /// Another task has this port in host mode.
     HostPort(String),
     /// The maximum number of replicas per node is reached.
@@ -45,6 +47,22 @@ pub(super) fn carries_networks(state: &State, service: &Service, node: &Node) ->
 /// Returns whether the service's image exists for the node's platform.
 pub(super) fn runs_image(service: &Service, node: &Node) -> bool {
     service.spec.container.image_pin.as_ref().is_none_or(|pin| pin.runs_on(&node.description))
+}
+
+/// Returns a network or volume driver that the task needs and the node lacks. Running tasks are not
+/// checked, because a plugin may be away for a moment.
+fn missing_plugin<'a>(state: &'a State, task: &'a Task, node: &Node) -> Option<&'a str> {
+    let networks = task.networks.iter().filter_map(|usage| {
+        Some((NodePlugin::NETWORK, state.network(usage.network)?.spec.plugin.as_deref()?))
+    });
+    let volumes = task.container.mounts.iter().filter_map(|mount| match mount {
+        Mount::Volume { driver, .. } if !driver.is_empty() => {
+            Some((NodePlugin::VOLUME, driver.as_str()))
+        }
+        Mount::Volume { .. } | Mount::Bind { .. } | Mount::Tmpfs { .. } => None,
+    });
+    let has = |kind, name| node.description.plugins.iter().any(|plugin| plugin.is(kind, name));
+    networks.chain(volumes).find(|&(kind, name)| !has(kind, name)).map(|(_, name)| name)
 }
 
 /// Checks one node for one task.
@@ -79,6 +97,9 @@ pub(super) fn check(
     }
     if !carries_networks(state, service, node) {
         return Err(FilterReason::NoIpv6);
+    }
+    if let Some(plugin) = missing_plugin(state, task, node) {
+        return Err(FilterReason::Plugin(plugin.to_owned()));
     }
     if let Some(port) = super::ingress::occupied_port(state, task, node.id) {
         return Err(FilterReason::HostPort(port.to_string()));
@@ -183,6 +204,7 @@ pub(super) fn explain(reasons: &Reasons) -> String {
                     format!("scheduling constraint {constraint} not satisfied on {nodes}")
                 }
                 FilterReason::Platform => format!("unsupported platform on {nodes}"),
+                FilterReason::Plugin(name) => format!("missing plugin on {nodes}: {name}"),
                 FilterReason::HostPort(port) => {
                     format!("host-mode port {port} already in use on {nodes}")
                 }
@@ -217,6 +239,7 @@ pub(super) fn hint(reasons: &Reasons, overlaps: bool) -> &'static str {
         Some(FilterReason::Unavailable(_)) => "weft node update --availability active NODE",
         Some(FilterReason::Constraint(_)) => "weft node update --label-add KEY=VALUE NODE",
         Some(FilterReason::Platform) => "use an image for the architecture of the nodes",
+        Some(FilterReason::Plugin(_)) => "start the plugin on the nodes: weft plugin install NAME",
         Some(FilterReason::HostPort(_)) => "scale down, add nodes, or publish with mode=ingress",
         Some(FilterReason::NoIpv6) => {
             "boot the node without ipv6.disable=1, or use a network without IPv6"

@@ -3,7 +3,10 @@
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use weft_model::{ClusterId, NodeId};
-use weft_proto::tls::{Cipher, LiveIdentity};
+use weft_proto::{
+    allocator::Allocator,
+    tls::{Cipher, LiveIdentity},
+};
 
 use crate::{
     clock::{Clock, SystemClock},
@@ -33,6 +36,8 @@ pub struct ManagerConfig {
     pub limits: LogLimits,
     /// Encryption of the store's files; off by default.
     pub cipher: Cipher,
+    /// The plugins of this node; none by default.
+    pub plugins: Option<Arc<dyn Allocator>>,
 }
 
 /// Intervals and timeouts of a manager.
@@ -94,6 +99,7 @@ impl ManagerConfig {
             timings: ManagerTimings::default(),
             limits: LogLimits::default(),
             cipher: Cipher::default(),
+            plugins: None,
         }
     }
 }

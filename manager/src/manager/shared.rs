@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio_util::sync::CancellationToken;
 use weft_model::{ClusterId, NodeId, State};
-use weft_proto::tls::LiveIdentity;
+use weft_proto::{allocator::Allocator, tls::LiveIdentity};
 
 use super::{channels::Channels, claims::InFlight, config::ManagerTimings};
 use crate::{
@@ -24,6 +24,7 @@ pub(crate) struct Core {
     pub(crate) identity: LiveIdentity,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) timings: ManagerTimings,
+    pub(crate) plugins: Option<Arc<dyn Allocator>>,
     pub(crate) sessions: Sessions,
     pub(crate) history: History,
     /// Changes when a caller may have lost a permission.

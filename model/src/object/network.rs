@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::Meta;
+use super::{Allocation, Meta};
 use crate::{
     id::{AttachmentId, ContainerId, NetworkId, NodeId, ServiceId, TaskId},
     schema::is_default,
@@ -45,6 +45,9 @@ pub struct Network {
     pub encrypted: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub policies: Vec<Arc<Policy>>,
+    /// Resources of plugins; see [`NetworkSpec::needs_allocation`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub allocation: Option<Arc<Allocation>>,
 }
 
 /// Owner of an attachment.

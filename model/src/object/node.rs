@@ -8,7 +8,7 @@ use std::{
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::{Meta, NodeVolumes};
+use super::{Meta, NodePlugin, NodeVolumes};
 use crate::{id::NodeId, schema::is_default, spec::NodeSpec, time::Time, tunnel::Tunnel};
 
 /// Connection state of a node.
@@ -61,6 +61,8 @@ pub struct NodeDescription {
     pub used_prefixes: BTreeSet<IpNet>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub volumes: NodeVolumes,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub plugins: BTreeSet<NodePlugin>,
     /// Expiry of the node's certificate; `None` while the node joins.
     #[serde(default)]
     pub certificate_expires: Option<Time>,

@@ -12,6 +12,7 @@ mod network;
 mod node;
 mod option;
 mod pin;
+mod plugin;
 mod policy;
 mod pool;
 mod port;

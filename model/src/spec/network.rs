@@ -104,7 +104,7 @@ impl Driver {
     /// # Errors
     /// [`Invalid`] with the supported scope.
     pub fn check_scope(self, scope: Scope) -> Result<(), Invalid> {
-        let either = matches!(self, Self::Macvlan | Self::Ipvlan);
+        let either = matches!(self, Self::Macvlan | Self::Ipvlan | Self::Plugin);
         if either || scope == self.scope() {
             return Ok(());
         }
@@ -137,7 +137,10 @@ pub struct NetworkSpec {
     pub ipv6: bool,
     /// Requested subnets.
     pub pools: Vec<PoolSpec>,
-    /// Options of Docker's address manager; they have no effect.
+    /// Name of the plugin that assigns the subnets and addresses.
+    #[serde(default, skip_serializing_if = "crate::schema::is_default")]
+    pub ipam_driver: Option<String>,
+    /// Options of that plugin; without one they have no effect.
     #[serde(default, skip_serializing_if = "crate::schema::is_default")]
     pub ipam_options: BTreeMap<String, String>,
     /// Scope, if it is not the default of the driver.
@@ -166,6 +169,7 @@ impl NetworkSpec {
             ingress: false,
             ipv6: false,
             pools: Vec::new(),
+            ipam_driver: None,
             ipam_options: BTreeMap::new(),
             scope: None,
             plugin: None,
@@ -234,10 +238,10 @@ impl NetworkSpec {
         check_label_count(&self.ipam_options)
             .map_err(|invalid| Invalid { field: "--ipam-opt".to_owned(), ..invalid })?;
         self.driver.check_scope(self.scope())?;
-        match &self.plugin {
-            // The plugin checks its options.
-            Some(plugin) => check_name("--driver", plugin)?,
-            None => self.check_options()?,
+        self.check_plugins()?;
+        // A plugin checks its options itself.
+        if self.plugin.is_none() {
+            self.check_options()?;
         }
         self.pools.iter().try_for_each(PoolSpec::check)?;
         for (index, pool) in self.pools.iter().enumerate() {

@@ -185,11 +185,14 @@ impl State {
             });
         }
         self.networks.insert_mut(id, Arc::new(next));
+        // A plugin that grants an address again has already taken it back.
+        self.drop_releases(&self.releases_of(id, addresses));
         Ok(())
     }
 
     /// Releases addresses, which are then avoided for a while.
     pub(super) fn release_addresses(&mut self, id: NetworkId, addresses: &[IpAddr]) {
+        self.add_releases(self.releases_of(id, addresses));
         let now = self.now;
         let Some(network) = self.network(id) else { return };
         let mut next = Network::clone(network);

@@ -16,6 +16,8 @@ const ADDRESSES_OUTSIDE_RANGE: Level = 1;
 const ROOT_ROTATION: Level = 1;
 /// Level that allows constraints on the labels of daemons.
 const ENGINE_LABELS: Level = 2;
+/// Level that allows networks with plugins.
+const PLUGINS: Level = 2;
 /// Level that allows secrets and configs.
 const SECRETS: Level = 1;
 /// Level from which an unreachable manager can be demoted however many others are unreachable.
@@ -84,6 +86,9 @@ impl State {
     fn needs(&self, proposal: &Proposal) -> Option<(Level, String)> {
         if proposal.commands.iter().any(places_by_engine_label) {
             return Some((ENGINE_LABELS, "a constraint on engine.labels".to_owned()));
+        }
+        if proposal.commands.iter().any(|it| matches!(it, Command::CreatePluginNetwork { .. })) {
+            return Some((PLUGINS, "a network with a plugin".to_owned()));
         }
         let named =
             schema::needs(&proposal.commands).map(|(level, part)| (level, part.to_string()));

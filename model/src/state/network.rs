@@ -43,6 +43,7 @@ impl State {
             subnets: subnets.to_vec(),
             encrypted,
             policies: Vec::new(),
+            allocation: None,
         };
         if spec.ingress {
             self.check_ingress(&network)?;
@@ -196,6 +197,8 @@ impl State {
         if !users.is_empty() {
             return Err(in_use(network, users));
         }
+        let releases = network.allocation.iter().flat_map(|it| it.releases(id)).collect();
+        self.add_releases(releases);
         self.networks.remove_mut(&id);
         Ok(Applied::of(id))
     }

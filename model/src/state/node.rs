@@ -315,6 +315,7 @@ impl State {
 fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
     NodeDescription {
         volumes: Default::default(),
+        plugins: Default::default(),
         no_ipv6: false,
         machine: String::new(),
         labels: Default::default(),

@@ -49,6 +49,7 @@ impl State {
                 subnets,
                 encrypted: false,
                 policies: Vec::new(),
+                allocation: None,
             };
             self.networks.insert_mut(id, Arc::new(network));
             return Ok(Applied::of(id));

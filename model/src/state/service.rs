@@ -169,7 +169,9 @@ impl State {
                 && spec.networks.iter().any(|usage| usage.network == *network)
         };
         let complete = spec.networks.iter().all(|usage| {
-            spec.endpoint_mode == EndpointMode::Dnsrr || vips.contains_key(&usage.network)
+            spec.endpoint_mode == EndpointMode::Dnsrr
+                || vips.contains_key(&usage.network)
+                || self.has_ipam_driver(usage.network)
         });
         if !complete || !vips.keys().all(wanted) {
             return Err(Rejected::Forbidden {
@@ -194,7 +196,8 @@ impl State {
         }
     }
 
-    /// Chooses virtual addresses for `spec`, and keeps those of `present`.
+    /// Chooses virtual addresses for `spec`, and keeps those of `present`. Addresses of plugins
+    /// follow later, by [`Command::SetVip`](crate::Command::SetVip).
     ///
     /// # Errors
     /// [`Rejected::Exhausted`] when a network has no free address.
@@ -204,6 +207,7 @@ impl State {
         }
         spec.networks
             .iter()
+            .filter(|it| present.contains_key(&it.network) || !self.has_ipam_driver(it.network))
             .map(|usage| {
                 let addresses = match present.get(&usage.network) {
                     Some(addresses) => addresses.clone(),

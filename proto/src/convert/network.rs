@@ -3,14 +3,31 @@
 use std::{net::IpAddr, sync::Arc};
 
 use ipnet::IpNet;
+use tonic::{Code, Status};
 use weft_model::{
     Attachment, Container, Network, State, Subnet,
     object::{Holder, Wanted},
     spec::{Driver, Invalid, NetworkMode, NetworkSpec, PoolSpec, Scope},
 };
 
-use super::value;
+use super::{details, status::hinted, value};
 use crate::v1;
+
+/// Reason of [`global_driver`].
+const GLOBAL_DRIVER: &str = "GLOBAL_DRIVER";
+
+/// Returns the error of a node that is asked for a network whose driver has scope global.
+pub fn global_driver(plugin: &str) -> Status {
+    let message =
+        format!("driver {plugin} has scope global, so its networks belong to the cluster");
+    let status = hinted(Code::InvalidArgument, message, Some("give --scope cluster"));
+    details::with_reason(status, GLOBAL_DRIVER)
+}
+
+/// Returns whether a node has left the creation of a network without a scope to the managers.
+pub fn is_for_managers(spec: &v1::NetworkSpec, status: &Status) -> bool {
+    spec.scope.is_empty() && details::reason_of(status).as_deref() == Some(GLOBAL_DRIVER)
+}
 
 /// Converts a spec to its message.
 pub fn spec(spec: &NetworkSpec) -> v1::NetworkSpec {
@@ -23,6 +40,7 @@ pub fn spec(spec: &NetworkSpec) -> v1::NetworkSpec {
         attachable: spec.attachable,
         ipv6: spec.ipv6,
         ipam: spec.pools.iter().map(pool).collect(),
+        ipam_driver: spec.ipam_driver.clone().unwrap_or_default(),
         ipam_options: spec.ipam_options.clone(),
         scope: spec.scope().word().to_owned(),
         ingress: spec.ingress,
@@ -38,10 +56,11 @@ pub fn spec_of(wire: &v1::NetworkSpec) -> Result<NetworkSpec, Invalid> {
         "" | "overlay" => Driver::Overlay,
         "macvlan" => Driver::Macvlan,
         "ipvlan" => Driver::Ipvlan,
-        other => {
-            let reason = "a cluster network needs driver overlay, macvlan or ipvlan";
+        other @ ("bridge" | "host" | "null" | "none" | "ovs") => {
+            let reason = "a cluster network needs driver overlay, macvlan or ipvlan, or a plugin";
             return Err(Invalid::new("--driver", other, reason).hint("use -d overlay"));
         }
+        _ => Driver::Plugin,
     };
     spec_with(wire, driver, Scope::Cluster)
 }
@@ -71,6 +90,7 @@ pub fn local_spec_of(wire: &v1::NetworkSpec) -> Result<NetworkSpec, Invalid> {
 /// Parses a spec. `place` is the scope of the networks that the receiver manages.
 fn spec_with(wire: &v1::NetworkSpec, driver: Driver, place: Scope) -> Result<NetworkSpec, Invalid> {
     let scope = match wire.scope.as_str() {
+        "" if driver == Driver::Plugin => place,
         "" => driver.scope(),
         "local" => Scope::Local,
         // Docker's name for this scope.
@@ -94,6 +114,7 @@ fn spec_with(wire: &v1::NetworkSpec, driver: Driver, place: Scope) -> Result<Net
         ingress: wire.ingress,
         ipv6: wire.ipv6,
         pools: wire.ipam.iter().map(pool_of).collect::<Result<_, _>>()?,
+        ipam_driver: Some(wire.ipam_driver.clone()).filter(|it| !it.is_empty() && it != "default"),
         ipam_options: wire.ipam_options.clone(),
         scope: Some(scope).filter(|scope| *scope != driver.scope()),
     })
@@ -313,6 +334,7 @@ mod tests {
                 ipam_options: options.clone(),
                 name, driver, labels, options, internal, attachable, ipv6, pools, scope,
                 plugin: None,
+                ipam_driver: internal.then(|| "acme/ipam".to_owned()),
                 ingress: overlay && shared,
             };
             let (here, other) = match given.scope() {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::SocketAddr};
 
 use weft_model::{
     Engine, Node, Rotation, Tunnel,
-    object::{NodeDescription, NodeState, NodeVolumes},
+    object::{NodeDescription, NodePlugin, NodeState, NodeVolumes},
     spec::{Availability, Invalid, NodeSpec, Role, check_volume_name},
     tunnel::tunnel_address,
 };
@@ -20,6 +20,8 @@ const USED_PREFIXES_MAX: usize = 1_024;
 const LABELS_MAX: usize = 256;
 /// Maximum size of a stored label of a daemon in bytes.
 const LABEL_MAX: usize = 1_024;
+/// Maximum number of plugins that are stored for a node.
+const PLUGINS_MAX: usize = 256;
 /// Maximum number of unavailable ports that are stored for a node.
 const UNAVAILABLE_PORTS_MAX: usize = 1_024;
 
@@ -105,6 +107,7 @@ pub fn node(node: &Node, manager: Option<v1::ManagerStatus>) -> v1::Node {
         architecture: description.architecture.clone(),
         engine_version: description.engine_version.clone(),
         engine_labels: description.labels.clone(),
+        plugins: plugins(description),
         nano_cpus: description.nano_cpus,
         memory_bytes: description.memory,
         manager,
@@ -143,6 +146,11 @@ fn tunnel(number: u64, tunnel: &Tunnel) -> v1::NodeTunnel {
     }
 }
 
+fn plugins(description: &NodeDescription) -> Vec<v1::NodePlugin> {
+    let plugins = description.plugins.iter().cloned();
+    plugins.map(|NodePlugin { kind, name }| v1::NodePlugin { kind, name }).collect()
+}
+
 /// Converts a node description to its message.
 pub fn description(description: &NodeDescription) -> v1::NodeDescription {
     v1::NodeDescription {
@@ -158,6 +166,7 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         filled_volumes: description.volumes.filled.clone(),
         mounted_volumes: description.volumes.mounted.clone(),
         certificate_expires_at: description.certificate_expires.map(value::timestamp),
+        plugins: plugins(description),
         no_ipv6: description.no_ipv6,
         machine: description.machine.clone(),
         labels: description.labels.clone(),
@@ -183,6 +192,8 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         return Err(Invalid::new("used prefixes", wire.used_prefixes.len(), reason));
     }
     let prefixes = wire.used_prefixes.iter();
+    let plugins = wire.plugins.iter().filter(|it| it.kind.len() + it.name.len() <= LABEL_MAX);
+    let plugins = plugins.take(PLUGINS_MAX).cloned();
     let ports = wire.unavailable_ports.iter().take(UNAVAILABLE_PORTS_MAX);
     // A daemon with more or larger labels is still admitted.
     let labels = wire.labels.iter().filter(|(key, value)| key.len() + value.len() <= LABEL_MAX);
@@ -207,6 +218,7 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
             mounted: volumes(&wire.mounted_volumes)?,
         },
         certificate_expires: wire.certificate_expires_at.as_ref().map(value::time),
+        plugins: plugins.map(|v1::NodePlugin { kind, name }| NodePlugin { kind, name }).collect(),
         no_ipv6: wire.no_ipv6,
         machine: word("machine", &wire.machine)?,
         labels: labels.take(LABELS_MAX).map(|(key, value)| (key.clone(), value.clone())).collect(),
@@ -254,6 +266,7 @@ mod tests {
                 mounted: [("nfs".into(), 9)].into(),
             },
             certificate_expires: Some(weft_model::Time(1_900_000_000_000)),
+            plugins: [NodePlugin { kind: "Volume".into(), name: "acme/disk:2".into() }].into(),
             no_ipv6: true,
             machine: "0123456789abcdef".into(),
             labels: [("disk".to_owned(), "ssd".to_owned())].into(),

@@ -357,6 +357,7 @@ async fn open(
         timings: ManagerTimings::default(),
         limits: LIMITS,
         cipher: Cipher::default(),
+        plugins: None,
     };
     let transport = RaftTransport { net: site.net.clone(), host: site.id, number: member.number };
     let backend = Backend::Memory(site.disk.raft());

@@ -38,7 +38,8 @@ pub fn spec(args: &NetworkCreateArgs) -> Result<v1::NetworkSpec, CliError> {
         ipam: ipam(args)?,
         scope: scope.to_owned(),
         ingress: args.ingress,
-        ..Default::default()
+        ipam_driver: args.ipam_driver.clone().unwrap_or_default(),
+        ipam_options: args.ipam_opt.iter().cloned().collect(),
     })
 }
 

@@ -26,7 +26,11 @@ use weft_proto::{
 
 use super::{Draft, change};
 use crate::{
-    api::{by_hand, networks, plan, secrets, services},
+    api::{
+        by_hand,
+        networks::{self, Allocated},
+        plan, secrets, services,
+    },
     ids::IdSource,
     store::MAX_PROPOSAL_BYTES,
     volumes::notices,
@@ -37,6 +41,7 @@ impl Draft {
         &mut self,
         request: &v1::DeployStackRequest,
         ids: &mut dyn IdSource,
+        allocated: &Allocated,
     ) -> Result<(), Status> {
         let names = names(request)?;
         let obsolete = |object: &v1::StackChange| {
@@ -44,11 +49,8 @@ impl Draft {
         };
         // A renamed service needs the ports of its predecessor.
         self.remove(&request.prune, |object| object.kind == "service" && obsolete(object))?;
-        // Given subnets come first, so that none of them is chosen for another network.
-        let mut networks: Vec<_> = request.networks.iter().collect();
-        networks.sort_by_key(|wire| wire.ipam.is_empty());
-        for wire in networks {
-            self.network(wire, ids).map_err(about("network", &wire.name))?;
+        for wire in ordered_networks(request) {
+            self.network(wire, ids, allocated).map_err(about("network", &wire.name))?;
         }
         // The services of the request get new contents together with their other changes.
         let rolls = |user: &Service| !names.contains(&key("service", &user.spec.name));
@@ -109,12 +111,17 @@ impl Draft {
         Err(hinted(Code::InvalidArgument, message, Some(hint)))
     }
 
-    fn network(&mut self, wire: &v1::NetworkSpec, ids: &mut dyn IdSource) -> Result<(), Status> {
+    fn network(
+        &mut self,
+        wire: &v1::NetworkSpec,
+        ids: &mut dyn IdSource,
+        allocated: &Allocated,
+    ) -> Result<(), Status> {
         let spec = convert::network::spec_of(wire).map_err(|error| invalid(&error))?;
         spec.check().map_err(|error| invalid(&error))?;
         let present = self.state.networks().find(|one| one.spec.name == spec.name).cloned();
         let Some(present) = present else {
-            let command = networks::create(&self.state, &spec, ids)?;
+            let command = networks::create(&self.state, &spec, ids, allocated)?;
             return self.apply(command, change(Create, "network", &spec.name));
         };
         check_owner(&present.spec.labels, &spec.labels, EXTERNAL)?;
@@ -189,6 +196,19 @@ impl Draft {
         }
         self.apply(command, change)
     }
+}
+
+/// Given subnets come first, so that none of them is chosen for another network.
+fn ordered_networks(request: &v1::DeployStackRequest) -> Vec<&v1::NetworkSpec> {
+    let mut networks: Vec<_> = request.networks.iter().collect();
+    networks.sort_by_key(|wire| wire.ipam.is_empty());
+    networks
+}
+
+/// Returns the networks in the order of their creation. The decision reports the invalid ones.
+pub(super) fn valid_networks(request: &v1::DeployStackRequest) -> Vec<NetworkSpec> {
+    let specs = ordered_networks(request).into_iter().map(convert::network::spec_of);
+    specs.flatten().filter(|spec| spec.check().is_ok()).collect()
 }
 
 const EXTERNAL: &str = "choose another name, or use it as it is with `external: true`";
@@ -270,12 +290,12 @@ fn network_difference(network: &Network, wanted: &NetworkSpec) -> Option<&'stati
     };
     let present = &network.spec;
     let same = [
-        ("driver", present.driver == wanted.driver),
+        ("driver", (present.driver, &present.plugin) == (wanted.driver, &wanted.plugin)),
         ("driver_opts", options(present) == options(wanted)),
         ("internal", present.internal == wanted.internal),
         ("attachable", present.attachable == wanted.attachable),
         ("enable_ipv6", present.wants_ipv6() == wanted.wants_ipv6()),
-        ("ipam", wanted.pools.iter().all(has)),
+        ("ipam", wanted.pools.iter().all(has) && present.ipam_driver == wanted.ipam_driver),
     ];
     same.into_iter().find(|(_, same)| !same).map(|(key, _)| key)
 }
