@@ -73,7 +73,7 @@ fn list(tags: &[String]) -> String {
 }
 
 fn json<T: serde::de::DeserializeOwned>(path: &str, bytes: &[u8]) -> Result<T, Error> {
-    serde_json::from_slice(bytes).map_err(|source| Error::Json { path: path.to_owned(), source })
+    crate::json::from_slice(bytes).map_err(|source| Error::Json { path: path.to_owned(), source })
 }
 
 fn blob_path(digest: &Digest) -> String {

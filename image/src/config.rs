@@ -3,6 +3,7 @@
 mod instruction;
 mod merge;
 mod signal;
+mod spelling;
 
 use std::collections::BTreeMap;
 
@@ -13,8 +14,10 @@ use crate::{digest::Digest, platform::Platform};
 pub use instruction::InstructionError;
 pub use merge::{DEFAULT_PATH, NoCommand, Options, merge_env};
 pub use signal::signal_number;
+pub use spelling::respell;
 
-/// Config of an image. The digest of this document is the image's ID.
+/// Config of an image. The digest of this document is the image's ID. Read it with
+/// [`crate::json`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageConfig {
     #[serde(default)]
@@ -59,9 +62,9 @@ pub struct Layers {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RunConfig {
-    #[serde(deserialize_with = "or_default")]
+    #[serde(deserialize_with = "crate::json::words")]
     pub entrypoint: Vec<String>,
-    #[serde(deserialize_with = "or_default")]
+    #[serde(deserialize_with = "crate::json::words")]
     pub cmd: Vec<String>,
     /// Environment variables as `KEY=VALUE`.
     #[serde(deserialize_with = "or_default")]

@@ -24,6 +24,11 @@ pub fn from_slice<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     T::deserialize(Values::one(&Node::parse(bytes)?))
 }
 
+/// Converts a part of a document.
+pub fn from_value<T: DeserializeOwned>(value: serde_json::Value) -> Result<T, Error> {
+    T::deserialize(Values::one(&Node::deserialize(value)?))
+}
+
 /// Whether Go takes the key for the name of a field, which must be ASCII.
 pub fn names_field(key: &str, field: &str) -> bool {
     let fold = |letter: char| match letter {

@@ -33,7 +33,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use serde::{Deserialize, Serialize};
 
 pub use layers::{Hold, Layer};
-pub(crate) use layers::{decompress, is_compressed};
 pub use remove::Removed;
 
 use crate::config::ImageConfig;
@@ -192,7 +191,7 @@ impl Store {
 
     fn add(&self, image: &NewImage<'_>, pulled: bool) -> Result<Digest, Error> {
         let id = Digest::of(image.config);
-        let config: ImageConfig = serde_json::from_slice(image.config).map_err(Error::Config)?;
+        let config: ImageConfig = crate::json::from_slice(image.config).map_err(Error::Config)?;
         let _hold = self.hold(&config.rootfs.diff_ids);
         let mut record = Record {
             created: config.created,
@@ -264,7 +263,10 @@ impl Store {
     }
 
     pub fn config(&self, id: &Digest) -> Result<ImageConfig, Error> {
-        serde_json::from_slice(&self.config_bytes(id)?).map_err(Error::Config)
+        let bytes = self.config_bytes(id)?;
+        // Releases up to 0.2.0 accepted any value under a name in another letter case.
+        let exact = |error| serde_json::from_slice(&bytes).map_err(|_| Error::Config(error));
+        crate::json::from_slice(&bytes).or_else(exact)
     }
 
     /// Returns the registry's manifest. Images from `docker save` have none.

@@ -7,24 +7,27 @@ use serde::Deserialize;
 
 use super::oci::{self, Blobs};
 use super::{DOCKER_LIST, Error, INDEX, Loaded, blob_path, json};
+use crate::compression::{decompress, is_compressed};
 use crate::config::ImageConfig;
 use crate::digest::Digest;
 use crate::manifest::Index;
 use crate::name::ImageName;
 use crate::platform::Platform;
-use crate::store::{Hold, NewImage, Store, decompress, is_compressed};
+use crate::store::{Hold, NewImage, Store};
 use crate::tar::dir::{clean, join, split};
 use crate::tar::{BLOCK, Kind, Limits, Reader, is_header};
 
 /// Maximum total size of an archive's configs and manifests, in bytes.
 const MAX_DOCUMENTS: u64 = 64 << 20;
+/// Maximum number of links between a name and its file.
+const MAX_LINKS: usize = 40;
 
 /// Contents of an archive, by path.
 #[derive(Default)]
 struct Contents<'a> {
     documents: BTreeMap<String, Vec<u8>>,
     layers: BTreeMap<String, Digest>,
-    /// Links between layers. Old archives store a repeated layer once and link to it.
+    /// Links between files. Old archives store a repeated layer once and link to it.
     links: BTreeMap<String, String>,
     holds: Vec<Hold<'a>>,
     /// Layers that were not in the store before.
@@ -64,7 +67,9 @@ impl<'a> Contents<'a> {
             let Some(path) = text(&member.path) else { continue };
             match member.kind {
                 Kind::Symlink => {
-                    let target = join(split(path.as_bytes()).0, &member.link);
+                    let is_absolute = member.link.starts_with(b"/");
+                    let dir = if is_absolute { &[][..] } else { split(path.as_bytes()).0 };
+                    let target = join(dir, &member.link);
                     self.links.extend(text(&target).map(|target| (path, target)));
                 }
                 Kind::HardLink => {
@@ -123,7 +128,7 @@ impl<'a> Contents<'a> {
     }
 
     fn commit_listed(&self, store: &Store, listed: &Listed) -> Result<Loaded, Error> {
-        let path = text(listed.config.as_bytes()).unwrap_or_default();
+        let path = self.resolve(&listed.config);
         let config = self.documents.get(&path).ok_or_else(|| Error::Missing(path.clone()))?;
         let parsed: ImageConfig = json(&path, config)?;
         let layers = listed.layers.as_deref().unwrap_or_default();
@@ -140,12 +145,15 @@ impl<'a> Contents<'a> {
         Ok(Loaded { id: store.commit(&image)?, names })
     }
 
+    /// Returns the path of the file that a name in a manifest leads to.
+    fn resolve(&self, name: &str) -> String {
+        let path = text(name.as_bytes()).unwrap_or_default();
+        let chain = std::iter::successors(Some(&path), |path| self.links.get(*path));
+        chain.take(MAX_LINKS).last().cloned().unwrap_or_default()
+    }
+
     fn check(&self, store: &Store, path: &str, diff_id: &Digest) -> Result<(), Error> {
-        let mut place = text(path.as_bytes()).unwrap_or_default();
-        if let Some(target) = self.links.get(&place) {
-            place.clone_from(target);
-        }
-        match self.layers.get(&place) {
+        match self.layers.get(&self.resolve(path)) {
             Some(found) if found == diff_id => Ok(()),
             Some(found) => {
                 let (path, found, expected) = (path.to_owned(), *found, *diff_id);
@@ -160,7 +168,7 @@ impl<'a> Contents<'a> {
 impl Blobs for Contents<'_> {
     fn document(&self, digest: &Digest) -> Result<Vec<u8>, Error> {
         let path = blob_path(digest);
-        self.documents.get(&path).cloned().ok_or(Error::Missing(path))
+        self.documents.get(&self.resolve(&path)).cloned().ok_or(Error::Missing(path))
     }
 
     fn layer(&self, store: &Store, blob: &Digest, diff_id: &Digest) -> Result<(), Error> {
@@ -176,5 +184,6 @@ fn text(path: &[u8]) -> Option<String> {
 /// Detects layers by their content, because file names differ from tool to tool.
 fn is_layer(start: &[u8]) -> bool {
     let block = <&[u8; BLOCK]>::try_from(start);
-    is_compressed(start) || block.is_ok_and(|block| *block == [0; BLOCK] || is_header(block))
+    let is_plain = block.is_ok_and(|block| *block == [0; BLOCK] || is_header(block));
+    start.is_empty() || is_plain || is_compressed(start)
 }

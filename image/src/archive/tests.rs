@@ -90,6 +90,22 @@ fn extract(bytes: &[u8], dir: &Path) {
 }
 
 #[test]
+fn archive_with_an_empty_layer_a_linked_config_and_lower_case_keys() {
+    let (diff_id, names) = (Digest::of(b""), br#"[{"config":"c.json","layers":["layer.tar"]}]"#);
+    let config = format!(r#"{{"RootFS":{{"diff_ids":["{diff_id}"]}},"config":{{"user":"7"}}}}"#);
+    let bytes = archive(&[
+        Entry::file("layer.tar", b""),
+        Entry::file("real", config.as_bytes()),
+        Entry::link(b'1', "second", "real"),
+        Entry::link(b'2', "c.json", "/second"),
+        Entry::file("manifest.json", names),
+    ]);
+    let (_to, to) = store();
+    let id = to.load(&bytes[..], &platform()).unwrap()[0].id;
+    assert_eq!(to.config(&id).unwrap().config.user, "7");
+}
+
+#[test]
 fn old_docker_archive_with_linked_layers() {
     let layer = layer("a");
     let diff_id = Digest::of(&layer);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufRead, BufWriter, Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -14,6 +14,7 @@ use nix::sys::stat::{Mode, umask};
 use serde::{Deserialize, Serialize};
 
 use super::{Error, Store, write};
+use crate::compression::decompress;
 use crate::digest::{Digest, Hasher};
 use crate::tar::{self, attributes::IMPLIED_MODE, recipe, unpack};
 
@@ -86,7 +87,7 @@ impl Store {
         Hold { store: self, layers: diff_ids.to_vec() }
     }
 
-    /// Unpacks a layer from an uncompressed, gzip or zstd archive in one pass.
+    /// Unpacks a layer from a plain or compressed archive in one pass.
     ///
     /// Blocks. Reads nothing if the store already has the layer. Concurrent calls for the same
     /// layer are safe: each unpacks, and one result is kept.
@@ -200,35 +201,6 @@ fn clear_thread_umask() -> io::Result<()> {
     unshare(CloneFlags::CLONE_FS)?;
     umask(Mode::empty());
     Ok(())
-}
-
-/// Decompresses an archive. The first bytes tell the format, because media types can be wrong.
-pub(crate) fn decompress<'a>(archive: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
-    let mut archive = BufReader::with_capacity(1 << 16, archive);
-    // A stream may return its first bytes one at a time.
-    let mut start = Vec::new();
-    archive.by_ref().take(4).read_to_end(&mut start)?;
-    let kind = (is_gzip(&start), is_zstd(&start));
-    let archive = BufReader::new(io::Cursor::new(start).chain(archive));
-    Ok(match kind {
-        (true, _) => Box::new(flate2::bufread::MultiGzDecoder::new(archive)),
-        (_, true) => Box::new(zstd::Decoder::with_buffer(archive)?),
-        _ => Box::new(archive),
-    })
-}
-
-pub(crate) fn is_compressed(start: &[u8]) -> bool {
-    is_gzip(start) || is_zstd(start)
-}
-
-fn is_gzip(start: &[u8]) -> bool {
-    start.starts_with(&[0x1f, 0x8b])
-}
-
-/// Whether the data starts with a zstd frame, or with a skippable one, as some tools write.
-fn is_zstd(start: &[u8]) -> bool {
-    start.starts_with(&[0x28, 0xb5, 0x2f, 0xfd])
-        || matches!(start, [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..])
 }
 
 /// Decompresses and hashes an archive for the unpacking thread. The digest is only valid if that

@@ -18,11 +18,27 @@ impl<'a> Header<'a> {
 
     pub(super) fn path(&self) -> Vec<u8> {
         let name = until_nul(&self.0[..100]);
-        // GNU's format has times where POSIX has the first part of a long path.
-        let posix = &self.0[257..263] == b"ustar\0";
-        match until_nul(&self.0[345..500]) {
-            prefix if posix && !prefix.is_empty() => [prefix, b"/", name].concat(),
-            _ => name.to_owned(),
+        match self.prefix() {
+            [] => name.to_owned(),
+            prefix => [prefix, b"/", name].concat(),
+        }
+    }
+
+    /// Returns the first part of a long path.
+    fn prefix(&self) -> &[u8] {
+        let prefix = until_nul(&self.0[345..500]);
+        let is_time = |field: &[u8]| field[0] == 0 || number(field).is_some();
+        match &self.0[257..265] {
+            // The format of star has two times at the end of the field.
+            [b'u', b's', b't', b'a', b'r', 0, ..] if self.0.ends_with(b"tar\0") => {
+                until_nul(&self.0[345..476])
+            }
+            [b'u', b's', b't', b'a', b'r', 0, ..] => prefix,
+            // GNU's format has two times here, but Go before 1.8 wrote a prefix all the same.
+            b"ustar  \0" if prefix.is_ascii() && !self.0[345..369].chunks(12).all(is_time) => {
+                prefix
+            }
+            _ => &[],
         }
     }
 
@@ -35,12 +51,12 @@ impl<'a> Header<'a> {
         Ok((field(&self.0[100..108], "mode")? & 0o7777) as u32)
     }
 
-    pub(super) fn uid(&self) -> Result<u64, Error> {
-        unsigned(&self.0[108..116], "uid")
+    pub(super) fn uid(&self) -> Result<i64, Error> {
+        field(&self.0[108..116], "uid")
     }
 
-    pub(super) fn gid(&self) -> Result<u64, Error> {
-        unsigned(&self.0[116..124], "gid")
+    pub(super) fn gid(&self) -> Result<i64, Error> {
+        field(&self.0[116..124], "gid")
     }
 
     pub(super) fn size(&self) -> Result<u64, Error> {
@@ -90,7 +106,9 @@ fn number(field: &[u8]) -> Option<i64> {
         let mut bytes = rest.iter();
         return bytes.try_fold(start, |n, byte| Some(n.checked_mul(256)? | i64::from(*byte)));
     }
-    let text = std::str::from_utf8(until_nul(field)).ok()?.trim_matches(' ');
+    // Spaces and NULs fill the field on either side.
+    let start = field.iter().take_while(|byte| matches!(byte, 0 | b' ')).count();
+    let text = std::str::from_utf8(until_nul(&field[start..])).ok()?.trim_matches(' ');
     if text.is_empty() { Some(0) } else { i64::from_str_radix(text, 8).ok() }
 }
 
@@ -135,6 +153,7 @@ mod tests {
             (&b"0000644\0"[..], Some(0o644)),
             (b"   644 \0", Some(0o644)),
             (b"\0\0\0\0\0\0\0\0", Some(0)),
+            (b"\0\0 644\0\0", Some(0o644)),
             (b"12345678", None),
             (b"\x80\0\0\0\0\0\x01\0", Some(256)),
             (b"\xff\xff\xff\xff\xff\xff\xff\xff", Some(-1)),

@@ -1,6 +1,7 @@
 //! Extended headers of PAX: records that replace fields of the next header.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
 use nix::sys::time::TimeSpec;
 
@@ -40,16 +41,17 @@ impl Pax {
         self.0.get(key.as_bytes()).map(Vec::as_slice)
     }
 
-    pub(super) fn take(&mut self, key: &str) -> Option<Vec<u8>> {
-        self.0.remove(key.as_bytes())
+    /// Returns the value that replaces a field of the header. An empty one does not.
+    pub(super) fn field(&self, key: &str) -> Option<&[u8]> {
+        self.get(key).filter(|value| !value.is_empty())
     }
 
-    pub(super) fn number(&self, key: &str) -> Result<Option<u64>, Error> {
-        self.get(key).map(|value| parse(value).ok_or(BAD)).transpose()
+    pub(super) fn number<T: FromStr>(&self, key: &str) -> Result<Option<T>, Error> {
+        self.field(key).map(|value| parse(value).ok_or(BAD)).transpose()
     }
 
     pub(super) fn mtime(&self) -> Result<Option<TimeSpec>, Error> {
-        self.get("mtime").map(|value| time(value).ok_or(BAD)).transpose()
+        self.field("mtime").map(|value| time(value).ok_or(BAD)).transpose()
     }
 
     /// Returns names and values of the extended attributes.
@@ -61,7 +63,7 @@ impl Pax {
     }
 }
 
-pub(super) fn parse<T: std::str::FromStr>(digits: &[u8]) -> Option<T> {
+pub(super) fn parse<T: FromStr>(digits: &[u8]) -> Option<T> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 

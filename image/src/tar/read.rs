@@ -95,13 +95,17 @@ impl<R: Read, W: Write> Reader<R, W> {
     fn member(
         &mut self,
         header: &Header<'_>,
-        mut pax: Pax,
+        pax: Pax,
         path: Option<Vec<u8>>,
         link: Option<Vec<u8>>,
     ) -> Result<Member, Error> {
         self.entries += 1;
         self.check_entries(self.entries)?;
-        let path = pax.take("GNU.sparse.name").or_else(|| pax.take("path")).or(path);
+        // As in Go, a long name of GNU takes precedence over a record of PAX.
+        let name = |long: Option<Vec<u8>>, key: &str| {
+            long.filter(|long| !long.is_empty()).or_else(|| pax.field(key).map(<[u8]>::to_vec))
+        };
+        let path = name(None, "GNU.sparse.name").or_else(|| name(path, "path"));
         let path = path.unwrap_or_else(|| header.path());
         let flag = header.type_flag();
         let kind = match flag {
@@ -115,7 +119,11 @@ impl<R: Read, W: Write> Reader<R, W> {
             b'6' => Kind::Fifo,
             _ => return Err(Error::entry(&path, "unknown type of entry")),
         };
-        let mut size = pax.number("size")?.map_or_else(|| header.size(), Ok)?;
+        // Some tools copy the size of a directory or link to its header, but no content follows.
+        let mut size = match kind == Kind::File || matches!(flag, b'0' | b'7') {
+            true => pax.number("size")?.map_or_else(|| header.size(), Ok)?,
+            false => 0,
+        };
         if size > self.limits.size.saturating_sub(self.total) {
             return Err(Error::TooLarge(self.limits.size));
         }
@@ -129,10 +137,16 @@ impl<R: Read, W: Write> Reader<R, W> {
             sparse.check(size)?;
         }
         self.content = size;
-        let id = |number: u64| u32::try_from(number).map_err(|_| Error::entry(&path, "bad owner"));
+        // The user nobody of macOS is -2.
+        let id = |number: i64| {
+            let id =
+                u32::try_from(number).or_else(|_| i32::try_from(number).map(i32::cast_unsigned));
+            id.map_err(|_| Error::entry(&path, "bad owner"))
+        };
+        let is_device = matches!(kind, Kind::CharDevice | Kind::BlockDevice);
         Ok(Member {
             kind,
-            link: pax.take("linkpath").or(link).unwrap_or_else(|| header.link()),
+            link: name(link, "linkpath").unwrap_or_else(|| header.link()),
             mode: header.mode()?,
             uid: id(pax.number("uid")?.map_or_else(|| header.uid(), Ok)?)?,
             gid: id(pax.number("gid")?.map_or_else(|| header.gid(), Ok)?)?,
@@ -140,7 +154,7 @@ impl<R: Read, W: Write> Reader<R, W> {
                 Some(time) => time,
                 None => TimeSpec::new(header.mtime()?, 0),
             },
-            device: header.device()?,
+            device: if is_device { header.device()? } else { (0, 0) },
             xattrs: pax.xattrs(),
             path,
             size,

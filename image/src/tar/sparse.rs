@@ -53,7 +53,7 @@ impl Sparse {
         size: &mut u64,
         blocks: impl FnMut() -> NextBlock,
     ) -> Result<Option<Sparse>, Error> {
-        let length = match pax.number("GNU.sparse.realsize")? {
+        let length: Option<u64> = match pax.number("GNU.sparse.realsize")? {
             None => pax.number("GNU.sparse.size")?,
             length => length,
         };

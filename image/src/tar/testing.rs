@@ -70,7 +70,7 @@ fn add(bytes: &mut Vec<u8>, entry: &Entry<'_>, data: &[u8]) {
     bytes.resize(bytes.len().next_multiple_of(BLOCK), 0);
 }
 
-fn record(key: &str, value: &[u8]) -> Vec<u8> {
+pub(super) fn record(key: &str, value: &[u8]) -> Vec<u8> {
     let rest = [b" ", key.as_bytes(), b"=", value, b"\n"].concat();
     // The length counts its own digits.
     let mut length = rest.len();

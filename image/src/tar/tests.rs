@@ -152,6 +152,20 @@ fn directory_that_replaces_a_whiteout_is_opaque() {
 }
 
 #[test]
+fn opaque_root_keeps_its_whiteouts() {
+    let layer = Layer::new(&[Entry::file(".wh..wh..opq", b""), Entry::file("d/.wh.gone", b"")]);
+    assert!(layer.is_whiteout("d/gone"));
+}
+
+#[test]
+fn negative_owners_wrap_around() {
+    let layer = Layer::new(&[Entry { pax: &[("uid", b"-2")], ..Entry::file("f", b"") }]);
+    assert_eq!(layer.meta("f").uid(), u32::MAX - 1);
+    let large = Entry { pax: &[("uid", b"4294967296")], ..Entry::file("f", b"") };
+    assert!(refused(&[large]).contains("bad owner"));
+}
+
+#[test]
 fn whiteouts_need_a_valid_name() {
     for name in [".wh.", ".wh..", ".wh...", "a/.wh..."] {
         assert!(refused(&[Entry::file(name, b"")]).contains("without a name"), "{name}");

@@ -123,6 +123,10 @@ impl<R: Read, W: Write> Unpacker<'_, R, W> {
         self.links = 0;
         let dir = self.open_dir(up)?;
         if name == OPAQUE {
+            // Overlayfs, and so Docker, ignores the mark in the root.
+            if dir.real.is_empty() {
+                return Ok(());
+            }
             let dir = open_plain(self.root, &dir.real, OFlag::O_RDONLY | OFlag::O_DIRECTORY);
             return dir.and_then(|dir| make_opaque(&dir)).map_err(Error::unpack(&path));
         }
