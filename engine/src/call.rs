@@ -83,7 +83,7 @@ impl Call {
         };
         match bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii() {
             [] => Ok(Value::Null),
-            text => serde_json::from_slice(text)
+            text => weft_image::json::from_slice(text)
                 .map_err(|error| Error::invalid(format!("invalid JSON: {error}"))),
         }
     }

@@ -11,6 +11,7 @@ use weft_client::{
     output::escape::shown,
     protobuf::{ProtoDuration, duration},
 };
+use weft_image::json;
 
 use crate::error::Error;
 
@@ -28,6 +29,8 @@ pub struct Fields<'a> {
     /// Path of the object, with a final dot unless it is the body itself.
     path: String,
     unread: Map<String, Value>,
+    /// Whether the keys are data, such as names of networks, whose letter case matters.
+    is_map: bool,
     report: &'a mut Report,
 }
 
@@ -42,7 +45,8 @@ pub fn read<T>(
         _ => return Err(Error::invalid("the request body must be a JSON object")),
     };
     let mut report = Report::default();
-    let value = Fields { path: String::new(), unread, report: &mut report }.read_all(read);
+    let value =
+        Fields { path: String::new(), unread, is_map: false, report: &mut report }.read_all(read);
     match report.errors.is_empty() {
         true => Ok((value, report.warnings)),
         false => Err(Error::invalid(report.errors.join("; "))),
@@ -73,15 +77,27 @@ impl Fields<'_> {
     }
 
     fn take(&mut self, key: &str) -> Option<Value> {
-        let value = self.unread.remove(key).or_else(|| {
-            let key = self.unread.keys().find(|given| given.eq_ignore_ascii_case(key))?.clone();
-            self.unread.remove(&key)
+        if self.is_map {
+            return self.unread.remove(key).filter(|value| !value.is_null());
+        }
+        let mut last = None;
+        self.unread.retain(|given, value| {
+            let is_wanted = json::names_field(given, key);
+            if is_wanted && !value.is_null() {
+                last = Some(value.take());
+            }
+            !is_wanted
         });
-        value.filter(|value| !value.is_null())
+        last
     }
 
     fn child(&mut self, key: &str, unread: Map<String, Value>) -> Fields<'_> {
-        Fields { path: format!("{}{}.", self.path, shown(key)), unread, report: self.report }
+        Fields {
+            path: format!("{}{}.", self.path, shown(key)),
+            unread,
+            is_map: false,
+            report: self.report,
+        }
     }
 
     pub fn refuse(&mut self, key: &str, reason: &str) {
@@ -122,7 +138,8 @@ impl Fields<'_> {
     }
 
     /// Returns the keys of the unread fields, for objects that are maps.
-    pub fn keys(&self) -> Vec<String> {
+    pub fn keys(&mut self) -> Vec<String> {
+        self.is_map = true;
         self.unread.keys().cloned().collect()
     }
 
@@ -131,7 +148,7 @@ impl Fields<'_> {
     }
 
     pub fn optional<T: DeserializeOwned>(&mut self, key: &str) -> Option<T> {
-        let value = serde_json::from_value(self.take(key)?);
+        let value = json::from_value(self.take(key)?);
         self.check(key, value.map_err(|error| error.to_string()))
     }
 
@@ -147,7 +164,7 @@ impl Fields<'_> {
     pub fn optional_words(&mut self, key: &str) -> Option<Vec<String>> {
         let words = match self.take(key)? {
             Value::String(word) => Ok(vec![word]),
-            list => serde_json::from_value(list).map_err(|error| error.to_string()),
+            list => json::from_value(list).map_err(|error| error.to_string()),
         };
         self.check(key, words)
     }

@@ -111,7 +111,7 @@ async fn lookup(client: &Client, what: &str, name: &str) -> Result<v1::GetImageR
 }
 
 fn parse_config(what: &str, config: &str) -> Result<ImageConfig, CliError> {
-    serde_json::from_str(config)
+    weft_image::json::from_slice(config.as_bytes())
         .map_err(|error| CliError::refused(what, format!("invalid image config: {error}")))
 }
 

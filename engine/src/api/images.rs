@@ -96,7 +96,7 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
 
 pub async fn history(call: &Call, name: &str) -> Reply {
     let (image, config) = get(call, name).await?;
-    let config: ImageConfig = serde_json::from_str(&config)
+    let config: ImageConfig = weft_image::json::from_slice(config.as_bytes())
         .map_err(|error| Error::conflict(format!("invalid config of image {name}: {error}")))?;
     let sizes = rpc!(call, layers.disk_usage(DiskUsageRequest {})).await?.image_layers;
     let mut layers = image.layers.iter().rev();

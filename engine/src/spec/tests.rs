@@ -36,6 +36,13 @@ fn unknown_fields_are_refused_by_value() {
 }
 
 #[test]
+fn bodies_are_read_as_in_go() {
+    let odd = json!({"User": "1", "user": "7", "Cmd": null, "cmd": "run", "labels": {"a": null}});
+    let usual = json!({"User": "7", "Cmd": ["run"], "Labels": {"a": ""}});
+    assert_eq!(read(odd, container::create).unwrap(), read(usual, container::create).unwrap());
+}
+
+#[test]
 fn ports_on_the_host_network_cause_a_warning() {
     let body = json!({"HostConfig": {"NetworkMode": "host", "PortBindings": {"80/tcp": [{}]}}});
     let (spec, warnings) = read(body, container::create).unwrap();

@@ -167,6 +167,7 @@ impl ImageService for Images {
         let layer_sizes = image.layers.iter().map(size).collect();
         let image = self.describe(vec![image]).await?.pop();
         let hide = request.extensions().get::<HideEnvironment>().is_some();
+        let config = weft_image::config::respell(config);
         let config = if hide { without_environment(&config) } else { config };
         let config = String::from_utf8_lossy(&config).into_owned();
         Ok(Response::new(v1::GetImageResponse { image, config, layer_sizes }))
@@ -294,7 +295,8 @@ fn without_environment(config: &[u8]) -> Vec<u8> {
         }
     }
     if let Some(fields) = config.as_object_mut() {
-        fields.retain(|name, _| !matches!(name.as_str(), "history" | "container_config"));
+        let hidden = ["history", "container_config"];
+        fields.retain(|name, _| !hidden.iter().any(|one| weft_image::json::names_field(name, one)));
     }
     config.to_string().into_bytes()
 }

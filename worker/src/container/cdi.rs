@@ -7,10 +7,14 @@ use std::path::{Path, PathBuf};
 use saphyr::{LoadableYamlNode, Yaml};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use weft_image::json;
 use weft_model::spec::{Access, ContainerSpec, Invalid, Missing, Mount, Propagation, cdi_name};
 
 const ALL: &str = "all";
 const HINT: &str = "for NVIDIA GPUs: nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml";
+/// Names of the fields that are read.
+const FIELDS: &str = "kind devices name containerEdits env additionalGids deviceNodes path hostPath \
+                      permissions mounts containerPath options hooks hookName args timeout";
 
 /// Additions to a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,10 +99,26 @@ fn files(dir: &Path) -> BTreeSet<PathBuf> {
 fn read(path: &Path) -> Result<Value, Box<dyn std::error::Error>> {
     let text = fs::read_to_string(path)?;
     let text = text.trim_start_matches('\u{feff}');
-    if path.extension().is_some_and(|end| end == "json") {
-        return Ok(serde_json::from_str(text)?);
+    Ok(respell(if path.extension().is_some_and(|end| end == "json") {
+        json::from_slice(text.as_bytes())?
+    } else {
+        Yaml::load_from_str(text)?.first().map(to_json).unwrap_or_default()
+    }))
+}
+
+/// Gives the fields their usual names, since Go reads them in any letter case.
+fn respell(value: Value) -> Value {
+    let usual = |key: String| {
+        let known = FIELDS.split_whitespace().find(|name| json::names_field(&key, name));
+        known.map_or(key, str::to_owned)
+    };
+    match value {
+        Value::Array(items) => items.into_iter().map(respell).collect(),
+        Value::Object(all) => {
+            all.into_iter().map(|(key, one)| (usual(key), respell(one))).collect()
+        }
+        scalar => scalar,
     }
-    Ok(Yaml::load_from_str(text)?.first().map(to_json).unwrap_or_default())
 }
 
 fn to_json(yaml: &Yaml<'_>) -> Value {
@@ -149,5 +169,19 @@ impl Edits {
             let all = &mut bundle["hooks"][stage];
             *all = list(all).chain(hooks).cloned().collect();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_are_read_in_any_case() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = "Kind: a/gpu\nDevices: [{Name: x, ContainerEdits: {Env: [A=b], Mounts: null}}]";
+        fs::write(dir.path().join("a.yaml"), file).unwrap();
+        let spec = ContainerSpec { gpus: vec![ALL.to_owned()], ..ContainerSpec::new("web", &[]) };
+        assert_eq!(edits(&spec, &[dir.path().to_owned()]).unwrap().env, ["A=b"]);
     }
 }

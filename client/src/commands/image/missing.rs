@@ -109,7 +109,7 @@ pub async fn other_platform(client: &Client, image: &str, wanted: &str) -> Optio
     let request = v1::GetImageRequest { image: image.to_owned() };
     // Without an answer, creating the container gives the reason.
     let config = client.images().get(request).await.ok()?.into_inner().config;
-    let config: ImageConfig = serde_json::from_str(&config).ok()?;
+    let config: ImageConfig = weft_image::json::from_slice(config.as_bytes()).ok()?;
     let same = config.os == wanted.os
         && config.architecture == wanted.architecture
         && (wanted.variant.is_none() || config.variant == wanted.variant);

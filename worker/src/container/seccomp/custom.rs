@@ -34,7 +34,9 @@ struct Rule {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Argument {
+    #[serde(default)]
     index: u32,
+    #[serde(default)]
     value: u64,
     #[serde(default)]
     value_two: u64,
@@ -50,7 +52,8 @@ struct Scope {
 
 /// Compiles a profile for a process with these capabilities.
 pub(crate) fn compile(text: &str, capabilities: &BTreeSet<String>) -> Result<Program, String> {
-    let profile: Profile = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let profile: Profile =
+        weft_image::json::from_slice(text.as_bytes()).map_err(|error| error.to_string())?;
     let default = result(&profile.default_action, profile.default_errno_ret)?;
     let mut calls = BTreeMap::<&str, Vec<_>>::new();
     for rule in profile.syscalls.iter().flatten().filter(|rule| rule.applies(capabilities)) {
