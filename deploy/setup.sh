@@ -5,6 +5,7 @@
 #   setup.sh deb    only tools for the Debian package
 #   setup.sh lint   tools for the demo and for lint.sh
 #   setup.sh lab    tools for the demo, the VM lab and the tests
+#   setup.sh arm64  tools for the demo, to build for arm64, and to emulate it
 set -euo pipefail
 
 what=${1:-demo}
@@ -26,6 +27,7 @@ needs=(gcc:gcc make:make)
 # Ubuntu has Chromium only as a snap, which cannot run in the lab.
 if [ "$what" = lab ] && grep -qx ID=debian /etc/os-release; then needs+=(chromium:chromium); fi
 [ "$what" != lint ] || needs+=(shellcheck:shellcheck git:git)
+[ "$what" != arm64 ] || needs+=(aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu qemu-system-aarch64:qemu-system-arm)
 # cargo-deb uses dpkg-shlibdeps to find the packages of shared libraries.
 [ "$what" = demo ] || [ "$what" = lint ] || needs+=(dpkg-shlibdeps:dpkg-dev strip:binutils)
 missing=()
@@ -36,6 +38,7 @@ done
 if [ "$what" != deb ] && [ -e /bin/busybox ] && ldd /bin/busybox >/dev/null 2>&1; then missing+=(busybox-static); fi
 # Rust needs the C library's development files for linking.
 [ -e /usr/include/stdio.h ] || missing+=(libc6-dev)
+[ "$what" != arm64 ] || [ -e /usr/aarch64-linux-gnu/include/stdio.h ] || missing+=(libc6-dev-arm64-cross)
 [ "$what" = deb ] || python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv)
 [ "$what" != lab ] || /usr/bin/python3 -c 'from docker import from_env' 2>/dev/null || missing+=(python3-docker)
 [ -e /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)

@@ -14,6 +14,6 @@ if cargo nextest --version >/dev/null 2>&1; then
 fi
 cargo test --workspace --exclude weft-tests </dev/null
 cargo build --workspace </dev/null
-skipped=(--skip release_package)
+skipped=(--skip release_package --skip arm64_node)
 [ $profile != soak ] || skipped=()
 exec cargo test -p weft-tests -- --test-threads 2 "${skipped[@]}" </dev/null

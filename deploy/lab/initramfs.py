@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import BinaryIO
 
+import arm64
 from failure import Failure
 from packages import program, said
 
@@ -276,15 +277,16 @@ def decompressed(path: Path) -> bytes:
     return path.read_bytes()
 
 
-def add_busybox(archive: Archive, *roots: str) -> None:
-    """Adds busybox and its links below each of `roots`. /srv/busybox is the container image."""
+def add_busybox(archive: Archive, *roots: str, foreign: Path | None = None) -> None:
+    """Adds busybox and its links below each of `roots`. /srv/busybox is the container image. `foreign` is the
+    same release of the program for another architecture."""
     busybox = program("busybox")
     if libraries(busybox, ()):
         raise Failure(
             f"{busybox} is not statically linked", "apt-get install busybox-static"
         )
     for root in roots:
-        archive.copy(f"{root}bin/busybox", busybox)
+        archive.copy(f"{root}bin/busybox", foreign or busybox)
         for name in said(busybox, "--list").split():
             archive.link(f"{root}bin/{name}", "busybox")
         archive.text(f"{root}etc/passwd", "root:x:0:0:root:/root:/bin/sh\n")
@@ -309,6 +311,12 @@ def add_open_vswitch(archive: Archive, tree: Path) -> None:
     archive.copy(OVS_SCHEMA, schema)
 
 
+def add_apparmor(archive: Archive, tree: Path) -> None:
+    archive.program("usr/bin/apparmor_parser", program("apparmor_parser", tree))
+    for abi in tree.glob("etc/apparmor.d/abi/*"):
+        archive.copy(str(abi.relative_to(tree)), abi)
+
+
 def make(
     file: BinaryIO,
     modules: Path,
@@ -316,10 +324,12 @@ def make(
     script: Path | None,
     guest: Path,
     more: Iterable[tuple[Path, str]],
-    ovs: Path | None,
+    ovs: Path | None = None,
+    apparmor: Path | None = None,
+    arm: Path | None = None,
 ) -> None:
-    """Writes the archive to `file`. `more` has pairs of a file on the host and its path in the VM. `ovs` is the
-    directory with Open vSwitch, or None."""
+    """Writes the archive to `file`. `more` has pairs of a file on the host and its path in the VM. `ovs` and
+    `apparmor` are directories with these packages. With `arm`, the programs come from that directory."""
     archive = Archive(file)
     archive.copy("init", guest / "init")
     add_guest(archive, "lab", guest, script)
@@ -330,14 +340,20 @@ def make(
     archive.link("etc/mtab", "/proc/self/mounts")
     archive.link("bin/sh", "/usr/bin/dash")
     archive.link("bin/bash", "/usr/bin/bash")
+    programs = {name: arm64.find(name, arm) if arm else program(name) for name in PROGRAMS}
     for source, path in more:
         archive.program(path, source)
-    archive.program("usr/bin/weft", weft)
-    for name in PROGRAMS:
-        archive.program(f"usr/bin/{name}", program(name))
+    for name, source in {"weft": weft, **programs}.items():
+        if arm:
+            for path, file_on_host in [(f"usr/bin/{name}", source), *arm64.libraries(source, arm)]:
+                archive.add(path, stat.S_IFREG | 0o755, file_on_host.read_bytes())
+        else:
+            archive.program(f"usr/bin/{name}", source)
     if ovs:
         add_open_vswitch(archive, ovs)
-    add_busybox(archive, "", "srv/busybox/")
+    if apparmor:
+        add_apparmor(archive, apparmor)
+    add_busybox(archive, "", "srv/busybox/", foreign=arm64.find("busybox", arm) if arm else None)
     add_modules(archive, modules, MODULES)
     archive.end()
 

@@ -26,6 +26,7 @@ class Boot(NamedTuple):
     kernel: Path
     initrd: int
     disk: Path | None
+    arm64: bool = False
 
 
 class Machine:
@@ -95,7 +96,8 @@ def arguments(number: int, options: Namespace, boot: Boot, fds: dict[str, int], 
     size = os.get_terminal_size() if terminal else os.terminal_size((80, 24))
     # The kernel passes unknown parameters to init as environment variables.
     line = [
-        "console=ttyS0 quiet nokaslr mitigations=off no_timer_check audit=0",
+        "console=ttyAMA0" if boot.arm64 else "console=ttyS0",
+        "quiet nokaslr mitigations=off no_timer_check audit=0",
         # At fixed addresses, the emulator reuses its translation of a program for the next start.
         "norandmaps init_on_alloc=0 cryptomgr.notests",
         # A VM with a disk may reboot, but not after a panic: the messages would be lost.
@@ -111,12 +113,9 @@ def arguments(number: int, options: Namespace, boot: Boot, fds: dict[str, int], 
             signal.SIGKILL.name.removeprefix("SIG"),
             "--",
         ),
-        program("qemu-system-x86_64"),
+        *computer(boot, options.accel),
         *("-nodefaults", "-no-user-config", "-display", "none"),
         *disk(boot.disk),
-        *("-machine", f"pc,accel={options.accel},usb=off"),
-        # A fifth level of page tables would only slow the emulator down.
-        *("-cpu", "host" if options.accel == "kvm" else "max,la57=off"),
         *("-m", str(options.memory)),
         *(
             "-kernel",
@@ -139,6 +138,15 @@ def arguments(number: int, options: Namespace, boot: Boot, fds: dict[str, int], 
         *("-chardev", f"socket,id=control,fd={fds['control']}"),
         *("-device", "virtserialport,chardev=control,nr=2"),
     ]
+
+
+def computer(boot: Boot, accel: str) -> list[str | Path]:
+    if boot.arm64:
+        # The processor of a Raspberry Pi 4 has the oldest instruction set of arm64.
+        return [program("qemu-system-aarch64"), "-machine", "virt,accel=tcg", "-cpu", "cortex-a72"]
+    # A fifth level of page tables would only slow the emulator down.
+    cpu = "host" if accel == "kvm" else "max,la57=off"
+    return [program("qemu-system-x86_64"), "-machine", f"pc,accel={accel},usb=off", "-cpu", cpu]
 
 
 def disk(image: Path | None) -> list[str]:

@@ -37,6 +37,11 @@ def open_vswitch(cache: Path) -> Path:
     return unpacked("openvswitch-switch", cache, missing_packages)
 
 
+def apparmor(cache: Path) -> Path:
+    """Returns a directory with the tools of AppArmor."""
+    return unpacked("apparmor", cache, missing_packages)
+
+
 def unpacked(name: str, cache: Path, fetch: Callable[[str, Path], None]) -> Path:
     tree = cache / name
     if not tree.exists():

@@ -42,10 +42,10 @@ fn script(name: &str) -> PathBuf {
     tests_dir().join(format!("vm/{name}.sh"))
 }
 
-/// Runs a command that builds a package and prints its path last.
-fn build_package(command: &mut Command) -> PathBuf {
+/// Runs a command that builds a file and prints its path last.
+fn build(command: &mut Command) -> PathBuf {
     let root = tests_dir().join("..");
-    let built = Output::of(command.current_dir(&root), &["build the package"]).ok();
+    let built = Output::of(command.current_dir(&root), &["build"]).ok();
     root.join(built.lines().last().expect("a path"))
 }
 
@@ -202,16 +202,16 @@ fn volume_is_mounted_from_an_nfs_server() {
 #[test]
 fn package_installs_and_purges_on_debian_13() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut build = Command::new(tests_dir().join("../deploy/deb.sh"));
+    let mut deb = Command::new(tests_dir().join("../deploy/deb.sh"));
     // An emulated processor takes minutes to unpack xz.
-    build.arg(weft_binary()).args(["--fast", "--compress-type", "gz", "--compress-system"]);
-    build.arg("--output").arg(dir.path().join("weft.deb"));
-    package_on("13", &build_package(&mut build));
+    deb.arg(weft_binary()).args(["--fast", "--compress-type", "gz", "--compress-system"]);
+    deb.arg("--output").arg(dir.path().join("weft.deb"));
+    package_on("13", &build(&mut deb));
 }
 
 #[test]
 fn release_package_works_on_older_debian() {
-    let package = build_package(Command::new("make").args(["-s", "deb", "DEBIAN=11"]));
+    let package = build(Command::new("make").args(["-s", "deb", "DEBIAN=11"]));
     ["11", "12"].iter().for_each(|release| package_on(release, &package));
 }
 
@@ -263,6 +263,43 @@ fn published_port_responds_to_another_vm() {
     has_line(&output, "vm1| the container sees the client's address");
     has_line(&output, "vm2| the published port responds without the daemon");
     has_line(&output, "vm2| the published port is closed without the container");
+}
+
+#[test]
+fn arm64_node_works_in_a_cluster_of_x86() {
+    let built = || build(&mut Command::new(tests_dir().join("../deploy/arm64.sh")));
+    let weft = std::env::var_os("WEFT_ARM64").map_or_else(built, PathBuf::from);
+    let weft = weft.to_str().expect("a path in UTF-8");
+    let options = ["--timeout", "1500", "--vms", "2", "--memory", "1024", "--arm64", weft];
+    let output = run("arm64", &options);
+    assert_eq!(output.code, 0, "{output}");
+    for fact in [
+        "vm1| nodes: x86_64 aarch64",
+        "vm1| a port that is published on x86_64 leads to a task on aarch64",
+        "vm1| a manager on aarch64 has the state of the cluster",
+        "vm2| a program with glibc runs on aarch64 under the filter",
+        "vm2| terminal, init, limits and health checks work",
+        "vm2| an image is imported for arm64 and runs",
+        "vm2| tasks on aarch64 reach the other node over plain and encrypted overlays",
+    ] {
+        has_line(&output, fact);
+    }
+}
+
+#[test]
+fn apparmor_confines_containers_and_keeps_the_hosts_profiles_away() {
+    let output = run("apparmor", &["--apparmor", "--timeout", "900"]);
+    assert_eq!(output.code, 0, "{output}");
+    for fact in [
+        "without the parser, containers run and doctor warns",
+        "containers and their commands get the default profile",
+        "the host's profiles reach only unconfined containers",
+        "the default profile refuses mounts, and options relax it",
+        "a named profile applies, and a missing one is refused",
+        "a removed profile is loaded again",
+    ] {
+        has_line(&output, &format!("vm1| {fact}"));
+    }
 }
 
 /// Runs a script that uses `wireguard.sh` in two VMs.
