@@ -26,6 +26,7 @@ use weft_worker::{
     doctor::{
         Facts,
         facts::{Called, Member, Names, Policy, Port, Quorum},
+        fragments,
         gather::{self, Query},
         ports::{self, Plan},
     },
@@ -105,7 +106,7 @@ async fn member(node: &Arc<Node>, joined: &Joined) -> Result<Member, Status> {
     let announced: BTreeSet<IpAddr> = [own.address.ip(), own.data_path].into();
     let has = |ip: &IpAddr| ip.is_loopback() || present.iter().any(|(_, address)| address == ip);
     member.gone = announced.into_iter().filter(|ip| !has(ip)).collect();
-    let size = gather::largest_packet(node.worker());
+    let size = fragments::largest_packet(node.worker());
     let ports = probe_ports(node, joined, ports::plan(node.worker(), &addresses, size));
     let paths = move || gather::paths(addresses, &names, &down, size);
     let (paths, ports) = tokio::join!(tokio::task::spawn_blocking(paths), ports);

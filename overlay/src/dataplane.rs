@@ -126,6 +126,10 @@ pub struct Network {
 }
 
 impl Network {
+    pub(crate) fn mtu_demand(&self) -> crate::mtu::Demand {
+        crate::mtu::Demand { most: self.mtu, has_ipv6: self.has_ipv6() }
+    }
+
     /// Returns whether the network has an IPv6 subnet.
     pub(crate) fn has_ipv6(&self) -> bool {
         self.subnets.iter().any(|subnet| subnet.gateway.is_ipv6())

@@ -9,6 +9,7 @@
 
 mod closed;
 pub mod facts;
+pub mod fragments;
 pub mod gather;
 mod host;
 mod member;

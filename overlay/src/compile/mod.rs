@@ -233,9 +233,11 @@ fn network_mtu(dataplane: &Dataplane, key: NetworkKey, facts: Facts) -> u32 {
     let Some(network) = dataplane.networks.get(&key) else { return mtu::ETHERNET };
     let vtep = dataplane.underlay.as_ref().map(|underlay| underlay.vtep);
     match &network.kind {
-        Kind::Overlay(Overlay::Plain(_)) => mtu::inner(facts.underlay_mtu, vtep, network.mtu),
+        Kind::Overlay(Overlay::Plain(_)) => {
+            mtu::inner(facts.underlay_mtu, vtep, network.mtu_demand())
+        }
         Kind::Overlay(Overlay::Encrypted(_)) => {
-            mtu::encrypted(facts.underlay_mtu, vtep, network.mtu)
+            mtu::encrypted(facts.underlay_mtu, vtep, network.mtu_demand())
         }
         Kind::Bridge(_) | Kind::Ovs(_) => network.mtu.unwrap_or(mtu::ETHERNET),
         Kind::Macvlan(_) | Kind::Ipvlan(_) => network.mtu.unwrap_or(mtu::OF_THE_PARENT),

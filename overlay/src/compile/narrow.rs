@@ -12,8 +12,6 @@ use crate::mtu;
 const MSS_STEPS: [u32; 7] = [1090, 1170, 1230, 1290, 1330, 1390, 7810];
 /// IPv6 (40) and TCP (20).
 const HEADERS: u32 = 60;
-/// The kernel's WireGuard pads a packet to a multiple of this.
-const PADDING: u32 = 16;
 
 pub(super) fn compile(
     host: &mut Objects,
@@ -38,7 +36,7 @@ fn step(overlay: &Overlay, node: IpAddr, inner: u32, path: u32) -> Option<u32> {
     let (vxlan, wireguard, padding) = match overlay {
         Overlay::Plain(_) if node.is_ipv4() => (mtu::OVERHEAD_V4, 0, 1),
         Overlay::Plain(_) => (mtu::OVERHEAD_V6, 0, 1),
-        Overlay::Encrypted(_) => (mtu::OVERHEAD_V4, mtu::wireguard(node), PADDING),
+        Overlay::Encrypted(_) => (mtu::OVERHEAD_V4, mtu::wireguard(node), mtu::PADDING),
     };
     let fits = |mss: &&u32| (*mss + HEADERS + vxlan).next_multiple_of(padding) + wireguard <= path;
     (inner + vxlan + wireguard > path).then(|| MSS_STEPS.iter().filter(fits).count().max(1) as u32)

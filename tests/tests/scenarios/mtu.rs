@@ -99,3 +99,31 @@ fn tcp_follows_the_mtu_of_each_path() {
     transfers(&lab, "plain", 2, 1350);
     transfers(&lab, "sealed", 3, 1170);
 }
+
+/// Tailscale and NetBird create such devices.
+#[test]
+fn networks_fit_devices_of_1280_bytes() {
+    let lab = Lab::new("mtu-1280", 2);
+    for host in lab.hosts() {
+        host.sh("ip link set eth0 mtu 1280").ok();
+        host.start();
+    }
+    lab.found(1, 1);
+    let check = |name: &str, options: &str, mtu: u32| {
+        weft(&lab, &format!("network create -d overlay {options} {name}")).ok();
+        let clients = lab.clients(name);
+        assert_eq!(clients[0].sh("cat /sys/class/net/eth0/mtu").ok(), mtu.to_string());
+        let to = clients[1].address(name).expect("an address");
+        let ping = format!("ping -c 1 -W 1 -s {} {to}", mtu - 28);
+        eventually("the largest packet arrives", PATIENCE, || clients[0].sh(&ping).text());
+    };
+    let doctor = || eventually("no problem", PATIENCE, || weft(&lab, "doctor").text());
+    check("plain", "", 1230);
+    check("sealed", "-o encrypted", 1166);
+    let counters = lab.host(1).sh("busybox awk '/^Ip: [0-9]/ { print $NF }' /proc/net/snmp").ok();
+    assert_eq!(counters, "0", "fragments were created");
+    assert!(!doctor().contains("fragments"));
+    check("dual", "--ipv6", 1280);
+    let report = doctor();
+    assert!(report.contains("large packets of dual pass eth0 in fragments"), "{report}");
+}

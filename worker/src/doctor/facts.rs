@@ -161,6 +161,7 @@ pub struct Member {
     pub gone: Vec<IpAddr>,
     /// Networks that overlap a route of this host: network, subnet, owner of the route.
     pub overlaps: Vec<(String, IpNet, String)>,
+    pub fragments: Option<super::fragments::Fragments>,
     /// Information that only a manager has.
     pub quorum: Option<Quorum>,
 }

@@ -9,8 +9,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use weft_model::{Assignments, Desired, Task, TaskState, Time, assignments::Item};
-use weft_overlay::{kernel::checkup::checkup, mtu};
+use weft_model::{Assignments, Desired, Task, TaskState, Time};
+use weft_overlay::kernel::checkup::checkup;
 
 use super::{
     facts::{self, Directory, Failed, FoundDirectory, Host, LargeProbe, Names, Policy, TakenPort},
@@ -282,6 +282,7 @@ pub async fn member(worker: &Worker) -> facts::Member {
         },
         links,
         overlaps: over.collect(),
+        fragments: super::fragments::gather(worker),
         ..facts::Member::default()
     }
 }
@@ -294,30 +295,6 @@ pub fn others(worker: &Worker) -> (Vec<IpAddr>, Names) {
     let members = indexed.cluster.map(|cluster| cluster.members.clone()).unwrap_or_default();
     let names = indexed.peers.values().map(|peer| (peer.endpoint, peer.hostname.clone()));
     (members.into_iter().filter(|member| Some(*member) != own).collect(), names.collect())
-}
-
-/// Returns the size of the largest outer packets that this node's overlay networks send, in bytes;
-/// `None` without such networks.
-pub fn largest_packet(worker: &Worker) -> Option<u32> {
-    let (_, assignments) = worker.assigned().borrow().clone();
-    let vtep = AssignmentIndex::new(&assignments).node?.data_path;
-    let device = worker.dataplane_status().borrow().underlay_mtu;
-    let sizes = assignments.items.values().filter_map(|item| match item {
-        Item::Network(network) if network.vni.is_some() => {
-            Some(outer(device, vtep, network.mtu, network.encrypted))
-        }
-        _ => None,
-    });
-    sizes.max()
-}
-
-fn outer(device: Option<u32>, vtep: IpAddr, option: Option<u32>, encrypted: bool) -> u32 {
-    let plain = if vtep.is_ipv4() { mtu::OVERHEAD_V4 } else { mtu::OVERHEAD_V6 };
-    if !encrypted {
-        return mtu::inner(device, Some(vtep), option) + plain;
-    }
-    let sealed = if vtep.is_ipv4() { mtu::WIREGUARD_V4 } else { mtu::WIREGUARD_V6 };
-    mtu::encrypted(device, Some(vtep), option) + mtu::OVERHEAD_V4 + sealed
 }
 
 /// Pings other nodes, also with packets of `size` bytes. Blocks for some seconds if any do not
@@ -381,18 +358,5 @@ mod tests {
         let holder = format!("{} (sleep)", child.id());
         assert!(found.len() == 1 && found[0].holder == holder, "{found:?}");
         assert_eq!(taken(&wanted), []);
-    }
-
-    #[test]
-    fn outer_packet_has_the_device_mtu_unless_the_network_sets_less() {
-        let v4: IpAddr = [10, 0, 0, 1].into();
-        for (option, encrypted, size) in [
-            (None, false, 1500),
-            (None, true, 1500),
-            (Some(1400), false, 1450),
-            (Some(1300), true, 1410),
-        ] {
-            assert_eq!(outer(Some(1500), v4, option, encrypted), size, "{option:?} {encrypted}");
-        }
     }
 }

@@ -50,6 +50,7 @@ pub(super) fn examine(daemon: &Daemon) -> Vec<Finding> {
     findings.extend(member.certificate.map(|(left, life)| certificate(left, life)));
     findings.extend(member.quorum.iter().flat_map(quorum));
     findings.extend(paths(member));
+    findings.extend(member.fragments.iter().map(super::fragments::finding));
     findings.extend(closed::examine(&member.ports, &member.paths));
     findings.extend(links(member));
     findings.extend(overlaps(member));

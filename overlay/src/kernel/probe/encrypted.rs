@@ -123,7 +123,7 @@ impl EncryptedPaths {
             if nodes.is_empty() {
                 continue;
             }
-            let largest = mtu::encrypted(underlay_mtu, Some(vtep), network.mtu) + overhead;
+            let largest = mtu::encrypted(underlay_mtu, Some(vtep), network.mtu_demand()) + overhead;
             has_news |= old.as_ref().is_none_or(|old| {
                 (old.source, old.largest) != (source, largest) || !nodes.is_subset(&old.nodes)
             });
@@ -204,7 +204,7 @@ impl Segment {
         let index = if_nametoindex(device)?;
         if self.socket.as_ref().is_none_or(|(bound, _)| *bound != index) {
             let fd = sys::packet_socket(index, ETHER_TYPE)?;
-            sys::set_option(&fd, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, BUFFER)?;
+            sys::set_buffer(&fd, sys::Buffer::Receive, BUFFER)?;
             self.socket = Some((index, fd));
         }
         Ok(())
