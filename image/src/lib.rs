@@ -21,3 +21,4 @@ pub mod registry;
 pub mod rootfs;
 pub mod store;
 pub mod tar;
+pub mod user_namespace;

@@ -64,6 +64,9 @@ pub fn mount_overlay(
         work.as_raw_fd()
     );
     options.iter().for_each(|option| data.extend([",", option]));
+    if crate::user_namespace::is_inside() {
+        data.push_str(",userxattr");
+    }
     let mount_there = || -> io::Result<()> {
         // From here on, this thread has its own working directory.
         unshare(CloneFlags::CLONE_FS)?;

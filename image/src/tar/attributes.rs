@@ -10,6 +10,7 @@ use nix::unistd::{Gid, Uid, fchown, fchownat};
 
 use super::dir::open_plain;
 use super::{Kind, Member, xattr};
+use crate::user_namespace::explain;
 
 /// Sets the attributes of a directory to those of its entry.
 pub(super) fn set_directory_attributes(
@@ -25,7 +26,8 @@ pub(super) fn set_directory_attributes(
 /// capabilities.
 pub(super) fn set_attributes(file: &File, member: &Member, chmod: bool) -> io::Result<()> {
     if (member.uid, member.gid) != (0, 0) {
-        fchown(file, Some(Uid::from_raw(member.uid)), Some(Gid::from_raw(member.gid)))?;
+        fchown(file, Some(Uid::from_raw(member.uid)), Some(Gid::from_raw(member.gid)))
+            .map_err(|errno| explain(errno, member.uid, member.gid))?;
     }
     if chmod {
         fchmod(file, Mode::from_bits_truncate(member.mode))?;
@@ -48,7 +50,8 @@ pub(super) fn set_special_attributes(
 ) -> io::Result<()> {
     let (uid, gid) = (Uid::from_raw(member.uid), Gid::from_raw(member.gid));
     if (member.uid, member.gid) != (0, 0) {
-        fchownat(dir, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)?;
+        fchownat(dir, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)
+            .map_err(|errno| explain(errno, member.uid, member.gid))?;
     }
     if member.kind != Kind::Symlink && member.mode & 0o7000 != 0 {
         let mode = Mode::from_bits_truncate(member.mode);

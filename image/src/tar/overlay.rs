@@ -12,11 +12,18 @@ use nix::unistd::{UnlinkatFlags, unlinkat};
 
 use super::dir::{is_within, open_plain, split};
 use super::xattr;
+use crate::user_namespace;
 
-const OPAQUE: &[u8] = b"trusted.overlay.opaque";
-const WHITEOUT: &[u8] = b"trusted.overlay.whiteout";
+const OPAQUE: &str = "opaque";
+const WHITEOUT: &str = "whiteout";
 /// Value of `OPAQUE` for a directory that has whiteout files and is not opaque.
 const HAS_WHITEOUTS: &[u8] = b"x";
+
+/// Returns the full name of an attribute of overlayfs. See the option `userxattr`.
+fn attribute(name: &str) -> Vec<u8> {
+    let class = if user_namespace::is_inside() { "user" } else { "trusted" };
+    format!("{class}.overlay.{name}").into_bytes()
+}
 
 /// The whiteouts of one layer, by directory.
 ///
@@ -38,7 +45,7 @@ impl Whiteouts {
         let kind = match mknodat(dir, name, SFlag::S_IFCHR, Mode::empty(), 0) {
             Err(Errno::EPERM) => {
                 let flags = OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_CLOEXEC;
-                xattr::set(&openat(dir, name, flags, Mode::empty())?, WHITEOUT, b"y")?;
+                xattr::set(&openat(dir, name, flags, Mode::empty())?, &attribute(WHITEOUT), b"y")?;
                 Kind::File
             }
             made => made.map(|()| Kind::Device)?,
@@ -72,12 +79,12 @@ impl Whiteouts {
                     unlinkat(&dir, name.as_slice(), UnlinkatFlags::NoRemoveDir)?;
                 }
             } else if names.values().any(|kind| *kind == Kind::File) {
-                xattr::set(&dir, OPAQUE, HAS_WHITEOUTS)?;
+                xattr::set(&dir, &attribute(OPAQUE), HAS_WHITEOUTS)?;
                 marked = true;
             }
         }
         // The kernel looks for whiteout files only in layers whose root has the mark.
-        if marked { xattr::set(root, OPAQUE, HAS_WHITEOUTS) } else { Ok(()) }
+        if marked { xattr::set(root, &attribute(OPAQUE), HAS_WHITEOUTS) } else { Ok(()) }
     }
 }
 
@@ -95,9 +102,9 @@ fn is_below_opaque(root: &OwnedFd, mut path: &[u8]) -> io::Result<bool> {
 }
 
 pub(super) fn make_opaque(dir: &impl AsFd) -> io::Result<()> {
-    xattr::set(dir, OPAQUE, b"y")
+    xattr::set(dir, &attribute(OPAQUE), b"y")
 }
 
 pub(crate) fn is_opaque(dir: &impl AsFd) -> io::Result<bool> {
-    Ok(xattr::get(dir, OPAQUE)?.is_some_and(|value| value == b"y"))
+    Ok(xattr::get(dir, &attribute(OPAQUE))?.is_some_and(|value| value == b"y"))
 }

@@ -136,6 +136,11 @@ impl<R: Read, W: Write> Unpacker<'_, R, W> {
         if member.kind == Kind::CharDevice && member.device == (0, 0) {
             return self.hide(&dir, name, &path);
         }
+        // Nobody can create devices in a user namespace. Docker leaves them out, too.
+        let is_device = matches!(member.kind, Kind::CharDevice | Kind::BlockDevice);
+        if is_device && crate::user_namespace::is_inside() {
+            return Ok(());
+        }
         let real = join(&dir.real, name);
         let file = match self.create(&dir, name, &member) {
             Err(Error::Unpack { source, .. }) if source.kind() == io::ErrorKind::AlreadyExists => {

@@ -83,7 +83,7 @@ fn overlay_devices(on: NetworkKey, network: &Network) -> Vec<String> {
 
 /// Computes the objects inside a sandbox's namespace, except the elements of its VIPs.
 pub(super) fn inside(key: &str, sandbox: &Sandbox, dataplane: &Dataplane, facts: Facts) -> Objects {
-    let mut inside = basics(sandbox);
+    let mut inside = basics(sandbox, facts);
     let mut routed = BTreeSet::new();
     for (on, network, port) in by_rank(sandbox, dataplane) {
         let mtu = network_mtu(dataplane, on, facts);
@@ -138,7 +138,7 @@ fn by_rank<'a>(
 }
 
 /// Returns the objects that every sandbox has, whatever its networks.
-fn basics(sandbox: &Sandbox) -> Objects {
+fn basics(sandbox: &Sandbox, facts: Facts) -> Objects {
     let mut inside = Objects::new();
     let loopback = Link { up: true, ..Link::bare(LinkKind::Loopback) };
     put(&mut inside, Object::Link("lo".to_owned(), loopback));
@@ -147,7 +147,8 @@ fn basics(sandbox: &Sandbox) -> Objects {
         return inside;
     }
     // As in Docker: any user may ping, and bind any port.
-    put(&mut inside, setting("net/ipv4/ping_group_range".to_owned(), "0 2147483647"));
+    let groups = format!("0 {}", facts.last_group.unwrap_or(i32::MAX));
+    put(&mut inside, setting("net/ipv4/ping_group_range".to_owned(), &groups));
     put(&mut inside, setting("net/ipv4/ip_unprivileged_port_start".to_owned(), "0"));
     if let Some(port) = sandbox.dns_port {
         put(&mut inside, Object::Table(Table::Resolver, Integrity::Intact));

@@ -54,6 +54,7 @@ struct Inside {
     reference: NetnsRef,
     netns: NetnsHandle,
     sockets: Sockets,
+    skeletons: Arc<Skeletons>,
     /// The kernel's ID for this namespace as seen from the host, used in events.
     nsid: Option<i32>,
     /// `None` until the queue is needed. A failure is not retried.
@@ -181,6 +182,7 @@ impl LinuxKernel {
         sysctl::read(&look.sysctls).into_iter().for_each(|object| put(&mut objects, object));
         seen.facts.underlay_mtu = links.underlay_mtu;
         seen.facts.no_ipv6 = !sysctl::has_ipv6();
+        seen.facts.last_group = sysctl::last_group();
         self.look_at_others(&mut objects, &mut seen.facts)?;
         let switches = self.switches.look(look, links.switched);
         match switches {
@@ -219,7 +221,7 @@ impl LinuxKernel {
     /// Opens a sandbox, unless it is open at this location.
     fn open_sandbox(&mut self, key: &str, netns: &NetnsRef) -> Result<(), KernelError> {
         if self.sandboxes.get(key).is_none_or(|inside| inside.reference != *netns) {
-            let inside = open_inside(netns, &self.home, &mut self.host)?;
+            let inside = open_inside(netns, &self.home, &mut self.host, &self.skeletons)?;
             self.sandboxes.insert(key.to_owned(), inside);
         }
         Ok(())
@@ -229,7 +231,7 @@ impl LinuxKernel {
         if let Some(netns) = &look.netns {
             self.open_sandbox(key, netns)?;
         }
-        let Self { home, host, sandboxes, skeletons, .. } = self;
+        let Self { home, host, sandboxes, .. } = self;
         let missing = || KernelError::NoSandbox { key: key.to_owned() };
         let inside = sandboxes.get_mut(key).ok_or_else(missing)?;
         let netns = Netns::Sandbox(key.to_owned());
@@ -237,7 +239,7 @@ impl LinuxKernel {
             route::observe_sandbox(&mut inside.sockets.route, &netns, &look.links, &host.indexes)?;
         inside.sockets.indexes = indexes;
         let tables = [Table::Resolver, Table::Sandbox];
-        inside.sockets.tables(&tables, look.known_sets, skeletons, &mut objects)?;
+        inside.sockets.tables(&tables, look.known_sets, &inside.skeletons, &mut objects)?;
         if !look.sysctls.is_empty() {
             let read = inside.netns.enter(home, || sysctl::read(&look.sysctls))?;
             read.into_iter().for_each(|object| put(&mut objects, object));
@@ -250,11 +252,17 @@ fn open_inside(
     reference: &NetnsRef,
     home: &NetnsHandle,
     host: &mut Sockets,
+    skeletons: &Arc<Skeletons>,
 ) -> Result<Inside, KernelError> {
     let netns = NetnsHandle::open(reference, home)?;
     let sockets = netns.enter(home, Sockets::open)??;
     let nsid = route::namespace::id(&mut host.route, &netns)?;
-    Ok(Inside { reference: reference.clone(), netns, sockets, nsid, queue: None })
+    // On an unprivileged host, all tables are of that kind already.
+    let skeletons = match netns.is_unprivileged() && !home.is_unprivileged() {
+        true => Arc::new(skeleton::for_unprivileged(skeletons)?),
+        false => Arc::clone(skeletons),
+    };
+    Ok(Inside { reference: reference.clone(), netns, sockets, skeletons, nsid, queue: None })
 }
 
 /// Closes sandboxes on another thread: closing a netfilter socket waits for all of the kernel's

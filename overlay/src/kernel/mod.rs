@@ -124,6 +124,8 @@ pub struct Facts {
     pub foreign_forward: bool,
     /// Whether the kernel has no IPv6 support.
     pub no_ipv6: bool,
+    /// Highest group ID that a range from 0 may have, if a user namespace limits it.
+    pub last_group: Option<i32>,
     /// Whether iptables has a chain for a rule that accepts our forwarded packets, and may need
     /// one, for IPv4.
     pub iptables_accept4: bool,

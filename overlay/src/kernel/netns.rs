@@ -88,6 +88,14 @@ impl NetnsHandle {
         self.inode == other.inode
     }
 
+    /// Returns whether the namespace belongs to a user namespace other than the kernel's first.
+    pub(crate) fn is_unprivileged(&self) -> bool {
+        /// `PROC_USER_INIT_INO` of the kernel.
+        const FIRST: u64 = 0xefff_fffd;
+        let owner = sys::namespace_owner(self.file.as_fd());
+        owner.and_then(|owner| File::from(owner).metadata()).is_ok_and(|it| it.ino() != FIRST)
+    }
+
     fn open_path(path: &str) -> Result<Self, KernelError> {
         let fail = |error: std::io::Error| KernelError::io(path, &error);
         let file = File::open(path).map_err(fail)?;

@@ -62,11 +62,9 @@ impl Socket {
         let (fd, port) = sys::netlink_socket(protocol).map_err(fail)?;
         // An ack need not contain the request.
         sys::set_option(&fd, SOL_NETLINK, NETLINK_CAP_ACK, 1).map_err(fail)?;
-        // Without the capability to exceed the limits the defaults apply, which are enough for all
-        // but huge tables.
-        let force = |name, size| sys::set_option(&fd, libc::SOL_SOCKET, name, size);
-        let _ = force(libc::SO_RCVBUFFORCE, RECEIVE_BUFFER);
-        let _ = force(libc::SO_SNDBUFFORCE, SEND_BUFFER);
+        // The default sizes are enough for all but huge tables.
+        let _ = sys::set_buffer(&fd, sys::Buffer::Receive, RECEIVE_BUFFER);
+        let _ = sys::set_buffer(&fd, sys::Buffer::Send, SEND_BUFFER);
         let patience = nix::sys::time::TimeVal::new(ANSWER_SECONDS, 0);
         setsockopt(&fd, sockopt::ReceiveTimeout, &patience).map_err(|errno| fail(errno.into()))?;
         Ok(Self { fd, port, sequence: 0, buffer: vec![0; BUFFER] })

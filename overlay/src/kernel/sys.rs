@@ -55,6 +55,24 @@ pub(crate) fn set_option(fd: &OwnedFd, level: i32, name: i32, value: i32) -> io:
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
+/// Direction of a socket's buffer.
+#[derive(Clone, Copy)]
+pub(crate) enum Buffer {
+    Receive,
+    Send,
+}
+
+/// Sets the size of a buffer. In a user namespace, the sysctls `net.core.rmem_max` and `wmem_max`
+/// limit it.
+pub(crate) fn set_buffer(fd: &OwnedFd, buffer: Buffer, size: i32) -> io::Result<()> {
+    let (forced, limited) = match buffer {
+        Buffer::Receive => (libc::SO_RCVBUFFORCE, libc::SO_RCVBUF),
+        Buffer::Send => (libc::SO_SNDBUFFORCE, libc::SO_SNDBUF),
+    };
+    let set = |name| set_option(fd, libc::SOL_SOCKET, name, size);
+    set(forced).or_else(|_| set(limited))
+}
+
 /// Makes a socket drop the packets that a classic BPF program rejects (socket(7)).
 pub(crate) fn attach_filter(fd: &OwnedFd, filter: &[libc::sock_filter]) -> io::Result<()> {
     let program = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_ptr().cast_mut() };
@@ -137,4 +155,17 @@ pub(crate) fn namespace_kind(fd: BorrowedFd<'_>) -> io::Result<i32> {
     // SAFETY: the request takes no argument.
     let kind = unsafe { libc::ioctl(fd.as_raw_fd(), NS_GET_NSTYPE as _) };
     if kind < 0 { Err(io::Error::last_os_error()) } else { Ok(kind) }
+}
+
+/// Opens the user namespace that owns a namespace (ioctl_ns(2)).
+pub(crate) fn namespace_owner(fd: BorrowedFd<'_>) -> io::Result<OwnedFd> {
+    /// `_IO(0xb7, 0x1)`.
+    const NS_GET_USERNS: libc::c_ulong = 0xb701;
+    // SAFETY: the request takes no argument.
+    let owner = unsafe { libc::ioctl(fd.as_raw_fd(), NS_GET_USERNS as _) };
+    if owner < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    // SAFETY: the descriptor is new, and has no other owner.
+    Ok(unsafe { OwnedFd::from_raw_fd(owner) })
 }

@@ -56,3 +56,12 @@ pub(crate) fn legacy_iptables() -> bool {
 pub(crate) fn has_ipv6() -> bool {
     fs::exists("/proc/sys/net/ipv6/conf").unwrap_or(false)
 }
+
+/// Returns the end of the group IDs from 0 in this user namespace; `None` if it has all of them.
+pub(crate) fn last_group() -> Option<i32> {
+    let map = fs::read_to_string("/proc/self/gid_map").ok()?;
+    map.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        ["0", _, count] => Some(count.parse::<i32>().ok()? - 1),
+        _ => None,
+    })
+}

@@ -142,7 +142,7 @@ impl Drop for Watcher {
 fn listen(protocol: i32, groups: &[i32]) -> io::Result<OwnedFd> {
     let (fd, _) = sys::netlink_socket(protocol)?;
     // Without the privilege the default size applies; lost events are detected.
-    let _ = sys::set_option(&fd, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, RECEIVE_BUFFER);
+    let _ = sys::set_buffer(&fd, sys::Buffer::Receive, RECEIVE_BUFFER);
     sys::set_option(&fd, SOL_NETLINK, NETLINK_LISTEN_ALL_NSID, 1)?;
     for group in groups {
         sys::set_option(&fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, *group)?;

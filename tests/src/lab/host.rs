@@ -44,11 +44,45 @@ const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
 impl Host {
     /// Creates host `number` and connects it to the switch, which is its default gateway.
     pub(super) fn new(number: usize, lab: &Path, switch: &Namespaces, cgroups: &Cgroups) -> Self {
+        Self::within(number, lab, switch, cgroups, |namespaces| namespaces)
+    }
+
+    /// Like [`Self::new`], in a user namespace whose root owns the host's directory and cgroups.
+    pub(super) fn unprivileged(
+        number: usize,
+        lab: &Path,
+        switch: &Namespaces,
+        cgroups: &Cgroups,
+        map: &str,
+    ) -> Self {
+        // The program's own directory may be closed to other users.
+        let program = lab.join(format!("weft-n{number}"));
+        let host = Self::within(number, lab, switch, cgroups, |outer| {
+            let (built, program) = (weft_binary(), program.display());
+            outer.sh(&format!("touch {program}; mount --bind {} {program}", built.display()));
+            outer.unprivileged(map)
+        });
+        host.runs(&program);
+        let root = map.split(' ').nth(1).expect("the ID of root");
+        let owned = host.cgroups.dirs().iter().chain([&host.dir]);
+        let owned: Vec<_> = owned.map(|dir| dir.display().to_string()).collect();
+        let (lab, owned) = (lab.display(), owned.join(" "));
+        switch.sh(&format!("chmod 755 {lab}; chown -R {root}:{root} {owned}"));
+        host
+    }
+
+    fn within(
+        number: usize,
+        lab: &Path,
+        switch: &Namespaces,
+        cgroups: &Cgroups,
+        enter: impl FnOnce(Namespaces) -> Namespaces,
+    ) -> Self {
         let name = format!("n{number}");
         let dir = lab.join(&name);
         fs::create_dir(&dir).expect("the lab's directory can be written");
         let cgroups = cgroups.child(&name);
-        let namespaces = Namespaces::new(&name, lab, cgroups.clone());
+        let namespaces = enter(Namespaces::new(&name, lab, cgroups.clone()));
         switch.sh(&format!(
             "ip link add v{number} type veth peer name eth0 netns {}; ip link set v{number} master br0 up",
             namespaces.pid()

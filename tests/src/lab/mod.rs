@@ -136,6 +136,12 @@ impl Lab {
         numbers.map(|n| Host::new(n, &self.dir, &self.switch, &self.cgroups)).collect()
     }
 
+    /// Creates host `n` in a user namespace with a map of IDs such as `0 100000 65536`, without
+    /// starting its daemon.
+    pub fn unprivileged_host(&self, n: usize, map: &str) -> Host {
+        Host::unprivileged(n, &self.dir, &self.switch, &self.cgroups, map)
+    }
+
     /// Returns host `n`, counted from 1.
     pub fn host(&self, n: usize) -> &Host {
         &self.hosts[n - 1]

@@ -15,6 +15,8 @@ use super::{cgroup::Cgroups, command::Output};
 pub struct Namespaces {
     holder: Child,
     cgroups: Cgroups,
+    /// Whether they belong to a user namespace of their own.
+    is_unprivileged: bool,
 }
 
 impl Namespaces {
@@ -39,7 +41,24 @@ impl Namespaces {
         let out = holder.stdout.take().expect("the output is a pipe");
         BufReader::new(out).read_line(&mut line).expect("the output can be read");
         assert_eq!(line.trim(), "ready", "cannot create namespaces: run the tests as root");
-        Self { holder, cgroups }
+        Self { holder, cgroups, is_unprivileged: false }
+    }
+
+    /// Creates namespaces inside these, in a user namespace with a map of IDs such as
+    /// `0 100000 65536`.
+    pub fn unprivileged(&self, map: &str) -> Self {
+        let script = "echo ready; exec sleep infinity";
+        let mut holder =
+            self.command(&["unshare", "--user", "--net", "--mount", "sh", "-c", script]);
+        let mut holder = holder.stdout(Stdio::piped()).spawn().expect("unshare can be started");
+        let out = holder.stdout.take().expect("the output is a pipe");
+        BufReader::new(out).read_line(&mut String::new()).expect("the output can be read");
+        let inner = Self { holder, cgroups: self.cgroups.clone(), is_unprivileged: true };
+        for file in ["uid_map", "gid_map"] {
+            std::fs::write(format!("/proc/{}/{file}", inner.pid()), map).expect("a user namespace");
+        }
+        inner.sh("ip link set lo up");
+        inner
     }
 
     /// Returns the ID of the process that holds the namespaces.
@@ -53,9 +72,10 @@ impl Namespaces {
         command
             .arg("-c")
             .arg(format!(
-                "{} exec nsenter -t {} -n -m -- \"$@\"",
+                "{} exec nsenter -t {} -n -m {} -- \"$@\"",
                 self.cgroups.join_script(),
-                self.pid()
+                self.pid(),
+                if self.is_unprivileged { "-U" } else { "" }
             ))
             .arg("sh")
             .args(argv)

@@ -61,5 +61,6 @@ mod stopped_daemon;
 mod stored;
 mod updates;
 mod upgrade;
+mod user_namespace;
 mod vip;
 mod volumes;

@@ -19,12 +19,22 @@ const RIGHTS: &str = "rwm";
 
 #[derive(Clone, Debug)]
 pub(super) struct Device {
+    /// Path on the host.
+    pub source: PathBuf,
     /// Path in the container.
-    path: PathBuf,
+    pub path: PathBuf,
     mode: u32,
     uid: u32,
     gid: u32,
     rule: DeviceRule,
+}
+
+impl Device {
+    /// Whether the device must be given as a mount. In a user namespace nobody can create devices,
+    /// and the runtime library binds the host's file of the same path.
+    pub(super) fn needs_mount(&self) -> bool {
+        weft_image::user_namespace::is_inside() && self.source != self.path
+    }
 }
 
 /// Returns the devices in a container's configuration; a privileged container gets all.
@@ -95,6 +105,7 @@ fn device(path: &Path, target: &Path, rights: &str) -> Option<Device> {
     }
     let number = |number: u64| u32::try_from(number).ok();
     Some(Device {
+        source: path.to_owned(),
         path: target.to_owned(),
         mode: meta.mode() & 0o7777,
         uid: meta.uid(),

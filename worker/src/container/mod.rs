@@ -52,6 +52,7 @@ mod status;
 mod stored;
 mod ulimits;
 mod user;
+mod user_namespace;
 mod wire;
 
 pub use apparmor::AppArmor;

@@ -10,7 +10,7 @@ use weft_model::spec::{Namespace, Propagation};
 use super::cgroup::Applied;
 use super::devices::{self, Device};
 use super::layout::Layout;
-use super::{Access, ContainerConfig, Mount, Ulimit, secrets, ulimits};
+use super::{Access, ContainerConfig, Mount, Ulimit, secrets, ulimits, user_namespace};
 use crate::volumes::Volumes;
 
 /// Paths that a container must not read (moby `oci/defaults.go`).
@@ -56,7 +56,10 @@ pub(crate) fn spec(
             (&MASKED, &READ_ONLY)
         };
     let masked: Vec<String> = masked.iter().map(|p| (*p).to_owned()).chain(hidden).collect();
-    let devices: Vec<Value> = devices.iter().map(devices::entry).collect();
+    let (bound, devices): (Vec<_>, Vec<_>) = devices.iter().partition(|it| it.needs_mount());
+    let devices: Vec<Value> = devices.into_iter().map(devices::entry).collect();
+    let mut mounts = mounts(config, layout, applied);
+    mounts.extend(bound.iter().map(|device| bind(&device.source, &device.path, &["bind"])));
     json!({
         "ociVersion": "1.0.2",
         "hostname": config.effective_hostname(),
@@ -72,7 +75,7 @@ pub(crate) fn spec(
             // The container must not inherit the shim's score.
             "oomScoreAdj": config.spec.oom_score_adj,
         },
-        "mounts": mounts(config, layout, applied),
+        "mounts": mounts,
         "linux": {
             "sysctl": sysctls,
             "maskedPaths": masked,
@@ -108,7 +111,14 @@ fn mounts(config: &ContainerConfig, layout: &Layout, applied: &Applied) -> Vec<V
         fs(
             "devpts",
             at("/dev/pts"),
-            &["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"],
+            &[
+                "nosuid",
+                "noexec",
+                "newinstance",
+                "ptmxmode=0666",
+                "mode=0620",
+                user_namespace::terminal_group(),
+            ],
         ),
         fs("sysfs", at("/sys"), &["nosuid", "noexec", "nodev", access]),
         fs("mqueue", at("/dev/mqueue"), &["nosuid", "noexec", "nodev"]),

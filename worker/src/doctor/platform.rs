@@ -12,6 +12,8 @@ use crate::container::AppArmor;
 
 /// Oldest supported version of Linux.
 const OLDEST: (u32, u32) = (5, 10);
+/// First version that mounts overlays in a user namespace.
+const USER_OVERLAYS: (u32, u32) = (5, 11);
 /// Cgroup controllers for the common limits.
 const CONTROLLERS: [&str; 3] = ["memory", "cpu", "pids"];
 
@@ -23,6 +25,7 @@ pub struct Platform {
     pub overlayfs: bool,
     pub seccomp: bool,
     pub apparmor: AppArmor,
+    pub in_user_namespace: bool,
     /// Common controllers that no mounted cgroup hierarchy has.
     pub missing_controllers: Vec<&'static str>,
 }
@@ -39,6 +42,7 @@ impl Platform {
             overlayfs: has_overlayfs(),
             seccomp: status.is_none_or(|status| status.contains("\nSeccomp:")),
             apparmor: if is_root { AppArmor::prepare() } else { AppArmor::Off },
+            in_user_namespace: weft_image::user_namespace::is_inside(),
             missing_controllers: mounts.as_deref().map(missing_controllers).unwrap_or_default(),
         }
     }
@@ -62,6 +66,14 @@ impl Platform {
                 format!("Linux {release} is older than {oldest}, the oldest supported kernel"),
                 "containers and networks may fail to start",
                 format!("boot Linux {oldest} or later"),
+            ));
+        }
+        if self.in_user_namespace && version(release).is_some_and(|it| it < USER_OVERLAYS) {
+            findings.push(Finding::problem(
+                "kernel",
+                format!("Linux {release} has no overlayfs for an unprivileged LXC guest"),
+                "the root file system of every container needs it",
+                "boot the LXC host with Linux 5.11 or later, or use a virtual machine",
             ));
         }
         if !self.overlayfs {
@@ -90,7 +102,10 @@ impl Platform {
             ));
         }
         if findings.is_empty() {
-            let text = format!("Linux {release} with overlayfs, cgroups, seccomp");
+            let mut text = format!("Linux {release} with overlayfs, cgroups, seccomp");
+            if self.in_user_namespace {
+                text += ", in a user namespace (an unprivileged LXC guest)";
+            }
             findings.push(Finding::ok("kernel", text));
         }
         findings.extend(apparmor(&self.apparmor));

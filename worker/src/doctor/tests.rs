@@ -45,6 +45,7 @@ fn healthy() -> Facts {
             overlayfs: true,
             seccomp: true,
             apparmor: crate::container::AppArmor::Off,
+            in_user_namespace: false,
             missing_controllers: vec![],
         },
         kernel: Ok(kernel),
@@ -70,6 +71,7 @@ fn healthy() -> Facts {
         links: Some(Ok(links(|_| {}))),
         gone: vec![],
         overlaps: vec![],
+        fragments: None,
         quorum: Some(Quorum {
             leader: true,
             voters: [1, 2, 3].map(voter).into(),
@@ -150,6 +152,7 @@ const TABLE: &[Row] = {
             f.host.platform.release = "5.4.0-42".into();
         }),
         (Problem, "kernel", "overlayfs is not available", |f| f.host.platform.overlayfs = false),
+        (Problem, "kernel", "unprivileged LXC guest", |f| f.host.platform.in_user_namespace = true),
         (Warning, "apparmor", "apparmor_parser is missing", |f| {
             f.host.platform.apparmor = crate::container::AppArmor::NoParser
         }),

@@ -15,6 +15,8 @@ use nix::sys::time::TimeSpec;
 
 /// Extended attributes that are copied. Others belong to the host, or to the file system.
 const ATTRIBUTES: [&[u8]; 3] = [b"security.capability", b"system.posix_acl_", b"user."];
+/// Attributes of overlayfs in a user namespace. A copy of them would hide files.
+const OVERLAY: &[u8] = b"user.overlay.";
 
 /// Copies a directory to `to`, which does not exist, and returns the number of its entries.
 pub(super) fn tree(from: &Path, to: &Path) -> io::Result<u64> {
@@ -86,7 +88,7 @@ fn extended_attributes(from: &Path, to: &Path) -> io::Result<()> {
     let names =
         read(|buffer, size| unsafe { libc::llistxattr(from.as_ptr(), buffer.cast(), size) })?;
     for name in names.split(|byte| *byte == 0) {
-        if !ATTRIBUTES.iter().any(|kind| name.starts_with(kind)) {
+        if !ATTRIBUTES.iter().any(|kind| name.starts_with(kind)) || name.starts_with(OVERLAY) {
             continue;
         }
         let name = CString::new(name)?;

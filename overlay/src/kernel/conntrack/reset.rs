@@ -45,7 +45,7 @@ pub(crate) fn provoke_resets(connections: &Connections) -> io::Result<()> {
 fn open(source: IpAddr) -> io::Result<OwnedFd> {
     let family = if source.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
     let fd = socket::socket(family, SockType::Raw, SockFlag::SOCK_CLOEXEC, SockProtocol::Raw)?;
-    sys::set_option(&fd, libc::SOL_SOCKET, libc::SO_SNDBUFFORCE, BUFFER)?;
+    sys::set_buffer(&fd, sys::Buffer::Send, BUFFER)?;
     // A host may route by source address. A virtual address cannot be bound, and needs no such route.
     let _ = socket::bind(fd.as_raw_fd(), &address(source));
     Ok(fd)

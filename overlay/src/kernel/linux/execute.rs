@@ -70,7 +70,10 @@ fn sockets<'a>(kernel: &'a mut LinuxKernel, netns: &Netns) -> Result<&'a mut Soc
 }
 
 fn nft(kernel: &mut LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results, KernelError> {
-    let skeletons = kernel.skeletons.clone();
+    let skeletons = match netns {
+        Netns::Sandbox(key) => sandbox(kernel, key)?.skeletons.clone(),
+        Netns::Host | Netns::Tunnel => kernel.skeletons.clone(),
+    };
     Ok(transaction::execute(&mut sockets(kernel, netns)?.netfilter, &skeletons, ops))
 }
 

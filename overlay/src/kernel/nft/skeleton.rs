@@ -18,6 +18,9 @@ const RULES: [(Table, &str); 5] = [
     (Table::Tunnel, include_str!("skeleton/tunnel.rules")),
 ];
 
+/// The resolver's table for namespaces in which no rule may write into a packet.
+const RESOLVER_NAT: &str = include_str!("skeleton/resolver-nat.rules");
+
 /// Chain of the sandbox's table whose only rule depends on the kernel; see [`queue::expressions`].
 const HOLD: &str = "hold";
 /// The rule `ct original zone set @ll,80,16` of the sandbox's table, which a kernel without
@@ -37,11 +40,30 @@ pub(crate) fn can_hold_packets(skeletons: &Skeletons) -> bool {
 pub(crate) fn load() -> Result<Skeletons, KernelError> {
     netns::in_new_namespace(|| {
         let mut socket = Socket::open(libc::NETLINK_NETFILTER)?;
+        let is_unprivileged = netns::NetnsHandle::current()?.is_unprivileged();
+        let allowed = |(table, text)| match table {
+            Table::Resolver if is_unprivileged => (table, RESOLVER_NAT),
+            _ => (table, text),
+        };
         RULES
             .into_iter()
+            .map(allowed)
             .map(|(table, text)| Ok((table, build(&mut socket, table, text)?)))
             .collect()
     })
+}
+
+/// Returns the tables for a sandbox that belongs to a user namespace.
+///
+/// # Errors
+/// As for [`load`].
+pub(crate) fn for_unprivileged(skeletons: &Skeletons) -> Result<Skeletons, KernelError> {
+    let resolver = netns::in_new_namespace(|| {
+        build(&mut Socket::open(libc::NETLINK_NETFILTER)?, Table::Resolver, RESOLVER_NAT)
+    })?;
+    let mut skeletons = skeletons.clone();
+    skeletons.insert(Table::Resolver, resolver);
+    Ok(skeletons)
 }
 
 fn build(socket: &mut Socket, table: Table, text: &str) -> Result<Skeleton, KernelError> {
@@ -75,10 +97,11 @@ mod tests {
 
     use super::*;
 
-    const NAMES: [(Table, &str); 5] = [
+    const NAMES: [(Table, &str); 6] = [
         (Table::Host, "host"),
         (Table::Bridge, "bridge"),
         (Table::Resolver, "resolver"),
+        (Table::Resolver, "resolver-nat"),
         (Table::Sandbox, "sandbox"),
         (Table::Tunnel, "tunnel"),
     ];

@@ -128,7 +128,7 @@ impl Segment {
                 // The bridge takes a frame before any socket for a single protocol gets it.
                 let fd = sys::packet_socket(index, libc::ETH_P_ALL as u16)?;
                 sys::attach_filter(&fd, &ANSWERS)?;
-                sys::set_option(&fd, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, BUFFER)?;
+                sys::set_buffer(&fd, sys::Buffer::Receive, BUFFER)?;
                 (index, fd)
             }
         };

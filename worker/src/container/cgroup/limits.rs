@@ -46,7 +46,10 @@ pub(super) fn wanted(controller: Controller, spec: &ContainerSpec) -> Option<Str
         Controller::Cpuset if !options.cpuset_cpus.is_empty() => {
             format!("CPU set {}", options.cpuset_cpus)
         }
-        Controller::Devices => "device rules (CAP_MKNOD is dropped)".to_owned(),
+        // In a user namespace, no process can create devices or restrict them.
+        Controller::Devices if !weft_image::user_namespace::is_inside() => {
+            "device rules (CAP_MKNOD is dropped)".to_owned()
+        }
         _ => return None,
     })
 }

@@ -37,7 +37,7 @@ use crate::container::user::{self, Identity};
 use crate::container::{
     ContainerConfig, EXIT_NOT_STARTED, Error, Mount, cgroup, mounts, namespaces, rootfs, secrets,
     spec::{is_slave, own_mounts},
-    ulimits, wire,
+    ulimits, user_namespace, wire,
 };
 use crate::volumes::Volumes;
 
@@ -65,6 +65,7 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
             reason: "the container's configuration is missing".into(),
         })?;
     config.spec.ulimits.iter().try_for_each(ulimits::make_room).map_err(|e| refused(e.into()))?;
+    user_namespace::set_oom_score(config.spec.oom_score_adj).map_err(refused)?;
     cgroup::join(&applied.dirs).map_err(refused)?;
     private_mounts(&config.spec.mounts).map_err(refused)?;
     namespaces::share_shm(&config.spec, layout).map_err(refused)?;
@@ -166,7 +167,7 @@ fn build(
     }
     let library = |error: libcontainer::error::LibcontainerError| Refused {
         code: EXIT_NOT_STARTED,
-        reason: chain(&error),
+        reason: user_namespace::explain_refusal(chain(&error)),
     };
     let container = ContainerBuilder::new(config.id.to_string(), SyscallType::default())
         .with_executor(Exec {
@@ -274,7 +275,7 @@ fn take_terminal() -> Result<(), Refused> {
 }
 
 fn refused(error: Error) -> Refused {
-    Refused { code: EXIT_NOT_STARTED, reason: chain(&error) }
+    Refused { code: EXIT_NOT_STARTED, reason: user_namespace::describe(&error) }
 }
 
 fn report_error(refused: &Refused) {

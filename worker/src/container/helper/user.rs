@@ -3,10 +3,12 @@
 use std::os::fd::AsFd;
 
 use nix::unistd::{Gid, Uid, fchown, setgroups, setresgid, setresuid};
+use weft_image::user_namespace::explain;
 
 use super::process::Refused;
 use crate::container::EXIT_NOT_STARTED;
 use crate::container::user::Identity;
+use crate::container::user_namespace::denies_groups;
 
 /// Gives the pipes on the standard descriptors to the user, who may open them by name
 /// (/dev/stdout).
@@ -27,10 +29,15 @@ pub(super) fn become_user(identity: &Identity) -> Result<(), Refused> {
     let groups: Vec<Gid> = identity.groups.iter().map(|gid| Gid::from_raw(*gid)).collect();
     let (uid, gid) = (Uid::from_raw(identity.uid), Gid::from_raw(identity.gid));
     setgroups(&groups)
+        // Without other groups, the program runs as asked.
+        .or_else(|e| {
+            if groups.iter().all(|one| *one == gid) && denies_groups() { Ok(()) } else { Err(e) }
+        })
         .and_then(|()| setresgid(gid, gid, gid))
         .and_then(|()| setresuid(uid, uid, uid))
+        .map_err(|errno| explain(errno, identity.uid, identity.gid))
         .map_err(|e| Refused {
             code: EXIT_NOT_STARTED,
-            reason: format!("become user {}:{}: {}", identity.uid, identity.gid, e.desc()),
+            reason: format!("become user {}:{}: {e}", identity.uid, identity.gid),
         })
 }

@@ -1,0 +1,108 @@
+//! Hosts and network namespaces that belong to a user namespace, as unprivileged LXC guests do.
+
+use weft_tests::{Lab, TIMEOUT, eventually};
+
+use crate::publish::{connect, weft, words};
+
+/// The map of IDs that LXC and Proxmox use.
+const LXC: &str = "0 100000 65536";
+
+#[test]
+fn unprivileged_host_runs_tasks_of_a_cluster() {
+    let lab = Lab::cluster("userns-cluster", 1, 0);
+    let guest = lab.unprivileged_host(2, LXC);
+    guest.start();
+    guest.weft(&["cluster", "join", "--token", &lab.token("worker"), "10.99.0.1:2377"]).ok();
+    lab.nodes_ready(2);
+    lab.network("front", "10.20.0.0/24");
+    weft(&lab, "network create -d overlay -o encrypted vault").ok();
+    let networks = "--network front --network vault";
+    lab.serve("far", &words(&format!("--constraint node.hostname==n1 {networks}")));
+    let options = format!("--constraint node.hostname==n2 {networks} -p 8080:80 -u 7");
+    lab.serve("near", &words(&options));
+
+    let near = guest.container("near");
+    eventually("a name leads to the other node", TIMEOUT, || near.tcp("far", 80));
+    for network in ["front", "vault"] {
+        let address = near.address(network).expect("an address");
+        lab.host(1).container("far").pings(&address);
+    }
+    for node in ["10.99.0.1:8080", "10.99.0.2:8080"] {
+        connect(lab.outside_pid(), node).echo("hello").expect("the task answers");
+    }
+    guest.restart();
+    eventually("names resolve after a restart", TIMEOUT, || near.lookup("far"));
+    eventually("doctor names the user namespace", TIMEOUT, || {
+        let report = guest.weft(&["doctor"]).text()?;
+        if report.contains("unprivileged LXC guest") { Ok(()) } else { Err(report) }
+    });
+}
+
+#[test]
+fn unprivileged_host_has_images_devices_and_limits() {
+    let lab = Lab::new("userns-alone", 0);
+    let guest = lab.unprivileged_host(1, LXC);
+    guest.start();
+    let (root, files) = (lab.image().replace("rootfs:", ""), guest.state_dir().join("../files"));
+    let files = files.display();
+    // The guest can neither create this device nor give a file to this owner.
+    lab.outside(&format!(
+        "set -e; cp -a {root} {files}; cd {files}; mkdir -p gone/deep; echo old >gone/deep/old; \
+         chown -R 33:34 gone; mknod zero c 1 5; tar -cf ../base.tar .; \
+         tar -cf ../large.tar --owner 70000 etc"
+    ))
+    .ok();
+    guest.weft(&["import", &format!("{files}/../base.tar"), "base"]).ok();
+    let large = guest.weft(&["import", &format!("{files}/../large.tar"), "large"]);
+    large.refused(1, &["70000", "user namespace"]);
+
+    let run = |options: &str, script: &str| {
+        guest.weft(&[&words(&format!("run {options}"))[..], &["sh", "-ec", script]].concat())
+    };
+    let first = run("--name c base", "stat -c %u:%g gone; rm -r gone etc/passwd; mkdir gone");
+    assert_eq!((first.ok().as_str(), first.stderr.as_str()), ("33:34", ""));
+    assert_eq!(guest.weft(&["diff", "c"]).ok().matches("D /").count(), 2);
+    guest.weft(&["commit", "c", "changed"]).ok();
+    assert_eq!(run("changed", "ls gone; test ! -e etc/passwd; touch etc/new").ok(), "");
+    for (options, script, output) in [
+        ("-t", "tty", "/dev/pts/0"),
+        ("--init -u 7:8 --group-add 9", "id -G", "8 9"),
+        ("--device /dev/zero:/dev/other", "head -c 3 /dev/other | wc -c", "3"),
+        ("-v data:/gone --read-only --tmpfs /tmp", "touch /tmp/a; cat /gone/deep/old", "old"),
+        ("--privileged", "mount -t tmpfs none /tmp; echo mounted", "mounted"),
+        ("--network host", "cat /sys/class/net/eth0/mtu", "1500"),
+        ("--sysctl net.ipv4.ip_default_ttl=9", "cat /proc/sys/net/ipv4/ip_default_ttl", "9"),
+        ("--oom-score-adj 5 --ulimit nofile=99", "cat /proc/1/oom_score_adj; ulimit -n", "5\n99"),
+        ("--pids-limit 40", "cd /sys/fs/cgroup; cat pids.max 2>&- || cat pids/pids.max", "40"),
+    ] {
+        assert_eq!(run(&format!("--rm {options} base"), script).ok().trim(), output, "{options}");
+    }
+    for options in ["-u 70000", "--oom-score-adj -1000"] {
+        run(&format!("--rm {options} base"), "true").refused(125, &["user namespace"]);
+    }
+    guest.weft(&words("run -d --name web -p 8080:80 base peer serve 80")).ok();
+    connect(lab.outside_pid(), "10.99.0.1:8080").echo("hello").expect("the container answers");
+}
+
+#[test]
+fn host_with_only_the_id_of_root_runs_containers() {
+    let lab = Lab::new("userns-root", 0);
+    let guest = lab.unprivileged_host(1, "0 0 1");
+    guest.start();
+    guest.weft(&["network", "create", "own"]).ok();
+    let line = format!("run --rm -t --name me --network own {} ping -c 1 me", lab.image());
+    guest.weft(&words(&line)).ok();
+}
+
+#[test]
+fn attached_namespace_of_an_unprivileged_guest_resolves_names() {
+    let lab = Lab::cluster("userns-attach", 1, 0);
+    weft(&lab, "network create -d overlay --attachable front").ok();
+    lab.serve("web", &["--network", "front"]);
+    let guest = lab.unprivileged_host(2, LXC);
+    guest.sh("ip link del eth0").ok();
+    weft(&lab, &format!("attach --network front --netns /proc/{}/ns/net", guest.holder())).ok();
+    eventually("the name resolves", TIMEOUT, || {
+        guest.sh("busybox nslookup -type=a web. 127.0.0.11").text()
+    });
+}
