@@ -296,7 +296,9 @@ fn apparmor_confines_containers_and_keeps_the_hosts_profiles_away() {
         "the host's profiles reach only unconfined containers",
         "the default profile refuses mounts, and options relax it",
         "a named profile applies, and a missing one is refused",
+        "a confined program of the host can signal a container",
         "a removed profile is loaded again",
+        "a daemon that cannot use its profiles still runs containers",
     ] {
         has_line(&output, &format!("vm1| {fact}"));
     }

@@ -40,6 +40,8 @@ mkdir /srv/busybox/opt
 cp /bin/busybox /srv/busybox/opt/cat
 apparmor_parser --replace <<-PROFILES
 	profile strict /opt/cat flags=(attach_disconnected) { /opt/cat mr, }
+	profile sender /root/kill { file, signal, capability, }
+	profile guest flags=(attach_disconnected) { file, signal, capability, network, unix, mount, umount, pivot_root, ptrace, }
 	profile own flags=(attach_disconnected) { file, deny /etc/passwd r, }
 	PROFILES
 refused 'Permission denied' weft run --rm --security-opt apparmor=unconfined "$image" /opt/cat /etc/passwd
@@ -66,6 +68,20 @@ refused 'Permission denied' weft exec named cat /etc/passwd
 refused '"other": not loaded' profile --security-opt apparmor=other
 echo "a named profile applies, and a missing one is refused"
 
+cp /bin/busybox /root/kill
+weft run -d --name victim "$image" sleep 1000000 >/dev/null
+/root/kill -9 "$(weft inspect -f '{{.State.Pid}}' victim)"
+[ "$(weft wait victim)" = 137 ]
+echo "a confined program of the host can signal a container"
+
 printf weft-default >/sys/kernel/security/apparmor/.remove
 [ "$(profile)" = "weft-default (enforce)" ]
 echo "a removed profile is loaded again"
+
+crash
+# The profile of this shell, and so of the daemon, allows no change to another one.
+printf 'changeprofile guest' >$label
+daemon
+[ "$(profile)" = "guest (enforce)" ]
+weft info | grep 'AppArmor: not used: cannot change to weft-default'
+echo "a daemon that cannot use its profiles still runs containers"

@@ -15,6 +15,7 @@ use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
 use weft_model::spec::{APPARMOR_OF_DOCKER, APPARMOR_UNCONFINED, ContainerSpec, Invalid};
 
 use super::capabilities::{self, DeviceGuard};
+use super::namespaces::on_own_thread;
 use super::{Access, ContainerConfig, Error, Mount};
 
 const DEFAULT: &str = "weft-default";
@@ -92,7 +93,11 @@ fn run_parser() -> io::Result<AppArmor> {
     }
     let output = parser.wait_with_output()?;
     if output.status.success() {
-        return Ok(AppArmor::Ready);
+        // The profile of an LXC guest, or of the daemon, may forbid a change to others.
+        return Ok(match on_own_thread(|| enter(DEFAULT)) {
+            Ok(()) => AppArmor::Ready,
+            Err(error) => AppArmor::Refused(format!("cannot change to {DEFAULT}: {error}")),
+        });
     }
     let said = String::from_utf8_lossy(&output.stderr);
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
