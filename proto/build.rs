@@ -16,6 +16,7 @@ const FILES: &[&str] = &[
     "weft/v1/secret.proto",
     "weft/v1/policy.proto",
     "weft/v1/binding.proto",
+    "weft/v1/plugin.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

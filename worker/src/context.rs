@@ -8,6 +8,7 @@ use crate::{
     container::Runtime,
     health::HealthRegistry,
     images::Images,
+    plugins::Plugins,
     reconciler::{Assigned, DataplaneReconciler},
     report::ReportQueue,
     resolv_conf::HostResolver,
@@ -25,6 +26,7 @@ pub struct Context {
     /// Images of the containers.
     pub images: Arc<Images>,
     pub volumes: Volumes,
+    pub plugins: Plugins,
     /// Receives reports about the tasks.
     pub reports: Arc<ReportQueue>,
     /// Health of the tasks' containers.

@@ -34,6 +34,7 @@ pub mod labels;
 pub mod local;
 pub mod memory;
 pub mod metrics;
+pub mod plugins;
 pub mod reconciler;
 pub mod report;
 pub mod reset;

@@ -26,6 +26,7 @@ use crate::{
     health::HealthRegistry,
     images::{self, Images},
     local::{self, Defaults, Local},
+    plugins::Plugins,
     reconciler::{Assigned, DataplaneReconciler, HostKernel, LiveKernel, ReconcileStatus, Source},
     report::ReportQueue,
     resolv_conf::HostResolver,
@@ -119,8 +120,9 @@ impl Worker {
         Volumes::new(&config.state_dir).remove_leftovers();
         let images = Images::open(&config.state_dir, config.registries.clone())?;
         let state_dir = &config.state_dir;
+        let stores = (images, Plugins::of_host());
         let mut worker =
-            Self::start_with(state_dir, runtime, kernel, backend, Some(own), wireguard, images)
+            Self::start_with(state_dir, runtime, kernel, backend, Some(own), wireguard, stores)
                 .await?;
         let housekeeping = images::Housekeeping {
             context: Arc::clone(&worker.context),
@@ -128,6 +130,8 @@ impl Worker {
             gc_threshold: config.image_gc_threshold,
         };
         worker.running.get_mut().spawn(housekeeping.run());
+        let plugins = worker.plugins();
+        worker.running.get_mut().spawn(plugins.run());
         worker.running.get_mut().spawn(crate::memory::trim_heaps());
         Ok(worker)
     }
@@ -145,7 +149,8 @@ impl Worker {
     ) -> Result<Self, StartError> {
         let wireguard = Wireguard::in_memory();
         let images = Images::open(state_dir, images::Settings::default())?;
-        Self::start_with(state_dir, runtime, kernel, |_| backend, None, wireguard, images).await
+        let stores = (images, Plugins::default());
+        Self::start_with(state_dir, runtime, kernel, |_| backend, None, wireguard, stores).await
     }
 
     async fn start_with(
@@ -155,7 +160,7 @@ impl Worker {
         backend: impl FnOnce(watch::Receiver<SessionStatus>) -> Arc<dyn AttachmentBackend>,
         mut own: Option<local::Opened>,
         wireguard: Wireguard,
-        images: Images,
+        (images, plugins): (Images, Plugins),
     ) -> Result<Self, StartError> {
         let found = runtime.list().await?;
         if let Some(own) = &mut own {
@@ -209,6 +214,7 @@ impl Worker {
             host,
             images: Arc::new(images),
             volumes: Volumes::new(state_dir),
+            plugins,
             reports,
             health,
             assigned: told.clone(),
@@ -278,6 +284,10 @@ impl Worker {
     /// Subscribes to the status of the data plane.
     pub fn dataplane_status(&self) -> watch::Receiver<ReconcileStatus> {
         self.context.reconciler.status()
+    }
+
+    pub fn plugins(&self) -> Plugins {
+        self.context.plugins.clone()
     }
 
     pub fn volumes(&self) -> &Volumes {

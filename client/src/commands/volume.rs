@@ -60,7 +60,8 @@ async fn create(
         name => what("volume create", name),
     };
     let (labels, options) = (args.label.into_iter().collect(), args.opt.into_iter().collect());
-    let request = v1::CreateVolumeRequest { name, labels, options, request_id: request_id() };
+    let (driver, request_id) = (String::new(), request_id());
+    let request = v1::CreateVolumeRequest { name, labels, options, driver, request_id };
     let answer = client.volumes().create(request.clone()).await;
     let answer = answer.map_err(|status| client.refused(&what, &status))?.into_inner();
     let volume = answer.volume.unwrap_or_default();

@@ -76,6 +76,7 @@ fn allowed(path: &str) -> &'static str {
         | ("weft.v1.NodeService", "List" | "Get" | "Links")
         | ("weft.v1.NetworkService" | "weft.v1.LocalNetworkService", "List" | "Get")
         | ("weft.v1.PolicyService", "List")
+        | ("weft.v1.PluginService", "List" | "Get")
         | ("weft.v1.BindingService", "List" | "Locate")
         | ("weft.v1.ServiceService", "List" | "Get" | "Logs")
         | ("weft.v1.SecretService", "List" | "Get")

@@ -71,6 +71,18 @@ fn public_device(device: &str) -> String {
 impl Environment for v1::Volume {
     fn hide_environment(&mut self) {
         without_passwords(&mut self.options);
+        if !self.driver.is_empty() {
+            // Any option of a plugin may be a password, and its status may repeat them.
+            self.options.values_mut().for_each(String::clear);
+            self.status.clear();
+        }
+    }
+}
+
+impl Environment for v1::ManagedPlugin {
+    fn hide_environment(&mut self) {
+        names_only(&mut self.env);
+        self.args.clear();
     }
 }
 
@@ -89,6 +101,9 @@ impl Environment for v1::ServiceLogsResponse {
 impl Environment for v1::Mount {
     fn hide_environment(&mut self) {
         without_passwords(&mut self.volume_options);
+        if !self.volume_driver.is_empty() {
+            self.volume_options.values_mut().for_each(String::clear);
+        }
     }
 }
 

@@ -11,6 +11,10 @@ use std::{
 
 use super::{cgroup::Cgroups, command::Output};
 
+/// Hides the plugins of this machine, which a daemon would activate.
+const HIDE_PLUGINS: &str = "for dir in /run /etc /usr/lib; do dir=$dir/docker/plugins; \
+    [ ! -d $dir ] || mount -t tmpfs none $dir || exit; done;";
+
 /// A network namespace and a mount namespace.
 pub struct Namespaces {
     holder: Child,
@@ -27,7 +31,7 @@ impl Namespaces {
         std::fs::write(&resolv, "").expect("the lab's directory can be written");
         // `mount` follows a symbolic link, whose target may not exist on a machine without DHCP.
         let script = format!(
-            "{} mount --bind {} /etc/resolv.conf && ip link set lo up && echo ready && exec sleep infinity",
+            "{} {HIDE_PLUGINS} mount --bind {} /etc/resolv.conf && ip link set lo up && echo ready && exec sleep infinity",
             cgroups.join_script(),
             resolv.display(),
         );

@@ -154,7 +154,7 @@ impl VolumeService for Volumes {
         let bound = self.bound();
         let volumes = all.into_iter().map(|(size, volume)| shown(volume, &usage, &bound, size));
         let volumes = shown_to(request.extensions(), volumes.collect::<Vec<_>>());
-        Ok(Response::new(v1::ListVolumesResponse { volumes }))
+        Ok(Response::new(v1::ListVolumesResponse { volumes, warnings: Vec::new() }))
     }
 
     async fn get(
@@ -231,6 +231,7 @@ fn shown(volume: Volume, usage: &Usage, bound: &BTreeSet<String>, size: u64) -> 
         labels: volume.labels,
         options: volume.options,
         size,
+        ..Default::default()
     }
 }
 

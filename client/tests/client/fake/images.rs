@@ -127,7 +127,8 @@ impl VolumeService for Fake {
         Ok(Response::new(CreateVolumeResponse { volume: Some(volume) }))
     }
     async fn list(&self, _: Request<ListVolumesRequest>) -> Answer<ListVolumesResponse> {
-        Ok(Response::new(ListVolumesResponse { volumes: self.state().volumes.clone() }))
+        let volumes = self.state().volumes.clone();
+        Ok(Response::new(ListVolumesResponse { volumes, warnings: Vec::new() }))
     }
     async fn get(&self, request: Request<GetVolumeRequest>) -> Answer<GetVolumeResponse> {
         let name = request.into_inner().name;

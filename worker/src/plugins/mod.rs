@@ -1,0 +1,184 @@
+//! Docker's plugins on this host: drivers of networks, addresses and volumes.
+//!
+//! [`Plugins`] finds a plugin by name, and [`Plugin`] calls it. [`external`] plugins are started by
+//! others and found by a socket or a file with their address.
+//!
+//! **Architecture invariant:** each call has its own connection and a time limit, and no lock is held
+//! during it, so a plugin that hangs holds up only its callers.
+
+mod error;
+mod external;
+mod transport;
+
+use std::{
+    collections::BTreeSet,
+    fmt::{self, Display},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use serde_json::Value;
+use tokio::sync::watch;
+
+pub use error::Error;
+use external::External;
+use transport::Address;
+
+/// Time between two searches for external plugins.
+const SCAN_EVERY: Duration = Duration::from_secs(2);
+
+/// An interface that a plugin implements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    Network,
+    Ipam,
+    Volume,
+}
+
+impl Kind {
+    const ALL: [Self; 3] = [Self::Network, Self::Ipam, Self::Volume];
+
+    /// Returns the type as `docker node inspect` shows it.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Network => "Network",
+            Self::Ipam => "IPAM",
+            Self::Volume => "Volume",
+        }
+    }
+
+    fn interface(self) -> &'static str {
+        match self {
+            Self::Network => "NetworkDriver",
+            Self::Ipam => "IpamDriver",
+            Self::Volume => "VolumeDriver",
+        }
+    }
+
+    fn of_interface(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.interface().eq_ignore_ascii_case(name))
+    }
+
+    /// Time limit of a call. A volume driver may have to create or attach a disk.
+    fn deadline(self) -> Duration {
+        match self {
+            Self::Network | Self::Ipam => Duration::from_secs(15),
+            Self::Volume => Duration::from_secs(120),
+        }
+    }
+}
+
+impl Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Network => "network",
+            Self::Ipam => "IPAM",
+            Self::Volume => "volume",
+        })
+    }
+}
+
+/// One interface of a plugin that was found.
+#[derive(Clone, Debug)]
+pub struct Plugin {
+    kind: Kind,
+    name: String,
+    address: Address,
+}
+
+impl Plugin {
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Calls a method of the interface. `Value::Null` sends no body.
+    ///
+    /// # Errors
+    /// If the plugin cannot be reached, does not reply in time, or replies with an error.
+    pub async fn call(&self, method: &str, body: &Value) -> Result<Value, Error> {
+        let path = format!("{}.{method}", self.kind.interface());
+        let reply = self.address.post(&path, body, self.kind.deadline()).await;
+        reply.map_err(|failure| Error::of_call(self.kind, &self.name, method, failure))
+    }
+
+    /// Returns the error for a reply that cannot be used.
+    pub fn error(&self, why: impl Display) -> Error {
+        Error::Unusable { kind: self.kind, name: self.name.clone(), why: why.to_string() }
+    }
+}
+
+/// Returns pairs of a plugin's name and one of its users.
+type Users = Arc<dyn Fn() -> Vec<(String, String)> + Send + Sync>;
+
+/// The plugins of this host. Cheap to clone. The default has none.
+#[derive(Clone, Default)]
+pub struct Plugins(Arc<Inner>);
+
+#[derive(Default)]
+struct Inner {
+    external: External,
+    available: watch::Sender<BTreeSet<(Kind, String)>>,
+    has_scanned: AtomicBool,
+    users: Mutex<Vec<Users>>,
+}
+
+impl Plugins {
+    /// Returns the plugins in Docker's directories.
+    pub fn of_host() -> Self {
+        Self(Arc::new(Inner { external: External::of_host(), ..Inner::default() }))
+    }
+
+    /// Finds and activates a plugin.
+    ///
+    /// # Errors
+    /// If there is no such plugin, it does not answer, or it lacks the interface.
+    pub async fn get(&self, name: &str, kind: Kind) -> Result<Plugin, Error> {
+        let (address, kinds) = self.0.external.get(name, kind).await?;
+        let plugin = Plugin { kind, name: name.to_owned(), address };
+        match kinds.contains(&kind) {
+            true => Ok(plugin),
+            false => Err(plugin.error(format!("it is not a {kind} driver"))),
+        }
+    }
+
+    /// Subscribes to the plugins that accept calls.
+    pub fn available(&self) -> watch::Receiver<BTreeSet<(Kind, String)>> {
+        self.0.available.subscribe()
+    }
+
+    /// Whether [`Self::available`] has its first result.
+    pub fn has_scanned(&self) -> bool {
+        self.0.has_scanned.load(Ordering::Acquire)
+    }
+
+    /// Adds a source of users, which keep a plugin from being disabled or removed. `users` returns
+    /// pairs of a plugin's name and a user such as `network blue`.
+    pub fn add_users(&self, users: impl Fn() -> Vec<(String, String)> + Send + Sync + 'static) {
+        lock(&self.0.users).push(Arc::new(users));
+    }
+
+    /// Keeps [`Self::available`] up to date.
+    pub async fn run(self) {
+        loop {
+            self.publish(self.0.external.scan().await);
+            tokio::time::sleep(SCAN_EVERY).await;
+        }
+    }
+
+    fn publish(&self, now: BTreeSet<(Kind, String)>) {
+        self.0.available.send_if_modified(|known| {
+            let is_first = !self.0.has_scanned.swap(true, Ordering::AcqRel);
+            let is_new = is_first || *known != now;
+            *known = now;
+            is_new
+        });
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // Each change is one step, so the value is consistent even after a panic.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
