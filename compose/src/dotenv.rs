@@ -1,6 +1,11 @@
 //! Parses files of environment variables.
 
-use crate::node::{Node, Result, Value};
+use std::sync::Arc;
+
+use crate::{
+    budget::Budget,
+    node::{Node, Result, Value},
+};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Syntax {
@@ -11,8 +16,13 @@ pub(crate) enum Syntax {
 }
 
 /// Returns the entries in their order; the value of a name alone is null.
-pub(crate) fn parse(file: &str, text: &str, syntax: Syntax) -> Result<Vec<(String, Node)>> {
-    let mut entries = Vec::new();
+pub(crate) fn parse(
+    file: &str,
+    text: &str,
+    syntax: Syntax,
+    budget: &mut Budget,
+) -> Result<Vec<(String, Node)>> {
+    let (file, mut entries) = (Arc::<str>::from(file), Vec::new());
     let mut lines = text.lines().zip(1..);
     while let Some((text, line)) = lines.next() {
         let text = text.trim_start();
@@ -24,7 +34,7 @@ pub(crate) fn parse(file: &str, text: &str, syntax: Syntax) -> Result<Vec<(Strin
         let (name, value) = text.split_once(separators).unzip();
         let name = name.unwrap_or(text.trim_end()).trim_start();
         let name = if syntax == Syntax::Raw { name } else { name.trim_end() };
-        let mut node = Node { file: file.into(), line, ..Node::default() };
+        let mut node = Node { file: Arc::clone(&file), line, ..Node::default() };
         if name.is_empty() || name.contains(|c: char| c.is_whitespace() || c.is_control()) {
             // The line is not shown, because it may be part of a password.
             return Err(node.diagnostic("expected NAME=VALUE, without spaces in the name"));
@@ -37,6 +47,7 @@ pub(crate) fn parse(file: &str, text: &str, syntax: Syntax) -> Result<Vec<(Strin
                     .map_err(|message| node.diagnostic(message))?,
             });
         }
+        budget.charge(&node)?;
         entries.push((name.to_owned(), node));
     }
     Ok(entries)

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod budget;
 mod dotenv;
 mod keys;
 mod load;
@@ -21,6 +22,7 @@ mod tests;
 mod variables;
 mod yaml;
 
+pub use budget::Budget;
 pub use load::{Options, Project, load};
 pub use node::{Diagnostic, Node, Result};
 

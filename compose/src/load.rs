@@ -1,21 +1,23 @@
 //! Reads the files of a stack and those that they name: `.env`, `include`, `extends`, `env_file`.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
+    rc::Rc,
 };
 
 use crate::{
     STANDALONE,
+    budget::Budget,
     dotenv::{self, Syntax},
     keys,
     merge::{merge, remove_reset},
     node::{Diagnostic, Node, Result},
     print, references,
     schema::Checker,
-    variables::{Interpolator, Variables},
-    yaml::{self, Budget},
+    variables::{Interpolator, Variables, look_up},
+    yaml,
 };
 
 /// Maximum length of a chain of `include` or `extends`.
@@ -81,8 +83,9 @@ impl Project {
 pub fn load(options: &Options<'_>, warnings: &mut Vec<Diagnostic>) -> Result<Project> {
     let mut loader = Loader { options, warnings, budget: Budget::default() };
     let directory = options.current_dir.join(directory_of(options.files));
-    let variables = loader.variables(options.environment, options.env_files, &directory)?;
-    let scope = Scope { directory: &directory, variables: &variables, depth: 0 };
+    let mut variables = loader.variables(&[options.environment], options.env_files, &directory)?;
+    variables.extend(options.environment.clone());
+    let scope = Scope { directory: &directory, variables: &[&variables], depth: 0 };
     let mut root = loader.project(options.files, scope)?;
     if !options.skip_interpolation {
         references::check(&mut root, warnings)?;
@@ -98,7 +101,8 @@ fn directory_of(files: &[PathBuf]) -> &Path {
 #[derive(Clone, Copy)]
 struct Scope<'a> {
     directory: &'a Path,
-    variables: &'a Variables,
+    /// The first set that has a name decides.
+    variables: &'a [&'a Variables],
     /// Number of `include` and `extends` that led here.
     depth: usize,
 }
@@ -117,6 +121,9 @@ impl Scope<'_> {
 fn named_by(reference: &Node) -> impl Fn(Diagnostic) -> Diagnostic {
     |error| if error.line == 0 { reference.diagnostic(error) } else { error }
 }
+
+/// The services of the files that `extends` has named so far.
+type Extended = BTreeMap<PathBuf, Rc<Node>>;
 
 struct Loader<'a> {
     options: &'a Options<'a>,
@@ -143,44 +150,54 @@ impl Loader<'_> {
         Interpolator { variables, warnings: self.warnings, budget: &mut self.budget }.apply(node)
     }
 
-    /// Returns `outer` and those variables of the files that it lacks.
-    fn variables(&mut self, outer: &Variables, files: &[PathBuf], dir: &Path) -> Result<Variables> {
+    /// Returns the variables of the files.
+    fn variables(
+        &mut self,
+        outer: &[&Variables],
+        files: &[PathBuf],
+        dir: &Path,
+    ) -> Result<Variables> {
         let (default, required) = ([dir.join(".env")], !files.is_empty());
         let mut own = Variables::new();
         for path in if required { files } else { &default } {
-            let text = self.read(path, required)?;
-            for (name, mut node) in dotenv::parse(&path.to_string_lossy(), &text, Syntax::Compose)?
+            let (file, text) = (path.to_string_lossy(), self.read(path, required)?);
+            for (name, mut node) in dotenv::parse(&file, &text, Syntax::Compose, &mut self.budget)?
             {
-                self.interpolate(&mut node, &[outer, &own])?;
+                self.interpolate(&mut node, &[outer, &[&own]].concat())?;
                 own.extend((!node.is_null()).then(|| (name, node.text().to_owned())));
             }
         }
-        own.extend(outer.clone());
         Ok(own)
     }
 
     fn project(&mut self, files: &[PathBuf], scope: Scope<'_>) -> Result<Node> {
-        let mut root = Node::default();
+        let (mut root, mut extended) = (Node::default(), Extended::new());
         for path in files {
             let mut file = self.file(path, scope)?;
             let mut services = file.remove("services").unwrap_or_default();
             let siblings = services.clone();
             for service in services.children_mut() {
-                self.extend(service, &siblings, scope)?;
+                self.extend(service, &siblings, scope, &mut extended)?;
             }
             if !services.is_null() {
                 file.insert("services", services);
             }
             for include in file.remove("include").unwrap_or_default().items() {
-                merge(&mut root, self.include(include, scope).map_err(named_by(include))?, "");
+                let included = self.include(include, scope).map_err(named_by(include))?;
+                merge(&mut root, included, "", &mut self.budget)?;
             }
-            merge(&mut root, file, "");
+            merge(&mut root, file, "", &mut self.budget)?;
         }
         remove_reset(&mut root);
         if let Some(services) = root.get_mut("services").and_then(Node::map_mut)
             && !self.options.skip_interpolation
         {
-            services.retain(|_, service| self.take_profiles(service, scope));
+            let profiles = match self.options.profiles {
+                [] => look_up(scope.variables, "COMPOSE_PROFILES").cloned().unwrap_or_default(),
+                given => given.join(","),
+            };
+            let active: BTreeSet<_> = profiles.split(',').map(str::trim).collect();
+            services.retain(|_, service| self.take_profiles(service, &active));
             services.values_mut().try_for_each(|service| self.environment(service, scope))?;
         }
         Ok(root)
@@ -195,10 +212,11 @@ impl Loader<'_> {
         }
         let has_variables = self.options.skip_interpolation;
         if !has_variables {
-            self.interpolate(&mut root, &[scope.variables])?;
+            self.interpolate(&mut root, scope.variables)?;
         }
-        let home = scope.variables.get("HOME").map(String::as_str);
-        Checker { directory: scope.directory, home, has_variables, warnings: self.warnings }
+        let home = look_up(scope.variables, "HOME").map(String::as_str);
+        let (warnings, budget) = (&mut *self.warnings, &mut self.budget);
+        Checker { directory: scope.directory, home, has_variables, warnings, budget }
             .check(&mut root, &keys::FILE)?;
         Ok(root)
     }
@@ -209,7 +227,8 @@ impl Loader<'_> {
         let directory = include.get("project_directory").map(|path| Path::new(path.text()));
         let directory = directory.unwrap_or(directory_of(&files));
         let env_files = paths(include.items_of("env_file"));
-        let variables = &self.variables(scope.variables, &env_files, directory)?;
+        let own = self.variables(scope.variables, &env_files, directory)?;
+        let variables = &[scope.variables, &[&own]].concat();
         let scope = Scope { directory, variables, ..scope.follow(include)? };
         let mut root = self.project(&files, scope)?;
         root.remove("name");
@@ -217,56 +236,62 @@ impl Loader<'_> {
     }
 
     /// Merges a service into the one that it extends.
-    fn extend(&mut self, service: &mut Node, siblings: &Node, scope: Scope<'_>) -> Result<()> {
+    fn extend(
+        &mut self,
+        service: &mut Node,
+        siblings: &Node,
+        scope: Scope<'_>,
+        extended: &mut Extended,
+    ) -> Result<()> {
         let Some(extends) = service.remove("extends") else { return Ok(()) };
         let mut scope = scope.follow(&extends)?;
         let mut elsewhere = None;
         if let Some(path) = extends.get("file").map(|file| Path::new(file.text())) {
             scope.directory = path.parent().unwrap_or(path);
-            let mut file = self.file(path, scope).map_err(named_by(&extends))?;
-            elsewhere = Some(file.remove("services").unwrap_or_default());
+            if !extended.contains_key(path) {
+                let mut file = self.file(path, scope).map_err(named_by(&extends))?;
+                extended.insert(path.into(), Rc::new(file.remove("services").unwrap_or_default()));
+            }
+            elsewhere = extended.get(path).cloned();
         }
-        let siblings = elsewhere.as_ref().unwrap_or(siblings);
+        let siblings = elsewhere.as_deref().unwrap_or(siblings);
         let name = extends.require("service")?;
         let missing = || name.diagnostic(format!("no such service: {}", name.text()));
         let mut base = siblings.get(name.text()).ok_or_else(missing)?.clone();
         self.budget.charge(&base)?;
-        self.extend(&mut base, siblings, scope)?;
-        merge(&mut base, service.clone(), "");
+        self.extend(&mut base, siblings, scope, extended)?;
+        merge(&mut base, service.clone(), "", &mut self.budget)?;
         service.value = base.value;
         Ok(())
     }
 
     /// Removes the profiles of a service, and returns whether it is active.
-    fn take_profiles(&mut self, service: &mut Node, scope: Scope<'_>) -> bool {
-        let profiles = service.remove("profiles").unwrap_or_default();
-        let active = match self.options.profiles {
-            [] => scope.variables.get("COMPOSE_PROFILES").cloned().unwrap_or_default(),
-            given => given.join(","),
-        };
-        let names = profiles.texts();
-        let matches = |one: &str| one == "*" || names.iter().any(|name| name == one.trim());
-        let Some(first) = names.first().filter(|_| !active.split(',').any(matches)) else {
-            return true;
-        };
+    fn take_profiles(&mut self, service: &mut Node, active: &BTreeSet<&str>) -> bool {
+        let names = service.remove("profiles").unwrap_or_default().texts();
+        let is_active = active.contains("*") || names.iter().any(|name| active.contains(&**name));
+        let Some(first) = names.first().filter(|_| !is_active) else { return true };
         self.warnings.push(service.ignored(format!("deployed only with --profile {first}")));
         false
     }
 
     /// Moves the variables of `env_file` to `environment`, and fills in those without a value.
     fn environment(&mut self, service: &mut Node, scope: Scope<'_>) -> Result<()> {
-        let mut all = service.with(Default::default());
+        let (mut all, mut earlier) = (service.with(Default::default()), Variables::new());
         for file in service.remove("env_file").unwrap_or_default().items() {
-            self.env_file(file, &mut all, scope)?;
+            self.env_file(file, &mut all, &mut earlier, scope)?;
         }
         if let Some(given) = service.remove("environment") {
-            merge(&mut all, given, "");
+            merge(&mut all, given, "", &mut self.budget)?;
         }
         let Some(map) = all.map_mut() else { return Ok(()) };
         for (name, node) in map.iter_mut().filter(|(_, node)| node.text().is_empty()) {
             // `docker stack` also fills in empty values, but does not know `.env`.
-            let source = if node.is_null() { scope.variables } else { self.options.environment };
-            if let Some(value) = source.get(name) {
+            let value = match node.is_null() {
+                true => look_up(scope.variables, name),
+                false => self.options.environment.get(name),
+            };
+            if let Some(value) = value {
+                self.budget.charge_for(node, value.len())?;
                 *node = node.with_text(value);
             }
         }
@@ -274,21 +299,26 @@ impl Loader<'_> {
         Ok(())
     }
 
-    fn env_file(&mut self, file: &Node, all: &mut Node, scope: Scope<'_>) -> Result<()> {
+    /// Adds the variables of a file to `all`, and their texts to `earlier`.
+    fn env_file(
+        &mut self,
+        file: &Node,
+        all: &mut Node,
+        earlier: &mut Variables,
+        scope: Scope<'_>,
+    ) -> Result<()> {
         let path = file.require("path")?.text();
         let required = file.get("required").is_none_or(Node::is_true);
         let text = self.read(Path::new(path), required).map_err(named_by(file))?;
         let syntax = if file.text_of("format") == "raw" { Syntax::Raw } else { Syntax::Compose };
-        let mut earlier = all.pairs();
-        for (name, mut node) in dotenv::parse(path, &text, syntax)? {
+        for (name, mut node) in dotenv::parse(path, &text, syntax, &mut self.budget)? {
             if syntax == Syntax::Compose {
-                self.interpolate(&mut node, &[scope.variables, &earlier])?;
-                earlier.insert(name.clone(), node.text().to_owned());
+                self.interpolate(&mut node, &[scope.variables, &[&*earlier]].concat())?;
             } else if let Some(part) = dotenv::surprise(node.text()) {
                 let advice = "`env_file: [{path: FILE}]` reads it as Compose does";
                 self.warnings.push(node.diagnostic(format!("the value includes {part}; {advice}")));
             }
-            self.budget.charge(&node)?;
+            earlier.insert(name.clone(), node.text().to_owned());
             all.insert(&name, node);
         }
         Ok(())

@@ -2,17 +2,33 @@
 
 use std::collections::BTreeSet;
 
-use crate::node::{Node, Tag, Value};
+use crate::{
+    budget::Budget,
+    node::{Node, Result, Tag, Value},
+};
+
+/// Cost of comparing an item of a list, in bytes of the budget. Files that add to one long list
+/// thousands of times take little memory, but much time.
+const COMPARISON: usize = 64;
 
 /// Merges `later` into `base`, which are the values of `key`.
-pub(crate) fn merge(base: &mut Node, mut later: Node, key: &str) {
+pub(crate) fn merge(
+    base: &mut Node,
+    mut later: Node,
+    key: &str,
+    budget: &mut Budget,
+) -> Result<()> {
     let mergeable = later.tag == Tag::Merge && base.tag != Tag::Reset;
+    if mergeable && !later.items().is_empty() {
+        budget.charge_for(&later, base.items().len() * COMPARISON)?;
+    }
     match (&mut base.value, &mut later.value) {
         (Value::Map(known), Value::Map(new)) if mergeable => {
             for (key, node) in std::mem::take(new) {
-                merge(known.entry(key.clone()).or_default(), node, &key);
+                merge(known.entry(key.clone()).or_default(), node, &key, budget)?;
             }
         }
+        (Value::List(_), Value::List(new)) if mergeable && new.is_empty() => {}
         (Value::List(known), Value::List(new)) if mergeable => {
             let replaced: BTreeSet<_> = new.iter().map(|item| identity(item, key)).collect();
             known.retain(|item| !replaced.contains(&identity(item, key)));
@@ -20,6 +36,7 @@ pub(crate) fn merge(base: &mut Node, mut later: Node, key: &str) {
         }
         _ => *base = later,
     }
+    Ok(())
 }
 
 /// Returns what an item of the list `key` has in common with the one that it replaces.

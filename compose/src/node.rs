@@ -46,6 +46,11 @@ impl fmt::Display for Diagnostic {
 
 impl std::error::Error for Diagnostic {}
 
+/// Cuts `NAME=VALUE` after the `=`, for messages: a variable at a wrong place may be a password.
+pub(crate) fn without_value(text: &str) -> &str {
+    text.split_inclusive('=').next().unwrap_or_default()
+}
+
 pub(crate) type Map = BTreeMap<String, Node>;
 
 #[derive(Clone, Debug, Default)]
@@ -251,7 +256,7 @@ impl Node {
             }
             Value::Map(map) => {
                 for (key, node) in map {
-                    node.set_paths(&format!("{path}{dot}{key}"));
+                    node.set_paths(&format!("{path}{dot}{}", without_value(key)));
                 }
             }
             Value::Null | Value::Text(_) | Value::Literal(_) => {}

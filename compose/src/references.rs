@@ -6,10 +6,18 @@ use crate::node::{Diagnostic, Node, Result};
 
 /// Maximum number of services in a stack.
 const SERVICES_MAX: usize = 1_000;
+/// Maximum length of the `name` of an object, of which each of its users gets a copy.
+const NAME_MAX: usize = 1_024;
 
 pub(crate) fn check(root: &mut Node, warnings: &mut Vec<Diagnostic>) -> Result<()> {
     if let Some((_, service)) = root.entries_of("services").nth(SERVICES_MAX) {
         return Err(service.diagnostic(format!("a stack has at most {SERVICES_MAX} services")));
+    }
+    for section in ["networks", "volumes", "secrets", "configs"] {
+        let mut names = root.entries_of(section).filter_map(|(_, object)| object.get("name"));
+        if let Some(name) = names.find(|name| name.text().len() > NAME_MAX) {
+            return Err(name.diagnostic(format!("longer than {NAME_MAX} bytes")));
+        }
     }
     root.entries_of("services").try_for_each(|(_, service)| check_service(root, service))?;
     if let Some(services) = root.get_mut("services") {

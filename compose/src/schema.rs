@@ -4,7 +4,8 @@ use std::path::{Component, Path, PathBuf};
 
 use crate::{
     OWN,
-    node::{Diagnostic, Map, Node, Result, Tag, Value},
+    budget::Budget,
+    node::{Diagnostic, Map, Node, Result, Tag, Value, without_value},
 };
 
 /// Maximum edit distance between a mistyped key and the one that is suggested.
@@ -43,6 +44,7 @@ pub(crate) struct Checker<'a> {
     /// Whether values still contain their variables; these values are left as they are.
     pub(crate) has_variables: bool,
     pub(crate) warnings: &'a mut Vec<Diagnostic>,
+    pub(crate) budget: &'a mut Budget,
 }
 
 impl Checker<'_> {
@@ -99,7 +101,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    fn scalar(&self, node: &Node, shape: &Shape) -> Result<Value> {
+    fn scalar(&mut self, node: &Node, shape: &Shape) -> Result<Value> {
         let word = node.text().trim().to_ascii_lowercase();
         match shape {
             Shape::Integer => match word.parse::<i64>() {
@@ -116,7 +118,11 @@ impl Checker<'_> {
                 false => Err(expected(node, &format!("one of {}", words.replace(' ', ", ")))),
             },
             Shape::File if word.is_empty() => Err(expected(node, "a path")),
-            Shape::File => self.absolute(node).map(Value::Text),
+            Shape::File => {
+                let path = self.absolute(node)?;
+                self.budget.charge_for(node, path.len())?;
+                Ok(Value::Text(path))
+            }
             _ if node.is_scalar() => Ok(node.value.clone()),
             _ => Err(expected(node, "text")),
         }
@@ -143,14 +149,22 @@ fn mapping(node: &mut Node) -> Result<&mut Map> {
     if node.is_null() {
         node.value = Value::Map(Map::new());
     }
-    let error = expected(node, "a mapping");
+    // The text may be a list of variables with a wrong indentation, or the content of a secret.
+    let error = match node.is_scalar() {
+        true => node.diagnostic("expected a mapping, found text"),
+        false => expected(node, "a mapping"),
+    };
     node.map_mut().ok_or(error)
 }
 
 pub(crate) fn expected(node: &Node, what: &str) -> Diagnostic {
     let found = match &node.value {
         Value::Null => "nothing".to_owned(),
-        Value::Text(text) | Value::Literal(text) => format!("{:?}", format!("{text:.60}")),
+        Value::Text(text) | Value::Literal(text) => {
+            let start = without_value(text);
+            let rest = if start.len() < text.len() { "..." } else { "" };
+            format!("{:?}", format!("{start:.60}{rest}"))
+        }
         Value::List(_) => "a list".to_owned(),
         Value::Map(_) => "a mapping".to_owned(),
     };

@@ -1,7 +1,8 @@
 //! Expands short forms. Each function leaves other forms as they are, for the schema to check.
 
 use crate::{
-    node::{Map, Node, Result, Tag, Value},
+    budget::Budget,
+    node::{Diagnostic, Map, Node, Result, Tag, Value},
     schema::{Checker, Shape, expected},
 };
 
@@ -38,13 +39,15 @@ pub(crate) fn pairs(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
 }
 
 /// Converts a mapping of host names to a list of `NAME:ADDRESS`.
-pub(crate) fn hosts(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
+pub(crate) fn hosts(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
     let Value::Map(map) = &node.value else { return Ok(()) };
     let mut items = Vec::new();
     for (name, value) in map {
         let all =
             if value.items().is_empty() { std::slice::from_ref(value) } else { value.items() };
-        items.extend(all.iter().map(|ip| ip.with_text(format!("{name}:{}", ip.text()))));
+        for ip in all {
+            items.push(checker.budget.text(ip, format!("{name}:{}", ip.text()))?);
+        }
     }
     node.value = Value::List(items);
     Ok(())
@@ -61,17 +64,17 @@ pub(crate) fn command(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> 
                 u32::from(space)
             )));
         }
-        let words = split(node.text()).ok_or_else(|| node.diagnostic("missing closing quote"))?;
-        node.value = Value::List(words.into_iter().map(|word| node.with_text(word)).collect());
+        node.value = Value::List(split(node, checker.budget)?);
     }
     Ok(())
 }
 
 /// Splits like `docker stack`. Unlike in a shell, a backslash in double quotes escapes any
 /// character.
-fn split(text: &str) -> Option<Vec<String>> {
+fn split(node: &Node, budget: &mut Budget) -> Result<Vec<Node>> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
-    let mut chars = text.chars();
+    let mut counted = |word: Option<String>| word.map(|word| budget.text(node, word)).transpose();
+    let mut chars = node.text().chars();
     while let Some(c) = chars.next() {
         match (c, quote) {
             ('\\', None | Some('"')) => word.get_or_insert_default().extend(chars.next()),
@@ -81,12 +84,12 @@ fn split(text: &str) -> Option<Vec<String>> {
             }
             _ if quote == Some(c) => quote = None,
             ('#', None) if word.is_none() => drop(chars.find(|c| *c == '\n')),
-            (' ' | '\t' | '\r' | '\n', None) => words.extend(word.take()),
+            (' ' | '\t' | '\r' | '\n', None) => words.extend(counted(word.take())?),
             _ => word.get_or_insert_default().push(c),
         }
     }
-    words.extend(word);
-    quote.is_none().then_some(words)
+    words.extend(counted(word)?);
+    quote.is_none().then_some(words).ok_or_else(|| node.diagnostic("missing closing quote"))
 }
 
 pub(crate) fn health_test(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
@@ -132,7 +135,7 @@ pub(crate) fn mount(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
 }
 
 fn short_mount(node: &Node, checker: &mut Checker<'_>) -> Result<Node> {
-    let (source, target, options) = match node.text().split(':').collect::<Vec<_>>()[..] {
+    let (source, target, options) = match node.text().splitn(4, ':').collect::<Vec<_>>()[..] {
         [target] => ("", target, ""),
         [source, target] if !source.is_empty() => (source, target, ""),
         [source, target, options] if !source.is_empty() => (source, target, options),
@@ -149,7 +152,10 @@ fn short_mount(node: &Node, checker: &mut Checker<'_>) -> Result<Node> {
                 mount.insert("bind", long(&[("propagation", option)]));
             }
             "" | "rw" => {}
-            _ => checker.warnings.push(node.ignored(format!("the option `{option}`"))),
+            _ => {
+                checker.budget.charge_for(node, size_of::<Diagnostic>() + node.path.len())?;
+                checker.warnings.push(node.ignored(format!("the option `{option}`")));
+            }
         }
     }
     Ok(mount)

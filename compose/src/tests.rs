@@ -85,6 +85,7 @@ fn short_forms() {
             "volumes:\n- {type: bind, source: /a, target: /a, read_only: true}\n\
              - {type: bind, source: /home/me/b, target: /b}\n- {type: volume, target: /c}",
         ),
+        ("x-a: &a {user: a}\n!!merge <<: *a", "user: a"),
         (
             "x-a: &a {user: a, tty: true}\nx-b: &b {user: b, image: b}\n<<: [*a, *b]\ntty: false",
             "user: a\nimage: b\ntty: false",
@@ -196,8 +197,10 @@ fn spoil_each_key(shape: &Shape, lines: &[String], path: &str) -> usize {
         let mut root =
             yaml::parse("f", &(lines.join("\n") + " [[a]]"), &mut Default::default()).unwrap();
         let (directory, warnings) = (Path::new("/"), &mut Vec::new());
-        let result = schema::Checker { directory, home: None, has_variables: false, warnings }
-            .check(&mut root, &keys::FILE);
+        let budget = &mut Budget::default();
+        let result =
+            schema::Checker { directory, home: None, has_variables: false, warnings, budget }
+                .check(&mut root, &keys::FILE);
         assert_eq!(result.is_ok(), matches!(shape, Shape::Ignored(_)), "{path}");
         let said = result.err().or(warnings.pop()).expect(&path).to_string();
         assert!(said.starts_with(&format!("f:{}: {}", lines.len(), &path[1..])), "{path}: {said}");
@@ -209,4 +212,77 @@ fn spoil_each_key(shape: &Shape, lines: &[String], path: &str) -> usize {
 #[test]
 fn every_wrong_key_is_named_with_file_and_line() {
     assert!(spoil_each_key(&keys::FILE, &[], "") > 200);
+}
+
+#[test]
+fn messages_show_no_passwords() {
+    for (keys, env) in [
+        ("environment: KEY=hunter2", ""),
+        ("environment: [=hunter2]", ""),
+        ("environment:\n  KEY: !hunter2", ""),
+        ("environment:\n  KEY: *hunter2", ""),
+        ("environment:\n  KEY: \"hunter2", ""),
+        ("environment:\n  - KEY=hunter2: b", ""),
+        ("environment: {KEY=hunter2, KEY=hunter2}", ""),
+        ("KEY=hunter2: b", ""),
+        ("tty: true\n  KEY=hunter2", ""),
+        ("user: a\nenv_file: .env", "KEY='a'\nand hunter2"),
+        ("user: a", "KEY='a'hunter2"),
+    ] {
+        let error = read(&[("1.yml", &web(keys)), (".env", env)]).err().expect(keys);
+        assert!(!format!("{error:?}").contains("hunter2"), "{error}");
+    }
+}
+
+fn numbered(count: usize, line: &str) -> String {
+    (0..count).map(|n| line.replace('#', &n.to_string()) + "\n").collect()
+}
+
+#[test]
+fn extended_file_counts_once() {
+    let common = "services:\n".to_owned() + &numbered(1_000, "  s#: {user: u#, dns: [a, b, c]}");
+    let extends = "  s#: {extends: {file: common.yml, service: s#}}";
+    let main = "services:\n".to_owned() + &numbered(1_000, extends);
+    let (project, _) = read(&[("1.yml", &main), ("common.yml", &common)]).unwrap();
+    assert_eq!(project.root.get("services").unwrap().get("s999").unwrap().text_of("user"), "u999");
+}
+
+/// If each mention copied the variables, this would take many minutes.
+#[test]
+fn file_may_be_named_thousands_of_times() {
+    let many = numbered(20_000, "V#=1");
+    let env_files = web(&format!("env_file: [.env, {}]", "empty, ".repeat(20_000)));
+    let includes = format!("include: [{}]", "sub/a.yml, ".repeat(10_000));
+    for main in [env_files, includes] {
+        read(&[("1.yml", &main), (".env", &many), ("empty", ""), ("sub/a.yml", "name: a")])
+            .unwrap();
+    }
+}
+
+#[test]
+fn all_copies_count() {
+    let large = "x".repeat(1 << 20);
+    let services = |keys| "services:\n".to_owned() + &numbered(100, &format!("  s#: {keys}"));
+    let addresses = "a, ".repeat(100);
+    for (main, env) in [
+        (services("{environment: [A]}"), format!("A={large}")),
+        ("include: [{path: other.yml, project_directory: $A}]".to_owned(), format!("A={large}")),
+        (web("user: a"), "A\n".repeat(300_000)),
+        (web(&format!("command: {}", "a ".repeat(300_000))), String::new()),
+        (web(&format!("extra_hosts:\n  ? {large}\n  : [{addresses}]")), String::new()),
+        (format!("include: [long.yml, {}]", "short.yml, ".repeat(1_000)), String::new()),
+    ] {
+        let other = services("{volumes: ['./a:/a']}");
+        let long = web(&format!("dns:\n{}", numbered(20_000, "- a#")));
+        let short = web("dns: [b]");
+        let files = [
+            ("1.yml", &*main),
+            (".env", &*env),
+            ("other.yml", &*other),
+            ("long.yml", &*long),
+            ("short.yml", &*short),
+        ];
+        let error = read(&files).err().unwrap_or_else(|| panic!("{main:.80}"));
+        assert!(error.message.contains("more than 64 MiB"), "{}", error.message);
+    }
 }

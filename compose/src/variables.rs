@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::{
+    budget::Budget,
     node::{Diagnostic, Node, Result, Value},
-    yaml::Budget,
 };
 
 pub(crate) type Variables = BTreeMap<String, String>;
@@ -63,10 +63,10 @@ impl Interpolator<'_> {
             let message = "invalid variable: expected ${NAME}, ${NAME:-default} or ${NAME:?error}";
             return Err(node.diagnostic(message).hint(LITERAL_HINT));
         }
-        let value = self.variables.iter().find_map(|variables| variables.get(name));
+        let value = look_up(self.variables, name);
         let value = value.filter(|value| !(value.is_empty() && rest.starts_with(':')));
         let size = value.map_or(size_of::<Diagnostic>() + node.path.len(), String::len);
-        self.budget.charge_bytes(size).map_err(|message| node.diagnostic(message))?;
+        self.budget.charge_for(node, size)?;
         match (operator, value) {
             ("-", None) | ("+", Some(_)) => self.expand(node, word, depth + 1),
             (_, Some(value)) => Ok(value.clone()),
@@ -82,6 +82,11 @@ impl Interpolator<'_> {
             }
         }
     }
+}
+
+/// Returns the value in the first set that has the name.
+pub(crate) fn look_up<'a>(sets: &[&'a Variables], name: &str) -> Option<&'a String> {
+    sets.iter().copied().find_map(|variables| variables.get(name))
 }
 
 /// Splits after the name of a variable, which may be empty.

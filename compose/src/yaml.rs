@@ -4,40 +4,13 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use granit_parser::{Event, Parser, ScalarStyle, StrInput};
 
-use crate::node::{Diagnostic, Map, Node, Result, Tag, Value};
+use crate::{
+    budget::{Budget, DEPTH_MAX, too_deep},
+    node::{Diagnostic, Map, Node, Result, Tag, Value},
+};
 
 const SYNTAX_HINT: &str =
     "use plain spaces, not tabs or no-break spaces, and quote values with `: `, `*` or `{`";
-const DEPTH_MAX: usize = 64;
-/// Maximum size of all trees in memory. A few lines of nested aliases could fill any memory.
-const SIZE_MAX: usize = 64 << 20;
-
-/// Memory used by the files of one stack.
-#[derive(Default)]
-pub(crate) struct Budget(usize);
-
-impl Budget {
-    /// Counts a copy of `node`.
-    pub(crate) fn charge(&mut self, node: &Node) -> Result<()> {
-        let (size, height) = node.measure();
-        if height > DEPTH_MAX {
-            return Err(too_deep(node));
-        }
-        self.charge_bytes(size).map_err(|message| node.diagnostic(message))
-    }
-
-    pub(crate) fn charge_bytes(&mut self, size: usize) -> std::result::Result<(), String> {
-        self.0 += size;
-        if self.0 > SIZE_MAX {
-            return Err(format!("the stack expands to more than {} MiB", SIZE_MAX >> 20));
-        }
-        Ok(())
-    }
-}
-
-fn too_deep(node: &Node) -> Diagnostic {
-    node.diagnostic(format!("nested more than {DEPTH_MAX} levels deep"))
-}
 
 /// Parses a file with one document.
 pub(crate) fn parse(file: &str, text: &str, budget: &mut Budget) -> Result<Node> {
@@ -113,9 +86,13 @@ impl<'a> Reader<'a> {
             None => Tag::Merge,
             Some(tag) if tag.suffix() == "reset" => Tag::Reset,
             Some(tag) if tag.suffix() == "override" => Tag::Override,
-            Some(tag) => {
+            // yq writes `<<` with this tag.
+            Some(tag) if tag.suffix() == "merge" && node.text() == "<<" => Tag::Merge,
+            // The tag is not shown, because it may be a password that begins with `!`.
+            Some(_) => {
                 let hint = "quote values that begin with `!`";
-                return Err(node.diagnostic(format!("unknown tag {tag}")).hint(hint));
+                let message = "unknown tag: expected !reset or !override";
+                return Err(node.diagnostic(message).hint(hint));
             }
         };
         if anchor != 0 {
@@ -141,7 +118,8 @@ fn mapping(nodes: Vec<Node>) -> Result<Value> {
                 _ => inherited.push(node),
             }
         } else if let Some(first) = map.insert(key.text().to_owned(), node) {
-            let message = format!("the key `{}` is already in line {}", key.text(), first.line);
+            let name = crate::node::without_value(key.text());
+            let message = format!("the key `{name:.200}` is already in line {}", first.line);
             return Err(key.diagnostic(message));
         }
     }
