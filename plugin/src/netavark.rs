@@ -93,8 +93,13 @@ async fn create(mut config: Value, daemon: &Daemon) -> Result<Value, CliError> {
 
 async fn setup(request: Request, netns: &str, daemon: &Daemon) -> Result<Value, CliError> {
     let (owner, options) = (request.owner(), request.network_options);
-    if options.static_mac.is_some() {
-        return Err(CliError::unsupported("weft", "--mac-address"));
+    // `podman network reload` asks for the former addresses. A MAC address follows from the IP
+    // addresses, so it can be granted only together with them.
+    let other_mac = || {
+        CliError::unsupported("weft", "--mac-address").or_hint("choose the IP address with --ip")
+    };
+    if options.static_mac.is_some() && options.static_ips.as_ref().is_none_or(Vec::is_empty) {
+        return Err(other_mac());
     }
     // Every network of a container is told its ports, and an earlier one may publish them.
     if request.port_mappings.is_some_and(|ports| !ports.is_empty())
@@ -109,11 +114,15 @@ async fn setup(request: Request, netns: &str, daemon: &Daemon) -> Result<Value, 
         aliases: options.aliases.unwrap_or_default(),
         addresses: options.static_ips.unwrap_or_default(),
         interface: options.interface_name,
-        owner,
+        owner: owner.clone(),
         ..AttachRequest::default()
     };
     let attachment = daemon.attach(request).await?;
     let on = attachment.network.unwrap_or_default();
+    if options.static_mac.is_some_and(|mac| !mac.eq_ignore_ascii_case(&on.mac_address)) {
+        daemon.detach(|other| other == owner).await?;
+        return Err(other_mac());
+    }
     let subnet = |net: &String| json!({ "ipnet": net, "gateway": gateway(&on.gateways, net) });
     let subnets: Vec<_> = on.addresses.iter().map(subnet).collect();
     Ok(json!({

@@ -85,6 +85,12 @@ fn containerd_connects_containers_by_cni() {
             "{verb}: {output}"
         );
     }
+    // `podman network reload` asks for the former addresses.
+    let mac = &result["interfaces"][0]["mac"];
+    let (_, again) =
+        cni("ADD", json!({ "runtimeConfig": { "ips": ["10.20.0.77/24"], "mac": mac } }));
+    assert_eq!(&again["interfaces"][0]["mac"], mac, "{again}");
+    assert_eq!(cni("DEL", json!({})).0, 0);
     assert_eq!(external.links(), ["lo"]);
 }
 
@@ -110,6 +116,21 @@ fn netavark_requests_connect_a_namespace() {
     external.pings("web");
     lab.host(1).container("web").pings("my-app");
     assert_eq!(plugin(&format!("teardown {}", external.netns()), &request), (0, Value::Null));
+
+    // `podman network reload` asks for the former addresses.
+    let eth0 = &status["interfaces"]["eth0"];
+    let subnets = eth0["subnets"].as_array().unwrap().iter();
+    let mut again = request.clone();
+    again["network_options"]["static_ips"] = subnets
+        .map(|subnet| subnet["ipnet"].as_str().unwrap().split('/').next().unwrap())
+        .collect();
+    again["network_options"]["static_mac"] = json!("02:00:00:00:00:01");
+    let (code, error) = plugin(&format!("setup {}", external.netns()), &again);
+    assert!(code == 1 && error["error"].to_string().contains("--mac-address"), "{error}");
+    again["network_options"]["static_mac"] = eth0["mac_address"].clone();
+    assert_eq!(plugin(&format!("setup {}", external.netns()), &again), (0, status));
+    external.pings("web");
+    assert_eq!(plugin(&format!("teardown {}", external.netns()), &again), (0, Value::Null));
     assert_eq!(external.links(), ["lo"]);
 }
 
@@ -141,6 +162,8 @@ fn docker_connects_containers_by_the_network_driver() {
     lab.host(1)
         .container("web")
         .eventually("the container answers", 20, |task| task.tcp("app", 80));
+    docker("restart -t 0 app").ok();
+    prints("1 packets received", || docker("exec app ping -c 1 -W 1 web"));
     docker("rm -f app").ok();
     let refused = docker("run --rm --pull never -p 80:80 --network shop lab true");
     assert!(refused.stderr.contains("unsupported: published ports"), "{refused}");
