@@ -19,6 +19,12 @@ use crate::{
 /// Maximum time that a ping waits for the state of the swarm.
 const PING_TIME: Duration = Duration::from_secs(1);
 
+/// Returns the version for clients, which compare it with the oldest Docker that they support: the
+/// release of Docker with this API version, and Weft's own as build metadata.
+fn engine_version(weft: &str) -> String {
+    format!("25.0.0+weft.{weft}")
+}
+
 pub async fn ping(call: &Call) -> Reply {
     let body = Bytes::from_static(b"OK");
     let mut response = reply::complete(StatusCode::OK, "text/plain; charset=utf-8", body);
@@ -48,10 +54,14 @@ pub async fn version(call: &Call) -> Reply {
         "Arch": platform.architecture,
         "KernelVersion": info.kernel_version,
     });
+    let version = engine_version(&info.version);
     let mut value = json!({
         "Platform": {"Name": "Weft"},
-        "Version": info.version,
-        "Components": [{"Name": "Engine", "Version": info.version, "Details": details}],
+        "Version": version,
+        "Components": [
+            {"Name": "Engine", "Version": version, "Details": details},
+            {"Name": "Weft", "Version": info.version},
+        ],
     });
     extend(&mut value, details);
     reply::json(value)
@@ -62,6 +72,7 @@ pub async fn info(call: &Call) -> Reply {
     let stored = info.cluster.as_ref().and_then(|spec| spec.swarm_tuning.as_ref());
     info.warnings.extend(stored.and_then(tuning::warning));
     let mut value = docker::cluster::info(&info);
+    value["ServerVersion"] = engine_version(&info.version).into();
     value["ID"] = if info.node_id.is_empty() { info.hostname } else { info.node_id }.into();
     value["Debug"] = tracing::enabled!(tracing::Level::DEBUG).into();
     value["Swarm"]["Cluster"] = Value::Null;

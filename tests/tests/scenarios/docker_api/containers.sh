@@ -66,6 +66,10 @@ docker commit web "$IMAGE-copy"
 prints /tmp/random docker run --rm "$IMAGE-copy" ls /tmp/random
 prints '*Images  * 2 *' docker system df
 
+# Clients refuse a server whose version is older than the oldest Docker that they support.
+prints '25.0.0+weft.* Weft' docker version -f '{{.Server.Version}} {{(index .Server.Components 1).Name}}'
+prints '25.0.0+weft.*' docker info -f '{{.ServerVersion}}'
+
 # The read-only socket.
 prints '660 4242' stat -c '%a %g' "${READ_HOST#unix://}"
 prints '*"PASSWORD"*' reader inspect web
