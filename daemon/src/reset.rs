@@ -52,9 +52,11 @@ const IN_STATE_DIR: [&str; 21] = [
     "volumes",
     "wireguard",
 ];
-const IN_RUN_DIR: [&str; 11] = [
+const IN_RUN_DIR: [&str; 13] = [
     "attachments",
     "containers",
+    "environments",
+    "environments.new",
     "narrow-paths.json",
     "routers",
     "state.key",

@@ -3,6 +3,8 @@
 //!
 //! Large assignments are written once; a second file has the changes since then.
 
+mod environments;
+
 use std::{
     borrow::Cow,
     fs, io,
@@ -14,6 +16,8 @@ use serde::{Deserialize, Serialize};
 use weft_model::{Assignments, Change, assignments::Item};
 use weft_proto::file;
 use weft_proto::tls::Cipher;
+
+use self::environments::Environments;
 
 /// Name of the file. A new version is written to a second file and renamed, so that a crash leaves
 /// either the old or the new one.
@@ -43,6 +47,8 @@ pub struct Cache {
     cipher: Cipher,
     /// Locked while a file is written.
     base: Arc<Mutex<Option<Base>>>,
+    /// `None`: without a run directory, the variables of tasks stay in the assignments.
+    environments: Arc<Mutex<Option<Environments>>>,
 }
 
 /// The large assignments that were written last.
@@ -66,7 +72,15 @@ struct SavedChanges {
 impl Cache {
     /// Uses an existing directory.
     pub fn new(directory: &Path, cipher: Cipher) -> Self {
-        Self { directory: directory.to_owned(), cipher, base: Arc::default() }
+        let (base, environments) = Default::default();
+        Self { directory: directory.to_owned(), cipher, base, environments }
+    }
+
+    /// Keeps the variables of tasks in a run directory.
+    #[must_use]
+    pub fn with_run_dir(self, run_dir: Option<&Path>) -> Self {
+        *self.environments() = run_dir.map(Environments::open);
+        self
     }
 
     /// Loads the assignments. Returns `None` if they are missing or damaged; the managers send them
@@ -80,6 +94,9 @@ impl Cache {
             if saved.base == (assignments.revision, crc32fast::hash(&body)) {
                 assignments.take(saved.changes, saved.revision);
             }
+        }
+        if let Some(environments) = self.environments().as_ref() {
+            environments.restore(&mut assignments);
         }
         Some(assignments)
     }
@@ -105,8 +122,15 @@ impl Cache {
     /// # Errors
     /// If the disk fails; the previous assignments are then kept.
     pub fn save(&self, assignments: &Assignments) -> Result<(), CacheError> {
-        let saved = self.save_all_or_changes(without_secrets(assignments));
-        saved.map_err(|source| CacheError { path: self.directory.join(FILE), source })
+        let failed = |source| CacheError { path: self.directory.join(FILE), source };
+        let (kept, mut environments) = (without_secrets(assignments), self.environments());
+        let Some(environments) = environments.as_mut() else {
+            return self.save_all_or_changes(kept).map_err(failed);
+        };
+        let kept = environments.take_from(kept).map_err(failed)?;
+        self.save_all_or_changes(kept).map_err(failed)?;
+        environments.keep_for(assignments);
+        Ok(())
     }
 
     fn save_all_or_changes(&self, assignments: Cow<'_, Assignments>) -> io::Result<()> {
@@ -156,6 +180,9 @@ impl Cache {
 
     /// Deletes the assignments after the node has left its cluster.
     pub fn erase(&self) {
+        if let Some(environments) = self.environments().as_mut() {
+            environments.keep_for(&Assignments::default());
+        }
         let mut base = self.lock();
         *base = None;
         self.remove(FILE);
@@ -165,6 +192,10 @@ impl Cache {
     fn remove(&self, name: &str) {
         // Fails if there is no file. Any other file is replaced by the next save.
         let _ = fs::remove_file(self.directory.join(name));
+    }
+
+    fn environments(&self) -> MutexGuard<'_, Option<Environments>> {
+        self.environments.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Base>> {

@@ -44,6 +44,11 @@ impl RunKey {
         Ok(key)
     }
 
+    /// Returns the run directory, if there is one.
+    pub fn run_dir(&self) -> Option<&Path> {
+        self.path.as_ref()?.parent()
+    }
+
     /// Returns the cipher of the files.
     pub fn cipher(&self) -> Cipher {
         self.cipher.clone()

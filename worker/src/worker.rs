@@ -185,7 +185,7 @@ impl Worker {
             }
         }
         let Wireguard { choice, kernel: engine, run_key } = wireguard;
-        let cache = Cache::new(state_dir, run_key.cipher());
+        let cache = Cache::new(state_dir, run_key.cipher()).with_run_dir(run_key.run_dir());
         let kept = match cache.load() {
             Some(assignments) => (Source::Cached, Arc::new(assignments)),
             None => (Source::None, Arc::new(Assignments::default())),
