@@ -135,6 +135,11 @@ impl From<io::Error> for CliError {
 
 /// Converts a gRPC status into an error for the attempted command.
 pub fn refusal(what: &str, status: &Status) -> CliError {
+    // Weft's own errors with this code have a hint; this one is gRPC's limit for a message.
+    if status.code() == Code::OutOfRange && hint_of(status).is_none() {
+        return CliError::refused(what, "the request is larger than 4 MiB")
+            .or_hint("store large texts one by one: weft config create NAME FILE");
+    }
     let message = status.message().trim();
     let why = if message.is_empty() { status.code().description() } else { message };
     CliError::Refused {

@@ -11,16 +11,19 @@ use clap::{
 };
 
 use crate::{
-    args::{Cli, boolean, connection, target, unsupported},
+    args::{Cli, boolean, connection, private, target, unsupported},
     commands::contexts,
     error::{CliError, EXIT_DAEMON, EXIT_USAGE},
     output::escape::one_line,
 };
 
 /// Returns the command line for running the same command on another node: without the connection
-/// options, but with `--node`.
+/// options, but with `--node`. Returns `None` if it may contain a password.
 pub fn typed(argv: &[OsString]) -> Option<String> {
     let words: Vec<&str> = argv.iter().skip(1).map(|word| word.to_str()).collect::<Option<_>>()?;
+    if private::in_command(&words) {
+        return None;
+    }
     let (mut rest, mut kept) = (&words[..], vec!["weft"]);
     while let Some(option) = rest.first().filter(|word| word.starts_with('-')) {
         let whole = option.contains('=') || (option.starts_with("-H") && option.len() > 2);
@@ -156,7 +159,13 @@ pub fn print_parse_error(command: &str, error: &clap::Error) -> u8 {
 
 /// Formats a clap error as one line, with a hint on another.
 pub fn usage_message(command: &str, error: &clap::Error) -> String {
-    let text = error.to_string();
+    let mut text = error.to_string();
+    if let (Some(ContextValue::String(flag)), Some(ContextValue::String(value))) =
+        (error.get(ContextKind::InvalidArg), error.get(ContextKind::InvalidValue))
+        && private::is_private(flag.split([' ', '=', '[']).next().unwrap_or_default(), value)
+    {
+        text = text.replacen(&format!(" '{value}'"), "", 1);
+    }
     let mut body: Vec<&str> = Vec::new();
     let mut tip = None;
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {

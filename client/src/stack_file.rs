@@ -11,7 +11,7 @@ mod tests;
 
 use std::{collections::BTreeMap, str::FromStr};
 
-use weft_compose::{Diagnostic, Node, Project, Result};
+use weft_compose::{Budget, Diagnostic, Node, Project, Result};
 use weft_model::{NetworkId, spec::Invalid, stack};
 use weft_proto::{convert, v1};
 
@@ -27,6 +27,8 @@ pub struct Deployment {
     pub request: v1::DeployStackRequest,
     /// The place in a file of each `KIND NAME`.
     origins: BTreeMap<String, String>,
+    /// Counts the contents of files, and the settings that each mount copies from its volume.
+    budget: Budget,
 }
 
 impl Deployment {

@@ -22,10 +22,17 @@ pub fn read_from(file: impl Read) -> io::Result<String> {
     if bytes.len() as u64 > MAX_SIZE {
         return Err(io::Error::other(format!("larger than {} MiB", MAX_SIZE >> 20)));
     }
-    let text = decode(bytes).map_err(io::Error::other)?;
+    let mut text = decode(bytes).map_err(io::Error::other)?;
     // Only classic Mac OS and some spreadsheets use `\r` alone; in other files it is part of a
     // line.
-    Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
+    if !text.contains('\n') {
+        return Ok(text.replace('\r', "\n"));
+    }
+    // `$(cat FILE)` leaves half of the last line ending of a Windows file.
+    if text.ends_with('\r') {
+        text.push('\n');
+    }
+    Ok(text)
 }
 
 fn decode(bytes: Vec<u8>) -> Result<String, String> {
@@ -82,6 +89,7 @@ mod tests {
         ] {
             assert_eq!(read_bytes(&bytes).as_deref(), Ok(text), "{bytes:?}");
         }
+        assert_eq!(read_bytes(b"A=1\r\nB=2\r").as_deref(), Ok("A=1\r\nB=2\r\n"));
         assert_eq!(read_bytes(b"").as_deref(), Ok(""));
         assert_eq!(read_bytes(b"A=1\r2\r\n").as_deref(), Ok("A=1\r2\r\n"));
     }

@@ -65,6 +65,10 @@ pub fn is_zero(value: &Value) -> bool {
     }
 }
 
+fn wrong_type(error: impl std::fmt::Display) -> String {
+    weft_client::output::escape::without_password(&error.to_string())
+}
+
 impl Fields<'_> {
     fn read_all<T>(mut self, read: impl FnOnce(&mut Fields<'_>) -> T) -> T {
         let result = read(&mut self);
@@ -149,7 +153,7 @@ impl Fields<'_> {
 
     pub fn optional<T: DeserializeOwned>(&mut self, key: &str) -> Option<T> {
         let value = json::from_value(self.take(key)?);
-        self.check(key, value.map_err(|error| error.to_string()))
+        self.check(key, value.map_err(wrong_type))
     }
 
     pub fn get<T: DeserializeOwned + Default>(&mut self, key: &str) -> T {
@@ -164,7 +168,7 @@ impl Fields<'_> {
     pub fn optional_words(&mut self, key: &str) -> Option<Vec<String>> {
         let words = match self.take(key)? {
             Value::String(word) => Ok(vec![word]),
-            list => json::from_value(list).map_err(|error| error.to_string()),
+            list => json::from_value(list).map_err(wrong_type),
         };
         self.check(key, words)
     }

@@ -2,6 +2,7 @@
 
 mod instruction;
 mod merge;
+mod public;
 mod signal;
 mod spelling;
 
@@ -13,6 +14,7 @@ use crate::{digest::Digest, platform::Platform};
 
 pub use instruction::InstructionError;
 pub use merge::{DEFAULT_PATH, NoCommand, Options, merge_env};
+pub use public::without_environment;
 pub use signal::signal_number;
 pub use spelling::respell;
 

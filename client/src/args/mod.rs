@@ -15,6 +15,7 @@ pub mod network;
 pub mod node;
 pub mod plugin;
 pub mod policy;
+pub mod private;
 pub mod rollout;
 pub mod run;
 pub mod runtime;

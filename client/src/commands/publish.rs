@@ -1,5 +1,6 @@
 //! Changes to the published ports of a service.
 
+use weft_model::spec::SERVICE_PORTS_MAX;
 use weft_proto::v1;
 
 use crate::{args::values::port::Ports, error::CliError};
@@ -22,6 +23,10 @@ pub fn change(
         return Err(error.or_hint("give the port inside the container: 80 for -p 8080:80"));
     }
     ports.retain(|port| !remove.iter().any(|pattern| selects(pattern, port)));
+    if add.len() > SERVICE_PORTS_MAX {
+        let why = format!("a service has at most {SERVICE_PORTS_MAX} published ports");
+        return Err(CliError::refused("--publish-add", why));
+    }
     // A port that is added again unchanged keeps its position, so that the tasks are not replaced.
     for new in &add {
         match ports.iter().position(|old| replaces(new, old) && !add.contains(old)) {

@@ -77,8 +77,15 @@ async fn find(client: &Client, name: &str, own: &Status) -> Result<(), Status> {
         }
         // Without a leader, the connected manager may still know the task's node.
         Err(status) if status.code() == Code::Unavailable => Ok(()),
-        // This client may not access the containers of this node.
-        Err(status) if is_forbidden(own) => Err(status),
+        Err(status) if is_forbidden(own) => {
+            let request = v1::GetContainerRequest { container: name.to_owned() };
+            match client.containers().get(request).await {
+                // This client may see the container, but not do this with it.
+                Ok(_) => Err(own.clone()),
+                Err(absent) if absent.code() == Code::NotFound => Err(absent),
+                Err(_) => Err(status),
+            }
+        }
         Err(status) => Err(match service_hint(client, name, &status).await {
             Some(hint) => hinted(own.code(), own.message(), Some(&hint)),
             None => with_place_of(own.clone(), &status),

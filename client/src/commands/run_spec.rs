@@ -1,6 +1,9 @@
 //! Converts the flags of `run` and `create` to a spec. Reads the files named by the flags.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use weft_proto::v1;
 
@@ -185,11 +188,10 @@ fn networks(flags: &NetworkFlags) -> Result<(String, Vec<v1::EndpointSpec>), Cli
         }
         return Ok(((*mode).clone(), Vec::new()));
     }
-    for (index, spec) in networks.iter().enumerate() {
-        if networks[..index].iter().any(|earlier| earlier.network == spec.network) {
-            let why = format!("{} is given twice", shown(&spec.network));
-            return Err(CliError::usage("--network", why));
-        }
+    let mut seen = BTreeSet::new();
+    if let Some(spec) = networks.iter().find(|spec| !seen.insert(spec.network.clone())) {
+        let why = format!("{} is given twice", shown(&spec.network));
+        return Err(CliError::usage("--network", why));
     }
     let asked = flags.ip.is_some()
         || flags.ip6.is_some()
@@ -212,40 +214,70 @@ fn networks(flags: &NetworkFlags) -> Result<(String, Vec<v1::EndpointSpec>), Cli
 pub(super) fn environment(files: &[PathBuf], pairs: &[String]) -> Result<Vec<String>, CliError> {
     let mut all = Vec::new();
     for file in files {
-        for line in lines("--env-file", file)? {
-            let name = line.split('=').next().unwrap_or_default();
-            if name.is_empty() || name.contains(char::is_whitespace) {
-                let why = format!("{}: invalid variable name {:?}", file.display(), shown(name));
-                return Err(CliError::usage("--env-file", why));
-            }
-            match (line.contains('='), std::env::var(&line)) {
-                (true, _) => all.push(line),
-                (false, Ok(value)) => all.push(format!("{line}={value}")),
-                // Unset variables are skipped, as in Docker.
-                (false, Err(_)) => {}
-            }
-        }
+        each_line("--env-file", file, |line| variable(line).map(|found| all.extend(found)))?;
     }
     all.extend_from_slice(pairs);
     Ok(all)
 }
 
+/// Parses a line of `--env-file`. The name of an unset variable is skipped, as in Docker.
+fn variable(line: &str) -> Result<Option<String>, String> {
+    let line = line.strip_prefix("export ").map_or(line, str::trim_start);
+    let name = line.split('=').next().unwrap_or_default();
+    if name.is_empty() || name.contains(char::is_whitespace) {
+        return Err("invalid variable name: expected NAME=VALUE, without spaces in the name".into());
+    }
+    Ok(match line.contains('=') {
+        true => Some(line.to_owned()),
+        false => std::env::var(line).ok().map(|value| format!("{line}={value}")),
+    })
+}
+
 fn labels(flags: &ProcessFlags) -> Result<Vec<(String, String)>, CliError> {
     let mut all = Vec::new();
     for file in &flags.label_file {
-        for line in lines("--label-file", file)? {
-            let label = crate::args::values::label(&line);
-            all.push(label.map_err(|why| CliError::usage("--label-file", why))?);
-        }
+        let label = |line: &str| crate::args::values::label(line).map(|label| all.push(label));
+        each_line("--label-file", file, label)?;
     }
     all.extend(flags.label.iter().cloned());
     Ok(all)
 }
 
-/// Returns the lines of a file without empty lines and comments.
-fn lines(flag: &str, file: &Path) -> Result<Vec<String>, CliError> {
+/// Passes on the lines of a file, without empty lines and comments. An error has the number of its
+/// line and not the text, which may be a part of a password.
+fn each_line(
+    flag: &str,
+    file: &Path,
+    mut take: impl FnMut(&str) -> Result<(), String>,
+) -> Result<(), CliError> {
     let text = text_file::read(file)
         .map_err(|source| CliError::Io { what: format!("{flag} {}", file.display()), source })?;
-    let lines = text.lines().map(str::trim_start);
-    Ok(lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned).collect())
+    for (line, number) in text.lines().map(str::trim_start).zip(1_usize..) {
+        if !line.is_empty() && !line.starts_with('#') {
+            let at = |why| CliError::usage(flag, format!("{}:{number}: {why}", file.display()));
+            take(line).map_err(at)?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> Result<Vec<String>, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), text).unwrap();
+        environment(&[file.path().into()], &[]).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn env_file_takes_export_and_shows_no_line() {
+        assert_eq!(read("export A=1\r\n# b\r\nexport=2\r").unwrap(), ["A=1", "export=2"]);
+        let error = read("\nKEY=\"first\nsecond hunter2\"\n").unwrap_err();
+        assert!(
+            error.contains(":3: invalid variable name") && !error.contains("hunter2"),
+            "{error}"
+        );
+    }
 }

@@ -1,5 +1,7 @@
 //! Converts flags to a service spec: a complete one for `create`, changes for `update`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use weft_model::{secret::SecretKind, spec::RESTART_DELAY};
 use weft_proto::{
     convert::secret as convert,
@@ -278,11 +280,7 @@ fn update_container(
     list(&mut container.dns_search, &args.dns_search_add, &args.dns_search_rm);
     list(&mut container.dns_options, &args.dns_option_add, &args.dns_option_rm);
     labels(&mut container.labels, &args.container_label_add, &args.container_label_rm);
-    container.mounts.retain(|mount| !args.mount_rm.contains(&mount.target));
-    for mount in &args.mount_add {
-        container.mounts.retain(|known| known.target != mount.target);
-        container.mounts.push(mount.clone());
-    }
+    change_mounts(&mut container.mounts, &args.mount_add, &args.mount_rm);
     labels(&mut container.sysctls, &args.sysctl_add, &args.sysctl_rm);
     let lists = (&mut container.cap_add, &mut container.cap_drop);
     capabilities::change(lists, &args.cap_add, &args.cap_drop);
@@ -291,6 +289,15 @@ fn update_container(
     container.stop_signal = args.stop_signal.unwrap_or(container.stop_signal);
     container.health = health::apply(container.health.take(), &args.health, &container.image)?;
     Ok(())
+}
+
+/// Removes mounts by target, and appends mounts in the place of those with the same target.
+fn change_mounts(mounts: &mut Vec<v1::Mount>, add: &[v1::Mount], remove: &[String]) {
+    let last: BTreeMap<_, _> = add.iter().enumerate().map(|(at, it)| (&it.target, at)).collect();
+    let remove = BTreeSet::from_iter(remove);
+    mounts.retain(|mount| !remove.contains(&mount.target) && !last.contains_key(&mount.target));
+    let added = add.iter().enumerate().filter(|(at, mount)| last.get(&mount.target) == Some(at));
+    mounts.extend(added.map(|(_, mount)| mount.clone()));
 }
 
 /// Adds and removes environment variables.
@@ -305,12 +312,8 @@ fn environment(
     env
 }
 
-fn labels(
-    labels: &mut std::collections::BTreeMap<String, String>,
-    add: &[(String, String)],
-    remove: &[String],
-) {
-    labels.retain(|key, _| !remove.contains(key));
+fn labels(labels: &mut BTreeMap<String, String>, add: &[(String, String)], remove: &[String]) {
+    remove.iter().for_each(|key| drop(labels.remove(key)));
     labels.extend(add.iter().cloned());
 }
 
@@ -326,9 +329,15 @@ fn replace_by_key(
     remove: &[String],
     key: impl Fn(&str) -> &str,
 ) {
-    list.retain(|entry| !remove.iter().any(|gone| gone == key(entry)));
+    let remove: BTreeSet<_> = remove.iter().map(String::as_str).collect();
+    list.retain(|entry| !remove.contains(key(entry)));
+    let mut places = BTreeMap::new();
+    for (at, entry) in list.iter().enumerate() {
+        places.entry(key(entry).to_owned()).or_insert(at);
+    }
     for entry in add {
-        match list.iter_mut().find(|known| key(known) == key(entry)) {
+        let at = *places.entry(key(entry).to_owned()).or_insert(list.len());
+        match list.get_mut(at) {
             Some(known) => known.clone_from(entry),
             None => list.push(entry.clone()),
         }

@@ -211,5 +211,5 @@ pub fn pretty(
     if let Some(own) = &node.tunnel {
         lines.extend(tunnel::pretty(own, links, now));
     }
-    lines.join("\n") + "\n"
+    lines.iter().map(|line| super::printable(line) + "\n").collect()
 }

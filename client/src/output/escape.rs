@@ -28,6 +28,20 @@ pub fn shown(value: &str) -> String {
     one_line(&head) + "..."
 }
 
+/// Removes the text from serde's message about a string of the wrong type, if that text may be
+/// `KEY=PASSWORD` or a URL with a password.
+pub fn without_password(message: &str) -> String {
+    let parts = message.split_once("string \"").and_then(|(start, rest)| {
+        rest.rsplit_once("\", expected").map(|(text, end)| (start, text, end))
+    });
+    match parts {
+        Some((start, text, end)) if text.contains(['=', '@']) => {
+            format!("{start}string, expected{end}")
+        }
+        _ => message.to_owned(),
+    }
+}
+
 /// Matches control characters, and format characters that change the text direction or have no
 /// width.
 fn hidden(c: char) -> bool {
@@ -45,6 +59,14 @@ mod tests {
         assert_eq!(one_line("plain übung 日本"), "plain übung 日本");
         assert_eq!(one_line("a\u{1b}[2Jb\nc\u{202e}d"), "a\\u{1b}[2Jb\\nc\\u{202e}d");
         assert_eq!(shown(&"x".repeat(100)).chars().count(), SHOWN_CHARS);
+    }
+
+    #[test]
+    fn password_of_the_wrong_type_is_not_shown() {
+        let message = |json| serde_json::from_str::<Vec<u8>>(json).unwrap_err().to_string();
+        let hidden = without_password(&message(r#""https://me:hunter2@mirror""#));
+        assert!(hidden.starts_with("invalid type: string, expected a sequence"), "{hidden}");
+        assert!(without_password(&message(r#""high""#)).contains("high"));
     }
 
     proptest! {

@@ -43,6 +43,10 @@ impl Converter<'_> {
                 self.define_volume(&mut mount, volume)?;
             }
         }
+        let copies = mount.volume_labels.iter().chain(&mount.volume_options);
+        let size =
+            copies.map(|(key, value)| size_of::<(String, String)>() + key.len() + value.len());
+        self.deployment.budget.charge_for(node, size.sum::<usize>() + mount.volume_driver.len())?;
         Ok(mount)
     }
 

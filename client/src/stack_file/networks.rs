@@ -1,5 +1,7 @@
 //! The networks of a stack, and those of each service.
 
+use std::collections::BTreeSet;
+
 use weft_compose::{Node, Result};
 use weft_proto::{convert, v1};
 
@@ -45,12 +47,14 @@ impl Converter<'_> {
     pub(super) fn networks(&mut self) -> Result<()> {
         let root = &self.project.root;
         let wants_all = self.purpose == Purpose::Import || self.stack.is_none();
+        let usages = self.deployment.request.services.iter().flat_map(|service| &service.networks);
+        let used: BTreeSet<_> = usages.map(|usage| usage.network.clone()).collect();
         for (key, node) in root.entries_of("networks") {
             if self.is_external(node) {
                 continue;
             }
             let spec = self.network(key, node)?;
-            if wants_all || self.is_used(&spec.name) {
+            if wants_all || used.contains(&spec.name) {
                 self.register("network", &spec.name, node)?;
                 self.deployment.request.networks.push(spec);
             } else {
@@ -60,16 +64,11 @@ impl Converter<'_> {
         let default = self.name("networks", DEFAULT);
         let defined =
             root.entries_of("networks").any(|(key, _)| self.name("networks", key) == default);
-        if !defined && self.is_used(&default) {
+        if !defined && used.contains(&default) {
             let spec = self.overlay(DEFAULT, &Node::default());
             self.deployment.request.networks.push(spec);
         }
         Ok(())
-    }
-
-    fn is_used(&self, name: &str) -> bool {
-        let services = self.deployment.request.services.iter();
-        services.flat_map(|service| &service.networks).any(|usage| usage.network == name)
     }
 
     fn overlay(&self, key: &str, node: &Node) -> v1::NetworkSpec {

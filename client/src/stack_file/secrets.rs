@@ -26,6 +26,7 @@ impl Converter<'_> {
                 data: self.content(node)?,
                 template: node.get("template_driver").is_some(),
             };
+            self.deployment.budget.charge_for(node, spec.data.len())?;
             self.register(word, &spec.name, node)?;
             self.deployment.request.secrets.push(spec);
         }
@@ -46,7 +47,7 @@ impl Converter<'_> {
                 Some(value) => Ok(value.clone().into_bytes()),
                 None => Err(format!("the variable {text} is not set")),
             },
-            BASE64 => BASE64_STANDARD.decode(text).map_err(|error| error.to_string()),
+            BASE64 => BASE64_STANDARD.decode(text).map_err(|_| "is not base64".to_owned()),
             _ => Ok(text.into()),
         })
     }

@@ -1,7 +1,7 @@
 //! A service of a stack file. The spec is validated after each key, so that an error names the key.
 
 use weft_compose::{Node, OWN, Result};
-use weft_model::stack;
+use weft_model::{spec::SERVICE_PORTS_MAX, stack};
 use weft_proto::v1;
 
 use super::{Converter, Purpose, check, deploy, duration, invalid};
@@ -58,20 +58,30 @@ impl Converter<'_> {
             "x-weft-drain-timeout" => spec.drain_timeout = Some(node.parse(duration)?),
             "x-weft-max-concurrent" => deploy::max_concurrent(spec, node)?,
             "ports" => {
+                let mut ends = Vec::new();
                 for port in node.items() {
                     spec.ports.extend(ports(port)?);
-                    validate(spec, port)?;
+                    ends.push(spec.ports.len());
+                    if spec.ports.len() > SERVICE_PORTS_MAX {
+                        break;
+                    }
                 }
+                validate_items(spec, node, &ends, |spec, end| spec.ports.truncate(end))?;
                 // Another order in the file restarts nothing.
                 spec.ports.sort_by_key(|port| {
                     (port.published_port, port.target_port, port.protocol == "udp")
                 });
             }
             "volumes" => {
+                let (mounts, mut ends) =
+                    (&mut spec.container.get_or_insert_default().mounts, Vec::new());
                 for mount in node.items() {
-                    spec.container.get_or_insert_default().mounts.push(self.mount(mount)?);
-                    validate(spec, mount)?;
+                    mounts.push(self.mount(mount)?);
+                    ends.push(mounts.len());
                 }
+                validate_items(spec, node, &ends, |spec, end| {
+                    spec.container.get_or_insert_default().mounts.truncate(end);
+                })?;
             }
             "depends_on" => spec.labels.extend(self.dependencies(node)),
             _ => self.container_key(spec.container.get_or_insert_default(), key, node)?,
@@ -92,6 +102,25 @@ impl Converter<'_> {
 
 fn validate(spec: &v1::ServiceSpec, node: &Node) -> Result<()> {
     check(spec).map_err(|error| invalid(node, error))
+}
+
+/// Validates a spec with the items of `list`, and names the first item that makes it invalid. `cut`
+/// shortens the spec to one of `ends`, its lengths after each item.
+fn validate_items(
+    spec: &v1::ServiceSpec,
+    list: &Node,
+    ends: &[usize],
+    cut: impl Fn(&mut v1::ServiceSpec, usize),
+) -> Result<()> {
+    let Err(error) = check(spec) else { return Ok(()) };
+    let up_to = |end: &usize| {
+        let mut part = spec.clone();
+        cut(&mut part, *end);
+        check(&part)
+    };
+    let at = ends.partition_point(|end| up_to(end).is_ok());
+    let first = ends.get(at).and_then(|end| up_to(end).err());
+    Err(invalid(list.items().get(at).unwrap_or(list), first.unwrap_or(error)))
 }
 
 /// Converts an item of `ports`, which may be a range.

@@ -73,3 +73,19 @@ fn no_value_is_dropped_silently() {
         assert!(&*said.file == "app.yml" && !said.key.is_empty(), "{line}: {said}");
     }
 }
+
+#[test]
+fn wrong_one_of_many_mounts_is_named() {
+    let mounts: String = (0..10_000).map(|n| format!("    - /{}\n", n % 9_000)).collect();
+    let error =
+        convert(&format!("services:\n  a:\n    image: a\n    volumes:\n{mounts}")).unwrap_err();
+    assert_eq!(error.key, "services.a.volumes[9000]", "{error}");
+}
+
+#[test]
+fn copies_of_a_volume_are_limited() {
+    let mounts: String = (0..100).map(|n| format!("'data:/{n}', ")).collect();
+    let volume = format!("volumes: {{data: {{driver_opts: {{o: {}}}}}}}", "x".repeat(1 << 20));
+    let error = convert(&format!("services: {{a: {{image: a, volumes: [{mounts}]}}}}\n{volume}"));
+    assert!(error.err().is_some_and(|error| error.message.contains("more than 64 MiB")));
+}

@@ -5,6 +5,7 @@ mod commands;
 mod condition;
 mod converge;
 mod fake;
+mod hints;
 mod images;
 mod run;
 mod usage;

@@ -22,6 +22,27 @@ fn typed_command_keeps_the_node_option() {
 }
 
 #[test]
+fn passwords_are_not_repeated() {
+    for flags in [
+        "-e KEY=hunter2",
+        "-de KEY=hunter2",
+        "-eKEY=hunter2",
+        "--env=KEY=hunter2",
+        "--log-opt splunk-token=hunter2",
+        "--mount target=/a,volume-opt=o=password=hunter2",
+    ] {
+        let line = format!("weft service create {flags} app");
+        assert_eq!(typed(&line.split(' ').map(OsString::from).collect::<Vec<_>>()), None, "{line}");
+    }
+    for (flags, flag) in
+        [("-e =hunter2", "--env"), ("--mount type=no,volume-opt=o=password=hunter2", "--mount")]
+    {
+        let (_, text) = refused(&format!("run {flags} app"));
+        assert!(text.contains(flag) && !text.contains("hunter2"), "{text}");
+    }
+}
+
+#[test]
 fn commands_of_one_host_refuse_to_select_another() {
     for command in [
         "system reset --force",

@@ -109,6 +109,7 @@ fn with_nearest_key(message: &str) -> Option<String> {
 pub fn parse(text: &str) -> anyhow::Result<File> {
     toml::from_str(text).map_err(|error: toml::de::Error| {
         let message = error.message().trim_end().replace('\n', ", ");
+        let message = weft_client::output::escape::without_password(&message);
         let message = with_nearest_key(&message).unwrap_or(message);
         // Replace the names of Rust types.
         let message = message

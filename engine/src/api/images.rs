@@ -10,7 +10,7 @@ use weft_client::{
     commands::image::selected,
     docker::{self, image::familiar},
 };
-use weft_image::config::ImageConfig;
+use weft_image::config::{ImageConfig, without_environment};
 use weft_proto::v1;
 
 use super::sizes::Sizes;
@@ -24,6 +24,10 @@ use crate::{
 /// Returns an image with its config.
 async fn get(call: &Call, name: &str) -> Result<(v1::Image, String)> {
     match rpc!(call, images.get(GetImageRequest { image: name.into() })).await {
+        Ok(answer) if call.is_read_only() => {
+            let config = without_environment(answer.config.as_bytes());
+            Ok((answer.image.unwrap_or_default(), String::from_utf8_lossy(&config).into_owned()))
+        }
         Ok(answer) => Ok((answer.image.unwrap_or_default(), answer.config)),
         // `docker inspect` tries every name as an image, and continues only after 404.
         Err(status) if matches!(status.code(), Code::NotFound | Code::InvalidArgument) => {

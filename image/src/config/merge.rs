@@ -68,20 +68,18 @@ impl RunConfig {
 /// Adds the variables of `over` to `base`. A repeated name keeps its position and takes the last value;
 /// `KEY` without a value removes the variable.
 pub fn merge_env(base: &[impl AsRef<str>], over: &[impl AsRef<str>]) -> Vec<String> {
-    let key = |entry: &str| entry.split('=').next().unwrap_or_default().to_owned();
-    let mut merged: Vec<String> = Vec::with_capacity(base.len() + over.len());
-    let entries = base.iter().map(AsRef::as_ref).chain(over.iter().map(AsRef::as_ref));
-    for entry in entries {
-        let name = key(entry);
-        let position = merged.iter().position(|old| key(old) == name);
-        match (position, entry.contains('=')) {
-            (Some(position), true) => entry.clone_into(&mut merged[position]),
-            (Some(position), false) => drop(merged.remove(position)),
-            (None, true) => merged.push(entry.to_owned()),
-            (None, false) => {}
+    let (mut merged, mut places) = (Vec::<Option<&str>>::new(), BTreeMap::new());
+    for entry in base.iter().map(AsRef::<str>::as_ref).chain(over.iter().map(AsRef::as_ref)) {
+        match entry.split_once('=') {
+            Some((name, _)) => {
+                let place: usize = *places.entry(name).or_insert(merged.len());
+                merged.resize(merged.len().max(place + 1), None);
+                merged[place] = Some(entry);
+            }
+            None => places.remove(entry).into_iter().for_each(|place| merged[place] = None),
         }
     }
-    merged
+    merged.into_iter().flatten().map(str::to_owned).collect()
 }
 
 /// Field by field. `None` if there is no check, or it is turned off.
@@ -149,6 +147,14 @@ mod tests {
         assert_eq!(merged, words("PATH=/x B=6 C=4=5"));
         let image = RunConfig { cmd: words("sh"), ..RunConfig::default() };
         assert_eq!(image.merge(&Options::default()).unwrap().env, [DEFAULT_PATH]);
+    }
+
+    /// With a search for each name, this would take many minutes.
+    #[test]
+    fn many_variables() {
+        let all: Vec<_> = (0..200_000).map(|n| format!("V{n}=1")).collect();
+        let merged = merge_env(&all, &words("V0 V1=2 V0=3"));
+        assert_eq!((&*merged[0], &*merged[199_999], merged.len()), ("V1=2", "V0=3", 200_000));
     }
 
     #[test]

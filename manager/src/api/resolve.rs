@@ -39,6 +39,11 @@ struct Candidate<'a, T> {
 
 /// Finds a network by name, ID or unique ID prefix.
 pub(crate) fn network(state: &State, text: &str) -> Result<Arc<Network>, Status> {
+    // An ID comes before a name; both spare the copies of all names.
+    let by_id = text.parse().ok().and_then(|id| state.network(id));
+    if let Some(found) = by_id.or_else(|| state.networks().find(|it| it.spec.name == text)) {
+        return Ok(Arc::clone(found));
+    }
     let all = state.networks().map(|network| Candidate {
         id: network.id.to_string(),
         names: vec![network.spec.name.clone()],

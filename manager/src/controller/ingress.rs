@@ -113,11 +113,18 @@ pub(super) fn occupied_port<'a>(
     task: &'a Task,
     node: NodeId,
 ) -> Option<&'a ServicePort> {
-    task.ports.iter().filter(|port| port.mode == PublishMode::Host).find(|port| {
-        state.tasks_on(node).filter(|other| other.is_live()).any(|other| {
-            let shared =
-                other.service == task.service && (other.slot == task.slot || port.automatic);
-            !shared && other.ports.iter().any(|its| its.key() == port.key())
-        })
+    let mut wanted = task.ports.iter().filter(|port| port.mode == PublishMode::Host).peekable();
+    wanted.peek()?;
+    let (mut foreign, mut of_siblings) = (BTreeSet::new(), BTreeSet::new());
+    for other in state.tasks_on(node).filter(|other| other.is_live()) {
+        let keys = other.ports.iter().map(ServicePort::key);
+        if other.service != task.service {
+            foreign.extend(keys);
+        } else if other.slot != task.slot {
+            of_siblings.extend(keys);
+        }
+    }
+    wanted.find(|port| {
+        foreign.contains(&port.key()) || (!port.automatic && of_siblings.contains(&port.key()))
     })
 }

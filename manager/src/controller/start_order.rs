@@ -13,7 +13,7 @@ use weft_model::{
 pub(super) fn obstacle(state: &State, service: &Service) -> Option<(String, String)> {
     let (name, condition) =
         stack::dependencies(&service.spec.labels).find(|(name, condition)| {
-            let other = state.services().find(|other| other.spec.name == *name);
+            let other = state.service_named(name).filter(|other| other.spec.name == *name);
             other.is_some_and(|other| other.id != service.id && !is_ready(state, other, *condition))
         })?;
     if state.tasks_of(service.id).any(|task| task.node.is_some() || task.attempt > 0) {

@@ -37,6 +37,7 @@ mod observe;
 mod output;
 mod overlay;
 mod partitions;
+mod passwords;
 mod plugins;
 mod policies;
 mod publish;

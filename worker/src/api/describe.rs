@@ -35,6 +35,10 @@ pub(super) fn container(
             add_config(config, &mut out);
             let attachments = attachments_label(&config.spec.labels);
             out.networks = networks(&attachments, indexed);
+            if config.spec.host_network {
+                let network_name = "host".to_owned();
+                out.networks.push(v1::ContainerNetwork { network_name, ..Default::default() });
+            }
             out.ports = host_ports(&attachments, indexed);
         }
         None => add_task(found, indexed, &mut out),

@@ -33,7 +33,7 @@ use self::{
 };
 use super::{RetryCache, refusal};
 use crate::container::{
-    EXIT_NOT_STARTED, Error, ExecConfig, ExecIo, ExecSession, Terminal, WindowSize,
+    EXIT_NOT_STARTED, Error, ExecConfig, ExecIo, ExecSession, Terminal, WindowSize, without_value,
 };
 
 /// Queued responses for one caller.
@@ -100,10 +100,10 @@ pub(super) fn config(start: &Start) -> Result<ExecConfig, Status> {
     }
     let mut words = start.args.iter().chain(&start.env).chain([&start.workdir, &start.user]);
     if let Some(word) = words.find(|word| word.contains('\0')) {
-        return refuse(format!("{word:?} contains a NUL byte"));
+        return refuse(format!("{:?} contains a NUL byte", without_value(word)));
     }
     if let Some(entry) = start.env.iter().find(|entry| entry.find('=').is_none_or(|at| at == 0)) {
-        return refuse(format!("environment entry {entry:?} is not KEY=VALUE"));
+        return refuse(format!("environment entry {:?} is not KEY=VALUE", without_value(entry)));
     }
     let terminal = match start.tty {
         true => Terminal::Yes(start.size.as_ref().map_or(DEFAULT_SIZE, window)),

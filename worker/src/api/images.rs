@@ -3,7 +3,6 @@
 use std::{io, sync::Arc};
 
 use futures::{StreamExt as _, stream};
-use serde_json::Value;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 use weft_image::{
@@ -168,7 +167,7 @@ impl ImageService for Images {
         let image = self.describe(vec![image]).await?.pop();
         let hide = request.extensions().get::<HideEnvironment>().is_some();
         let config = weft_image::config::respell(config);
-        let config = if hide { without_environment(&config) } else { config };
+        let config = if hide { weft_image::config::without_environment(&config) } else { config };
         let config = String::from_utf8_lossy(&config).into_owned();
         Ok(Response::new(v1::GetImageResponse { image, config, layer_sizes }))
     }
@@ -281,24 +280,6 @@ impl ImageService for Images {
         };
         Ok(Response::new(v1::RegistryLoginResponse { identity_token }))
     }
-}
-
-/// Returns an image's config with the names of its variables only, and without the build's commands,
-/// which set them.
-fn without_environment(config: &[u8]) -> Vec<u8> {
-    let Ok(mut config) = serde_json::from_slice::<Value>(config) else { return Vec::new() };
-    if let Some(Value::Array(variables)) = config.pointer_mut("/config/Env") {
-        for variable in variables {
-            let name =
-                variable.as_str().and_then(|text| text.split('=').next()).unwrap_or_default();
-            *variable = name.into();
-        }
-    }
-    if let Some(fields) = config.as_object_mut() {
-        let hidden = ["history", "container_config"];
-        fields.retain(|name, _| !hidden.iter().any(|one| weft_image::json::names_field(name, one)));
-    }
-    config.to_string().into_bytes()
 }
 
 fn parse(name: &str) -> Result<ImageName, Status> {

@@ -6,7 +6,7 @@
 
 use std::{
     borrow::Cow,
-    collections::BTreeMap,
+    collections::{BTreeMap, btree_map::Entry},
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -47,9 +47,9 @@ impl Environments {
             let mut env = Vec::new();
             if starts(&task) {
                 env.push(ELSEWHERE.to_owned());
-                if !self.saved.contains_key(&task.id) {
+                if let Entry::Vacant(entry) = self.saved.entry(task.id) {
                     new.push(task.id);
-                    self.saved.insert(task.id, task.container.env.clone());
+                    entry.insert(task.container.env.clone());
                 }
             }
             set(assignments.to_mut(), task, env);

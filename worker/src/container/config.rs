@@ -199,10 +199,10 @@ impl ContainerConfig {
         let words =
             command.iter().chain(&self.spec.env).chain([&self.spec.hostname, &self.spec.user]);
         if let Some(word) = words.into_iter().find(|w| w.contains('\0')) {
-            return Err(Error::NulInText { text: word.escape_debug().to_string() });
+            return Err(Error::NulInText { text: without_value(word).escape_debug().to_string() });
         }
         if let Some(entry) = self.spec.env.iter().find(|e| e.find('=').is_none_or(|at| at == 0)) {
-            return Err(Error::BadEnv { entry: entry.clone() });
+            return Err(Error::BadEnv { entry: without_value(entry).to_owned() });
         }
         let plain = |name: &str| {
             let part = |p: &str| !p.is_empty() && !p.contains(['/', '\0']);
@@ -229,6 +229,11 @@ impl ContainerConfig {
 pub(super) fn check_on_node(spec: &ContainerSpec) -> Result<(), Error> {
     seccomp::check(&spec.seccomp_profile)?;
     Ok(cgroup::check_cpus(&spec.cgroup.cpuset_cpus)?)
+}
+
+/// Cuts `KEY=VALUE` after the `=`, for errors: the value may be a password.
+pub(crate) fn without_value(entry: &str) -> &str {
+    entry.split_inclusive('=').next().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -14,11 +14,19 @@ const HELD: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Lines {
     /// Unfinished lines of standard output and standard error.
-    open: [Option<LogRecord>; 2],
+    open: [Option<Unfinished>; 2],
     /// Whether each stream has had output.
     begun: [bool; 2],
     /// Time of the last piece.
     time: Option<SystemTime>,
+}
+
+/// The start of a line, with the time of its last piece.
+#[derive(Debug)]
+struct Unfinished {
+    time: SystemTime,
+    stream: OutputStream,
+    data: BytesMut,
 }
 
 impl Lines {
@@ -65,38 +73,38 @@ impl Lines {
     fn push(&mut self, piece: LogRecord) -> Option<LogRecord> {
         let open = &mut self.open[piece.stream as usize];
         let LogRecord { time, stream, data, .. } = piece;
-        let data = match open.take() {
-            Some(begun) => joined(&begun.data, &data),
-            None => data,
-        };
+        let held = open.take().map(|begun| begun.data).unwrap_or_default();
+        // The held bytes have no line break, so only the piece is searched.
         let end = match data.iter().rposition(|byte| *byte == b'\n') {
             Some(last) => last + 1,
-            None if data.len() > HELD => data.len(),
+            None if held.len() + data.len() > HELD => data.len(),
             None => 0,
         };
-        let rest = data.slice(end..);
-        *open = (!rest.is_empty()).then_some(LogRecord::new(time, stream, rest));
-        (end > 0).then(|| LogRecord::new(time, stream, data.slice(..end)))
+        let joined = |mut start: BytesMut, more: &[u8]| {
+            start.extend_from_slice(more);
+            start
+        };
+        let (lines, rest) = match (end, held.is_empty()) {
+            (0, _) => (None, joined(held, &data)),
+            (_, true) => (Some(data.slice(..end)), BytesMut::from(&data[end..])),
+            (_, false) => (Some(joined(held, &data[..end]).freeze()), BytesMut::from(&data[end..])),
+        };
+        *open = (!rest.is_empty()).then_some(Unfinished { time, stream, data: rest });
+        lines.map(|data| LogRecord::new(time, stream, data))
     }
 
     /// Ends the unfinished lines, since the next output does not continue them.
     fn end_lines(&mut self) -> impl Iterator<Item = LogRecord> {
-        self.finish().map(|line| LogRecord { data: joined(&line.data, b"\n"), ..line })
+        self.finish()
+            .map(|line| LogRecord { data: [&line.data[..], b"\n"].concat().into(), ..line })
     }
 
     /// Returns the unfinished lines at the end of the output.
     pub(super) fn finish(&mut self) -> impl Iterator<Item = LogRecord> {
         let mut rest: Vec<_> = self.open.iter_mut().filter_map(Option::take).collect();
         rest.sort_by_key(|line| line.time);
-        rest.into_iter()
+        rest.into_iter().map(|line| LogRecord::new(line.time, line.stream, line.data.freeze()))
     }
-}
-
-fn joined(first: &[u8], second: &[u8]) -> Bytes {
-    let mut whole = BytesMut::with_capacity(first.len() + second.len());
-    whole.extend_from_slice(first);
-    whole.extend_from_slice(second);
-    whole.freeze()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,6 +171,15 @@ mod tests {
             let said: Vec<u8> = out.iter().flat_map(|line| line.data.to_vec()).collect();
             prop_assert_eq!(said, pieces.concat().into_bytes());
         }
+    }
+
+    /// With a copy of the held bytes for each piece, this would take many minutes.
+    #[test]
+    fn line_may_come_byte_by_byte() {
+        let mut lines = Lines::default();
+        let byte = piece(0, OutputStream::Stdout, "x");
+        let line = (0..=HELD).find_map(|_| lines.push(byte.clone())).expect("too long to hold");
+        assert_eq!(line.data.len(), HELD + 1);
     }
 
     #[test]

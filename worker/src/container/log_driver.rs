@@ -1,6 +1,6 @@
 //! Log drivers, as settings of the shim, and the details that their options add to lines.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use regex::Regex;
 use weft_model::spec::{ContainerSpec, LogConfig, LogDriver};
@@ -29,11 +29,10 @@ fn select<'a>(
     pairs: impl Iterator<Item = (&'a str, &'a str)>,
 ) -> BTreeMap<String, String> {
     let value = |key: &str| log.options.get(key).filter(|value| !value.is_empty());
-    let listed = value(option);
+    let listed: BTreeSet<_> = value(option).into_iter().flat_map(|list| list.split(',')).collect();
     let pattern = value(&format!("{option}-regex")).and_then(|text| Regex::new(text).ok());
     let selected = pairs.filter(|(name, _)| {
-        listed.is_some_and(|list| list.split(',').any(|one| one == *name))
-            || pattern.as_ref().is_some_and(|pattern| pattern.is_match(name))
+        listed.contains(name) || pattern.as_ref().is_some_and(|pattern| pattern.is_match(name))
     });
     selected.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }

@@ -61,6 +61,7 @@ pub use attach::{
 };
 pub(crate) use cgroup::Parents as CgroupParents;
 pub use cgroup::{Applied, Controller};
+pub(crate) use config::without_value;
 pub use config::{ContainerConfig, ContainerId, EtcFile, Image, MIN_MEMORY, NetNamespace};
 pub use defaults::Defaults;
 pub use embedded::{Copying, Embedded, EmbeddedConfig};

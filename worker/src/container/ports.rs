@@ -134,7 +134,8 @@ pub(super) async fn publish_available(
     }
     // Its other addresses would keep the owner of a port from binding it again after a restart.
     let number = |port: &HostPort| (port.protocol, port.listen.port());
-    let lost = wanted.iter().filter(|port| in_use.iter().any(|used| number(used) == number(port)));
+    let taken: BTreeSet<_> = in_use.iter().map(number).collect();
+    let lost = wanted.iter().filter(|port| taken.contains(&number(port)));
     let lost: Vec<_> = lost.copied().collect();
     close(shim, &lost).await?;
     Ok(in_use)

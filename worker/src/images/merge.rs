@@ -29,10 +29,10 @@ pub(super) fn merge(
     };
     out.stop_signal = spec.stop_signal.or_else(|| signal_number(&merged.stop_signal));
     out.health = merged.healthcheck.as_ref().and_then(health);
+    let mut targets: BTreeSet<_> = spec.mounts.iter().map(|mount| clean(mount.target())).collect();
     for path in merged.volumes.keys() {
         let target = clean(path);
-        let is_mounted = out.mounts.iter().any(|mount| clean(mount.target()) == target);
-        if target != "/" && !is_mounted {
+        if target != "/" && targets.insert(target.clone()) {
             out.mounts.push(Mount::Volume {
                 name: String::new(),
                 target,

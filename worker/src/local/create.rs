@@ -1,6 +1,6 @@
 //! Creation of containers: the image, the name, addresses and the entry in the state.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use weft_image::platform::Platform;
 use weft_model::{
@@ -60,9 +60,8 @@ impl Local {
             let mut spec = read(&wire, state)?;
             if let Some((container, exposed)) = merged {
                 spec.container = container;
-                let new = |port: &(u16, Protocol)| !spec.expose.contains(port);
-                let new: Vec<_> = exposed.into_iter().filter(new).collect();
-                spec.expose.extend(new);
+                let given: BTreeSet<(u16, Protocol)> = spec.expose.iter().copied().collect();
+                spec.expose.extend(exposed.into_iter().filter(|port| !given.contains(port)));
             }
             spec.check()?;
             let name = |network| {

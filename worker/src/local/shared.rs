@@ -1,5 +1,7 @@
 //! Namespaces and volumes that a new container shares with existing ones.
 
+use std::{collections::BTreeSet, path::PathBuf};
+
 use weft_model::{
     Rejected, State,
     spec::{Invalid, Mount},
@@ -15,10 +17,11 @@ pub(super) fn resolve(wire: &mut v1::RunSpec, state: &State) -> Result<(), Rejec
         }
     }
     // On the same path, the container's own mount wins, and then the last one given.
+    let mut targets: BTreeSet<_> =
+        spec.mounts.iter().map(|own| PathBuf::from(&own.target)).collect();
     for text in wire.volumes_from.iter().rev() {
         for shared in mounts_of(text, state)? {
-            let target = std::path::Path::new(&shared.target);
-            if !spec.mounts.iter().any(|own| std::path::Path::new(&own.target) == target) {
+            if targets.insert(PathBuf::from(&shared.target)) {
                 spec.mounts.push(shared);
             }
         }

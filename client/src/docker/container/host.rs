@@ -1,6 +1,6 @@
 //! The settings of a container that concern its host.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 use weft_proto::v1;
@@ -28,8 +28,8 @@ pub(super) fn host_config(container: &v1::Container) -> Value {
         None if run.restart.is_empty() => ("no", 0u32),
         None => (run.restart.as_str(), 0),
     };
-    let (long, short): (Vec<_>, Vec<_>) =
-        spec.mounts.iter().partition(|mount| is_long(container, mount));
+    let is_long = is_long(container);
+    let (long, short): (Vec<_>, Vec<_>) = spec.mounts.iter().partition(|mount| is_long(mount));
     // As in Docker, the volumes of `-v /path` are listed in `Config`.
     let is_bind = |mount: &&v1::Mount| mount.r#type != "tmpfs" && !is_anonymous(mount);
     let binds = short.iter().copied().filter(is_bind).map(|mount| {
@@ -100,10 +100,11 @@ fn fixed() -> impl Iterator<Item = (&'static str, Value)> {
         .flat_map(|(names, value)| names.split(' ').map(move |name| (name, value.clone())))
 }
 
-/// Whether a mount was given with `--mount`. Services have no other syntax.
-fn is_long(container: &v1::Container, mount: &v1::Mount) -> bool {
-    match &container.run {
-        Some(run) => run.long_mounts.contains(&mount.target),
+/// Returns a test of whether a mount was given with `--mount`. Services have no other syntax.
+fn is_long(container: &v1::Container) -> impl Fn(&v1::Mount) -> bool + '_ {
+    let targets = container.run.as_ref().map(|run| BTreeSet::from_iter(&run.long_mounts));
+    move |mount: &v1::Mount| match &targets {
+        Some(targets) => targets.contains(&mount.target),
         None => !is_anonymous(mount),
     }
 }
@@ -126,8 +127,8 @@ fn is_anonymous(mount: &v1::Mount) -> bool {
 
 /// Returns the paths of anonymous volumes, which Compose carries over to a replacement.
 pub(super) fn anonymous_volumes(container: &v1::Container) -> Option<Map<String, Value>> {
-    let anonymous =
-        mounts(container).iter().filter(|mount| is_anonymous(mount) && !is_long(container, mount));
+    let is_long = is_long(container);
+    let anonymous = mounts(container).iter().filter(|mount| is_anonymous(mount) && !is_long(mount));
     let paths: Map<_, _> = anonymous.map(|mount| (mount.target.clone(), json!({}))).collect();
     (!paths.is_empty()).then_some(paths)
 }

@@ -167,7 +167,8 @@ impl Draft {
     }
 
     fn service(&mut self, wire: &v1::ServiceSpec, ids: &mut dyn IdSource) -> Result<(), Status> {
-        let present = self.state.services().find(|one| one.spec.name == wire.name).cloned();
+        let present =
+            self.state.service_named(&wire.name).filter(|one| one.spec.name == wire.name).cloned();
         let Some(present) = present else {
             let command = services::create(&self.state, wire, ids)?;
             return self.apply(command, change(Create, "service", &wire.name));

@@ -17,7 +17,7 @@ fn invalid_requests_are_rejected_with_a_reason() {
         (Start { workdir: "bin".into(), ..start() }, "\"bin\" is not absolute"),
         (Start { args: vec!["a".into(), "b\0".into()], ..start() }, "NUL"),
         (Start { env: vec!["A".into()], ..start() }, "\"A\" is not KEY=VALUE"),
-        (Start { env: vec!["=A".into()], ..start() }, "\"=A\" is not KEY=VALUE"),
+        (Start { env: vec!["=A".into()], ..start() }, "\"=\" is not KEY=VALUE"),
     ];
     for (start, why) in table {
         let status = config(&start).expect_err(why);

@@ -110,10 +110,13 @@ pub(super) fn private_mounts(wanted: &[Mount]) -> Result<(), Error> {
 /// Returns the mounts that must be made private again because another one is a slave: the library
 /// ignores the propagation of single mounts.
 fn private_targets(all: &[Mount]) -> Vec<String> {
-    let slaves: Vec<_> = all.iter().filter(|one| is_slave(one)).map(Mount::target).collect();
-    let has_slave = |target: &str| slaves.iter().any(|slave| Path::new(slave).starts_with(target));
+    let slaves = all.iter().filter(|one| is_slave(one)).map(|one| Path::new(one.target()));
+    let above: std::collections::BTreeSet<_> = slaves.flat_map(Path::ancestors).collect();
     let targets = all.iter().map(Mount::target);
-    targets.filter(|target| !slaves.is_empty() && !has_slave(target)).map(str::to_owned).collect()
+    targets
+        .filter(|target| !above.is_empty() && !above.contains(Path::new(target)))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Sets the kernel settings of the network namespace, which is already the container's.

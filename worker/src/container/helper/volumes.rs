@@ -1,6 +1,7 @@
 //! Volumes of a container: mounted here if they have a file system of their own, and filled from the
 //! image if they are empty.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -28,19 +29,18 @@ pub(crate) fn provide(
     root: &Path,
     network: Option<&Path>,
 ) -> Result<(), Error> {
-    let mut mounted = Vec::new();
+    let mut mounted = BTreeSet::new();
     for mount in mounts {
         let Mount::Volume { name, target, nocopy, .. } = mount else { continue };
         let failed = Error::volume(name);
         let missing = || failed(volumes::Error::NotFound { name: name.clone() });
         let volume = volumes.lock(name).map_err(&failed)?.ok_or_else(missing)?;
-        if !volume.options().is_empty() && !mounted.contains(&name) {
+        if !volume.options().is_empty() && mounted.insert(name) {
             let done = match volume.is_tmpfs() {
                 true => mount_tmpfs(&volume),
                 false => in_network(network, || mount_device(&volume, None)),
             };
             done.map_err(|source| failed(not_mounted(&volume, source)))?;
-            mounted.push(name);
         }
         if !nocopy {
             fill(&volume, root, Path::new(target)).map_err(&failed)?;
