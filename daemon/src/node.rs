@@ -180,6 +180,7 @@ impl Node {
             nano_cpus: facts.nano_cpus,
             memory: facts.memory,
             used_prefixes: facts.used_prefixes,
+            wide_routes: facts.wide_routes,
             volumes: self.worker.volumes().summary(),
             plugins: Default::default(),
             certificate_expires: identity.map(expires),

@@ -163,6 +163,8 @@ impl Settings {
             icc: network.icc.unwrap_or(plain.icc),
             ip: network.ip,
             ip_forward: network.ip_forward.unwrap_or(plain.ip_forward),
+            forward_all: network.ip_forward_no_drop.unwrap_or(plain.forward_all),
+            overlay_routes: network.overlay_routes.unwrap_or(plain.overlay_routes),
             nftables: network.nftables.unwrap_or(plain.nftables),
             fast_path: network.fast_path.unwrap_or(plain.fast_path),
             preload_vips: network.preload_vips.unwrap_or(plain.preload_vips),

@@ -288,6 +288,10 @@ pub struct EndpointItem {
     /// Whether the endpoint is a task whose container is started but not ready yet.
     #[serde(default, skip_serializing_if = "is_default")]
     pub starting: bool,
+    /// On an ingress network: the IPv4 subnets of the task's other overlays. The task cannot answer
+    /// a client that has an address in one of them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub other_subnets: Vec<IpNet>,
 }
 
 /// Whether DNS and VIPs include an endpoint.
@@ -477,6 +481,7 @@ impl State {
             ports: Vec::new(),
             silent,
             starting,
+            other_subnets: Vec::new(),
         })
     }
 }

@@ -204,7 +204,7 @@ impl FakeKernel {
             Object::Flows(Flows::Balanced { vip, backend, .. }) => {
                 self.forgotten.push((*vip, *backend))
             }
-            Object::Flows(Flows::Direct { .. }) => {}
+            Object::Flows(Flows::Direct { .. } | Flows::Unmarked { .. }) => {}
             Object::Flows(Flows::Datagrams { host, port }) => {
                 self.forgotten_ports.push((*host, *port))
             }

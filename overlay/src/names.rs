@@ -28,12 +28,30 @@ pub const ISOLATION_PRIORITY: u32 = 933;
 /// `main`.
 pub const INTERNAL_PRIORITY: u32 = 934;
 
-/// Mark of packets that our own forward chain has accepted.
-pub const PASSED_MARK: u32 = 0x1000;
+/// Mark of packets that our own forward chain has accepted. Administrators' rules may test bit 12
+/// (0x1000) alone.
+pub const PASSED_MARK: u32 = 0x5600_1000;
 
-/// Mark of packets, and of connections, of a published port: translated packets bypass isolation.
-/// Bit 12 (0x1000) is [`PASSED_MARK`].
-pub const PUBLISHED_MARK: u32 = 0x2000;
+/// Mark and mask of the packets of a published port, which bypass isolation. Every single bit has a
+/// meaning for some other program, so our marks are values of the highest byte.
+pub const PUBLISHED_MARK: (u32, u32) = (0x5600_0000, 0xfe00_0000);
+
+/// Mark and mask of the packets for members of overlays, and of the connections that these have
+/// opened. It matches [`PUBLISHED_MARK`] too.
+pub const OVERLAY_MARK: (u32, u32) = (0x5700_0000, 0xff00_0000);
+
+/// Routing table with the IPv4 subnets of overlays.
+pub const OVERLAY_TABLE: u32 = 9339;
+
+/// Usual priority of the rule that looks up packets with [`OVERLAY_MARK`] in [`OVERLAY_TABLE`].
+pub const OVERLAY_PRIORITY: u32 = 931;
+
+/// Priority of the first of three rules for packets without any other route; after `default`.
+pub const LAST_RESORT_PRIORITY: u32 = 32768;
+
+/// Address of the bridges of overlays; also in `host.nft`. On a device without an address, even the
+/// loose `rp_filter` drops packets from sources that are routed elsewhere.
+pub const OVERLAY_BRIDGE_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 93, 38);
 
 /// Priority of the rule that lets packets with [`PUBLISHED_MARK`] bypass isolation.
 pub const PUBLISHED_PRIORITY: u32 = 932;

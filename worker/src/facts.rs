@@ -33,6 +33,8 @@ pub struct Facts {
     pub kernel: String,
     /// Prefixes of the host's routes and DNS servers, as reported.
     pub used_prefixes: BTreeSet<IpNet>,
+    /// Routes of the host for a whole private range.
+    pub wide_routes: BTreeSet<IpNet>,
 }
 
 /// Reads the facts in the calling thread's network namespace.
@@ -43,12 +45,14 @@ pub fn read() -> Result<Facts, FactError> {
     let names = nix::sys::utsname::uname()
         .map_err(|errno| FactError { path: "uname", source: io::Error::from(errno) })?;
     let cpus = std::thread::available_parallelism().map_or(1, usize::from) as u64;
+    let used = used()?;
     Ok(Facts {
         hostname: node_name(&names.nodename().to_string_lossy()),
         nano_cpus: cpus * 1_000_000_000,
         memory: memory(&text("/proc/meminfo")?),
         kernel: names.release().to_string_lossy().into_owned(),
-        used_prefixes: routes::reported(used()?.taken.into_keys()),
+        used_prefixes: routes::reported(used.taken.into_keys()),
+        wide_routes: used.wide.into_keys().collect(),
     })
 }
 

@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use futures::future::join_all;
-use weft_overlay::{Reconciler, ReconcilerError, Report};
+use weft_overlay::{Reconciler, ReconcilerError, Report, kernel::forwarding};
 
 use crate::{
     attach::Routers,
@@ -55,6 +55,7 @@ pub async fn reset(
     failures.extend(Routers::new(run_dir, holders).remove_all());
     Process::new(Program::default(), run_dir).stop().await;
     failures.extend(refused(&Reconciler::new(run_dir)?.clear().await?));
+    failures.extend(forwarding::undo(run_dir).err().map(|error| error.to_string()));
     Ok(failures)
 }
 

@@ -133,6 +133,12 @@ pub struct NetworkDefaults {
     /// Enable IP forwarding in the kernel [default: true]
     #[arg(long)]
     pub ip_forward: Option<bool>,
+    /// Forward packets between the host's own links too, if Weft enables IP forwarding
+    #[arg(long)]
+    pub ip_forward_no_drop: Option<bool>,
+    /// Route the host's own packets for the subnets of overlay networks to their containers
+    #[arg(long)]
+    pub overlay_routes: Option<bool>,
     /// Add nftables rules on the host [default: true]
     #[arg(long)]
     pub nftables: Option<bool>,

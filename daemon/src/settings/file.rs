@@ -45,6 +45,8 @@ pub struct File {
     pub icc: Option<bool>,
     pub ip: Option<String>,
     pub ip_forward: Option<bool>,
+    pub ip_forward_no_drop: Option<bool>,
+    pub overlay_routes: Option<bool>,
     pub nftables: Option<bool>,
     #[serde(default)]
     pub dns: Vec<String>,

@@ -20,6 +20,8 @@ pub(super) fn network(flags: &NetworkDefaults, file: &File) -> anyhow::Result<Ne
     all.mtu = all.mtu.or(file.mtu);
     all.icc = all.icc.or(file.icc);
     all.ip_forward = all.ip_forward.or(file.ip_forward);
+    all.ip_forward_no_drop = all.ip_forward_no_drop.or(file.ip_forward_no_drop);
+    all.overlay_routes = all.overlay_routes.or(file.overlay_routes);
     all.fast_path = all.fast_path.or(file.fast_path);
     all.preload_vips = all.preload_vips.or(file.preload_vips);
     all.nftables = all.nftables.or(file.nftables);

@@ -1,14 +1,21 @@
 //! VNIs and subnets for new networks: pure functions of the state.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::Ipv4Addr};
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net};
 use sha2::{Digest as _, Sha256};
 use weft_ipam::{choose_subnet, choose_vni, is_default_route, overlaps, unique_local};
 use weft_model::{
     Cluster, ClusterId, Rejected, State, Subnet,
+    object::ClusterSpec,
     spec::{NetworkSpec, PoolSpec},
 };
+
+/// Takes the place of the default pool if the nodes' own network may use all of that. The range is
+/// neither routed nor used for private networks (RFC 2544).
+const SPARE_POOL: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(198, 18, 0, 0), 16));
+/// Usual prefix length of a cloud or office network, of which a node sees only its own subnet.
+const SITE_PREFIX: u8 = 16;
 
 /// Returns a free VNI.
 pub(crate) fn vni(state: &State, cluster: &Cluster) -> Result<u32, Rejected> {
@@ -71,11 +78,27 @@ fn subnet(cidr: IpNet, pool: &PoolSpec) -> Subnet {
 
 /// Refuses a subnet that nodes already have a route to, which it would hide.
 fn refuse_used(state: &State, cidr: IpNet) -> Result<(), Rejected> {
-    used_by_nodes(state).find(|(prefix, _)| overlaps(*prefix, cidr)).map_or(Ok(()), |found| {
-        let (other, name) = found;
-        let owner = format!("the routes or resolvers of node {name}");
-        Err(Rejected::Overlap { subnet: cidr, other, owner })
+    let routes = used_by_nodes(state).map(|found| ("the routes or resolvers", found));
+    let mut used = routes.chain(addresses_of_nodes(state).map(|found| ("the addresses", found)));
+    used.find(|(_, (prefix, _))| overlaps(*prefix, cidr)).map_or(Ok(()), |(what, (other, name))| {
+        Err(Rejected::Overlap { subnet: cidr, other, owner: format!("{what} of node {name}") })
     })
+}
+
+/// Returns the addresses of the nodes, with their names. An address with the prefix /32 is in none
+/// of its node's routes.
+fn addresses_of_nodes(state: &State) -> impl Iterator<Item = (IpNet, &str)> {
+    state.nodes().map(|node| &node.description).flat_map(|node| {
+        [node.address.ip(), node.data_path].map(|ip| (ip.into(), node.hostname.as_str()))
+    })
+}
+
+/// Returns the ranges in which the nodes probably have neighbours behind a router. The members of a
+/// network could not reach those in its subnet.
+fn surroundings(state: &State) -> impl Iterator<Item = IpNet> {
+    let own = addresses_of_nodes(state).map(|(net, _)| net.addr()).filter(|ip| ip.is_ipv4());
+    let sites = own.map(|ip| IpNet::new_assert(ip, SITE_PREFIX).trunc());
+    state.nodes().flat_map(|node| node.description.wide_routes.iter().copied()).chain(sites)
 }
 
 /// Returns the prefixes of the nodes' routes and resolvers, with the nodes' names. Nodes of earlier
@@ -91,13 +114,18 @@ fn used_by_nodes(state: &State) -> impl Iterator<Item = (IpNet, &str)> {
 /// Returns all prefixes that a new subnet must not overlap.
 pub(crate) fn in_use(state: &State, chosen: &[Subnet]) -> Vec<IpNet> {
     let networks = state.networks().flat_map(|network| network.subnets.iter());
-    let nodes = used_by_nodes(state).map(|(prefix, _)| prefix);
+    let nodes = used_by_nodes(state).chain(addresses_of_nodes(state)).map(|(prefix, _)| prefix);
     networks.chain(chosen).map(|subnet| subnet.cidr).chain(nodes).collect()
 }
 
 fn from_pools(state: &State, cluster: &Cluster, chosen: &[Subnet]) -> Result<IpNet, Rejected> {
     let (pools, length) = (&cluster.spec.pools, cluster.spec.subnet_size);
-    choose_subnet(pools, length, &in_use(state, chosen)).map_err(|full| Rejected::Exhausted {
+    let used = in_use(state, chosen);
+    let avoided: Vec<IpNet> = surroundings(state).chain(used.iter().copied()).collect();
+    let spare = (*pools == ClusterSpec::default().pools).then_some(SPARE_POOL);
+    let preferred: Vec<IpNet> = pools.iter().copied().chain(spare).collect();
+    let found = choose_subnet(&preferred, length, &avoided);
+    found.or_else(|_| choose_subnet(pools, length, &used)).map_err(|full| Rejected::Exhausted {
         pool: format!("default address pool {}", full.pool),
         detail: format!("no free /{length}: {} in the way", obstacles(state, pools)),
         hint: "remove unused networks (weft network prune), or give a --subnet outside \

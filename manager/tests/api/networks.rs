@@ -101,6 +101,27 @@ async fn subnets_avoid_the_routes_of_nodes() {
 }
 
 #[tokio::test]
+async fn subnets_avoid_the_network_around_the_nodes() {
+    let custom = ClusterSpec { pools: vec!["10.0.0.0/23".parse().unwrap()], ..Default::default() };
+    for (cluster, wide_routes, expected) in [
+        (ClusterSpec::default(), &[][..], "10.1.0.0/24"),
+        (ClusterSpec::default(), &["10.0.0.0/8"], "198.18.0.0/24"),
+        (custom, &["10.0.0.0/8"], "10.0.1.0/24"),
+    ] {
+        let mut node = Node::first_of(cluster).await;
+        node.description.data_path = "10.0.0.2".parse().unwrap();
+        node.description.wide_routes = wide_routes.iter().map(|it| it.parse().unwrap()).collect();
+        let _session = node.session(&node).await.unwrap();
+        let mut client = NetworkServiceClient::new(node.local());
+        let chosen = create(&mut client, named("chosen"), "").await.unwrap();
+        assert_eq!(subnets(&chosen)[0].0, expected);
+        let over = with_subnets("over", &["10.0.0.0/24"]);
+        let (what, _) = refused(create(&mut client, over, "").await, Code::FailedPrecondition);
+        assert!(what.contains("10.0.0.2/32 of the addresses of node n1"), "{what}");
+    }
+}
+
+#[tokio::test]
 async fn a_retry_gets_the_first_answer() {
     let node = Node::first().await;
     let mut client = NetworkServiceClient::new(node.local());

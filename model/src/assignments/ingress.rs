@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::{Item, Key};
@@ -38,9 +39,18 @@ impl State {
                     item.names.clear();
                     item.addresses.retain(|it| supports(own, it) && supports(node, it));
                     item.ports = self.ports_of(task, own.id);
+                    item.other_subnets = self.overlay_subnets(task);
                 }
             }
         }
+    }
+
+    /// Returns the IPv4 subnets of a task's overlays, except those of ingress networks.
+    fn overlay_subnets(&self, task: &Task) -> Vec<IpNet> {
+        let networks = task.networks.iter().filter_map(|usage| self.network(usage.network));
+        let overlays = networks.filter(|network| network.vni.is_some() && !network.spec.ingress);
+        let subnets = overlays.flat_map(|network| &network.subnets).map(|subnet| subnet.cidr);
+        subnets.filter(|cidr| cidr.addr().is_ipv4()).collect()
     }
 
     fn gateways(&self, own: &Node, network: &Network) -> BTreeMap<NodeId, GatewayItem> {

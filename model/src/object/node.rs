@@ -59,6 +59,9 @@ pub struct NodeDescription {
     /// Prefixes of the node's routes and resolvers, which automatically chosen subnets must not
     /// overlap.
     pub used_prefixes: BTreeSet<IpNet>,
+    /// Routes of the node for a whole private range, which do not show what is in use.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub wide_routes: BTreeSet<IpNet>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub volumes: NodeVolumes,
     #[serde(default, skip_serializing_if = "is_default")]

@@ -316,6 +316,7 @@ fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
     NodeDescription {
         volumes: Default::default(),
         plugins: Default::default(),
+        wide_routes: Default::default(),
         no_ipv6: false,
         machine: String::new(),
         labels: Default::default(),

@@ -2,7 +2,7 @@
 //! port, and kernel parameters.
 
 use super::{Facts, by_family, element};
-use crate::dataplane::{Dataplane, Kind, Overlay, Underlay};
+use crate::dataplane::{Dataplane, NetworkKey, Overlay, Underlay};
 use crate::kernel::state::{Family, Field, Integrity, Object, Objects, Set, Setting, Table, put};
 
 /// Neighbour table limits never go below the kernel's own defaults (128, 512, 1024).
@@ -12,9 +12,8 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) {
     put(host, Object::Table(Table::Host, Integrity::Intact));
     put(host, Object::Table(Table::Bridge, Integrity::Intact));
     if let Some(underlay) = &dataplane.underlay {
-        guard(host, underlay);
+        guard(host, underlay, dataplane);
     }
-    forwarding(host, dataplane);
     neighbour_limits(host, dataplane);
     for (there, family) in
         [(facts.iptables_accept4, Family::V4), (facts.iptables_accept6, Family::V6)]
@@ -23,17 +22,15 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) {
             put(host, Object::ForwardAccept(family, Integrity::Intact));
         }
     }
-    if !facts.foreign_forward {
-        // Disabled only if no other firewall filters forwarded packets: Docker and Kubernetes rely
-        // on the value 1.
-        for path in ["net/bridge/bridge-nf-call-iptables", "net/bridge/bridge-nf-call-ip6tables"] {
-            put(host, setting(path, "0"));
-        }
-    }
 }
 
-/// Accepts VXLAN frames from cluster members only, because a VXLAN socket listens on every address.
-fn guard(host: &mut Objects, underlay: &Underlay) {
+/// Accepts the frames of our overlays from cluster members only, because a VXLAN socket listens on every address.
+fn guard(host: &mut Objects, underlay: &Underlay, dataplane: &Dataplane) {
+    for key in dataplane.networks.keys() {
+        if let NetworkKey::Vni(vni) = key {
+            put(host, element(Set::Vnis, vec![Field::Word((vni << 8).to_be_bytes())]));
+        }
+    }
     put(host, element(Set::Vxlan, vec![Field::Port(underlay.port)]));
     put(
         host,
@@ -42,25 +39,6 @@ fn guard(host: &mut Objects, underlay: &Underlay) {
     for member in &underlay.members {
         let set = by_family(*member, Set::Members4, Set::Members6);
         put(host, element(set, vec![(*member).into()]));
-    }
-}
-
-fn forwarding(host: &mut Objects, dataplane: &Dataplane) {
-    if !dataplane.host.ip_forward {
-        return;
-    }
-    let has = |v6: bool| {
-        let routed =
-            |kind: &Kind| matches!(kind, Kind::Overlay(_) | Kind::Bridge(_) | Kind::Ovs(_));
-        let networks = dataplane.networks.values().filter(|network| routed(&network.kind));
-        let mut subnets = networks.flat_map(|network| &network.subnets);
-        subnets.any(|subnet| subnet.gateway.is_ipv6() == v6)
-    };
-    if has(false) {
-        put(host, setting("net/ipv4/ip_forward", "1"));
-    }
-    if has(true) {
-        put(host, setting("net/ipv6/conf/all/forwarding", "1"));
     }
 }
 
@@ -77,8 +55,4 @@ fn neighbour_limits(host: &mut Objects, dataplane: &Dataplane) {
             put(host, Object::Sysctl(path, Setting::AtLeast(default + rows)));
         }
     }
-}
-
-fn setting(path: &str, value: &str) -> Object {
-    Object::Sysctl(path.to_owned(), Setting::Is(value.to_owned()))
 }

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::dataplane::{
-    Dataplane, IngressNetwork, Kind, Network, NetworkKey, OnDemand, Overlay, PointToPointLink,
-    Sandbox, Subnet, Vips,
+    Dataplane, HostPolicy, IngressNetwork, Kind, Network, NetworkKey, OnDemand, Overlay,
+    PointToPointLink, Sandbox, Subnet, Vips,
 };
 use crate::kernel::state::{Element, Field, KernelState, Netns, Object, Objects, Set, put};
 use crate::mtu;
 
 pub mod fast_path;
+mod forwarding;
 mod host;
 mod ingress;
 mod narrow;
@@ -21,6 +22,7 @@ mod policy;
 mod publish;
 mod sandbox;
 mod tunnel;
+mod unrouted;
 pub(crate) mod vip;
 
 pub use crate::kernel::Facts;
@@ -75,6 +77,8 @@ pub(crate) fn outside(dataplane: &Dataplane, facts: Facts) -> Wanted {
     if !dataplane.networks.is_empty() {
         host::compile(&mut host, dataplane, facts);
     }
+    forwarding::compile(&mut host, dataplane, facts);
+    unrouted::compile(&mut host, dataplane, facts);
     for (key, network) in &dataplane.networks {
         network::compile(&mut host, *key, network, dataplane, facts);
         narrow::compile(&mut host, *key, network, dataplane, facts);
@@ -126,6 +130,7 @@ pub(crate) struct SandboxInputs {
     sandbox: Sandbox,
     networks: Vec<Option<(String, Vec<Subnet>, bool, u32, Option<Kind>)>>,
     ingress: Vec<Option<IngressNetwork>>,
+    host: HostPolicy,
     draining: Vec<(IpAddr, IpAddr)>,
     on_demand: Option<OnDemand>,
     point_to_point: Vec<(String, PointToPointLink)>,
@@ -153,6 +158,7 @@ pub(crate) fn sandbox_inputs(
             .keys()
             .map(|on| dataplane.ingress.networks.get(on).cloned())
             .collect(),
+        host: dataplane.host,
         draining: vip::draining(sandbox, dataplane).collect(),
         on_demand: dataplane.on_demand.get(key).cloned(),
         point_to_point: links.collect(),
@@ -212,6 +218,8 @@ pub(crate) fn host_parameters(dataplane: &Dataplane) -> BTreeSet<String> {
     if !dataplane.networks.is_empty() {
         host::compile(&mut host, dataplane, Facts::default());
     }
+    forwarding::compile(&mut host, dataplane, Facts::default());
+    unrouted::compile(&mut host, dataplane, Facts::default());
     for (key, network) in dataplane.networks.iter().filter(|(_, network)| network.has_ipv6()) {
         put_all(
             &mut host,

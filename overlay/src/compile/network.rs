@@ -9,8 +9,10 @@ use std::net::IpAddr;
 
 use weft_wire::Member;
 
-use super::{Facts, element, network_mtu, put_all, tunnel};
-use crate::dataplane::{Bridge, Dataplane, Kind, Network, NetworkKey, Overlay, Ovs, Plain, Remote};
+use super::{Facts, element, network_mtu, put_all, tunnel, unrouted};
+use crate::dataplane::{
+    Bridge, Dataplane, Kind, Network, NetworkKey, Overlay, Ovs, Plain, Remote, Subnet,
+};
 use crate::kernel::state::{
     Family, Fdb, Field, Link, LinkKind, Neighbour, Object, Objects, PortFlags, ProhibitRoute, Rule,
     RuleAction, RuleMatch, Set, Setting, Switch, put,
@@ -50,14 +52,15 @@ pub(super) fn compile(
                 (NetworkKey::Local(_), _) => {}
             }
             put(host, Object::Link(bridge.clone(), link));
-            gateways(host, &bridge, network, facts);
-            add_isolation(host, &bridge, network, facts);
+            let routed = unrouted::routed_part(key, network, dataplane);
+            gateways(host, &bridge, network, routed, facts);
+            add_isolation(host, &bridge, network, routed, facts);
             put_all(host, (!network.internal).then(|| masquerade(&bridge)));
         }
         Kind::Bridge(bridge) if bridge.owned => {
             put(host, Object::Link(bridge.device.clone(), bridge_link(network, mtu)));
-            gateways(host, &bridge.device, network, facts);
-            add_isolation(host, &bridge.device, network, facts);
+            gateways(host, &bridge.device, network, |_| true, facts);
+            add_isolation(host, &bridge.device, network, |_| true, facts);
             let masked = bridge.masquerade && !network.internal;
             put_all(host, masked.then(|| masquerade(&bridge.device)));
             openings(host, bridge);
@@ -71,8 +74,8 @@ pub(super) fn compile(
             let (name, owner) = (ovs.bridge.clone(), Some(network.id.clone()));
             put(host, Object::Switch(Switch { name: name.clone(), network: owner, mac: link.mac }));
             put(host, Object::Link(name, link));
-            gateways(host, &ovs.bridge, network, facts);
-            add_isolation(host, &ovs.bridge, network, facts);
+            gateways(host, &ovs.bridge, network, |_| true, facts);
+            add_isolation(host, &ovs.bridge, network, |_| true, facts);
             put_all(host, (!network.internal).then(|| masquerade(&ovs.bridge)));
         }
         Kind::Ovs(ovs) => {
@@ -120,12 +123,17 @@ pub(super) fn switch(network: &Network) -> Option<&Ovs> {
     }
 }
 
+/// Returns the MAC of a network's bridge. It is the same on every node, so that a container keeps
+/// its neighbour entry when it moves.
+pub(super) fn gateway_mac(network: &Network) -> Mac {
+    names::mac_for(network.subnets.iter().map(|subnet| subnet.gateway))
+}
+
 fn bridge_link(network: &Network, mtu: u32) -> Link {
     Link {
         kind: LinkKind::Bridge,
         alias: names::alias(&network.id),
-        // The same on every node, so that a container keeps its neighbour entry when it moves.
-        mac: Some(names::mac_for(network.subnets.iter().map(|subnet| subnet.gateway))),
+        mac: Some(gateway_mac(network)),
         mtu,
         master: None,
         port: None,
@@ -206,7 +214,14 @@ pub(super) fn enable_ipv6(bridge: &str) -> Object {
     Object::Sysctl(path, Setting::Is("0".to_owned()))
 }
 
-fn gateways(host: &mut Objects, bridge: &str, network: &Network, facts: Facts) {
+/// Adds the gateway addresses; the bridge gets those of the subnets that are `routed`.
+fn gateways(
+    host: &mut Objects,
+    bridge: &str,
+    network: &Network,
+    routed: impl Fn(&Subnet) -> bool,
+    facts: Facts,
+) {
     if network.has_ipv6() && !facts.no_ipv6 {
         put(host, enable_ipv6(bridge));
     }
@@ -219,19 +234,28 @@ fn gateways(host: &mut Objects, bridge: &str, network: &Network, facts: Facts) {
         let net = ipnet::IpNet::new(subnet.gateway, subnet.cidr.prefix_len());
         // The prefix length comes from a network of the same family; otherwise the subnet is
         // invalid.
-        put_all(host, net.ok().map(|net| Object::Address(bridge.to_owned(), net)));
+        put_all(
+            host,
+            net.ok().filter(|_| routed(subnet)).map(|net| Object::Address(bridge.to_owned(), net)),
+        );
     }
 }
 
 /// Isolates networks from each other by routing alone, so that isolation survives a flush of all
 /// firewall rules.
-fn add_isolation(host: &mut Objects, bridge: &str, network: &Network, facts: Facts) {
+fn add_isolation(
+    host: &mut Objects,
+    bridge: &str,
+    network: &Network,
+    routed: impl Fn(&Subnet) -> bool,
+    facts: Facts,
+) {
     put(host, element(Set::Bridges, vec![name(bridge)]));
     put(host, inside(bridge));
     if !network.internal {
         put(host, element(Set::Outward, vec![name(bridge)]));
     }
-    for subnet in &network.subnets {
+    for subnet in network.subnets.iter().filter(|subnet| routed(subnet)) {
         let route = ProhibitRoute { table: ISOLATION_TABLE, net: subnet.cidr.trunc() };
         put(host, Object::ProhibitRoute(route));
     }

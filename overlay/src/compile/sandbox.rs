@@ -7,7 +7,7 @@ use ipnet::IpNet;
 
 use super::{
     Facts, InnerEnd, TUNNEL_USERS, Wanted, by_family, element, ingress, network, network_mtu,
-    parent, policy, tunnel, vip,
+    parent, policy, tunnel, unrouted, vip,
 };
 use crate::dataplane::{Bridge, Dataplane, IpvlanMode, Kind, Network, NetworkKey, Port, Sandbox};
 use crate::kernel::state::{
@@ -65,7 +65,11 @@ pub(super) fn outside(
             None => outer_end(host, &outer, &bridge, network, port, mtu, flags),
         }
         if network::borrowed(network).is_none() {
-            neighbours(host, &bridge, port);
+            neighbours(host, &bridge, port, unrouted::is_unrouted(*on, network, dataplane));
+        } else {
+            let borrower =
+                |ip| element(by_family(ip, Set::Borrowers4, Set::Borrowers6), vec![ip.into()]);
+            port.addresses.iter().for_each(|net| put(host, borrower(net.addr())));
         }
         policy::compile(host, dataplane, *on, &outer, port);
         let end = InnerEnd { sandbox: key.to_owned(), ifname: port.ifname.clone() };
@@ -97,6 +101,7 @@ pub(super) fn inside(key: &str, sandbox: &Sandbox, dataplane: &Dataplane, facts:
             // itself that its packets are too large (RFC 4821).
             put(&mut inside, setting("net/ipv4/tcp_mtu_probing".to_owned(), "1"));
         }
+        unrouted::gateway_neighbours(&mut inside, on, network, port, dataplane);
         default_routes(&mut inside, &mut routed, network, port);
         if let Some(ingress) = dataplane.ingress.networks.get(&on) {
             ingress::return_paths(&mut inside, network, ingress, port);
@@ -242,10 +247,10 @@ fn switch_end(
     put(host, Object::SwitchPort(SwitchPort { name, bridge, sandbox, works: true }));
 }
 
-/// Adds the IPv6 neighbour entries of a bridge. It cannot solicit neighbours for packets that it
-/// forwards: that takes a link-local address (`ndisc_send_ns`), and our bridges have none.
-fn neighbours(host: &mut Objects, bridge: &str, port: &Port) {
-    for net in port.addresses.iter().filter(|net| net.addr().is_ipv6()) {
+/// Adds the neighbour entries that a bridge cannot ask for. For IPv6 that takes a link-local address
+/// (`ndisc_send_ns`), and our bridges have none. An `unrouted` one has no IPv4 address in its subnet.
+fn neighbours(host: &mut Objects, bridge: &str, port: &Port, unrouted: bool) {
+    for net in port.addresses.iter().filter(|net| unrouted || net.addr().is_ipv6()) {
         let (link, address, mac) = (bridge.to_owned(), net.addr(), port.mac);
         put(host, Object::Neighbour(Neighbour { link, address, mac }));
     }

@@ -50,6 +50,11 @@ pub struct HostPolicy {
     /// Whether to enable IP forwarding. Without it containers reach the host and each other, but
     /// nothing outside.
     pub ip_forward: bool,
+    /// Whether a host on which we have enabled forwarding also forwards between its own links.
+    pub forward_all: bool,
+    /// Whether the host has the gateway addresses of overlays, and routes to their subnets. It then
+    /// reaches their members, and loses other machines with addresses in these subnets.
+    pub overlay_routes: bool,
     /// Whether to create nftables tables in the host. Without them there is no masquerading, no
     /// published port except through the proxy, and no filter for VXLAN packets, incoming packets
     /// or packets to the host. Between members of a network without `icc` either nothing passes or
@@ -64,6 +69,12 @@ pub struct HostPolicy {
 
 impl Default for HostPolicy {
     fn default() -> Self {
-        Self { ip_forward: true, nftables: true, respects_firewall: false }
+        Self {
+            ip_forward: true,
+            forward_all: false,
+            overlay_routes: false,
+            nftables: true,
+            respects_firewall: false,
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::{NetworkKey, Protocol};
@@ -20,6 +21,8 @@ pub struct Ingress {
     /// Unused IPv4 address of one of the networks, at which the host itself reaches all ports. The
     /// proxy for loopback clients connects to it.
     pub proxied: Option<IpAddr>,
+    /// IPv4 subnets of the other overlays of the tasks.
+    pub task_subnets: BTreeSet<IpNet>,
 }
 
 /// An overlay whose members talk to the nodes, and not to each other.

@@ -6,6 +6,8 @@ mod reset;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
+use ipnet::IpNet;
+
 use self::abort::Connections;
 pub(crate) use self::{abort::abort, reset::provoke_resets};
 use super::KernelError;
@@ -13,6 +15,7 @@ use super::socket::Socket;
 use super::uapi::*;
 use super::wire::{Message, attribute, family_byte, get_ip, get_u32};
 use crate::dataplane::Protocol;
+use crate::names::OVERLAY_MARK;
 
 /// Length of `struct nfgenmsg`.
 const FIXED: usize = 4;
@@ -170,27 +173,48 @@ pub(crate) fn forget(socket: &mut Socket, departed: &Departed) -> Result<Connect
     if departed.backends.is_empty() && departed.bindings.is_empty() || count(socket)? == Some(0) {
         return Ok(Connections::new());
     }
-    let question = Message::new(kind(IPCTNL_MSG_CT_GET), NLM_F_REQUEST | NLM_F_DUMP, &[0; FIXED]);
-    let found = socket.dump("conntrack", &question, |message, rows| {
+    let found = socket.dump("conntrack", &all_entries(), |message, rows| {
         rows.extend(Entry::parse(message.body).and_then(|it| Some((departed.judge(&it)?, it))));
     })?;
     let having = |reason| found.iter().filter(move |(it, _)| *it == reason).map(|(_, entry)| entry);
-    delete(socket, having(Stale::Departed).map(Entry::deletion).collect())?;
+    change(socket, having(Stale::Departed).map(Entry::deletion).collect())?;
     // A healthy backend may have answered since the dump, and the deletion would reset that
     // connection. So each entry is read again right before it is deleted.
     for entry in having(Stale::Unanswered) {
         if entry.is_still_unanswered(socket) {
-            delete(socket, vec![entry.deletion()])?;
+            change(socket, vec![entry.deletion()])?;
         }
     }
     Ok(having(Stale::Departed).filter(|entry| entry.is_open).filter_map(Entry::tcp_ends).collect())
 }
 
-fn delete(socket: &mut Socket, deletions: Vec<Message>) -> Result<(), KernelError> {
-    let answers = socket.request(deletions);
-    let answers = answers.map_err(|error| KernelError::io("deleting conntrack entries", &error))?;
+/// Gives [`OVERLAY_MARK`] to the connections from these subnets.
+pub(crate) fn mark_overlays(socket: &mut Socket, subnets: &[IpNet]) -> Result<(), KernelError> {
+    if subnets.is_empty() {
+        return Ok(());
+    }
+    let update = |entry: Entry| {
+        let client = end(&entry.original, End::Source)?;
+        let (mut message, (mark, mask)) = (entry.request(IPCTNL_MSG_CT_NEW), OVERLAY_MARK);
+        message.put(CTA_MARK, &mark.to_be_bytes()).put(CTA_MARK_MASK, &mask.to_be_bytes());
+        subnets.iter().any(|subnet| subnet.contains(&client)).then_some(message)
+    };
+    let updates = socket.dump("conntrack", &all_entries(), |message, rows| {
+        rows.extend(Entry::parse(message.body).and_then(update));
+    })?;
+    change(socket, updates)
+}
+
+fn all_entries() -> Message {
+    Message::new(kind(IPCTNL_MSG_CT_GET), NLM_F_REQUEST | NLM_F_DUMP, &[0; FIXED])
+}
+
+/// Sends requests for entries, and ignores those that are gone.
+fn change(socket: &mut Socket, requests: Vec<Message>) -> Result<(), KernelError> {
+    let answers = socket.request(requests);
+    let answers = answers.map_err(|error| KernelError::io("changing conntrack entries", &error))?;
     let failed = answers.into_iter().filter_map(Result::err).find(|errno| *errno != libc::ENOENT);
-    failed.map_or(Ok(()), |errno| Err(KernelError::errno("deleting conntrack entries", errno)))
+    failed.map_or(Ok(()), |errno| Err(KernelError::errno("changing conntrack entries", errno)))
 }
 
 fn kind(message: u16) -> u16 {

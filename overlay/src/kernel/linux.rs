@@ -7,6 +7,7 @@ use std::sync::Arc;
 use weft_wire::Config;
 
 use super::engine::WireEngine;
+use super::forwarding;
 use super::indexes::Indexes;
 use super::netns::NetnsHandle;
 use super::nft::ruleset::Skeletons;
@@ -17,7 +18,7 @@ use super::socket::Socket;
 use super::{Facts, HostLook, Kernel, KernelError, Look, Observation, SandboxLook, route, sysctl};
 use crate::dataplane::NetnsRef;
 use crate::kernel::state::{
-    Family, Integrity, Netns, NftObserver, Object, Objects, Op, Set, Table, put,
+    Family, Integrity, Netns, NftObserver, Object, Objects, Op, Set, Table, put, rule,
 };
 use crate::names::TUNNEL_FILE;
 
@@ -181,6 +182,9 @@ impl LinuxKernel {
         self.host.tables(&[Table::Host, Table::Bridge], &[], &self.skeletons, &mut objects)?;
         sysctl::read(&look.sysctls).into_iter().for_each(|object| put(&mut objects, object));
         seen.facts.underlay_mtu = links.underlay_mtu;
+        seen.facts.forwarding = forwarding::observe(&self.run_dir);
+        seen.facts.bridge_filter_disabled = forwarding::has_disabled_bridge_filter(&self.run_dir);
+        seen.facts.first_foreign_rule = rule::first_foreign(&mut self.host.route)?;
         seen.facts.no_ipv6 = !sysctl::has_ipv6();
         seen.facts.last_group = sysctl::last_group();
         self.look_at_others(&mut objects, &mut seen.facts)?;

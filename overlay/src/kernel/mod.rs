@@ -15,6 +15,7 @@ pub mod checkup;
 pub(crate) mod conntrack;
 pub mod engine;
 pub mod fast_path;
+pub mod forwarding;
 #[doc(hidden)]
 pub mod fuzzing;
 mod indexes;
@@ -126,6 +127,12 @@ pub struct Facts {
     pub no_ipv6: bool,
     /// Highest group ID that a range from 0 may have, if a user namespace limits it.
     pub last_group: Option<i32>,
+    /// Who has enabled forwarding, for IPv4 and IPv6.
+    pub forwarding: [forwarding::Forwarding; 2],
+    /// Whether we have taken bridged frames away from other firewalls since the host has booted.
+    pub bridge_filter_disabled: bool,
+    /// Priority of the first IPv4 routing rule of another program.
+    pub first_foreign_rule: Option<u32>,
     /// Whether iptables has a chain for a rule that accepts our forwarded packets, and may need
     /// one, for IPv4.
     pub iptables_accept4: bool,

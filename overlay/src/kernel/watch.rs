@@ -65,6 +65,7 @@ impl Dirty {
         }
         match nsid {
             None => true,
+            Some(_) if matches!(message.kind, RTM_NEWNETCONF | RTM_DELNETCONF) => false,
             Some(id) => match self.names.get(&id) {
                 Some(key) => {
                     let Changed { in_nftables, otherwise } = &mut self.sandboxes;
@@ -111,6 +112,8 @@ impl Watcher {
                 RTNLGRP_IPV4_IFADDR,
                 RTNLGRP_IPV4_ROUTE,
                 RTNLGRP_IPV4_RULE,
+                // udev resets the `rp_filter` of a new device shortly after we have set it.
+                RTNLGRP_IPV4_NETCONF,
                 RTNLGRP_IPV6_IFADDR,
                 RTNLGRP_IPV6_ROUTE,
                 RTNLGRP_IPV6_RULE,

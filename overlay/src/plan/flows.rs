@@ -5,7 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::Completeness;
 use crate::dataplane::{Dataplane, Protocol, SilentTask};
-use crate::kernel::state::{Element, Field, Flows, Netns, Object, Objects, Op, Set};
+use crate::kernel::state::{Element, Field, Flows, Key, Netns, Object, Objects, Op, Set};
+use crate::names::OVERLAY_TABLE;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Backend {
@@ -34,6 +35,18 @@ pub(super) fn stale_connections(
         known.then(|| Op::remove(netns.clone(), flows))
     });
     stale.collect()
+}
+
+/// Returns the connections of the overlays whose subnets leave the host's main table.
+pub(super) fn unmarked(netns: &Netns, want: &Objects, seen: &Objects) -> Vec<Op> {
+    let moved = seen.values().filter_map(|object| {
+        let Object::Address(_, net) = object else { return None };
+        let route = Key::Route(OVERLAY_TABLE, net.trunc());
+        (want.contains_key(&route) && !seen.contains_key(&route)).then(|| net.trunc())
+    });
+    moved
+        .map(|subnet| Op::remove(netns.clone(), Object::Flows(Flows::Unmarked { subnet })))
+        .collect()
 }
 
 /// Returns the connections with the own addresses of the tasks on unreachable nodes that are not in

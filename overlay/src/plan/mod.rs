@@ -40,6 +40,7 @@ pub fn plan(wanted: &Wanted, observed: KernelState, completeness: Completeness) 
         let want = wanted.state.namespaces.get(netns).unwrap_or(&nothing);
         changes.extend(flows::stale_connections(netns, want, seen, completeness));
         changes.extend(flows::stale_bindings(netns, want, seen, completeness));
+        changes.extend(flows::unmarked(netns, want, seen));
     }
     let mut world = observed;
     forget_tunnel_contents(&mut world, wanted, completeness);

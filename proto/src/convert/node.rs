@@ -163,6 +163,7 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         nano_cpus: description.nano_cpus,
         memory_bytes: description.memory,
         used_prefixes: description.used_prefixes.iter().map(ToString::to_string).collect(),
+        wide_routes: description.wide_routes.iter().map(ToString::to_string).collect(),
         filled_volumes: description.volumes.filled.clone(),
         mounted_volumes: description.volumes.mounted.clone(),
         certificate_expires_at: description.certificate_expires.map(value::timestamp),
@@ -213,6 +214,9 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         used_prefixes: prefixes
             .map(|text| value::prefix("used prefix", text))
             .collect::<Result<_, _>>()?,
+        wide_routes: (wire.wide_routes.iter().take(USED_PREFIXES_MAX))
+            .map(|text| value::prefix("wide route", text))
+            .collect::<Result<_, _>>()?,
         volumes: NodeVolumes {
             filled: volumes(&wire.filled_volumes)?,
             mounted: volumes(&wire.mounted_volumes)?,
@@ -261,6 +265,7 @@ mod tests {
             nano_cpus: 2_000_000_000,
             memory: 1 << 30,
             used_prefixes: ["10.0.0.0/24".parse().unwrap()].into(),
+            wide_routes: ["10.0.0.0/8".parse().unwrap()].into(),
             volumes: NodeVolumes {
                 filled: [("db".into(), 7)].into(),
                 mounted: [("nfs".into(), 9)].into(),

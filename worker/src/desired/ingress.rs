@@ -80,6 +80,7 @@ fn add_task(ingress: &mut Ingress, task: &EndpointItem, here: NodeId) {
     if task.visible == Visibility::Draining {
         ingress.draining.extend(&task.addresses);
     }
+    ingress.task_subnets.extend(&task.other_subnets);
     for spec in &task.ports {
         let port = ingress.ports.entry(spec.key()).or_default();
         port.affinity = spec.affinity;

@@ -193,6 +193,7 @@ mod tests {
             ports: Vec::new(),
             silent: false,
             starting: false,
+            other_subnets: Vec::new(),
         };
         (Key::Endpoint(AttachmentId::from_bytes([host; 32])), Item::Endpoint(item))
     }

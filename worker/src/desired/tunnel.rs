@@ -147,6 +147,7 @@ mod tests {
             visible: Visibility::Shown,
             silent: false,
             starting: false,
+            other_subnets: Vec::new(),
             ports: vec![],
         };
         (On::Endpoint(AttachmentId::from_bytes([number; 32])), Item::Endpoint(item))

@@ -25,6 +25,10 @@ pub struct Defaults {
     pub ip: Option<IpAddr>,
     /// Whether to enable forwarding in the kernel.
     pub ip_forward: bool,
+    /// Whether that includes packets between the host's own links.
+    pub forward_all: bool,
+    /// Whether the host has routes to the subnets of overlays.
+    pub overlay_routes: bool,
     /// Whether to add rules to the host's nftables.
     pub nftables: bool,
     /// Whether busy containers on overlays may use the eBPF fast path.
@@ -53,6 +57,8 @@ impl Default for Defaults {
             icc: true,
             ip: None,
             ip_forward: true,
+            forward_all: false,
+            overlay_routes: false,
             nftables: true,
             fast_path: true,
             preload_vips: false,

@@ -76,8 +76,13 @@ impl<K: HostKernel> Loop<K> {
             desired.unreachable = unreachable;
             desired.tunnel = indexed.tunnel(&seen.end);
             if let Some((_, defaults)) = &seen.own {
-                let Defaults { ip_forward, nftables, respects_firewall, .. } = **defaults;
-                desired.host = HostPolicy { ip_forward, nftables, respects_firewall };
+                desired.host = HostPolicy {
+                    ip_forward: defaults.ip_forward,
+                    forward_all: defaults.forward_all,
+                    overlay_routes: defaults.overlay_routes,
+                    nftables: defaults.nftables,
+                    respects_firewall: defaults.respects_firewall,
+                };
                 desired.fast_path = defaults.fast_path;
                 desired.preload_vips = defaults.preload_vips;
             }

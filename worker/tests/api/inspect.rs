@@ -72,6 +72,7 @@ fn endpoint(network: NetworkId, addresses: &[&str], mac: u8, name: &str) -> Item
         visible: Visibility::Shown,
         silent: false,
         starting: false,
+        other_subnets: Vec::new(),
         ports: vec![],
     })
 }

@@ -9,7 +9,7 @@ use self::verify::{name_conflicts, wait_for_carrier};
 use super::{Inside, LinuxKernel, Sockets};
 use crate::kernel::nft::transaction;
 use crate::kernel::state::{Backend, Flows, Netns, Object, Op, Verb, address};
-use crate::kernel::{KernelError, conntrack, netns, sysctl};
+use crate::kernel::{KernelError, conntrack, forwarding, netns, sysctl};
 
 type Results = Vec<Result<(), KernelError>>;
 
@@ -83,7 +83,13 @@ fn sysctls(kernel: &LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results, 
         _ => Ok(()),
     };
     let handle = match netns {
-        Netns::Host => return Ok(ops.iter().map(write).collect()),
+        Netns::Host => {
+            let record = |op: &&Op| match &op.object {
+                Object::Sysctl(path, to) => forwarding::record(&kernel.run_dir, path, &to.text()),
+                _ => Ok(()),
+            };
+            return Ok(ops.iter().map(|op| record(op).and_then(|()| write(op))).collect());
+        }
         Netns::Tunnel => &kernel.tunnel.as_ref().ok_or(KernelError::NoTunnel)?.netns,
         Netns::Sandbox(key) => &sandbox(kernel, key)?.netns,
     };
@@ -92,8 +98,10 @@ fn sysctls(kernel: &LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results, 
 
 fn flows(kernel: &mut LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results, KernelError> {
     let (mut departed, mut tasks) = (conntrack::Departed::default(), Vec::new());
+    let mut unmarked = Vec::new();
     for op in ops {
         match op.object {
+            Object::Flows(Flows::Unmarked { subnet }) => unmarked.push(subnet),
             Object::Flows(Flows::Balanced { vip, backend, draining }) => {
                 departed.backends.push((vip, backend, draining))
             }
@@ -103,6 +111,7 @@ fn flows(kernel: &mut LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results
         }
     }
     let sockets = sockets(kernel, netns)?;
+    conntrack::mark_overlays(&mut sockets.netfilter, &unmarked)?;
     if !departed.bindings.is_empty() {
         let addresses = address::dump(&mut sockets.route)?;
         departed.own = addresses.into_iter().map(|(_, net)| net.addr()).collect();

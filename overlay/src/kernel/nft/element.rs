@@ -1,5 +1,9 @@
 //! Set and map elements, encoded for netlink.
 
+use std::net::Ipv4Addr;
+
+use ipnet::{Ipv4Net, Ipv4Subnets};
+
 use super::{FIXED, NAME, family, message};
 use crate::kernel::KernelError;
 use crate::kernel::socket::Socket;
@@ -19,7 +23,7 @@ const PER_MESSAGE: usize = 400;
 fn width(kind: Kind) -> usize {
     match kind {
         Kind::Name | Kind::V6 => IFNAMSIZ,
-        Kind::V4 | Kind::Number | Kind::Word => 4,
+        Kind::V4 | Kind::Number | Kind::Word | Kind::Prefix => 4,
         Kind::Mac => 6,
         Kind::Vni => 3,
         Kind::Port => 2,
@@ -45,6 +49,7 @@ fn encode(fields: &[Field]) -> Vec<u8> {
             Field::Number(number) => bytes.extend(number.to_ne_bytes()),
             Field::Word(word) => bytes.extend(word),
             Field::Vni(vni) => bytes.extend(&vni.to_be_bytes()[1..]),
+            Field::Prefix(net) => bytes.extend(net.network().octets()),
         }
         if fields.len() > 1 {
             bytes.resize(bytes.len().next_multiple_of(REGISTER), 0);
@@ -62,7 +67,7 @@ fn decode(kinds: &[Kind], bytes: &[u8]) -> Option<Vec<Field>> {
         let value = rest.get(..width)?;
         fields.push(match kind {
             Kind::Name => Field::Name(get_text(value)),
-            Kind::V4 => Field::V4(<[u8; 4]>::try_from(value).ok()?.into()),
+            Kind::V4 | Kind::Prefix => Field::V4(<[u8; 4]>::try_from(value).ok()?.into()),
             Kind::V6 => Field::V6(<[u8; 16]>::try_from(value).ok()?.into()),
             Kind::Mac => Field::Mac(Mac(value.try_into().ok()?)),
             Kind::Port => Field::Port(u16::from_be_bytes(value.try_into().ok()?)),
@@ -89,16 +94,39 @@ pub(crate) fn dump(
     question.text(NFTA_SET_ELEM_LIST_TABLE, NAME).text(NFTA_SET_ELEM_LIST_SET, set.name());
     let elements = socket.dump("nftables elements", &question, |message, rows| {
         let list = attribute(message.body, FIXED, NFTA_SET_ELEM_LIST_ELEMENTS).unwrap_or(&[]);
-        rows.extend(attributes(list, 0).filter_map(|(_, element)| parse(set, element)));
+        rows.extend(attributes(list, 0).filter_map(|(_, it)| Some((parse(set, it)?, is_end(it)))));
     });
     match elements {
-        Ok(elements) => {
+        Ok(found) => {
+            let elements = match set.key() {
+                [Kind::Prefix] => prefixes(set, &found),
+                _ => found.into_iter().map(|(element, _)| element).collect(),
+            };
             elements.into_iter().for_each(|element| put(objects, Object::Element(element)));
             Ok(())
         }
         Err(KernelError::Refused { errno: libc::ENOENT, .. }) => Ok(()),
         Err(error) => Err(error),
     }
+}
+
+/// Returns whether an element is the first address after an interval.
+fn is_end(element: &[u8]) -> bool {
+    attribute(element, 0, NFTA_SET_ELEM_FLAGS) == Some(&NFT_SET_ELEM_INTERVAL_END.to_be_bytes())
+}
+
+/// Joins the starts and ends of intervals, which are separate elements in the kernel.
+fn prefixes(set: Set, bounds: &[(Element, bool)]) -> Vec<Element> {
+    let of_kind = |end: bool| {
+        let keys = bounds.iter().filter(move |(_, it)| *it == end).map(|(it, _)| &it.key);
+        keys.filter_map(|key| if let [Field::V4(ip)] = key[..] { Some(ip) } else { None })
+    };
+    let nets = of_kind(false).flat_map(|first| {
+        let after = of_kind(true).filter(|after| *after > first).min();
+        let last = after.map_or(Ipv4Addr::BROADCAST, |it| Ipv4Addr::from_bits(it.to_bits() - 1));
+        Ipv4Subnets::new(first, last, 0)
+    });
+    nets.map(|net| Element { set, key: vec![Field::Prefix(net)], value: vec![] }).collect()
 }
 
 fn parse(set: Set, element: &[u8]) -> Option<Element> {
@@ -135,6 +163,20 @@ fn write(list: &mut Message, element: &Element) {
                 value.put(NFTA_DATA_VALUE, &encode(&element.value));
             });
         }
+    });
+    if let [Field::Prefix(net)] = element.key[..] {
+        write_end(list, net);
+    }
+}
+
+/// Writes the end of an interval. One that reaches the last address has none.
+fn write_end(list: &mut Message, net: Ipv4Net) {
+    let Some(after) = net.broadcast().to_bits().checked_add(1) else { return };
+    list.nest(NFTA_LIST_ELEM, |item| {
+        item.put(NFTA_SET_ELEM_FLAGS, &NFT_SET_ELEM_INTERVAL_END.to_be_bytes());
+        item.nest(NFTA_SET_ELEM_KEY, |key| {
+            key.put(NFTA_DATA_VALUE, &after.to_be_bytes());
+        });
     });
 }
 

@@ -2,7 +2,10 @@
 
 use std::{fmt, net::IpAddr};
 
+use ipnet::IpNet;
+
 use super::{Backend, Key, ObjectKind, Verb};
+use crate::names::OVERLAY_MARK;
 
 /// Tracked connections that have become stale. Never observed, and only ever removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +26,9 @@ pub enum Flows {
         host: IpAddr,
         port: u16,
     },
+    /// Connections of an overlay's members from the time when the host had a route to its subnet.
+    /// They are kept, and get the mark that routes their replies.
+    Unmarked { subnet: IpNet },
 }
 
 impl ObjectKind<'_> for &Flows {
@@ -43,6 +49,10 @@ impl ObjectKind<'_> for &Flows {
                     format!("--orig-dst {vip}")
                 };
                 write!(f, "conntrack -D{protocol} {to} --reply-src {backend}")
+            }
+            Flows::Unmarked { subnet } => {
+                let (mark, mask) = OVERLAY_MARK;
+                write!(f, "conntrack -U --orig-src {subnet} --mark {mark:#x}/{mask:#x}")
             }
             Flows::Direct { task } => write!(f, "ss -K -t dst {task}"),
             Flows::Datagrams { host, port } => {

@@ -24,7 +24,7 @@ mod neighbour;
 pub(super) mod nft;
 mod objects;
 pub(super) mod route;
-mod rule;
+pub(super) mod rule;
 mod switch;
 mod sysctl;
 mod table;

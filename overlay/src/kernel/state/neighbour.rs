@@ -12,7 +12,7 @@ use super::{Key, Netns, Object, ObjectKind, Objects, Observer, Verb};
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{Message, attribute, get_ip, get_u16, get_u32};
 use crate::kernel::{KernelError, indexes::Indexes};
-use crate::names::Mac;
+use crate::names::{Mac, PROTOCOL};
 
 /// Length of `struct ndmsg`.
 const FIXED: usize = 12;
@@ -134,16 +134,24 @@ impl<'a> ObjectKind<'a> for &'a Neighbour {
         let mac = verb.either(Some(self.mac), None);
         let mut message = entry(self.address.into(), index, mac, Some(self.address));
         message.header.state = verb.either(NeighbourState::Permanent, message.header.state);
-        Some(verb.request(message, [NewNeighbour, DelNeighbour], NLM_F_REPLACE))
+        let mut request = verb.request(message, [NewNeighbour, DelNeighbour], NLM_F_REPLACE);
+        if *verb != Verb::Remove {
+            request.put(NDA_PROTOCOL, &[PROTOCOL]);
+        }
+        Some(request)
     }
 
     fn observe(observer: &mut Observer<'_>) -> Result<(), KernelError> {
-        if *observer.netns != Netns::Host {
-            return Ok(());
-        }
-        let question = GetNeighbour(entry(AddressFamily::Unspec, 0, None, None));
+        let (family, in_host) = match observer.netns {
+            Netns::Host => (AddressFamily::Unspec, true),
+            Netns::Sandbox(_) => (AddressFamily::Inet, false),
+            Netns::Tunnel => return Ok(()),
+        };
+        let question = GetNeighbour(entry(family, 0, None, None));
         observer.dump("neighbours", &question, RTM_NEWNEIGH, |body, ours| {
-            let row = parse(body, ours).filter(|row| row.state & NUD_PERMANENT != 0)?;
+            // A container may have permanent neighbours of its own.
+            let is_ours = in_host || attribute(body, FIXED, NDA_PROTOCOL) == Some(&[PROTOCOL]);
+            let row = parse(body, ours).filter(|row| is_ours && row.state & NUD_PERMANENT != 0)?;
             let found = Neighbour { link: row.link.to_owned(), address: row.dst?, mac: row.mac? };
             (body.first() != Some(&BRIDGE)).then_some(Object::Neighbour(found))
         })

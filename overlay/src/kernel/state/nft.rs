@@ -6,6 +6,8 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use ipnet::Ipv4Net;
+
 use crate::names::Mac;
 
 /// One of our tables. All are called `weft`.
@@ -53,6 +55,8 @@ pub enum Kind {
     Word,
     /// VXLAN network identifier, 3 bytes in network order, as it is in the packet.
     Vni,
+    /// IPv4 prefix, the whole key of a set of intervals.
+    Prefix,
 }
 
 /// One component of an element.
@@ -72,6 +76,8 @@ pub enum Field {
     Word([u8; 4]),
     /// VXLAN network identifier, 24 bits.
     Vni(u32),
+    /// IPv4 prefix. Those of one set must not overlap.
+    Prefix(Ipv4Net),
 }
 
 impl Field {
@@ -156,6 +162,22 @@ sets! {
     Gateways6 = Host "gateways6" [Name V6] => [];
     /// UDP ports that VXLAN frames arrive on.
     Vxlan = Host "vxlan_ports" [Port] => [];
+    /// Second word of the VXLAN header of each of our overlays.
+    Vnis = Host "vnis" [Word] => [];
+    /// Bridges of overlays to which the host has no IPv4 route.
+    Unrouted = Host "unrouted" [Name] => [];
+    /// Subnets of these, and of the overlays of all tasks with published ports.
+    Overlays = Host "overlays" [Prefix] => [];
+    /// Bridge and gateway address of such an overlay to an address of the host.
+    GatewayHosts = Host "gateway_hosts" [Name V4] => [V4];
+    /// Bridge of such an overlay to its gateway address.
+    GatewaySources = Host "gateway_sources" [Name] => [V4];
+    /// Address families in which the host forwards for containers only.
+    Confined = Host "confined" [Protocol] => [];
+    /// Containers on an administrator's bridge.
+    Borrowers4 = Host "borrowers4" [V4] => [];
+    /// The same, IPv6.
+    Borrowers6 = Host "borrowers6" [V6] => [];
     /// VXLAN endpoints of the cluster members.
     Members4 = Host "members4" [V4] => [];
     /// The same, IPv6.
@@ -338,6 +360,7 @@ impl fmt::Display for Field {
             Field::Number(number) => write!(f, "{number}"),
             Field::Word(bytes) => write!(f, "{:#010x}", u32::from_be_bytes(*bytes)),
             Field::Vni(vni) => write!(f, "{vni:#08x}"),
+            Field::Prefix(net) => write!(f, "{net}"),
         }
     }
 }

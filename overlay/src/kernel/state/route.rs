@@ -12,7 +12,7 @@ use super::{Key, Netns, Object, ObjectKind, Objects, Observer, Verb};
 use crate::kernel::KernelError;
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{Message, attribute, get_ip, get_u32};
-use crate::names::{ENTRY_MARK, MAIN_TABLE, PROTOCOL};
+use crate::names::{ENTRY_MARK, MAIN_TABLE, OVERLAY_TABLE, PROTOCOL};
 
 /// Length of `struct rtmsg`.
 const FIXED: usize = 12;
@@ -64,16 +64,17 @@ impl<'a> ObjectKind<'a> for &'a Route {
     }
 
     fn observe(observer: &mut Observer<'_>) -> Result<(), KernelError> {
-        if *observer.netns == Netns::Host {
-            return Ok(());
-        }
+        let in_host = *observer.netns == Netns::Host;
         observer.dump("routes", &GetRoute(RouteMessage::default()), RTM_NEWROUTE, |body, ours| {
             let (table, net) = destination(body, RTN_UNICAST)?;
             let get = |kind| attribute(body, FIXED, kind);
             let link = ours.name(get_u32(get(RTA_OIF)?, 0)?)?.to_owned();
             let [via, source] = [RTA_GATEWAY, RTA_PREFSRC].map(|kind| get(kind).and_then(get_ip));
             // The router of a virtual machine manages its other tables itself.
-            let planned = table == MAIN_TABLE || table >> 24 == ENTRY_MARK >> 24;
+            let planned = match in_host {
+                true => table == OVERLAY_TABLE,
+                false => table == MAIN_TABLE || table >> 24 == ENTRY_MARK >> 24,
+            };
             planned.then_some(Object::Route(Route { table, net, via, link, source }))
         })
     }

@@ -10,6 +10,7 @@ use rtnetlink::packet_route::{
 
 use super::{Family, Key, Netns, Object, ObjectKind, Objects, Observer, Verb};
 use crate::kernel::KernelError;
+use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{Message, attribute, get_text, get_u32};
 use crate::names::{ENTRY_PRIORITY, PROTOCOL};
@@ -33,8 +34,8 @@ pub struct Rule {
 pub enum RuleMatch {
     /// Packets that arrive on this device.
     Iif(String),
-    /// Packets with all bits of this mark.
-    Mark(u32),
+    /// Packets with this mark under this mask.
+    Mark((u32, u32)),
     /// Packets with this mark and no other bits.
     ExactMark(u32),
     /// All packets.
@@ -67,7 +68,7 @@ impl ObjectKind<'_> for &Rule {
         match &self.on {
             RuleMatch::Iif(iif) => write!(f, " iif {iif}")?,
             RuleMatch::ExactMark(mark) => write!(f, " fwmark {mark:#x}")?,
-            RuleMatch::Mark(mark) => write!(f, " fwmark {mark:#x}/{mark:#x}")?,
+            RuleMatch::Mark((mark, mask)) => write!(f, " fwmark {mark:#x}/{mask:#x}")?,
             RuleMatch::All => {}
         }
         write!(f, " priority {}", self.priority)?;
@@ -99,6 +100,21 @@ impl ObjectKind<'_> for &Rule {
     }
 }
 
+/// Returns the priority of the first IPv4 rule of another program.
+pub(crate) fn first_foreign(socket: &mut Socket) -> Result<Option<u32>, KernelError> {
+    let mut question = RuleMessage::default();
+    question.header.family = AddressFamily::Inet;
+    let priorities =
+        socket.dump("rules", &Message::dump(&GetRule(question)), |message, rows| {
+            let get = |kind| attribute(message.body, FIXED, kind);
+            // The rule of the table `local` has the priority 0, for which there is no attribute.
+            if message.kind == RTM_NEWRULE && get(FRA_PROTOCOL) != Some(&[PROTOCOL]) {
+                rows.extend(get(FRA_PRIORITY).and_then(|value| get_u32(value, 0)));
+            }
+        })?;
+    Ok(priorities.into_iter().min())
+}
+
 fn parse(body: &[u8]) -> Option<Rule> {
     let get = |kind| attribute(body, FIXED, kind);
     if get(FRA_PROTOCOL) != Some(&[PROTOCOL]) {
@@ -120,7 +136,7 @@ fn parse(body: &[u8]) -> Option<Rule> {
     let on = match (get(FRA_IIFNAME), number(FRA_FWMARK)) {
         (Some(iif), _) => RuleMatch::Iif(get_text(iif)),
         (None, Some(mark)) if number(FRA_FWMASK) == Some(u32::MAX) => RuleMatch::ExactMark(mark),
-        (None, Some(mark)) => RuleMatch::Mark(mark),
+        (None, Some(mark)) => RuleMatch::Mark((mark, number(FRA_FWMASK)?)),
         (None, None) => RuleMatch::All,
     };
     Some(Rule { family, priority: number(FRA_PRIORITY)?, on, action })
@@ -141,7 +157,9 @@ fn message(rule: &Rule) -> RuleMessage {
     message.header.action = action;
     message.attributes = match &rule.on {
         RuleMatch::Iif(iif) => vec![RuleAttribute::Iifname(iif.clone())],
-        RuleMatch::Mark(mark) => vec![RuleAttribute::FwMark(*mark), RuleAttribute::FwMask(*mark)],
+        RuleMatch::Mark((mark, mask)) => {
+            vec![RuleAttribute::FwMark(*mark), RuleAttribute::FwMask(*mask)]
+        }
         RuleMatch::ExactMark(mark) => vec![RuleAttribute::FwMark(*mark)],
         RuleMatch::All => Vec::new(),
     };
