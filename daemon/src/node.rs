@@ -17,7 +17,10 @@ use tokio::{
     task::JoinSet,
 };
 use weft_manager::manager::{Manager, ManagerConfig, ManagerSlot};
-use weft_model::{Time, object::NodeDescription};
+use weft_model::{
+    Time,
+    object::{NodeDescription, NodePlugin},
+};
 use weft_proto::{
     tls::{Identity, LiveIdentity},
     v1::LeaveClusterRequest,
@@ -114,6 +117,7 @@ impl Node {
             identity.clone(),
         );
         config.cipher = self.membership.cipher();
+        config.plugins = Some(self.worker.drivers());
         config
     }
 
@@ -182,7 +186,7 @@ impl Node {
             used_prefixes: facts.used_prefixes,
             wide_routes: facts.wide_routes,
             volumes: self.worker.volumes().summary(),
-            plugins: Default::default(),
+            plugins: self.plugins(),
             certificate_expires: identity.map(expires),
             no_ipv6: !facts::has_ipv6(),
             machine: self.machine.clone(),
@@ -192,6 +196,12 @@ impl Node {
             unavailable_ports: self.worker.unavailable_ports(),
             stopped: false,
         })
+    }
+
+    fn plugins(&self) -> std::collections::BTreeSet<NodePlugin> {
+        let available = self.worker.plugins().available().borrow().clone();
+        let plugins = available.into_iter();
+        plugins.map(|(kind, name)| NodePlugin { kind: kind.word().to_owned(), name }).collect()
     }
 
     /// Updates the node's description, and notifies the managers if it has changed.

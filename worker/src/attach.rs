@@ -25,7 +25,7 @@ pub use backend::{AttachmentBackend, Held, LiveBackend};
 pub use leader::{Leader, LeaderRequest};
 pub use manager::AttachmentManager;
 pub use netns::{Identity, NetnsError, RouteOwner};
-pub(crate) use netns::{check_ifname, is_there, way_out};
+pub(crate) use netns::{check_ifname, inspect, is_there, way_out};
 pub use router::Routers;
 pub use sandbox::adopted;
 pub use store::{AttachmentStore, AttachmentStoreError, INTENTS_MAX, Intent, Progress};

@@ -8,6 +8,7 @@ use crate::{
     container::Runtime,
     health::HealthRegistry,
     images::Images,
+    network_drivers::NetworkDrivers,
     plugins::Plugins,
     reconciler::{Assigned, DataplaneReconciler},
     report::ReportQueue,
@@ -27,6 +28,7 @@ pub struct Context {
     pub images: Arc<Images>,
     pub volumes: Volumes,
     pub plugins: Plugins,
+    pub drivers: Arc<NetworkDrivers>,
     /// Receives reports about the tasks.
     pub reports: Arc<ReportQueue>,
     /// Health of the tasks' containers.

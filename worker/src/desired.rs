@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
+    net::{IpAddr, Ipv4Addr},
     path::PathBuf,
     sync::Arc,
 };
@@ -29,6 +29,7 @@ mod services;
 mod silent;
 mod tunnel;
 mod view;
+pub(crate) mod way_out;
 
 pub use services::ServiceTables;
 pub use silent::without_unreachable;
@@ -47,12 +48,21 @@ pub struct LocalSandbox {
     pub ifnames: Vec<String>,
     /// Whether Weft sets its default routes.
     pub default_gateway: bool,
+    /// Address on the bridge for networks whose drivers offer no gateway.
+    pub way_out: Option<Ipv4Addr>,
 }
 
 impl LocalSandbox {
     /// Returns the sandbox of a container.
     pub fn new(netns: PathBuf, dns_port: Option<u16>, attachments: Vec<AttachmentId>) -> Self {
-        Self { netns, dns_port, attachments, ifnames: Vec::new(), default_gateway: true }
+        Self {
+            netns,
+            dns_port,
+            attachments,
+            ifnames: Vec::new(),
+            default_gateway: true,
+            way_out: None,
+        }
     }
 }
 

@@ -6,7 +6,7 @@
 use std::{path::PathBuf, pin::pin, sync::Arc, time::Duration};
 
 use weft_model::{
-    State,
+    Rejected, State,
     error::chain,
     object::{HealthState, Holder},
     secret::SecretData,
@@ -20,6 +20,7 @@ use crate::{
     context::Context,
     desired::key_of,
     health::{self, Health},
+    network_drivers::PluginEndpoint,
     reconciler::SandboxConfig,
     usage,
 };
@@ -131,11 +132,12 @@ impl Driver {
     }
 
     /// Passes the sandbox to the reconciler, and its sockets to the DNS server.
-    fn connect(&self, sandbox: SandboxConfig, dns: Option<DnsSockets>) -> Result<(), String> {
+    fn connect(&self, mut sandbox: SandboxConfig, dns: Option<DnsSockets>) -> Result<(), String> {
         if let Some(dns) = dns {
             let served = self.context.names.add_unknown(&key_of(self.holder), dns.udp, dns.tcp);
             served.map_err(|error| error.to_string())?;
         }
+        sandbox.local.way_out = self.context.drivers.way_out(self.holder);
         self.context.reconciler.put(self.holder, sandbox);
         Ok(())
     }
@@ -151,6 +153,30 @@ impl Driver {
             }
         }
         Err(Abort::Cancelled)
+    }
+
+    /// Gives the sandbox these interfaces of network plugins and no others. `revision` is that of
+    /// the node's own state.
+    pub async fn join_plugins(
+        &self,
+        wanted: &[PluginEndpoint],
+        revision: u64,
+    ) -> Result<(), Rejected> {
+        let (drivers, reconciler) = (&self.context.drivers, &self.context.reconciler);
+        let Some(netns) = reconciler.netns_of(self.holder) else { return Ok(()) };
+        let joined = drivers.sync(self.holder, &netns, wanted).await;
+        let way_out = drivers.way_out(self.holder);
+        reconciler.set_way_out(self.holder, way_out).await;
+        joined?;
+        if way_out.is_none() {
+            return Ok(());
+        }
+        let applied = reconciler.wait_applied(self.holder, revision, NETWORK_DEADLINE).await;
+        applied.map_err(|why| Rejected::Forbidden {
+            what: "failed to connect the container to other networks".to_owned(),
+            why,
+            hint: "weft doctor".to_owned(),
+        })
     }
 
     /// Takes over a running container from an earlier daemon, which has configured its networks.
@@ -227,6 +253,7 @@ impl Driver {
         // Fails if its names were never served.
         let _ = self.context.names.remove(&key_of(self.holder));
         self.context.reconciler.remove_sandbox(self.holder, NETWORK_REMOVAL_DEADLINE).await;
+        self.context.drivers.leave(self.holder).await;
     }
 
     /// Removes the container from the runtime, retrying until that succeeds.

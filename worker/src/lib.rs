@@ -34,6 +34,7 @@ pub mod labels;
 pub mod local;
 pub mod memory;
 pub mod metrics;
+pub mod network_drivers;
 pub mod plugins;
 pub mod reconciler;
 pub mod report;

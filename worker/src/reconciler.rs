@@ -4,7 +4,7 @@
 //! start a new reconciliation. DNS names are published only after the kernel can reach their
 //! addresses.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc, time::Duration};
 
 use tokio::{sync::watch, task::JoinHandle};
 use weft_dns::{Server, files::Overrides};
@@ -91,6 +91,23 @@ impl DataplaneReconciler {
     /// Returns the path of a sandbox's namespace.
     pub fn netns_of(&self, holder: Holder) -> Option<std::path::PathBuf> {
         self.sandboxes.borrow().get(&holder).map(|config| config.local.netns.clone())
+    }
+
+    /// Sets [`LocalSandbox::way_out`], and waits until a change of it was reconciled.
+    pub async fn set_way_out(&self, holder: Holder, address: Option<Ipv4Addr>) {
+        let mut status = self.status();
+        let changed = self.sandboxes.send_if_modified(|all| {
+            let sandbox = all.get_mut(&holder).map(|config| &mut config.local);
+            sandbox.is_some_and(|it| std::mem::replace(&mut it.way_out, address) != address)
+        });
+        // The current round may have started before the change.
+        let rounds = status.borrow_and_update().rounds + 2;
+        while changed && status.borrow_and_update().rounds < rounds {
+            self.resync();
+            if status.changed().await.is_err() {
+                return;
+            }
+        }
     }
 
     /// Removes a sandbox.

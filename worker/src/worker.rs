@@ -26,6 +26,7 @@ use crate::{
     health::HealthRegistry,
     images::{self, Images},
     local::{self, Defaults, Local},
+    network_drivers::NetworkDrivers,
     plugins::Plugins,
     reconciler::{Assigned, DataplaneReconciler, HostKernel, LiveKernel, ReconcileStatus, Source},
     report::ReportQueue,
@@ -202,6 +203,11 @@ impl Worker {
         adopted.extend(attach::adopted(&store, &*backend).await);
         adopted.extend(own.iter().flat_map(|own| own.adopted(&own_leftovers)));
         let of_own = own.as_ref().map(local::Opened::own);
+        let own_state = of_own.as_ref().map(|own| own.state.clone());
+        let drivers = NetworkDrivers::open(state_dir, plugins.clone(), own_state, told.clone());
+        for (holder, sandbox) in &mut adopted {
+            sandbox.local.way_out = drivers.way_out(*holder);
+        }
         let resolver = (Arc::clone(&names), host.watch());
         let reconciler =
             DataplaneReconciler::start(kernel, told.clone(), of_own, keys.end(), resolver, adopted);
@@ -215,6 +221,7 @@ impl Worker {
             images: Arc::new(images),
             volumes: Volumes::new(state_dir),
             plugins,
+            drivers,
             reports,
             health,
             assigned: told.clone(),
@@ -224,7 +231,9 @@ impl Worker {
         let mut running = JoinSet::new();
         let host = Arc::clone(&context.host);
         running.spawn(async move { host.follow().await });
+        running.spawn(Arc::clone(&context.drivers).run());
         if let Some(local) = &local {
+            running.spawn(Arc::clone(local).follow_plugins());
             running.spawn(Arc::clone(local).run(own_leftovers));
             running.spawn(Arc::clone(local).apply_pending());
         }
@@ -288,6 +297,11 @@ impl Worker {
 
     pub fn plugins(&self) -> Plugins {
         self.context.plugins.clone()
+    }
+
+    /// Returns the calls to network and address management drivers.
+    pub fn drivers(&self) -> Arc<NetworkDrivers> {
+        Arc::clone(&self.context.drivers)
     }
 
     pub fn volumes(&self) -> &Volumes {

@@ -19,7 +19,7 @@ use weft_proto::{
     convert::status::LOCKED,
     tls::{Identity, LiveIdentity},
 };
-use weft_worker::{Config, Worker, facts, worker::Membership};
+use weft_worker::{Config, Worker, facts, network_drivers, worker::Membership};
 
 use super::{Joined, Node, chain};
 use crate::{
@@ -71,6 +71,12 @@ impl Node {
             encrypting: Mutex::new(()),
             stopping: AtomicBool::new(false),
             locked: AtomicBool::new(false),
+        });
+        // The leader needs the plugins of all networks of the cluster.
+        let slot = Arc::downgrade(&node.slot);
+        node.worker.plugins().add_users(move || {
+            let manager = slot.upgrade().and_then(|slot| slot.load_full());
+            manager.map(|it| network_drivers::users_in(&it.view())).unwrap_or_default()
         });
         match found {
             Some(StoredMember::Open(member, identity)) => node.resume(member, identity).await?,
@@ -160,13 +166,15 @@ impl Node {
 }
 
 /// Reports changed routes and resolvers to the leader, which must not choose overlapping subnets.
-/// Volumes, and ports that cannot be published, are reported at once: a service may wait for them.
+/// Volumes, plugins, and ports that cannot be published are reported at once: a service may wait
+/// for them.
 async fn refresh_facts(node: std::sync::Weak<Node>, joined: Arc<Joined>) {
     loop {
         let Some(node) = node.upgrade() else { return };
         let began = Instant::now();
         let mut status = node.worker.dataplane_status();
         let ports = status.borrow().unavailable_ports.clone();
+        let mut plugins = node.worker.plugins().available();
         node.refresh_description(&joined).await;
         let volumes = node.worker.volumes().clone();
         let reported = joined.description.borrow().volumes.clone();
@@ -174,6 +182,7 @@ async fn refresh_facts(node: std::sync::Weak<Node>, joined: Arc<Joined>) {
         let changed = async { status.wait_for(|it| it.unavailable_ports != ports).await.is_ok() };
         tokio::select! {
             true = changed => {}
+            Ok(()) = plugins.changed() => {}
             () = volumes.summary_changed(&reported) => {}
             () = tokio::time::sleep(FACTS_EVERY.max(began.elapsed() * FACTS_SHARE)) => {}
         }

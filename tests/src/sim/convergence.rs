@@ -235,6 +235,7 @@ fn differences(host: &Host, state: &State) -> Vec<String> {
             attachments: vec![intent.id],
             ifnames: vec![intent.ifname],
             default_gateway: intent.way_out == RouteOwner::Ours,
+            way_out: None,
         };
         (Holder::External(intent.id), local)
     });

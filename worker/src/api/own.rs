@@ -104,6 +104,7 @@ pub(super) fn status(error: CallError) -> Status {
         CallError::Managers(status) => {
             hinted(status.code(), status.message(), hint_of(&status).as_deref())
         }
+        CallError::GlobalDriver(name) => weft_proto::convert::network::global_driver(&name),
         error @ CallError::Facts(_) => Status::internal(error.to_string()),
     }
 }

@@ -8,7 +8,7 @@ use std::{
 
 use rand::RngExt as _;
 use tokio::{sync::watch, time::timeout};
-use weft_model::AttachmentId;
+use weft_model::{AttachmentId, assignments::Segment};
 use weft_overlay::kernel::router::UPLINK;
 use weft_proto::{tls::LiveIdentity, v1::AttachForeignRequest};
 
@@ -49,6 +49,18 @@ impl Drop for Call<'_> {
     fn drop(&mut self) {
         self.manager.calls().remove(&self.id);
     }
+}
+
+/// Returns whether the managers have marked an attachment as ready.
+fn is_ready(indexed: &AssignmentIndex<'_>, id: AttachmentId) -> Result<bool, AttachError> {
+    if let Some((_, network)) = indexed.member(id)
+        && let Some(Segment::Plugin(driver)) = &network.segment
+    {
+        let why = "only tasks and containers can join the network of a plugin";
+        let message = format!("network {} has the driver {}: {why}", network.name, driver.name);
+        return Err(AttachError::Managers(tonic::Status::failed_precondition(message)));
+    }
+    Ok(indexed.externals.get(&id).is_some_and(|external| external.ready))
 }
 
 impl AttachmentManager {
@@ -236,11 +248,7 @@ impl AttachmentManager {
                     return Err(AttachError::Going { name: id.short() });
                 }
                 let now = assigned.borrow_and_update().1.clone();
-                if AssignmentIndex::new(&now)
-                    .externals
-                    .get(&id)
-                    .is_some_and(|external| external.ready)
-                {
+                if is_ready(&AssignmentIndex::new(&now), id)? {
                     return Ok(());
                 }
                 tokio::select! {

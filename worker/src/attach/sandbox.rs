@@ -47,6 +47,7 @@ fn config(first: &Intent, all: &[&Intent], dns_port: Option<u16>) -> SandboxConf
         attachments: all.iter().map(|intent| intent.id).collect(),
         ifnames: all.iter().map(|intent| intent.ifname.clone()).collect(),
         default_gateway: first.way_out == RouteOwner::Ours,
+        way_out: None,
     };
     SandboxConfig { local, dns: Overrides::default() }
 }

@@ -19,7 +19,7 @@ use weft_overlay::{Dataplane, Mac, NetnsRef, NetworkKey, Port, Sandbox};
 use super::{
     AssignmentIndex, LocalSandbox, LocalSandboxes, ServiceTables, key_of, key_without_vni,
     local::{network_has_names, prefixed, stack_of},
-    network_key, with_prefixes,
+    network_key, way_out, with_prefixes,
 };
 use crate::resolv_conf::Resolving;
 
@@ -65,6 +65,7 @@ impl<'a> NetworkView<'a> {
             }
         }
         self.add_own(&mut plane);
+        way_out::add_network(&mut plane);
         plane
     }
 
@@ -119,11 +120,14 @@ impl<'a> NetworkView<'a> {
     }
 
     /// Returns where published ports reach a container: its first bridge network with external
-    /// access, or else its first such overlay.
+    /// access, or else its first such overlay, or its way out beside the network of a plugin.
     pub fn publish_target(&self, container: &Container) -> Option<(NetworkKey, Vec<IpAddr>)> {
         let members = container.endpoints.iter().filter_map(|it| self.member(it.attachment));
         let reachable = members.filter(|member| member.is_routed && !member.internal);
-        let first = reachable.min_by_key(|member| matches!(member.key, NetworkKey::Vni(_)))?;
+        let Some(first) = reachable.min_by_key(|it| matches!(it.key, NetworkKey::Vni(_))) else {
+            let address = self.sandboxes.get(&Holder::Container(container.id))?.way_out?;
+            return Some((way_out::key(), vec![address.into()]));
+        };
         Some((first.key, first.addresses.to_vec()))
     }
 
@@ -140,6 +144,10 @@ impl<'a> NetworkView<'a> {
         let interfaces = self.interfaces(holder, local);
         let vips = services.vips(interfaces.iter().map(|(member, ..)| member.network));
         let mut attachments = BTreeMap::new();
+        let is_routed = interfaces.iter().any(|(member, ..)| member.is_routed && !member.internal);
+        if let Some(address) = local.way_out.filter(|_| !is_routed) {
+            attachments.insert(way_out::key(), way_out::port(address));
+        }
         for (member, ifname, rank) in interfaces {
             let default_gateway = local.default_gateway && !member.internal;
             let port =

@@ -300,7 +300,8 @@ impl Local {
         }
         let asked: &mut [_] = if is_repeated { &mut [] } else { std::slice::from_mut(&mut wire) };
         let leased = self.lease(&name, asked).await?;
-        let attachments = leased.attachments();
+        let granted = self.request_addresses(asked, &leased).await?;
+        let (attachments, addresses) = (leased.attachments(), granted.clone());
         let (tell, told) = oneshot::channel();
         let done = self.engine.propose(request, move |state| {
             let container = known(state, id)?;
@@ -308,7 +309,7 @@ impl Local {
             let held = attachments.get(&spec.network).copied();
             let attachment = held.unwrap_or_else(|| AttachmentId::from_bytes(rand::random()));
             let ifname = choose::ifname(state, container);
-            let endpoint = choose::endpoint(state, &spec, attachment, ifname)?;
+            let endpoint = choose::endpoint(state, &spec, &addresses, attachment, ifname)?;
             // Fails if the caller was cancelled.
             let _ = tell.send(spec.network);
             Ok(vec![Command::Connect { container: id, spec, endpoint }])
@@ -317,6 +318,7 @@ impl Local {
             Ok(done) => done,
             Err(error) => {
                 self.release_leases(&leased).await;
+                self.return_rejected(&granted, &error).await;
                 return Err(error.into());
             }
         };

@@ -15,17 +15,18 @@ use weft_model::{
 };
 use weft_overlay::mac_for;
 
-use super::Defaults;
+use super::{Defaults, plugins::Granted};
 use crate::desired::local;
 
 /// Chooses the endpoints of a new container. `names` returns the ID of each attachment.
 pub(super) fn endpoints(
     state: &State,
     spec: &RunSpec,
+    granted: &Granted,
     names: impl Fn(NetworkId) -> AttachmentId,
 ) -> Result<Vec<NewEndpoint>, Rejected> {
     let each = |(index, asked): (usize, &EndpointSpec)| {
-        endpoint(state, asked, names(asked.network), format!("eth{index}"))
+        endpoint(state, asked, granted, names(asked.network), format!("eth{index}"))
     };
     spec.endpoints.iter().enumerate().map(each).collect()
 }
@@ -34,9 +35,13 @@ pub(super) fn endpoints(
 pub(super) fn endpoint(
     state: &State,
     asked: &EndpointSpec,
+    granted: &Granted,
     attachment: AttachmentId,
     ifname: String,
 ) -> Result<NewEndpoint, Rejected> {
+    if let Some((addresses, mac)) = granted.get(&asked.network).cloned() {
+        return Ok(NewEndpoint { attachment, mac: asked.mac.unwrap_or(mac), addresses, ifname });
+    }
     let addresses = match asked.scope {
         Scope::Local => state.choose_addresses_beside(asked.network, &asked.addresses)?,
         // The managers choose them.

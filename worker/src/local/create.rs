@@ -54,7 +54,8 @@ impl Local {
         }
         let asked: &mut [_] = if is_repeated { &mut [] } else { &mut wire.networks };
         let leased = self.lease(&wire.name.clone(), asked).await?;
-        let attachments = leased.attachments();
+        let granted = self.request_addresses(asked, &leased).await?;
+        let (attachments, addresses) = (leased.attachments(), granted.clone());
         let merged = prepared.as_ref().map(|now| (now.spec.clone(), now.exposed.clone()));
         let made = self.engine.propose(request, move |state| {
             let mut spec = read(&wire, state)?;
@@ -68,13 +69,14 @@ impl Local {
                 let held = attachments.get(&network).copied();
                 held.unwrap_or_else(|| AttachmentId::from_bytes(rand::random()))
             };
-            let endpoints = choose::endpoints(state, &spec, name)?;
+            let endpoints = choose::endpoints(state, &spec, &addresses, name)?;
             Ok(vec![Command::CreateContainer { id, spec: Arc::new(spec), endpoints }])
         });
         let Done { applied, state } = match made.await {
             Ok(done) => done,
             Err(error) => {
                 self.release_leases(&leased).await;
+                self.return_rejected(&granted, &error).await;
                 return Err(error.into());
             }
         };

@@ -26,6 +26,9 @@ pub enum CallError {
     /// The managers rejected the request or are unreachable.
     #[error("{}", .0.message())]
     Managers(Status),
+    /// The driver of a new network has scope global, so only the managers can create it.
+    #[error("driver {0} has scope global")]
+    GlobalDriver(String),
     /// The host's network configuration cannot be read.
     #[error(transparent)]
     Facts(#[from] crate::facts::FactError),

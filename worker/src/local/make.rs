@@ -135,7 +135,10 @@ fn replace_symlink(link: &std::path::Path, target: &std::path::Path) -> io::Resu
 /// serves the host's loopback address and connections that change the address family.
 pub(super) fn host_ports(local: &Local, container: &Container) -> Vec<HostPort> {
     let target = local.view(|view| view.networks.publish_target(container));
-    let Some((_, targets)) = target else { return Vec::new() };
+    let way_out = || local.way_out(container.id).map(|address| vec![address]);
+    let Some(targets) = target.map(|(_, targets)| targets).or_else(way_out) else {
+        return Vec::new();
+    };
     let port = |binding: &PortBinding| {
         let same = targets.iter().find(|t| t.is_ipv4() == binding.host_ip.is_ipv4());
         let target = same.or_else(|| targets.first())?;
@@ -218,7 +221,7 @@ impl Local {
 
     /// Releases the addresses on networks of the cluster and of plugins.
     pub(super) async fn release_addresses(&self, container: &Container) {
-        self.leave_plugins(container.id).await;
+        self.context.drivers.leave(Holder::Container(container.id)).await;
         for endpoint in
             container.endpoints.iter().filter(|endpoint| endpoint.is_on_cluster_network())
         {

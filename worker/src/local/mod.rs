@@ -58,6 +58,7 @@ use crate::{
     attach::AttachmentBackend,
     container::{Found, Phase},
     context::Context,
+    network_drivers::PerPlugin,
     reconciler::{Own, SandboxConfig},
 };
 
@@ -99,8 +100,8 @@ pub struct Local {
     names: name::Names,
     /// Held while a spec is changed in both the state and the runtime.
     changing: tokio::sync::Mutex<()>,
-    /// Held while the endpoints of network plugins change.
-    plugin_lock: tokio::sync::Mutex<()>,
+    /// Held while resources are returned to a plugin.
+    releasing: PerPlugin<()>,
     /// Daemon settings that are not in effect.
     pending: watch::Sender<Vec<Pending>>,
     /// Notifies when a file in the /etc of a container was written.
@@ -192,7 +193,7 @@ impl Opened {
             leases: leases::Leases::default(),
             names: name::Names::default(),
             changing: tokio::sync::Mutex::default(),
-            plugin_lock: tokio::sync::Mutex::default(),
+            releasing: PerPlugin::default(),
             pending: watch::Sender::new(self.pending),
             etc_written: watch::Sender::default(),
         })

@@ -1,21 +1,24 @@
 //! Networks that users create on this node.
 
-use std::{net::IpAddr, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use ipnet::IpNet;
 use sha2::{Digest as _, Sha256};
-use weft_ipam::default_pools;
+use weft_ipam::{default_pools, is_default_route};
 use weft_model::{
     Command, NetworkId, Rejected, State, Subnet,
     command::Named,
+    object::Allocation,
     spec::{Driver, NetworkSpec},
     state::SubnetConstraints,
 };
+use weft_proto::allocator::Allocator as _;
 
-use super::{Defaults, Local, ProposeError, devices, error::CallError, plugins};
+use super::{Defaults, Local, ProposeError, devices, error::CallError};
 use crate::{
     desired::AssignmentIndex,
     facts::{self, FactError, Used},
+    network_drivers::PluginNetwork,
 };
 
 /// File with the machine ID, from which unique local IPv6 prefixes are derived.
@@ -83,33 +86,68 @@ impl Local {
                 return Err(Rejected::Exists { kind, name, id: other.short() }.into());
             }
             devices::check_new(&spec)?;
-            plugins::check_new(&spec).await?;
+            if let Some(name) = &spec.plugin
+                && self.context.drivers.is_global(name).await.map_err(Rejected::from)?
+            {
+                return Err(CallError::GlobalDriver(name.clone()));
+            }
             if spec.wants_ipv6() && !facts::has_ipv6() {
                 return Err(spec.refuse_ipv6("the kernel of this host has none").into());
             }
         }
         let used = self.used(&spec)?;
         let (id, defaults) = (NetworkId::from_bytes(rand::random()), self.defaults.clone());
+        let allocated = if repeated { None } else { self.allocate(id, &spec, &used).await? };
+        let releases = allocated.as_ref().map(|(_, it)| it.releases(id)).unwrap_or_default();
         let made = self.engine.propose(request, move |state| {
             // Checked before the subnets: a duplicate name is the clearer error.
-            let same = |other: &str| other.eq_ignore_ascii_case(&spec.name);
-            if let Some(other) = state.networks().find(|other| same(&other.spec.name)) {
-                let (kind, name) = ("network".to_owned(), spec.name.clone());
-                return Err(Rejected::Exists { kind, name, id: other.id.short() });
+            state.refuse_taken(id, &spec)?;
+            if let Some((subnets, allocation)) = allocated {
+                let (vni, allocation) = (None, Arc::new(allocation));
+                return Ok(vec![Command::CreatePluginNetwork {
+                    id,
+                    spec,
+                    vni,
+                    subnets,
+                    allocation,
+                }]);
             }
             let subnets = choose(state, &spec, &defaults, &used)?;
-            Ok(vec![Command::CreateNetwork { id, spec: spec.clone(), vni: None, subnets }])
+            Ok(vec![Command::CreateNetwork { id, spec, vni: None, subnets }])
         });
-        let made = made.await?;
+        let made = made.await;
+        if matches!(made, Err(ProposeError::Rejected(_))) {
+            self.context.drivers.undo(&releases).await;
+        }
+        let made = made?;
         let id = made.applied.id.parse().unwrap_or(id);
-        if let Some(network) = made.state.network(id).filter(|_| !repeated)
-            && let Err(error) = plugins::create_network(network).await
+        let new = made.state.network(id).filter(|_| !repeated);
+        if let Some(network) = new.and_then(|it| PluginNetwork::of(it))
+            && let Err(error) = self.context.drivers.create_local(&network).await
         {
             self.engine.propose(None, move |_| Ok(vec![Command::RemoveNetwork { id }])).await?;
-            return Err(error.into());
+            return Err(Rejected::from(error).into());
         }
         self.wait_reconciled(made.state.revision()).await;
         Ok(id)
+    }
+
+    /// Requests the subnets of a new network, if it has an address management driver.
+    async fn allocate(
+        &self,
+        id: NetworkId,
+        spec: &NetworkSpec,
+        used: &UsedPrefixes,
+    ) -> Result<Option<(Vec<Subnet>, Allocation)>, CallError> {
+        let Some(plugin) = &spec.ipam_driver else { return Ok(None) };
+        // A removed network may have had the same pool.
+        self.release_to(plugin).await?;
+        let state = self.state();
+        state.refuse_taken(id, spec)?;
+        let subnets = choose(&state, spec, &self.defaults, used)?;
+        let mut taken = self.prefixes();
+        taken.extend(used.by.iter().map(|(prefix, _)| *prefix).filter(|it| !is_default_route(*it)));
+        Ok(Some(self.context.drivers.allocate(id, spec, subnets, &taken).await?))
     }
 
     /// Returns the cluster's network of this name, as far as the node can find out.
@@ -180,14 +218,22 @@ impl Local {
         request: Option<Named>,
         text: String,
     ) -> Result<String, CallError> {
-        let before = self.state();
+        let network = self.state().network_named(&text).ok().cloned();
+        let of_plugin = network.as_deref().and_then(PluginNetwork::of);
+        if let Some(network) = &of_plugin {
+            self.context.drivers.record_local(network);
+        }
         let removed = self.engine.propose(request, move |state| {
             let id = state.network_named(&text)?.id;
             Ok(vec![Command::RemoveNetwork { id }])
         });
         let removed = removed.await?;
-        if let Some(network) = removed.applied.id.parse().ok().and_then(|id| before.network(id)) {
-            plugins::delete_network(network).await;
+        if let Some(network) = &of_plugin {
+            self.context.drivers.remove_local(network).await;
+        }
+        if let Some(plugin) = network.and_then(|network| network.spec.ipam_driver.clone()) {
+            // A failed release is repeated in the background.
+            let _ = self.release_to(&plugin).await;
         }
         self.wait_reconciled(removed.state.revision()).await;
         Ok(removed.applied.id)

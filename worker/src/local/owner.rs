@@ -188,7 +188,6 @@ impl LocalOwner {
     /// Releases everything that a complete or partial run holds.
     async fn release(&self) {
         self.driver.disconnect().await;
-        self.local.leave_plugins(self.id).await;
         if self.made {
             self.driver.release().await;
         }

@@ -1,61 +1,173 @@
-//! Networks whose driver is a Docker network plugin. Weft assigns addresses and serves names; the
-//! plugin provides the interfaces, which the reconciler leaves alone.
+//! The plugins of this node's own networks and containers: endpoints at network drivers, and
+//! addresses from address management drivers.
 
-mod endpoints;
-mod transport;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+    time::Duration,
+};
 
-use serde_json::{Value, json};
-use weft_model::{Network, Rejected, Subnet, spec::NetworkSpec};
+use tokio::task::JoinSet;
+use weft_model::{Command, ContainerId, NetworkId, Rejected, State, object::Holder};
+use weft_proto::{allocator::Allocator as _, v1};
 
-use transport::Plugin;
+use super::{CallError, Local, ProposeError, leases::Leased};
+use crate::{desired::AssignmentIndex, network_drivers::PluginEndpoint};
 
-/// Checks that the plugin of a new network runs and is a network driver.
-pub(super) async fn check_new(spec: &NetworkSpec) -> Result<(), Rejected> {
-    let Some(plugin) = spec.plugin.as_deref().map(Plugin) else { return Ok(()) };
-    let manifest = plugin.post("Plugin.Activate", &Value::Null).await?;
-    if !manifest["Implements"].as_array().is_some_and(|all| all.contains(&json!("NetworkDriver"))) {
-        return Err(plugin.error("it is not a network driver"));
+/// Delay before a failed release is repeated.
+const RETRY: Duration = Duration::from_secs(2);
+
+/// The addresses that plugins have granted to a new member, and its MAC address, by network.
+pub(super) type Granted = BTreeMap<NetworkId, (Vec<IpAddr>, [u8; 6])>;
+
+impl Local {
+    /// Joins and leaves networks of plugins until a running container is on those of its state.
+    pub(super) async fn sync_plugins(&self, id: ContainerId) -> Result<(), Rejected> {
+        let wanted = self.plugin_endpoints(id);
+        self.driver(id).join_plugins(&wanted, self.state().revision()).await
     }
-    if plugin.call("GetCapabilities", &Value::Null).await?["Scope"] != "local" {
-        return Err(plugin.error("only drivers of scope local are supported"));
+
+    fn plugin_endpoints(&self, id: ContainerId) -> Vec<PluginEndpoint> {
+        let (state, assigned) = (self.state(), Arc::clone(&self.context.assigned.borrow().1));
+        let Some(container) = state.container(id) else { return Vec::new() };
+        let cluster = AssignmentIndex::new(&assigned);
+        let endpoints = container.endpoints.iter().filter_map(|it| {
+            PluginEndpoint::of_node(&state, it.attachment, &it.ifname)
+                .or_else(|| PluginEndpoint::of_cluster(&cluster, it.attachment, &it.ifname))
+        });
+        let mut endpoints: Vec<_> = endpoints.collect();
+        let is_published = self.view(|view| view.networks.publish_target(container).is_some());
+        if let Some(first) = endpoints.first_mut().filter(|_| !is_published) {
+            first.ports.clone_from(&container.ports);
+        }
+        endpoints
     }
-    Ok(())
+
+    /// Returns the address of a container on the bridge for networks without a gateway.
+    pub(super) fn way_out(&self, id: ContainerId) -> Option<IpAddr> {
+        self.context.drivers.way_out(Holder::Container(id)).map(IpAddr::from)
+    }
+
+    /// Requests addresses on those of `wanted` that have an address management driver. After a
+    /// failure, `leased` is released too.
+    pub(super) async fn request_addresses(
+        &self,
+        wanted: &[v1::EndpointSpec],
+        leased: &Leased<'_>,
+    ) -> Result<Granted, CallError> {
+        let mut granted = Granted::new();
+        for wire in wanted {
+            let Ok(network) = self.state().network_named(&wire.network).cloned() else { continue };
+            let Some(plugin) = &network.spec.ipam_driver else { continue };
+            if granted.contains_key(&network.id) {
+                continue;
+            }
+            // The change that follows reports invalid addresses.
+            let given: Vec<_> = wire.addresses.iter().filter_map(|it| it.parse().ok()).collect();
+            let mac = mac_of(&wire.mac_address).unwrap_or_else(random_mac);
+            let request = async {
+                // A removed container may have had the address.
+                self.release_to(plugin).await?;
+                let state = self.state();
+                let addresses = self.context.drivers.addresses(&state, &network, &given, Some(mac));
+                addresses.await.map_err(CallError::from)
+            };
+            match request.await {
+                Ok(addresses) => granted.insert(network.id, (addresses, mac)),
+                Err(error) => {
+                    self.return_addresses(&granted).await;
+                    self.release_leases(leased).await;
+                    return Err(error);
+                }
+            };
+        }
+        Ok(granted)
+    }
+
+    /// Releases the addresses of a change that was rejected.
+    pub(super) async fn return_rejected(&self, granted: &Granted, error: &ProposeError) {
+        if matches!(error, ProposeError::Rejected(_)) {
+            self.return_addresses(granted).await;
+        }
+    }
+
+    async fn return_addresses(&self, granted: &Granted) {
+        let state = self.state();
+        for (network, (addresses, _)) in granted {
+            let mut unused = addresses.clone();
+            unused.retain(|address| !state.is_taken(*network, address));
+            self.context.drivers.undo(&state.releases_of(*network, &unused)).await;
+        }
+    }
+
+    /// Returns all unused resources to a plugin.
+    pub(super) async fn release_to(&self, plugin: &str) -> Result<(), CallError> {
+        let turn = self.releasing.of(plugin);
+        let _turn = turn.lock().await;
+        loop {
+            let next = self.state().releases().find(|it| it.plugin == plugin).cloned();
+            let Some(release) = next else { return Ok(()) };
+            self.context.drivers.release(&release).await?;
+            self.engine.command(Command::Released { release }).await?;
+        }
+    }
+
+    /// Replays the networks at their address management drivers, and then returns resources to them
+    /// as they fall out of use.
+    pub async fn follow_plugins(self: Arc<Self>) {
+        let (mut changes, mut replays) = (self.engine.watch(), JoinSet::new());
+        let first = self.state();
+        for network in first.networks() {
+            let (local, state, network) =
+                (Arc::clone(&self), Arc::clone(&first), Arc::clone(network));
+            replays.spawn(async move {
+                if let Err(error) = local.context.drivers.replay(&state, &network).await {
+                    tracing::warn!(%error, "failed to replay a network at its plugin");
+                }
+            });
+        }
+        drop(first);
+        let (mut jobs, mut busy) = (JoinSet::new(), BTreeSet::new());
+        loop {
+            let plugins = owed(&changes.borrow_and_update());
+            for plugin in plugins {
+                if busy.insert(plugin.clone()) {
+                    jobs.spawn(Arc::clone(&self).release_or_pause(plugin));
+                }
+            }
+            tokio::select! {
+                Ok(()) = changes.changed() => {}
+                Some(Ok(plugin)) = jobs.join_next() => {
+                    busy.remove(&plugin);
+                }
+                else => return,
+            }
+        }
+    }
+
+    async fn release_or_pause(self: Arc<Self>, plugin: String) -> String {
+        if let Err(error) = self.release_to(&plugin).await {
+            tracing::debug!(%error, "failed to release an address or pool, trying again later");
+            tokio::time::sleep(RETRY).await;
+        }
+        plugin
+    }
 }
 
-pub(super) async fn create_network(network: &Network) -> Result<(), Rejected> {
-    let Some(plugin) = network.spec.plugin.as_deref().map(Plugin) else { return Ok(()) };
-    let pools = |v6: bool| -> Vec<Value> {
-        network.subnets.iter().filter(|subnet| subnet.gateway.is_ipv6() == v6).map(pool).collect()
-    };
-    let mut options = json!({
-        "com.docker.network.generic": network.spec.options,
-        "com.docker.network.enable_ipv6": network.spec.wants_ipv6(),
-    });
-    if network.spec.internal {
-        options["com.docker.network.internal"] = json!(true);
-    }
-    let request = json!({
-        "NetworkID": network.id.to_string(),
-        "Options": options,
-        "IPv4Data": pools(false),
-        "IPv6Data": pools(true),
-    });
-    plugin.call("CreateNetwork", &request).await.map(drop)
+/// Returns the plugins that have resources to take back.
+fn owed(state: &State) -> BTreeSet<String> {
+    state.releases().map(|release| release.plugin.clone()).collect()
 }
 
-fn pool(subnet: &Subnet) -> Value {
-    let cidr = |address| format!("{address}/{}", subnet.cidr.prefix_len());
-    let auxiliary = subnet.auxiliary.iter().map(|(name, address)| (name, cidr(*address)));
-    json!({
-        "AddressSpace": "LocalDefault",
-        "Pool": subnet.cidr,
-        "Gateway": cidr(subnet.gateway),
-        "AuxAddresses": auxiliary.collect::<Value>(),
-    })
+fn mac_of(text: &str) -> Option<[u8; 6]> {
+    let bytes = text.split([':', '-']).map(|byte| u8::from_str_radix(byte, 16).ok());
+    bytes.collect::<Option<Vec<_>>>()?.try_into().ok()
 }
 
-pub(super) async fn delete_network(network: &Network) {
-    if let Some(plugin) = network.spec.plugin.as_deref().map(Plugin) {
-        plugin.notify("DeleteNetwork", &json!({ "NetworkID": network.id.to_string() })).await;
-    }
+/// Returns a local unicast address. A driver may need it before there is an IP address to derive
+/// one from.
+fn random_mac() -> [u8; 6] {
+    let [a, b, c, d, e]: [u8; 5] = rand::random();
+    [0x02, a, b, c, d, e]
 }

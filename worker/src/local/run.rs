@@ -133,6 +133,9 @@ impl Owner for Run {
         if !container.endpoints.is_empty() {
             local.sync_plugins(container.id).await.map_err(Abort::failed)?;
         }
+        if local.way_out(container.id).is_some() {
+            self.publish().await?;
+        }
         for endpoint in
             container.endpoints.iter().filter(|endpoint| endpoint.is_on_cluster_network())
         {

@@ -51,6 +51,7 @@ async fn kernel_events_do_not_delay_other_changes() {
         attachments: Vec::new(),
         ifnames: Vec::new(),
         default_gateway: false,
+        way_out: None,
     };
     reconciler.put(holder, SandboxConfig { local, dns: Overrides::default() });
     status.wait_for(|now| now.sandboxes.contains(&holder)).await.expect("the loop runs");

@@ -9,6 +9,7 @@ use crate::{
     container::{ContainerConfig, ContainerId, Image, NetNamespace},
     desired::AssignmentIndex,
     host_network, labels,
+    network_drivers::PluginEndpoint,
     resolv_conf::HostConf,
 };
 
@@ -51,6 +52,15 @@ pub(super) fn config(
     }
     config.spec.labels = container_labels(task);
     config
+}
+
+/// Returns the interfaces of a task that network plugins provide.
+pub(super) fn plugin_endpoints(task: &Task, assigned: &Assignments) -> Vec<PluginEndpoint> {
+    let cluster = AssignmentIndex::new(assigned);
+    let of = |(index, id): (usize, &AttachmentId)| {
+        PluginEndpoint::of_cluster(&cluster, *id, &format!("eth{index}"))
+    };
+    task.attachments.iter().enumerate().filter_map(of).collect()
 }
 
 /// Returns the user's DNS settings for a task.

@@ -268,6 +268,9 @@ impl Owner for TaskOwner<'_> {
         if let Some(why) = traffic::unavailable_port(&self.driver.context.reconciler, &self.task) {
             return Err(Abort::failed(why));
         }
+        let endpoints =
+            make::plugin_endpoints(&self.task, &self.driver.context.assigned.borrow().1);
+        self.driver.join_plugins(&endpoints, 0).await.map_err(Abort::failed)?;
         report(&self.driver.context, task_report(self.task.id, TaskState::Starting, "starting"));
         Ok(())
     }

@@ -150,6 +150,7 @@ fn apply_assignments(assignments: &Assignments) {
             attachments: attachments.clone(),
             ifnames: Vec::new(),
             default_gateway: true,
+            way_out: None,
         };
         sandboxes.insert(holder, local);
     }
