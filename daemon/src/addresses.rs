@@ -1,5 +1,7 @@
 //! Addresses of this node, given by value or by interface, or detected.
 
+mod own;
+
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 use tonic::Status;
@@ -11,31 +13,22 @@ use super::{
     refusal::{failed, invalid},
 };
 
-/// Returns the address to advertise to other nodes: `IP|IFACE[:PORT]`, or the only address of the
-/// machine if `text` is empty. A loopback address is accepted, for a cluster of one node.
-///
-/// # Errors
-/// If the address does not belong to this machine, or there is none or more than one to choose
-/// from.
-pub fn advertised(text: &str, port: u16) -> Result<SocketAddr, Status> {
-    if text.is_empty() {
-        return Ok(SocketAddr::new(only_address()?, port));
-    }
-    let address = parse("--advertise-addr", text, port)?;
-    if !address.ip().is_loopback() {
-        local("--advertise-addr", address.ip())?;
-    }
-    Ok(SocketAddr::new(address.ip(), address.port()))
-}
+pub use own::{Asked, OwnAddresses, reachable};
 
 /// Returns this host's source address for packets to a manager, advertised by default on hosts with
-/// several addresses. Empty if unknown; no packet is sent.
-pub async fn source_for_manager(manager: &HostPort) -> String {
+/// several addresses. No packet is sent.
+pub async fn source_for_manager(manager: &HostPort) -> Option<IpAddr> {
     let found = tokio::net::lookup_host((manager.host(), manager.port())).await;
-    let own = all().unwrap_or_default();
-    let is_own = |ip: &IpAddr| own.iter().any(|(_, address)| address == ip);
     let mut sources = found.into_iter().flatten().filter_map(|to| source_towards(&to));
-    sources.find(is_own).map(|ip| ip.to_string()).unwrap_or_default()
+    sources.find(|ip| is_own(*ip).unwrap_or(false))
+}
+
+/// Returns whether an interface of this host has the address.
+///
+/// # Errors
+/// If the kernel does not list the addresses.
+pub fn is_own(ip: IpAddr) -> Result<bool, Status> {
+    Ok(all()?.iter().any(|(_, own)| *own == ip))
 }
 
 /// Asks the kernel for the source address of packets to `to`.
@@ -50,7 +43,7 @@ pub fn source_towards(to: &SocketAddr) -> Option<IpAddr> {
 ///
 /// # Errors
 /// If the daemon only listens on the other address family.
-pub fn check_family(advertised: SocketAddr, listen: SocketAddr) -> Result<(), Status> {
+fn check_family(advertised: SocketAddr, listen: SocketAddr) -> Result<(), Status> {
     let both = listen.is_ipv6() && listen.ip().is_unspecified();
     if both || advertised.is_ipv4() == listen.is_ipv4() {
         return Ok(());
@@ -64,27 +57,11 @@ pub fn check_family(advertised: SocketAddr, listen: SocketAddr) -> Result<(), St
     ))
 }
 
-/// Returns the address for overlay traffic: `IP|IFACE`, or the advertised address if `text` is
-/// empty.
-///
-/// # Errors
-/// If the address does not belong to this machine.
-pub fn data_path(text: &str, advertised: IpAddr) -> Result<IpAddr, Status> {
-    if text.is_empty() {
-        return Ok(advertised);
-    }
-    match text.parse::<IpAddr>() {
-        Ok(ip) if ip == advertised => Ok(ip),
-        Ok(ip) => local("--data-path-addr", ip),
-        Err(_) => link_address("--data-path-addr", text),
-    }
-}
-
-/// Records how an address was chosen; `text` is what the user gave.
-pub fn source(text: &str, address: IpAddr) -> AddressSource {
+/// Records how an address was chosen.
+fn source(by_user: bool, address: IpAddr) -> AddressSource {
     let addresses = facts::addresses().unwrap_or_default();
     let link = addresses.into_iter().find(|(_, own)| *own == address).map(|(link, _)| link);
-    AddressSource { link: link.unwrap_or_default(), by_user: !text.is_empty() }
+    AddressSource { link: link.unwrap_or_default(), by_user }
 }
 
 /// Reads `--listen-addr` of `cluster init`, `join` and `restore`, `IP|IFACE[:PORT]`. Returns `None`
@@ -92,7 +69,7 @@ pub fn source(text: &str, address: IpAddr) -> AddressSource {
 ///
 /// # Errors
 /// If the address is invalid, or the daemon is restricted to another one.
-pub fn listen(text: &str, configured: SocketAddr) -> Result<Option<SocketAddr>, Status> {
+fn listen(text: &str, configured: SocketAddr) -> Result<Option<SocketAddr>, Status> {
     if text.is_empty() {
         return Ok(None);
     }
@@ -106,7 +83,7 @@ pub fn listen(text: &str, configured: SocketAddr) -> Result<Option<SocketAddr>, 
     Ok(Some(asked).filter(|asked| bound(Some(*asked), configured) != configured))
 }
 
-/// Returns the address of the cluster port, given the result of [`listen`].
+/// Returns the address of the cluster port, given that of `--listen-addr`.
 pub fn bound(asked: Option<SocketAddr>, configured: SocketAddr) -> SocketAddr {
     match asked {
         // "All addresses" are those of the setting, which may have been restricted since.
@@ -150,23 +127,6 @@ fn all() -> Result<Vec<(String, IpAddr)>, Status> {
 fn format_addresses(addresses: &[(String, IpAddr)]) -> String {
     let list: Vec<_> = addresses.iter().map(|(link, ip)| format!("{ip} on {link}")).collect();
     if list.is_empty() { "none".to_owned() } else { list.join(", ") }
-}
-
-fn local(flag: &str, ip: IpAddr) -> Result<IpAddr, Status> {
-    if ip.is_unspecified() || ip.is_loopback() || ip.is_multicast() {
-        return Err(invalid(
-            format!("invalid {flag} {ip}: other nodes cannot reach it"),
-            "give an address of this machine that other nodes can reach",
-        ));
-    }
-    let addresses = all()?;
-    if addresses.iter().any(|(_, own)| *own == ip) {
-        return Ok(ip);
-    }
-    Err(invalid(
-        format!("invalid {flag} {ip}: not an address of this machine"),
-        &format!("its addresses: {}", format_addresses(&addresses)),
-    ))
 }
 
 fn link_address(flag: &str, link: &str) -> Result<IpAddr, Status> {

@@ -285,8 +285,8 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
     info.node_id = member.node.to_string();
     info.cluster_id = member.cluster.to_string();
     info.is_manager = node.manager().is_some();
-    info.node_addr = member.address.ip().to_string();
-    info.data_path_addr = member.data_path.to_string();
+    info.node_addr = member.announced().address.ip().to_string();
+    info.data_path_addr = member.announced().data_path.to_string();
     info.managers = node.known_managers().iter().map(ToString::to_string).collect();
     info.warnings
         .extend(session_status.copy.then(|| format!("{}; {COPY_HINT}", session_status.error)));

@@ -80,13 +80,15 @@ fn query(node: &Node) -> Query {
 
 async fn member(node: &Arc<Node>, joined: &Joined) -> Result<Member, Status> {
     let own = joined.member();
+    let (announced, assignments) =
+        (own.announced(), Arc::clone(&node.worker().assigned().borrow().1));
     let mut managers = node.known_managers();
     managers.sort_unstable();
     let called = join_all(managers.into_iter().map(|address| {
         let identity = joined.identity.clone();
         async move {
             let clock = clock_offset(&identity, address).await;
-            Called { address, own: address == own.address, clock }
+            Called { address, own: address == announced.address, clock }
         }
     }));
     let (mut member, called, excluded) =
@@ -98,14 +100,14 @@ async fn member(node: &Arc<Node>, joined: &Joined) -> Result<Member, Status> {
     let mut down = BTreeSet::new();
     if let Some(manager) = node.manager() {
         let state = manager.view();
-        addresses = other_nodes(&state, &mut names, &mut down, own.data_path);
+        addresses = other_nodes(&state, &assignments, &mut names, &mut down, announced.data_path);
         member.quorum = Some(quorum(&manager, &state, &called, excluded));
     }
     member.managers = called;
     let present = weft_worker::facts::addresses().unwrap_or_default();
-    let announced: BTreeSet<IpAddr> = [own.address.ip(), own.data_path].into();
+    let local: BTreeSet<IpAddr> = [own.address.ip(), own.data_path].into();
     let has = |ip: &IpAddr| ip.is_loopback() || present.iter().any(|(_, address)| address == ip);
-    member.gone = announced.into_iter().filter(|ip| !has(ip)).collect();
+    member.gone = local.into_iter().filter(|ip| !has(ip)).collect();
     let size = fragments::largest_packet(node.worker());
     let ports = probe_ports(node, joined, ports::plan(node.worker(), &addresses, size));
     let paths = move || gather::paths(addresses, &names, &down, size);
@@ -119,7 +121,12 @@ async fn member(node: &Arc<Node>, joined: &Joined) -> Result<Member, Status> {
 /// call.
 async fn probe_ports(node: &Node, joined: &Joined, plan: Option<Plan>) -> Vec<Port> {
     let Some(plan) = plan else { return Vec::new() };
-    let request = plan.request();
+    let assignments = Arc::clone(&node.worker().assigned().borrow().1);
+    // The managers know the nodes by their announced addresses.
+    let mut request = plan.request();
+    for target in &mut request.targets {
+        translate(&mut target.address, |ip| assignments.announced_for(ip));
+    }
     let asked = async {
         if let Some(manager) = node.manager() {
             return api::probe::nodes(&manager, manager.node(), request).await;
@@ -132,7 +139,20 @@ async fn probe_ports(node: &Node, joined: &Joined, plan: Option<Plan>) -> Vec<Po
         // 0.1.0 managers do not support probes.
         answer.ok().and_then(Result::ok).map(tonic::Response::into_inner).unwrap_or_default()
     };
-    plan.run(asked).await
+    let answered = async {
+        let mut answer = asked.await;
+        for probed in &mut answer.nodes {
+            translate(&mut probed.address, |ip| assignments.path_to(ip));
+        }
+        answer
+    };
+    plan.run(answered).await
+}
+
+fn translate(address: &mut String, to: impl Fn(IpAddr) -> IpAddr) {
+    if let Ok(ip) = address.parse() {
+        *address = to(ip).to_string();
+    }
 }
 
 fn seconds_until(end: SystemTime) -> i64 {
@@ -163,13 +183,14 @@ async fn clock_offset(identity: &LiveIdentity, address: SocketAddr) -> Result<f6
 /// ones.
 fn other_nodes(
     state: &State,
+    assignments: &weft_model::Assignments,
     names: &mut Names,
     down: &mut BTreeSet<IpAddr>,
     own: IpAddr,
 ) -> Vec<IpAddr> {
     let mut all = Vec::new();
     for node in state.nodes().filter(|node| node.description.data_path != own) {
-        let address = node.description.data_path;
+        let address = assignments.path_to(node.description.data_path);
         all.push(address);
         names.insert(address, node.description.hostname.clone());
         if !node.in_touch() {

@@ -29,6 +29,7 @@ mod metrics;
 mod moved;
 mod node;
 mod pages;
+mod public;
 mod recovery;
 mod refusal;
 mod reload;

@@ -1,6 +1,7 @@
 //! Creating, joining and leaving a cluster. Files are written in an order that makes the node
 //! either a full member or no member after a crash.
 
+mod greeting;
 mod join;
 mod leave;
 
@@ -32,11 +33,11 @@ use weft_proto::{
 };
 
 use super::{
-    addresses,
+    addresses::{Asked, OwnAddresses},
     datakeys::DataKeys,
     membership::Member,
     node::Node,
-    refusal::{already_a_member, failed, invalid},
+    refusal::{already_a_member, failed},
     socket,
 };
 
@@ -55,10 +56,15 @@ pub async fn init(node: &Arc<Node>, request: InitRequest) -> Result<InitResponse
     spec.autolock = request.autolock.then(seal::draw);
     let availability = convert::node::availability_of(request.availability)
         .map_err(|error| convert::status::invalid(&error))?;
-    let listen = addresses::listen(&request.listen_addr, node.settings().listen)?;
-    let Prepared { description, listener } =
-        prepare(node, listen, &request.advertise_addr, &request.data_path_addr).await?;
-    let (address, data_path) = (description.address, description.data_path);
+    let asked = Asked {
+        listen: &request.listen_addr,
+        advertise: &request.advertise_addr,
+        data_path: &request.data_path_addr,
+        public: &request.public_addr,
+    };
+    let Prepared { own, listener } = prepare(node, asked, None)?;
+    let description = describe(node, &own)?;
+    let (address, private_addr) = (description.address, convert::node::private_addr(&description));
 
     let now = SystemTime::now();
     let cluster_id = ClusterId::from_bytes(rand::random());
@@ -80,18 +86,7 @@ pub async fn init(node: &Arc<Node>, request: InitRequest) -> Result<InitResponse
         ..NodeSpec::default()
     };
     let new = NewNode { id: node_id, spec: node_spec, description };
-    let member = Member {
-        node: node_id,
-        cluster: cluster_id,
-        number: cluster.next_number,
-        role: Role::Manager,
-        address,
-        data_path,
-        managers: vec![address],
-        address_chosen: addresses::source(&request.advertise_addr, address.ip()),
-        data_path_chosen: addresses::source(&request.data_path_addr, data_path),
-        listen,
-    };
+    let member = own.member(node_id, cluster_id, cluster.next_number, Role::Manager);
     create_manager(node, member, identity, listener, async |config| {
         Manager::bootstrap(config, cluster, new).await
     })
@@ -107,6 +102,7 @@ pub async fn init(node: &Arc<Node>, request: InitRequest) -> Result<InitResponse
         cluster_id: cluster_id.to_string(),
         worker_token,
         addr: address.to_string(),
+        private_addr,
         unlock_key: unlock.as_ref().map(seal::key_text).unwrap_or_default(),
     })
 }
@@ -147,42 +143,27 @@ pub(super) async fn create_manager(
 
 /// Resources prepared before the node joins.
 pub(super) struct Prepared {
-    pub(super) description: NodeDescription,
+    pub(super) own: OwnAddresses,
     pub(super) listener: TcpListener,
 }
 
 /// Determines the node's addresses and binds the cluster port, so that errors occur before anything
 /// is changed.
-pub(super) async fn prepare(
-    node: &Arc<Node>,
-    listen: Option<SocketAddr>,
-    advertised: &str,
-    data_path: &str,
+pub(super) fn prepare(
+    node: &Node,
+    asked: Asked<'_>,
+    detected: Option<IpAddr>,
 ) -> Result<Prepared, Status> {
-    let bound = addresses::bound(listen, node.settings().listen);
-    let address = match only_ip(listen) {
-        Some(ip) if advertised.is_empty() => addresses::advertised(&ip.to_string(), bound.port())?,
-        Some(_) | None => addresses::advertised(advertised, bound.port())?,
-    };
-    if only_ip(listen).is_some_and(|ip| ip != address.ip()) {
-        return Err(invalid(
-            format!("invalid --advertise-addr {address}: this node would only listen on {bound}"),
-            "give the same address to --listen-addr and --advertise-addr",
-        ));
-    }
-    addresses::check_family(address, bound)?;
-    let data_path = addresses::data_path(data_path, address.ip())?;
-    let description = node
-        .description(address, data_path, None)
-        .map_err(|error| failed("failed to read system information", &error))?;
-    let listener = socket::listen(bound).map_err(|error| cannot_listen(bound, &error))?;
+    let own = OwnAddresses::choose(asked, node.settings().listen, detected)?;
+    let listener = socket::listen(own.bound).map_err(|error| cannot_listen(own.bound, &error))?;
     node.membership().clear().map_err(disk_error)?;
-    Ok(Prepared { description, listener })
+    Ok(Prepared { own, listener })
 }
 
-/// Returns the IP address of `--listen-addr`, unless it stands for all.
-fn only_ip(listen: Option<SocketAddr>) -> Option<IpAddr> {
-    listen.map(|address| address.ip()).filter(|ip| !ip.is_unspecified())
+/// Describes a node that has no certificate yet.
+fn describe(node: &Node, own: &OwnAddresses) -> Result<NodeDescription, Status> {
+    node.description(own.local, own.public, None)
+        .map_err(|error| failed("failed to read system information", &error))
 }
 
 /// Rejections by the cluster state keep their message.

@@ -12,14 +12,21 @@ use std::{
 
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
-use weft_model::{ClusterId, NodeId, object::SecretKey, spec::Role};
+use weft_model::{
+    ClusterId, NodeId,
+    object::{NodeAddresses, SecretKey},
+    spec::Role,
+};
 use weft_proto::file;
 use weft_proto::tls::{
-    Cipher, Identity,
+    Cipher, Identity, PrivatePaths,
     store::{self, StoreError},
 };
 
-use super::datakeys::{DataKeys, KeysError};
+use super::{
+    datakeys::{DataKeys, KeysError},
+    public::Public,
+};
 
 const FILE: &str = "member.json";
 /// Copy of the membership file, used if the original is damaged or missing.
@@ -40,10 +47,16 @@ pub struct Member {
     pub number: u64,
     /// Last known role.
     pub role: Role,
-    /// Address advertised to other nodes.
+    /// Address of this host for control connections.
     pub address: SocketAddr,
-    /// Address for overlay traffic.
+    /// Address of this host for overlay traffic.
     pub data_path: IpAddr,
+    /// Addresses that are announced in place of those two.
+    #[serde(default, skip_serializing_if = "Public::is_none")]
+    pub public: Public,
+    /// Last known private addresses of the managers.
+    #[serde(default, skip_serializing_if = "PrivatePaths::is_empty")]
+    pub private_paths: PrivatePaths,
     /// Last known addresses of the managers.
     pub managers: Vec<SocketAddr>,
     /// How `address` was chosen.
@@ -55,6 +68,29 @@ pub struct Member {
     /// Listen address that was given when the node joined, if it is not that of the daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listen: Option<SocketAddr>,
+}
+
+impl Member {
+    /// Returns the addresses on the host's interfaces.
+    pub fn local(&self) -> NodeAddresses {
+        NodeAddresses { address: self.address, data_path: self.data_path }
+    }
+
+    /// Returns the addresses by which the other nodes know this one.
+    pub fn announced(&self) -> NodeAddresses {
+        self.public.announced(self.local())
+    }
+
+    /// Returns the entry with which this node reaches itself at its public address.
+    pub fn own_path(&self) -> Option<(SocketAddr, (NodeId, SocketAddr))> {
+        Some((self.public.address?, (self.node, self.address)))
+    }
+
+    /// Updates the address of this node's own manager.
+    pub fn manager_moved(&mut self, former: SocketAddr, address: SocketAddr) {
+        let own = self.managers.iter_mut().filter(|manager| **manager == former);
+        own.for_each(|manager| *manager = address);
+    }
 }
 
 /// How an address was chosen, to find a replacement when the host no longer has it.

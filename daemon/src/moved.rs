@@ -109,20 +109,18 @@ async fn announce(node: &Arc<Node>, joined: &Arc<Joined>, (control, data_path): 
         return;
     }
     let address = SocketAddr::new(control, former.port());
+    let (known_as, announced) =
+        (member.announced().address, member.public.address.unwrap_or(address));
     let kept = node.update_member(joined, |member| {
         (member.address, member.data_path) = (address, data_path);
-        member
-            .managers
-            .iter_mut()
-            .filter(|manager| **manager == former)
-            .for_each(|own| *own = address);
+        member.manager_moved(known_as, announced);
     });
     if let Err(error) = kept {
         tracing::warn!(%error, "failed to save the new address of this node");
         return;
     }
     tracing::info!(%former, %address, %data_path, "address of this host changed; announcing the new one");
-    node.worker().manager_moved(former, address);
+    node.worker().manager_moved(known_as, announced);
     node.refresh_description(joined).await;
 }
 

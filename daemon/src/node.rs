@@ -3,9 +3,9 @@
 mod start;
 
 use std::{
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     sync::{
-        Arc,
+        Arc, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
     time::SystemTime,
@@ -19,7 +19,7 @@ use tokio::{
 use weft_manager::manager::{Manager, ManagerConfig, ManagerSlot};
 use weft_model::{
     Time,
-    object::{NodeDescription, NodePlugin},
+    object::{NodeAddresses, NodeDescription, NodePlugin},
 };
 use weft_proto::{
     tls::{Identity, LiveIdentity},
@@ -32,6 +32,7 @@ use super::{
     cluster_port::ClusterListener,
     listen::PendingAddresses,
     membership::{Member, MembershipStore},
+    public::Public,
 };
 
 pub struct Node {
@@ -58,6 +59,8 @@ pub struct Node {
 /// State of a node in a cluster.
 pub struct Joined {
     member: watch::Sender<Member>,
+    /// Held while `member` is changed, which several tasks do.
+    updating: std::sync::Mutex<()>,
     /// Current certificate.
     pub identity: LiveIdentity,
     /// Random ID of this run.
@@ -87,7 +90,7 @@ impl Joined {
     /// Builds the request that confirms that no cluster data is left on this host.
     pub fn leave_request(&self, force: bool) -> LeaveClusterRequest {
         let machine = self.description.borrow().machine.clone();
-        LeaveClusterRequest { force, boot_id: self.boot.clone(), machine }
+        LeaveClusterRequest { force, boot_id: self.boot.clone(), machine, abandon: false }
     }
 }
 
@@ -113,7 +116,7 @@ impl Node {
             member.node,
             member.number,
             member.cluster,
-            member.address,
+            member.announced().address,
             identity.clone(),
         );
         config.cipher = self.membership.cipher();
@@ -154,10 +157,12 @@ impl Node {
         joined: &Joined,
         change: impl FnOnce(&mut Member),
     ) -> std::io::Result<()> {
+        let _updating = joined.updating.lock().unwrap_or_else(PoisonError::into_inner);
         let mut next = joined.member();
         change(&mut next);
         if next != joined.member() {
             self.membership.save(&next)?;
+            joined.identity.update_private_paths(|paths| paths.extend(next.own_path()));
             joined.member.send_replace(next);
         }
         Ok(())
@@ -166,11 +171,12 @@ impl Node {
     /// Describes this node for the managers; a joining node has no certificate yet.
     pub(super) fn description(
         &self,
-        address: SocketAddr,
-        data_path: IpAddr,
+        local: NodeAddresses,
+        public: Public,
         identity: Option<&LiveIdentity>,
     ) -> Result<NodeDescription, facts::FactError> {
         let facts = facts::read()?;
+        let NodeAddresses { address, data_path } = public.announced(local);
         let root = |of: fn(&Identity) -> &str| {
             identity.map(|live| of(&live.current()).to_owned()).unwrap_or_default()
         };
@@ -178,6 +184,7 @@ impl Node {
             hostname: self.hostname(&facts),
             address,
             data_path,
+            private: (!public.is_none()).then_some(local),
             os: std::env::consts::OS.to_owned(),
             architecture: std::env::consts::ARCH.to_owned(),
             engine_version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -209,7 +216,7 @@ impl Node {
         let (node, own) = (Arc::clone(self), Arc::clone(joined));
         let read = tokio::task::spawn_blocking(move || {
             let member = own.member();
-            node.description(member.address, member.data_path, Some(&own.identity))
+            node.description(member.local(), member.public, Some(&own.identity))
         });
         match read.await {
             Ok(Ok(next)) => {
@@ -222,6 +229,11 @@ impl Node {
             Ok(Err(error)) => tracing::warn!(%error, "failed to read the routes of this host"),
             Err(error) => tracing::error!(%error, "failed to read system information"),
         }
+    }
+
+    /// Returns the ID of this machine.
+    pub(super) fn machine(&self) -> &str {
+        &self.machine
     }
 
     /// Returns the configured node name, or the hostname.
@@ -253,7 +265,7 @@ impl Node {
     /// this node's manager may be the one that records it.
     pub async fn announce_stop(&self) {
         let Some(joined) = self.joined() else { return };
-        let (own, run_dir) = (joined.member().address, &self.settings.run_dir);
+        let (own, run_dir) = (joined.member().announced().address, &self.settings.run_dir);
         self.worker.announce_stop(&joined.identity, &joined.boot, own, run_dir).await;
     }
 

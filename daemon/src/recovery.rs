@@ -12,7 +12,7 @@ use weft_manager::{
     ca::{Authority, Subject, join_token},
     manager::Manager,
 };
-use weft_model::{State, spec::Role};
+use weft_model::{State, object::PUBLIC_ADDRESSES, schema::release, spec::Role};
 use weft_proto::{
     convert::status::{hinted, locked},
     tls::{self, seal},
@@ -23,7 +23,7 @@ use weft_proto::{
 };
 
 use super::{
-    addresses,
+    addresses::Asked,
     datakeys::DataKeys,
     lifecycle::{Prepared, check_free, create_manager, keep_keys, prepare, refused_start},
     membership::Member,
@@ -106,7 +106,8 @@ fn answer(member: &Member, state: &State) -> Result<InitResponse, Status> {
         node_id: member.node.to_string(),
         cluster_id: member.cluster.to_string(),
         worker_token: join_token(&cluster.root_certificate, cluster.tokens.worker).to_string(),
-        addr: member.address.to_string(),
+        addr: member.announced().address.to_string(),
+        private_addr: member.public.address.map(|_| member.address.to_string()).unwrap_or_default(),
         unlock_key: cluster.spec.autolock.as_ref().map(seal::key_text).unwrap_or_default(),
     })
 }
@@ -132,28 +133,29 @@ pub(super) async fn restore(
     let incomplete = || invalid("the backup contains no cluster", "use another backup");
     let cluster = state.cluster().cloned().ok_or_else(incomplete)?;
     let number = state.node(id).ok_or_else(incomplete)?.number;
-    let listen = addresses::listen(&request.listen_addr, node.settings().listen)?;
-    let Prepared { description, listener } =
-        prepare(node, listen, &request.advertise_addr, &request.data_path_addr).await?;
-    let (address, data_path) = (description.address, description.data_path);
+    let asked = Asked {
+        listen: &request.listen_addr,
+        advertise: &request.advertise_addr,
+        data_path: &request.data_path_addr,
+        public: &request.public_addr,
+    };
+    let Prepared { own, listener } = prepare(node, asked, None)?;
+    if !own.public.is_none() && !state.supports(PUBLIC_ADDRESSES) {
+        return Err(invalid(
+            format!(
+                "a public address needs Weft {} on every node of the backup",
+                release(PUBLIC_ADDRESSES)
+            ),
+            "restore with an address of this machine, and upgrade or remove the other nodes",
+        ));
+    }
     let authority = Authority::of(&cluster)
         .map_err(|error| failed("the certificate authority in the backup is invalid", &error))?;
     let subject = Subject { role: tls::Role::Manager, node_id: id.to_string() };
     let identity = authority
         .issue_identity(&subject, cluster.spec.certificate_expiry, SystemTime::now())
         .map_err(|error| failed("failed to create the node's certificate", &error))?;
-    let member = Member {
-        node: id,
-        cluster: cluster.id,
-        number,
-        role: Role::Manager,
-        address,
-        data_path,
-        managers: vec![address],
-        address_chosen: addresses::source(&request.advertise_addr, address.ip()),
-        data_path_chosen: addresses::source(&request.data_path_addr, data_path),
-        listen,
-    };
+    let member = own.member(id, cluster.id, number, Role::Manager);
     keep_keys(node, DataKeys::new(cluster.spec.autolock, cluster.meta.version))?;
     create_manager(node, member, identity, listener, async |config| {
         Manager::restore(config, state).await

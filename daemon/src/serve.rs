@@ -27,7 +27,8 @@ use weft_proto::{
         unix_incoming,
     },
     v1::{
-        FILE_DESCRIPTOR_SET, agent_service_server::AgentServiceServer,
+        FILE_DESCRIPTOR_SET, address_service_server::AddressServiceServer,
+        agent_service_server::AgentServiceServer,
         attachment_service_server::AttachmentServiceServer,
         cluster_service_server::ClusterServiceServer,
         container_service_server::ContainerServiceServer, event_service_server::EventServiceServer,
@@ -48,7 +49,7 @@ use weft_worker::{
 
 use super::{
     cluster_port::ClusterListener, cluster_service::ClusterApi, doctor, health, node::Node,
-    recovery::Recovery,
+    public::AddressApi, recovery::Recovery,
 };
 
 /// Time without a session after which a node follows managers that it does not know.
@@ -143,6 +144,7 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
         .add_service(VolumeServiceServer::new(Volumes::new(node.worker())))
         .add_service(AttachmentServiceServer::new(Attachments::new(node.worker())))
         .add_service(AgentServiceServer::new(agent))
+        .add_service(AddressServiceServer::new(AddressApi(Arc::downgrade(node))))
         .add_service(RecoveryServiceServer::new(Recovery(Arc::downgrade(node))));
     let (reporter, health) = tonic_health::server::health_reporter();
     tokio::spawn(health::report(Arc::downgrade(node), reporter));

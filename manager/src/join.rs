@@ -1,6 +1,6 @@
 //! The join service: checks join tokens, adds nodes and signs their certificates.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use sha2::{Digest as _, Sha256};
 use tonic::{Code, Request, Response, Status};
@@ -9,17 +9,16 @@ use weft_model::{
     Cluster, Command, Node, NodeId, Rejected, RequestId, State,
     command::NewNode,
     object::NodeDescription,
-    spec::{Invalid, NodeSpec},
+    spec::{Invalid, NodeSpec, Role},
 };
 use weft_proto::{
     convert::{
-        node::{availability_of, description_of, role},
+        node::{availability_of, description_of, private_addr, role},
         status::{hinted, invalid, refused},
     },
-    session::manager_peer,
     tls::{JoinToken, issued_by},
     v1::{
-        IssueCertificateRequest, IssueCertificateResponse, RenewCertificateRequest,
+        IssueCertificateRequest, IssueCertificateResponse, ManagerPeer, RenewCertificateRequest,
         RenewCertificateResponse, RenewExpiredCertificateRequest, RootCertificateRequest,
         RootCertificateResponse, join_service_server::JoinService,
     },
@@ -36,6 +35,9 @@ use crate::{
     gate::{Credential, Denied, judge},
     manager::Manager,
 };
+
+/// Maximum time for which a follower waits for a token that it does not know yet.
+const TOKEN_LAG: Duration = Duration::from_secs(2);
 
 #[tonic::async_trait]
 impl JoinService for Api {
@@ -55,10 +57,7 @@ impl JoinService for Api {
         let source = origin_of(&request)?.source;
         check_throttle(&manager, source)?;
         let request = request.into_inner();
-        let token: JoinToken = request
-            .token
-            .parse()
-            .map_err(|error| hinted(Code::InvalidArgument, format!("{error}"), None))?;
+        let token = parse_token(&request.token)?;
         let response = admit_node(&manager, &token, request, source).await?;
         Ok(Response::new(response))
     }
@@ -87,6 +86,49 @@ impl JoinService for Api {
         let response = renew(&manager, &state, &id, &request.get_ref().csr)?;
         Ok(Response::new(response))
     }
+}
+
+fn parse_token(text: &str) -> Result<JoinToken, Status> {
+    text.parse().map_err(|error| hinted(Code::InvalidArgument, format!("{error}"), None))
+}
+
+/// Returns the role that a token grants, without using the token up. Works on every manager.
+///
+/// # Errors
+/// If the token is invalid, or `source` has sent too many invalid ones.
+pub async fn check_newcomer(
+    manager: &Manager,
+    token: &str,
+    source: IpAddr,
+) -> Result<Role, Status> {
+    check_throttle(manager, Some(source))?;
+    let token = parse_token(token)?;
+    let mut changes = manager.store().watch();
+    let is_known = || {
+        manager.view().cluster().is_some_and(|cluster| {
+            let now = manager.core.clock.now();
+            check_token(&token, &cluster.root_certificate, &cluster.tokens, now).is_ok()
+        })
+    };
+    if !manager.is_leader() {
+        let known = async { while !is_known() && changes.changed().await.is_ok() {} };
+        // A token that stays unknown is refused below.
+        let _ = tokio::time::timeout(TOKEN_LAG, known).await;
+        check_throttle(manager, Some(source))?;
+    }
+    Ok(grant(manager, &manager.view(), &token, Some(source))?.role)
+}
+
+/// Returns the managers, for a node that joins.
+pub fn manager_peers(state: &State) -> Vec<ManagerPeer> {
+    let managers = state.nodes().filter(|node| node.spec.role == Role::Manager);
+    let peers = managers.map(|node| ManagerPeer {
+        number: node.number,
+        node_id: node.id.to_string(),
+        addr: node.description.address.to_string(),
+        private_addr: private_addr(&node.description),
+    });
+    peers.collect()
 }
 
 /// Issues a new certificate to a member, with its current role.
@@ -181,7 +223,7 @@ async fn admit_node(
         cluster_id: manager.cluster().to_string(),
         role: role(node.spec.role).into(),
         number: node.number,
-        managers: crate::dispatcher::managers(&state).iter().map(manager_peer).collect(),
+        managers: manager_peers(&state),
     })
 }
 

@@ -9,6 +9,7 @@ mod group;
 mod ingress;
 mod items;
 mod labels;
+mod paths;
 mod policy;
 mod services;
 
@@ -27,6 +28,7 @@ pub use self::{
     ingress::GatewayItem,
     items::Items,
     labels::{ServiceLabels, label_hash, label_key},
+    paths::AddressItem,
     policy::PolicyItem,
     services::{ServiceGroups, ServiceItems},
 };
@@ -96,6 +98,9 @@ pub struct ClusterItem {
     pub wireguard_port: u16,
     /// VTEPs of all nodes. VXLAN packets from other addresses are dropped.
     pub members: BTreeSet<IpAddr>,
+    /// Addresses of all nodes, if one of them has a public address.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub addresses: BTreeMap<NodeId, AddressItem>,
     /// Addresses of the managers, to reconnect when the current one fails.
     pub managers: BTreeSet<SocketAddr>,
     /// The only nodes whose certificates count as those of managers; empty if the leader is of a
@@ -387,6 +392,7 @@ impl State {
             data_path_port: cluster.spec.data_path_port,
             wireguard_port: cluster.spec.wireguard_port,
             members: self.nodes().map(|node| node.description.data_path).collect(),
+            addresses: self.address_items(),
             managers: managers().map(|node| node.description.address).collect(),
             manager_ids: managers().map(|node| node.id).collect(),
             labels: labels.with(external),

@@ -40,7 +40,7 @@ impl Constraint {
         let matches = match &self.key {
             Key::Id => self.value.eq_ignore_ascii_case(&node.id.to_string()),
             Key::Hostname => self.value.eq_ignore_ascii_case(&node.description.hostname),
-            Key::Ip => self.matches_ip(node.description.address.ip()),
+            Key::Ip => node.description.addresses().any(|it| self.matches_ip(it.address.ip())),
             Key::Role => self.value.eq_ignore_ascii_case(node.spec.role.word()),
             Key::Os => self.value.eq_ignore_ascii_case(&node.description.os),
             Key::Arch => self.value.eq_ignore_ascii_case(&node.description.architecture),

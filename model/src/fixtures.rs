@@ -44,5 +44,6 @@ pub fn description(number: u8) -> NodeDescription {
         trusted_root: String::new(),
         unavailable_ports: Default::default(),
         stopped: false,
+        private: None,
     }
 }

@@ -18,7 +18,7 @@ pub use client::{ClientCertificate, ClientRole, SERIALS_BETWEEN};
 pub use cluster::{Cluster, ClusterSpec, DAEMON_GRACE, ExtraToken, Secret, SecretKey, Tokens};
 pub use container::{Container, Endpoint, HealthState, LastRun, PortBinding, Wanted};
 pub use network::{Attachment, ExternalAttachment, Holder, Network, Subnet};
-pub use node::{Node, NodeDescription, NodeState, RemovedNode};
+pub use node::{Node, NodeAddresses, NodeDescription, NodeState, PUBLIC_ADDRESSES, RemovedNode};
 pub use plugin::{Allocation, DriverState, NodePlugin, PluginPool, PluginResource, Release};
 pub use service::{Cause, Drain, Service, Slot, Task, TaskStatus, UpdateState, UpdateStatus};
 pub use volume::{NodeVolumes, VolumeBinding, VolumeMark, VolumeStage};

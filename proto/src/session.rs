@@ -160,5 +160,6 @@ impl ToWorker {
 
 /// Converts a manager's number, ID and address for nodes.
 pub fn manager_peer((number, node, address): &(u64, NodeId, String)) -> ManagerPeer {
-    ManagerPeer { number: *number, node_id: node.to_string(), addr: address.clone() }
+    let (node_id, addr) = (node.to_string(), address.clone());
+    ManagerPeer { number: *number, node_id, addr, ..ManagerPeer::default() }
 }

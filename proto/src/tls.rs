@@ -29,6 +29,7 @@ pub mod live;
 mod member;
 pub mod peer;
 pub mod pem;
+mod private;
 pub mod registry;
 pub mod renewal;
 pub mod request;
@@ -60,8 +61,9 @@ pub use connect::{
 pub use connection::{Connection, peer_of};
 pub use identity::{Identity, IdentityError};
 pub use live::LiveIdentity;
-pub use member::member_channel;
+pub use member::{member_channel, member_client_config};
 pub use peer::{Peer, PeerError, Role};
+pub use private::{PrivatePaths, answers};
 pub use registry::{ConnectionInfo, Registry};
 pub use renewal::renew_at;
 pub use request::NodeKey;

@@ -49,6 +49,8 @@ pub struct Cache {
     base: Arc<Mutex<Option<Base>>>,
     /// `None`: without a run directory, the variables of tasks stay in the assignments.
     environments: Arc<Mutex<Option<Environments>>>,
+    /// Revision that was saved last; locked before `base`.
+    revision: Arc<Mutex<Option<u64>>>,
 }
 
 /// The large assignments that were written last.
@@ -72,8 +74,8 @@ struct SavedChanges {
 impl Cache {
     /// Uses an existing directory.
     pub fn new(directory: &Path, cipher: Cipher) -> Self {
-        let (base, environments) = Default::default();
-        Self { directory: directory.to_owned(), cipher, base, environments }
+        let (base, environments, revision) = Default::default();
+        Self { directory: directory.to_owned(), cipher, base, environments, revision }
     }
 
     /// Keeps the variables of tasks in a run directory.
@@ -122,6 +124,24 @@ impl Cache {
     /// # Errors
     /// If the disk fails; the previous assignments are then kept.
     pub fn save(&self, assignments: &Assignments) -> Result<(), CacheError> {
+        let mut revision = self.revision.lock().unwrap_or_else(PoisonError::into_inner);
+        *revision = Some(assignments.revision);
+        self.save_any(assignments)
+    }
+
+    /// Like [`Self::save`], but does nothing if another revision has been saved meanwhile.
+    ///
+    /// # Errors
+    /// If the disk fails; the previous assignments are then kept.
+    pub fn amend(&self, assignments: &Assignments) -> Result<(), CacheError> {
+        let revision = self.revision.lock().unwrap_or_else(PoisonError::into_inner);
+        match revision.is_none_or(|saved| saved == assignments.revision) {
+            true => self.save_any(assignments),
+            false => Ok(()),
+        }
+    }
+
+    fn save_any(&self, assignments: &Assignments) -> Result<(), CacheError> {
         let failed = |source| CacheError { path: self.directory.join(FILE), source };
         let (kept, mut environments) = (without_secrets(assignments), self.environments());
         let Some(environments) = environments.as_mut() else {

@@ -225,8 +225,12 @@ impl<D: Dial> Session<D> {
         let first = tokio::time::timeout(WELCOME_DEADLINE, pipe.down.recv()).await;
         match first {
             Ok(Some(Ok(ToWorker::Welcome(Welcome { heartbeat, managers, role, seen_from })))) => {
-                let managers: Vec<_> =
+                let mut managers: Vec<SocketAddr> =
                     managers.iter().filter_map(|(_, _, address)| address.parse().ok()).collect();
+                // The private addresses behind new public ones only come with the assignments.
+                if !managers.is_empty() && !managers.contains(&manager) {
+                    managers.push(manager);
+                }
                 tracing::info!(%manager, "connected to a manager");
                 self.session_status.send_modify(|session_status| {
                     session_status.manager = Some(manager);
@@ -268,6 +272,7 @@ impl<D: Dial> Session<D> {
                     Assignments::clone(&present)
                 };
                 next.take(update.changes, update.results_in);
+                next.keep_paths(&self.assigned.borrow().1);
                 self.assign(next, acks);
                 Ok(())
             }

@@ -61,6 +61,7 @@ pub(crate) struct Orders {
     /// Boot ID of the stopped daemon.
     pub(crate) boot: String,
     pub(crate) managers: Vec<SocketAddr>,
+    pub(crate) private_paths: tls::PrivatePaths,
     /// Tasks that run.
     pub(crate) tasks: Vec<TaskId>,
 }

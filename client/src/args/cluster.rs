@@ -57,6 +57,9 @@ pub struct AddressArgs {
     /// Address advertised to the other nodes [default: detected]
     #[arg(long, value_name = "IP|IFACE[:PORT]", default_value = "", hide_default_value = true)]
     pub advertise_addr: String,
+    /// Address that NAT translates to that of this host [default: detected when needed]
+    #[arg(long, value_name = "IP[:PORT]", default_value = "", hide_default_value = true)]
+    pub public_addr: String,
     /// Listen address while the node is in this cluster [default: that of weft daemon]
     #[arg(long, value_name = "IP|IFACE[:PORT]", default_value = "", hide_default_value = true)]
     pub listen_addr: String,

@@ -90,6 +90,7 @@ pub(super) async fn restore(
     }
     first.advertise_addr = args.addresses.advertise_addr;
     first.data_path_addr = args.addresses.data_path_addr;
+    first.public_addr = args.addresses.public_addr;
     first.listen_addr = args.addresses.listen_addr;
     let answer = client.cluster().restore(tokio_stream::iter(parts)).await;
     let answer = answer.map_err(|status| client.refused(&what, &status))?.into_inner();

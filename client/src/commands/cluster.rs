@@ -66,6 +66,7 @@ async fn init(client: &Client, args: InitArgs, context: &mut Context<'_>) -> Res
     let request = v1::InitRequest {
         advertise_addr: args.addresses.advertise_addr,
         data_path_addr: args.addresses.data_path_addr,
+        public_addr: args.addresses.public_addr,
         data_path_port: args.data_path_port.into(),
         default_addr_pools: args.default_addr_pool.iter().map(ToString::to_string).collect(),
         default_addr_pool_mask_length: args.default_addr_pool_mask_length.unwrap_or(0).into(),
@@ -96,6 +97,14 @@ async fn init(client: &Client, args: InitArgs, context: &mut Context<'_>) -> Res
         );
     }
     context.line(&text)?;
+    if !answer.private_addr.is_empty() {
+        writeln!(
+            context.err,
+            "note: {} is on no interface of this host, and must be forwarded to {1}; hosts in the \
+             same private network can join at {1}",
+            answer.addr, answer.private_addr
+        )?;
+    }
     match answer.unlock_key.as_str() {
         "" => Ok(()),
         key => autolock::print(key, context),
@@ -112,6 +121,7 @@ async fn join(client: &Client, args: JoinArgs, context: &mut Context<'_>) -> Res
         remote_addr: args.remote,
         advertise_addr: args.addresses.advertise_addr,
         data_path_addr: args.addresses.data_path_addr,
+        public_addr: args.addresses.public_addr,
         availability: availability(args.availability).into(),
         listen_addr: args.addresses.listen_addr,
         request_id: request_id(),

@@ -142,6 +142,9 @@ pub fn inspect(node: &v1::Node, links: Option<&v1::NodeLinksResponse>) -> Value 
             "DataPathAddr": node.data_path_addr,
         },
     });
+    if !node.private_addr.is_empty() {
+        value["Status"]["PrivateAddr"] = json!(host(&node.private_addr));
+    }
     if let Some(manager) = &node.manager {
         value["ManagerStatus"] = json!({
             "Leader": manager.leader,
@@ -187,6 +190,9 @@ pub fn pretty(
     }
     lines.push(format!(" Availability:\t\t{}", capitalize(availability(spec.availability()))));
     lines.push(format!(" Address:\t\t{}", host(&node.addr)));
+    if !node.private_addr.is_empty() {
+        lines.push(format!(" Private Address:\t{}", host(&node.private_addr)));
+    }
     if let Some(manager) = &node.manager {
         lines.push("Manager Status:".to_owned());
         lines.push(format!(" Address:\t\t{}", manager.addr));

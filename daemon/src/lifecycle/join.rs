@@ -1,33 +1,37 @@
 //! Joining a cluster with a token.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use tokio::net::TcpListener;
 use tonic::{Code, Status};
 use weft_model::spec::Role;
 use weft_proto::{
     convert::{self, details::with_reason, status::hinted},
-    tls::{HostPort, Identity, JoinToken, LiveIdentity, NodeKey, OTHER_ROOT, bootstrap_channel},
+    tls::{
+        self, HostPort, Identity, JoinToken, LiveIdentity, NodeKey, OTHER_ROOT, bootstrap_channel,
+    },
     v1::{
         IssueCertificateRequest, IssueCertificateResponse, JoinRequest, JoinResponse,
-        RootCertificateRequest, join_service_client::JoinServiceClient,
+        LeaveClusterRequest, RootCertificateRequest,
+        dispatcher_service_client::DispatcherServiceClient, join_service_client::JoinServiceClient,
     },
 };
+use weft_worker::reconciler::Source;
 
 use super::{
-    Prepared, check_free, disk_error, keep_keys, only_ip, prepare, save_identity, wait_for_session,
+    Prepared, check_free, describe, disk_error, greeting::Contact, keep_keys, prepare,
+    save_identity,
 };
 use crate::{
-    addresses,
+    addresses::{self, Asked, OwnAddresses},
     datakeys::DataKeys,
-    membership::{AddressSource, Member},
+    membership::Member,
     node::Node,
     refusal::{causes, failed, invalid},
 };
 
+/// Maximum time for the first assignments to arrive, which covers an election.
+const SESSION_DEADLINE: Duration = Duration::from_secs(30);
 /// Timeout for each call to the manager when joining.
 const JOIN_DEADLINE: Duration = Duration::from_secs(10);
 /// Number of attempts per joining step, with the same request ID.
@@ -52,14 +56,15 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
             "give a manager's address as HOST:2377",
         )
     })?;
-    let listen = addresses::listen(&request.listen_addr, node.settings().listen)?;
-    let advertised = match request.advertise_addr.as_str() {
-        "" if only_ip(listen).is_none() => addresses::source_for_manager(&remote).await,
-        given => given.to_owned(),
+    let asked = Asked {
+        listen: &request.listen_addr,
+        advertise: &request.advertise_addr,
+        data_path: &request.data_path_addr,
+        public: &request.public_addr,
     };
-    let Prepared { description, listener } =
-        prepare(node, listen, &advertised, &request.data_path_addr).await?;
-    let (address, data_path) = (description.address, description.data_path);
+    let detected = addresses::source_for_manager(&remote).await;
+    let Prepared { mut own, listener } = prepare(node, asked, detected)?;
+    let address = own.local.address;
     if address.ip().is_loopback() {
         return Err(invalid(
             format!("invalid --advertise-addr {}: other nodes cannot reach it", address.ip()),
@@ -70,7 +75,7 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
     let key = NodeKey::generate().map_err(|error| failed("failed to generate a key", &error))?;
     let csr = key.csr_der().map_err(|error| failed("failed to generate a key", &error))?;
     let channel = bootstrap_channel(&token, &remote);
-    let mut client = JoinServiceClient::new(channel);
+    let mut client = JoinServiceClient::new(channel.clone());
     let root = with_deadline(&remote, client.root_certificate(RootCertificateRequest {})).await?;
     let root = root.into_inner().certificate;
     // The TLS connection has verified that the manager belongs to the cluster of the token.
@@ -81,38 +86,26 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
             "get a new one on a manager: weft cluster join-token worker|manager",
         ));
     }
+    let contact = Contact { channel, remote: &remote, token: &token };
+    let warning = contact.greet(&mut own, &listener, node.machine().to_owned()).await?;
     let ask = IssueCertificateRequest {
-        token: request.token,
+        token: token.to_string(),
         csr,
-        description: Some(convert::node::description(&description)),
+        description: Some(convert::node::description(&describe(node, &own)?)),
         availability: request.availability,
         request_id: format!("join-{:032x}", rand::random::<u128>()),
     };
     let issued = request_certificate(&mut client, &remote, ask).await?;
     let identity = Identity::from_pem(&issued.certificate, &key.pem(), &root)
         .map_err(|error| failed("the issued certificate is invalid", &error))?;
-    let mut member = member_of(&issued, address, data_path, &request.remote_addr)?;
-    member.listen = listen;
-    member.address_chosen = addresses::source(&request.advertise_addr, address.ip());
-    member.data_path_chosen = addresses::source(&request.data_path_addr, data_path);
-    if member.role == Role::Manager {
-        keep_keys(node, DataKeys::new(None, 0))?;
-    }
-    save_identity(node, &identity)?;
+    let member = member_of(&issued, own, &remote)?;
+    let (node_id, role, address) = (member.node, member.role, member.announced().address);
     let live = LiveIdentity::new(identity);
-    let manager = match member.role {
-        Role::Manager => Some(node.open_manager(&member, &live).await.map_err(|error| {
-            Status::failed_precondition(format!("failed to start the manager: {error:#}"))
-        })?),
-        Role::Worker => None,
-    };
-    node.membership().save(&member).map_err(disk_error)?;
-    let (node_id, role) = (member.node, member.role);
-    node.enter(member, live, std::future::ready(listener), manager)
-        .await
-        .map_err(|error| failed("failed to read system information", &error))?;
-    wait_for_session(node).await;
-    let mut warnings = Vec::new();
+    if let Err(status) = become_member(node, member, &live, listener).await {
+        abandon(node, &live, &remote).await;
+        return Err(status);
+    }
+    let mut warnings = Vec::from_iter(warning);
     if role == Role::Manager
         && tokio::time::timeout(VOTE_DEADLINE, wait_for_vote(node)).await.is_err()
     {
@@ -123,6 +116,62 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
     }
     let role = convert::node::role(role).into();
     Ok(JoinResponse { node_id: node_id.to_string(), role, warnings })
+}
+
+/// Saves the membership, and returns once the node has its assignments.
+async fn become_member(
+    node: &Arc<Node>,
+    member: Member,
+    live: &LiveIdentity,
+    listener: TcpListener,
+) -> Result<(), Status> {
+    if member.role == Role::Manager {
+        keep_keys(node, DataKeys::new(None, 0))?;
+    }
+    save_identity(node, &live.current())?;
+    let manager = match member.role {
+        Role::Manager => Some(node.open_manager(&member, live).await.map_err(|error| {
+            Status::failed_precondition(format!("failed to start the manager: {error:#}"))
+        })?),
+        Role::Worker => None,
+    };
+    node.membership().save(&member).map_err(disk_error)?;
+    node.enter(member, live.clone(), std::future::ready(listener), manager)
+        .await
+        .map_err(|error| failed("failed to read system information", &error))?;
+    let mut assigned = node.worker().assigned();
+    let served =
+        async { assigned.wait_for(|(source, _)| *source == Source::Managers).await.is_ok() };
+    if tokio::time::timeout(SESSION_DEADLINE, served).await.unwrap_or(false) {
+        return Ok(());
+    }
+    let why = node.worker().session_status().borrow().error.clone();
+    Err(hinted(
+        Code::FailedPrecondition,
+        format!(
+            "this node has not joined, because it got no session within {SESSION_DEADLINE:?}: {why}"
+        ),
+        Some(
+            "check that this host can reach the addresses that weft node inspect shows for the managers",
+        ),
+    ))
+}
+
+/// Undoes a join on this host and in the cluster.
+async fn abandon(node: &Node, live: &LiveIdentity, remote: &HostPort) {
+    node.exit().await;
+    node.worker().leave().await;
+    let mut client = DispatcherServiceClient::new(tls::channel(live, remote));
+    let request = LeaveClusterRequest { abandon: true, ..Default::default() };
+    if let Err(status) = with_deadline(remote, client.leave(request)).await {
+        tracing::warn!(
+            error = status.message(),
+            "failed to remove this node from the cluster's list"
+        );
+    }
+    if let Err(error) = node.membership().erase() {
+        tracing::error!(%error, "failed to remove the files of the failed join");
+    }
 }
 
 /// Waits until the leader has committed this manager as a voter. Before that, the cluster does not
@@ -155,7 +204,7 @@ async fn request_certificate(
     }
 }
 
-async fn with_deadline<T>(
+pub(super) async fn with_deadline<T>(
     remote: &HostPort,
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<tonic::Response<T>, Status> {
@@ -164,7 +213,8 @@ async fn with_deadline<T>(
             Code::Unavailable,
             format!("cannot reach a manager at {remote}: {why}"),
             Some(
-                "check that the daemon runs there, that it is a manager, and that its port is open",
+                "check that the daemon runs there, that it is a manager, and that its port is open: \
+                 weft doctor there tells how. From its own private network, use its private address",
             ),
         )
     };
@@ -189,9 +239,8 @@ async fn with_deadline<T>(
 
 fn member_of(
     issued: &IssueCertificateResponse,
-    address: SocketAddr,
-    data_path: IpAddr,
-    remote: &str,
+    own: OwnAddresses,
+    remote: &HostPort,
 ) -> Result<Member, Status> {
     let unreadable = |_| Status::internal("invalid response from the manager");
     let role = convert::node::role_of(issued.role)
@@ -200,18 +249,14 @@ fn member_of(
     let mut managers: Vec<SocketAddr> =
         issued.managers.iter().filter_map(|peer| peer.addr.parse().ok()).collect();
     if managers.is_empty() {
-        managers.extend(remote.parse::<SocketAddr>().ok());
+        managers.extend(remote.socket_addr());
     }
-    Ok(Member {
-        node: issued.node_id.parse().map_err(unreadable)?,
-        cluster: issued.cluster_id.parse().map_err(unreadable)?,
-        number: issued.number,
-        role,
-        address,
-        data_path,
-        managers,
-        address_chosen: AddressSource::default(),
-        data_path_chosen: AddressSource::default(),
-        listen: None,
-    })
+    let private_paths = issued.managers.iter().filter_map(|peer| {
+        let path = (peer.node_id.parse().ok()?, peer.private_addr.parse().ok()?);
+        Some((peer.addr.parse().ok()?, path))
+    });
+    let node = issued.node_id.parse().map_err(unreadable)?;
+    let cluster = issued.cluster_id.parse().map_err(unreadable)?;
+    let member = own.member(node, cluster, issued.number, role);
+    Ok(Member { managers, private_paths: private_paths.collect(), ..member })
 }

@@ -112,7 +112,7 @@ async fn step_down(node: &Arc<Node>, manager: &Manager, member: &Member) {
 /// Notifies the managers that no cluster data is left on this node, so that they can release its
 /// addresses.
 async fn notify_leave(joined: &Joined, managers: Vec<SocketAddr>, force: bool) {
-    let own = joined.member().address;
+    let own = joined.member().announced().address;
     for manager in managers.into_iter().filter(|manager| *manager != own) {
         let Ok(address) = manager.to_string().parse::<HostPort>() else { continue };
         let mut client = DispatcherServiceClient::new(tls::channel(&joined.identity, &address));

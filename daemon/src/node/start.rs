@@ -26,7 +26,7 @@ use crate::{
     Settings, addresses, autolock,
     listen::PendingAddresses,
     membership::{Member, MembershipStore, StoredMember},
-    moved, removed, renewal, roles, roots, serve,
+    moved, public, removed, renewal, roles, roots, serve,
 };
 
 /// Minimum interval between updates of the host's routes and resolvers.
@@ -120,7 +120,11 @@ impl Node {
         listener: impl Future<Output = TcpListener> + Send + 'static,
         manager: Option<Manager>,
     ) -> Result<(), facts::FactError> {
-        let description = self.description(member.address, member.data_path, Some(&identity))?;
+        let description = self.description(member.local(), member.public, Some(&identity))?;
+        identity.update_private_paths(|paths| {
+            paths.clone_from(&member.private_paths);
+            paths.extend(member.own_path());
+        });
         // Calls wait until the node has joined.
         let (ready, entered) = oneshot::channel::<()>();
         let listener = async move {
@@ -133,6 +137,7 @@ impl Node {
         let boot = format!("{:032x}", rand::random::<u128>());
         let joined = Arc::new(Joined {
             member: watch::Sender::new(member.clone()),
+            updating: std::sync::Mutex::default(),
             identity: identity.clone(),
             boot: boot.clone(),
             description: watch::Sender::new(description),
@@ -159,6 +164,7 @@ impl Node {
         tasks.spawn(removed::run(Arc::downgrade(self), Arc::clone(&joined)));
         tasks.spawn(refresh_facts(Arc::downgrade(self), Arc::clone(&joined)));
         tasks.spawn(moved::run(Arc::downgrade(self), Arc::clone(&joined)));
+        tasks.spawn(public::run(Arc::downgrade(self), Arc::clone(&joined)));
         tasks.spawn(roots::run(Arc::downgrade(self), Arc::clone(&joined)));
         tasks.spawn(autolock::run(Arc::downgrade(self), Arc::clone(&joined)));
         Ok(())

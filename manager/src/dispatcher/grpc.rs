@@ -6,7 +6,12 @@ use futures::StreamExt as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
-use weft_model::{Command, NodeId, spec::Role};
+use weft_model::{
+    Command, NodeId,
+    command::Force,
+    object::NodeState,
+    spec::{NodeSpec, Role},
+};
 use weft_proto::{
     convert::status::{copy, hinted, not_member, refused},
     v1::{
@@ -57,7 +62,7 @@ impl DispatcherService for Api {
     ) -> Result<Response<LeaveClusterResponse>, Status> {
         let manager = self.manager()?;
         let id = calling_node(&request)?;
-        let LeaveClusterRequest { boot_id, machine, .. } = request.into_inner();
+        let LeaveClusterRequest { boot_id, machine, abandon, .. } = request.into_inner();
         let start = Start { boot: boot_id, machine };
         // Nodes of 0.1.0 do not send their boot ID.
         if !start.boot.is_empty()
@@ -65,7 +70,10 @@ impl DispatcherService for Api {
         {
             return Err(copy(end.to_string()));
         }
-        leave(&manager, id).await?;
+        match abandon {
+            true => remove_newcomer(&manager, id).await?,
+            false => leave(&manager, id).await?,
+        }
         Ok(Response::new(LeaveClusterResponse {}))
     }
 
@@ -191,6 +199,18 @@ async fn leave(manager: &Manager, id: NodeId) -> Result<(), Status> {
     }
     manager.core.sessions.close(id);
     Ok(manager.core.write(vec![Command::NodeCleared { id }]).await?)
+}
+
+/// Removes a node that has failed to join. A manager that never had a session has no vote.
+async fn remove_newcomer(manager: &Manager, id: NodeId) -> Result<(), Status> {
+    let state = manager.current().await?;
+    let new = state.node(id).filter(|node| node.state == NodeState::Unknown);
+    if let Some(node) = new.filter(|node| node.spec.role == Role::Manager) {
+        let spec = NodeSpec { role: Role::Worker, ..node.spec.clone() };
+        manager.core.write(vec![Command::UpdateNode { id, expect: None, spec }]).await?;
+    }
+    leave(manager, id).await?;
+    Ok(manager.core.write(vec![Command::RemoveNode { id, force: Force::No }]).await?)
 }
 
 pub(crate) fn calling_node<T>(request: &Request<T>) -> Result<NodeId, Status> {

@@ -362,10 +362,11 @@ pub(crate) fn other_machines_at(state: &State, new: &NodeDescription) -> Vec<Com
     let others = state.nodes().filter(|node| {
         let old = &node.description;
         let same = old.data_path == new.data_path || old.address == new.address;
-        let known = !old.machine.is_empty() && !new.machine.is_empty();
-        let down = node.state == NodeState::Down && !node.left && node.spec.role == Role::Worker;
+        // Nodes of 0.1.0 do not identify their machine.
+        let is_other = !new.machine.is_empty() && old.machine != new.machine;
+        let down = node.state == NodeState::Down && node.spec.role == Role::Worker;
         let has_moved = node.left && old.address != new.address;
-        same && (has_moved || (down && known && old.machine != new.machine))
+        same && (has_moved || (down && is_other))
     });
     others.map(move_aside).collect()
 }

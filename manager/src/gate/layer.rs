@@ -263,6 +263,8 @@ impl AuthorizationLayer {
         let (Some(peer), Some(known)) = (peer, &self.managers) else { return Ok(None) };
         match rule.place {
             CallTarget::Manager | CallTarget::Leader => Ok(None),
+            // Workers may call it, too, and a manager whose address has changed has no other way.
+            CallTarget::Node if rule.path == super::rules::REFLECT => Ok(None),
             // A node that has lost its managers must be able to learn of new ones.
             CallTarget::Node if rule.path == FOLLOW => {
                 let is_listed = known.borrow().lists(peer);

@@ -105,6 +105,9 @@ pub(super) const RAFT_CALL: &str = "/weft.v1.RaftService/Call";
 /// The method by which a leader tells nodes where the managers are.
 pub(super) const FOLLOW: &str = "/weft.v1.RecoveryService/Follow";
 
+/// The method by which a node learns its public address.
+pub(super) const REFLECT: &str = "/weft.v1.AddressService/Reflect";
+
 /// The rules of all methods.
 pub const RULES: &[Rule] = &[
     call("/weft.v1.ClusterService/Init", Callers::LOCAL, Node),
@@ -249,6 +252,9 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.JoinService/RootCertificate", Callers::ALL, Manager),
     // Authorized by the token; an older certificate does not matter.
     call("/weft.v1.JoinService/IssueCertificate", Callers::ALL, Leader),
+    call("/weft.v1.AddressService/Greet", Callers::ALL, Manager),
+    call("/weft.v1.AddressService/Adopt", Callers::ALL, Manager),
+    call(REFLECT, Callers::NODE, Node),
     call("/weft.v1.JoinService/RenewCertificate", Callers::NODE, Leader),
     // A node with an expired certificate proves its identity with its key.
     call("/weft.v1.JoinService/RenewExpiredCertificate", Callers::NODE_OR_ANONYMOUS, Leader),

@@ -90,7 +90,8 @@ fn allowed(path: &str) -> &'static str {
         ("weft.v1.DispatcherService", "ReadSecret") => "M",
         ("weft.v1.DispatcherService", "Leave") => "MWR",
         ("weft.v1.JoinService", "RenewCertificate") | ("weft.v1.DispatcherService", _) => "MW",
-        ("weft.v1.JoinService", _) => "LMWCA",
+        ("weft.v1.AddressService", "Reflect") => "MW",
+        ("weft.v1.JoinService" | "weft.v1.AddressService", _) => "LMWCA",
         ("weft.v1.RaftService" | "weft.v1.AgentService" | "weft.v1.RecoveryService", _) => "M",
         ("weft.v1.ImageDirectoryService", _) | ("weft.v1.ImagePeerService", "ReadBlob") => "MW",
         ("weft.v1.BindingService", "Release") => "MW",
@@ -431,7 +432,10 @@ async fn a_worker_obeys_only_the_managers_in_its_assignments() {
     known.send_modify(|known| known.confirmed = true);
     assert_eq!(call(exec, members.manager, false).await, Ok(()));
     let of_node = |rule: &&Rule| matches!(rule.place, CallTarget::Node | CallTarget::Named);
-    for rule in RULES.iter().filter(of_node) {
+    // A demoted manager is a worker, and needs to learn its public address like any other.
+    let reflect = "/weft.v1.AddressService/Reflect";
+    assert_eq!(call(reflect, members.demoted, false).await, Ok(()));
+    for rule in RULES.iter().filter(of_node).filter(|rule| rule.path != reflect) {
         let refused = call(rule.path, members.demoted, false).await;
         assert_eq!(refused, Err(Code::FailedPrecondition), "{}", rule.path);
     }

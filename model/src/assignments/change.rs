@@ -58,6 +58,7 @@ impl Change {
             data_path_port,
             wireguard_port,
             members,
+            addresses,
             managers,
             manager_ids,
             labels,
@@ -66,6 +67,7 @@ impl Change {
         } = new;
         let same = (old.id, old.data_path_port, old.wireguard_port)
             == (*id, *data_path_port, *wireguard_port)
+            && old.addresses == *addresses
             && (&old.managers, &old.manager_ids, &old.revoked_clients, &old.roots)
                 == (managers, manager_ids, revoked_clients, roots);
         same.then(|| Self::Cluster {
@@ -135,6 +137,7 @@ mod tests {
             data_path_port,
             wireguard_port: 51820,
             members: numbers.iter().map(|number| [192, 0, 2, *number].into()).collect(),
+            addresses: BTreeMap::new(),
             managers: BTreeSet::new(),
             manager_ids: BTreeSet::new(),
             labels: Arc::new(numbers.iter().copied().map(u64::from).collect()),

@@ -31,6 +31,10 @@ impl Items {
         self.others.values_mut()
     }
 
+    pub(super) fn others_with_keys_mut(&mut self) -> impl Iterator<Item = (&Key, &mut Item)> {
+        self.others.iter_mut()
+    }
+
     pub fn get(&self, key: &Key) -> Option<&Item> {
         match key {
             Key::Service(id) => self.services.get(*id),

@@ -9,7 +9,13 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::{Meta, NodePlugin, NodeVolumes};
-use crate::{id::NodeId, schema::is_default, spec::NodeSpec, time::Time, tunnel::Tunnel};
+use crate::{
+    id::NodeId,
+    schema::{Level, is_default},
+    spec::NodeSpec,
+    time::Time,
+    tunnel::Tunnel,
+};
 
 /// Connection state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +43,18 @@ impl NodeState {
     }
 }
 
+/// Level that allows nodes to have public addresses.
+pub const PUBLIC_ADDRESSES: Level = 2;
+
+/// The addresses of a node on one side of an address translation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeAddresses {
+    /// Address for control connections.
+    pub address: SocketAddr,
+    /// Address for overlay packets.
+    pub data_path: IpAddr,
+}
+
 /// Description of a node, reported by the node itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeDescription {
@@ -46,6 +64,10 @@ pub struct NodeDescription {
     pub address: SocketAddr,
     /// VTEP: source and destination address of VXLAN packets.
     pub data_path: IpAddr,
+    /// Addresses on the host's interfaces, if those above are public ones that lead to them. Unlike
+    /// those, they need not be unique.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub private: Option<NodeAddresses>,
     /// "linux"
     pub os: String,
     /// "x86_64"
@@ -95,6 +117,23 @@ pub struct NodeDescription {
     pub stopped: bool,
 }
 
+impl NodeDescription {
+    /// Returns the addresses by which all nodes know this one.
+    pub fn announced(&self) -> NodeAddresses {
+        NodeAddresses { address: self.address, data_path: self.data_path }
+    }
+
+    /// Returns the announced and the private addresses.
+    pub fn addresses(&self) -> impl Iterator<Item = NodeAddresses> + use<> {
+        std::iter::once(self.announced()).chain(self.private)
+    }
+
+    /// Returns the IP addresses of [`Self::addresses`], some of them repeatedly.
+    pub fn ips(&self) -> impl Iterator<Item = IpAddr> + use<> {
+        self.addresses().flat_map(|it| [it.address.ip(), it.data_path])
+    }
+}
+
 /// A node that was removed while its tasks may still have been running. Its addresses stay reserved
 /// until it reports that it has cleaned up, or an administrator frees them with force.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,6 +144,9 @@ pub struct RemovedNode {
     pub address: SocketAddr,
     /// VTEP address.
     pub data_path: IpAddr,
+    /// See [`NodeDescription::machine`]; empty in a cluster that a node of 0.2.0 can join.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub machine: String,
     /// Time of the removal.
     pub since: Time,
 }

@@ -109,7 +109,7 @@ impl State {
 fn moved(node: &Pair<'_, Node>) -> bool {
     node.both().is_none_or(|(old, new)| {
         let known =
-            |node: &Node| (node.description.data_path, node.description.address, node.spec.role);
+            |node: &Node| (node.description.announced(), node.description.private, node.spec.role);
         known(old) != known(new)
     })
 }

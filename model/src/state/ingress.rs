@@ -187,7 +187,8 @@ impl State {
     fn user_of_port(&self, rivals: &[(&str, &ServicePort)], port: &ServicePort) -> Option<String> {
         let cluster = &self.cluster()?.spec;
         let udp = [cluster.data_path_port, cluster.wireguard_port].map(|n| (Protocol::Udp, n));
-        let tcp = self.nodes().map(|node| (Protocol::Tcp, node.description.address.port()));
+        let addresses = self.nodes().flat_map(|node| node.description.addresses());
+        let tcp = addresses.map(|it| (Protocol::Tcp, it.address.port()));
         if tcp.chain(udp).any(|key| key == port.key()) {
             return Some("the cluster itself".to_owned());
         }

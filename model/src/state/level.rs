@@ -5,7 +5,7 @@ use super::State;
 use crate::{
     command::{Applied, Command, Proposal},
     constraint::Constraint,
-    object::{Node, NodeDescription, Service},
+    object::{Node, NodeDescription, PUBLIC_ADDRESSES, Service},
     rejected::Rejected,
     schema::{self, Level, level_of, release},
 };
@@ -90,6 +90,9 @@ impl State {
         if proposal.commands.iter().any(|it| matches!(it, Command::CreatePluginNetwork { .. })) {
             return Some((PLUGINS, "a network with a plugin".to_owned()));
         }
+        if proposal.commands.iter().any(has_public_address) {
+            return Some((PUBLIC_ADDRESSES, "a public address".to_owned()));
+        }
         let named =
             schema::needs(&proposal.commands).map(|(level, part)| (level, part.to_string()));
         // The checks below find level 1, and must not hide a higher one.
@@ -172,6 +175,17 @@ fn places_by_engine_label(command: &Command) -> bool {
         return false;
     };
     spec.placement.constraints.iter().any(Constraint::is_on_engine_label)
+}
+
+/// Nodes of earlier releases would drop the packets that come from its private address.
+fn has_public_address(command: &Command) -> bool {
+    match command {
+        Command::CreateCluster { node, .. } | Command::AddNode { node, .. } => {
+            node.description.private.is_some()
+        }
+        Command::DescribeNode { description, .. } => description.private.is_some(),
+        _ => false,
+    }
 }
 
 fn level_of_node(node: &Node) -> Level {

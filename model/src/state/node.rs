@@ -6,7 +6,7 @@ use super::{State, expect_version, level::DEMOTION_OF_UNREACHABLE, not_found};
 use crate::{
     command::{Applied, Command, Force, NewNode},
     id::{NodeId, TaskId},
-    object::{Meta, Node, NodeDescription, NodeState, RemovedNode, Secret},
+    object::{Meta, Node, NodeDescription, NodeState, PUBLIC_ADDRESSES, RemovedNode, Secret},
     rejected::Rejected,
     spec::{NodeSpec, Role, check_label_count},
     task_state::TaskState,
@@ -239,18 +239,20 @@ impl State {
         if self.addresses_held_at(id) == 0 {
             return self.delete_node(id);
         }
+        let machine = (self.level >= PUBLIC_ADDRESSES).then_some(&node.description.machine);
         let removed = RemovedNode {
             id,
             hostname: node.description.hostname.clone(),
             address: node.description.address,
             data_path: node.description.data_path,
+            machine: machine.cloned().unwrap_or_default(),
             since: self.now,
         };
         self.removed.insert_mut(id, Arc::new(removed));
     }
 
     /// Deletes the old entries of a machine that joins again after it left or was reinstalled.
-    /// Their addresses are free, because only one machine can have the address of the node.
+    /// The leader has moved other machines away from the address before.
     fn delete_predecessors(&mut self, new: &NodeDescription) {
         let departed: Vec<_> = self
             .nodes()
@@ -262,6 +264,7 @@ impl State {
         let removed: Vec<_> = self
             .removed_nodes()
             .filter(|node| node.data_path == new.data_path && node.address == new.address)
+            .filter(|node| node.machine.is_empty() || node.machine == new.machine)
             .map(|node| node.id)
             .collect();
         departed.into_iter().chain(removed).for_each(|id| self.delete_node(id));
@@ -317,6 +320,7 @@ fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
         volumes: Default::default(),
         plugins: Default::default(),
         wide_routes: Default::default(),
+        private: None,
         no_ipv6: false,
         machine: String::new(),
         labels: Default::default(),

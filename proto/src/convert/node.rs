@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::SocketAddr};
 
 use weft_model::{
     Engine, Node, Rotation, Tunnel,
-    object::{NodeDescription, NodePlugin, NodeState, NodeVolumes},
+    object::{NodeAddresses, NodeDescription, NodePlugin, NodeState, NodeVolumes},
     spec::{Availability, Invalid, NodeSpec, Role, check_volume_name},
     tunnel::tunnel_address,
 };
@@ -103,6 +103,7 @@ pub fn node(node: &Node, manager: Option<v1::ManagerStatus>) -> v1::Node {
         state_since: Some(value::timestamp(node.since)),
         addr: description.address.to_string(),
         data_path_addr: description.data_path.to_string(),
+        private_addr: private_addr(description),
         os: description.os.clone(),
         architecture: description.architecture.clone(),
         engine_version: description.engine_version.clone(),
@@ -157,6 +158,11 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         hostname: description.hostname.clone(),
         addr: description.address.to_string(),
         data_path_addr: description.data_path.to_string(),
+        private_addr: description.private.map(|it| it.address.to_string()).unwrap_or_default(),
+        private_data_path_addr: description
+            .private
+            .map(|it| it.data_path.to_string())
+            .unwrap_or_default(),
         os: description.os.clone(),
         architecture: description.architecture.clone(),
         engine_version: description.engine_version.clone(),
@@ -175,6 +181,12 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         trusted_root: description.trusted_root.clone(),
         unavailable_ports: description.unavailable_ports.iter().cloned().collect(),
     }
+}
+
+/// Returns the node's own address for control connections, or nothing if it announces that one.
+pub fn private_addr(description: &NodeDescription) -> String {
+    let private = description.private.map(|it| it.address).filter(|it| *it != description.address);
+    private.map(|address| address.to_string()).unwrap_or_default()
 }
 
 /// Parses a node description from its message.
@@ -202,7 +214,15 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
     if address.port() == 0 {
         return Err(Invalid::new("--advertise-addr", address, "the port may not be 0"));
     }
+    let private = match wire.private_addr.as_str() {
+        "" => None,
+        text => Some(NodeAddresses {
+            address: value::parse("private address", text, "ADDRESS:PORT")?,
+            data_path: value::address("private data path address", &wire.private_data_path_addr)?,
+        }),
+    };
     Ok(NodeDescription {
+        private,
         hostname: hostname.clone(),
         address,
         data_path: value::address("--data-path-addr", &wire.data_path_addr)?,
@@ -259,6 +279,10 @@ mod tests {
             hostname: "n1".into(),
             address: "[2001:db8::1]:2377".parse().unwrap(),
             data_path: "10.0.0.1".parse().unwrap(),
+            private: Some(NodeAddresses {
+                address: "[fd00::1]:2377".parse().unwrap(),
+                data_path: "172.31.0.1".parse().unwrap(),
+            }),
             os: "linux".into(),
             architecture: "x86_64".into(),
             engine_version: "0.1".into(),

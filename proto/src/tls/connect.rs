@@ -24,6 +24,7 @@ use super::bootstrap::bootstrap_client_config;
 use super::config::{anonymous_client_config, client_config, client_config_to_node};
 use super::live::LiveIdentity;
 use super::peer::Role;
+use super::private::dial_either;
 use super::serve::{CONNECTION_WINDOW, STREAM_WINDOW};
 use super::token::JoinToken;
 use super::{
@@ -83,7 +84,7 @@ pub enum ConnectError {
 
 /// Returns a channel to the manager at `address`, with the node's own certificate.
 pub fn channel(live: &LiveIdentity, address: &HostPort) -> Channel {
-    channel_with(client_config(live), address)
+    channel_of(live, client_config(live), address)
 }
 
 /// Like [`channel`], for a node's session: detects a lost manager before the next leader considers
@@ -92,18 +93,20 @@ pub fn session_channel(live: &LiveIdentity, address: &HostPort) -> Channel {
     let watchful = |endpoint: Endpoint| {
         endpoint.http2_keep_alive_interval(SESSION_INTERVAL).keep_alive_timeout(SESSION_TIMEOUT)
     };
-    lazy(client_config(live), address, |endpoint| watchful(with_keepalive(endpoint)))
+    lazy(client_config(live), address, Some(live.clone()), |endpoint| {
+        watchful(with_keepalive(endpoint))
+    })
 }
 
 /// Like [`channel`], but only accepts the node `node_id`.
 pub fn channel_to_node(live: &LiveIdentity, address: &HostPort, node_id: &str) -> Channel {
-    channel_with(client_config_to_node(live, node_id), address)
+    channel_of(live, client_config_to_node(live, node_id), address)
 }
 
 /// Returns a channel to the manager at `address` without a client certificate, to renew an expired
 /// one.
 pub fn anonymous_channel(live: &LiveIdentity, address: &HostPort) -> Channel {
-    channel_with(anonymous_client_config(live), address)
+    channel_of(live, anonymous_client_config(live), address)
 }
 
 /// Returns a channel to the manager at `address` for a node that only has a join token. The token
@@ -115,12 +118,22 @@ pub fn bootstrap_channel(token: &JoinToken, address: &HostPort) -> Channel {
 /// Returns a channel to the manager at `address` with any of the configurations of
 /// [`super::config`].
 pub fn channel_with(config: Arc<ClientConfig>, address: &HostPort) -> Channel {
-    lazy(config, address, with_keepalive)
+    lazy(config, address, None, with_keepalive)
+}
+
+/// Like [`channel_with`], for a member, which knows the private addresses of the others.
+pub(super) fn channel_of(
+    live: &LiveIdentity,
+    config: Arc<ClientConfig>,
+    address: &HostPort,
+) -> Channel {
+    lazy(config, address, Some(live.clone()), with_keepalive)
 }
 
 fn lazy(
     config: Arc<ClientConfig>,
     address: &HostPort,
+    live: Option<LiveIdentity>,
     settings: impl FnOnce(Endpoint) -> Endpoint,
 ) -> Channel {
     let (connector, address) = (TlsConnector::from(config), address.clone());
@@ -129,8 +142,8 @@ fn lazy(
     let endpoint = Endpoint::from_shared(uri)
         .expect("HostPort admits only characters that a URI authority has");
     settings(endpoint).connect_with_connector_lazy(service_fn(move |_: Uri| {
-        let (connector, address) = (connector.clone(), address.clone());
-        async move { dial(&connector, &address).await.map(TokioIo::new) }
+        let (connector, address, live) = (connector.clone(), address.clone(), live.clone());
+        async move { dial_either(&connector, &address, live.as_ref()).await.map(TokioIo::new) }
     }))
 }
 
@@ -149,7 +162,7 @@ pub(super) fn with_windows(endpoint: Endpoint) -> Endpoint {
         .initial_connection_window_size(CONNECTION_WINDOW)
 }
 
-async fn dial(
+pub(super) async fn dial(
     connector: &TlsConnector,
     address: &HostPort,
 ) -> Result<TlsStream<TcpStream>, ConnectError> {

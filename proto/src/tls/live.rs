@@ -14,6 +14,7 @@ use thiserror::Error;
 use tokio::sync::watch;
 
 use super::peer::Peer;
+use super::private::PrivatePaths;
 use super::roots::{FormerRoots, Signer, has_signed, signer_among};
 use super::{
     identity::Identity,
@@ -27,6 +28,7 @@ pub struct LiveIdentity(Arc<Inner>);
 struct Inner {
     current: ArcSwap<Identity>,
     former_roots: ArcSwap<FormerRoots>,
+    private_paths: ArcSwap<PrivatePaths>,
     changed: watch::Sender<()>,
     clock: Arc<dyn TimeProvider>,
 }
@@ -60,6 +62,7 @@ impl LiveIdentity {
         Self(Arc::new(Inner {
             current: ArcSwap::from_pointee(identity),
             former_roots: ArcSwap::default(),
+            private_paths: ArcSwap::default(),
             changed,
             clock,
         }))
@@ -107,6 +110,20 @@ impl LiveIdentity {
     pub fn set_former_roots(&self, roots_pem: &[String]) -> Result<(), IssuedError> {
         self.0.former_roots.store(Arc::new(FormerRoots::new(roots_pem)?));
         Ok(())
+    }
+
+    /// Returns the private addresses that connections with this identity try first.
+    pub fn private_paths(&self) -> Arc<PrivatePaths> {
+        self.0.private_paths.load_full()
+    }
+
+    /// Changes the private addresses for all further connections. `change` may be called again.
+    pub fn update_private_paths(&self, change: impl Fn(&mut PrivatePaths)) {
+        self.0.private_paths.rcu(|present| {
+            let mut next = PrivatePaths::clone(present);
+            change(&mut next);
+            next
+        });
     }
 
     /// Returns whether the root with this ID has been replaced.

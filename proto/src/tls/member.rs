@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 
 use super::checked::{Checked, ServerCheck};
 use super::config::{RING_SPEAKS_TLS13, finish};
-use super::connect::channel_with;
+use super::connect::channel_of;
 use super::live::LiveIdentity;
 use super::peer::{Peer, Role};
 use super::{address::HostPort, provider, trust::refuse};
@@ -21,11 +21,11 @@ use super::{address::HostPort, provider, trust::refuse};
 /// Returns a channel to the node `node_id` of the same cluster, in any role, with the node's own
 /// certificate.
 pub fn member_channel(live: &LiveIdentity, address: &HostPort, node_id: &str) -> Channel {
-    channel_with(member_client_config(live, node_id), address)
+    channel_of(live, member_client_config(live, node_id), address)
 }
 
 /// Returns the client configuration for calls to another node.
-fn member_client_config(live: &LiveIdentity, node_id: &str) -> Arc<ClientConfig> {
+pub fn member_client_config(live: &LiveIdentity, node_id: &str) -> Arc<ClientConfig> {
     let verifier = MemberVerifier { live: live.clone(), node_id: node_id.to_owned() };
     let builder = ClientConfig::builder_with_details(provider(), live.clock())
         .with_protocol_versions(&[&rustls::version::TLS13])

@@ -186,7 +186,11 @@ impl AgentService for Agent {
             Status::unavailable("the data path address of this node is not known yet")
         })?;
         let mtu = self.sources.reconcile_status.borrow().underlay_mtu;
-        let answer = move || ports::answer(own, mtu, request.get_ref());
+        let mut request = request.into_inner();
+        if let Ok(asker) = request.address.parse() {
+            request.address = assignments.path_to(asker).to_string();
+        }
+        let answer = move || ports::answer(own, mtu, &request);
         let answer = tokio::task::spawn_blocking(answer).await;
         let own_ports = answer.map_err(|error| Status::internal(error.to_string()))??;
         Ok(Response::new(ProbeResponse { own_ports }))

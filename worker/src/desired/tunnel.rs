@@ -102,6 +102,7 @@ mod tests {
             data_path_port: 4789,
             wireguard_port: 51_820,
             members: [].into(),
+            addresses: [].into(),
             managers: [].into(),
             manager_ids: [].into(),
             labels: Default::default(),

@@ -3,7 +3,11 @@
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
-use weft_model::{Assignments, assignments::Item, object::NodeDescription};
+use weft_model::{
+    Assignments, NodeId,
+    assignments::{AddressItem, Item, Key},
+    object::NodeDescription,
+};
 use weft_proto::{convert::status::COPY_HINT, tls::LiveIdentity};
 
 use super::Worker;
@@ -105,10 +109,11 @@ impl Worker {
             return;
         }
         managers.sort_by_key(|other| Some(*other) != manager);
+        let private_paths = identity.private_paths().as_ref().clone();
         let identity = identity.current();
         let identity = [identity.chain_pem(), identity.key_pem(), identity.roots_pem()];
         let (state_dir, boot) = (self.state_dir.clone(), boot.to_owned());
-        let orders = Orders { state_dir, identity, boot, managers, tasks };
+        let orders = Orders { state_dir, identity, boot, managers, private_paths, tasks };
         if let Err(error) = stand_in::start(run_dir, &orders).await {
             tracing::warn!(%error, "failed to start the stand-in; this node will count as down");
         }
@@ -158,6 +163,23 @@ impl Worker {
             let own = session_status.managers.iter_mut().filter(|manager| **manager == former);
             own.for_each(|manager| *manager = address);
         });
+    }
+
+    /// Sends overlay packets to the private addresses of the nodes that are `near`.
+    pub fn choose_paths(&self, near: impl Fn(NodeId, &AddressItem) -> bool) {
+        let mut changed = None;
+        self.assigned.send_if_modified(|(_, assignments)| {
+            let Some(Item::Node(own)) = assignments.items.get(&Key::Node) else { return false };
+            let mut others = assignments.addresses().iter().filter(|(id, _)| **id != own.id);
+            if others.any(|(id, item)| item.near != near(*id, item)) {
+                Arc::make_mut(assignments).choose_paths(&near);
+                changed = Some(Arc::clone(assignments));
+            }
+            changed.is_some()
+        });
+        if let Some(Err(error)) = changed.map(|assignments| self.cache.amend(&assignments)) {
+            tracing::warn!(%error, "failed to save the paths to other nodes");
+        }
     }
 
     /// Records that another host uses this node's identity.

@@ -251,7 +251,7 @@ impl ClusterService for Fake {
             cluster_id: "c1".into(),
             worker_token: "WFTKN-1-aaa-bbb".into(),
             addr: "10.0.0.1:2377".into(),
-            unlock_key: String::new(),
+            ..Default::default()
         }))
     }
     async fn join(&self, request: Request<JoinRequest>) -> Answer<JoinResponse> {

@@ -1,0 +1,209 @@
+//! Checks before a node joins that it and the managers reach each other, and finds the public
+//! addresses that this takes.
+
+use std::{
+    convert::Infallible,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    time::Duration,
+};
+
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use tokio::{io::AsyncWriteExt as _, net::TcpListener};
+use tonic::{Code, Status, transport::Channel};
+use weft_model::{NodeId, object::PUBLIC_ADDRESSES, schema::release};
+use weft_proto::{
+    convert::status::hinted,
+    tls::{self, HostPort, JoinToken},
+    v1::{
+        self, AdoptAddressRequest, GreetRequest, GreetResponse,
+        address_service_client::AddressServiceClient,
+    },
+};
+
+use super::join::with_deadline;
+use crate::addresses::OwnAddresses;
+
+/// Pause after a connection could not be accepted.
+const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
+
+/// A manager, before this node has a certificate.
+pub(super) struct Contact<'a> {
+    pub(super) channel: Channel,
+    pub(super) remote: &'a HostPort,
+    pub(super) token: &'a JoinToken,
+}
+
+impl Contact<'_> {
+    /// Completes `own` with the public address that the manager has reached, and returns a warning
+    /// if it has reached none.
+    ///
+    /// # Errors
+    /// If the node could not work in its role. The cluster then has no record of it.
+    pub(super) async fn greet(
+        &self,
+        own: &mut OwnAddresses,
+        listener: &TcpListener,
+        machine: String,
+    ) -> Result<Option<String>, Status> {
+        let nonce: [u8; 16] = rand::random();
+        let request = GreetRequest {
+            token: self.token.to_string(),
+            nonce: nonce.to_vec(),
+            addr: own.local.address.to_string(),
+            public_addr: own.public.address.map(|it| it.to_string()).unwrap_or_default(),
+            machine,
+        };
+        let mut client = AddressServiceClient::new(self.channel.clone());
+        let greeted = tokio::select! {
+            greeted = with_deadline(self.remote, client.greet(request)) => greeted,
+            never = answer_with(listener, nonce) => match never {},
+        };
+        let greeting = match greeted {
+            Ok(greeting) => greeting.into_inner(),
+            Err(status) if status.code() != Code::Unimplemented => return Err(status),
+            Err(_) if own.public.is_none() => return Ok(None),
+            Err(_) => {
+                let first = release(PUBLIC_ADDRESSES);
+                let message = format!("a public address needs Weft {first} on every node");
+                let hint = format!("upgrade Weft on the manager at {}", self.remote);
+                return Err(hinted(Code::FailedPrecondition, message, Some(&hint)));
+            }
+        };
+        let warning = settle(own, &greeting)?;
+        self.reach_a_manager(&greeting.managers).await?;
+        Ok(warning)
+    }
+
+    /// Makes sure that a manager answers at an address that it announces. If none does, the address
+    /// that the user gave becomes the public one of its manager.
+    async fn reach_a_manager(&self, managers: &[v1::ManagerPeer]) -> Result<(), Status> {
+        let mut announced: Vec<(NodeId, SocketAddr)> = Vec::new();
+        for peer in managers {
+            let addresses = [&peer.addr, &peer.private_addr].into_iter();
+            let parsed = |text: &String| {
+                peer.node_id.parse::<NodeId>().ok().zip(text.parse::<SocketAddr>().ok())
+            };
+            announced.extend(addresses.filter_map(parsed));
+        }
+        // A cluster on the loopback interface refuses the node with a message of its own.
+        let is_known = |(_, address): &(NodeId, SocketAddr)| {
+            Some(*address) == self.remote.socket_addr() || address.ip().is_loopback()
+        };
+        if announced.iter().any(is_known) || self.first_answer(announced).await.is_some() {
+            return Ok(());
+        }
+        let found = tokio::net::lookup_host((self.remote.host(), self.remote.port())).await;
+        let found: Vec<SocketAddr> = found.into_iter().flatten().collect();
+        let ids = managers.iter().filter_map(|peer| peer.node_id.parse::<NodeId>().ok());
+        let given = ids.flat_map(|id| found.iter().map(move |address| (id, *address))).collect();
+        let adopted = match self.first_answer(given).await {
+            Some(address) => self.adopt(address).await.map_err(|it| it.message().to_owned()),
+            None => Err("it has stopped answering".to_owned()),
+        };
+        adopted.map_err(|why| {
+            let list = Vec::from_iter(managers.iter().map(|peer| peer.addr.as_str())).join(", ");
+            let message = format!(
+                "this host cannot reach the managers at their addresses ({list}), and cannot keep \
+                 using {}: {why}",
+                self.remote
+            );
+            let hint = "open these addresses to this host, or let a manager advertise one that it can reach";
+            hinted(Code::FailedPrecondition, message, Some(hint))
+        })
+    }
+
+    async fn adopt(&self, address: SocketAddr) -> Result<(), Status> {
+        let mut client =
+            AddressServiceClient::new(tls::bootstrap_channel(self.token, &address.into()));
+        let request =
+            AdoptAddressRequest { token: self.token.to_string(), addr: address.to_string() };
+        with_deadline(self.remote, client.adopt(request)).await.map(drop)
+    }
+
+    /// Returns the first address at which the expected manager answers.
+    async fn first_answer(&self, candidates: Vec<(NodeId, SocketAddr)>) -> Option<SocketAddr> {
+        let mut attempts = FuturesUnordered::new();
+        for (node, address) in candidates {
+            let config = tls::bootstrap_client_config(self.token.ca_digest);
+            attempts
+                .push(async move { tls::answers(config, address, node).await.then_some(address) });
+        }
+        while let Some(answered) = attempts.next().await {
+            if answered.is_some() {
+                return answered;
+            }
+        }
+        None
+    }
+}
+
+/// Writes `nonce` to each connection, by which the manager recognizes this machine.
+async fn answer_with(listener: &TcpListener, nonce: [u8; 16]) -> Infallible {
+    loop {
+        match listener.accept().await {
+            // The manager reports a connection that has failed.
+            Ok((mut stream, _)) => drop(stream.write_all(&nonce).await),
+            Err(_) => tokio::time::sleep(ACCEPT_AGAIN).await,
+        }
+    }
+}
+
+/// Decides on the public address, and returns a warning if the manager cannot call this node.
+fn settle(own: &mut OwnAddresses, greeting: &GreetResponse) -> Result<Option<String>, Status> {
+    let (local, is_given) = (own.local.address, own.public.address.is_some());
+    let seen = greeting.seen_from.parse::<IpAddr>().ok();
+    let seen = seen.filter(|ip| !ip.is_loopback() && ip.is_ipv4() == local.is_ipv4());
+    let translated = seen.filter(|ip| !crate::addresses::is_own(*ip).unwrap_or(true));
+    let public = own.public.address.or(translated.map(|ip| SocketAddr::new(ip, local.port())));
+    let at_local = greeting.addr_error.is_empty();
+    let at_public = public.filter(|_| greeting.public_addr_error.is_empty());
+    let is_shared = greeting.holder_connected || (greeting.addr_taken && translated.is_some());
+    if !is_given && greeting.supports_public {
+        let chosen = at_public.filter(|_| !at_local || is_shared);
+        if let Some(address) = chosen.or_else(|| is_shared.then(|| placeholder(local))) {
+            own.public = own.public.at(address, own.local);
+        }
+    }
+    // A manager in the same private network may be unable to reach the public address.
+    let is_neighbour = at_local && (!is_given || translated.is_none());
+    let is_announced = at_public.is_some() && at_public == own.public.address;
+    if is_neighbour || is_announced {
+        return Ok(None);
+    }
+    let cause = match (public, at_public) {
+        (Some(public), None) => format!("at {public}: {}", greeting.public_addr_error),
+        (Some(public), Some(_)) => {
+            format!(
+                "at {local}, and {public} needs Weft {} on every node",
+                release(PUBLIC_ADDRESSES)
+            )
+        }
+        (None, _) => format!("at {local}: {}", greeting.addr_error),
+    };
+    let message = format!("the manager cannot connect to this node {cause}");
+    let port = public.unwrap_or(local).port();
+    let mut remedy = format!("allow TCP port {port} to this host in all firewalls and routers");
+    if let Some(seen) = translated.filter(|ip| Some(*ip) != public.map(|it| it.ip())) {
+        remedy += &format!(", and check the address: the manager sees this host as {seen}");
+    }
+    if is_given || greeting.role() == v1::Role::Manager {
+        return Err(hinted(Code::FailedPrecondition, message, Some(&remedy)));
+    }
+    Ok(Some(format!(
+        "{message}; logs and exec of its tasks work only on this host until you {remedy}"
+    )))
+}
+
+/// Returns an address that no machine has, for a node that has no public address and whose private
+/// one another node uses: from the reserved block of IPv4 (RFC 1112, section 4), or the
+/// discard-only block of IPv6 (RFC 6666). The leader draws on the other half of each.
+fn placeholder(local: SocketAddr) -> SocketAddr {
+    let ip: IpAddr = match local {
+        SocketAddr::V4(_) => Ipv4Addr::from(0xf800_0000 | (rand::random::<u32>() >> 6)).into(),
+        SocketAddr::V6(_) => {
+            Ipv6Addr::from((0x100_u128 << 112) | (1 << 63) | u128::from(rand::random::<u64>()))
+                .into()
+        }
+    };
+    SocketAddr::new(ip, local.port())
+}

@@ -1,0 +1,74 @@
+//! Private addresses of nodes behind address translation.
+//!
+//! Callers know a node by its public address, which many networks do not route from the inside.
+//! Each connection therefore tries the private address first. That address may belong to any
+//! machine of the caller's own network, so only the certificate of the same node is accepted there.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::ClientConfig;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use weft_model::NodeId;
+
+use super::address::HostPort;
+use super::connect::{ConnectError, dial};
+use super::live::LiveIdentity;
+use super::peer::Peer;
+
+/// Time for which only the private address is tried, as in RFC 8305, section 5.
+const HEAD_START: Duration = Duration::from_millis(250);
+
+/// Nodes and their private addresses, by public address.
+pub type PrivatePaths = BTreeMap<SocketAddr, (NodeId, SocketAddr)>;
+
+/// Connects to `address`, or to the private address that stands behind it.
+pub(super) async fn dial_either(
+    connector: &TlsConnector,
+    address: &HostPort,
+    live: Option<&LiveIdentity>,
+) -> Result<TlsStream<TcpStream>, ConnectError> {
+    let known = live.zip(address.socket_addr());
+    let Some((node, private)) = known.and_then(|(live, at)| live.private_paths().get(&at).copied())
+    else {
+        return dial(connector, address).await;
+    };
+    let mut near = pin!(dial_node(connector, private, node));
+    match tokio::time::timeout(HEAD_START, &mut near).await {
+        Ok(Some(stream)) => return Ok(stream),
+        Ok(None) => return dial(connector, address).await,
+        Err(_) => {}
+    }
+    let mut far = pin!(dial(connector, address));
+    tokio::select! {
+        stream = &mut near => match stream {
+            Some(stream) => Ok(stream),
+            None => far.await,
+        },
+        stream = &mut far => match stream {
+            Ok(stream) => Ok(stream),
+            Err(error) => near.await.ok_or(error),
+        },
+    }
+}
+
+/// Returns whether `node` answers at exactly this address, with a certificate that `config`
+/// accepts.
+pub async fn answers(config: Arc<ClientConfig>, address: SocketAddr, node: NodeId) -> bool {
+    dial_node(&TlsConnector::from(config), address, node).await.is_some()
+}
+
+async fn dial_node(
+    connector: &TlsConnector,
+    address: SocketAddr,
+    node: NodeId,
+) -> Option<TlsStream<TcpStream>> {
+    let stream = dial(connector, &address.into()).await.ok()?;
+    let peer = Peer::from_der(stream.get_ref().1.peer_certificates()?.first()?).ok()?;
+    (peer.node_id == node.to_string()).then_some(stream)
+}
