@@ -70,20 +70,24 @@ holder() { # NAME
   mv "$dir/$1.pid.new" "$dir/$1.pid"
 }
 
-# Creates a cgroup per host below that of this shell, in every hierarchy except cpuset, which processes cannot enter
-# before it is configured.
+# Creates a cgroup per host below that of this shell, in every hierarchy.
 make_cgroups() {
   : >"$dir/cgroups"
   local controllers path point
   while IFS=: read -r _ controllers path; do
     case $controllers in
-      cpuset) continue ;;
       '') point=$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts) ;;
       *) point=$(awk -v want="${controllers#name=}" \
            '$3 == "cgroup" && $2 ~ "/" want "$" { print $2; exit }' /proc/mounts) ;;
     esac
     [ -n "$point" ] || continue
     mkdir "$point${path%/}/$tag" 2>/dev/null || continue
+    if [ "$controllers" = cpuset ]; then
+      # No process can enter a cpuset without CPUs and memory. The last file passes them on to the hosts.
+      cat "$point$path/cpuset.cpus" >"$point${path%/}/$tag/cpuset.cpus"
+      cat "$point$path/cpuset.mems" >"$point${path%/}/$tag/cpuset.mems"
+      echo 1 >"$point${path%/}/$tag/cgroup.clone_children"
+    fi
     local host
     for host in switch "${hosts[@]}"; do mkdir "$point${path%/}/$tag/$host"; done
     echo "$point${path%/}/$tag" >>"$dir/cgroups"

@@ -166,6 +166,7 @@ impl Checks {
             env: Vec::new(),
             cwd: None,
             terminal: Terminal::No,
+            stdin: false,
             user: String::new(),
             privileged: false,
             supervised: true,

@@ -28,9 +28,16 @@ pub fn hosts(extra: &[HostEntry], own: &[HostEntry], ipv6: Ipv6) -> String {
     if ipv6 == Ipv6::Enabled {
         text.push_str(LOOPBACK_V6);
     }
-    for entry in extra.iter().chain(own) {
-        let names: Vec<&str> =
-            entry.names.iter().map(String::as_str).filter(|name| is_word(name)).collect();
+    for (index, entry) in extra.iter().chain(own).enumerate() {
+        let mut names: Vec<&str> = entry.names.iter().map(String::as_str).collect();
+        // A host name with a domain also resolves without it.
+        let short = entry.names.first().and_then(|name| Some(name.split_once('.')?.0));
+        names.extend(
+            short.filter(|short| {
+                index >= extra.len() && !entry.names.iter().any(|name| name == short)
+            }),
+        );
+        names.retain(|name| is_word(name));
         if names.is_empty() || (entry.address.is_ipv6() && ipv6 == Ipv6::Disabled) {
             continue;
         }

@@ -191,6 +191,8 @@ fn hosts_of_a_container() {
         hosts(&extra, &own, Ipv6::Disabled),
         "127.0.0.1\tlocalhost\n192.0.2.1\tdb\n10.0.1.5\tc1.example.com c1\n"
     );
+    let full = [entry("10.0.1.5", &["a.example"])];
+    assert!(hosts(&full, &full, Ipv6::Disabled).ends_with("\ta.example\n10.0.1.5\ta.example a\n"));
     let evil = [entry("10.0.0.1", &["a\n6.6.6.6 bank"]), entry("10.0.0.2", &["b c", "d"])];
     assert_eq!(hosts(&evil, &[], Ipv6::Disabled), "127.0.0.1\tlocalhost\n10.0.0.2\td\n");
     assert_eq!(hostname("c1"), "c1\n");

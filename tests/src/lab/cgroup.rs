@@ -19,7 +19,7 @@ impl Cgroups {
     pub fn new(dir: &Path) -> Self {
         let name = dir.file_name().expect("the lab's directory has a name");
         let made = own_cgroups().into_iter().map(|own| own.join(name));
-        Self { dirs: made.filter(|dir| fs::create_dir(dir).is_ok()).collect() }
+        Self { dirs: made.filter(|dir| create(dir).is_ok()).collect() }
     }
 
     /// Returns existing cgroups by their paths.
@@ -30,7 +30,7 @@ impl Cgroups {
     /// Creates a child cgroup.
     pub fn child(&self, name: &str) -> Self {
         let made = self.dirs.iter().map(|dir| dir.join(name));
-        Self { dirs: made.filter(|dir| fs::create_dir(dir).is_ok()).collect() }
+        Self { dirs: made.filter(|dir| create(dir).is_ok()).collect() }
     }
 
     pub fn dirs(&self) -> &[PathBuf] {
@@ -65,6 +65,17 @@ impl Cgroups {
     }
 }
 
+fn create(dir: &Path) -> std::io::Result<()> {
+    fs::create_dir(dir)?;
+    // A new cpuset of version 1 accepts no process until it has CPUs and memory.
+    if dir.join("cpuset.effective_cpus").exists() {
+        for file in ["cpuset.cpus", "cpuset.mems"] {
+            fs::write(dir.join(file), fs::read(dir.with_file_name(file))?)?;
+        }
+    }
+    Ok(())
+}
+
 fn collect(dir: &Path, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
@@ -76,8 +87,7 @@ fn collect(dir: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// Returns the cgroups of this process, in all hierarchies where a new child accepts processes
-/// without further configuration.
+/// Returns the cgroups of this process, in all hierarchies.
 fn own_cgroups() -> Vec<PathBuf> {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     let (mounts, own) = (read("/proc/self/mountinfo"), read("/proc/self/cgroup"));
@@ -93,10 +103,8 @@ fn own_cgroups() -> Vec<PathBuf> {
             let (controllers, path) = (parts.next()?, parts.next()?);
             let fits = match kinds[0] {
                 "cgroup2" => controllers.is_empty(),
-                // A new cpuset has no CPUs and accepts no process.
                 "cgroup" => {
                     !controllers.is_empty()
-                        && controllers != "cpuset"
                         && controllers.split(',').all(|name| options.split(',').any(|o| o == name))
                 }
                 _ => false,

@@ -115,6 +115,7 @@ pub(super) fn config(start: &Start) -> Result<ExecConfig, Status> {
         env: start.env.clone(),
         cwd,
         terminal,
+        stdin: start.stdin,
         user: start.user.clone(),
         privileged: false,
         supervised: false,

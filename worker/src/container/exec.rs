@@ -53,6 +53,8 @@ pub struct ExecConfig {
     /// `None`: the container's working directory.
     pub cwd: Option<PathBuf>,
     pub terminal: Terminal,
+    /// Whether the command gets input. Otherwise it reads /dev/null, unless it has a terminal.
+    pub stdin: bool,
     /// `USER[:GROUP]`; empty: the container's user.
     pub user: String,
     /// Not supported, and rejected.
@@ -111,6 +113,8 @@ pub(super) struct ExecRequest {
     pub env: Vec<String>,
     pub cwd: PathBuf,
     pub terminal: Terminal,
+    pub stdin: bool,
+    pub oom_score_adj: i32,
     pub confinement: Confinement,
     pub supervised: bool,
     pub user: String,
@@ -197,6 +201,8 @@ fn request(kept: &StoredContainer, config: ExecConfig) -> Result<ExecRequest, Er
         args: config.args,
         cwd: config.cwd.unwrap_or_else(|| own.cwd().to_owned()),
         terminal: config.terminal,
+        stdin: config.stdin,
+        oom_score_adj: own.spec.oom_score_adj,
         confinement: Confinement::of(own, kept.applied.guard())?,
         supervised: config.supervised,
         user: if config.user.is_empty() { own.spec.user.clone() } else { config.user },

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use weft_dns::files::hostname;
 
 use super::layout::{Layout, containers};
 use super::rootfs::Layer;
@@ -74,7 +75,7 @@ pub(super) fn stage(
 }
 
 /// Prepares a container that has ended for another run. Recreates everything except the state
-/// directory with its layer, its files in /etc and its log.
+/// directory with its layer, its log, and the files in /etc that the owner writes.
 pub(super) fn renew(
     mut kept: StoredContainer,
     layout: &Layout,
@@ -93,6 +94,7 @@ pub(super) fn renew(
     crate::failpoint!("container.renew.run");
     kept.applied = cgroup::Applied { dirs: parents.planned(id), ..cgroup::Applied::default() };
     kept.save(layout)?;
+    write_etc_file(layout, "hostname", &hostname(kept.config.effective_hostname()))?;
     create_volumes(&kept.config, layout)?;
     create_run_dir(&mut kept, layout, parents, protected)?;
     Ok(kept)
@@ -207,15 +209,15 @@ fn create_source(path: &Path) -> Result<(), Error> {
 fn write_etc(config: &ContainerConfig, layout: &Layout) -> Result<(), Error> {
     let dir = layout.state.join("etc");
     new_dir(&dir).map_err(Error::io("cannot create directory", dir))?;
-    let hostname = format!("{}\n", config.effective_hostname());
-    let files =
-        [("resolv.conf", &config.resolv_conf), ("hosts", &config.hosts), ("hostname", &hostname)];
-    for (file, text) in files {
-        let path = layout.etc(file);
-        fs::write(&path, text).map_err(Error::io("cannot write", &path))?;
-        rootfs::set_mode(&path, 0o644)?;
-    }
-    Ok(())
+    write_etc_file(layout, "resolv.conf", &config.resolv_conf)?;
+    write_etc_file(layout, "hosts", &config.hosts)?;
+    write_etc_file(layout, "hostname", &hostname(config.effective_hostname()))
+}
+
+fn write_etc_file(layout: &Layout, name: &str, text: &str) -> Result<(), Error> {
+    let path = layout.etc(name);
+    fs::write(&path, text).map_err(Error::io("cannot write", &path))?;
+    rootfs::set_mode(&path, 0o644)
 }
 
 fn write_bundle(
@@ -228,9 +230,7 @@ fn write_bundle(
         kept.image.iter().flat_map(|image| rootfs::hidden(image, protected)).collect();
     let mut spec = spec::spec(&kept.config, layout, &kept.applied, &hidden, devices);
     spec["linux"]["namespaces"] = namespaces::entries(&kept.config.spec, layout)?;
-    if mounts::library_cannot_mount() {
-        mounts::take_over(&mut spec, layout)?;
-    }
+    mounts::take_over(&mut spec, layout)?;
     kept.config.cdi.add_hooks(&mut spec);
     let path = layout.bundle().join("config.json");
     fs::write(&path, spec.to_string()).map_err(Error::io("cannot write", path))

@@ -1,8 +1,11 @@
-//! Mounts of a container on kernels before 5.12.
+//! Mounts that the runtime library cannot make.
 //!
-//! The runtime library sets mount attributes with mount_setattr(2), which these kernels lack, so
-//! the library gets no mounts. The helper creates them with mount(2) before it calls the library.
-//! Those that show the container's namespaces are created by a hook that runs in them.
+//! The library sets mount attributes with mount_setattr(2), which kernels before 5.12 lack, so there
+//! it gets no mounts. The helper creates them with mount(2) before it calls the library. Those that
+//! show the container's namespaces are created by a hook that runs in them.
+//!
+//! On all kernels, the hook also makes the mounts that cover devices. The library creates devices
+//! after its mounts, so it would fail on the host's files or replace them.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,6 +27,8 @@ const NAMESPACED: [&str; 2] = ["proc", "mqueue"];
 /// Cgroup file systems show a namespace, too. The library would also mistake mounted ones for the
 /// host's.
 const CGROUPS: &str = "/sys/fs/cgroup";
+/// Files that the library creates in /dev of every container.
+const IN_DEV: &str = "fd full kcore null ptmx random stderr stdin stdout tty urandom zero";
 
 /// Whether the kernel lacks mount_setattr(2), which the library needs for every mount.
 pub(crate) fn library_cannot_mount() -> bool {
@@ -35,23 +40,38 @@ pub(crate) fn library_cannot_mount() -> bool {
     Errno::result(done) == Err(Errno::ENOSYS)
 }
 
-/// Removes the mounts from a bundle's `config.json`: those for [`make_early`] are written to a
+/// Removes these mounts from a bundle's `config.json`: those for [`make_early`] are written to a
 /// separate file, the others are passed to a hook.
 pub(crate) fn take_over(spec: &mut Value, layout: &Layout) -> Result<(), Error> {
-    let mounts = spec["mounts"].take();
-    let mounts = mounts.as_array().cloned().unwrap_or_default();
-    let text = |mount: &Value, key| mount[key].as_str().unwrap_or_default().to_owned();
-    let (late, early): (Vec<_>, Vec<_>) = mounts.into_iter().partition(|mount| {
-        NAMESPACED.contains(&text(mount, "type").as_str())
-            || Path::new(&text(mount, "destination")).starts_with(CGROUPS)
+    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    let path = |entry: &Value, key: &str| PathBuf::from(entry[key].as_str().unwrap_or_default());
+    let mut devices =
+        Vec::from_iter(list(&spec["linux"]["devices"]).iter().map(|it| path(it, "path")));
+    devices.extend(IN_DEV.split(' ').map(|name| Path::new("/dev").join(name)));
+    let is_old_kernel = library_cannot_mount();
+    let mut covered: Vec<PathBuf> = Vec::new();
+    let (late, early): (Vec<_>, Vec<_>) = list(&spec["mounts"]).into_iter().partition(|mount| {
+        let target = path(mount, "destination");
+        if mount["type"] == "bind" && devices.iter().any(|device| device.starts_with(&target)) {
+            covered.push(target.clone());
+        }
+        let is_namespaced =
+            NAMESPACED.iter().any(|kind| mount["type"] == *kind) || target.starts_with(CGROUPS);
+        covered.iter().any(|dir| target.starts_with(dir)) || (is_old_kernel && is_namespaced)
     });
+    if !late.is_empty() {
+        spec["hooks"] = json!({ "createContainer": [{
+            "path": "/proc/self/exe",
+            "args": ["weft", MOUNT, layout.root(), Value::from(late).to_string()],
+        }] });
+    }
+    if !is_old_kernel {
+        spec["mounts"] = early.into();
+        return Ok(());
+    }
     spec["mounts"] = json!([]);
-    spec["hooks"] = json!({ "createContainer": [{
-        "path": "/proc/self/exe",
-        "args": ["weft", MOUNT, layout.root(), Value::from(late).to_string()],
-    }] });
-    let path = layout.mounts();
-    std::fs::write(&path, Value::from(early).to_string()).map_err(Error::io("cannot write", path))
+    let file = layout.mounts();
+    std::fs::write(&file, Value::from(early).to_string()).map_err(Error::io("cannot write", file))
 }
 
 /// Creates the mounts listed in the file, if it exists. The root file system is already mounted, in

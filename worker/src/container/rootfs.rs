@@ -27,6 +27,10 @@ const OVERLAY: FsType = FsType(libc::OVERLAYFS_SUPER_MAGIC);
 /// Maximum size of a layer in memory; it also counts towards the container's memory limit.
 const MEMORY_LAYER: &str = "size=512m";
 pub(super) const FILES: [&str; 3] = ["etc/resolv.conf", "etc/hosts", "etc/hostname"];
+/// Empty file by which programs recognise a container.
+pub(super) const MARKER: &str = ".dockerenv";
+/// Link to the list of mounts, for programs that still read this file.
+pub(super) const MTAB: &str = "etc/mtab";
 
 /// Returns the directories of an image, the top one first.
 ///
@@ -136,7 +140,7 @@ impl Layer {
         }
     }
 
-    /// Creates an empty layer with only `DIRS` and `FILES`.
+    /// Creates an empty layer with only `DIRS`, `FILES`, `MARKER` and `MTAB`.
     fn fill(self, image: &[PathBuf], layout: &Layout) -> Result<(), Error> {
         let upper = self.upper(layout);
         let dir = |path: PathBuf, mode| {
@@ -149,12 +153,15 @@ impl Layer {
         for name in DIRS {
             dir(upper.join(name), 0o755)?;
         }
-        for name in FILES {
+        for (name, mode) in FILES.map(|name| (name, 0o644)).into_iter().chain([(MARKER, 0o755)]) {
             let path = upper.join(name);
             let made = OpenOptions::new().write(true).create_new(true).open(&path);
             made.map_err(Error::io("cannot create file", &path))?;
-            set_mode(&path, 0o644)?;
+            set_mode(&path, mode)?;
         }
+        let mtab = upper.join(MTAB);
+        std::os::unix::fs::symlink("/proc/mounts", &mtab)
+            .map_err(Error::io("cannot create link", &mtab))?;
         // An overlay shows the owner and mode of the topmost directory.
         for name in DIRS {
             let Some(covered) = top_directory(image, name) else { continue };
@@ -198,12 +205,13 @@ pub(crate) fn mount_overlay(
         .map_err(Error::io("cannot mount the overlay at", root))
 }
 
-/// Copies owner and mode of the image's root, which the layer's root hides.
+/// Copies owner and mode of the image's root, which the layer's root hides. Every user may enter
+/// it: Docker ignores the mode, so archives of a private temporary directory work there.
 fn copy_root_attributes(image: &Path, upper: &Path) -> Result<(), Error> {
     let meta = fs::metadata(image).map_err(Error::io("cannot access", image))?;
     std::os::unix::fs::chown(upper, Some(meta.uid()), Some(meta.gid()))
         .map_err(Error::io("cannot set the owner of", upper))?;
-    set_mode(upper, meta.mode() & 0o7777)
+    set_mode(upper, (meta.mode() & 0o7777) | 0o755)
 }
 
 /// Creates `path` in the mounted root, as Docker does for a working directory, without ever leaving

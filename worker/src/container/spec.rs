@@ -56,10 +56,10 @@ pub(crate) fn spec(
             (&MASKED, &READ_ONLY)
         };
     let masked: Vec<String> = masked.iter().map(|p| (*p).to_owned()).chain(hidden).collect();
-    let (bound, devices): (Vec<_>, Vec<_>) = devices.iter().partition(|it| it.needs_mount());
-    let devices: Vec<Value> = devices.into_iter().map(devices::entry).collect();
     let mut mounts = mounts(config, layout, applied);
-    mounts.extend(bound.iter().map(|device| bind(&device.source, &device.path, &["bind"])));
+    mounts.extend(bound_devices(devices));
+    let devices: Vec<_> =
+        devices.iter().filter(|it| !it.needs_mount()).map(devices::entry).collect();
     json!({
         "ociVersion": "1.0.2",
         "hostname": config.effective_hostname(),
@@ -152,9 +152,10 @@ fn mounts(config: &ContainerConfig, layout: &Layout, applied: &Applied) -> Vec<V
 /// never covers an inner one.
 pub(super) fn own_mounts(config: &ContainerConfig, layout: &Layout) -> Vec<Value> {
     let mut out: Vec<(PathBuf, Value)> = Vec::new();
+    let access = if config.spec.read_only { "ro" } else { "rw" };
     for file in ["resolv.conf", "hosts", "hostname"] {
         let target = Path::new("/etc").join(file);
-        let mount = bind(&layout.etc(file), &target, &["bind", "nosuid", "nodev"]);
+        let mount = bind(&layout.etc(file), &target, &["bind", access, "nosuid", "nodev"]);
         out.push((target, mount));
     }
     for (index, usage) in config.spec.secrets.iter().enumerate() {
@@ -192,6 +193,25 @@ pub(super) fn own_mounts(config: &ContainerConfig, layout: &Layout) -> Vec<Value
     // A stable sort: on the same path, the user's mount covers ours.
     out.sort_by_key(|(target, _)| target.components().count());
     out.into_iter().map(|(_, mount)| mount).collect()
+}
+
+fn bound_devices(devices: &[Device]) -> impl Iterator<Item = Value> {
+    let bound = devices.iter().filter(|device| device.needs_mount());
+    bound.map(|device| bind(&device.source, &device.path, &["bind"]))
+}
+
+/// Returns the mounts that a user's option can break, after the kernel's file systems that they are
+/// in.
+pub(super) fn suspects(
+    config: &ContainerConfig,
+    layout: &Layout,
+    devices: &[Device],
+) -> Vec<Value> {
+    let is_used =
+        |dir: &Path| config.spec.mounts.iter().any(|it| Path::new(it.target()).starts_with(dir));
+    let below = [("proc", Path::new("/proc")), ("sysfs", Path::new("/sys"))].into_iter();
+    let below = below.filter(|(_, dir)| is_used(dir)).map(|(kind, dir)| fs(kind, dir, &["ro"]));
+    below.chain(own_mounts(config, layout)).chain(bound_devices(devices)).collect()
 }
 
 /// Whether a mount receives later mounts of the host.

@@ -169,6 +169,18 @@ pub(super) fn sandbox(
     Some(SandboxConfig { local, dns: overrides(container, defaults) })
 }
 
+/// Writes the files for another run. As in Docker, edits of the last one are lost.
+pub(super) async fn reset_files(local: &Local, id: ContainerId, texts: &Texts) {
+    for (file, text) in [(EtcFile::ResolvConf, &texts.resolv_conf), (EtcFile::Hosts, &texts.hosts)]
+    {
+        if let Err(error) = local.context.runtime.write_etc(&runtime_id(id), file, text).await {
+            tracing::warn!(container = %id.short(), name = file.name(), %error, "failed to write the file in /etc");
+        }
+    }
+    Written::new(&local.directory, id).save(texts);
+    local.etc_written.send_replace(());
+}
+
 /// Writes changed files, except those that were edited in the container.
 pub(super) async fn write_files(local: &Local, id: ContainerId, texts: &Texts) {
     let written = Written::new(&local.directory, id);

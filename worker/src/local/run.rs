@@ -94,7 +94,7 @@ impl Owner for Run {
         let id = self.container.id;
         if std::mem::replace(&mut self.made, true) {
             failpoint!("local.start.renewed");
-            make::write_files(&self.local, id, &self.texts).await;
+            make::reset_files(&self.local, id, &self.texts).await;
         } else {
             Written::new(&self.local.directory, id).save(&self.texts);
         }

@@ -13,6 +13,7 @@ fn command(args: &[&str]) -> ExecConfig {
         env: Vec::new(),
         cwd: None,
         terminal: Terminal::No,
+        stdin: true,
         user: String::new(),
         privileged: false,
         supervised: false,

@@ -230,6 +230,7 @@ fn file_modes_do_not_depend_on_the_daemons_umask() {
             env: Vec::new(),
             cwd: None,
             terminal: Terminal::No,
+            stdin: true,
             user: String::new(),
             privileged: false,
             supervised: false,

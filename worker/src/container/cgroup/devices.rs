@@ -20,9 +20,9 @@ pub(crate) struct DeviceRule {
 }
 
 /// Character devices that every container may use (Docker's list), as major and minor number: null,
-/// zero, full, random, urandom, tty, console, ptmx, pseudo terminals. Device files of any kind may
+/// zero, full, random, urandom, tty, console, ptmx, tun, pseudo terminals. Device files of any kind may
 /// be created.
-const OPEN: [(u32, Option<u32>); 9] = [
+const OPEN: [(u32, Option<u32>); 10] = [
     (1, Some(3)),
     (1, Some(5)),
     (1, Some(7)),
@@ -31,6 +31,7 @@ const OPEN: [(u32, Option<u32>); 9] = [
     (5, Some(0)),
     (5, Some(1)),
     (5, Some(2)),
+    (10, Some(200)),
     (136, None),
 ];
 
@@ -271,8 +272,8 @@ mod tests {
     fn cgroup_v1_rules_match_docker() {
         let disk = DeviceRule { is_block: true, major: 8, minor: Some(1), rights: "r".to_owned() };
         let all: Vec<String> = lines(&[disk]).collect();
-        assert_eq!(all.len(), 12);
-        assert_eq!(all[11], "b 8:1 r");
+        assert_eq!(all.len(), 13);
+        assert_eq!(all[12], "b 8:1 r");
         assert!(all.contains(&"c 136:* rwm".to_owned()) && all.contains(&"c 1:3 rwm".to_owned()));
     }
 }

@@ -20,10 +20,12 @@ mod freezer;
 mod limits;
 mod mounted;
 mod parents;
+mod room;
 
 pub(crate) use cpuset::check_cpus;
 pub(crate) use devices::DeviceRule;
 pub(crate) use parents::Parents;
+pub(crate) use room::Room;
 
 /// How long the processes of a killed container may keep its cgroup busy.
 const REMOVE_DEADLINE: Duration = Duration::from_secs(2);

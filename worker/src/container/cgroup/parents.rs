@@ -69,7 +69,8 @@ impl Parents {
         self.dirs.below(&group(id)).all()
     }
 
-    /// Creates the container's cgroups and sets its limits.
+    /// Creates the container's cgroups and sets its limits. It gets all controllers, because Java
+    /// ignores every limit if one is missing.
     pub(crate) fn create(
         &self,
         id: &ContainerId,
@@ -88,9 +89,6 @@ impl Parents {
         }
         for controller in Controller::ALL {
             let is_wanted = wanted(controller, spec).is_some();
-            if controller == Controller::Cpuset && !is_wanted {
-                continue;
-            }
             let made = match (dirs.v1.get(&controller), &unified) {
                 (Some(dir), _) => make(dir).map(|()| (dir, Version::One)),
                 (None, Some(Ok(dir))) => self.enable(controller).map(|()| (dir, Version::Two)),

@@ -12,7 +12,7 @@ use nix::sched::{CloneFlags, unshare};
 use weft_image::{changes::Trees, rootfs::mount_overlay};
 
 use super::Embedded;
-use crate::container::rootfs::{self, DIRS, FILES, Layer};
+use crate::container::rootfs::{self, DIRS, FILES, Layer, MARKER, MTAB};
 use crate::container::{ContainerId, Error, Image};
 use crate::container::{
     namespaces::{clone_mount, on_own_thread},
@@ -46,7 +46,7 @@ impl Embedded {
             Ok(Trees {
                 container: container.map_err(Error::os("cannot open the container's files"))?,
                 image: Some(image.map_err(Error::os("cannot open the image's files"))?),
-                mount_points: [&DIRS[..], &FILES].concat(),
+                mount_points: [&DIRS[..], &FILES, &[MARKER, MTAB]].concat(),
             })
         })
         .await

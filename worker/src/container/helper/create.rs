@@ -27,7 +27,7 @@ use weft_image::config::merge_env;
 use super::confine::confine;
 use super::process::{Command, NOT_EXECUTABLE, Refused, die_with_parent, enter_dir};
 use super::user::chown_stdio;
-use super::{terminal, volumes};
+use super::{diagnosis, terminal, volumes};
 use crate::container::capabilities::DeviceGuard;
 use crate::container::chain;
 use crate::container::confinement::Confinement;
@@ -35,7 +35,8 @@ use crate::container::layout::Layout;
 use crate::container::stored::StoredContainer;
 use crate::container::user::{self, Identity};
 use crate::container::{
-    ContainerConfig, EXIT_NOT_STARTED, Error, Mount, cgroup, mounts, namespaces, rootfs, secrets,
+    ContainerConfig, EXIT_NOT_STARTED, Error, Mount, NetNamespace, cgroup, devices, mounts,
+    namespaces, rootfs, secrets,
     spec::{is_slave, own_mounts},
     ulimits, user_namespace, wire,
 };
@@ -44,6 +45,9 @@ use crate::volumes::Volumes;
 const REPORT_FD: i32 = 3;
 /// The shim's own program.
 const SHIM_FD: i32 = 5;
+/// Docker's settings that let any user bind any port, and ping.
+const OPEN_TO_ALL_USERS: [(&str, &str); 2] =
+    [("ip_unprivileged_port_start", "0"), ("ping_group_range", "0 2147483647")];
 
 pub(super) fn main(run: PathBuf, state: PathBuf, network: Option<PathBuf>) -> ExitCode {
     match create(&Layout { run, state }, network.as_deref()) {
@@ -66,6 +70,7 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
         })?;
     config.spec.ulimits.iter().try_for_each(ulimits::make_room).map_err(|e| refused(e.into()))?;
     user_namespace::set_oom_score(config.spec.oom_score_adj).map_err(refused)?;
+    let room = cgroup::Room::open(&applied, config.spec.limits.pids);
     cgroup::join(&applied.dirs).map_err(refused)?;
     private_mounts(&config.spec.mounts).map_err(refused)?;
     namespaces::share_shm(&config.spec, layout).map_err(refused)?;
@@ -87,12 +92,11 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
     mounts::complete_links(&layout.root(), &own).map_err(refused)?;
     mounts::make_early(layout).map_err(refused)?;
     hide_cgroups().map_err(refused)?;
-    let pid = build(&config, layout, &applied, identity).map_err(|unexplained| {
-        // The library does not say which mount has failed, or why.
-        let is_suspect = !mounts::library_cannot_mount();
-        let failed = is_suspect.then(|| mounts::make_all(&layout.root(), &own).err()).flatten();
-        failed.map_or(unexplained, refused)
+    let log = diagnosis::Log::start().map_err(Error::os("pipe")).map_err(refused)?;
+    let pid = build(&config, layout, &applied, identity, log).map_err(|unexplained| {
+        diagnosis::repeat(&config, layout).err().map_or(unexplained, refused)
     })?;
+    room.map_or(Ok(()), cgroup::Room::close).map_err(refused)?;
     volumes::hand_over(&config.spec.mounts, &node_volumes, pid).map_err(refused)?;
     Ok(pid)
 }
@@ -121,11 +125,14 @@ fn private_targets(all: &[Mount]) -> Vec<String> {
 
 /// Sets the kernel settings of the network namespace, which is already the container's.
 fn set_network(config: &ContainerConfig) -> Result<(), Error> {
-    for (name, value) in config.spec.sysctls.iter().filter(|(name, _)| name.starts_with("net.")) {
-        let path = Path::new("/proc/sys").join(name.replace('.', "/"));
-        std::fs::write(&path, value).map_err(Error::io("cannot set", path))?;
+    if config.network == NetNamespace::Own {
+        // The data plane sets these only if the container has a network. A user namespace may lack
+        // the groups, and then the kernel's values stay.
+        for (name, value) in OPEN_TO_ALL_USERS {
+            let _ = std::fs::write(Path::new("/proc/sys/net/ipv4").join(name), value);
+        }
     }
-    Ok(())
+    diagnosis::set_sysctls(config, |name| name.starts_with("net."))
 }
 
 /// Binds the container's cgroups of version 1 to the paths that the bundle mounts them from.
@@ -158,6 +165,7 @@ fn build(
     layout: &Layout,
     applied: &cgroup::Applied,
     identity: Identity,
+    log: diagnosis::Log,
 ) -> Result<i32, Refused> {
     let confinement = Confinement::of(config, applied.guard()).map_err(refused)?;
     let mut env = config.effective_env();
@@ -168,10 +176,8 @@ fn build(
     if config.spec.init {
         command = command.under(SHIM_FD);
     }
-    let library = |error: libcontainer::error::LibcontainerError| Refused {
-        code: EXIT_NOT_STARTED,
-        reason: user_namespace::explain_refusal(chain(&error)),
-    };
+    let has_own_dev =
+        !config.spec.mounts.iter().any(|one| Path::new(one.target()) == Path::new("/dev"));
     let container = ContainerBuilder::new(config.id.to_string(), SyscallType::default())
         .with_executor(Exec {
             command,
@@ -180,15 +186,16 @@ fn build(
             confinement,
             identity,
             terminal: config.spec.tty,
+            own_devices: has_own_dev.then(|| devices::of(config)).transpose().map_err(refused)?,
         })
         .with_root_path(layout.library())
         .and_then(ContainerBuilder::validate_id)
-        .map_err(library)?
-        .as_init(layout.bundle())
-        .with_systemd(false)
-        .with_detach(true)
-        .build()
-        .map_err(library)?;
+        .and_then(|it| it.as_init(layout.bundle()).with_systemd(false).with_detach(true).build())
+        .map_err(|error| {
+            let cause = log.cause().map(|cause| format!(": {cause}")).unwrap_or_default();
+            let reason = user_namespace::explain_refusal(chain(&error) + &cause);
+            Refused { code: EXIT_NOT_STARTED, reason }
+        })?;
     container.pid().map(|pid| pid.as_raw()).ok_or_else(|| Refused {
         code: EXIT_NOT_STARTED,
         reason: "the container has no process".into(),
@@ -204,6 +211,8 @@ struct Exec {
     identity: Identity,
     terminal: bool,
     private: Vec<String>,
+    /// Additional devices; `None` if /dev is a mount of the user.
+    own_devices: Option<Vec<devices::Device>>,
 }
 
 impl Executor for Exec {
@@ -250,10 +259,11 @@ impl Exec {
                 |e| refused(Error::io("cannot set the propagation of", target)(e.into())),
             )?;
         }
-        confine(&self.confinement, &self.identity)?;
+        devices::protect_directories(self.own_devices.as_deref().unwrap_or_default());
         if self.terminal {
-            take_terminal()?;
+            take_terminal(&self.identity, self.own_devices.is_some())?;
         }
+        confine(&self.confinement, &self.identity)?;
         let file = self.command.find()?;
         self.command.run(&file)
     }
@@ -261,7 +271,7 @@ impl Exec {
 
 /// Creates a terminal, passes its master side to the shim, and waits until the shim has set its
 /// size.
-fn take_terminal() -> Result<(), Refused> {
+fn take_terminal(identity: &Identity, as_console: bool) -> Result<(), Refused> {
     let made = || -> std::io::Result<()> {
         let (master, own) = terminal::open_terminal()?;
         // SAFETY: the shim opened descriptor 3 for us, and it stays open until exec.
@@ -272,7 +282,12 @@ fn take_terminal() -> Result<(), Refused> {
         // The first process of a container may lead its session already.
         let _ = nix::unistd::setsid();
         terminal::take(&own)?;
-        terminal::become_stdio([&own, &own, &own])
+        if as_console {
+            terminal::show_as_console(&own)?;
+        }
+        terminal::become_stdio([&own, &own, &own])?;
+        chown_stdio(identity);
+        Ok(())
     };
     made().map_err(|e| Refused { code: EXIT_NOT_STARTED, reason: format!("terminal: {e}") })
 }

@@ -15,6 +15,7 @@ use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::socket::MsgFlags;
+use nix::sys::stat::{Mode, fstat, makedev};
 use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork};
 use weft_image::config::merge_env;
@@ -51,6 +52,8 @@ fn run(socket: &OwnedFd) -> Result<(), Refused> {
     let mut inbox = Inbox::default();
     let (request, mut fds) = receive(socket, &mut inbox)?;
     cgroup::join(&request.cgroups).map_err(|e| failed(crate::container::chain(&e)))?;
+    // The command must not have the daemon's score. Only the kernel's lower limit can refuse it.
+    let _ = std::fs::write("/proc/self/oom_score_adj", request.oom_score_adj.to_string());
     if fds.is_empty() {
         return Err(failed("received no pidfd".into()));
     }
@@ -198,7 +201,8 @@ fn become_command(
     }
     // The socket on descriptor 0 belongs to the parent.
     let [stdin, stdout, stderr] = stdio;
-    terminal::become_stdio([stdin, stdout, stderr])
+    let null = (!request.stdin && request.terminal == Terminal::No).then(open_null).flatten();
+    terminal::become_stdio([null.as_ref().unwrap_or(stdin), stdout, stderr])
         .map_err(|e| failed(format!("standard descriptors: {e}")))?;
     close_on_exec_from(3);
     enter_dir(&request.cwd)?;
@@ -210,6 +214,15 @@ fn become_command(
     }
     let file = command.find()?;
     command.run(&file)
+}
+
+/// Opens /dev/null of the container, which may have put something else there. Programs such as
+/// `rg` take a pipe for input that they must read.
+fn open_null() -> Option<OwnedFd> {
+    let flags = OFlag::O_CLOEXEC | OFlag::O_NOFOLLOW | OFlag::O_NOCTTY | OFlag::O_NONBLOCK;
+    let null = nix::fcntl::open("/dev/null", flags, Mode::empty()).ok()?;
+    let meta = fstat(&null).ok()?;
+    (meta.st_mode & libc::S_IFMT == libc::S_IFCHR && meta.st_rdev == makedev(1, 3)).then_some(null)
 }
 
 fn close_on_exec_from(first: libc::c_uint) {

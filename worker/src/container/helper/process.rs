@@ -1,15 +1,17 @@
 //! Last steps of a process before it becomes the container's command.
 
 use std::convert::Infallible;
-use std::ffi::{CStr, CString};
+use std::ffi::{CStr, CString, OsStr};
 use std::fs;
 use std::os::fd::{BorrowedFd, RawFd};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::fcntl::AtFlags;
 
+use super::interpreter;
 use crate::container::{Ulimit, ulimits};
 
 /// Exit codes of a command that could not be run (as in POSIX shells and Docker).
@@ -77,7 +79,9 @@ impl Command {
             }
         };
         let code = if errno == Errno::ENOENT { NOT_FOUND } else { NOT_EXECUTABLE };
-        Err(Refused { code, reason: format!("exec {:?}: {}", file, errno.desc()) })
+        let cause = interpreter::explain(Path::new(OsStr::from_bytes(file.as_bytes())), errno);
+        let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+        Err(Refused { code, reason: format!("exec {file:?}: {}{cause}", errno.desc()) })
     }
 }
 

@@ -5,6 +5,7 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
+use nix::mount::{MsFlags, mount};
 use nix::sys::stat::{Mode, fstat, major, minor};
 
 /// Device number of every pseudo terminal multiplexer (devices.txt).
@@ -40,6 +41,17 @@ pub(super) fn take(terminal: &OwnedFd) -> io::Result<()> {
     // SAFETY: TIOCSCTTY takes a plain value.
     let done = unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCSCTTY, 0) };
     Ok(Errno::result(done).map(drop)?)
+}
+
+/// Mounts a terminal at /dev/console, where init systems write, unless that file exists.
+pub(super) fn show_as_console(terminal: &OwnedFd) -> io::Result<()> {
+    const CONSOLE: &str = "/dev/console";
+    match std::fs::File::create_new(CONSOLE) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
+        created => created?,
+    };
+    let (source, none) = (format!("/proc/self/fd/{}", terminal.as_raw_fd()), None::<&str>);
+    Ok(mount(Some(source.as_str()), CONSOLE, none, MsFlags::MS_BIND, none)?)
 }
 
 /// Replaces the standard descriptors.

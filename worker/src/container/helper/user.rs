@@ -1,5 +1,6 @@
 //! Switching to the container's user.
 
+use std::io::IsTerminal;
 use std::os::fd::AsFd;
 
 use nix::unistd::{Gid, Uid, fchown, setgroups, setresgid, setresuid};
@@ -10,16 +11,15 @@ use crate::container::EXIT_NOT_STARTED;
 use crate::container::user::Identity;
 use crate::container::user_namespace::denies_groups;
 
-/// Gives the pipes on the standard descriptors to the user, who may open them by name
+/// Gives the pipes and terminals on the standard descriptors to the user, who may open them by name
 /// (/dev/stdout).
 pub(super) fn chown_stdio(identity: &Identity) {
     for fd in [std::io::stdin().as_fd(), std::io::stdout().as_fd(), std::io::stderr().as_fd()] {
         let is_pipe = nix::sys::stat::fstat(fd)
             .is_ok_and(|meta| meta.st_mode & libc::S_IFMT == libc::S_IFIFO);
-        if is_pipe {
-            // The pipe works without it, except by name.
-            let _ =
-                fchown(fd, Some(Uid::from_raw(identity.uid)), Some(Gid::from_raw(identity.gid)));
+        if is_pipe || fd.is_terminal() {
+            // The descriptor works without it, except by name.
+            let _ = fchown(fd, Some(Uid::from_raw(identity.uid)), None);
         }
     }
 }
