@@ -146,8 +146,14 @@ impl Loader<'_> {
         text.map_err(|message| Diagnostic::new(&path.to_string_lossy(), 0, message))
     }
 
-    fn interpolate(&mut self, node: &mut Node, variables: &[&Variables]) -> Result<()> {
-        Interpolator { variables, warnings: self.warnings, budget: &mut self.budget }.apply(node)
+    fn interpolate(
+        &mut self,
+        node: &mut Node,
+        variables: &[&Variables],
+        in_env_file: bool,
+    ) -> Result<()> {
+        let (warnings, budget) = (&mut *self.warnings, &mut self.budget);
+        Interpolator { variables, warnings, budget, in_env_file }.apply(node)
     }
 
     /// Returns the variables of the files.
@@ -163,7 +169,7 @@ impl Loader<'_> {
             let (file, text) = (path.to_string_lossy(), self.read(path, required)?);
             for (name, mut node) in dotenv::parse(&file, &text, Syntax::Compose, &mut self.budget)?
             {
-                self.interpolate(&mut node, &[outer, &[&own]].concat())?;
+                self.interpolate(&mut node, &[outer, &[&own]].concat(), true)?;
                 own.extend((!node.is_null()).then(|| (name, node.text().to_owned())));
             }
         }
@@ -212,7 +218,7 @@ impl Loader<'_> {
         }
         let has_variables = self.options.skip_interpolation;
         if !has_variables {
-            self.interpolate(&mut root, scope.variables)?;
+            self.interpolate(&mut root, scope.variables, false)?;
         }
         let home = look_up(scope.variables, "HOME").map(String::as_str);
         let (warnings, budget) = (&mut *self.warnings, &mut self.budget);
@@ -313,7 +319,7 @@ impl Loader<'_> {
         let syntax = if file.text_of("format") == "raw" { Syntax::Raw } else { Syntax::Compose };
         for (name, mut node) in dotenv::parse(path, &text, syntax, &mut self.budget)? {
             if syntax == Syntax::Compose {
-                self.interpolate(&mut node, &[scope.variables, &[&*earlier]].concat())?;
+                self.interpolate(&mut node, &[scope.variables, &[&*earlier]].concat(), true)?;
             } else if let Some(part) = dotenv::surprise(node.text()) {
                 let advice = "`env_file: [{path: FILE}]` reads it as Compose does";
                 self.warnings.push(node.diagnostic(format!("the value includes {part}; {advice}")));

@@ -286,3 +286,11 @@ fn all_copies_count() {
         assert!(error.message.contains("more than 64 MiB"), "{}", error.message);
     }
 }
+
+#[test]
+fn rest_of_a_password_is_not_named_as_a_variable() {
+    let keys = web("environment: [A=pa$hunter2, B=$hunter2, C=$UNSET]");
+    let (_, warnings) = read(&[("1.yml", &keys), (".env", "KEY=PA$HUNTER2")]).unwrap();
+    let all = warnings.join("\n").to_lowercase();
+    assert!(warnings.len() == 4 && all.contains("unset") && !all.contains("hunter2"), "{all}");
+}

@@ -18,6 +18,8 @@ pub(crate) struct Interpolator<'a> {
     pub(crate) variables: &'a [&'a Variables],
     pub(crate) warnings: &'a mut Vec<Diagnostic>,
     pub(crate) budget: &'a mut Budget,
+    /// Whether the text comes from a file of variables, and not from a stack file.
+    pub(crate) in_env_file: bool,
 }
 
 impl Interpolator<'_> {
@@ -44,7 +46,15 @@ impl Interpolator<'_> {
             } else if let (name, after) = split_name(rest)
                 && !name.is_empty()
             {
-                result += &self.value(node, name, depth)?;
+                if look_up(self.variables, name).is_none()
+                    && self.may_be_password(node, before, name)
+                {
+                    let message = "the text after a `$` names a variable that is not set";
+                    self.budget.charge_for(node, size_of::<Diagnostic>() + node.path.len())?;
+                    self.warnings.push(node.diagnostic(format!("{message}; {LITERAL_HINT}")));
+                } else {
+                    result += &self.value(node, name, depth)?;
+                }
                 text = after;
             } else {
                 result.push('$');
@@ -52,6 +62,13 @@ impl Interpolator<'_> {
             }
         }
         Ok(result + text)
+    }
+
+    /// Returns whether `$name` after `before` looks like the rest of a password with a `$` in it.
+    fn may_be_password(&self, node: &Node, before: &str, name: &str) -> bool {
+        let begins_word = before.is_empty() || before.ends_with([' ', '=', ':', '/']);
+        (self.in_env_file || node.path.contains(".environment"))
+            && (!begins_word || name.contains(char::is_lowercase))
     }
 
     /// Evaluates the text between the braces.
