@@ -126,7 +126,7 @@ pub(crate) fn tap_create(fd: BorrowedFd<'_>, name: &str, flags: i32) -> io::Resu
     // The last byte stays zero.
     let room = request.ifr_name.len() - 1;
     for (to, from) in request.ifr_name[..room].iter_mut().zip(name.bytes()) {
-        *to = from.cast_signed();
+        *to = from as libc::c_char;
     }
     request.ifr_ifru.ifru_flags = flags as libc::c_short;
     // SAFETY: the request takes a pointer to an ifreq, which outlives the call.
