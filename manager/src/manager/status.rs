@@ -38,6 +38,9 @@ pub(crate) fn write_failed(error: &ProposeError) -> Status {
 /// Returns the status for a read that may be outdated.
 pub(crate) fn read_failed(error: &ReadError) -> Status {
     match error {
+        ReadError::NoRoom { .. } => {
+            hinted(Code::ResourceExhausted, error.to_string(), Some(MAKE_ROOM))
+        }
         ReadError::NotLeader { .. }
         | ReadError::NoQuorum
         | ReadError::Timeout { .. }

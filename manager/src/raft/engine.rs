@@ -250,11 +250,16 @@ impl<M: Machine> Engine<M> {
         if let Some((free, reserve)) = self.no_room() {
             return Err(ProposeError::NoRoom { free, reserve });
         }
+        let managers = self.majority_without_room();
+        managers.map_or(Ok(()), |managers| Err(ProposeError::NoRoomElsewhere { managers }))
+    }
+
+    /// Returns the managers whose disks are nearly full, if the others are no majority.
+    fn majority_without_room(&self) -> Option<Vec<u64>> {
+        let short = self.context.short_of_room();
         let voters: Vec<u64> = self.voters().iter().map(|voter| voter.number).collect();
-        if majority_has_room(&voters, &short) {
-            return Ok(());
-        }
-        Err(ProposeError::NoRoomElsewhere { managers: short.into_iter().collect() })
+        let lacks = !short.is_empty() && !majority_has_room(&voters, &short);
+        lacks.then(|| short.into_iter().collect())
     }
 
     /// Returns the free and the reserved bytes while this manager's disk is nearly full.
@@ -269,7 +274,10 @@ impl<M: Machine> Engine<M> {
         match tokio::time::timeout(waited, barrier).await {
             Ok(Ok(_)) => Ok(*self.view.applied.borrow()),
             Ok(Err(error)) => Err(errors::read(error, &self.lead())),
-            Err(_) => Err(ReadError::Timeout { waited }),
+            Err(_) => Err(match self.majority_without_room() {
+                Some(managers) => ReadError::NoRoom { managers },
+                None => ReadError::Timeout { waited },
+            }),
         }
     }
 

@@ -72,7 +72,11 @@ impl<M: Machine> Inbox<M> {
         match request.body {
             Body::Append(rpc) => {
                 check_commands::<M>(&rpc, &self.view.decoded)?;
-                if !rpc.entries.is_empty() {
+                // Reads wait for the empty entry of a new leader, which fits where votes do. The
+                // leader sends it together with entries that are here already.
+                let applied = *self.view.applied.borrow();
+                let mut new = rpc.entries.iter().filter(|entry| entry.log_id.index > applied);
+                if new.any(|entry| !matches!(entry.payload, EntryPayload::Blank)) {
                     self.check_room(0)?;
                 }
                 let appended = raft.append_entries(rpc).await.map_err(stopped)?;

@@ -130,6 +130,9 @@ pub enum ReadError {
     NoQuorum,
     #[error("leadership not confirmed within {waited:?}")]
     Timeout { waited: Duration },
+    /// A new leader cannot commit the entries that others still lack.
+    #[error("no quorum: the disks of managers {managers:?} are nearly full")]
+    NoRoom { managers: Vec<u64> },
     #[error(transparent)]
     Fatal(FatalError),
     #[error("the store is shut down")]

@@ -88,3 +88,19 @@ async fn without_a_majority_with_disk_space_the_full_disks_are_named() {
     }
     cluster.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn reads_continue_after_an_election_between_full_disks() {
+    let mut cluster = cluster();
+    cluster.grow(3).await;
+    let last = cluster.write("before").await;
+    cluster.settled(last).await;
+    let old = cluster.leader().await;
+    for number in 1..=3 {
+        cluster.memory(number).set_free(0);
+    }
+    let next = old.status().number % 3 + 1;
+    old.transfer_leadership(Some(next)).await.expect("votes can be written");
+    cluster.store(next).read_barrier().await.expect("reads go on");
+    cluster.close().await;
+}
