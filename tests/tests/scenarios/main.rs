@@ -20,6 +20,7 @@ mod former_managers;
 mod grpc;
 mod guests;
 mod health;
+mod host_traffic;
 mod images;
 mod interop;
 mod lab;
