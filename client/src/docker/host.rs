@@ -31,7 +31,7 @@ pub(super) fn info(info: &v1::InfoResponse) -> Value {
         "CgroupDriver": "cgroupfs",
         "Plugins": {
             "Volume": ["local"],
-            "Network": ["bridge", "host", "ipvlan", "macvlan", "null", "overlay", "ovs"],
+            "Network": super::network::DRIVERS,
             "Log": LogDriver::ALL.map(LogDriver::word),
         },
         "IndexServerAddress": "https://index.docker.io/v1/",

@@ -34,6 +34,7 @@ mod metrics;
 mod mount_points;
 mod mtu;
 mod names;
+mod network_drivers;
 mod networks;
 mod observe;
 mod output;

@@ -57,7 +57,8 @@ pub fn node_changed(before: &State, after: &State) {
 }
 
 fn attributes(network: &Network) -> Vec<(&str, &str)> {
-    vec![("name", &network.spec.name), ("type", network.spec.driver.word())]
+    let driver = network.spec.plugin.as_deref().unwrap_or(network.spec.driver.word());
+    vec![("name", &network.spec.name), ("type", driver)]
 }
 
 /// Publishes an event for each network of `container` that `other` is not on.

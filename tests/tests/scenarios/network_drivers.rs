@@ -1,0 +1,261 @@
+//! Docker's network drivers of scope global, and its address management drivers.
+
+mod driver;
+
+use std::{fs, process::Stdio};
+
+use weft_tests::{Host, Lab, TIMEOUT, eventually};
+
+use self::driver::Driver;
+use crate::guests::{prints, weft};
+
+/// Starts the creation of a service of `peer serve 80`.
+fn create_service(lab: &Lab, flags: &str) {
+    let first = "service create -d --stop-grace-period 100ms";
+    weft(lab.host(1), &format!("{first} {flags} {} peer serve 80", lab.image())).ok();
+}
+
+#[track_caller]
+fn runs(lab: &Lab, service: &str) {
+    let list = format!("service ls -f name={service} --format {{{{.Replicas}}}}");
+    prints("1/1", || weft(lab.host(1), &list));
+}
+
+/// Removes networks as soon as their last tasks have ended.
+#[track_caller]
+fn remove_networks(host: &Host, names: &[&str]) {
+    for name in names {
+        prints("", || weft(host, &format!("network rm {name}")));
+    }
+}
+
+#[test]
+fn tasks_wait_for_their_driver_and_use_its_network_across_nodes() {
+    let lab = Lab::cluster("drivers-global", 1, 1);
+    let (one, two) = (lab.host(1), lab.host(2));
+    let first = Driver::on_socket(&lab, 1);
+    weft(one, "network create -d mesh -o refuse=1 red").refused(1, &["refused on request", "n1"]);
+    weft(one, "network create -d mesh --scope local red").refused(1, &["scope global"]);
+    weft(one, "network create -d mash --scope swarm red").refused(1, &["mash", "plugin"]);
+    weft(one, "network create -d mesh --attachable --ipv6 blue").ok();
+    assert_eq!(
+        weft(one, "network ls -f driver=mesh --format {{.Name}},{{.Scope}}").ok(),
+        "blue,cluster"
+    );
+    first.holds("allocation");
+
+    create_service(&lab, "--name a --network blue --constraint node.hostname==n1");
+    create_service(&lab, "--name b --network blue --constraint node.hostname==n2 -p 8080:80");
+    prints("missing plugin on 1 node: mesh", || weft(one, "service ps --no-trunc b"));
+    let second = Driver::on_socket(&lab, 2);
+    runs(&lab, "a");
+    runs(&lab, "b");
+    let plugins = "{{range .Description.Engine.Plugins}}{{.Type}}={{.Name}},{{end}}";
+    let plugins = one.weft(&["node", "inspect", "-f", plugins, "n2"]).ok();
+    assert!(plugins.contains("IPAM=mesh,") && plugins.contains("Network=mesh,"), "{plugins}");
+    second.holds("endpoint join network");
+    second.is_called(&["DiscoverNew", r#""BindAddress": "10.99.0.2", "Self": true"#]);
+
+    let (a, b) = (one.container("a"), two.container("b"));
+    a.eventually("b answers at its virtual address", 30, |a| a.tcp("b", 80));
+    b.eventually("a answers at its virtual address", 30, |b| b.tcp("a", 80));
+    assert_ne!(a.lookup("b"), a.lookup("tasks.b"));
+    prints("1 packets received", || a.sh("ping -6 -c1 -W1 tasks.b"));
+    assert!(a.sh("ip route").ok().contains("224.0.0.0/4 dev eth0"));
+    // The driver gives no gateway.
+    a.pings("10.99.0.254");
+    prints("", || lab.outside(&format!("{} tcp 10.99.0.1 8080", lab.peer())));
+
+    let guest = lab.run("guest", &["--network", "blue", "-p", "8081:80"], &["peer", "serve", "80"]);
+    guest.pings("tasks.b");
+    b.pings("guest");
+    prints("guest", || lab.outside(&format!("{} tcp 10.99.0.1 8081", lab.peer())));
+    prints("guest", || one.sh(&format!("{} tcp 127.0.0.1 8081", lab.peer())));
+    let way_out = a.sh("ip -4 -o address show gw0 | grep -o '169[0-9.]*' | head -n 1").ok();
+    assert!(way_out.starts_with("169.254.") && guest.ping(&way_out).is_err(), "{way_out}");
+    weft(one, "attach --tap tap0 --network blue").refused(1, &["only tasks and containers"]);
+
+    let before = a.sh("ip -o address; ip route").ok();
+    one.kill9();
+    one.start();
+    lab.nodes_ready(2);
+    a.pings("10.99.0.254");
+    a.pings("tasks.b");
+    assert_eq!(a.sh("ip -o address; ip route").ok(), before);
+    first.holds("allocation endpoint endpoint join join network");
+
+    weft(one, "service rm b").ok();
+    second.holds("");
+    weft(two, "cluster leave").ok();
+    weft(one, "node rm --force n2").ok();
+    first.is_called(&["DiscoverDelete", "10.99.0.2"]);
+    weft(one, "rm -f guest").ok();
+    weft(one, "service rm a").ok();
+    remove_networks(one, &["blue"]);
+    first.holds("");
+    one.eventually("the way out is removed", 30, |host| {
+        host.sh("! ip route | grep 169.254.96").text()
+    });
+}
+
+#[test]
+fn calls_stay_balanced_when_daemon_or_driver_fail() {
+    let lab = Lab::cluster("drivers-faults", 1, 0);
+    let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
+    weft(host, "network create -d mesh --attachable -o gateway=1 --subnet 10.31.0.0/24 blue").ok();
+    weft(host, "network create -d mesh --attachable -o closed=1 shut").ok();
+    let closed = lab.try_run(&["--rm", "--network", "shut"], &["ip", "route"]).ok();
+    assert!(closed.contains("eth0") && !closed.contains("default"), "{closed}");
+    remove_networks(host, &["shut"]);
+
+    for method in ["CreateNetwork", "CreateEndpoint", "Join"] {
+        driver.write("calls", "");
+        driver.write("hang", method);
+        create_service(&lab, "--name web --network blue");
+        driver.is_called(&[&format!("{method} {{")]);
+        host.kill9();
+        driver.write("hang", "");
+        host.start();
+        runs(&lab, "web");
+        driver.holds("allocation connectivity endpoint join network");
+        assert!(host.container("web").sh("ip route").ok().contains("default via 10.31.0.1"));
+        weft(host, "service rm web").ok();
+        driver.holds("allocation");
+    }
+
+    // Removals succeed without the driver, which is told when it is back.
+    lab.run("guest", &["--network", "blue", "-p", "8081:80"], &["sleep", "1000"]);
+    driver.is_called(&["ProgramExternalConnectivity", r#""HostPort": 8081"#]);
+    driver.set_away(true);
+    weft(host, "rm -f guest").ok();
+    remove_networks(host, &["blue"]);
+    host.restart();
+    driver.holds("allocation connectivity endpoint join network");
+    driver.set_away(false);
+    driver.holds("");
+}
+
+#[test]
+fn driver_that_hangs_holds_up_only_its_users() {
+    let lab = Lab::cluster("drivers-hang", 1, 0);
+    let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
+    weft(host, "network create -d mesh blue").ok();
+    weft(host, "network create -d overlay --ipam-driver mesh green").ok();
+    let others_work = |name: &str| {
+        weft(host, &format!("network create -d overlay {name}")).ok();
+        lab.serve(name, &["--network", name]);
+        lab.try_run(&["--rm"], &["true"]).ok();
+    };
+    for (method, network) in [("Join", "blue"), ("RequestAddress", "green")] {
+        driver.write("calls", "");
+        driver.write("hang", method);
+        create_service(&lab, &format!("--name user-{network} --network {network}"));
+        driver.is_called(&[&format!("{method} {{")]);
+        others_work(&format!("beside-{network}"));
+        driver.write("hang", "");
+        runs(&lab, &format!("user-{network}"));
+    }
+
+    // Another network takes the subnet while the driver allocates it.
+    driver.write("calls", "");
+    driver.write("hang", "AllocateNetwork");
+    let argv = host.weft_argv(&["network", "create", "-d", "mesh", "slow"]);
+    let argv: Vec<_> = argv.iter().map(String::as_str).collect();
+    let mut slow = host.command(&argv).stdout(Stdio::null()).spawn().expect("weft can be started");
+    driver.is_called(&["AllocateNetwork"]);
+    weft(host, "network create -d overlay quick").ok();
+    driver.write("hang", "");
+    assert!(slow.wait().expect("weft ends").success());
+    driver.is_called(&["FreeNetwork"]);
+    assert_eq!(driver.read("held").matches("allocation").count(), 2);
+}
+
+#[test]
+fn driver_assigns_the_addresses_of_a_local_network() {
+    let lab = Lab::alone("drivers-ipam-local", 1);
+    let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
+    weft(host, "network create --ipam-driver mash blue").refused(1, &["--ipam-driver", "mash"]);
+    weft(host, "network create --ipam-driver mesh --ipam-opt zone=a --ipv6 blue").ok();
+    driver.is_called(&["RequestPool", r#""AddressSpace": "node""#, r#""zone": "a""#]);
+    let shown = weft(host, "network inspect blue").json();
+    let ipam = &shown[0]["IPAM"];
+    assert_eq!(ipam["Driver"], "mesh");
+    assert_eq!(ipam["Config"][0]["Subnet"], "10.77.0.0/24");
+    assert_eq!(ipam["Config"][0]["Gateway"], "10.77.0.254");
+    driver.holds("address address pool pool");
+
+    let one = lab.run("one", &["--network", "blue"], &["sleep", "1000"]);
+    assert_eq!(one.address("blue").as_deref(), Ok("10.77.0.253"));
+    let two = lab.run("two", &["--network", "blue", "--ip", "10.77.0.9"], &["sleep", "1000"]);
+    two.pings("one");
+    two.pings("10.99.0.254");
+    assert_eq!(one.lookup("two"), Ok(vec!["10.77.0.9".to_owned()]));
+    lab.try_run(&["--network", "blue", "--ip", "10.77.0.9"], &["true"]).refused(125, &["taken"]);
+    lab.try_run(&["--network", "blue", "--name", "one"], &["true"]).refused(125, &["one"]);
+    weft(host, "rm -f two").ok();
+    driver.holds("address address address address pool pool");
+
+    // A driver without a memory asks for a replay.
+    let before = driver.read("held");
+    host.stop();
+    driver.kill();
+    driver.write("replay", "");
+    driver.start();
+    host.start();
+    eventually("the driver has its addresses again", TIMEOUT, || {
+        let held = driver.read("held");
+        if held == before { Ok(()) } else { Err(held) }
+    });
+    weft(host, "rm -f one").ok();
+    weft(host, "network rm blue").ok();
+    driver.holds("");
+}
+
+#[test]
+fn driver_assigns_the_addresses_of_a_stack() {
+    let lab = Lab::cluster("drivers-ipam-stack", 1, 1);
+    let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
+    let (file, image) = (lab.dir().join("stack.yml"), lab.image());
+    let service = |node: &str, networks: &str| {
+        format!(
+            "{{image: '{image}', command: peer serve 80, stop_grace_period: 100ms, \
+             networks: [{networks}], deploy: {{placement: {{constraints: [node.hostname=={node}]}}}}}}"
+        )
+    };
+    let (web, db) = (service("n1", "front, back"), service("n2", "back"));
+    let text = format!(
+        "services:\n  web: {web}\n  db: {db}\nnetworks:\n  front: {{driver: mesh}}\n  back:\n    \
+         attachable: true\n    ipam: {{driver: mesh, config: [{{subnet: 10.32.0.0/29}}]}}\n"
+    );
+    fs::write(&file, text).expect("the lab's directory can be written");
+    let deploy = format!("stack deploy -c {} shop", file.display());
+    weft(host, &format!("{deploy} --plan")).ok();
+    driver.holds("");
+    for _ in 0..2 {
+        weft(host, &deploy).ok();
+    }
+    runs(&lab, "shop_web");
+    runs(&lab, "shop_db");
+    driver.is_called(&["RequestPool", r#""AddressSpace": "all""#]);
+    // The gateway, two virtual addresses and two tasks.
+    driver.holds("address address address address address allocation endpoint join network pool");
+    let web = host.container("shop_web");
+    web.eventually("db answers", 30, |web| web.tcp("db", 80));
+    for name in ["db", "tasks.db"] {
+        let address = web.lookup(name).expect("the name exists").concat();
+        assert!(driver.read("held").contains(&format!("address {address}\n")), "{address}");
+    }
+
+    lab.run("guest", &["--network", "shop_back"], &["sleep", "1000"]).pings("tasks.db");
+    weft(host, "service scale -d shop_db=2").ok();
+    prints("no free address", || weft(host, "service ps --no-trunc shop_db"));
+    weft(host, "rm -f guest").ok();
+    prints("2/2", || weft(host, "service ls"));
+    weft(host, "stack rm shop").ok();
+    driver.holds("");
+
+    let segment = "-d macvlan --scope swarm -o parent=eth0 --subnet 10.33.0.0/24";
+    weft(host, &format!("network create {segment} --ipam-driver mesh --attachable lan")).ok();
+    let shown = lab.try_run(&["--rm", "--network", "lan"], &["ip", "address"]).ok();
+    assert!(shown.contains("10.33.0.253/24"), "{shown}");
+}
