@@ -47,7 +47,13 @@ pub(super) fn outside(
 ) {
     let PortContext { dataplane, facts, published } = context;
     for (on, port) in &sandbox.attachments {
-        let Some(network) = dataplane.networks.get(on) else { continue };
+        let Some(network) = dataplane.networks.get(on) else {
+            // The network of a plugin, which may route it through the host.
+            if !dataplane.networks.is_empty() {
+                allow_forwarding(host, port);
+            }
+            continue;
+        };
         let Some(bridge) = network::bridge(*on, network) else { continue };
         let mtu = network_mtu(dataplane, *on, *facts);
         let outer = names::veth(key, *on);
@@ -67,13 +73,18 @@ pub(super) fn outside(
         if network::borrowed(network).is_none() {
             neighbours(host, &bridge, port, unrouted::is_unrouted(*on, network, dataplane));
         } else {
-            let borrower =
-                |ip| element(by_family(ip, Set::Borrowers4, Set::Borrowers6), vec![ip.into()]);
-            port.addresses.iter().for_each(|net| put(host, borrower(net.addr())));
+            allow_forwarding(host, port);
         }
         policy::compile(host, dataplane, *on, &outer, port);
         let end = InnerEnd { sandbox: key.to_owned(), ifname: port.ifname.clone() };
         wanted.pairs.insert(outer, end);
+    }
+}
+
+/// Lets the host forward for a member that is not behind one of our bridges.
+fn allow_forwarding(host: &mut Objects, port: &Port) {
+    for ip in port.addresses.iter().map(IpNet::addr) {
+        put(host, element(by_family(ip, Set::Borrowers4, Set::Borrowers6), vec![ip.into()]));
     }
 }
 

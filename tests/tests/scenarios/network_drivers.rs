@@ -124,7 +124,9 @@ fn calls_stay_balanced_when_daemon_or_driver_fail() {
     }
 
     // Removals succeed without the driver, which is told when it is back.
-    lab.run("guest", &["--network", "blue", "-p", "8081:80"], &["sleep", "1000"]);
+    let guest = lab.run("guest", &["--network", "blue", "-p", "8081:80"], &["sleep", "1000"]);
+    lab.outside("ip route add 10.31.0.0/24 via 10.99.0.1").ok();
+    guest.pings("10.99.0.254");
     driver.is_called(&["ProgramExternalConnectivity", r#""HostPort": 8081"#]);
     driver.set_away(true);
     weft(host, "rm -f guest").ok();
