@@ -125,7 +125,8 @@ impl Settings {
                 insecure: given(args.insecure_registry, file.insecure_registry),
                 mirrors: given(args.registry_mirror, file.registry_mirror),
                 ..images::Settings::default()
-            },
+            }
+            .checked()?,
             image_gc_threshold: gc_threshold(args.image_gc_threshold.or(file.image_gc_threshold))?,
             log_level: args.log_level.or(file.log_level).unwrap_or_else(|| "info".to_owned()),
             log_json: match (args.log_format, file.log_format.as_deref()) {

@@ -29,6 +29,14 @@ pub enum Credentials {
 }
 
 impl Credentials {
+    /// Returns the password or token.
+    pub(crate) fn secret(&self) -> &str {
+        match self {
+            Credentials::Password { password, .. } => password,
+            Credentials::IdentityToken(token) | Credentials::RegistryToken(token) => token,
+        }
+    }
+
     /// Returns the value of an `Authorization` header, if the credentials can be sent as one.
     pub(crate) fn header(&self) -> Option<String> {
         match self {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     digest::Digest,
+    json,
     platform::{Platform, PlatformError},
 };
 
@@ -16,6 +17,13 @@ pub const OCI_CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 pub const OCI_LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
 pub const DOCKER_INDEX: &str = "application/vnd.docker.distribution.manifest.list.v2+json";
 pub const DOCKER_MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
+pub const DOCKER_CONFIG: &str = "application/vnd.docker.container.image.v1+json";
+/// Media type of a layer in gzip.
+pub const DOCKER_LAYER: &str = "application/vnd.docker.image.rootfs.diff.tar.gzip";
+pub const PLUGIN_CONFIG: &str = "application/vnd.docker.plugin.v1+json";
+/// Media types that images have for their config. Old tools and registries wrote the last four.
+const IMAGE_CONFIGS: [&str; 6] =
+    [OCI_CONFIG, DOCKER_CONFIG, "application/octet-stream", "application/json", "text/html", ""];
 
 /// Media types to request from a registry. Some registries answer 404 if one of them is missing.
 pub const ACCEPT: [&str; 4] = [OCI_INDEX, OCI_MANIFEST, DOCKER_INDEX, DOCKER_MANIFEST];
@@ -42,12 +50,21 @@ impl Descriptor {
         let (platform, urls, annotations) = Default::default();
         Descriptor { media_type: media_type.to_owned(), digest, size, platform, urls, annotations }
     }
+
+    /// Returns the platform of an entry of an index, in Go's spelling, unless it is left out or empty.
+    pub fn named_platform(&self) -> Option<Platform> {
+        self.platform
+            .clone()
+            .filter(|named| !named.architecture.is_empty())
+            .map(Platform::normalized)
+    }
 }
 
 /// The manifests of an image for several platforms, or of an OCI layout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Index {
+    #[serde(default)]
     pub schema_version: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub media_type: Option<String>,
@@ -60,20 +77,29 @@ impl Index {
     /// # Errors
     /// `NoMatch` with the platforms of the index.
     pub fn select(&self, wanted: &Platform) -> Result<&Descriptor, PlatformError> {
-        let runs = self.manifests.iter().filter_map(|entry| {
-            let level = entry.platform.as_ref().and_then(|platform| wanted.runs(platform))?;
-            Some((level, entry))
-        });
-        // The first of equal entries is taken; `max_by_key` would take the last.
-        let best = runs.reduce(|best, next| if next.0 > best.0 { next } else { best });
-        // Some tools write an index of one image and leave out its platform.
-        let unnamed = || self.manifests.iter().find(|entry| entry.platform.is_none());
-        best.map(|(_, entry)| entry).or_else(unnamed).ok_or_else(|| {
-            let offered = self.manifests.iter().filter_map(|entry| entry.platform.clone());
-            // Attestations have the platform unknown/unknown.
-            let offered = offered.filter(|platform| platform.os != "unknown").collect();
-            PlatformError::NoMatch { wanted: wanted.clone(), offered }
+        let best = self.candidates(wanted).first().copied();
+        best.ok_or_else(|| PlatformError::NoMatch {
+            wanted: wanted.clone(),
+            offered: self.platforms(),
         })
+    }
+
+    /// Returns the entries that may run on the platform `wanted`, the best first. Some tools leave
+    /// out the platform; such entries come last.
+    pub(crate) fn candidates(&self, wanted: &Platform) -> Vec<&Descriptor> {
+        let ranked = self.manifests.iter().filter_map(|entry| match entry.named_platform() {
+            Some(platform) => Some((Some(wanted.runs(&platform)?), entry)),
+            None => Some((None, entry)),
+        });
+        let mut ranked: Vec<_> = ranked.collect();
+        ranked.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
+        ranked.into_iter().map(|(_, entry)| entry).collect()
+    }
+
+    pub(crate) fn platforms(&self) -> Vec<Platform> {
+        // Attestations have the platform unknown/unknown.
+        let named = self.manifests.iter().filter_map(Descriptor::named_platform);
+        named.filter(|platform| platform.os != "unknown").collect()
     }
 }
 
@@ -87,12 +113,25 @@ impl Default for Index {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
+    #[serde(default)]
     pub schema_version: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub media_type: Option<String>,
     pub config: Descriptor,
     /// Layers, lowest first.
+    #[serde(default)]
     pub layers: Vec<Descriptor>,
+}
+
+impl Manifest {
+    /// Fails for the other things that registries store, such as charts and signatures.
+    pub fn check_image(&self) -> Result<(), ManifestError> {
+        match self.config.media_type.as_str() {
+            known if IMAGE_CONFIGS.contains(&known) => Ok(()),
+            PLUGIN_CONFIG => Err(ManifestError::Plugin),
+            other => Err(ManifestError::NoImage(other.chars().take(128).collect())),
+        }
+    }
 }
 
 /// Document that a tag or digest refers to.
@@ -116,6 +155,10 @@ pub enum ManifestError {
     /// Clients could disagree on which image such a manifest describes.
     #[error("the manifest is an image and an index at the same time")]
     Both,
+    #[error("the name refers to a plugin, not to an image; use weft plugin install")]
+    Plugin,
+    #[error("the name refers to an artifact of type {0:?}, not to an image")]
+    NoImage(String),
 }
 
 impl Document {
@@ -130,13 +173,13 @@ impl Document {
             config: Option<serde::de::IgnoredAny>,
             layers: Option<serde::de::IgnoredAny>,
         }
-        let fields: Fields = serde_json::from_slice(bytes)?;
+        let fields: Fields = json::from_slice(bytes)?;
         if fields.schema_version == 1 {
             return Err(ManifestError::Schema1);
         }
         match (fields.manifests.is_some(), fields.config.is_some() || fields.layers.is_some()) {
-            (true, false) => Ok(Document::Index(serde_json::from_slice(bytes)?)),
-            (false, true) => Ok(Document::Manifest(serde_json::from_slice(bytes)?)),
+            (true, false) => Ok(Document::Index(json::from_slice(bytes)?)),
+            (false, true) => Ok(Document::Manifest(json::from_slice(bytes)?)),
             (true, true) => Err(ManifestError::Both),
             (false, false) => Err(ManifestError::Neither),
         }

@@ -4,10 +4,19 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
+/// Names that mean an architecture, and operating systems, if a platform has only one part.
+const ARCHITECTURES: [&str; 11] = [
+    "386", "amd64", "arm", "arm64", "loong64", "mips64", "mips64le", "ppc64", "ppc64le", "riscv64",
+    "s390x",
+];
+const SYSTEMS: [&str; 4] = ["linux", "windows", "freebsd", "darwin"];
+
 /// Operating system and architecture, with Go's names: `linux/arm64/v8`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Platform {
+    #[serde(default)]
     pub os: String,
+    #[serde(default)]
     pub architecture: String,
     /// Instruction set level: `v7` of arm, `v3` of amd64.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -46,25 +55,63 @@ impl Platform {
         Platform { os: "linux".to_owned(), architecture: architecture.to_owned(), variant }
     }
 
-    /// Whether the programs of an image for `other` need an emulator on this platform.
-    pub fn needs_emulator(&self, other: &Platform) -> bool {
-        let is_32_bit = matches!(
-            (self.architecture.as_str(), other.architecture.as_str()),
-            ("amd64", "386") | ("arm64", "arm")
-        );
-        self.os != other.os || (self.architecture != other.architecture && !is_32_bit)
+    /// Returns the platform in Go's spelling: `linux/amd64` for `Linux/x86_64`.
+    #[must_use]
+    pub fn normalized(self) -> Platform {
+        let given = self.architecture.to_ascii_lowercase();
+        let (architecture, implied) = match given.as_str() {
+            "x86_64" | "x86-64" => ("amd64", None),
+            "i386" | "i686" => ("386", None),
+            "aarch64" => ("arm64", None),
+            "armhf" | "armv7l" => ("arm", Some("v7")),
+            "armel" | "armv6l" => ("arm", Some("v6")),
+            other => (other, None),
+        };
+        let variant = self.variant.filter(|variant| !variant.is_empty()).map(|variant| {
+            let is_number = variant.starts_with(|c: char| c.is_ascii_digit());
+            if is_number { format!("v{variant}") } else { variant.to_ascii_lowercase() }
+        });
+        let variant = implied.map(str::to_owned).or(variant);
+        let os = if self.os.is_empty() { "linux".to_owned() } else { self.os.to_ascii_lowercase() };
+        Platform { os, architecture: architecture.to_owned(), variant }
     }
 
-    /// Returns the variant level of `program`, if its programs run on this platform.
-    pub(crate) fn runs(&self, program: &Platform) -> Option<u32> {
-        let same = self.os == program.os && self.architecture == program.architecture;
-        let level = program.level();
-        (same && level <= self.level()).then_some(level)
+    /// Whether the programs of an image for `other` need an emulator on this platform.
+    pub fn needs_emulator(&self, other: &Platform) -> bool {
+        let other = other.clone().normalized();
+        self.os != other.os || (self.architecture != other.architecture && !self.has_32_bit(&other))
+    }
+
+    /// Whether an image for `image` is what a user gets who asks for this platform. Configs often
+    /// lack the variant that their entry in an index has.
+    pub fn is_met_by(&self, image: &Platform) -> bool {
+        let image = image.clone().normalized();
+        let any_variant = self.variant.is_none() || image.variant.is_none();
+        (&self.os, &self.architecture) == (&image.os, &image.architecture)
+            && (any_variant || self.level() == image.level())
+    }
+
+    fn has_32_bit(&self, other: &Platform) -> bool {
+        matches!(
+            (self.architecture.as_str(), other.architecture.as_str()),
+            ("amd64", "386") | ("arm64", "arm")
+        )
+    }
+
+    /// Ranks `program` if its programs run on this platform: first by the native architecture, then
+    /// by level, then by needing no extensions of the level, as `v8.2` does.
+    pub(crate) fn runs(&self, program: &Platform) -> Option<(bool, u32, bool)> {
+        let (is_native, level) = (self.architecture == program.architecture, program.level());
+        let runs = if is_native { level <= self.level() } else { self.has_32_bit(program) };
+        let is_plain = self.variant == program.variant
+            || program.variant.as_ref().is_none_or(|variant| !variant.contains('.'));
+        (runs && self.os == program.os).then_some((is_native, level, is_plain))
     }
 
     fn level(&self) -> u32 {
-        let variant = self.variant.as_deref().and_then(|v| v.strip_prefix('v')?.parse().ok());
-        variant.unwrap_or(match self.architecture.as_str() {
+        let variant = self.variant.as_deref();
+        let major = variant.and_then(|v| v.strip_prefix('v')?.split('.').next()?.parse().ok());
+        major.unwrap_or(match self.architecture.as_str() {
             "arm64" => 8,
             "arm" => 7,
             _ => 1,
@@ -105,17 +152,24 @@ impl FromStr for Platform {
     type Err = PlatformError;
 
     fn from_str(text: &str) -> Result<Platform, PlatformError> {
-        let error = || PlatformError::Invalid(text.to_owned());
-        let mut parts = text.split('/');
-        let mut next = || match parts.next() {
-            Some("") => Err(error()),
-            part => Ok(part.map(str::to_ascii_lowercase)),
+        let platform = |os: &str, architecture: &str, variant: Option<&str>| {
+            let (os, architecture) = (os.to_owned(), architecture.to_owned());
+            Platform { os, architecture, variant: variant.map(str::to_owned) }.normalized()
         };
-        let (os, architecture, variant, more) = (next()?, next()?, next()?, next()?);
-        match (os, architecture, more) {
-            (Some(os), Some(architecture), None) => Ok(Platform { os, architecture, variant }),
-            _ => Err(error()),
-        }
+        let lower = text.to_ascii_lowercase();
+        let parts: Vec<&str> = lower.split('/').collect();
+        let parsed = match parts[..] {
+            _ if parts.contains(&"") => None,
+            [os] if SYSTEMS.contains(&os) => {
+                Some(platform(os, &Platform::host().architecture, None))
+            }
+            [architecture] => Some(platform("linux", architecture, None))
+                .filter(|found| ARCHITECTURES.contains(&found.architecture.as_str())),
+            [os, architecture] => Some(platform(os, architecture, None)),
+            [os, architecture, variant] => Some(platform(os, architecture, Some(variant))),
+            _ => None,
+        };
+        parsed.ok_or_else(|| PlatformError::Invalid(text.to_owned()))
     }
 }
 
@@ -170,6 +224,35 @@ mod tests {
     }
 
     #[test]
+    fn programs_for_32_bits_and_for_extensions_are_a_second_choice() {
+        for (wanted, offered, expected) in [
+            ("linux/amd64", &["linux/386", "linux/amd64"][..], "linux/amd64"),
+            ("linux/amd64", &["linux/arm64", "linux/386"], "linux/386"),
+            ("linux/arm64", &["linux/arm/v6", "linux/arm/v7"], "linux/arm/v7"),
+            (
+                "linux/arm64",
+                &["linux/arm64/v9.1", "linux/arm64/v8.2", "linux/arm64"],
+                "linux/arm64",
+            ),
+        ] {
+            assert_eq!(
+                selected(wanted, offered),
+                Some(Digest::of(expected.as_bytes())),
+                "{offered:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn image_without_a_variant_meets_any() {
+        let meets = |wanted: &str, image: &str| {
+            wanted.parse::<Platform>().unwrap().is_met_by(&image.parse().unwrap())
+        };
+        assert!(meets("linux/arm64/v8", "linux/arm64") && meets("linux/arm", "linux/arm/v6"));
+        assert!(!meets("linux/arm/v7", "linux/arm/v6") && !meets("linux/amd64", "linux/386"));
+    }
+
+    #[test]
     fn missing_platform_is_reported_with_the_available_ones() {
         let index = index(&["linux/arm64", "unknown/unknown"]);
         let error = index.select(&"linux/s390x".parse().unwrap()).unwrap_err();
@@ -188,8 +271,20 @@ mod tests {
 
     #[test]
     fn parse_and_format() {
-        assert!(["linux", "linux/", "a/b/c/d", ""].iter().all(|t| t.parse::<Platform>().is_err()));
-        assert_eq!("Linux/AMD64".parse::<Platform>().unwrap().to_string(), "linux/amd64");
+        assert!(["amd65", "linux/", "a/b/c/d", ""].iter().all(|t| t.parse::<Platform>().is_err()));
+        let native = format!("linux/{}", Platform::host().architecture);
+        for (text, expected) in [
+            ("Linux/AMD64", "linux/amd64"),
+            ("linux/x86_64", "linux/amd64"),
+            ("linux/aarch64/8", "linux/arm64/v8"),
+            ("linux/armhf", "linux/arm/v7"),
+            ("linux/i386", "linux/386"),
+            ("arm64", "linux/arm64"),
+            ("x86-64", "linux/amd64"),
+            ("linux", native.as_str()),
+        ] {
+            assert_eq!(text.parse::<Platform>().unwrap().to_string(), expected);
+        }
         assert_eq!(Platform::host().os, "linux");
     }
 }

@@ -3,6 +3,7 @@
 mod pipe;
 mod progress;
 mod resolve;
+mod select;
 
 use std::{
     collections::HashSet,
@@ -16,11 +17,13 @@ use futures::{Stream, StreamExt, TryStreamExt, stream};
 pub use self::{
     progress::{LayerEvent, LayerState},
     resolve::{Resolved, resolve},
+    select::find,
 };
 use crate::{
     config::ImageConfig,
     digest::Digest,
-    manifest::{Descriptor, Document, Manifest, ManifestError},
+    json,
+    manifest::{Descriptor, ManifestError},
     name::ImageName,
     platform::{Platform, PlatformError},
     registry::{self, Repository},
@@ -45,8 +48,6 @@ pub enum Error {
     Config(#[source] serde_json::Error),
     #[error("invalid image: {layers} layers in the manifest, {diff_ids} in the config")]
     Layers { layers: usize, diff_ids: usize },
-    #[error("invalid image: the index refers to another index")]
-    Nested,
     #[error(transparent)]
     Store(#[from] store::Error),
     #[error("the image store failed unexpectedly")]
@@ -72,8 +73,12 @@ pub async fn pull(
     progress: &(dyn Fn(LayerEvent) + Send + Sync),
 ) -> Result<Pulled, Error> {
     let (digest, bytes, manifest) = find(repository, platform).await?;
-    let config = repository.config(&manifest.config).await?;
-    let parsed: ImageConfig = serde_json::from_slice(&config).map_err(Error::Config)?;
+    manifest.check_image()?;
+    let config: Bytes = match store.config_bytes(&manifest.config.digest) {
+        Ok(known) if Digest::of(&known) == manifest.config.digest => known.into(),
+        _ => repository.config(&manifest.config).await?,
+    };
+    let parsed: ImageConfig = json::from_slice(&config).map_err(Error::Config)?;
     let diff_ids = parsed.rootfs.diff_ids;
     if diff_ids.len() != manifest.layers.len() {
         let (layers, diff_ids) = (manifest.layers.len(), diff_ids.len());
@@ -110,32 +115,6 @@ pub async fn pull(
     commit(store.clone(), config, bytes, names).await?;
     drop(hold);
     Ok(Pulled { id, digest, new })
-}
-
-/// Returns the digest that the name refers to, and the manifest for the platform.
-pub async fn find(
-    repository: &Repository,
-    platform: &Platform,
-) -> Result<(Digest, Bytes, Manifest), Error> {
-    let top = repository.manifest(&repository.name().reference()).await?;
-    let index = match Document::parse(&top.bytes)? {
-        Document::Manifest(manifest) => return Ok((top.digest, top.bytes, manifest)),
-        Document::Index(index) => index,
-    };
-    let (bytes, manifest) = manifest_of(repository, index.select(platform)?).await?;
-    Ok((top.digest, bytes, manifest))
-}
-
-/// Reads the manifest of an entry of an index.
-async fn manifest_of(
-    repository: &Repository,
-    entry: &Descriptor,
-) -> Result<(Bytes, Manifest), Error> {
-    let raw = repository.manifest(&entry.digest.to_string()).await?;
-    match Document::parse(&raw.bytes)? {
-        Document::Manifest(manifest) => Ok((raw.bytes, manifest)),
-        Document::Index(_) => Err(Error::Nested),
-    }
 }
 
 async fn commit(

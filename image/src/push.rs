@@ -21,15 +21,17 @@ use self::known::{KnownBlob, OriginalManifest};
 pub use self::progress::{PushEvent, PushState};
 use crate::{
     digest::Digest,
-    manifest::{Descriptor, Manifest, OCI_CONFIG, OCI_LAYER, OCI_MANIFEST},
-    registry::{self, Repository, Started, Upload},
+    manifest::{
+        DOCKER_CONFIG, DOCKER_LAYER, DOCKER_MANIFEST, Descriptor, Manifest, OCI_CONFIG, OCI_LAYER,
+        OCI_MANIFEST,
+    },
+    registry::{self, Mount, Repository, Upload},
     store::{self, Store},
 };
 
 /// Layers compressed and uploaded in parallel.
 const PARALLEL_LAYERS: usize = 2;
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
-const MAX_ATTEMPTS: u32 = 3;
 
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -88,41 +90,56 @@ pub async fn push(
         stream::iter(sending).buffer_unordered(PARALLEL_LAYERS).try_collect().await?;
 
     let config: Bytes = store.config_bytes(id)?.into();
-    if !repository.has_blob(id).await?
-        && let Started::Upload(upload) = repository.upload(None).await?
-    {
-        upload.finish(id, config.clone()).await?;
+    if !repository.has_blob(id).await? {
+        repository.upload().await?.finish(id, config.clone()).await?;
     }
     let layers: Vec<Descriptor> =
         image.layers.iter().filter_map(|layer| sent.get(layer)).cloned().collect();
+    let size = config.len() as u64;
     let (media_type, manifest) = match original.filter(|old| old.manifest.layers == layers) {
         // The original bytes keep the digest the same in all registries.
         Some(OriginalManifest { bytes, manifest }) => {
             (manifest.media_type.unwrap_or_else(|| OCI_MANIFEST.to_owned()), bytes)
         }
         None => {
-            let manifest = Manifest {
-                schema_version: 2,
-                media_type: Some(OCI_MANIFEST.to_owned()),
-                config: Descriptor::new(OCI_CONFIG, *id, config.len() as u64),
-                layers: layers.iter().map(as_oci).collect(),
-            };
-            (OCI_MANIFEST.to_owned(), serde_json::to_vec(&manifest)?)
+            let config = Descriptor::new(OCI_CONFIG, *id, size);
+            (
+                OCI_MANIFEST.to_owned(),
+                encode(OCI_MANIFEST, config, layers.iter().map(as_oci).collect())?,
+            )
         }
     };
+    let mut manifest = Bytes::from(manifest);
+    let mut result = repository.put_manifest(tag, &media_type, manifest.clone()).await;
+    // Older registries know only Docker's format, which Docker itself pushes.
+    if matches!(&result, Err(registry::Error::Status { status, .. }) if matches!(status.as_u16(), 400 | 415))
+        && media_type == OCI_MANIFEST
+        && layers.iter().all(|layer| layer.media_type.ends_with("gzip"))
+    {
+        let as_docker = |blob: &Descriptor| Descriptor::new(DOCKER_LAYER, blob.digest, blob.size);
+        let config = Descriptor::new(DOCKER_CONFIG, *id, size);
+        manifest = encode(DOCKER_MANIFEST, config, layers.iter().map(as_docker).collect())?.into();
+        result = repository.put_manifest(tag, DOCKER_MANIFEST, manifest.clone()).await;
+    }
+    result?;
     let pushed = Pushed { digest: Digest::of(&manifest), size: manifest.len() };
-    repository.put_manifest(tag, &media_type, manifest.into()).await?;
     store.tag(&name.with_digest(pushed.digest), id)?;
     Ok(pushed)
 }
 
+fn encode(media_type: &str, config: Descriptor, layers: Vec<Descriptor>) -> Result<Vec<u8>, Error> {
+    let media_type = Some(media_type.to_owned());
+    Ok(serde_json::to_vec(&Manifest { schema_version: 2, media_type, config, layers })?)
+}
+
 /// Returns the layer's descriptor with a media type for OCI manifests.
 fn as_oci(layer: &Descriptor) -> Descriptor {
-    let mut layer = layer.clone();
-    if !layer.media_type.starts_with(OCI_LAYER) {
-        layer.media_type = gzipped();
-    }
-    layer
+    let media_type = match layer.media_type.rsplit(['.', '+']).next() {
+        Some("tar") => OCI_LAYER.to_owned(),
+        Some("zstd") => format!("{OCI_LAYER}+zstd"),
+        _ => gzipped(),
+    };
+    Descriptor { media_type, ..layer.clone() }
 }
 
 fn gzipped() -> String {
@@ -150,30 +167,29 @@ impl Work<'_> {
                 return Ok((layer, blob.clone()));
             }
             if let Some(from) = from {
-                match self.repository.upload(Some((&blob.digest, from))).await? {
-                    Started::Mounted => {
+                match self.repository.mount(&blob.digest, from).await {
+                    Mount::Done => {
                         report(PushState::Mounted);
                         return Ok((layer, blob.clone()));
                     }
-                    Started::Upload(started) => upload = Some(started),
+                    Mount::Refused(started) => upload = started,
                 }
             }
         }
         for attempt in 1.. {
             let upload = match upload.take() {
                 Some(upload) => upload,
-                None => match self.repository.upload(None).await? {
-                    Started::Upload(upload) => upload,
-                    Started::Mounted => continue,
-                },
+                None => self.repository.upload().await?,
             };
             match self.send(layer, upload).await {
                 Ok(blob) => {
                     report(PushState::Pushed);
                     return Ok((layer, blob));
                 }
-                Err(Error::Registry(error)) if attempt < MAX_ATTEMPTS && error.is_temporary() => {
-                    tracing::debug!(%layer, %error, "retrying the upload of a layer");
+                Err(Error::Registry(error)) => {
+                    if !self.repository.retries_upload(&error, attempt).await {
+                        return Err(error.into());
+                    }
                 }
                 Err(error) => return Err(error),
             }

@@ -4,11 +4,14 @@
 //! caller's credentials, the tokens got with them and the open connections.
 
 mod blob;
+mod cache;
 pub(crate) mod challenge;
 mod connect;
 mod endpoint;
 mod error;
+mod failure;
 mod host;
+mod proxy;
 pub(crate) mod rate_limit;
 mod read;
 mod text;
@@ -16,6 +19,7 @@ mod tls;
 mod token;
 mod transport;
 mod upload;
+mod url;
 
 use std::{
     collections::HashMap,
@@ -24,17 +28,16 @@ use std::{
     time::Duration,
 };
 
-use http::uri::Scheme;
-use hyper_util::client::proxy::matcher::Matcher;
+use http::Uri;
 use rustls::RootCertStore;
 
 pub use blob::Blob;
 pub use error::Error;
 pub use read::{MAX_CONFIG, MAX_MANIFEST, RawManifest};
-pub(crate) use text::printable;
-pub use upload::{Started, Upload};
+pub(crate) use text::without_secrets;
+pub use upload::{Mount, Upload};
 
-use self::{connect::Proxies, endpoint::Endpoint, rate_limit::RateLimit};
+use self::{endpoint::Endpoint, proxy::Proxies, rate_limit::RateLimit};
 use crate::{
     auth::Credentials,
     name::{DOCKER_HUB, ImageName},
@@ -47,10 +50,13 @@ pub struct Settings {
     /// them.
     pub certificates: PathBuf,
     /// Hosts whose certificate is not checked and that may use plain HTTP, as `HOST`, `HOST:PORT`
-    /// or `ADDRESS/BITS`. Loopback addresses are always insecure.
+    /// or `ADDRESS/BITS`, which also covers names with such an address. Loopback addresses are always
+    /// insecure.
     pub insecure: Vec<String>,
     /// Addresses of mirrors to try before Docker Hub: `https://mirror.example`.
     pub mirrors: Vec<String>,
+    /// Directory in which manifests are kept, so that each is downloaded once.
+    pub manifests: Option<PathBuf>,
     /// Maximum time to wait for the next data of a response.
     pub timeout: Duration,
     /// Delay before a failed request is retried; it doubles with each retry.
@@ -63,9 +69,18 @@ impl Default for Settings {
             certificates: "/etc/docker/certs.d".into(),
             insecure: Vec::new(),
             mirrors: Vec::new(),
+            manifests: None,
             timeout: Duration::from_secs(30),
             retry_delay: Duration::from_millis(500),
         }
+    }
+}
+
+impl Settings {
+    /// Returns the settings if the addresses of their mirrors are valid.
+    pub fn checked(self) -> Result<Settings, Error> {
+        self.mirrors.iter().try_for_each(|address| mirror(address).map(drop))?;
+        Ok(self)
     }
 }
 
@@ -98,12 +113,13 @@ pub struct Repository {
     /// Mirrors to try before the registry itself. Only Docker Hub has them.
     mirrors: Vec<Endpoint>,
     registry: Endpoint,
+    is_plugin: bool,
 }
 
 impl Client {
     /// Creates a client that uses the proxies of `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
     pub fn new(settings: Settings) -> Client {
-        let proxies = Proxies::new(Matcher::from_env());
+        let proxies = Proxies::new(|name| std::env::var(name).ok());
         let (roots, rate_limits) = Default::default();
         Client(Arc::new(Shared { settings, proxies, roots, rate_limits }))
     }
@@ -121,13 +137,12 @@ impl Client {
         let mut mirrors = Vec::new();
         if name.host == DOCKER_HUB {
             for address in &self.0.settings.mirrors {
-                let (scheme, host) = mirror(address)?;
-                mirrors.push(Endpoint::new(self.0.clone(), &host, Some(scheme), None));
+                mirrors.push(Endpoint::mirror(self.0.clone(), &mirror(address)?));
             }
         }
         let host = host::server(&name.host);
         let registry = Endpoint::new(self.0.clone(), host, None, credentials);
-        Ok(Repository { name: name.clone(), mirrors, registry })
+        Ok(Repository { name: name.clone(), mirrors, registry, is_plugin: false })
     }
 
     /// Checks credentials with a registry. Returns an identity token if the registry issues one,
@@ -146,25 +161,30 @@ impl Repository {
     pub fn name(&self) -> &ImageName {
         &self.name
     }
+
+    /// Marks the repository as that of a plugin, for which Docker Hub issues other tokens.
+    #[must_use]
+    pub fn of_plugin(self) -> Repository {
+        Repository { is_plugin: true, ..self }
+    }
 }
 
-fn mirror(address: &str) -> Result<(Scheme, String), Error> {
-    let wrong = || {
-        Error::Settings(format!(
-            "invalid mirror {address:?}: expected an address like https://mirror.example:5000"
-        ))
-    };
-    let uri: http::Uri = address.parse().map_err(|_| wrong())?;
-    match (uri.scheme(), uri.authority()) {
-        (Some(scheme), Some(host))
-            if [Scheme::HTTP, Scheme::HTTPS].contains(scheme)
-                && matches!(uri.path(), "" | "/")
-                && !host.as_str().contains('@') =>
-        {
-            Ok((scheme.clone(), host.to_string()))
-        }
-        _ => Err(wrong()),
+fn mirror(address: &str) -> Result<Uri, Error> {
+    if let Some((_, host)) = address.rsplit_once('@') {
+        let text = format!("invalid registry-mirror {host:?}: the address must not have a login");
+        return Err(Error::Settings(text));
     }
+    let is_valid = |uri: &Uri| {
+        matches!(uri.scheme_str(), Some("http" | "https"))
+            && uri.host().is_some_and(|host| !host.is_empty())
+            && uri.query().is_none()
+    };
+    address.parse().ok().filter(is_valid).ok_or_else(|| {
+        Error::Settings(format!(
+            "invalid registry-mirror {:?}: expected an address like https://mirror.example:5000",
+            without_secrets(address, &[])
+        ))
+    })
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ pub use lab::{
     docker::Docker,
     host::Host,
     netns::{enter, inside},
-    registry::{ARCHITECTURE, Registry},
+    registry::{ARCHITECTURE, MockRegistry, Registry},
     snapshot::Snapshot,
     teardown,
     wait::{eventually, stays},

@@ -21,6 +21,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("weft-dns", &[]),
     ("weft-engine", &["weft-client", "weft-proto", "weft-image"]),
     ("weft-image", &[]),
+    ("weft-mock-registry", &["weft-image"]),
     ("weft-compose", &[]),
     ("weft-manager", &["weft-proto", "weft-model", "weft-ipam", "weft-template"]),
     (

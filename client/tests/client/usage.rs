@@ -382,7 +382,7 @@ fn usage_errors_have_exit_code_2() {
         ("stop -t x c", "expected a whole number of seconds"),
         ("daemon --default-address-pool 10.0.0.0/8", "expected base=CIDR,size=N"),
         ("pull", "required arguments were not provided: <IMAGE>"),
-        ("pull --platform arm64 nginx", "expected OS/ARCHITECTURE"),
+        ("pull --platform arm65 nginx", "expected OS/ARCHITECTURE"),
         ("volume create -o =x data", "the option name is empty"),
     ];
     for (line, text) in table {

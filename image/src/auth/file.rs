@@ -3,18 +3,21 @@
 use std::{
     env, fs,
     io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::{Map, Value, json};
 
 use super::{AuthError, Credentials, helper::Helper};
-use crate::name::DOCKER_HUB;
+use crate::{json::names_field, name::DOCKER_HUB};
 
 /// Key of Docker Hub's credentials: its URL in version 1 of the protocol.
 const HUB_KEY: &str = "https://index.docker.io/v1/";
+/// Variable with the text of a file whose `auths` take precedence. GitLab's runners set it.
+const VARIABLE: &str = "DOCKER_AUTH_CONFIG";
 
 /// Docker's configuration of one user. Each call reads the file again; a missing file counts as
 /// empty.
@@ -23,6 +26,9 @@ const HUB_KEY: &str = "https://index.docker.io/v1/";
 #[derive(Debug, Clone)]
 pub struct ConfigFile {
     path: PathBuf,
+    reads_variable: bool,
+    /// Time after which a helper is killed. A user may take long to unlock one.
+    timeout: Duration,
 }
 
 /// Location of stored credentials.
@@ -36,7 +42,13 @@ pub enum CredentialStore {
 
 impl ConfigFile {
     pub fn new(path: impl Into<PathBuf>) -> ConfigFile {
-        ConfigFile { path: path.into() }
+        ConfigFile { path: path.into(), reads_variable: false, timeout: Duration::MAX }
+    }
+
+    /// Limits the time of helpers, for a process that has no user to unlock them.
+    #[must_use]
+    pub fn with_timeout(self, timeout: Duration) -> ConfigFile {
+        ConfigFile { timeout, ..self }
     }
 
     /// Returns `config.json` in `DOCKER_CONFIG`, else in `~/.docker`. `None` without a home
@@ -47,27 +59,25 @@ impl ConfigFile {
             Some(directory) => PathBuf::from(directory),
             None => env::home_dir().filter(|home| !home.as_os_str().is_empty())?.join(".docker"),
         };
-        Some(ConfigFile::new(directory.join("config.json")))
+        Some(ConfigFile { reads_variable: true, ..ConfigFile::new(directory.join("config.json")) })
     }
 
-    /// Returns the credentials for a registry: from its own credential helper, the default helper
-    /// or the file.
+    /// Returns the credentials for a registry: from `DOCKER_AUTH_CONFIG`, its own credential helper,
+    /// the default helper or the file.
     pub fn credentials(&self, host: &str) -> Result<Option<Credentials>, AuthError> {
-        let (config, key) = (self.read()?, key(host));
-        if let Some(name) = helper(&config, host) {
-            let found = Helper::new(&name).get(key)?;
-            if found.is_some() {
-                return Ok(found);
+        if let Some(text) = env::var(VARIABLE).ok().filter(|_| self.reads_variable) {
+            let path = Path::new(VARIABLE);
+            if let Some(found) = find(&parse(text.as_bytes(), path)?, host, path)? {
+                return Ok(Some(found));
             }
         }
-        let Some(auths) = config.get("auths").and_then(Value::as_object) else { return Ok(None) };
-        // Older programs used the URL of the API as the key.
-        let similar = || auths.iter().find(|(name, _)| host_of(name) == host_of(key));
-        let entry = auths.get(key).or_else(|| similar().map(|(_, entry)| entry));
-        entry.map_or(Ok(None), from_entry).map_err(|Malformed| AuthError::Entry {
-            host: host.to_owned(),
-            path: self.path.clone(),
-        })
+        let config = self.read()?;
+        if let Some(name) = helper(&config, host)
+            && let Some(found) = Helper::new(&name, self.timeout).get(key(host))?
+        {
+            return Ok(Some(found));
+        }
+        find(&config, host, &self.path)
     }
 
     /// Stores the credentials of a login, replacing older ones.
@@ -85,7 +95,7 @@ impl ConfigFile {
         let entry = match &helper {
             None => to_entry(credentials),
             Some(name) => {
-                Helper::new(name).store(key, credentials)?;
+                Helper::new(name, self.timeout).store(key, credentials)?;
                 json!({})
             }
         };
@@ -98,12 +108,12 @@ impl ConfigFile {
     pub fn erase(&self, host: &str) -> Result<bool, AuthError> {
         let (mut config, key) = (self.read()?, key(host));
         let mut found = match helper(&config, host) {
-            Some(name) => Helper::new(&name).erase(key)?,
+            Some(name) => Helper::new(&name, self.timeout).erase(key)?,
             None => false,
         };
         if let Some(auths) = config.get_mut("auths").and_then(Value::as_object_mut) {
             let before = auths.len();
-            auths.retain(|name, _| host_of(name) != host_of(key));
+            auths.retain(|name, _| !is_same(name, key));
             if auths.len() < before {
                 found = true;
                 self.write(&config)?;
@@ -118,10 +128,7 @@ impl ConfigFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Map::new()),
             Err(source) => return Err(AuthError::Read { path: self.path.clone(), source }),
         };
-        if text.trim_ascii().is_empty() {
-            return Ok(Map::new());
-        }
-        serde_json::from_slice(&text).map_err(|error| self.invalid(&error.to_string()))
+        parse(&text, &self.path)
     }
 
     /// Replaces the file atomically. If it is a symbolic link, replaces the link's target.
@@ -142,10 +149,67 @@ impl ConfigFile {
     }
 }
 
+/// Parses a configuration, and gives the fields for credentials their usual spelling. Errors quote
+/// nothing of the text.
+fn parse(bytes: &[u8], path: &Path) -> Result<Map<String, Value>, AuthError> {
+    let invalid = |reason: String| AuthError::Invalid { path: path.to_owned(), reason };
+    let text = decode(bytes);
+    // Docker reads the first value, and ignores the rest.
+    let first = serde_json::Deserializer::from_str(&text).into_iter::<Value>().next();
+    let fields = match first.transpose().map_err(|error| invalid(error.to_string()))? {
+        None | Some(Value::Null) => Map::new(),
+        Some(Value::Object(fields)) => fields,
+        Some(_) => return Err(invalid("expected an object".to_owned())),
+    };
+    let mut config = Map::new();
+    for (name, value) in fields {
+        let known =
+            ["auths", "credsStore", "credHelpers"].into_iter().find(|f| names_field(&name, f));
+        match (known, value) {
+            (Some(_), Value::Null) => {}
+            (Some(field), Value::Object(more))
+                if config.get(field).is_some_and(Value::is_object) =>
+            {
+                if let Some(Value::Object(earlier)) = config.get_mut(field) {
+                    earlier.extend(more);
+                }
+            }
+            (known, value) => {
+                config.insert(known.map_or(name, str::to_owned), value);
+            }
+        }
+    }
+    Ok(config)
+}
+
+/// Decodes text as Windows may have saved it: with a byte order mark, or in UTF-16.
+fn decode(bytes: &[u8]) -> String {
+    let (rest, unit): (_, fn([u8; 2]) -> u16) = match bytes {
+        [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
+        _ => return String::from_utf8_lossy(bytes).trim_start_matches('\u{feff}').to_owned(),
+    };
+    let units: Vec<u16> = rest.as_chunks::<2>().0.iter().copied().map(unit).collect();
+    String::from_utf16_lossy(&units)
+}
+
+/// Returns the credentials that `auths` has for a host.
+fn find(
+    config: &Map<String, Value>,
+    host: &str,
+    path: &Path,
+) -> Result<Option<Credentials>, AuthError> {
+    let Some(auths) = config.get("auths").and_then(Value::as_object) else { return Ok(None) };
+    let similar = auths.iter().filter(|(name, _)| is_same(name, host)).map(|(_, entry)| entry);
+    let mut entries = auths.get(key(host)).into_iter().chain(similar);
+    let found = entries.find_map(|entry| from_entry(entry).transpose()).transpose();
+    found.map_err(|Malformed| AuthError::Entry { host: host.to_owned(), path: path.to_owned() })
+}
+
 fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
-    fs::create_dir_all(directory)?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let new = directory.join(format!(".config.json.{}.new", std::process::id()));
     // A file left by a killed process could have another mode.
     match fs::remove_file(&new) {
@@ -155,6 +219,11 @@ fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     let options = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).clone();
     let written = options
         .open(&new)
+        .inspect(|file| {
+            // With `sudo`, the file remains its user's. Others cannot change the owner.
+            let _ =
+                fs::metadata(path).and_then(|old| fchown(file, Some(old.uid()), Some(old.gid())));
+        })
         .and_then(|mut file| file.write_all(text).and_then(|()| file.sync_all()))
         .and_then(|()| fs::rename(&new, path));
     if written.is_err() {
@@ -164,13 +233,21 @@ fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
 }
 
 fn key(host: &str) -> &str {
-    if host == DOCKER_HUB { HUB_KEY } else { host }
+    if host_of(host) == DOCKER_HUB { HUB_KEY } else { host }
 }
 
-/// Returns the host of a key: `registry.example` for `https://registry.example/v1/`.
+/// Returns the host of a key: `registry.example` for `https://registry.example/v1/`, which older
+/// programs wrote. Docker Hub has several.
 fn host_of(key: &str) -> &str {
     let rest = key.split_once("://").map_or(key, |(_, rest)| rest);
-    rest.split('/').next().unwrap_or(rest)
+    match rest.split('/').next().unwrap_or(rest) {
+        "index.docker.io" | "registry-1.docker.io" => DOCKER_HUB,
+        host => host,
+    }
+}
+
+fn is_same(one: &str, other: &str) -> bool {
+    host_of(one).eq_ignore_ascii_case(host_of(other))
 }
 
 /// Returns the name of the credential helper for a registry.
@@ -196,7 +273,8 @@ pub(crate) struct Malformed;
 /// Parses an entry. Returns `None` if it only says that a helper has the credentials.
 pub(crate) fn from_entry(entry: &Value) -> Result<Option<Credentials>, Malformed> {
     let text = |name: &str| {
-        entry.get(name).and_then(Value::as_str).filter(|text| !text.is_empty()).map(str::to_owned)
+        let (_, value) = entry.as_object()?.iter().rfind(|(key, _)| names_field(key, name))?;
+        value.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
     };
     if let Some(token) = text("identitytoken") {
         return Ok(Some(Credentials::IdentityToken(token)));
@@ -205,7 +283,9 @@ pub(crate) fn from_entry(entry: &Value) -> Result<Option<Credentials>, Malformed
         return Ok(Some(Credentials::RegistryToken(token)));
     }
     if let Some(auth) = text("auth") {
-        let bytes = BASE64_STANDARD.decode(auth.trim()).map_err(|_| Malformed)?;
+        // The program `base64` wraps its lines, and Go skips the line breaks.
+        let auth = auth.trim().replace(['\r', '\n'], "");
+        let bytes = BASE64_STANDARD.decode(auth).map_err(|_| Malformed)?;
         let both = String::from_utf8(bytes).map_err(|_| Malformed)?;
         let (user, password) = both.split_once(':').ok_or(Malformed)?;
         // Some versions of Docker pad the password with NULs.

@@ -1,14 +1,17 @@
 //! Credential helpers: programs named `docker-credential-NAME`.
 
 use std::{
-    io::{self, Write},
+    io::{self, Read, Write},
     process::{Command, Stdio},
+    sync::mpsc,
+    thread,
+    time::Duration,
 };
 
 use serde::{Deserialize, Serialize};
 
 use super::{AuthError, Credentials};
-use crate::registry::printable;
+use crate::{json, registry::without_secrets};
 
 /// User name that marks an identity token.
 const TOKEN_USER: &str = "<token>";
@@ -17,20 +20,21 @@ const NOT_FOUND: &str = "credentials not found in native keychain";
 
 pub(super) struct Helper {
     program: String,
+    timeout: Duration,
 }
 
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Serialize, Deserialize, Default)]
+#[serde(rename_all = "PascalCase", default)]
 struct Entry {
-    #[serde(rename = "ServerURL", default)]
+    #[serde(rename = "ServerURL")]
     server_url: String,
     username: String,
     secret: String,
 }
 
 impl Helper {
-    pub(super) fn new(name: &str) -> Helper {
-        Helper { program: format!("docker-credential-{name}") }
+    pub(super) fn new(name: &str, timeout: Duration) -> Helper {
+        Helper { program: format!("docker-credential-{name}"), timeout }
     }
 
     pub(super) fn get(&self, server: &str) -> Result<Option<Credentials>, AuthError> {
@@ -39,8 +43,12 @@ impl Helper {
             Err(reason) if reason == NOT_FOUND => return Ok(None),
             Err(reason) => return Err(self.failed(reason)),
         };
-        let entry: Entry = serde_json::from_slice(&output)
-            .map_err(|error| self.failed(format!("invalid output: {error}")))?;
+        // The parser's error could quote the secret.
+        let entry: Entry = json::from_slice(&output)
+            .map_err(|_| self.failed("expected JSON with Username and Secret".to_owned()))?;
+        if entry.secret.is_empty() {
+            return Ok(None);
+        }
         Ok(Some(match entry.username.as_str() {
             TOKEN_USER => Credentials::IdentityToken(entry.secret),
             _ => Credentials::Password { user: entry.username, password: entry.secret },
@@ -56,7 +64,8 @@ impl Helper {
         };
         let entry = Entry { server_url: server.to_owned(), username, secret };
         let text = serde_json::to_string(&entry).map_err(|error| self.failed(error.to_string()))?;
-        self.run("store", &text)?.map_err(|reason| self.failed(reason)).map(drop)
+        let failed = |reason: String| self.failed(without_secrets(&reason, &[entry.secret]));
+        self.run("store", &text)?.map_err(failed).map(drop)
     }
 
     /// Returns whether there was something to erase.
@@ -78,7 +87,19 @@ impl Helper {
             .spawn()
             .map_err(missing)?;
         let written = child.stdin.take().map_or(Ok(()), |mut to| to.write_all(input.as_bytes()));
-        let output = child.wait_with_output().map_err(missing)?;
+        let (stdout, (to, from)) = (child.stdout.take(), mpsc::channel());
+        thread::spawn(move || {
+            let mut output = Vec::new();
+            let read = stdout.map_or(Ok(0), |mut stdout| stdout.read_to_end(&mut output));
+            // Nobody waits for the output after the timeout.
+            let _ = to.send(read.map(|_| output));
+        });
+        let Ok(output) = from.recv_timeout(self.timeout) else {
+            // The helper may have ended in the meantime.
+            let _ = child.kill().and_then(|()| child.wait());
+            return Err(self.failed(format!("no answer in {:?}; is it locked?", self.timeout)));
+        };
+        let (status, output) = (child.wait().map_err(missing)?, output.map_err(missing)?);
         match written {
             // A helper may exit before it has read all input.
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -86,11 +107,12 @@ impl Helper {
             }
             _ => {}
         }
-        if output.status.success() {
-            return Ok(Ok(output.stdout));
+        if status.success() {
+            return Ok(Ok(output));
         }
-        let said = printable(&String::from_utf8_lossy(&output.stdout));
-        Ok(Err(if said.is_empty() { output.status.to_string() } else { said }))
+        let said = without_secrets(&String::from_utf8_lossy(&output), &[]);
+        let has_entry = said.to_lowercase().contains("\"secret\"");
+        Ok(Err(if said.is_empty() || has_entry { status.to_string() } else { said }))
     }
 
     fn failed(&self, reason: String) -> AuthError {

@@ -41,7 +41,7 @@ pub(super) async fn original(
         return Ok(None);
     };
     // If the manifest is gone by now, the layers are sent.
-    let found = repository.manifest(&digest.to_string()).await.ok();
+    let found = repository.manifest(digest).await.ok();
     Ok(found.and_then(|raw| parse(raw.bytes.to_vec(), image)))
 }
 

@@ -16,12 +16,17 @@ use crate::{
 /// Maximum number of consecutive connections that break without any data.
 const MAX_BREAKS: u32 = 5;
 
+/// Caches such as Nexus fetch a whole blob from their source before they answer.
+const PATIENCE: u32 = 4;
+
 /// A download of a blob. Dropping it cancels the download.
 pub struct Blob<'a> {
     repository: &'a Repository,
     expected: Digest,
     size: u64,
     call: Call,
+    /// Other locations, for a blob that the registry does not have.
+    urls: Vec<String>,
     have: u64,
     hash: Hasher,
     open: Option<Open<'a>>,
@@ -43,7 +48,8 @@ impl Repository {
             repository: self,
             expected: blob.digest,
             size: blob.size,
-            call: self.blob_call(Method::GET, &blob.digest, "layer"),
+            call: Call { patience: PATIENCE, ..self.blob_call(Method::GET, &blob.digest, "layer") },
+            urls: blob.urls.clone(),
             have: 0,
             hash: Hasher::default(),
             open: None,
@@ -52,7 +58,7 @@ impl Repository {
     }
 }
 
-impl Blob<'_> {
+impl<'a> Blob<'a> {
     /// Returns the next piece, or `None` at the end if size and digest are right. Resumes after a
     /// broken connection.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
@@ -61,7 +67,7 @@ impl Blob<'_> {
                 return self.check().map(|()| None);
             }
             let Some(open) = &mut self.open else {
-                self.open().await?;
+                self.open = Some(self.open().await?);
                 continue;
             };
             let endpoint = open.endpoint;
@@ -89,7 +95,11 @@ impl Blob<'_> {
             self.open = None;
             self.breaks += 1;
             if self.breaks == MAX_BREAKS {
-                return Err(error);
+                if std::ptr::eq(endpoint, &self.repository.registry) {
+                    return Err(error);
+                }
+                endpoint.give_up(&error);
+                self.breaks = 0;
             }
             tracing::debug!(what = self.call.what, have = self.have, %error, "resuming the download");
             if self.breaks > 1 {
@@ -99,36 +109,21 @@ impl Blob<'_> {
         }
     }
 
-    async fn open(&mut self) -> Result<(), Error> {
-        let mut call = self.call.clone();
-        if self.have > 0 {
-            call = call.header(header::RANGE, &format!("bytes={}-", self.have));
-        }
-        let mut failed = None;
-        for endpoint in self.repository.endpoints() {
-            let answer = match endpoint.send(&call).await {
-                Ok(answer) => answer,
-                Err(error) => {
-                    failed = Some(endpoint.give_up(error));
-                    continue;
+    async fn open(&mut self) -> Result<Open<'a>, Error> {
+        let (repository, call, have) = (self.repository, &self.call, self.have);
+        let mut opened = repository.first_answer(|from| Open::at(from, call, have)).await;
+        if matches!(opened, Err(Error::NotFound { .. })) {
+            for url in &self.urls {
+                if url.starts_with("https://") || url.starts_with("http://") {
+                    let call = Call { target: url.clone(), ..call.clone() };
+                    opened = Open::at(&repository.registry, &call, have).await;
                 }
-            };
-            let skip = match answer.status() {
-                StatusCode::PARTIAL_CONTENT => {
-                    let range = answer.headers().get(header::CONTENT_RANGE);
-                    let range = range.and_then(|range| range.to_str().ok()).unwrap_or_default();
-                    if !range.starts_with(&format!("bytes {}-", self.have)) {
-                        let reason = format!("wrong range {range:?}, expected {}-", self.have);
-                        return Err(Error::protocol(&endpoint.host, reason));
-                    }
-                    0
+                if opened.is_ok() {
+                    break;
                 }
-                _ => self.have,
-            };
-            self.open = Some(Open { endpoint, body: answer.into_body(), skip });
-            return Ok(());
+            }
         }
-        Err(failed.unwrap_or_else(|| Error::protocol(&self.repository.registry.host, "no answer")))
+        opened
     }
 
     fn check(&self) -> Result<(), Error> {
@@ -139,4 +134,33 @@ impl Blob<'_> {
         let endpoint = self.open.as_ref().map_or(&self.repository.registry, |open| open.endpoint);
         Err(Error::Digest { host: endpoint.host.clone(), expected: self.expected, found })
     }
+}
+
+impl<'a> Open<'a> {
+    /// Requests a blob from an offset, or from its start if the server cannot resume.
+    async fn at(endpoint: &'a Endpoint, call: &Call, offset: u64) -> Result<Open<'a>, Error> {
+        if offset > 0 {
+            let rest = call.clone().header(header::RANGE, &format!("bytes={offset}-"));
+            match endpoint.send(&rest).await {
+                Ok(answer) => {
+                    let start = match answer.headers().get(header::CONTENT_RANGE) {
+                        Some(range) => range.to_str().ok().and_then(start_of),
+                        None if answer.status() == StatusCode::PARTIAL_CONTENT => Some(offset),
+                        None => Some(0),
+                    };
+                    if let Some(skip) = start.and_then(|start| offset.checked_sub(start)) {
+                        return Ok(Open { endpoint, body: answer.into_body(), skip });
+                    }
+                }
+                Err(Error::Status { status: StatusCode::RANGE_NOT_SATISFIABLE, .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Open { endpoint, body: endpoint.send(call).await?.into_body(), skip: offset })
+    }
+}
+
+/// Returns the first offset of a `Content-Range`: `bytes 10-99/100`.
+fn start_of(range: &str) -> Option<u64> {
+    range.strip_prefix("bytes")?.trim_start_matches([' ', '=']).split('-').next()?.parse().ok()
 }

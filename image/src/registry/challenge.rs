@@ -6,7 +6,7 @@ use http::{HeaderMap, header};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Challenge {
     Basic,
-    Bearer { realm: String, service: Option<String> },
+    Bearer { realm: String, service: Option<String>, scope: Option<String> },
 }
 
 /// Returns the preferred challenge: `Bearer` before `Basic`.
@@ -21,7 +21,8 @@ pub(crate) fn best(headers: &HeaderMap) -> Option<Challenge> {
             if scheme.eq_ignore_ascii_case("bearer")
                 && let Some(realm) = find("realm")
             {
-                return Some(Challenge::Bearer { realm, service: find("service") });
+                let scope = find("scope").filter(|scope| !scope.trim().is_empty());
+                return Some(Challenge::Bearer { realm, service: find("service"), scope });
             }
             basic |= scheme.eq_ignore_ascii_case("basic");
         }
@@ -86,16 +87,20 @@ mod tests {
     }
 
     fn bearer(realm: &str, service: Option<&str>) -> Option<Challenge> {
-        Some(Challenge::Bearer { realm: realm.into(), service: service.map(Into::into) })
+        Some(Challenge::Bearer {
+            realm: realm.into(),
+            service: service.map(Into::into),
+            scope: None,
+        })
     }
 
     #[test]
     fn headers_of_common_servers_are_parsed() {
         let hub = r#"Bearer realm="https://auth.docker.io/token",service="registry.docker.io",scope="a:b,c""#;
-        assert_eq!(
-            read(&[hub]),
-            bearer("https://auth.docker.io/token", Some("registry.docker.io"))
-        );
+        let (realm, service) = ("https://auth.docker.io/token".into(), "registry.docker.io".into());
+        let expected =
+            Challenge::Bearer { realm, service: Some(service), scope: Some("a:b,c".into()) };
+        assert_eq!(read(&[hub]), Some(expected));
         assert_eq!(read(&["basic realm=\"x, y\""]), Some(Challenge::Basic));
         assert_eq!(read(&["Basic realm=x, bearer REALM = \"a\\\"b\" "]), bearer("a\"b", None));
         assert_eq!(read(&["Basic realm=\"x\"", "Bearer realm=y"]), bearer("y", None));

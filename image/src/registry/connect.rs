@@ -3,6 +3,7 @@
 use std::{
     error::Error as StdError,
     io,
+    net::{IpAddr, SocketAddr},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -10,13 +11,16 @@ use std::{
 };
 
 use futures::{FutureExt, future::BoxFuture};
-use http::{HeaderValue, Uri, uri::Scheme};
+use http::Uri;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::{
     client::{
-        legacy::connect::{Connected, Connection, HttpConnector, proxy::Tunnel},
-        proxy::matcher::{Intercept, Matcher},
+        legacy::connect::{
+            Connected, Connection, HttpConnector,
+            proxy::{SocksV5, Tunnel},
+        },
+        proxy::matcher::Intercept,
     },
     rt::TokioIo,
 };
@@ -24,30 +28,19 @@ use rustls::ClientConfig;
 use tokio::net::TcpStream;
 use tower_service::Service;
 
-use super::host::is_loopback;
+use super::{proxy::Proxies, url};
 
 type BoxError = Box<dyn StdError + Send + Sync>;
 
-/// Proxies set in `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`. Loopback addresses never use one.
-#[derive(Clone)]
-pub(super) struct Proxies(Arc<Matcher>);
+const SOCKS_PORT: u16 = 1080;
 
-impl Proxies {
-    pub(super) fn new(matcher: Matcher) -> Proxies {
-        Proxies(Arc::new(matcher))
-    }
-
-    fn find(&self, to: &Uri) -> Option<Intercept> {
-        if to.host().is_some_and(is_loopback) { None } else { self.0.intercept(to) }
-    }
-
-    /// Returns the proxy's login for a plain HTTP request. With TLS, the tunnel to the host has it.
-    pub(super) fn authorization(&self, to: &Uri) -> Option<HeaderValue> {
-        if to.scheme() != Some(&Scheme::HTTP) {
-            return None;
-        }
-        self.find(to)?.basic_auth().cloned()
-    }
+/// A proxy that cannot be reached, or does not connect to the host.
+#[derive(Debug, thiserror::Error)]
+#[error("the proxy {proxy} failed")]
+pub(super) struct ProxyFailure {
+    /// Host and port, without the login.
+    pub(super) proxy: String,
+    source: BoxError,
 }
 
 /// Opens TCP connections to hosts or to their proxies.
@@ -56,16 +49,61 @@ pub(super) struct Dialer {
     /// Connector with TLS for proxies with an `https` address, and plain TCP otherwise.
     tcp: HttpsConnector<HttpConnector>,
     proxies: Proxies,
+    /// Addresses to use instead of looking up the host's name, if there are any.
+    addresses: Vec<IpAddr>,
 }
 
 impl Dialer {
-    pub(super) fn new(proxies: Proxies, tls: Arc<ClientConfig>) -> Dialer {
+    pub(super) fn new(proxies: Proxies, tls: Arc<ClientConfig>, addresses: Vec<IpAddr>) -> Dialer {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(Duration::from_secs(15)));
         tcp.set_keepalive(Some(Duration::from_secs(30)));
-        Dialer { tcp: HttpsConnector::from((tcp, tls)), proxies }
+        Dialer { tcp: HttpsConnector::from((tcp, tls)), proxies, addresses }
+    }
+
+    async fn dial(mut self, to: Uri) -> Result<Stream, BoxError> {
+        let is_local = self.addresses.iter().any(IpAddr::is_loopback);
+        if let Some(proxy) = self.proxies.find(&to).filter(|_| !is_local) {
+            let connected = self.through(&proxy, to).await;
+            let proxy = url::authority(proxy.uri());
+            return connected.map_err(|source| ProxyFailure { proxy, source }.into());
+        }
+        let mut targets: Vec<Uri> = Vec::new();
+        for ip in &self.addresses {
+            targets.push(format!("http://{}/", SocketAddr::new(*ip, url::port(&to))).parse()?);
+        }
+        let last = match targets.pop() {
+            Some(last) => last,
+            None => without_tls(&to, url::port(&to))?,
+        };
+        for target in targets {
+            if let Ok(io) = self.tcp.call(target).await {
+                return Ok(Stream { io, proxied: false });
+            }
+        }
+        Ok(Stream { io: self.tcp.call(last).await?, proxied: false })
+    }
+
+    async fn through(mut self, proxy: &Intercept, to: Uri) -> Result<Stream, BoxError> {
+        if matches!(proxy.uri().scheme_str(), Some("socks5" | "socks5h")) {
+            let mut socks = SocksV5::new(without_tls(proxy.uri(), SOCKS_PORT)?, self.tcp);
+            if let Some((user, password)) = proxy.raw_auth() {
+                socks = socks.with_auth(user.to_owned(), password.to_owned());
+            }
+            let to = without_tls(&to, url::port(&to))?;
+            let io = socks.call(to).await.map_err(|error| error.to_string())?;
+            return Ok(Stream { io, proxied: false });
+        }
+        if !url::is_https(&to) {
+            return Ok(Stream { io: self.tcp.call(proxy.uri().clone()).await?, proxied: true });
+        }
+        let mut tunnel = Tunnel::new(proxy.uri().clone(), self.tcp);
+        if let Some(login) = proxy.basic_auth() {
+            tunnel = tunnel.with_auth(login.clone());
+        }
+        Ok(Stream { io: tunnel.call(to).await?, proxied: false })
     }
 }
 
@@ -79,29 +117,14 @@ impl Service<Uri> for Dialer {
     }
 
     fn call(&mut self, to: Uri) -> Self::Future {
-        let secure = to.scheme() == Some(&Scheme::HTTPS);
-        let Some(proxy) = self.proxies.find(&to) else {
-            let connecting = without_tls(&to).map(|to| self.tcp.call(to));
-            return async move { Ok(Stream { io: connecting?.await?, proxied: false }) }.boxed();
-        };
-        if !secure {
-            let connecting = self.tcp.call(proxy.uri().clone());
-            return async move { Ok(Stream { io: connecting.await?, proxied: true }) }.boxed();
-        }
-        let mut tunnel = Tunnel::new(proxy.uri().clone(), self.tcp.clone());
-        if let Some(login) = proxy.basic_auth() {
-            tunnel = tunnel.with_auth(login.clone());
-        }
-        let connecting = tunnel.call(to);
-        async move { Ok(Stream { io: connecting.await?, proxied: false }) }.boxed()
+        self.clone().dial(to).boxed()
     }
 }
 
 /// Returns the same host and port as an `http` address, because the layer above adds TLS.
-fn without_tls(to: &Uri) -> Result<Uri, BoxError> {
+fn without_tls(to: &Uri, default_port: u16) -> Result<Uri, BoxError> {
     let host = to.host().ok_or_else(|| io::Error::other("no host"))?;
-    let default = if to.scheme() == Some(&Scheme::HTTPS) { 443 } else { 80 };
-    Ok(format!("http://{host}:{}/", to.port_u16().unwrap_or(default)).parse()?)
+    Ok(format!("http://{host}:{}/", to.port_u16().unwrap_or(default_port)).parse()?)
 }
 
 /// A connection, marked if a proxy forwards its plain HTTP requests.

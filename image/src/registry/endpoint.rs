@@ -10,25 +10,27 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::{FutureExt as _, future::BoxFuture};
 use http::{
     HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header, uri::Scheme,
 };
 use hyper::body::Incoming;
-use serde::Deserialize;
 use tokio::sync::{Mutex, OnceCell};
 
 use super::{
-    Error, Shared,
-    challenge::{self, Challenge},
-    host::is_insecure,
-    printable,
-    rate_limit::{RateLimit, retry_after},
-    transport::{Transport, authority, full},
+    Error, Shared, challenge,
+    rate_limit::RateLimit,
+    token::Root,
+    transport::{Transport, full},
+    url::{self, authority, is_https, origin},
 };
 use crate::auth::Credentials;
 
-const MAX_REDIRECTS: usize = 10;
+/// Maximum number of requests for one call: ten redirects, and some challenges.
+const MAX_REQUESTS: usize = 14;
 const MAX_ATTEMPTS: u32 = 6;
+/// Attempts for a mirror, which has the registry behind it.
+const MIRROR_ATTEMPTS: u32 = 2;
 /// Maximum delay that a registry may ask for. Requests with a longer one fail.
 const MAX_WAIT: Duration = Duration::from_secs(120);
 
@@ -38,9 +40,15 @@ pub(super) struct Endpoint {
     pub(super) shared: Arc<Shared>,
     pub(super) transport: Transport,
     pub(super) credentials: Option<Credentials>,
-    /// `Authorization` headers by scope.
-    pub(super) tokens: Mutex<HashMap<String, HeaderValue>>,
+    /// `Authorization` headers by origin and scope.
+    pub(super) tokens: Mutex<HashMap<(String, String), HeaderValue>>,
+    /// Secrets of all such headers so far.
+    pub(super) sent: std::sync::Mutex<Vec<String>>,
+    pub(super) root: OnceCell<Root>,
     scheme: OnceCell<Scheme>,
+    /// Path before `/v2/`, which only mirrors have.
+    prefix: String,
+    attempts: u32,
     rate_limit: Arc<RateLimit>,
     /// Whether the server has answered before. Only then are connection errors retried.
     reached: AtomicBool,
@@ -48,7 +56,7 @@ pub(super) struct Endpoint {
 }
 
 /// A request that can be sent several times.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(super) struct Call {
     pub(super) method: Method,
     /// Path on the server, or a complete URL.
@@ -59,12 +67,15 @@ pub(super) struct Call {
     pub(super) scope: String,
     /// Name of the object for errors.
     pub(super) what: String,
+    /// Time that the response may take to begin, as a multiple of the usual timeout.
+    pub(super) patience: u32,
 }
 
 impl Call {
     pub(super) fn new(method: Method, target: String, scope: &str, what: &str) -> Call {
         let (headers, body) = Default::default();
-        Call { method, target, headers, body, scope: scope.to_owned(), what: what.to_owned() }
+        let (scope, what) = (scope.to_owned(), what.to_owned());
+        Call { method, target, headers, body, scope, what, patience: 1 }
     }
 
     pub(super) fn header(mut self, name: header::HeaderName, value: &str) -> Call {
@@ -73,28 +84,48 @@ impl Call {
         }
         self
     }
+
+    /// Whether the status asks to send the same request elsewhere.
+    fn is_redirected_by(&self, status: StatusCode) -> bool {
+        match status.as_u16() {
+            301..=303 => [Method::GET, Method::HEAD].contains(&self.method),
+            307 | 308 => true,
+            _ => false,
+        }
+    }
 }
 
 impl Endpoint {
+    /// Without a scheme, HTTPS is used, or what an insecure registry supports.
     pub(super) fn new(
         shared: Arc<Shared>,
         host: &str,
         scheme: Option<Scheme>,
         credentials: Option<Credentials>,
     ) -> Endpoint {
-        let insecure = is_insecure(host, &shared.settings.insecure);
-        let scheme = scheme.or((!insecure).then_some(Scheme::HTTPS));
         Endpoint {
             host: host.to_owned(),
-            transport: Transport::new(shared.clone()),
+            transport: Transport::new(shared.clone(), host),
             rate_limit: shared.rate_limit(host),
             shared,
             credentials,
             tokens: Mutex::default(),
+            sent: std::sync::Mutex::default(),
+            root: OnceCell::new(),
             scheme: OnceCell::new_with(scheme),
+            prefix: String::new(),
+            attempts: MAX_ATTEMPTS,
             reached: AtomicBool::new(false),
             dead: AtomicBool::new(false),
         }
+    }
+
+    pub(super) fn mirror(shared: Arc<Shared>, address: &Uri) -> Endpoint {
+        let mut mirror =
+            Endpoint::new(shared, &authority(address), address.scheme().cloned(), None);
+        address.path().trim_end_matches('/').clone_into(&mut mirror.prefix);
+        mirror.attempts = MIRROR_ATTEMPTS;
+        mirror
     }
 
     /// Whether a request to this server has failed for good.
@@ -103,174 +134,178 @@ impl Endpoint {
     }
 
     /// Records that a request failed for good, before the next server is tried.
-    pub(super) fn give_up(&self, error: Error) -> Error {
+    pub(super) fn give_up(&self, error: &Error) {
         tracing::debug!(host = self.host, %error, "request failed");
         if !matches!(error, Error::NotFound { .. }) {
             self.dead.store(true, Ordering::Relaxed);
         }
-        error
     }
 
-    /// Sends a request, and retries it after temporary errors. Waits while the registry limits
-    /// requests.
+    /// Sends a request, and retries it after temporary errors. The response has the URL that gave
+    /// it as an extension.
     pub(super) async fn send(&self, call: &Call) -> Result<Response<Incoming>, Error> {
-        let mut delay = self.shared.settings.retry_delay;
-        for attempt in 1.. {
-            self.rate_limit.wait().await;
-            let error = match self.follow(call).await {
-                Ok(answer) => return Ok(answer),
-                Err(error) => error,
-            };
-            let known = self.reached.load(Ordering::Relaxed);
-            if attempt == MAX_ATTEMPTS || !error.is_retryable(known, MAX_WAIT) {
-                return Err(error);
+        let mut attempt = 1;
+        loop {
+            match self.send_once(call).await {
+                Err(error) if attempt < self.attempts && self.is_retryable(&error) => {
+                    tracing::debug!(host = self.host, what = call.what, %error, "retrying the request");
+                    self.back_off(&error, attempt).await;
+                }
+                result => return result,
             }
-            tracing::debug!(host = self.host, what = call.what, %error, "retrying the request");
-            match &error {
-                Error::RateLimited { wait, .. } => self.rate_limit.pause(wait.unwrap_or(delay)),
-                _ => tokio::time::sleep(delay).await,
-            }
-            delay *= 2;
+            attempt += 1;
         }
-        unreachable!("the last attempt returns")
     }
 
-    /// Sends a request with its authorization and follows redirects. Credentials and tokens are
-    /// sent only to the registry.
+    pub(super) fn is_retryable(&self, error: &Error) -> bool {
+        error.is_retryable(self.reached.load(Ordering::Relaxed), MAX_WAIT)
+    }
+
+    /// Delays the next request after the failure of an attempt, counted from 1.
+    pub(super) async fn back_off(&self, error: &Error, attempt: u32) {
+        let delay = self.shared.settings.retry_delay * (1 << (attempt - 1));
+        match error {
+            Error::RateLimited { wait, .. } => self.rate_limit.pause(wait.unwrap_or(delay)),
+            _ => tokio::time::sleep(delay).await,
+        }
+    }
+
+    /// Sends a request, follows redirects and answers challenges. Waits while the registry limits
+    /// requests. Each token is sent only to the server that asked for it.
+    ///
+    /// The future is boxed, because it is large and part of many others.
+    pub(super) fn send_once<'a>(
+        &'a self,
+        call: &'a Call,
+    ) -> BoxFuture<'a, Result<Response<Incoming>, Error>> {
+        Box::pin(self.follow(call))
+    }
+
     async fn follow(&self, call: &Call) -> Result<Response<Incoming>, Error> {
-        let first = self.address(&call.target).await?;
-        let (mut uri, mut authorized) = (first.clone(), false);
-        for _ in 0..MAX_REDIRECTS {
-            let home = self.is_home(&uri);
-            let mut request = Request::new(full(call.body.clone()));
-            *request.method_mut() = call.method.clone();
-            *request.uri_mut() = uri.clone();
-            *request.headers_mut() = call.headers.clone();
-            let token =
-                if home { self.tokens.lock().await.get(&call.scope).cloned() } else { None };
-            if let Some(token) = &token {
-                request.headers_mut().insert(header::AUTHORIZATION, token.clone());
-            }
-            let answer = self.transport.exchange(request).await?;
-            self.reached.store(true, Ordering::Relaxed);
+        self.rate_limit.wait().await;
+        let mut uri = self.address(&call.target).await?;
+        let mut answered = Vec::new();
+        for _ in 0..MAX_REQUESTS {
+            let token = self.token_for(&uri, &call.scope).await;
+            let mut answer = self.exchange(call, &uri, token.clone()).await?;
             let status = answer.status();
-            if status == StatusCode::UNAUTHORIZED && home && !authorized {
-                authorized = true;
-                let Some(challenge) = challenge::best(answer.headers()) else {
-                    return Err(self.failure(answer, call, &uri).await);
-                };
-                self.authorize(&challenge, call, token).await?;
-            } else if is_redirect(status) && [Method::GET, Method::HEAD].contains(&call.method) {
-                uri = self.location(&uri, answer.headers())?;
-            } else if status.is_success() {
+            if status.is_success() {
+                answer.extensions_mut().insert(uri);
                 return Ok(answer);
-            } else {
-                return Err(self.failure(answer, call, &uri).await);
+            }
+            if call.is_redirected_by(status) {
+                uri = url::location(&uri, answer.headers())?;
+                continue;
+            }
+            let mut challenge =
+                challenge::best(answer.headers()).filter(|_| status == StatusCode::UNAUTHORIZED);
+            // A token that has expired may get a 401 without a challenge, too.
+            let is_stranger = token.is_none() || status == StatusCode::UNAUTHORIZED;
+            if challenge.is_none() && is_stranger && self.is_home(&uri) {
+                challenge = self.implied_challenge(status).await;
+            }
+            let challenge = challenge.filter(|_| !answered.contains(&origin(&uri)));
+            match challenge {
+                Some(challenge) if self.authorize(&challenge, call, &uri, token).await? => {
+                    answered.push(origin(&uri));
+                }
+                _ => return Err(self.failure(answer, call, &uri).await),
             }
         }
         Err(Error::protocol(&self.host, "too many redirects"))
     }
 
-    /// Returns the URL of a path on this server.
-    pub(super) async fn address(&self, target: &str) -> Result<Uri, Error> {
-        let text = if target.starts_with('/') {
-            let scheme = self.scheme.get_or_try_init(|| self.find_scheme()).await?;
-            format!("{scheme}://{}{target}", self.host)
-        } else {
-            target.to_owned()
-        };
-        text.parse().map_err(|_| Error::protocol(&self.host, format!("invalid address {text}")))
+    /// Sends a request, follows redirects, and returns the last URL and its response with any
+    /// status. The login and the body go only to the first host, and never lose their encryption.
+    pub(super) async fn follow_plainly(
+        &self,
+        call: &Call,
+        login: Option<HeaderValue>,
+    ) -> Result<(Uri, Response<Incoming>), Error> {
+        let first = self.address(&call.target).await?;
+        let mut uri = first.clone();
+        for _ in 0..MAX_REQUESTS {
+            let is_trusted = uri.host() == first.host() && (is_https(&uri) || !is_https(&first));
+            if !is_trusted && !call.body.is_empty() {
+                let reason = format!("the login is redirected to {}", origin(&uri));
+                return Err(Error::protocol(&authority(&first), reason));
+            }
+            let answer = self.exchange(call, &uri, login.clone().filter(|_| is_trusted)).await?;
+            if !call.is_redirected_by(answer.status()) {
+                return Ok((uri, answer));
+            }
+            uri = url::location(&uri, answer.headers())?;
+        }
+        Err(Error::protocol(&authority(&first), "too many redirects"))
     }
 
-    /// Detects the scheme of an insecure registry: HTTPS if the server supports it, else HTTP.
-    async fn find_scheme(&self) -> Result<Scheme, Error> {
-        let mut failed = None;
-        for scheme in [Scheme::HTTPS, Scheme::HTTP] {
-            let mut request = Request::new(full(Bytes::new()));
-            *request.uri_mut() = format!("{scheme}://{}/v2/", self.host)
-                .parse()
-                .map_err(|_| Error::Settings(format!("invalid host {:?}", self.host)))?;
-            match self.transport.exchange(request).await {
-                Ok(_) => return Ok(scheme),
-                Err(error @ (Error::UnknownHost { .. } | Error::Settings(_))) => return Err(error),
-                Err(error) => failed = Some(error),
-            }
+    async fn exchange(
+        &self,
+        call: &Call,
+        uri: &Uri,
+        authorization: Option<HeaderValue>,
+    ) -> Result<Response<Incoming>, Error> {
+        let mut request = Request::new(full(call.body.clone()));
+        *request.method_mut() = call.method.clone();
+        *request.uri_mut() = uri.clone();
+        *request.headers_mut() = call.headers.clone();
+        request.headers_mut().extend(authorization.map(|value| (header::AUTHORIZATION, value)));
+        if [Method::POST, Method::PUT].contains(&call.method) {
+            // hyper sends no length for an empty body, and Google answers that with 411.
+            request.headers_mut().insert(header::CONTENT_LENGTH, call.body.len().into());
         }
-        Err(failed.unwrap_or_else(|| Error::protocol(&self.host, "no answer")))
+        let timeout = self.shared.settings.timeout * call.patience;
+        let answer = self.transport.exchange(request, timeout, None).await?;
+        self.reached.store(true, Ordering::Relaxed);
+        Ok(answer)
+    }
+
+    /// Returns the URL of a path on this server.
+    pub(super) async fn address(&self, target: &str) -> Result<Uri, Error> {
+        let uri = if target.starts_with('/') {
+            self.url(self.scheme.get_or_try_init(|| self.find_scheme().boxed()).await?, target)
+        } else {
+            target.parse().ok()
+        };
+        uri.ok_or_else(|| Error::protocol(&self.host, "invalid address"))
+    }
+
+    fn url(&self, scheme: &Scheme, path: &str) -> Option<Uri> {
+        format!("{scheme}://{}{}{path}", self.host, self.prefix).parse().ok()
+    }
+
+    /// Returns HTTPS, or HTTP for an insecure registry that does not support it.
+    async fn find_scheme(&self) -> Result<Scheme, Error> {
+        if !self.transport.is_insecure().await {
+            return Ok(Scheme::HTTPS);
+        }
+        let with_tls = match self.probe(&Scheme::HTTPS).await {
+            Ok(_) => return Ok(Scheme::HTTPS),
+            Err(error @ (Error::UnknownHost { .. } | Error::Settings(_))) => return Err(error),
+            Err(error) => error,
+        };
+        match self.probe(&Scheme::HTTP).await {
+            // Servers with TLS answer plain requests with 400, or not at all.
+            Ok(StatusCode::BAD_REQUEST) | Err(_) if matches!(with_tls, Error::Tls { .. }) => {
+                Err(with_tls)
+            }
+            plain => plain.map(|_| Scheme::HTTP),
+        }
+    }
+
+    async fn probe(&self, scheme: &Scheme) -> Result<StatusCode, Error> {
+        let invalid = || Error::Settings(format!("invalid host {:?}", self.host));
+        let mut request = Request::new(full(Bytes::new()));
+        *request.uri_mut() = self.url(scheme, "/v2/").ok_or_else(invalid)?;
+        Ok(self.transport.exchange(request, self.shared.settings.timeout, None).await?.status())
+    }
+
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.scheme.get() != Some(&Scheme::HTTP)
     }
 
     pub(super) fn is_home(&self, uri: &Uri) -> bool {
-        authority(uri) == self.host.to_ascii_lowercase() && uri.scheme() == self.scheme.get()
+        let home = self.scheme.get().and_then(|scheme| self.url(scheme, "/"));
+        home.is_some_and(|home| origin(&home) == origin(uri))
     }
-
-    /// Returns the URL of the `Location` header, which may have only a path.
-    pub(super) fn location(&self, from: &Uri, headers: &HeaderMap) -> Result<Uri, Error> {
-        let wrong = |text: &str| Error::protocol(&self.host, format!("invalid Location {text:?}"));
-        let text = headers.get(header::LOCATION).ok_or_else(|| wrong(""))?;
-        let text = text.to_str().map_err(|_| wrong("(no text)"))?;
-        let (scheme, host) = (from.scheme_str().unwrap_or("https"), authority(from));
-        let complete = if text.starts_with("//") {
-            format!("{scheme}:{text}")
-        } else if text.starts_with('/') {
-            format!("{scheme}://{host}{text}")
-        } else {
-            text.to_owned()
-        };
-        let uri: Uri = complete.parse().map_err(|_| wrong(text))?;
-        let known = uri.scheme().is_some_and(|s| [Scheme::HTTP, Scheme::HTTPS].contains(s));
-        if known && !authority(&uri).is_empty() { Ok(uri) } else { Err(wrong(text)) }
-    }
-
-    /// Converts a response without success to an error.
-    pub(super) async fn failure(
-        &self,
-        mut answer: Response<Incoming>,
-        call: &Call,
-        uri: &Uri,
-    ) -> Error {
-        let (status, host) = (answer.status(), authority(uri));
-        let wait = retry_after(answer.headers());
-        let password = matches!(self.credentials, Some(Credentials::Password { .. }))
-            && challenge::best(answer.headers()) == Some(Challenge::Basic);
-        let reason = self.reason(&host, &mut answer).await;
-        let denied = || Error::Denied { what: call.what.clone() };
-        match status {
-            StatusCode::TOO_MANY_REQUESTS => Error::RateLimited { host, reason, wait },
-            StatusCode::SERVICE_UNAVAILABLE if wait.is_some() => {
-                Error::RateLimited { host, reason, wait }
-            }
-            _ if !self.is_home(uri) => Error::Status { host, status, reason },
-            StatusCode::UNAUTHORIZED if password || call.scope.is_empty() => Error::Login { host },
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => denied(),
-            StatusCode::NOT_FOUND => Error::NotFound { what: call.what.clone() },
-            _ => Error::Status { host, status, reason },
-        }
-    }
-
-    /// Returns the server's error message, else the standard text of the HTTP status.
-    pub(super) async fn reason(&self, host: &str, answer: &mut Response<Incoming>) -> String {
-        #[derive(Deserialize)]
-        struct Answer {
-            errors: Vec<Detail>,
-        }
-        #[derive(Deserialize)]
-        struct Detail {
-            #[serde(default)]
-            message: String,
-        }
-        const LIMIT: usize = 64 << 10;
-        let status = answer.status();
-        let body = self.transport.read(host, answer.body_mut(), "error", LIMIT).await;
-        let parsed = body.ok().and_then(|body| serde_json::from_slice::<Answer>(&body).ok());
-        let messages = parsed.map(|parsed| parsed.errors).unwrap_or_default();
-        let said = messages.into_iter().map(|error| error.message).find(|text| !text.is_empty());
-        said.map_or_else(
-            || status.canonical_reason().unwrap_or("no reason given").to_owned(),
-            |text| printable(&text),
-        )
-    }
-}
-
-fn is_redirect(status: StatusCode) -> bool {
-    matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308)
 }

@@ -1,6 +1,9 @@
 //! Registry hosts: their servers, and which of them are insecure.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
+
+/// Maximum time for the look-up of a name that may be in an insecure range.
+const LOOKUP: Duration = Duration::from_secs(5);
 
 /// Returns the server for the host of an image name.
 pub(super) fn server(host: &str) -> &str {
@@ -21,7 +24,7 @@ pub(super) fn without_port(authority: &str) -> &str {
     }
 }
 
-fn address(host: &str) -> Option<IpAddr> {
+pub(super) fn address(host: &str) -> Option<IpAddr> {
     host.trim_start_matches('[').trim_end_matches(']').parse().ok()
 }
 
@@ -33,15 +36,31 @@ pub(super) fn is_loopback(host: &str) -> bool {
 /// entries of `list`, which are `host`, `host:port` or `address/bits`.
 pub(super) fn is_insecure(authority: &str, list: &[String]) -> bool {
     let host = without_port(authority);
+    let is_named = |entry: &String| {
+        let entry = entry.split_once("://").map_or(entry.as_str(), |(_, rest)| rest);
+        let entry = entry.trim_end_matches('/');
+        entry.eq_ignore_ascii_case(authority) || entry.eq_ignore_ascii_case(host)
+    };
     is_loopback(host)
-        || list.iter().any(|entry| {
-            entry.eq_ignore_ascii_case(authority)
-                || entry.eq_ignore_ascii_case(host)
-                || address(host).is_some_and(|ip| in_network(ip, entry))
-        })
+        || list.iter().any(is_named)
+        || address(host).is_some_and(|ip| is_in_range(ip, list))
 }
 
-fn in_network(ip: IpAddr, network: &str) -> bool {
+fn is_in_range(ip: IpAddr, list: &[String]) -> bool {
+    ip.is_loopback() || list.iter().any(|entry| in_network(ip, entry))
+}
+
+/// Returns those addresses of a name that are loopback addresses or in the ranges of `list`.
+pub(super) async fn insecure_addresses(host: &str, list: &[String]) -> Vec<IpAddr> {
+    if address(host).is_some() {
+        return Vec::new();
+    }
+    let found = tokio::time::timeout(LOOKUP, tokio::net::lookup_host((host, 0))).await;
+    let found = found.ok().and_then(Result::ok).into_iter().flatten();
+    found.map(|address| address.ip()).filter(|ip| is_in_range(*ip, list)).collect()
+}
+
+pub(super) fn in_network(ip: IpAddr, network: &str) -> bool {
     let Some((base, bits)) = network.split_once('/') else { return false };
     let (Ok(base), Ok(bits)) = (base.parse::<IpAddr>(), bits.parse::<u32>()) else { return false };
     match (ip, base) {
@@ -61,7 +80,8 @@ mod tests {
 
     #[test]
     fn loopback_and_listed_hosts_are_insecure() {
-        let list = ["reg.example:5000", "lab.example", "10.1.0.0/16", "fd00::/8"].map(String::from);
+        let list = ["reg.example:5000", "http://lab.example/", "10.1.0.0/16", "fd00::/8"]
+            .map(String::from);
         for yes in [
             "127.0.0.1:5000",
             "127.8.8.8",

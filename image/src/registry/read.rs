@@ -4,7 +4,11 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, header};
 use tracing::debug;
 
-use super::{Error, Repository, endpoint::Call, endpoint::Endpoint};
+use super::{
+    Error, Repository,
+    cache::Cache,
+    endpoint::{Call, Endpoint},
+};
 use crate::{
     digest::Digest,
     manifest::{ACCEPT, Descriptor},
@@ -20,74 +24,88 @@ const MAX_READS: u32 = 3;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawManifest {
     pub digest: Digest,
-    /// Media type in the response header, for manifests that do not contain it.
-    pub media_type: String,
     pub bytes: Bytes,
 }
 
 impl Repository {
-    /// Returns the digest that the name currently refers to. Docker Hub does not count this as a
-    /// pull.
-    pub async fn resolve(&self) -> Result<Digest, Error> {
-        if let Some(digest) = self.name.digest {
-            return Ok(digest);
-        }
-        let call = self.manifest_call(Method::HEAD, &self.name.reference());
-        let mut failed = None;
-        for endpoint in self.endpoints() {
-            match endpoint.send(&call).await {
-                Ok(answer) => match digest_header(answer.headers()) {
-                    Some(digest) => return Ok(digest),
-                    None => return Ok(self.manifest(&self.name.reference()).await?.digest),
-                },
-                Err(error) => failed = Some(endpoint.give_up(error)),
+    /// Returns the manifest that the name refers to now. One that was read before costs only a
+    /// request for its digest, which Docker Hub does not count as a pull.
+    pub async fn resolve(&self) -> Result<RawManifest, Error> {
+        let (reference, pinned) = (self.name.reference(), self.name.digest);
+        let head = &self.manifest_call(Method::HEAD, &reference);
+        let get = &self.manifest_call(Method::GET, &reference);
+        self.first_answer(|endpoint| async move {
+            let current = match endpoint.send_once(head).await {
+                Ok(answer) => pinned.or(digest_header(answer.headers())),
+                // Some servers lack HEAD, and only the response to GET has a message.
+                Err(error) if error.is_answer() || endpoint.is_retryable(&error) => None,
+                Err(error) => return Err(error),
+            };
+            if let Some(digest) = current
+                && let Some(bytes) = self.cache().get(digest).await
+            {
+                return Ok(RawManifest { digest, bytes });
             }
-        }
-        Err(failed.unwrap_or_else(|| self.no_answer()))
+            // The content decides the digest of a tag. Some proxies announce that of another format.
+            Ok(self.keep(endpoint.read(get, MAX_MANIFEST, pinned).await?).await)
+        })
+        .await
     }
 
-    /// Returns the manifest of a tag or digest, checked against the digest.
-    pub async fn manifest(&self, reference: &str) -> Result<RawManifest, Error> {
-        let call = self.manifest_call(Method::GET, reference);
-        let mut failed = None;
-        for endpoint in self.endpoints() {
-            match endpoint.read(&call, MAX_MANIFEST, reference.parse().ok()).await {
-                Ok((headers, bytes)) => {
-                    let media_type = headers.get(header::CONTENT_TYPE);
-                    let media_type = media_type.and_then(|value| value.to_str().ok());
-                    let media_type = media_type.unwrap_or_default().to_owned();
-                    return Ok(RawManifest { digest: Digest::of(&bytes), media_type, bytes });
-                }
-                Err(error) => failed = Some(endpoint.give_up(error)),
-            }
+    /// Returns a manifest of the repository, checked against its digest.
+    pub async fn manifest(&self, digest: Digest) -> Result<RawManifest, Error> {
+        if let Some(bytes) = self.cache().get(digest).await {
+            return Ok(RawManifest { digest, bytes });
         }
-        Err(failed.unwrap_or_else(|| self.no_answer()))
+        let call = self.manifest_call(Method::GET, &digest.to_string());
+        let bytes = self.first_answer(|from| from.read(&call, MAX_MANIFEST, Some(digest))).await?;
+        Ok(self.keep(bytes).await)
     }
 
     /// Returns an image's config, or another small blob, checked against its digest.
     pub async fn config(&self, config: &Descriptor) -> Result<Bytes, Error> {
         let call = self.blob_call(Method::GET, &config.digest, "config");
-        let mut failed = None;
-        for endpoint in self.endpoints() {
-            match endpoint.read(&call, MAX_CONFIG, Some(config.digest)).await {
-                Ok((_, bytes)) => return Ok(bytes),
-                Err(error) => failed = Some(endpoint.give_up(error)),
+        self.first_answer(|from| from.read(&call, MAX_CONFIG, Some(config.digest))).await
+    }
+
+    fn cache(&self) -> Cache<'_> {
+        Cache { directory: self.registry.shared.settings.manifests.as_deref(), name: &self.name }
+    }
+
+    async fn keep(&self, bytes: Bytes) -> RawManifest {
+        let digest = Digest::of(&bytes);
+        self.cache().put(digest, bytes.clone()).await;
+        RawManifest { digest, bytes }
+    }
+
+    /// Asks the usable mirrors until one succeeds, and else the registry.
+    pub(super) async fn first_answer<'a, T, F>(
+        &'a self,
+        ask: impl Fn(&'a Endpoint) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        for mirror in &self.mirrors {
+            if mirror.is_dead() {
+                continue;
+            }
+            match ask(mirror).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => mirror.give_up(&error),
             }
         }
-        Err(failed.unwrap_or_else(|| self.no_answer()))
-    }
-
-    /// Returns the usable mirrors, followed by the registry.
-    pub(super) fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
-        self.mirrors.iter().filter(|mirror| !mirror.is_dead()).chain([&self.registry])
-    }
-
-    fn no_answer(&self) -> Error {
-        Error::protocol(&self.registry.host, "no answer")
+        ask(&self.registry).await
     }
 
     pub(super) fn scope(&self, actions: &str) -> String {
-        format!("repository:{}:{actions}", self.name.repository)
+        let scope = |kind: &str| format!("{kind}:{}:{actions}", self.name.repository);
+        if self.is_plugin {
+            // Registries without classes of repositories grant only the second.
+            format!("{} {}", scope("repository(plugin)"), scope("repository"))
+        } else {
+            scope("repository")
+        }
     }
 
     fn manifest_call(&self, method: Method, reference: &str) -> Call {
@@ -106,19 +124,18 @@ impl Repository {
 }
 
 impl Endpoint {
-    /// Reads a small object and checks its digest: the expected one, else that of the response
-    /// header.
+    /// Reads a small object and checks its digest if one is expected.
     async fn read(
         &self,
         call: &Call,
         limit: usize,
         expected: Option<Digest>,
-    ) -> Result<(HeaderMap, Bytes), Error> {
+    ) -> Result<Bytes, Error> {
         let mut reads = 1;
-        let (headers, bytes) = loop {
-            let (head, mut body) = self.send(call).await?.into_parts();
+        let bytes = loop {
+            let mut body = self.send(call).await?.into_body();
             match self.transport.read(&self.host, &mut body, &call.what, limit).await {
-                Ok(bytes) => break (head.headers, bytes),
+                Ok(bytes) => break bytes,
                 Err(Error::TooLarge { what, limit }) => {
                     return Err(Error::TooLarge { what, limit });
                 }
@@ -128,11 +145,11 @@ impl Endpoint {
             reads += 1;
         };
         let found = Digest::of(&bytes);
-        match expected.or(digest_header(&headers)) {
+        match expected {
             Some(expected) if expected != found => {
                 Err(Error::Digest { host: self.host.clone(), expected, found })
             }
-            _ => Ok((headers, bytes)),
+            _ => Ok(bytes),
         }
     }
 }

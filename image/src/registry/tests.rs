@@ -1,18 +1,19 @@
 //! Unit tests of the registry client.
 
 use http::uri::Scheme;
-use hyper_util::client::proxy::matcher::Matcher;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
 };
 
 use super::*;
-use crate::digest::Digest;
 
 /// Answers one request and returns its headers.
 async fn answer(listener: &TcpListener, text: &str) -> String {
-    let (mut stream, _) = listener.accept().await.unwrap();
+    answer_on(listener.accept().await.unwrap().0, text).await
+}
+
+async fn answer_on(mut stream: TcpStream, text: &str) -> String {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(stream.read_u8().await.unwrap());
@@ -27,40 +28,61 @@ async fn listen() -> (TcpListener, String) {
     (listener, address)
 }
 
-fn shared(proxies: Matcher) -> Arc<Shared> {
+fn shared(proxy: &str) -> Arc<Shared> {
     let settings = Settings { certificates: "/nonexistent".into(), ..Settings::default() };
     let (roots, rate_limits) = Default::default();
-    Arc::new(Shared { settings, proxies: Proxies::new(proxies), roots, rate_limits })
+    let proxies = Proxies::new(|name| (name == "ALL_PROXY").then(|| proxy.to_owned()));
+    Arc::new(Shared { settings, proxies, roots, rate_limits })
 }
 
 #[tokio::test]
 async fn registry_is_used_if_the_mirror_fails() {
     let ((first, mirror), (second, registry)) = (listen().await, listen().await);
-    let shared = shared(Matcher::builder().build());
-    let endpoint = |host: &str, credentials| {
-        Endpoint::new(shared.clone(), host, Some(Scheme::HTTP), credentials)
-    };
     let repository = Repository {
         name: "a:1".parse().unwrap(),
-        mirrors: vec![endpoint(&mirror, None)],
-        registry: endpoint(&registry, None),
+        mirrors: vec![Endpoint::mirror(
+            shared(""),
+            &format!("http://{mirror}/p/").parse().unwrap(),
+        )],
+        registry: Endpoint::new(shared(""), &registry, Some(Scheme::HTTP), None),
+        is_plugin: false,
     };
-    let digest = Digest::of(b"");
-    let found = format!("HTTP/1.1 200 OK\r\nDocker-Content-Digest: {digest}\r\n\r\n");
+    let digest = crate::digest::Digest::of(b"{}");
+    let found = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}";
     let missing = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
-    let (resolved, asked, next) =
-        tokio::join!(repository.resolve(), answer(&first, missing), answer(&second, &found));
-    assert_eq!(resolved, Ok(digest));
-    for head in [asked, next] {
-        assert!(head.starts_with("HEAD /v2/library/a/manifests/1 HTTP/1.1\r\n"), "{head}");
-    }
+    let (manifest, asked, next) =
+        tokio::join!(repository.manifest(digest), answer(&first, missing), answer(&second, found));
+    assert_eq!(manifest.unwrap().bytes, "{}");
+    assert!(asked.starts_with("GET /p/v2/library/a/manifests/sha256:"), "{asked}");
+    assert!(next.starts_with("GET /v2/library/a/manifests/sha256:"), "{next}");
+}
+
+#[tokio::test]
+async fn requests_go_through_a_socks_proxy() {
+    let (listener, address) = listen().await;
+    let shared = shared(&format!("socks5://{address}"));
+    let plain = Endpoint::new(shared, "registry.invalid", Some(Scheme::HTTP), None);
+    let request = endpoint::Call::new(http::Method::GET, "/v2/".into(), "", "");
+    let proxy = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let (mut greeting, mut target) = ([0; 3], [0; 23]);
+        stream.read_exact(&mut greeting).await.unwrap();
+        stream.write_all(&[5, 0]).await.unwrap();
+        stream.read_exact(&mut target).await.unwrap();
+        stream.write_all(&[5, 0, 0, 1, 0, 0, 0, 0, 0, 0]).await.unwrap();
+        (target, answer_on(stream, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await)
+    };
+    let (answered, (target, head)) = tokio::join!(plain.send(&request), proxy);
+    assert!(answered.is_ok());
+    assert!(target.ends_with(b"registry.invalid\x00\x50"), "{target:?}");
+    assert!(head.starts_with("GET /v2/ HTTP/1.1\r\n"), "{head}");
 }
 
 #[tokio::test]
 async fn requests_go_through_the_proxy() {
     let (listener, address) = listen().await;
     let proxy = format!("http://ann:pw@{address}");
-    let shared = shared(Matcher::builder().all(proxy).build());
+    let shared = shared(&proxy);
     let login = "roxy-Authorization: Basic YW5uOnB3";
 
     let plain = Endpoint::new(shared.clone(), "registry.invalid", Some(Scheme::HTTP), None);
@@ -74,20 +96,20 @@ async fn requests_go_through_the_proxy() {
     let secure = Endpoint::new(shared, "registry.invalid", None, None);
     let text = "HTTP/1.1 403 Forbidden\r\n\r\n";
     let (answered, head) = tokio::join!(secure.send(&request), answer(&listener, text));
-    assert!(matches!(answered, Err(Error::Connect { .. })));
+    let error = answered.unwrap_err().to_string();
+    assert!(error.contains(&format!("through the proxy {address}: ")), "{error}");
+    assert!(!error.contains("pw"), "{error}");
     assert!(head.starts_with("CONNECT registry.invalid:443 HTTP/1.1\r\n"), "{head}");
     assert!(head.contains(login), "{head}");
 }
 
 #[test]
-fn mirror_must_be_a_url_without_path_and_login() {
-    assert_eq!(
-        mirror("https://a.example:5000/").unwrap(),
-        (Scheme::HTTPS, "a.example:5000".into())
-    );
+fn mirror_must_be_a_url_without_login_and_query() {
+    assert!(mirror("https://a.example:5000/").is_ok() && mirror("http://a.example/path").is_ok());
     for wrong in
-        ["a.example", "https://a.example/path", "ftp://a.example", "https://u:p@a.example", ""]
+        ["a.example", "https://a.example/?k=pw", "ftp://a.example", "https://u:pw@a.example", ""]
     {
-        assert!(mirror(wrong).is_err(), "{wrong}");
+        let error = mirror(wrong).unwrap_err().to_string();
+        assert!(!error.contains("pw"), "{error}");
     }
 }

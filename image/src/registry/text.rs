@@ -17,6 +17,18 @@ pub(crate) fn printable(text: &str) -> String {
     out
 }
 
+/// Like [`printable`], and hides the secrets and the queries of URLs, which may be signatures.
+pub(crate) fn without_secrets(text: &str, secrets: &[String]) -> String {
+    const HIDDEN: &str = "***";
+    let secrets = secrets.iter().filter(|secret| !secret.is_empty());
+    let text = secrets.fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN));
+    let words = text.split(' ').map(|word| match word.split_once('?') {
+        Some((path, query)) if query.contains('=') => format!("{path}?{HIDDEN}"),
+        _ => word.to_owned(),
+    });
+    printable(&words.collect::<Vec<_>>().join(" "))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -25,5 +37,12 @@ mod tests {
     fn control_characters_are_replaced_and_long_text_is_cut() {
         assert_eq!(printable(" a\x1b[31mred\u{9b}2J\u{202e}b\n"), "a?[31mred?2J?b");
         assert_eq!(printable(&"x".repeat(501)).chars().count(), 501);
+    }
+
+    #[test]
+    fn secrets_and_queries_are_hidden() {
+        let text = "who? a b is wrong for https://s3.example/x?sig=1&b=2 today";
+        let hidden = without_secrets(text, &["a b".to_owned(), String::new()]);
+        assert_eq!(hidden, "who? *** is wrong for https://s3.example/x?*** today");
     }
 }

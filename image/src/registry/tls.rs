@@ -8,7 +8,8 @@ use std::{
 };
 
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, OtherError, RootCertStore,
+    SignatureScheme,
     client::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor, verify_server_name,
@@ -31,25 +32,25 @@ pub(super) fn system_roots() -> RootCertStore {
     roots
 }
 
-/// Returns the settings for one host. `directory` has its certificates by Docker's rules: `*.crt`
+/// Returns the settings for one host. `directories` have its certificates by Docker's rules: `*.crt`
 /// are authorities or the host's own certificate, `NAME.cert` with `NAME.key` identify this client.
 /// `system` has the authorities of this machine; without them, the host's certificate is not checked.
 pub(super) fn settings(
-    directory: &Path,
+    directories: &[PathBuf],
     system: Option<&RootCertStore>,
 ) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(|error| Error::Settings(error.to_string()))?;
-    let own = HostCertificates::read(directory)?;
+    let mut own = HostCertificates::default();
+    for directory in directories {
+        own.read(directory)?;
+    }
     let trust = if let Some(system) = system {
         let mut roots = system.clone();
-        for authority in &own.authorities {
-            roots.add(authority.clone()).map_err(|error| {
-                Error::Settings(format!("{}: invalid certificate: {error}", directory.display()))
-            })?;
-        }
+        // Like Go, this skips a certificate of a bundle that it cannot parse.
+        roots.add_parsable_certificates(own.authorities.iter().cloned());
         Trust::Checked { roots, listed: own.authorities }
     } else {
         Trust::Any
@@ -58,26 +59,25 @@ pub(super) fn settings(
     let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
     match own.client {
         None => Ok(builder.with_no_client_auth()),
-        Some((chain, key)) => builder.with_client_auth_cert(chain, key).map_err(|error| {
-            let directory = directory.display();
-            Error::Settings(format!("{directory}: the client certificate cannot be used: {error}"))
+        Some((path, chain, key)) => builder.with_client_auth_cert(chain, key).map_err(|error| {
+            let path = path.display();
+            Error::Settings(format!("{path}: the client certificate cannot be used: {error}"))
         }),
     }
 }
 
-/// Certificates in a host's directory.
+/// Certificates in a host's directories.
 #[derive(Default)]
 struct HostCertificates {
     authorities: Vec<CertificateDer<'static>>,
-    client: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
+    client: Option<(PathBuf, Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
 }
 
 impl HostCertificates {
-    fn read(directory: &Path) -> Result<HostCertificates, Error> {
-        let mut own = HostCertificates::default();
+    fn read(&mut self, directory: &Path) -> Result<(), Error> {
         let entries = match fs::read_dir(directory) {
             Ok(entries) => entries,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(own),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             Err(error) => return Err(unreadable(directory, error)),
         };
         let mut paths = entries
@@ -87,17 +87,28 @@ impl HostCertificates {
         paths.sort();
         for path in paths {
             match path.extension().and_then(|extension| extension.to_str()) {
-                Some("crt") => own.authorities.extend(certificates(&path)?),
-                Some("cert") if own.client.is_none() => {
+                Some("crt") => self.authorities.extend(certificates(&path)?),
+                Some("cert") if self.client.is_none() => {
                     let key = path.with_extension("key");
-                    let secret = PrivateKeyDer::from_pem_file(&key)
-                        .map_err(|error| unreadable(&key, error))?;
-                    own.client = Some((certificates(&path)?, secret));
+                    let pem = fs::read(&key).map_err(|error| {
+                        unreadable(
+                            &key,
+                            format!(
+                                "{error}. If {} is an authority, rename it to ca.crt",
+                                path.display()
+                            ),
+                        )
+                    })?;
+                    // The parser's errors quote lines of the file.
+                    let secret = PrivateKeyDer::from_pem_slice(&pem).map_err(|_| {
+                        unreadable(&key, "expected a private key in PEM format, without a password")
+                    })?;
+                    self.client = Some((path.clone(), certificates(&path)?, secret));
                 }
                 _ => {}
             }
         }
-        Ok(own)
+        Ok(())
     }
 }
 
@@ -114,7 +125,8 @@ fn unreadable(path: &Path, error: impl std::fmt::Display) -> Error {
 /// Certificates that a host may present.
 #[derive(Debug)]
 enum Trust {
-    /// All, for hosts configured as insecure.
+    /// All, for hosts configured as insecure. A signature by a key that nobody vouches for proves
+    /// nothing, so the handshake's is not checked, and any kind of key and certificate works.
     Any,
     /// Certificates that an authority has signed, and those in the host's directory.
     Checked { roots: RootCertStore, listed: Vec<CertificateDer<'static>> },
@@ -125,6 +137,11 @@ struct Verifier {
     provider: Arc<CryptoProvider>,
     trust: Trust,
 }
+
+/// A certificate before version 3 of X.509, which cannot name its host.
+#[derive(Debug, thiserror::Error)]
+#[error("it has version {0} of X.509, which has no host names")]
+pub(super) struct OldVersion(u32);
 
 fn check_dates(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), CertificateError> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate)
@@ -155,7 +172,15 @@ impl ServerCertVerifier for Verifier {
         let Trust::Checked { roots, listed } = &self.trust else {
             return Ok(ServerCertVerified::assertion());
         };
-        let parsed = ParsedCertificate::try_from(leaf)?;
+        let parsed = ParsedCertificate::try_from(leaf).map_err(|error| {
+            let version = x509_parser::parse_x509_certificate(leaf).map(|(_, c)| c.version().0 + 1);
+            match version {
+                Ok(old @ 1..=2) => {
+                    CertificateError::Other(OtherError(Arc::new(OldVersion(old)))).into()
+                }
+                _ => error,
+            }
+        })?;
         // `openssl req -x509` marks a certificate as an authority, which no chain may end with.
         if listed.iter().any(|one| one.as_ref() == leaf.as_ref()) {
             check_dates(leaf, now)?;
@@ -179,6 +204,9 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        if matches!(self.trust, Trust::Any) {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         let algorithms = &self.provider.signature_verification_algorithms;
         verify_tls12_signature(message, certificate, signature, algorithms)
     }
@@ -189,11 +217,18 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        if matches!(self.trust, Trust::Any) {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         let algorithms = &self.provider.signature_verification_algorithms;
         verify_tls13_signature(message, certificate, signature, algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+        let mut schemes = self.provider.signature_verification_algorithms.supported_schemes();
+        if matches!(self.trust, Trust::Any) {
+            schemes.push(SignatureScheme::ECDSA_NISTP521_SHA512);
+        }
+        schemes
     }
 }

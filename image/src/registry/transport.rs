@@ -3,6 +3,8 @@
 use std::{
     collections::HashMap,
     error::Error as StdError,
+    net::IpAddr,
+    path::PathBuf,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -11,13 +13,19 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderValue, Request, Response, Uri, header};
+use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
 use hyper_rustls::HttpsConnector;
 use hyper_util::{client::legacy, rt::TokioExecutor};
+use tokio::sync::OnceCell;
 
-use super::{Error, Shared, connect::Dialer, host, tls};
+use super::{
+    Error, Shared,
+    connect::Dialer,
+    host, tls,
+    url::{authority, is_https},
+};
 
 pub(super) type Body = UnsyncBoxBody<Bytes, Box<dyn StdError + Send + Sync>>;
 type HttpClient = legacy::Client<HttpsConnector<Dialer>, Body>;
@@ -26,59 +34,87 @@ pub(super) fn full(bytes: Bytes) -> Body {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 
-/// Connections to a registry and to the hosts that it refers to.
+/// Connections to a registry and to the hosts that it refers to. As in Docker, the registry's
+/// certificates and its being insecure also apply to these: its token service and its storage.
 pub(super) struct Transport {
     shared: Arc<Shared>,
+    /// Host and port of the registry.
+    home: String,
+    /// Addresses of the registry's name that make it insecure. Only these are then connected to, so
+    /// that a second answer of DNS cannot lead elsewhere.
+    insecure_addresses: OnceCell<Vec<IpAddr>>,
     clients: Mutex<HashMap<String, HttpClient>>,
 }
 
 impl Transport {
-    pub(super) fn new(shared: Arc<Shared>) -> Transport {
-        Transport { shared, clients: Mutex::default() }
+    pub(super) fn new(shared: Arc<Shared>, home: &str) -> Transport {
+        let (insecure_addresses, clients) = Default::default();
+        Transport { shared, home: home.to_ascii_lowercase(), insecure_addresses, clients }
     }
 
-    /// Sends one request and returns the response, with any status.
+    /// Whether the registry needs no trusted certificate.
+    pub(super) async fn is_insecure(&self) -> bool {
+        host::is_insecure(&self.home, &self.shared.settings.insecure)
+            || !self.insecure_addresses().await.is_empty()
+    }
+
+    async fn insecure_addresses(&self) -> &[IpAddr] {
+        let list = &self.shared.settings.insecure;
+        let look_up = || async {
+            let has_proxy = ["https", "http"].iter().any(|scheme| {
+                let uri = format!("{scheme}://{}/", self.home).parse::<Uri>();
+                uri.is_ok_and(|uri| self.shared.proxies.find(&uri).is_some())
+            });
+            // Behind a proxy, DNS often has no answer and takes long to say so.
+            let is_futile = has_proxy && !list.iter().any(|entry| entry.contains('/'));
+            if is_futile || host::is_insecure(&self.home, list) {
+                return Vec::new();
+            }
+            host::insecure_addresses(host::without_port(&self.home), list).await
+        };
+        self.insecure_addresses.get_or_init(look_up).await
+    }
+
+    /// Sends one request and returns the response, with any status. Fails if for the time `timeout`
+    /// no response arrives and the count of bytes in `sent` does not change.
     pub(super) async fn exchange(
         &self,
-        request: Request<Body>,
-    ) -> Result<Response<Incoming>, Error> {
-        self.exchange_large(request, self.shared.settings.timeout, &AtomicU64::new(0)).await
-    }
-
-    /// Sends one request with a large body. Fails if neither a response arrives nor `sent` changes
-    /// for the time `idle_timeout`.
-    pub(super) async fn exchange_large(
-        &self,
         mut request: Request<Body>,
-        idle_timeout: Duration,
-        sent: &AtomicU64,
+        timeout: Duration,
+        sent: Option<&AtomicU64>,
     ) -> Result<Response<Incoming>, Error> {
         let uri = request.uri().clone();
         let host = authority(&uri);
         let agent = HeaderValue::from_static(concat!("weft/", env!("CARGO_PKG_VERSION")));
         request.headers_mut().insert(header::USER_AGENT, agent);
-        if let Some(login) = self.shared.proxies.authorization(&uri) {
+        let client = self.client(&host).await?;
+        let is_local = self.addresses_of(&host).await.iter().any(IpAddr::is_loopback);
+        if let Some(login) = self.shared.proxies.authorization(&uri).filter(|_| !is_local) {
             request.headers_mut().insert(header::PROXY_AUTHORIZATION, login);
         }
-        let mut answer = self.client(&host)?.request(request);
-        let mut before = sent.load(Ordering::Relaxed);
-        loop {
-            match tokio::time::timeout(idle_timeout, &mut answer).await {
-                Ok(Ok(answer)) => return Ok(answer),
-                Ok(Err(error)) => {
-                    let certificates = self.shared.settings.certificates.join(&host);
-                    let certificates = certificates.display().to_string();
-                    return Err(Error::from_transport(&host, &certificates, &error));
+        let mut answer = client.request(request);
+        let progress = || sent.map(|sent| sent.load(Ordering::Relaxed));
+        let answer = loop {
+            let before = progress();
+            match tokio::time::timeout(timeout, &mut answer).await {
+                Ok(answer) => break answer,
+                Err(_) if progress() == before => {
+                    return Err(Error::Timeout { host, after: timeout });
                 }
-                Err(_) => {
-                    let now = sent.load(Ordering::Relaxed);
-                    if now == before {
-                        return Err(Error::Timeout { host, after: idle_timeout });
-                    }
-                    before = now;
-                }
+                Err(_) => {}
             }
+        };
+        let answer = answer.map_err(|error| {
+            let certificates = self.shared.settings.certificates.join(&host);
+            Error::from_transport(&host, &certificates.display().to_string(), &error)
+        })?;
+        if answer.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED
+            && let Some(proxy) = self.shared.proxies.find(&uri).filter(|_| !is_https(&uri))
+        {
+            let reason = "proxy authorization required".to_owned();
+            return Err(Error::Proxy { host, proxy: authority(proxy.uri()), reason });
         }
+        Ok(answer)
     }
 
     /// Returns the next piece of a response's body, `None` at its end.
@@ -120,26 +156,41 @@ impl Transport {
         Ok(all.into())
     }
 
-    fn client(&self, host: &str) -> Result<HttpClient, Error> {
+    /// Returns the only addresses that may be used for a host; none if DNS decides.
+    async fn addresses_of(&self, host: &str) -> Vec<IpAddr> {
+        let is_home = host::without_port(host) == host::without_port(&self.home);
+        if is_home { self.insecure_addresses().await.to_vec() } else { Vec::new() }
+    }
+
+    async fn client(&self, host: &str) -> Result<HttpClient, Error> {
+        let is_insecure =
+            self.is_insecure().await || host::is_insecure(host, &self.shared.settings.insecure);
+        let addresses = self.addresses_of(host).await;
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(client) = clients.get(host) {
             return Ok(client.clone());
         }
-        let settings = &self.shared.settings;
-        let checked = !host::is_insecure(host, &settings.insecure);
-        let roots = checked.then(|| self.shared.roots());
-        let directory = settings.certificates.join(host);
-        let tls = Arc::new(tls::settings(&directory, roots)?);
-        let dialer = Dialer::new(self.shared.proxies.clone(), tls.clone());
+        let roots = (!is_insecure).then(|| self.shared.roots());
+        let tls = Arc::new(tls::settings(&self.directories(host), roots)?);
+        let dialer = Dialer::new(self.shared.proxies.clone(), tls.clone(), addresses);
         let connector = HttpsConnector::from((dialer, tls));
         let client = legacy::Client::builder(TokioExecutor::new()).build(connector);
         clients.insert(host.to_owned(), client);
         Ok(clients[host].clone())
     }
-}
 
-/// Returns host and port of a URL, without a user name.
-pub(super) fn authority(uri: &Uri) -> String {
-    let text = uri.authority().map(|authority| authority.as_str()).unwrap_or_default();
-    text.rsplit('@').next().unwrap_or_default().to_ascii_lowercase()
+    /// Returns the directories with certificates for a host, its own first.
+    fn directories(&self, host: &str) -> Vec<PathBuf> {
+        let mut names = Vec::new();
+        for name in [host, &self.home] {
+            let short = name.strip_suffix(":443").unwrap_or(name);
+            let long = (host::without_port(short) == short).then(|| format!("{short}:443"));
+            for name in [short.to_owned()].into_iter().chain(long) {
+                if !names.contains(&name) {
+                    names.push(name);
+                }
+            }
+        }
+        names.iter().map(|name| self.shared.settings.certificates.join(name)).collect()
+    }
 }

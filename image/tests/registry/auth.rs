@@ -39,6 +39,35 @@ fn credentials_are_read_in_all_formats() {
 }
 
 #[test]
+fn file_is_read_as_editors_and_scripts_write_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("config.json");
+    let file = ConfigFile::new(&path);
+    let plain = r#"{"auths": {"docker.io": {"auth": "YW5uOng="}}}"#;
+    let wide: Vec<u8> =
+        format!("\u{feff}{plain}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let texts: [&str; 4] = [
+        &format!("\u{feff}{plain}"),
+        &format!("{plain}}}"),
+        r#"{"Auths": {"registry-1.docker.io": {"Auth": "YW5u\nOng="}}, "credsStore": null}"#,
+        r#"{"auths": {"index.docker.io": {"Username": "ann", "PASSWORD": "x"}}, "AUTHS": {}}"#,
+    ];
+    for bytes in texts.map(|text: &str| text.as_bytes().to_vec()).into_iter().chain([wide]) {
+        fs::write(&path, &bytes).unwrap();
+        let text = String::from_utf8_lossy(&bytes);
+        for host in ["docker.io", "registry-1.docker.io"] {
+            assert_eq!(file.credentials(host).unwrap(), Some(password("x")), "{text}");
+        }
+        file.store("a", &password("y")).unwrap();
+        assert!(file.erase("docker.io").unwrap(), "{text}");
+        let after: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+        assert_eq!(after, json!({ "auths": { "a": { "auth": "YW5uOnk=" } } }), "{text}");
+    }
+    fs::write(&path, r#""s3cret""#).unwrap();
+    assert!(!file.credentials("a").unwrap_err().to_string().contains("s3cret"));
+}
+
+#[test]
 fn login_changes_only_its_own_entry() {
     let directory = tempfile::tempdir().unwrap();
     let (path, link) = (directory.path().join("real.json"), directory.path().join("config.json"));
@@ -79,7 +108,13 @@ const HELPER: &str = r#"#!/bin/sh
 entry="$(dirname "$0")/entry"
 case $1 in
 store) cat >"$entry" ;;
-get) read -r host; grep -s "\"$host\"" "$entry" || { echo credentials not found in native keychain; exit 1; } ;;
+get) read -r host
+    case $host in
+    locked.example) exec sleep 1000 ;;
+    odd.example) echo '"s3cret"'; exit ;;
+    empty.example) echo '{"username": "", "secret": ""}'; exit ;;
+    esac
+    grep -s "\"$host\"" "$entry" || { echo credentials not found in native keychain; exit 1; } ;;
 erase) rm "$entry" ;;
 esac
 "#;
@@ -92,7 +127,8 @@ fn credential_helper_is_used() {
     fs::write(&program, HELPER).unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     let config = json!({
-        "credHelpers": { "own.example": "test", "missing.example": "no-such-helper" },
+        "credHelpers": { "own.example": "test", "locked.example": "test", "odd.example": "test",
+            "empty.example": "test", "missing.example": "no-such-helper" },
         "auths": { "other.example": { "auth": "YW5uOng=" } },
     });
     fs::write(directory.path().join("config.json"), config.to_string()).unwrap();
@@ -101,6 +137,7 @@ fn credential_helper_is_used() {
         .args(["auth::helper_stores_and_erases_credentials", "--exact", "--ignored"])
         .env("PATH", path)
         .env("DOCKER_CONFIG", directory.path())
+        .env("DOCKER_AUTH_CONFIG", r#"{"auths": {"ci.example": {"auth": "YW5uOng="}}}"#)
         .output()
         .unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
@@ -127,4 +164,12 @@ fn helper_stores_and_erases_credentials() {
     assert_eq!(file.credentials("other.example").unwrap(), Some(password("x")));
     let error = file.credentials("missing.example").unwrap_err().to_string();
     assert!(error.contains("docker-credential-no-such-helper"), "{error}");
+
+    assert_eq!(file.credentials("ci.example").unwrap(), Some(password("x")));
+    assert_eq!(file.credentials("empty.example").unwrap(), None);
+    let error = file.credentials("odd.example").unwrap_err().to_string();
+    assert!(error.contains("expected JSON") && !error.contains("s3cret"), "{error}");
+    let impatient = file.with_timeout(std::time::Duration::from_millis(10));
+    let error = impatient.credentials("locked.example").unwrap_err().to_string();
+    assert!(error.contains("no answer"), "{error}");
 }

@@ -14,7 +14,7 @@ use weft_image::{
 };
 
 use crate::{
-    client, password,
+    Current as _, client, password,
     pull::{layers, store},
     push::local_image,
     server::{PASSWORD, USER},
@@ -68,7 +68,7 @@ async fn pushed_image_can_be_pulled_and_copied() {
     let id = local_image(&first, &layers(3));
     let pushed = push(&open("a/b:1", PASSWORD), &first, &id, &|_| ()).await.unwrap();
 
-    assert_eq!(open("a/b:1", PASSWORD).resolve().await, Ok(pushed.digest));
+    assert_eq!(open("a/b:1", PASSWORD).current().await, Ok(pushed.digest));
     let pulled = pull(&open("a/b:1", PASSWORD), &second, &Platform::host(), &|_| ()).await.unwrap();
     assert_eq!((pulled.id, pulled.digest), (id, pushed.digest));
 
@@ -76,8 +76,8 @@ async fn pushed_image_can_be_pulled_and_copied() {
     let copied = push(&open("c:1", PASSWORD), &second, &id, &|_| ()).await.unwrap();
     assert_eq!(copied.digest, pushed.digest);
 
-    let error = open("a/b:2", PASSWORD).resolve().await.unwrap_err();
+    let error = open("a/b:2", PASSWORD).current().await.unwrap_err();
     assert!(matches!(error, Error::NotFound { .. }), "{error}");
-    let error = open("a/b:1", "wrong").resolve().await.unwrap_err();
+    let error = open("a/b:1", "wrong").current().await.unwrap_err();
     assert!(matches!(error, Error::Login { .. }), "{error}");
 }

@@ -6,15 +6,17 @@ mod auth;
 mod debian;
 mod pull;
 mod push;
+mod quirks;
 mod read;
-mod server;
 
 use std::time::Duration;
 
 use weft_image::{
     auth::Credentials,
-    registry::{Client, Settings},
+    digest::Digest,
+    registry::{Client, Error, Repository, Settings},
 };
+use weft_mock_registry as server;
 
 /// Returns settings that retry failed requests without a noticeable delay.
 fn settings() -> Settings {
@@ -28,4 +30,15 @@ fn client() -> Client {
 
 fn password(password: &str) -> Option<Credentials> {
     Some(Credentials::Password { user: server::USER.into(), password: password.into() })
+}
+
+trait Current {
+    /// Returns the digest that the repository's name refers to.
+    async fn current(&self) -> Result<Digest, Error>;
+}
+
+impl Current for Repository {
+    async fn current(&self) -> Result<Digest, Error> {
+        Ok(self.resolve().await?.digest)
+    }
 }

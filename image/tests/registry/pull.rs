@@ -181,7 +181,8 @@ async fn silent_registry_causes_a_timeout() {
 
     server.state().rules.cut = Some(0);
     server.add_image("a:2", &layers(2)[1..]);
-    let raw = repository.manifest("2").await.unwrap();
+    let second = client().repository(&server.name("a:2"), None).unwrap();
+    let raw = second.resolve().await.unwrap();
     let Ok(Document::Manifest(manifest)) = Document::parse(&raw.bytes) else { panic!("no image") };
     let error = repository.config(&manifest.config).await.unwrap_err();
     assert!(matches!(error, registry::Error::Timeout { .. }), "{error}");

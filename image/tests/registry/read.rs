@@ -11,8 +11,8 @@ use weft_image::{
 };
 
 use crate::{
-    client, password,
-    server::{IDENTITY, Login, PASSWORD, Rules, Server},
+    Current as _, client, password,
+    server::{IDENTITY, Login, PASSWORD, Quirk, Rules, Server},
     settings,
 };
 
@@ -39,18 +39,15 @@ async fn fetch(rules: Rules) -> (Server, Result<Vec<u8>, Error>) {
 }
 
 #[tokio::test]
-async fn tag_is_resolved_without_reading_the_manifest() {
+async fn manifest_is_read_by_tag_and_digest() {
     let server = Server::start(Rules::default()).await;
     let digest = server.add_image("a/b:1", &[]);
-    let repository = client().repository(&server.name("a/b:1"), None).unwrap();
-    assert_eq!(repository.resolve().await, Ok(digest));
-    assert_eq!(server.count(Method::GET, "/manifests/"), 0);
+    let open = |name: &str| client().repository(&server.name(name), None).unwrap();
+    let manifest = open("a/b:1").resolve().await.unwrap();
+    assert_eq!(manifest.digest, digest);
+    assert_eq!(open("a/b").manifest(digest).await, Ok(manifest));
 
-    let manifest = repository.manifest("1").await.unwrap();
-    assert_eq!((manifest.digest, &*manifest.media_type), (digest, OCI_MANIFEST));
-    assert_eq!(repository.manifest(&digest.to_string()).await, Ok(manifest));
-
-    let error = repository.manifest("2").await.unwrap_err();
+    let error = open("a/b:2").resolve().await.unwrap_err();
     assert_eq!(error.to_string(), format!("{}/a/b:2 not found in the registry", server.address));
 }
 
@@ -58,12 +55,12 @@ async fn tag_is_resolved_without_reading_the_manifest() {
 async fn large_and_wrong_manifests_are_refused() {
     let server = Server::start(Rules::default()).await;
     server.add_manifest("a:large", OCI_MANIFEST, vec![b' '; MAX_MANIFEST + 1]);
-    let wrong = Digest::of(b"wanted").to_string();
-    server.add_manifest(&format!("a:{}", &wrong), OCI_MANIFEST, "other");
-    let repository = client().repository(&server.name("a"), None).unwrap();
-    let error = repository.manifest("large").await.unwrap_err();
+    let wrong = Digest::of(b"wanted");
+    server.add_manifest(&format!("a:{wrong}"), OCI_MANIFEST, "other");
+    let repository = client().repository(&server.name("a:large"), None).unwrap();
+    let error = repository.resolve().await.unwrap_err();
     assert!(matches!(error, Error::TooLarge { limit: MAX_MANIFEST, .. }), "{error}");
-    let error = repository.manifest(&wrong).await.unwrap_err();
+    let error = repository.manifest(wrong).await.unwrap_err();
     assert!(
         matches!(error, Error::Digest { found, .. } if found == Digest::of(b"other")),
         "{error}"
@@ -75,7 +72,7 @@ async fn concurrent_requests_share_one_token() {
     let server = Server::start(Rules { login: Login::Token, ..Rules::default() }).await;
     server.add_image("a:1", &[]);
     let repository = client().repository(&server.name("a:1"), None).unwrap();
-    let (one, two) = tokio::join!(repository.manifest("1"), repository.manifest("1"));
+    let (one, two) = tokio::join!(repository.resolve(), repository.resolve());
     assert!(one.is_ok() && two.is_ok());
     assert_eq!(server.count(Method::GET, "/token"), 1);
 }
@@ -92,7 +89,7 @@ async fn private_repository_accepts_all_kinds_of_credentials() {
         let digest = server.add_image("a:1", &[]);
         let name = server.name("a:1");
         let ask = async |credentials: Option<Credentials>| {
-            client().repository(&name, credentials).unwrap().resolve().await
+            client().repository(&name, credentials).unwrap().current().await
         };
         assert_eq!(ask(credentials).await, Ok(digest), "{login:?}");
         let error = ask(None).await.unwrap_err();
@@ -197,7 +194,7 @@ async fn unreachable_server_is_not_retried() {
     let name = server.name("a");
     drop(server);
     let slow = Settings { retry_delay: std::time::Duration::from_secs(3600), ..settings() };
-    let error = Client::new(slow).repository(&name, None).unwrap().resolve().await.unwrap_err();
+    let error = Client::new(slow).repository(&name, None).unwrap().current().await.unwrap_err();
     assert!(matches!(error, Error::Connect { .. }), "{error}");
     assert!(error.to_string().contains("refused"), "{error}");
 }
@@ -232,7 +229,7 @@ async fn server_certificate_is_checked_against_the_host_directory() {
     let directory = tempfile::tempdir().unwrap();
     let checked = Settings { certificates: directory.path().into(), ..settings() };
     let resolve = async |settings: &Settings| {
-        Client::new(settings.clone()).repository(&name, None).unwrap().resolve().await
+        Client::new(settings.clone()).repository(&name, None).unwrap().current().await
     };
 
     let error = resolve(&checked).await.unwrap_err();
@@ -243,7 +240,7 @@ async fn server_certificate_is_checked_against_the_host_directory() {
     assert_eq!(resolve(&insecure).await, Ok(digest));
     // Loopback addresses need no setting.
     let local = client().repository(&server.name("a:1"), None).unwrap();
-    assert_eq!(local.resolve().await, Ok(digest));
+    assert_eq!(local.current().await, Ok(digest));
 
     std::fs::create_dir(directory.path().join(&host)).unwrap();
     std::fs::write(directory.path().join(&host).join("ca.crt"), pem).unwrap();
@@ -272,7 +269,7 @@ async fn listed_authority_may_be_the_server_within_its_names_and_dates() {
         std::fs::write(directory.path().join(&host).join("ca.crt"), listed).unwrap();
         let client = Client::new(Settings { certificates: directory.path().into(), ..settings() });
         let name = format!("{host}/a:1").parse().unwrap();
-        let resolved = client.repository(&name, None).unwrap().resolve().await;
+        let resolved = client.repository(&name, None).unwrap().current().await;
         match refusal {
             None => assert_eq!(resolved, Ok(digest)),
             Some(text) => {
@@ -284,12 +281,36 @@ async fn listed_authority_may_be_the_server_within_its_names_and_dates() {
 }
 
 #[tokio::test]
+async fn certificates_and_insecurity_of_a_registry_apply_to_its_storage() {
+    let (pem, tls) = certificate();
+    let storage = Server::start(Rules { tls: Some(tls.clone()), ..Rules::default() }).await;
+    let address = Some(format!("https://0.0.0.0:{}", storage.address.port()));
+    let server =
+        Server::start(Rules { tls: Some(tls), storage: address, ..Rules::default() }).await;
+    let blob = storage.add_blob("a", OCI_LAYER, content(10));
+    let host = format!("0.0.0.0:{}", server.address.port());
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::create_dir(directory.path().join(&host)).unwrap();
+    std::fs::write(directory.path().join(&host).join("ca.crt"), pem).unwrap();
+    for settings in [
+        Settings { certificates: directory.path().into(), ..settings() },
+        Settings { insecure: vec![host.clone()], ..settings() },
+    ] {
+        let name = format!("{host}/a").parse().unwrap();
+        let repository = Client::new(settings).repository(&name, None).unwrap();
+        assert_eq!(download(&repository, &blob).await, Ok(content(10)));
+    }
+}
+
+#[tokio::test]
 async fn passwords_are_not_sent_without_encryption() {
-    let rules = Rules { login: Login::Token, tls: Some(certificate().1), ..Rules::default() };
-    // The address of the server's token service uses plain HTTP.
+    let rules = Rules {
+        tls: Some(certificate().1),
+        ..Rules::with(Login::Token, &[Quirk::PlainTokenService])
+    };
     let server = Server::start(rules).await;
     let repository = client().repository(&server.name("a:1"), password(PASSWORD)).unwrap();
-    let error = repository.resolve().await.unwrap_err().to_string();
+    let error = repository.current().await.unwrap_err().to_string();
     assert!(error.contains("without encryption"), "{error}");
 }
 
@@ -297,6 +318,6 @@ async fn passwords_are_not_sent_without_encryption() {
 async fn plain_http_must_be_allowed() {
     let server = Server::start(Rules::default()).await;
     let name = format!("0.0.0.0:{}/a:1", server.address.port()).parse().unwrap();
-    let error = client().repository(&name, None).unwrap().resolve().await.unwrap_err();
+    let error = client().repository(&name, None).unwrap().current().await.unwrap_err();
     assert!(matches!(error, Error::NotTls { .. }), "{error}");
 }

@@ -1,10 +1,12 @@
 //! A registry outside of the hosts, and images for it.
 
-use std::{fs, path::PathBuf, process::Stdio};
+use std::{fs, net::TcpListener, ops::Deref, path::PathBuf, process::Stdio};
 
 use serde_json::json;
+use tokio::runtime::{Builder, Runtime};
+use weft_mock_registry::{Rules, Server};
 
-use super::{Lab, TIMEOUT, rootfs, upstream::ExternalProcess, wait::eventually};
+use super::{Lab, TIMEOUT, netns::inside, rootfs, upstream::ExternalProcess, wait::eventually};
 
 /// Debian's registry, which `make test` installs.
 const PROGRAM: &str = "docker-registry";
@@ -31,7 +33,42 @@ impl Registry {
     }
 }
 
+/// A registry with the quirks of real ones, which runs until it is dropped.
+pub struct MockRegistry {
+    server: Server,
+    _runtime: Runtime,
+}
+
+impl Deref for MockRegistry {
+    type Target = Server;
+
+    fn deref(&self) -> &Server {
+        &self.server
+    }
+}
+
 impl Lab {
+    /// Starts a mock registry at 10.99.0.254, and at all other IPv4 addresses of the switch.
+    pub fn mock_registry(&self, port: u16, rules: Rules) -> MockRegistry {
+        let listener = inside(self.outside_pid(), || TcpListener::bind(("0.0.0.0", port)));
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        let runtime = runtime.expect("a thread can be started");
+        let mut server = {
+            let _context = runtime.enter();
+            Server::on(listener.expect("the port is free"), rules)
+        };
+        server.address = ([10, 99, 0, 254], port).into();
+        MockRegistry { server, _runtime: runtime }
+    }
+
+    /// Stores the lab's root directory as an image that runs `sleep`, and returns its whole name.
+    pub fn publish(&self, registry: &MockRegistry, name: &str) -> String {
+        let (root, archive) = (rootfs::make(self.dir()), self.dir().join("rootfs.tar"));
+        self.outside(&format!("tar -C {} -cf {} .", root.display(), archive.display())).ok();
+        registry.add_image(name, &[fs::read(archive).expect("the archive was written")]);
+        format!("{}/{name}", registry.address)
+    }
+
     /// Starts a registry at 10.99.0.254.
     pub fn registry(&self, port: u16) -> Registry {
         self.start_registry(port, None)

@@ -99,7 +99,7 @@ fn image_code(error: &ImageError) -> Code {
             _ => Code::Internal,
         },
         ImageError::Registry(error) => registry_code(error),
-        ImageError::Credentials(_) => Code::FailedPrecondition,
+        ImageError::Credentials { .. } => Code::FailedPrecondition,
         _ => Code::Internal,
     }
 }

@@ -1,5 +1,7 @@
 //! Credentials with which this node pulls the images of services.
 
+use std::{sync::Arc, time::Duration};
+
 use weft_image::{
     auth::{ConfigFile, Credentials},
     name::ImageName,
@@ -11,6 +13,8 @@ use super::{Error, Images};
 
 /// Credentials of the node itself.
 const OWN: &str = "/root/.docker/config.json";
+/// Maximum time for a credential helper. A locked one waits for a password that never comes.
+const HELPER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns `None` if all fields are empty.
 pub(crate) fn credentials_of(wire: v1::RegistryCredentials) -> Option<Credentials> {
@@ -26,7 +30,8 @@ pub(crate) fn credentials_of(wire: v1::RegistryCredentials) -> Option<Credential
 
 impl Images {
     /// Runs `attempt` with the given credentials. If there are none or the registry refuses them,
-    /// as it does when a token has expired, runs it with the node's own.
+    /// as it does when a token has expired, runs it with the node's own, or without any if
+    /// those cannot be read: most helpers work only in a user's login, and most images are public.
     pub(super) async fn with_credentials<T, F>(
         &self,
         name: &ImageName,
@@ -36,16 +41,33 @@ impl Images {
     where
         F: Future<Output = Result<T, Error>>,
     {
+        let mut refused = None;
         if given.is_some() {
             match attempt(given).await {
-                Err(Error::Pull(error)) if is_refusal(&error) => {}
+                Err(Error::Pull(error)) if is_refusal(&error) => refused = Some(error),
                 result => return result,
             }
         }
-        let host = name.host.clone();
-        // May run a credential helper.
-        let own = self.blocking(move |_| Ok(ConfigFile::new(OWN).credentials(&host)?)).await?;
-        attempt(own).await
+        let (file, host) = (ConfigFile::new(OWN).with_timeout(HELPER_TIMEOUT), name.host.clone());
+        let (own, unreadable) = match self.blocking(move |_| Ok(file.credentials(&host))).await? {
+            Ok(own) => (own, None),
+            Err(error) => {
+                tracing::warn!(%error, "failed to read the node's credentials for a registry");
+                (None, Some(error))
+            }
+        };
+        // The refusal of credentials says more than that of a stranger.
+        let refused = refused.filter(|_| own.is_none());
+        match attempt(own).await {
+            Err(Error::Pull(error)) if is_refusal(&error) => {
+                let refusal = refused.unwrap_or(error);
+                Err(match unreadable {
+                    Some(cause) => Error::Credentials { refusal, cause: Arc::new(cause) },
+                    None => Error::Pull(refusal),
+                })
+            }
+            result => result,
+        }
     }
 }
 

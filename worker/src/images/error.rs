@@ -32,8 +32,8 @@ pub enum Error {
     Push(Arc<push::Error>),
     #[error(transparent)]
     Registry(Arc<registry::Error>),
-    #[error(transparent)]
-    Credentials(Arc<AuthError>),
+    #[error("{refusal}. The credentials of this node cannot be read: {cause}")]
+    Credentials { refusal: Arc<pull::Error>, cause: Arc<AuthError> },
     #[error("image {0} is in no registry and on no reachable node; load it again: weft load")]
     NoSource(String),
     #[error("an ID cannot be looked up in a registry")]
@@ -83,7 +83,6 @@ shared!(
     Pull(pull::Error),
     Push(push::Error),
     Registry(registry::Error),
-    Credentials(AuthError),
     Cluster(tonic::Status),
     Threads(io::Error)
 );

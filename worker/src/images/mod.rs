@@ -104,7 +104,7 @@ impl Images {
         Ok(Self {
             store: Arc::new(store.with_reserve(reserve)),
             state_dir: state_dir.to_owned(),
-            client: Client::new(settings),
+            client: Client::new(Settings { manifests: Some(dir.join("manifests")), ..settings }),
             background: Background::default(),
             pulls: pull::Pulls::default(),
             cluster,

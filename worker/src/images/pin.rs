@@ -54,7 +54,8 @@ impl Images {
                 .or_else(|| digests.find(|digest| known.contains(&name.with_digest(*digest))))
         });
         let digest = digest.map(String::from).unwrap_or_default();
-        let platforms = [(self.store.config(&id)?.platform().to_string(), id.to_string())].into();
+        let platform = self.store.config(&id)?.platform().normalized();
+        let platforms = [(platform.to_string(), id.to_string())].into();
         Ok(v1::ImagePin { image, digest, platforms })
     }
 }

@@ -60,7 +60,8 @@ impl Images {
         let sources = Sources::of(self, task).await;
         let config = sources.config(id).await?;
         reporter.config(config.clone());
-        let parsed: ImageConfig = serde_json::from_slice(&config).map_err(pull::Error::Config)?;
+        let parsed: ImageConfig =
+            weft_image::json::from_slice(&config).map_err(pull::Error::Config)?;
         let layers = parsed.rootfs.diff_ids;
         let _hold = self.store.hold(&layers);
         self.fetch_layers(&sources, id, layers, reporter).await?;

@@ -110,9 +110,6 @@ pub async fn other_platform(client: &Client, image: &str, wanted: &str) -> Optio
     // Without an answer, creating the container gives the reason.
     let config = client.images().get(request).await.ok()?.into_inner().config;
     let config: ImageConfig = weft_image::json::from_slice(config.as_bytes()).ok()?;
-    let same = config.os == wanted.os
-        && config.architecture == wanted.architecture
-        && (wanted.variant.is_none() || config.variant == wanted.variant);
-    let ImageConfig { os, architecture, variant, .. } = config;
-    (!same).then_some(Platform { os, architecture, variant })
+    let found = config.platform();
+    (!wanted.is_met_by(&found)).then_some(found)
 }
