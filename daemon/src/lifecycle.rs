@@ -99,6 +99,7 @@ pub async fn init(node: &Arc<Node>, request: InitRequest) -> Result<InitResponse
     }
     Ok(InitResponse {
         node_id: node_id.to_string(),
+        warnings: Vec::new(),
         cluster_id: cluster_id.to_string(),
         worker_token,
         addr: address.to_string(),

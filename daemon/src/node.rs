@@ -201,6 +201,7 @@ impl Node {
             certificate_root: root(Identity::certificate_root),
             trusted_root: root(Identity::trusted_root),
             unavailable_ports: self.worker.unavailable_ports(),
+            input_firewall: String::new(),
             stopped: false,
         })
     }

@@ -104,6 +104,7 @@ fn answer(member: &Member, state: &State) -> Result<InitResponse, Status> {
     let cluster = state.cluster().ok_or_else(not_a_member)?;
     Ok(InitResponse {
         node_id: member.node.to_string(),
+        warnings: Vec::new(),
         cluster_id: member.cluster.to_string(),
         worker_token: join_token(&cluster.root_certificate, cluster.tokens.worker).to_string(),
         addr: member.announced().address.to_string(),

@@ -43,6 +43,7 @@ pub fn description(number: u8) -> NodeDescription {
         certificate_root: String::new(),
         trusted_root: String::new(),
         unavailable_ports: Default::default(),
+        input_firewall: String::new(),
         stopped: false,
         private: None,
     }

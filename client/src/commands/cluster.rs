@@ -84,6 +84,7 @@ async fn init(client: &Client, args: InitArgs, context: &mut Context<'_>) -> Res
     };
     let result = client.cluster().init(request).await;
     let answer = result.map_err(|status| client.refused("cluster init", &status))?.into_inner();
+    super::binding::print_notices(&answer.warnings, context)?;
     let mut text =
         format!("Cluster initialized: current node ({}) is now a manager.\n", answer.node_id);
     if answer.addr.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback()) {

@@ -111,6 +111,10 @@ pub struct NodeDescription {
     /// Published ports in ingress mode that the node cannot bind, such as `8080/tcp`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unavailable_ports: BTreeSet<String>,
+    /// Firewall of the node that refuses incoming connections by default, and whose rules do not
+    /// apply to published ports; empty if there is none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub input_firewall: String,
     /// Whether the daemon was stopped on purpose and has left its containers running. Releases that
     /// skip this field treat the node as any silent one, so it does not prevent a downgrade.
     #[serde(default, skip_serializing_if = "is_default")]

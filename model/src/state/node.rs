@@ -327,6 +327,7 @@ fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
         certificate_root: String::new(),
         trusted_root: String::new(),
         unavailable_ports: Default::default(),
+        input_firewall: String::new(),
         stopped: false,
         ..description.clone()
     }

@@ -180,6 +180,7 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         certificate_root: description.certificate_root.clone(),
         trusted_root: description.trusted_root.clone(),
         unavailable_ports: description.unavailable_ports.iter().cloned().collect(),
+        input_firewall: description.input_firewall.clone(),
     }
 }
 
@@ -248,6 +249,7 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         labels: labels.take(LABELS_MAX).map(|(key, value)| (key.clone(), value.clone())).collect(),
         certificate_root: word("root of the certificate", &wire.certificate_root)?,
         trusted_root: word("trusted root", &wire.trusted_root)?,
+        input_firewall: word("firewall", &wire.input_firewall)?,
         unavailable_ports: ports
             .map(|port| word("unavailable port", port))
             .collect::<Result<_, _>>()?,
@@ -302,6 +304,7 @@ mod tests {
             certificate_root: "ab".repeat(32),
             trusted_root: "cd".repeat(32),
             unavailable_ports: ["8080/tcp".to_owned()].into(),
+            input_firewall: "ufw".to_owned(),
             stopped: false,
         }
     }

@@ -248,6 +248,7 @@ impl ClusterService for Fake {
         self.state().inits.push(request.into_inner());
         Ok(Response::new(InitResponse {
             node_id: "n1".into(),
+            warnings: Vec::new(),
             cluster_id: "c1".into(),
             worker_token: "WFTKN-1-aaa-bbb".into(),
             addr: "10.0.0.1:2377".into(),
