@@ -20,6 +20,12 @@ const FILES: &[&str] = &[
     "weft/v1/plugin.proto",
 ];
 
+/// Messages with a secret, a token, a key or a password, whose `Debug` output must not reach a log.
+const PRIVATE: &str = "AdoptAddressRequest BackupResponse GreetRequest InitResponse \
+    IssueCertificateRequest JoinRequest JoinTokenResponse RegistryCredentials \
+    RegistryLoginResponse RestoreRequest RotateRootRequest SecretSpec UnlockKeyResponse \
+    UnlockRequest UpdateSecretRequest";
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=weft");
     let descriptors = protox::compile(FILES, ["."])?;
@@ -29,9 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     // Ordered maps: a message that is decoded and encoded again has the same bytes.
     let builder = tonic_prost_build::configure().btree_map(".");
     let builder = builder.bytes(".weft.v1.RaftCallRequest").bytes(".weft.v1.RaftCallResponse");
-    // The content of secrets must not reach a log.
-    builder
-        .skip_debug([".weft.v1.SecretSpec", ".weft.v1.UpdateSecretRequest"])
-        .compile_fds(descriptors)?;
+    let private = PRIVATE.split_whitespace().map(|message| format!(".weft.v1.{message}"));
+    builder.skip_debug(private).compile_fds(descriptors)?;
     Ok(())
 }

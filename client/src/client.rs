@@ -1,8 +1,10 @@
 //! Connection to a daemon, with retries while the cluster has no leader.
 
+mod tcp;
+
 use std::{future::Future, path::Path, time::Duration};
 
-use tokio::{net::TcpStream, net::UnixStream, time::Instant};
+use tokio::{net::UnixStream, time::Instant};
 use tonic::{
     Code, Request, Status,
     metadata::AsciiMetadataValue,
@@ -11,7 +13,7 @@ use tonic::{
 };
 use weft_proto::{
     convert::status::{is_no_quorum, is_outcome_unknown, place_of},
-    tls::{self, HostPort, Identity, LiveIdentity},
+    tls,
     v1::{
         agent_service_client::AgentServiceClient,
         attachment_service_client::AttachmentServiceClient,
@@ -34,7 +36,6 @@ use weft_proto::{
 use crate::{
     args::Connection,
     error::{CliError, refusal},
-    text_file,
 };
 
 /// How long a write is retried, with the same request ID, while no manager accepts it. An election
@@ -43,8 +44,6 @@ pub const RETRY_FOR: Duration = Duration::from_secs(10);
 /// Pause before the first retry; it doubles each time, up to [`MAX_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
-/// Timeout for TCP connections to a remote daemon.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a response; the list of all tasks of a large cluster fits.
 const MAX_ANSWER: usize = 256 * 1024 * 1024;
 
@@ -128,7 +127,7 @@ impl Client {
         let channel = match uri.split_once("://") {
             Some(("unix", path)) => unix(&uri, path).await?,
             Some(("ssh", address)) => crate::ssh::connect(&uri, address).await?,
-            Some(("tcp", address)) => tcp(&uri, address, connection).await?,
+            Some(("tcp", address)) => tcp::connect(&uri, address, connection).await?,
             _ => {
                 let why = format!(
                     "{uri:?}: expected unix:///PATH or tcp://HOST:PORT, or ssh://USER@HOST"
@@ -255,33 +254,6 @@ async fn unix(uri: &str, path: &str) -> Result<Channel, CliError> {
     };
     UnixStream::connect(path).await.map_err(unreachable)?;
     Ok(tls::unix_channel(Path::new(path)))
-}
-
-async fn tcp(uri: &str, address: &str, connection: &Connection) -> Result<Channel, CliError> {
-    let address: HostPort =
-        address.parse().map_err(|error| CliError::usage(format!("--host {uri}"), error))?;
-    let identity = identity(connection)?;
-    let unreachable = |why: String| CliError::Unreachable { uri: uri.to_owned(), why };
-    let dial = TcpStream::connect((address.host(), address.port()));
-    match tokio::time::timeout(CONNECT_TIMEOUT, dial).await {
-        Ok(Ok(_)) => Ok(tls::channel(&LiveIdentity::new(identity), &address)),
-        Ok(Err(error)) => Err(unreachable(short_message(&error))),
-        Err(_) => Err(unreachable(format!("no answer within {CONNECT_TIMEOUT:?}"))),
-    }
-}
-
-fn identity(connection: &Connection) -> Result<Identity, CliError> {
-    let read = |flag: &str, file: &Option<std::path::PathBuf>| match file {
-        None => Err(CliError::usage(flag, "required with tcp://")),
-        Some(path) => text_file::read(path)
-            .map_err(|source| CliError::Io { what: format!("{flag} {}", path.display()), source }),
-    };
-    let roots = read("--tls-ca", &connection.tls_ca)?;
-    let chain = read("--tls-cert", &connection.tls_cert)?;
-    let key = read("--tls-key", &connection.tls_key)?;
-    Identity::from_pem(&chain, &key, &roots).map_err(|error| {
-        CliError::usage("--tls-ca, --tls-cert, --tls-key", weft_model::error::chain(&error))
-    })
 }
 
 /// The system's error message without "(os error N)".

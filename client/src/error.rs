@@ -6,7 +6,10 @@ use std::{fmt, io};
 use tonic::{Code, Status};
 use weft_proto::convert::status::{RETRY, is_outcome_unknown};
 
-use crate::output::escape::{one_line, shown};
+use crate::output::{
+    escape::{one_line, shown},
+    secrets::without_credentials,
+};
 
 /// Exit code of a command that failed or was rejected.
 pub const EXIT_REFUSED: u8 = 1;
@@ -30,6 +33,9 @@ pub enum CliError {
     /// The daemon cannot be reached.
     #[error("{uri}: cannot reach the daemon: {why}")]
     Unreachable { uri: String, why: String },
+    /// A daemon answers, but it or this client does not accept the other's certificate.
+    #[error("{uri}: {why}")]
+    Untrusted { uri: String, why: String, hint: &'static str },
     /// The daemon or the cluster rejected the request.
     #[error("{what}: {why}")]
     Refused { what: String, why: String, hint: Option<String> },
@@ -92,7 +98,9 @@ impl CliError {
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Usage { .. } => EXIT_USAGE,
-            Self::Unsupported { .. } | Self::Unreachable { .. } => EXIT_DAEMON,
+            Self::Unsupported { .. } | Self::Unreachable { .. } | Self::Untrusted { .. } => {
+                EXIT_DAEMON
+            }
             Self::Refused { .. } | Self::Reported | Self::Io { .. } => EXIT_REFUSED,
             Self::Exit(code) => *code,
         }
@@ -102,6 +110,10 @@ impl CliError {
     pub fn hint(&self) -> Option<String> {
         match self {
             Self::Refused { hint, .. } | Self::Unsupported { hint, .. } => hint.clone(),
+            Self::Untrusted { hint, .. } => Some((*hint).to_owned()),
+            Self::Unreachable { uri, .. } if uri.starts_with("tcp://") => Some(
+                "check that the daemon runs there, that it is in a cluster, and that its port is open".into(),
+            ),
             Self::Unreachable { why, .. } if why.contains("permission denied") => {
                 Some("the daemon only accepts connections from root: use sudo".into())
             }
@@ -120,9 +132,9 @@ impl CliError {
             other => other.to_string(),
         };
         // A closed standard error cannot be reported.
-        let _ = writeln!(err, "error: {}", one_line(&text));
+        let _ = writeln!(err, "error: {}", one_line(&without_credentials(&text)));
         if let Some(hint) = self.hint() {
-            let _ = writeln!(err, "hint: {}", one_line(&hint));
+            let _ = writeln!(err, "hint: {}", one_line(&without_credentials(&hint)));
         }
     }
 }

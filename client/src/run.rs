@@ -14,7 +14,7 @@ use crate::{
     args::{Cli, boolean, connection, private, target, unsupported},
     commands::contexts,
     error::{CliError, EXIT_DAEMON, EXIT_USAGE},
-    output::escape::one_line,
+    output::{escape::one_line, secrets::without_credentials},
 };
 
 /// Returns the command line for running the same command on another node: without the connection
@@ -166,6 +166,7 @@ pub fn usage_message(command: &str, error: &clap::Error) -> String {
     {
         text = text.replacen(&format!(" '{value}'"), "", 1);
     }
+    let text = without_credentials(&text);
     let mut body: Vec<&str> = Vec::new();
     let mut tip = None;
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {

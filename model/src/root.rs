@@ -23,8 +23,15 @@ pub struct FormerRoot {
     pub successor: String,
 }
 
+/// Hides the key and the tokens.
+impl std::fmt::Debug for RootRotation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RootRotation").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
 /// A replacement of the root certificate in progress.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RootRotation {
     /// SHA-256 of the next root's public key, in hexadecimal.
     pub id: String,

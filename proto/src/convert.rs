@@ -6,6 +6,7 @@
 
 pub mod cluster;
 pub mod container;
+mod credentials;
 pub mod details;
 pub mod differences;
 pub mod environment;

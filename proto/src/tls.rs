@@ -27,6 +27,7 @@ pub mod crowd;
 pub mod identity;
 pub mod live;
 mod member;
+mod pasted;
 pub mod peer;
 pub mod pem;
 mod private;
@@ -42,6 +43,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 pub mod token;
+mod trial;
 mod trust;
 pub mod unix;
 mod verify;
@@ -56,7 +58,7 @@ pub use bootstrap::bootstrap_client_config;
 pub use config::{anonymous_client_config, client_config, client_config_to_node, server_config};
 pub use connect::{
     CHECK_CLOCKS, ConnectError, anonymous_channel, bootstrap_channel, channel, channel_to_node,
-    session_channel,
+    connect_error, session_channel,
 };
 pub use connection::{Connection, peer_of};
 pub use identity::{Identity, IdentityError};
@@ -70,6 +72,7 @@ pub use request::NodeKey;
 pub use roots::{Signer, root_id};
 pub use seal::{Cipher, NotOpened};
 pub use token::{JoinToken, TokenFormatError, ca_digest};
+pub use trial::{TrialError, try_connection};
 pub use trust::{IssuedError, OTHER_ROOT, issued_by};
 pub use unix::{
     UnixConnected, bind_unix, inner_channel, stream_channel, unix_channel, unix_incoming,

@@ -177,7 +177,7 @@ pub struct LoginArgs {
     #[arg(short, long)]
     pub username: Option<String>,
     /// Password or access token; other users of this machine can see it in the process list
-    #[arg(short, long)]
+    #[arg(short, long, allow_hyphen_values = true)]
     pub password: Option<String>,
     /// Take the password from STDIN
     #[arg(long)]

@@ -8,7 +8,8 @@ use weft_model::spec::Role;
 use weft_proto::{
     convert::{self, details::with_reason, status::hinted},
     tls::{
-        self, HostPort, Identity, JoinToken, LiveIdentity, NodeKey, OTHER_ROOT, bootstrap_channel,
+        self, ConnectError, HostPort, Identity, JoinToken, LiveIdentity, NodeKey, OTHER_ROOT,
+        bootstrap_channel,
     },
     v1::{
         IssueCertificateRequest, IssueCertificateResponse, JoinRequest, JoinResponse,
@@ -229,6 +230,16 @@ pub(super) async fn with_deadline<T>(
             ),
             "OTHER_ROOT",
         )),
+        Ok(Err(status))
+            if matches!(tls::connect_error(&status), Some(ConnectError::Clock { .. })) =>
+        {
+            let why = tls::connect_error(&status).map(ToString::to_string).unwrap_or_default();
+            Err(hinted(
+                Code::FailedPrecondition,
+                why,
+                Some("set the time of this host, or the manager's"),
+            ))
+        }
         Ok(Err(status)) if status.code() == Code::Unavailable || status.code() == Code::Unknown => {
             Err(unreachable(causes(&status)))
         }

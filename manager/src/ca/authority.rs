@@ -177,7 +177,8 @@ impl Authority {
         if pem::certificate_pem(root) != root_pem {
             return Err(AuthorityError::Form);
         }
-        let key = KeyPair::from_pem(key_pem)?;
+        // The parser's error may quote the key.
+        let key = KeyPair::from_pem(key_pem).map_err(|_| rcgen::Error::CouldNotParseKeyPair)?;
         let (_, parsed) =
             x509_parser::parse_x509_certificate(root).map_err(|_| AuthorityError::Form)?;
         if *parsed.public_key().subject_public_key.data != *key.der_bytes() {

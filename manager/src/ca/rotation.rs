@@ -26,7 +26,7 @@ use super::{
 };
 
 /// A root certificate with its key in PEM, as given by an administrator.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub struct ExternalRoot<'a> {
     /// `--ca-cert`
     pub certificate: &'a str,
@@ -120,7 +120,7 @@ fn import_root(
         return Err(RotationError::NotAuthority);
     }
     let begins: SystemTime = parsed.validity().not_before.to_datetime().into();
-    let key = pem::to_pkcs8(given.key).unwrap_or_else(|| given.key.to_owned());
+    let key = pem::to_pkcs8(given.key).unwrap_or_else(|| pem::unindented(given.key));
     let next =
         Authority::load(&pem::certificate_pem(root), &key, cluster).map_err(RotationError::Key)?;
     if begins > now || next.ends() < now + MIN_VALIDITY {

@@ -15,7 +15,7 @@ use tower::{Service as _, ServiceExt as _};
 use weft_model::{Node, error::chain};
 use weft_proto::{
     convert::status::{RETRY, hinted, outcome_unknown},
-    tls::{ConnectError, address::HostPortError},
+    tls::{address::HostPortError, connect_error},
 };
 
 use super::{Origin, ending::trailers};
@@ -162,18 +162,12 @@ async fn send(
             response
                 .map(|body| Body::new(ForwardedBody { body: Some(body), name, _stream: stream }))
         }
-        Err(error) if is_unconnected(&error) => unreachable(chain(&error)).into_http(),
+        Err(error) if connect_error(&error).is_some() => unreachable(chain(&error)).into_http(),
         // The request was sent, so its outcome is unknown.
         Err(error) => {
             outcome_unknown(format!("lost the connection to {name}: {}", chain(&error))).into_http()
         }
     }
-}
-
-/// Returns whether the connection failed before the request was sent.
-fn is_unconnected(error: &(dyn std::error::Error + 'static)) -> bool {
-    let mut causes = std::iter::successors(Some(error), |error| error.source());
-    causes.any(|cause| cause.is::<ConnectError>())
 }
 
 /// A response body that holds its stream reservation until it has ended. If the connection breaks,

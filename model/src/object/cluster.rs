@@ -99,7 +99,7 @@ impl fmt::Debug for SecretKey {
 pub type Secret = [u8; 16];
 
 /// A join token in addition to the permanent ones.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExtraToken {
     /// Secret presented by the joining node.
     pub secret: Secret,
@@ -112,7 +112,7 @@ pub struct ExtraToken {
 }
 
 /// Join tokens of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tokens {
     /// Permanent token for workers.
     pub worker: Secret,
@@ -122,8 +122,29 @@ pub struct Tokens {
     pub extra: Vec<ExtraToken>,
 }
 
+impl fmt::Debug for ExtraToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ExtraToken").field("role", &self.role).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Tokens {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tokens").field("extra", &self.extra).finish_non_exhaustive()
+    }
+}
+
+/// Hides the root's key.
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { id, meta, spec, .. } = self;
+        let mut fields = f.debug_struct("Cluster");
+        fields.field("id", id).field("meta", meta).field("spec", spec).finish_non_exhaustive()
+    }
+}
+
 /// The cluster; there is exactly one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
     /// Also the name in its certificates.
     pub id: ClusterId,

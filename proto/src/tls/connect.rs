@@ -82,6 +82,12 @@ pub enum ConnectError {
     },
 }
 
+/// Returns the failed connection attempt that has caused an error, if one has.
+pub fn connect_error<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a ConnectError> {
+    std::iter::successors(Some(error), |&error| error.source())
+        .find_map(|cause| cause.downcast_ref())
+}
+
 /// Returns a channel to the manager at `address`, with the node's own certificate.
 pub fn channel(live: &LiveIdentity, address: &HostPort) -> Channel {
     channel_of(live, client_config(live), address)

@@ -36,12 +36,11 @@ struct Parts {
 #[derive(Debug, Error)]
 pub enum IdentityError {
     /// A section of a text is not PEM.
-    #[error("{what} is not PEM: {reason}")]
+    #[error("the {what} {reason}")]
     Pem {
         /// Name of the text.
         what: &'static str,
-        /// Message of the parser, which has no source error.
-        reason: String,
+        reason: pem::PemError,
     },
     /// The chain has no certificate.
     #[error("the certificate chain is empty")]
@@ -66,8 +65,9 @@ impl Identity {
         roots_pem: &str,
     ) -> Result<Self, IdentityError> {
         let chain = certificates("certificate chain", chain_pem)?;
-        let roots = certificates("trusted roots", roots_pem)?;
-        let key = pem::private_key(key_pem).map_err(|error| not_pem("private key", &error))?;
+        let roots = certificates("list of trusted roots", roots_pem)?;
+        let key = pem::private_key(key_pem)
+            .map_err(|reason| IdentityError::Pem { what: "private key", reason })?;
         let certified = certified_key(chain, &key)?;
         let leaf = certified.cert.first().ok_or(IdentityError::NoCertificate)?;
         let subject = Peer::from_der(leaf)?;
@@ -164,9 +164,5 @@ fn certificates(
     what: &'static str,
     text: &str,
 ) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
-    pem::certificates(text).map_err(|error| not_pem(what, &error))
-}
-
-fn not_pem(what: &'static str, error: &rustls::pki_types::pem::Error) -> IdentityError {
-    IdentityError::Pem { what, reason: error.to_string() }
+    pem::certificates(text).map_err(|reason| IdentityError::Pem { what, reason })
 }

@@ -3,11 +3,45 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use rustls::pki_types::pem::{Error as PemError, PemObject as _};
+use rustls::pki_types::pem::{Error as ParserError, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, alg_id};
+use thiserror::Error;
+
+use super::pasted;
 
 /// Base 64 characters per line (RFC 7468 section 2).
 const LINE: usize = 64;
+
+/// Error for a text that is not PEM. Unlike the parser's own, it contains nothing of the text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum PemError {
+    #[error("has lost its line breaks; a shell keeps them only inside quotes: echo \"$VARIABLE\"")]
+    OneLine,
+    #[error("is cut off: its END line is missing")]
+    Truncated,
+    #[error("is damaged between its BEGIN and END lines")]
+    Damaged,
+    #[error("contains no private key in PEM, or only an encrypted one")]
+    NoKey,
+}
+
+impl PemError {
+    fn of(text: &str, error: &ParserError) -> Self {
+        match error {
+            _ if text.lines().any(|line| line.contains("-BEGIN") && line.contains("-END")) => {
+                Self::OneLine
+            }
+            ParserError::MissingSectionEnd { .. } => Self::Truncated,
+            ParserError::NoItemsFound => Self::NoKey,
+            _ => Self::Damaged,
+        }
+    }
+}
+
+/// Removes the indentation that a YAML file or a mail adds, and invisible characters around lines.
+pub fn unindented(text: &str) -> String {
+    text.lines().flat_map(|line| [pasted::trim(line), "\n"]).collect()
+}
 
 /// Returns the canonical PEM of a certificate: lines of 64 characters that end with a single line
 /// feed.
@@ -43,12 +77,14 @@ fn encode(label: &str, der: &[u8]) -> String {
 /// Returns all certificates of a PEM text in order; other sections and text between them are
 /// ignored.
 pub fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, PemError> {
-    CertificateDer::pem_slice_iter(text.as_bytes()).collect()
+    let found: Result<_, _> = CertificateDer::pem_slice_iter(unindented(text).as_bytes()).collect();
+    found.map_err(|error| PemError::of(text, &error))
 }
 
 /// Returns the first private key of a PEM text.
 pub(super) fn private_key(text: &str) -> Result<PrivateKeyDer<'static>, PemError> {
-    PrivateKeyDer::from_pem_slice(text.as_bytes())
+    PrivateKeyDer::from_pem_slice(unindented(text).as_bytes())
+        .map_err(|error| PemError::of(text, &error))
 }
 
 /// Converts a private key from the older forms that OpenSSL and cfssl write, `EC PRIVATE KEY` and
@@ -89,6 +125,24 @@ mod tests {
         assert_eq!(certificate_pem(root.der()), root.pem());
         assert_eq!(certificates(&root.pem().repeat(2)).unwrap(), vec![root.der().clone(); 2]);
         assert_eq!(private_key_pem(key.serialized_der()), key.serialize_pem());
+    }
+
+    #[test]
+    fn indented_keys_are_read_and_damage_is_named() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let text = key.serialize_pem();
+        let indented = format!("\u{feff}  {}", text.replace('\n', " \r\n\t"));
+        assert_eq!(private_key(&indented).unwrap().secret_der(), key.serialized_der());
+        let table = [
+            (text.replace('\n', " "), PemError::OneLine),
+            (text.replace('\n', "\\n"), PemError::OneLine),
+            (text[..100].to_owned(), PemError::Truncated),
+            (text.replacen("\nM", "\n?", 1), PemError::Damaged),
+            (text.replace("PRIVATE", "ENCRYPTED PRIVATE"), PemError::NoKey),
+        ];
+        for (text, wanted) in table {
+            assert_eq!(private_key(&text).err(), Some(wanted));
+        }
     }
 
     #[test]

@@ -22,7 +22,7 @@ impl NodeKey {
     /// Reuses the key of an existing identity, to renew an expired certificate by proving
     /// possession of the key.
     pub fn from_pem(key_pem: &str) -> Result<Self, NodeKeyError> {
-        Ok(Self(KeyPair::from_pem(key_pem)?))
+        Ok(Self(KeyPair::from_pem(key_pem).map_err(|_| rcgen::Error::CouldNotParseKeyPair)?))
     }
 
     /// Returns a certificate signing request (PKCS #10) in DER.

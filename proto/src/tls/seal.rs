@@ -99,7 +99,8 @@ pub fn key_text(key: &SecretKey) -> String {
 
 /// Parses the text form of an unlock key; `None` if it is invalid.
 pub fn key_of_text(text: &str) -> Option<SecretKey> {
-    let digits = text.trim().strip_prefix(PREFIX).filter(|digits| digits.len() == DIGITS)?;
+    let digits =
+        super::pasted::trim(text).strip_prefix(PREFIX).filter(|digits| digits.len() == DIGITS)?;
     base36::decode(digits).ok().map(SecretKey)
 }
 
@@ -186,7 +187,7 @@ mod tests {
         #[test]
         fn unlock_key_is_printed_and_parsed(key: [u8; 32]) {
             let text = key_text(&SecretKey(key));
-            prop_assert_eq!(key_of_text(&format!("{text}\n")), Some(SecretKey(key)));
+            prop_assert_eq!(key_of_text(&format!("\u{feff} {text}\r\n")), Some(SecretKey(key)));
             prop_assert_eq!(key_of_text(&text[1..]), None);
             prop_assert_eq!(key_of_text(&text[..text.len() - 1]), None);
         }

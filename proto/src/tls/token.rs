@@ -2,8 +2,9 @@
 //! 36.
 //!
 //! The first part lets the joining node verify the server before it has a certificate; the second
-//! one authenticates the joining node to the server. Parsing is strict, and each kind of error has
-//! its own message. No message contains a part of the token, because half of it is secret.
+//! one authenticates the joining node to the server. Only white space around a token is ignored,
+//! and each kind of error has its own message.
+//! No message contains a part of the token, because half of it is secret.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
 use super::base36::{self, DecodeError};
-use super::pem;
+use super::{pasted, pem};
 
 /// Prefix of every join token.
 const PREFIX: &str = "WFTKN";
@@ -79,6 +80,9 @@ pub enum TokenFormatError {
     /// The text does not start with the prefix.
     #[error("not a join token: it must start with `{PREFIX}-`")]
     Prefix,
+    /// A terminal or a mail program has wrapped the token, or other words follow it.
+    #[error("the join token contains a space or a line break")]
+    WhiteSpace,
     /// This release does not support the version of the token.
     #[error("unsupported version of the join token: this release supports version {VERSION}")]
     Version,
@@ -115,6 +119,10 @@ impl FromStr for JoinToken {
     type Err = TokenFormatError;
 
     fn from_str(text: &str) -> Result<Self, TokenFormatError> {
+        let text = pasted::trim(text);
+        if text.starts_with(PREFIX) && text.contains(char::is_whitespace) {
+            return Err(TokenFormatError::WhiteSpace);
+        }
         let parts: Vec<&str> = text.split('-').take(PARTS + 1).collect();
         if parts[0] != PREFIX {
             return Err(TokenFormatError::Prefix);
@@ -202,7 +210,7 @@ mod tests {
             (String::new(), E::Prefix),
             (format!("SWMTKN-1-{DIGEST}-{SECRET}"), E::Prefix),
             (format!("wftkn-1-{DIGEST}-{SECRET}"), E::Prefix),
-            (format!(" WFTKN-1-{DIGEST}-{SECRET}"), E::Prefix),
+            (format!("WFTKN-1-{DIGEST}- {SECRET}"), E::WhiteSpace),
             (format!("WFTKN-2-{DIGEST}-{SECRET}"), E::Version),
             (format!("WFTKN-01-{DIGEST}-{SECRET}"), E::Version),
             ("WFTKN".to_owned(), E::Parts { found: 1 }),
@@ -212,7 +220,7 @@ mod tests {
             (format!("WFTKN-1-{}-{SECRET}", &DIGEST[1..]), length(Digest, 50, 49)),
             (format!("WFTKN-1-0{DIGEST}-{SECRET}"), length(Digest, 50, 51)),
             (format!("WFTKN-1-{DIGEST}-{}", &SECRET[..24]), length(Secret, 25, 24)),
-            (format!("WFTKN-1-{DIGEST}-{SECRET}\n"), length(Secret, 25, 26)),
+            (format!("WFTKN-1-{DIGEST}-{SECRET}0"), length(Secret, 25, 26)),
             (
                 format!("WFTKN-1-{}-{SECRET}", DIGEST.to_uppercase()),
                 E::Alphabet { part: Digest, position: 2 },
@@ -237,6 +245,15 @@ mod tests {
     fn debug_hides_the_secret() {
         let token: JoinToken = format!("WFTKN-1-{DIGEST}-{SECRET}").parse().unwrap();
         assert!(!format!("{token:?}").contains(SECRET));
+    }
+
+    #[test]
+    fn white_space_around_a_token_is_ignored() {
+        let text = format!("WFTKN-1-{DIGEST}-{SECRET}");
+        for (before, after) in [(" ", " "), ("", "\r\n"), ("\u{feff}", "\u{a0}\u{200b}")] {
+            let token: JoinToken = format!("{before}{text}{after}").parse().unwrap();
+            assert_eq!(token.to_string(), text);
+        }
     }
 
     proptest! {

@@ -7,7 +7,7 @@ use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use weft_proto::{
     convert,
     session::{FromWorker, ToWorker},
-    tls::{HostPort, LiveIdentity, session_channel},
+    tls::{HostPort, LiveIdentity, connect_error, session_channel},
     v1::dispatcher_service_client::DispatcherServiceClient,
 };
 
@@ -55,7 +55,8 @@ impl Dial for GrpcDial {
 }
 
 fn ended(manager: SocketAddr, status: &tonic::Status) -> Ended {
-    let why = format!("manager {manager}: {}", status.message());
+    let cause = connect_error(status).map(|error| weft_model::error::chain(error));
+    let why = format!("manager {manager}: {}", cause.as_deref().unwrap_or(status.message()));
     let (removed, copy) =
         (convert::status::is_not_member(status), convert::status::is_copy(status));
     Ended { why, removed, copy }
