@@ -49,6 +49,7 @@ fn devices_can_be_covered_and_moved_and_one_process_is_enough() {
         ("-v /dev/urandom:/dev/random", "stat -c %t,%T /dev/random", "1,9"),
         ("--device /dev/null:/dev/own/x -v DIR:/dev/own", "ls /dev/own | wc -l", "0"),
         ("--device /dev/zero:/elsewhere", "stat -c %t,%T /elsewhere", "1,5"),
+        ("--cap-add NET_ADMIN", "mknod /dev/tun c 10 200 && : </dev/tun && echo open", "open"),
         ("--pids-limit 1", limit, "1"),
         ("--privileged -t", "stat -c %F /dev/console", "character special file"),
     ] {

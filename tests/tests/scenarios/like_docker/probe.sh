@@ -23,7 +23,7 @@ show() {
   show process /proc/self/oom_score_adj /proc/self/personality
   awk 'NR > 1 { name = substr($0, 5, 21); sub(/ +$/, "", name); $0 = substr($0, 27); print "ulimit " name "=" $1 ":" $2 }' /proc/$$/limits
   for fd in 0 1 2; do echo "descriptor $fd=$(stat -Lc '%F %a %u:%g' /proc/$$/fd/$fd)"; done
-  ls -l /proc/$$/fd | awk '$9 > 3 && $9 < 10 { print "descriptor " $9 "=" $11 }'
+  for fd in 4 5 6 7 8 9; do echo "descriptor $fd=$(readlink /proc/$$/fd/$fd)"; done
 
   find / /etc /dev /dev/pts /dev/net /run /work /new /sys/fs/cgroup -maxdepth 1 -print0 2>/dev/null | xargs -0 stat -c '%n %A %u:%g %t,%T %N' |
     tr -d "'" | awk '{ print "file " $1 "=" $2, $3, $4, $7 }'
