@@ -11,6 +11,7 @@ pub mod sim;
 pub use lab::{
     Lab, TIMEOUT,
     cgroup::Cgroups,
+    cloud::Site,
     command::{Output, weft_binary},
     container::Container,
     docker::Docker,

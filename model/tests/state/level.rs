@@ -133,3 +133,23 @@ fn secret_does_not_hide_a_newer_feature_in_the_same_proposal() {
     ];
     assert!(with("0.2.0").raise_for(&Proposal { commands, ..Proposal::default() }).is_err());
 }
+
+#[test]
+fn public_address_needs_all_nodes_although_descriptions_do_not() {
+    let plain = description(1, VERSION);
+    let private = Some(description(9, VERSION).announced());
+    let describe = |description| Proposal {
+        request: None,
+        now: Time(2),
+        commands: vec![Command::DescribeNode {
+            id: node_id(1),
+            description,
+            raft_incarnation: None,
+        }],
+    };
+    let public = describe(NodeDescription { private, ..plain.clone() });
+    assert!(matches!(with("0.2.0").raise_for(&describe(plain)), Ok(None)));
+    let refused = with("0.2.0").raise_for(&public).unwrap_err().to_string();
+    assert!(refused.contains("a public address needs Weft"), "{refused}");
+    assert!(matches!(with(VERSION).raise_for(&public), Ok(Some(Command::RaiseLevel { level: 2 }))));
+}

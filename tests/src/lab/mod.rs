@@ -2,6 +2,7 @@
 
 mod alone;
 pub mod cgroup;
+pub mod cloud;
 pub mod command;
 pub mod container;
 pub mod docker;
