@@ -7,7 +7,7 @@ use std::{
 };
 
 use weft_manager::Manager;
-use weft_model::{ServiceId, State, Task, TaskId, object::NodeState, spec::UpdateOrder};
+use weft_model::{Network, ServiceId, State, Task, TaskId, object::NodeState, spec::UpdateOrder};
 
 use super::trace::Trace;
 
@@ -90,13 +90,14 @@ impl Audit {
             None => {
                 let created_too_early = seen.created_too_early(&state);
                 let before = seen.states.range(..revision).next_back();
-                let missed_changes =
-                    before.map(|(_, before)| missed_changes(before, &state)).unwrap_or_default();
+                let changes = before.map_or_else(Vec::new, |(_, before)| {
+                    [missed_changes(before, &state), unrested_vips(before, &state)].concat()
+                });
                 seen.states.insert(revision, Arc::clone(&state));
                 drop(seen);
                 self.trace.note(manager_name, format!("revision {revision}"));
                 let unsound = state.check().into_iter().map(|violation| violation.0);
-                for what in unsound.chain(created_too_early).chain(missed_changes) {
+                for what in unsound.chain(created_too_early).chain(changes) {
                     self.trace.violated(manager_name, format!("revision {revision}: {what}"));
                 }
             }
@@ -123,6 +124,21 @@ fn missed_changes(before: &State, state: &State) -> Vec<String> {
         .filter(|node| before.assignments(node.id).items != state.assignments(node.id).items)
         .map(|node| format!("missed change for node {}", node.description.hostname))
         .collect()
+}
+
+/// Returns the virtual addresses of services that were just removed, if they are free at once.
+/// Clients that have cached the name would reach the next holder.
+fn unrested_vips(before: &State, state: &State) -> Vec<String> {
+    let recent = state.now().since(before.now()) < WRITE_TIME_MAX;
+    let removed = before.services().filter(|it| recent && state.service(it.id).is_none());
+    let vips = removed.flat_map(|service| &service.vips);
+    let vips = vips.flat_map(|(network, all)| all.iter().map(move |vip| (*network, vip)));
+    let unrested = vips.filter(|(id, vip)| {
+        let rests =
+            |network: &Arc<Network>| network.subnets.iter().any(|it| it.resting.contains_key(*vip));
+        !state.network(*id).is_none_or(rests) && !state.is_taken(*id, vip)
+    });
+    unrested.map(|(_, vip)| format!("{vip} is free without a rest")).collect()
 }
 
 impl Seen {
