@@ -88,9 +88,10 @@ fn refuse_used(state: &State, cidr: IpNet) -> Result<(), Rejected> {
 /// Returns the addresses of the nodes, with their names. An address with the prefix /32 is in none
 /// of its node's routes.
 fn addresses_of_nodes(state: &State) -> impl Iterator<Item = (IpNet, &str)> {
-    state.nodes().map(|node| &node.description).flat_map(|node| {
-        [node.address.ip(), node.data_path].map(|ip| (ip.into(), node.hostname.as_str()))
-    })
+    state
+        .nodes()
+        .map(|node| &node.description)
+        .flat_map(|node| node.ips().map(|ip| (ip.into(), node.hostname.as_str())))
 }
 
 /// Returns the ranges in which the nodes probably have neighbours behind a router. The members of a
