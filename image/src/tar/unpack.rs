@@ -215,7 +215,7 @@ impl<R: Read, W: Write> Unpacker<'_, R, W> {
                 let hidden = self.whiteouts.remove(&parent.fd, &parent.real, name);
                 if hidden.map_err(Error::unpack(path))? {
                     mkdirat(&parent.fd, name, mode).map_err(failed)?;
-                    self.implied.insert(real.clone());
+                    // Not implied: the owner and mode of lower layers are removed too.
                     set_opaque(parent, name).map_err(Error::unpack(path))?;
                 }
             }
@@ -256,6 +256,7 @@ impl<R: Read, W: Write> Unpacker<'_, R, W> {
         }
         match self.whiteouts.make(&dir.fd, &dir.real, name) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                self.implied.remove(&join(&dir.real, name));
                 let opaque = set_opaque(dir, name);
                 let is_directory = |error: &io::Error| {
                     !matches!(error.raw_os_error(), Some(nix::libc::ENOTDIR | nix::libc::ELOOP))

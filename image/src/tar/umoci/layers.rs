@@ -78,10 +78,12 @@ impl Image {
     fn add(&mut self, flag: u8, path: &Path, random: &mut Random) -> Option<Item> {
         let mut item = Item::new(flag, path);
         item.owner = random.pick(&[(0, 0), (33, 34), (0, 5), (3_000_000, 70_000)]);
-        item.mode = random.pick(&[0o644, 0o755, 0, 0o1777, 0o4711, 0o100_600]);
+        item.mode = random.pick(&[0o644, 0o755, 0, 0o1777, 0o4711]);
         item.mtime = random.pick(&[1, 1_700_000_000]);
         match flag {
             b'0' => {
+                // Old tools add the bits of the file type.
+                item.mode |= random.pick(&[0, 0o100_000]);
                 let size = random.pick(&[0, 1, BLOCK - 1, BLOCK, 3 * BLOCK + 1]);
                 item.data = (0..size).map(|_| random.below(256) as u8).collect();
             }
