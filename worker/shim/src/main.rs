@@ -9,6 +9,7 @@
 //! describes the socket's protocol, `status.rs` the file `STATE-DIR/status`, and `log.rs` the
 //! format of `STATE-DIR/log`.
 
+mod asked;
 mod attach;
 mod child;
 mod epoll;

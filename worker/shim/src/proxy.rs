@@ -101,8 +101,10 @@ impl Proxy {
                 Socket::Tcp(socket.into())
             }
             "udp" => {
+                let socket = UdpSocket::from(socket);
+                crate::asked::report_address(&socket)?;
                 self.moving.change(raw, token, 0, READ)?;
-                Socket::Udp(socket.into())
+                Socket::Udp(socket)
             }
             _ => Socket::Kept(socket),
         };

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
 use std::time::{Duration, Instant};
 
+use crate::asked::{self, Ends};
 use crate::epoll::{Epoll, READ};
 
 /// Maximum number of senders for all ports together; a new one replaces the one that was idle
@@ -23,7 +24,7 @@ const MAX_DATAGRAM: usize = 64 << 10;
 /// A sender to a port.
 struct Flow {
     port: u64,
-    sender: SocketAddr,
+    ends: Ends,
     /// Connected to the target in the container.
     socket: UdpSocket,
     last: Instant,
@@ -33,7 +34,7 @@ struct Flow {
 #[derive(Default)]
 pub struct Flows {
     all: BTreeMap<u64, Flow>,
-    tokens: BTreeMap<(u64, SocketAddr), u64>,
+    tokens: BTreeMap<(u64, Ends), u64>,
     swept: Option<Instant>,
 }
 
@@ -62,7 +63,7 @@ impl Flows {
         self.all.retain(|_, flow| {
             let gone = gone(flow);
             if gone {
-                tokens.remove(&(flow.port, flow.sender));
+                tokens.remove(&(flow.port, flow.ends));
             }
             !gone
         });
@@ -80,10 +81,10 @@ impl Flows {
         let mut buffer = vec![0u8; MAX_DATAGRAM];
         for _ in 0..DATAGRAMS {
             // The error belongs to an earlier response that was rejected.
-            let Ok((n, sender)) = host.recv_from(&mut buffer) else { return };
-            let token = match self.tokens.get(&(port, sender)) {
+            let Ok((n, ends)) = asked::receive(host, &mut buffer) else { return };
+            let token = match self.tokens.get(&(port, ends)) {
                 Some(token) => *token,
-                None => match self.open(epoll, port, sender, target, next()) {
+                None => match self.open(epoll, port, ends, target, next()) {
                     Ok(token) => token,
                     Err(_) => continue,
                 },
@@ -100,7 +101,7 @@ impl Flows {
         &mut self,
         epoll: &Epoll,
         port: u64,
-        sender: SocketAddr,
+        ends: Ends,
         target: SocketAddr,
         token: u64,
     ) -> io::Result<u64> {
@@ -117,8 +118,8 @@ impl Flows {
         socket.connect(target)?;
         socket.set_nonblocking(true)?;
         epoll.change(socket.as_raw_fd(), token, 0, READ)?;
-        self.all.insert(token, Flow { port, sender, socket, last: Instant::now() });
-        self.tokens.insert((port, sender), token);
+        self.all.insert(token, Flow { port, ends, socket, last: Instant::now() });
+        self.tokens.insert((port, ends), token);
         Ok(token)
     }
 
@@ -135,7 +136,7 @@ impl Flows {
             // The kernel reports once that the target does not listen.
             let Ok(n) = flow.socket.recv(&mut buffer) else { return };
             flow.last = Instant::now();
-            let _ = host.send_to(&buffer[..n], flow.sender);
+            let _ = asked::answer(host, &buffer[..n], flow.ends);
         }
     }
 }
