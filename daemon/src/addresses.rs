@@ -69,7 +69,7 @@ fn source(by_user: bool, address: IpAddr) -> AddressSource {
 ///
 /// # Errors
 /// If the address is invalid, or the daemon is restricted to another one.
-fn listen(text: &str, configured: SocketAddr) -> Result<Option<SocketAddr>, Status> {
+pub fn listen(text: &str, configured: SocketAddr) -> Result<Option<SocketAddr>, Status> {
     if text.is_empty() {
         return Ok(None);
     }

@@ -33,7 +33,7 @@ use weft_worker::{
 };
 
 use super::{
-    autolock, lifecycle,
+    autolock, firewall, lifecycle,
     node::{self, Node},
     recovery,
     refusal::{failed, not_a_member},
@@ -111,7 +111,10 @@ impl ClusterService for ClusterApi {
             if request.force_new_cluster {
                 recovery::force_new_cluster(&node).await
             } else {
-                lifecycle::init(&node, request).await
+                let init = lifecycle::init(&node, request.clone());
+                let (made, warnings) =
+                    firewall::entering(&node, &request.listen_addr, init).await?;
+                Ok(InitResponse { warnings, ..made })
             }
         });
         self.retries.once(&asked.request_id, &asked, made).await.map(Response::new)
@@ -120,7 +123,13 @@ impl ClusterService for ClusterApi {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
         let node = self.node()?;
         let (asked, request) = (request.get_ref().clone(), request.into_inner());
-        let joined = run_to_completion(async move { lifecycle::join(&node, request).await });
+        let joined = run_to_completion(async move {
+            let join = lifecycle::join(&node, request.clone());
+            let (mut joined, warnings) =
+                firewall::entering(&node, &request.listen_addr, join).await?;
+            joined.warnings.extend(warnings);
+            Ok(joined)
+        });
         self.retries.once(&asked.request_id, &asked, joined).await.map(Response::new)
     }
 

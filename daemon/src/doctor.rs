@@ -26,9 +26,10 @@ use weft_worker::{
     doctor::{
         Facts,
         facts::{Called, Member, Names, Policy, Port, Quorum},
-        fragments,
+        firewall, fragments,
         gather::{self, Query},
         ports::{self, Plan},
+        resolvers,
     },
     local::Pending,
 };
@@ -55,7 +56,13 @@ pub fn facts(node: Weak<Node>) -> BoxFuture<'static, Result<Facts, Status>> {
         let mut daemon = gather::daemon(node.worker());
         daemon.pending.extend(node.waiting().list());
         daemon.pending.extend(absent(&node));
+        let (worker, dns) = (node.worker(), &node.settings().network.dns);
+        (daemon.firewall, daemon.resolvers) =
+            tokio::join!(firewall::gather(worker), resolvers::ask(dns));
         if let Some(joined) = node.joined() {
+            if node.manager().is_some_and(|manager| manager.view().nodes().count() == 1) {
+                daemon.firewall.untried = super::firewall::needed(&node).ports;
+            }
             let (member, services) = tokio::join!(member(&node, &joined), services::ailing(&node));
             (daemon.member, daemon.services) = (Some(member?), services);
         }
@@ -109,7 +116,11 @@ async fn member(node: &Arc<Node>, joined: &Joined) -> Result<Member, Status> {
     let has = |ip: &IpAddr| ip.is_loopback() || present.iter().any(|(_, address)| address == ip);
     member.gone = local.into_iter().filter(|ip| !has(ip)).collect();
     let size = fragments::largest_packet(node.worker());
-    let ports = probe_ports(node, joined, ports::plan(node.worker(), &addresses, size));
+    let plan = ports::plan(node.worker(), &addresses, size);
+    // Without a session, no manager can pass the request on.
+    let asked = plan.as_ref().filter(|_| member.session.manager.is_some());
+    member.asked = asked.map(Plan::nodes).unwrap_or_default();
+    let ports = probe_ports(node, joined, plan);
     let paths = move || gather::paths(addresses, &names, &down, size);
     let (paths, ports) = tokio::join!(tokio::task::spawn_blocking(paths), ports);
     member.paths = paths.map_err(|error| Status::internal(error.to_string()))?;

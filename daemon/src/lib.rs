@@ -19,6 +19,7 @@ mod datakeys;
 mod docker_api;
 mod doctor;
 mod events;
+mod firewall;
 mod health;
 mod hint;
 mod lifecycle;
@@ -117,6 +118,7 @@ pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
     let _reload =
         AbortOnDropHandle::new(tokio::spawn(reload::run(hangup, args, Arc::clone(&node))));
     let _events = AbortOnDropHandle::new(tokio::spawn(events::run(node.watch_managers())));
+    let _firewall = AbortOnDropHandle::new(tokio::spawn(firewall::run(Arc::clone(&node))));
     let unix = serve::unix(&node)?;
     tokio::spawn(remount_sockets(node.worker().runtime(), docker.paths()));
     let docker = docker.serve();

@@ -201,7 +201,7 @@ impl Node {
             certificate_root: root(Identity::certificate_root),
             trusted_root: root(Identity::trusted_root),
             unavailable_ports: self.worker.unavailable_ports(),
-            input_firewall: String::new(),
+            input_firewall: self.passed_firewall().unwrap_or_default().to_owned(),
             stopped: false,
         })
     }
@@ -210,6 +210,13 @@ impl Node {
         let available = self.worker.plugins().available().borrow().clone();
         let plugins = available.into_iter();
         plugins.map(|(kind, name)| NodePlugin { kind: kind.word().to_owned(), name }).collect()
+    }
+
+    /// Returns the firewall whose input rules the ports of services pass on this node.
+    fn passed_firewall(&self) -> Option<&'static str> {
+        let defaults = self.settings.defaults();
+        let is_public = !defaults.ip.is_some_and(|ip| ip.is_loopback());
+        weft_worker::firewall::published::passed_firewall(&defaults).filter(|_| is_public)
     }
 
     /// Updates the node's description, and notifies the managers if it has changed.

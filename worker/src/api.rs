@@ -74,6 +74,8 @@ pub struct Sources {
     pub health: Arc<HealthRegistry>,
     /// Encrypted links; `None` in simulations.
     pub links: Option<Links>,
+    /// Other firewalls of the host; `None` in simulations.
+    pub firewalls: Option<Arc<crate::firewall::Firewalls>>,
 }
 
 impl From<&Worker> for Sources {
@@ -87,6 +89,7 @@ impl From<&Worker> for Sources {
             images: worker.images(),
             health: worker.health(),
             links: worker.links(),
+            firewalls: worker.firewalls().cloned(),
         }
     }
 }

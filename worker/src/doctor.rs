@@ -5,18 +5,22 @@
 //! [`platform`] and [`ping`] collect the facts of a host without a daemon; [`ports`] and [`probe`]
 //! test the data path together with other nodes.
 //!
-//! A finding without a fault states in one line what was checked.
+//! A finding without a fault states in one line what was checked. One about traffic rests on a
+//! packet; where none could be sent, there is no such finding.
 
 mod closed;
 pub mod facts;
+pub mod firewall;
 pub mod fragments;
 pub mod gather;
 mod host;
 mod member;
+mod offload;
 pub mod ping;
 pub mod platform;
 pub mod ports;
 pub mod probe;
+pub mod resolvers;
 
 use std::{cmp::Reverse, path::Path};
 
@@ -77,10 +81,12 @@ impl Finding {
 /// Interprets the facts. The worst findings come first.
 pub fn examine(facts: &Facts) -> Vec<Finding> {
     let mut findings = host::examine(facts);
+    findings.extend(firewall::examine(facts));
     match &facts.daemon {
         Some(daemon) => {
             findings.extend(daemon.pending.iter().map(setting));
             findings.extend(daemon.lost.iter().map(|files| lost(files)));
+            findings.extend(resolvers::examine(&daemon.resolvers));
             findings.extend(member::examine(daemon));
         }
         None => findings.push(Finding::problem(

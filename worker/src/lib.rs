@@ -8,6 +8,7 @@
 //! [`attach`] connects external namespaces, [`tunnel`] has the node's keys for encrypted links,
 //! [`report`] collects results for the managers, [`resolv_conf`] follows the host's DNS servers,
 //! [`stand_in`] answers for a stopped daemon, and [`reset`] removes everything from the host.
+//! [`firewall`] keeps other firewalls open for containers and the cluster.
 //! [`metrics`] and [`doctor`] report the status, and [`worker`] connects the parts.
 //!
 //! **Architecture invariant:** the worker never uses Raft and does not depend on the manager. They
@@ -25,6 +26,7 @@ mod durations;
 pub mod events;
 pub mod facts;
 pub mod failpoint;
+pub mod firewall;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod health;

@@ -3,11 +3,14 @@
 use std::{path::Path, time::Duration};
 
 use futures::future::join_all;
-use weft_overlay::{Reconciler, ReconcilerError, Report, kernel::forwarding};
+use weft_overlay::{
+    Reconciler, ReconcilerError, Report, kernel::firewall::own_devices, kernel::forwarding,
+};
 
 use crate::{
     attach::Routers,
     container::{self, Embedded, EmbeddedConfig, Error, Found, Holders, Runtime as _},
+    firewall,
     stand_in::{self, Ending},
     tunnel::{Process, process::Program},
 };
@@ -54,6 +57,8 @@ pub async fn reset(
     holders.end_all().await;
     failures.extend(Routers::new(run_dir, holders).remove_all());
     Process::new(Program::default(), run_dir).stop().await;
+    let devices = own_devices().unwrap_or_default();
+    failures.extend(firewall::remove(devices, containers == Containers::Remove).await);
     failures.extend(refused(&Reconciler::new(run_dir)?.clear().await?));
     failures.extend(forwarding::undo(run_dir).err().map(|error| error.to_string()));
     Ok(failures)

@@ -23,6 +23,7 @@ use crate::{
     container::{self, Embedded, EmbeddedConfig, Holders, Runtime},
     context::Context,
     desired::AssignmentIndex,
+    firewall::Firewalls,
     health::HealthRegistry,
     images::{self, Images},
     local::{self, Defaults, Local},
@@ -93,6 +94,7 @@ pub struct Worker {
     local: Option<Arc<Local>>,
     keys: Arc<KeyStore>,
     links: Option<Links>,
+    firewalls: Option<Arc<Firewalls>>,
     lost: Vec<PathBuf>,
     running: tokio::sync::Mutex<JoinSet<()>>,
     session: tokio::sync::Mutex<JoinSet<()>>,
@@ -116,6 +118,7 @@ impl Worker {
         let own = local::Opened::open(&config.state_dir, config.defaults.clone())?;
         let choice = choose(config.wireguard, config.run_dir.clone()).await?;
         let kernel = LiveKernel::open(&config.run_dir, port_holders)?;
+        let firewalls = kernel.firewalls();
         let run_key = RunKey::open(&config.run_dir, config.encrypt).map_err(StartError::RunKey)?;
         let wireguard = Wireguard { choice, kernel: Some(kernel.reconciler()), run_key };
         Volumes::new(&config.state_dir).remove_leftovers();
@@ -125,6 +128,7 @@ impl Worker {
         let mut worker =
             Self::start_with(state_dir, runtime, kernel, backend, Some(own), wireguard, stores)
                 .await?;
+        worker.firewalls = Some(firewalls);
         let housekeeping = images::Housekeeping {
             context: Arc::clone(&worker.context),
             local: worker.local(),
@@ -254,10 +258,16 @@ impl Worker {
             local,
             keys,
             links,
+            firewalls: None,
             lost,
             running: running.into(),
             session: JoinSet::new().into(),
         })
+    }
+
+    /// Returns the host's other firewalls; `None` in simulations.
+    pub fn firewalls(&self) -> Option<&Arc<Firewalls>> {
+        self.firewalls.as_ref()
     }
 
     /// Returns the images of this node.

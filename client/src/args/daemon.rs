@@ -157,6 +157,9 @@ pub struct NetworkDefaults {
     /// Apply the host's own firewall rules to published ports
     #[arg(long)]
     pub publish_respects_host_firewall: Option<bool>,
+    /// Open the ports of the cluster in firewalld while the node is a member [default: true]
+    #[arg(long)]
+    pub open_cluster_ports: Option<bool>,
     /// Forward TCP of busy containers on overlays with eBPF instead of the bridge [default: true]
     #[arg(long)]
     pub fast_path: Option<bool>,

@@ -57,6 +57,7 @@ pub struct File {
     #[serde(default)]
     pub default_address_pool: Vec<String>,
     pub publish_respects_host_firewall: Option<bool>,
+    pub open_cluster_ports: Option<bool>,
     pub fast_path: Option<bool>,
     pub preload_vips: Option<bool>,
     pub wireguard: Option<String>,

@@ -220,7 +220,9 @@ fn shown(state: &State, text: &str) -> Result<v1::Service, Status> {
 /// Like [`shown`], for the answer to a change.
 fn changed(state: &State, text: &str) -> Result<v1::Service, Status> {
     let service = resolve::service(state, text)?;
-    Ok(v1::Service { notices: notices::of_service(state, &service), ..to_wire(state, &service) })
+    let mut notices = notices::of_service(state, &service);
+    notices.extend(weft_proto::convert::port::passed_firewalls(state, &service.spec.ports));
+    Ok(v1::Service { notices, ..to_wire(state, &service) })
 }
 
 /// Parses and validates a spec, with its networks looked up by name.

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
+use super::firewall::{self, Chain, Hook};
 use super::netns::in_new_namespace;
-use super::nft::{family, foreign, inbound, ruleset, skeleton};
+use super::nft::{family, ruleset, skeleton};
 use super::route::link;
 use super::socket::Socket;
 use super::{KernelError, wireguard};
@@ -45,17 +46,10 @@ pub struct Checkup {
     pub tables: BTreeMap<Table, Option<Integrity>>,
     /// Our bridges.
     pub bridges: Vec<String>,
-    /// Forward chains of other firewalls that drop by default and make no exception for us, as
-    /// family, table and chain.
-    pub dropping: Vec<String>,
-}
-
-/// Returns the input filters of other firewalls on this host, as `family table chain`.
-///
-/// # Errors
-/// Fails without permission to open netlink sockets.
-pub fn input_filters() -> Result<Vec<String>, KernelError> {
-    inbound::chains(&mut Socket::open(libc::NETLINK_NETFILTER)?)
+    /// Chains of other firewalls on the forward hook.
+    pub forward: Vec<Chain>,
+    /// Chains of other firewalls on the input hook.
+    pub input: Vec<Chain>,
 }
 
 /// Returns the number of packets that policies have dropped on this host.
@@ -100,7 +94,8 @@ pub fn checkup() -> Result<Checkup, KernelError> {
                 });
                 found.tables.insert(table, state);
             }
-            found.dropping = foreign::dropping(&mut netfilter)?;
+            found.forward = firewall::chains(Hook::Forward)?;
+            found.input = firewall::chains(Hook::Input)?;
         }
         Err(error) => {
             found.missing.insert(Feature::Nftables, error);
@@ -160,9 +155,10 @@ mod tests {
                 "add table inet other; add chain inet other f { type filter hook forward priority 0; \
                  policy drop; }",
             );
-            assert_eq!(checkup()?.dropping, ["inet other f"]);
-            nft("insert rule inet other f meta mark & 0x1000 == 0x1000 accept");
-            assert_eq!(checkup()?.dropping, [""; 0]);
+            assert!(checkup()?.forward[0].refuses);
+            let mark = crate::names::PASSED_MARK;
+            nft(&format!("insert rule inet other f meta mark & {mark} == {mark} accept"));
+            assert!(!checkup()?.forward[0].refuses);
             Ok(())
         });
         assert_eq!(looked, Ok(()));

@@ -87,8 +87,7 @@ pub fn ask(question: Question, answers: &[Vec<u8>]) -> Result<usize, KernelError
             return Ok(usize::from(ruleset::dump(socket, family)?.is_some()));
         }
         Question::Chains => {
-            let seen = foreign::look(socket)?;
-            return Ok(seen.tables.iter().filter(|tables| tables.has_chain()).count());
+            return Ok(foreign::bases(socket, super::firewall::Hook::Forward)?.len());
         }
         Question::Conntrack => {
             let own = Ipv4Addr::new(192, 0, 2, 1).into();

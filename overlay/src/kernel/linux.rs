@@ -7,11 +7,13 @@ use std::sync::Arc;
 use weft_wire::Config;
 
 use super::engine::WireEngine;
+use super::firewall::{Hook, Syntax};
 use super::forwarding;
 use super::indexes::Indexes;
 use super::netns::NetnsHandle;
+use super::nft::foreign::{self, Foreign};
 use super::nft::ruleset::Skeletons;
-use super::nft::{foreign, skeleton};
+use super::nft::skeleton;
 use super::ovs::Switches;
 use super::queue::Queue;
 use super::socket::Socket;
@@ -202,20 +204,20 @@ impl LinuxKernel {
         objects: &mut Objects,
         facts: &mut Facts,
     ) -> Result<(), KernelError> {
-        let socket = &mut self.host.netfilter;
-        let foreign = foreign::look(socket)?;
-        facts.foreign_forward = foreign.forward || sysctl::legacy_iptables();
-        facts.foreign_drop = foreign.drop;
+        let all = foreign::read(&mut self.host.netfilter, Hook::Forward)?;
+        facts.foreign_forward = !all.is_empty() || sysctl::legacy_iptables();
+        // firewalld is told about our bridges instead.
+        facts.foreign_drop = all
+            .iter()
+            .map(Foreign::chain)
+            .any(|chain| chain.refuses && !chain.is_kept_open && chain.syntax != Syntax::Firewalld);
         let accepts = [&mut facts.iptables_accept4, &mut facts.iptables_accept6];
-        let families = [Family::V4, Family::V6].into_iter().zip(accepts);
-        for (tables, (family, accept)) in foreign.tables.into_iter().zip(families) {
-            let (ours, others): (Vec<_>, Vec<_>) =
-                foreign::find(socket, family, tables)?.into_iter().partition(|rule| rule.ours);
-            // An equivalent rule of the administrator makes ours unnecessary.
-            *accept = tables.has_chain() && others.is_empty();
-            let intact = ours.iter().all(|rule| rule.as_written);
-            let integrity = if intact { Integrity::Intact } else { Integrity::Damaged };
-            if !ours.is_empty() {
+        for (family, accept) in [Family::V4, Family::V6].into_iter().zip(accepts) {
+            let chains = || all.iter().filter(move |chain| chain.family() == family);
+            *accept = chains().any(Foreign::needs_exception);
+            if chains().any(Foreign::has_exception) {
+                let intact = chains().all(Foreign::is_intact);
+                let integrity = if intact { Integrity::Intact } else { Integrity::Damaged };
                 put(objects, Object::ForwardAccept(family, integrity));
             }
         }

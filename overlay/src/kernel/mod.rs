@@ -15,6 +15,7 @@ pub mod checkup;
 pub(crate) mod conntrack;
 pub mod engine;
 pub mod fast_path;
+pub mod firewall;
 pub mod forwarding;
 #[doc(hidden)]
 pub mod fuzzing;
@@ -133,8 +134,8 @@ pub struct Facts {
     pub bridge_filter_disabled: bool,
     /// Priority of the first IPv4 routing rule of another program.
     pub first_foreign_rule: Option<u32>,
-    /// Whether iptables has a chain for a rule that accepts our forwarded packets, and may need
-    /// one, for IPv4.
+    /// Whether another firewall needs a rule that accepts our forwarded packets, for IPv4 or for
+    /// both families.
     pub iptables_accept4: bool,
     /// The same for IPv6.
     pub iptables_accept6: bool,
@@ -203,6 +204,9 @@ pub enum KernelError {
     /// Our own nftables rules are broken.
     #[error("nftables: {message}")]
     Nft { message: String },
+    /// A program of legacy iptables failed.
+    #[error("{message}")]
+    Iptables { message: String },
     /// Open vSwitch did not answer, or rejected the request.
     #[error("{message}")]
     Switch { message: String },

@@ -289,11 +289,23 @@ fn accept_rule_survives_saving_and_restoring() {
 fn dropping_firewall_without_exception_is_reported() {
     let mut lab = Lab::new(1, false);
     lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1")], false);
+    // Packets have no mark yet at this priority.
     lab.nodes[0].space.sh("nft add table inet fw; \
-         nft add chain inet fw f '{ type filter hook forward priority 0; policy drop; }'");
+         nft add chain inet fw f '{ type filter hook forward priority -50; policy drop; }'");
     assert!(lab.nodes[0].settle().foreign_drop);
     lab.nodes[0].space.sh("nft delete table inet fw");
     assert!(!lab.nodes[0].settle().foreign_drop);
+}
+
+#[test]
+fn accept_rule_of_an_earlier_release_is_replaced() {
+    let mut lab = Lab::new(1, false);
+    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1")], false);
+    lab.nodes[0].space.sh("iptables -P FORWARD DROP; \
+         iptables -A FORWARD -m mark --mark 0x800/0x800 -m comment --comment weft -j ACCEPT");
+    lab.settle();
+    let rules = lab.nodes[0].space.sh("iptables -S FORWARD");
+    assert!(rules.matches("weft").count() == 1 && !rules.contains("0x800"), "{rules}");
 }
 
 /// Returns the number of packets that a rule in a sandbox has counted.

@@ -1,6 +1,9 @@
 //! Conversion of the published ports of services.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use weft_model::{
     Node, State, Task, TaskState,
@@ -69,6 +72,39 @@ pub fn conflicts<'a>(ports: &[ServicePort], nodes: impl Iterator<Item = &'a Node
         )
     };
     hosts.into_iter().take(NAMED_MAX).map(message).collect()
+}
+
+/// Ways to close a published port.
+pub const PASSES_FIREWALL_HINT: &str = "publish on 127.0.0.1, add a rule to the chain weft-user, \
+     or set publish-respects-host-firewall = true in weft.toml";
+
+/// Joins the first few names of ports or nodes.
+pub fn short_list(names: &BTreeSet<String>) -> String {
+    let named: Vec<&str> = names.iter().take(NAMED_MAX).map(String::as_str).collect();
+    named.join(", ") + if names.len() > NAMED_MAX { " and more" } else { "" }
+}
+
+/// Returns the warning that ports are open although a firewall refuses incoming connections.
+pub fn passes_firewall(ports: &BTreeSet<String>, hosts: &str, firewall: &str) -> String {
+    let (word, verb) = if ports.len() == 1 { ("port", "is") } else { ("ports", "are") };
+    format!(
+        "published {word} {} {verb} open on {hosts}, whatever the input rules of the firewall \
+         ({firewall}) say; to restrict access, {PASSES_FIREWALL_HINT}",
+        short_list(ports)
+    )
+}
+
+/// Returns that warning for each firewall of the nodes that the ports of a service pass.
+pub fn passed_firewalls(state: &State, ports: &[ServicePort]) -> Vec<String> {
+    let is_translated =
+        |it: &&ServicePort| !it.proxy_protocol && !it.address.is_some_and(|it| it.is_loopback());
+    let ports: BTreeSet<_> = ports.iter().filter(is_translated).map(ToString::to_string).collect();
+    let mut hosts: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+    let nodes = state.nodes().take_while(|_| !ports.is_empty()).map(|node| &node.description);
+    for node in nodes.filter(|node| !node.input_firewall.is_empty()) {
+        hosts.entry(&node.input_firewall).or_default().insert(node.hostname.clone());
+    }
+    hosts.iter().map(|(name, hosts)| passes_firewall(&ports, &short_list(hosts), name)).collect()
 }
 
 /// Parses a port from its message.

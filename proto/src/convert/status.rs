@@ -28,8 +28,13 @@ pub(super) const DETAIL_MAX: usize = 1_000;
 
 /// Returns a status with an optional hint.
 pub fn hinted(code: Code, message: impl Into<String>, hint: Option<&str>) -> Status {
-    let mut status = Status::new(code, shortened(&message.into(), MESSAGE_MAX));
-    if let Some(hint) = hint.filter(|hint| !hint.is_empty()) {
+    let status = Status::new(code, shortened(&message.into(), MESSAGE_MAX));
+    with_hint(status, hint.unwrap_or_default())
+}
+
+/// Sets the hint of a status, unless it is empty.
+pub fn with_hint(mut status: Status, hint: &str) -> Status {
+    if !hint.is_empty() {
         let hint = shortened(hint, DETAIL_MAX);
         status.metadata_mut().insert_bin(HINT, MetadataValue::from_bytes(hint.as_bytes()));
     }

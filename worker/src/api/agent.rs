@@ -190,7 +190,8 @@ impl AgentService for Agent {
         if let Ok(asker) = request.address.parse() {
             request.address = assignments.path_to(asker).to_string();
         }
-        let answer = move || ports::answer(own, mtu, &request);
+        let zones = self.sources.firewalls.as_ref().map(|it| it.status().zones).unwrap_or_default();
+        let answer = move || ports::answer(own, mtu, zones, &request);
         let answer = tokio::task::spawn_blocking(answer).await;
         let own_ports = answer.map_err(|error| Status::internal(error.to_string()))??;
         Ok(Response::new(ProbeResponse { own_ports }))

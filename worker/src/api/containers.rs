@@ -228,6 +228,7 @@ impl ContainerService for Containers {
         let (container_id, name) = (made.id.to_string(), made.name);
         let platform = made.platform.filter(|_| !platform_chosen);
         warnings.extend(platform.iter().filter_map(platform_warning));
+        warnings.extend(crate::firewall::published::warning(self.sources.local()?, made.id).await);
         Ok(Response::new(v1::CreateContainerResponse { container_id, name, warnings }))
     }
 

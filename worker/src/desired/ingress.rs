@@ -43,6 +43,18 @@ impl AssignmentIndex<'_> {
         }
     }
 
+    /// Moves the ports that name no address to the daemon's default for published ports.
+    pub(crate) fn use_default_address(&self, default: Option<IpAddr>, ingress: &mut Ingress) {
+        let Some(default) = default else { return };
+        let specs = self.endpoints.values().flat_map(|task| &task.ports);
+        for spec in specs.filter(|spec| spec.address.is_none()) {
+            if let Some(port) = ingress.ports.get_mut(&spec.key()) {
+                port.addresses.retain(|address| !address.is_unspecified());
+                port.addresses.insert(default);
+            }
+        }
+    }
+
     fn add_gateway(&self, overlay: &mut Overlay, node: NodeId, gateway: &GatewayItem) {
         let mut addresses = gateway.addresses.clone();
         let mac = mac_for(addresses.iter().copied());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     Finding,
-    facts::{Path, Port, PortOwner, PortUse},
+    facts::{Member, Path, Port, PortOwner, PortUse},
 };
 
 /// Packets that are lost.
@@ -24,6 +24,23 @@ pub(super) fn examine(ports: &[Port], paths: &[Path]) -> Vec<Finding> {
         }
     }
     groups.into_iter().map(|((_, _, _, lost), ports)| finding(lost, &ports)).collect()
+}
+
+/// Returns a finding for each node that answers pings, but has not taken part in the test.
+pub(super) fn untested(member: &Member) -> impl Iterator<Item = Finding> {
+    let is_left_out = move |path: &&Path| {
+        member.asked.contains(&path.address)
+            && member.ports.iter().all(|port| port.address != path.address)
+    };
+    member.paths.iter().filter(|path| path.answers && !path.down).filter(is_left_out).map(|path| {
+        let name = path.hostname.clone().unwrap_or_else(|| path.address.to_string());
+        Finding::warning(
+            "underlay",
+            format!("the UDP ports of node {name} were not tested"),
+            "the managers could not call it, as they must for logs and exec, or it runs Weft 0.1.0",
+            format!("on {name}: weft doctor, and open its TCP port for the managers"),
+        )
+    })
 }
 
 fn lost(port: &Port, paths: &[Path]) -> Option<Lost> {

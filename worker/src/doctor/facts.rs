@@ -11,7 +11,7 @@ use ipnet::IpNet;
 use weft_overlay::kernel::checkup::Checkup;
 use weft_proto::v1::NodeLinksResponse;
 
-use super::platform::Platform;
+use super::{firewall::Firewall, platform::Platform};
 use crate::{local::Pending, metrics::DiskSpace};
 
 /// All facts.
@@ -113,6 +113,9 @@ pub struct Daemon {
     pub pending: Vec<Pending>,
     /// Files of containers that are missing from the node's log.
     pub lost: Vec<PathBuf>,
+    pub firewall: Firewall,
+    /// DNS servers for containers, and whether each has answered.
+    pub resolvers: Vec<(SocketAddr, bool)>,
     /// Status in the cluster; `None` outside of one.
     pub member: Option<Member>,
     /// Whether the node is a locked manager.
@@ -155,6 +158,10 @@ pub struct Member {
     pub paths: Vec<Path>,
     /// UDP ports of the overlay networks, tested with those nodes that support it.
     pub ports: Vec<Port>,
+    /// Nodes that were asked to take part in that test.
+    pub asked: Vec<IpAddr>,
+    /// Devices whose checksum offload may damage VXLAN.
+    pub offloading: Vec<String>,
     /// Encrypted links, or the error of reading them.
     pub links: Option<Result<NodeLinksResponse, String>>,
     /// Announced addresses of the node that the host does not have.

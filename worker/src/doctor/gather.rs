@@ -232,6 +232,8 @@ pub fn daemon(worker: &Worker) -> facts::Daemon {
         services: Vec::new(),
         pending: worker.local().map(|local| local.pending()).unwrap_or_default(),
         lost: worker.lost(),
+        firewall: super::firewall::Firewall::default(),
+        resolvers: Vec::new(),
         member: None,
         locked: worker.session_status().borrow().locked,
     }
@@ -282,6 +284,7 @@ pub async fn member(worker: &Worker) -> facts::Member {
         },
         links,
         overlaps: over.collect(),
+        offloading: super::offload::suspects(),
         fragments: super::fragments::gather(worker),
         ..facts::Member::default()
     }

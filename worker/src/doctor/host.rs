@@ -36,7 +36,7 @@ pub(super) fn examine(facts: &Facts) -> Vec<Finding> {
     findings.push(Finding::ok("wireguard", &host.wireguard));
     findings.extend(ports(host));
     findings.extend(host.directories.iter().map(directory));
-    findings.push(resolvers(host));
+    findings.extend(resolvers(host));
     findings
 }
 
@@ -67,7 +67,6 @@ fn kernel_has(host: &Host, kernel: &Checkup) -> Vec<Finding> {
     }
     findings.extend(forwarding(host, used));
     findings.extend(idle_connections(host));
-    findings.push(dropping(kernel, used));
     findings
 }
 
@@ -130,30 +129,6 @@ fn idle_connections(host: &Host) -> Option<Finding> {
         "connections through published ports and to the outside break if they are idle for longer",
         "sysctl -w net.netfilter.nf_conntrack_tcp_timeout_established=432000",
     ))
-}
-
-/// Checks for firewalls that drop forwarded packets. In the chains of iptables, the daemon adds an
-/// exception.
-fn dropping(kernel: &Checkup, used: bool) -> Finding {
-    let of_iptables =
-        |name: &&String| matches!(name.as_str(), "ip filter FORWARD" | "ip6 filter FORWARD");
-    let blocking: Vec<_> = kernel.dropping.iter().filter(|name| !of_iptables(name)).collect();
-    match blocking.first() {
-        Some(chain) if used => Finding::problem(
-            "firewall",
-            format!("another firewall drops forwarded packets: chain {chain}"),
-            "it drops packets between containers and the outside, which Weft has accepted and \
-             marked 0x1000",
-            format!("nft insert rule {chain} meta mark \\& 0x1000 == 0x1000 accept"),
-        ),
-        Some(chain) => Finding::warning(
-            "firewall",
-            format!("another firewall drops forwarded packets: chain {chain}"),
-            "no container of this node is affected yet",
-            format!("nft insert rule {chain} meta mark \\& 0x1000 == 0x1000 accept"),
-        ),
-        None => Finding::ok("firewall", "no other firewall drops forwarded packets"),
-    }
 }
 
 fn tun(host: &Host) -> Finding {
@@ -231,15 +206,14 @@ fn directory(directory: &Directory) -> Finding {
     }
 }
 
-fn resolvers(host: &Host) -> Finding {
-    match host.resolvers {
-        0 => Finding::warning(
+fn resolvers(host: &Host) -> Option<Finding> {
+    (host.resolvers == 0).then(|| {
+        Finding::warning(
             "resolvers",
-            "/etc/resolv.conf of this host has no DNS server",
+            format!("{} of this host has no DNS server", host.resolv_conf),
             "containers can resolve only names on their networks; those on the default bridge use \
              public servers (8.8.8.8, 8.8.4.4)",
             "echo nameserver 9.9.9.9 >> /etc/resolv.conf, or start the daemon with --dns ADDRESS",
-        ),
-        count => Finding::ok("resolvers", format!("{count} in {}", host.resolv_conf)),
-    }
+        )
+    })
 }

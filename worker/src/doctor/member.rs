@@ -9,7 +9,7 @@ use weft_proto::{tls::CHECK_CLOCKS, v1::TunnelPeer};
 use super::{
     Finding, Severity, closed,
     facts::{Called, Daemon, Failed, LargeProbe, Member, Path, Session},
-    span,
+    offload, span,
 };
 use quorum::quorum;
 use weft_proto::convert::status::{COPY_HINT, LOCKED};
@@ -52,6 +52,9 @@ pub(super) fn examine(daemon: &Daemon) -> Vec<Finding> {
     findings.extend(paths(member));
     findings.extend(member.fragments.iter().map(super::fragments::finding));
     findings.extend(closed::examine(&member.ports, &member.paths));
+    findings.extend(closed::untested(member));
+    let has_others = !member.paths.is_empty();
+    findings.extend(member.offloading.iter().filter(|_| has_others).map(|it| offload::finding(it)));
     findings.extend(links(member));
     findings.extend(overlaps(member));
     findings.extend(member.gone.iter().map(gone));
@@ -232,17 +235,15 @@ fn certificate(left: i64, life: Duration) -> Finding {
 fn paths(member: &Member) -> Vec<Finding> {
     let wanted = || member.paths.iter().filter(|path| !path.down);
     let findings: Vec<_> = wanted().filter_map(|path| path_finding(path, member)).collect();
-    match findings.is_empty() {
-        true => vec![Finding::ok(
-            "underlay",
-            match wanted().count() {
-                0 => "there are no other nodes".to_owned(),
-                1 => "1 other node responds".to_owned(),
-                count => format!("{count} other nodes respond"),
-            },
-        )],
-        false => findings,
-    }
+    let is_closed = member.ports.iter().any(|port| !port.small || port.large == Some(false));
+    let text = match wanted().count() {
+        _ if is_closed || !findings.is_empty() => return findings,
+        0 if !member.paths.is_empty() => return findings,
+        0 => "there are no other nodes".to_owned(),
+        1 => "1 other node responds to pings".to_owned(),
+        count => format!("{count} other nodes respond to pings"),
+    };
+    vec![Finding::ok("underlay", text)]
 }
 
 fn path_finding(path: &Path, member: &Member) -> Option<Finding> {
@@ -329,8 +330,11 @@ fn links(member: &Member) -> Vec<Finding> {
                    nft add rule inet weft weft-user ip saddr ADDRESS drop";
         findings.push(Finding::warning("links", text, why, fix));
     }
-    if findings.is_empty() {
-        findings.push(Finding::ok("links", format!("{} encrypted links work", links.peers.len())));
+    // An idle link has shown nothing.
+    let proved = links.peers.iter().filter(|it| age(it).is_some_and(|age| age < HANDSHAKE)).count();
+    if findings.is_empty() && proved > 0 {
+        let text = format!("{proved} encrypted links work, by their recent handshakes");
+        findings.push(Finding::ok("links", text));
     }
     findings
 }

@@ -11,7 +11,7 @@ use std::{
 
 use tonic::Status;
 use weft_model::tunnel::tunnel_ports;
-use weft_overlay::kernel::checkup::input_filters;
+use weft_overlay::kernel::firewall::Chain;
 use weft_proto::v1::{
     ProbeNodesRequest, ProbeNodesResponse, ProbeRequest, ProbeTarget, ProbedNode, ProbedPort,
 };
@@ -20,7 +20,11 @@ use super::{
     facts::{Port, PortOwner, PortUse},
     probe::{Packet, Probe, TOKEN},
 };
-use crate::{desired::AssignmentIndex, worker::Worker};
+use crate::{
+    desired::AssignmentIndex,
+    firewall::{Ports, commands::open_ports, published::input_chains},
+    worker::Worker,
+};
 
 /// Maximum number of ports for another node in one round.
 const PORTS_MAX: usize = 64;
@@ -39,6 +43,7 @@ pub struct Plan {
     token: [u8; TOKEN],
     size: Option<u32>,
     nodes: BTreeMap<IpAddr, RequiredPorts>,
+    zones: BTreeSet<String>,
 }
 
 /// Returns the ports to test between this node and the others, with packets of `size` bytes.
@@ -51,7 +56,8 @@ pub fn plan(worker: &Worker, others: &[IpAddr], size: Option<u32>) -> Option<Pla
     let same_family = others.iter().filter(|other| other.is_ipv4() == own.is_ipv4());
     let nodes = same_family.map(|other| (*other, needs(&indexed, *other, lanes)));
     let nodes = nodes.filter(|(_, needs)| *needs != RequiredPorts::default()).collect();
-    Some(Plan { own, token: rand::random(), size, nodes })
+    let zones = worker.firewalls().map(|it| it.status().zones).unwrap_or_default();
+    Some(Plan { own, token: rand::random(), size, nodes, zones })
 }
 
 /// Returns the VXLAN port, unless all overlay networks are encrypted, and the WireGuard ports of
@@ -83,6 +89,11 @@ fn needs(indexed: &AssignmentIndex<'_>, other: IpAddr, lanes: u16) -> RequiredPo
 }
 
 impl Plan {
+    /// Returns the nodes that are to take part.
+    pub fn nodes(&self) -> Vec<IpAddr> {
+        self.nodes.keys().copied().collect()
+    }
+
     /// Returns the request to the managers for the other nodes' part.
     pub fn request(&self) -> ProbeNodesRequest {
         let numbers =
@@ -133,7 +144,7 @@ impl Plan {
     }
 
     fn results(&self, answered: &[ProbedNode], arrived: &BTreeSet<(IpAddr, Packet)>) -> Vec<Port> {
-        let filters = Filters::read();
+        let filters = Filters::read(self.zones.clone());
         let known = answered.iter().filter_map(|node| {
             let address: IpAddr = node.address.parse().ok()?;
             Some((address, node, self.nodes.get(&address)?))
@@ -187,6 +198,7 @@ fn found(
 pub fn answer(
     own: IpAddr,
     mtu: Option<u32>,
+    zones: BTreeSet<String>,
     request: &ProbeRequest,
 ) -> Result<Vec<ProbedPort>, Status> {
     let refuse =
@@ -204,78 +216,24 @@ pub fn answer(
     let (sends, awaits) = (packets(&theirs), packets(&ours));
     let probe = Probe { token, own, size, sends, awaits };
     let arrived = probe.run().map_err(|error| Status::internal(error.to_string()))?;
-    let filters = Filters::read();
+    let filters = Filters::read(zones);
     Ok(ours.iter().map(|port| found(&filters, &arrived, other, *port)).collect())
 }
 
 /// Other firewalls of this host.
 struct Filters {
-    chains: Vec<String>,
-    ufw: bool,
+    chains: Vec<Chain>,
+    /// Zones of firewalld that other nodes arrive in.
+    zones: BTreeSet<String>,
 }
 
 impl Filters {
-    fn read() -> Self {
-        let ufw = std::fs::read_to_string("/etc/ufw/ufw.conf").unwrap_or_default();
-        Self {
-            // Without permission to read the rules, no command is suggested.
-            chains: input_filters().unwrap_or_default(),
-            ufw: ufw.lines().any(|line| line.trim().eq_ignore_ascii_case("ENABLED=yes")),
-        }
+    fn read(zones: BTreeSet<String>) -> Self {
+        Self { chains: input_chains(), zones }
     }
 
     /// Returns a command that opens a port for a node; empty if there is no other firewall.
     fn opening(&self, port: u16, from: IpAddr) -> String {
-        if self.ufw {
-            return format!("ufw allow proto udp from {from} to any port {port}");
-        }
-        if self.chains.iter().any(|chain| chain.starts_with("inet firewalld ")) {
-            return format!(
-                "firewall-cmd --permanent --add-port={port}/udp; firewall-cmd --reload"
-            );
-        }
-        let (family, iptables) =
-            if from.is_ipv4() { ("ip", "iptables") } else { ("ip6", "ip6tables") };
-        let openings = self.chains.iter().filter_map(|chain| {
-            if *chain == format!("{family} filter INPUT") {
-                return Some(format!(
-                    "{iptables} -I INPUT -s {from} -p udp --dport {port} -j ACCEPT"
-                ));
-            }
-            let concerned = chain.starts_with("inet ") || chain.starts_with(&format!("{family} "));
-            let rule =
-                format!("nft insert rule {chain} {family} saddr {from} udp dport {port} accept");
-            concerned.then_some(rule)
-        });
-        openings.collect::<Vec<_>>().join("; ")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn suggested_command_matches_the_hosts_firewall() {
-        let from: IpAddr = [10, 0, 0, 9].into();
-        for (chains, ufw, command) in [
-            (vec![], false, ""),
-            (vec!["ip6 filter INPUT"], false, ""),
-            (vec!["ip filter INPUT"], true, "ufw allow proto udp from 10.0.0.9 to any port 4789"),
-            (
-                vec!["inet firewalld filter_INPUT"],
-                false,
-                "firewall-cmd --permanent --add-port=4789/udp; firewall-cmd --reload",
-            ),
-            (
-                vec!["ip filter INPUT", "inet own in"],
-                false,
-                "iptables -I INPUT -s 10.0.0.9 -p udp --dport 4789 -j ACCEPT; \
-                 nft insert rule inet own in ip saddr 10.0.0.9 udp dport 4789 accept",
-            ),
-        ] {
-            let chains = chains.into_iter().map(str::to_owned).collect();
-            assert_eq!(Filters { chains, ufw }.opening(4789, from), command);
-        }
+        open_ports(&self.chains, &self.zones, &[Ports::one("udp", port)], Some(from))
     }
 }

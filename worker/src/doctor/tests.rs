@@ -5,6 +5,10 @@ use std::time::Duration;
 use weft_overlay::kernel::{
     KernelError,
     checkup::{Checkup, Feature},
+    firewall::{
+        Chain, Syntax,
+        probe::{Outcome, Passage},
+    },
     state::{Integrity, Table},
 };
 use weft_proto::v1::{NodeLinksResponse, TunnelPeer};
@@ -16,7 +20,7 @@ use super::{
     },
     *,
 };
-use crate::metrics::DiskSpace;
+use crate::{firewall::commands::tests::chain, metrics::DiskSpace};
 
 const LIFE: Duration = Duration::from_secs(24 * 3600);
 const GIB: u64 = 1 << 30;
@@ -69,6 +73,8 @@ fn healthy() -> Facts {
         paths: vec![path()],
         ports: vec![port(PortOwner::Own), port(PortOwner::Other)],
         links: Some(Ok(links(|_| {}))),
+        asked: vec![path().address],
+        offloading: vec![],
         gone: vec![],
         overlaps: vec![],
         fragments: None,
@@ -137,6 +143,29 @@ fn healthy_node_has_no_faults() {
     assert!(findings.len() > 10);
 }
 
+fn sends(facts: &mut Facts, outcome: Outcome) {
+    let (bridge, source) = ("weft0".to_owned(), [172, 17, 0, 2].into());
+    let passage = Passage { bridge, is_own_bridge: true, source, outcome };
+    facts.daemon.as_mut().unwrap().firewall.passages.push(passage);
+}
+
+#[test]
+fn traffic_is_called_ok_only_after_a_packet() {
+    let is_ok = |facts: &Facts, check| {
+        examine(facts).iter().any(|it| (it.check, it.severity) == (check, Severity::Ok))
+    };
+    let mut facts = healthy();
+    member(&mut facts).links = Some(Ok(links(|peer| {
+        (peer.handshake_age, peer.sent_bytes) = (None, 0);
+    })));
+    member(&mut facts).ports[0].small = false;
+    for check in ["firewall", "resolvers", "links", "underlay"] {
+        assert!(!is_ok(&facts, check), "{check}");
+    }
+    sends(&mut facts, Outcome::Passed);
+    assert!(is_ok(&facts, "firewall"));
+}
+
 type Change = fn(&mut Facts);
 type Row = (Severity, &'static str, &'static str, Change);
 
@@ -180,12 +209,24 @@ const TABLE: &[Row] = {
             f.host.forwards = Some(false);
             f.host.policy.ip_forward = false;
         }),
-        (Problem, "firewall", "chain inet other forward", |f| {
-            kernel(f).dropping.push("inet other forward".into());
+        (Problem, "firewall", "chain inet other base", |f| {
+            sends(f, Outcome::Dropped(vec![chain("inet", "other", Syntax::Nft)]));
         }),
-        (Warning, "firewall", "chain inet other forward", |f| {
-            kernel(f).bridges.clear();
-            kernel(f).dropping.push("inet other forward".into());
+        (Warning, "firewall", "was not forwarded", |f| sends(f, Outcome::Dropped(vec![]))),
+        (Warning, "firewall", "was not routed", |f| sends(f, Outcome::NotRouted)),
+        (Warning, "firewall", "chain inet other base", |f| {
+            kernel(f).forward.push(chain("inet", "other", Syntax::Owned));
+        }),
+        (Warning, "firewall", "input rules of ufw say: 80/tcp", |f| {
+            kernel(f).input.push(chain("ip", "filter", Syntax::Ufw));
+            f.daemon.as_mut().unwrap().firewall.translated.insert("80/tcp".to_owned());
+        }),
+        (Warning, "resolvers", "no DNS server answers: 10.0.0.53", |f| {
+            f.daemon.as_mut().unwrap().resolvers.push((([10, 0, 0, 53], 53).into(), false));
+        }),
+        (Warning, "underlay", "ports of node n2 were not tested", |f| member(f).ports.clear()),
+        (Warning, "underlay", "ens192 is a vmxnet3", |f| {
+            member(f).offloading.push("ens192".into())
         }),
         (Warning, "tun", "cannot open", |f| f.host.no_tun = Some("no such device".into())),
         (Problem, "ports", "2377/tcp is in use by process 7 (nc)", |f| {
@@ -387,7 +428,10 @@ fn harmless_conditions_are_not_reported() {
             kernel(f).tables.insert(Table::Host, None);
         },
         // The daemon adds an exception to chains of iptables.
-        |f| kernel(f).dropping.push("ip filter FORWARD".into()),
+        |f| {
+            let iptables = chain("ip", "filter", Syntax::Iptables("iptables"));
+            kernel(f).forward.push(Chain { is_kept_open: true, ..iptables });
+        },
         // An unused link has no handshake.
         |f| {
             member(f).links = Some(Ok(links(|peer| {

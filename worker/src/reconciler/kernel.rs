@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     container::Holders,
+    firewall::Firewalls,
     tunnel::{Process, process::Program},
 };
 
@@ -72,6 +73,7 @@ pub struct LiveKernel {
     paths: PathMonitor,
     silent: SilenceMonitor,
     fast_path: FastPath,
+    firewalls: Arc<Firewalls>,
 }
 
 impl LiveKernel {
@@ -87,7 +89,12 @@ impl LiveKernel {
         let paths = PathMonitor::open(run_dir).map_err(ReconcilerError::Open)?;
         let fast_path = FastPath::start().map_err(ReconcilerError::Thread)?;
         let (ports, silent) = (PortHolder::new(holders), SilenceMonitor::new());
-        Ok(Self { reconciler, changes, process, ports, paths, silent, fast_path })
+        let firewalls = Arc::new(Firewalls::start());
+        Ok(Self { reconciler, changes, process, ports, paths, silent, fast_path, firewalls })
+    }
+
+    pub fn firewalls(&self) -> Arc<Firewalls> {
+        Arc::clone(&self.firewalls)
     }
 
     /// Returns the reconciler, which can report the status of the encrypted links.
@@ -118,6 +125,7 @@ impl HostKernel for LiveKernel {
             }
         };
         let report = report.map_err(Gone)?;
+        self.firewalls.follow(&desired, completeness).await;
         self.paths.follow(&desired, report.underlay_mtu);
         self.silent.nodes.follow(&desired);
         let applied = if report.allows_fast_path { Arc::clone(&desired) } else { Arc::default() };

@@ -83,6 +83,7 @@ impl<K: HostKernel> Loop<K> {
                     nftables: defaults.nftables,
                     respects_firewall: defaults.respects_firewall,
                 };
+                indexed.use_default_address(defaults.ip, &mut desired.ingress);
                 desired.fast_path = defaults.fast_path;
                 desired.preload_vips = defaults.preload_vips;
             }

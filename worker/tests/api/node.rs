@@ -60,6 +60,7 @@ impl TestNode {
             ),
             health: Arc::default(),
             links: None,
+            firewalls: None,
         };
         let socket = lab.dir.path().join("api.sock");
         let incoming = unix_incoming(bind_unix(&socket).expect("socket"));

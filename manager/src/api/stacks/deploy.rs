@@ -64,6 +64,10 @@ impl Draft {
         for change in self.changes.iter_mut().filter(|change| change.kind == "service") {
             if let Some(service) = change.id.parse().ok().and_then(|id| self.state.service(id)) {
                 change.notices = notices::of_service(&self.state, service);
+                let ports = &service.spec.ports;
+                change
+                    .notices
+                    .extend(weft_proto::convert::port::passed_firewalls(&self.state, ports));
             }
         }
         self.remove(&request.prune, obsolete)?;

@@ -1,230 +1,215 @@
-//! Forward chains of other firewalls: their effect on our packets, and our accept rule in the
-//! chains of iptables.
+//! Chains of other firewalls in nftables, and our accept rule in those on the forward hook.
 
-use super::{FIXED, NAME, forward_accept, message};
+use std::collections::BTreeMap;
+
+use super::{FIXED, NAME, checkpoints, forward_accept, message};
 use crate::kernel::KernelError;
+use crate::kernel::firewall::ending::{Effect, Place, Rules};
+use crate::kernel::firewall::{Chain, Hook, MARKED, Syntax};
 use crate::kernel::socket::Socket;
 use crate::kernel::state::Family;
 use crate::kernel::uapi::*;
 use crate::kernel::wire::{Message, attribute, get_text, get_u32};
 
-/// Table of the filter chains of iptables.
-const TABLE: &str = "filter";
-/// Docker's chain for rules of its users, which it promises not to change. Our rule is the first
-/// there.
-const DOCKER: &str = "DOCKER-USER";
-/// Forward chain of iptables. If it drops by default, our rule is the last there.
-const FORWARD: &str = "FORWARD";
+/// Tables of iptables with chains on the input and forward hooks.
+const IPTABLES: [&str; 3] = ["filter", "mangle", "security"];
 
-/// Effect of other firewalls on forwarded packets.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct ForeignRules {
-    /// Whether another firewall hooks forwarded packets.
-    pub(crate) forward: bool,
-    /// Chains of iptables, for IPv4 and IPv6.
-    pub(crate) tables: [Iptables; 2],
-    /// Whether another firewall drops by default, where an accept rule in iptables does not help.
-    pub(crate) drop: bool,
-}
-
-/// Chains of iptables for one family.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Iptables {
-    /// Whether `DOCKER-USER` exists.
-    docker: bool,
-    /// Whether `FORWARD` exists.
-    forward: bool,
-    /// Whether `FORWARD` drops by default.
+/// A chain of another firewall on a hook.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Base {
+    protocol: u8,
+    table: String,
+    name: String,
+    priority: i32,
     drops: bool,
 }
 
-impl Iptables {
-    /// Returns the chain that our rule belongs in.
-    fn our_chain(self) -> Option<&'static str> {
-        match self {
-            Self { docker: true, .. } => Some(DOCKER),
-            Self { drops: true, .. } => Some(FORWARD),
-            Self { .. } => None,
-        }
-    }
-
-    /// Returns whether there is a chain for our rule.
-    pub(crate) fn has_chain(self) -> bool {
-        self.our_chain().is_some()
-    }
-
-    /// Returns the chains that may contain our rule, now or from before.
-    fn chains(self) -> impl Iterator<Item = &'static str> {
-        [(self.docker, DOCKER), (self.forward, FORWARD)]
-            .into_iter()
-            .filter_map(|(there, chain)| there.then_some(chain))
-    }
+/// Such a chain with the rules that all its packets meet.
+#[derive(Debug, Default)]
+pub(crate) struct Foreign {
+    base: Base,
+    /// Whether only the process that has created the table may change it.
+    is_owned: bool,
+    rules: Rules,
+    /// Handles of `rules`, by chain.
+    handles: BTreeMap<String, Vec<Vec<u8>>>,
+    ours: Vec<Exception>,
 }
 
-fn protocol(family: Family) -> u8 {
-    match family {
-        Family::V4 => NFPROTO_IPV4,
-        Family::V6 => NFPROTO_IPV6,
-    }
-}
-
-/// Inspects all chains of the namespace.
-pub(crate) fn look(socket: &mut Socket) -> Result<ForeignRules, KernelError> {
-    let question = message(NFT_MSG_GETCHAIN, NLM_F_REQUEST | NLM_F_DUMP, 0);
-    let mut seen = ForeignRules::default();
-    socket.dump::<()>("nftables chains", &question, |message, _| {
-        let Some(family) = message.body.first().copied() else { return };
-        let get = |kind| attribute(message.body, FIXED, kind);
-        let table = get(NFTA_CHAIN_TABLE).map(get_text).unwrap_or_default();
-        // Whether IPv4 and IPv6 are affected; bridge and netdev tables hook frames, not packets.
-        let which = [
-            [NFPROTO_IPV4, NFPROTO_INET].contains(&family),
-            [NFPROTO_IPV6, NFPROTO_INET].contains(&family),
-        ];
-        let hook = get(NFTA_CHAIN_HOOK).and_then(|hook| attribute(hook, 0, NFTA_HOOK_HOOKNUM));
-        let forward =
-            hook.and_then(|hook| get_u32(hook, 0)).map(u32::from_be) == Some(NF_INET_FORWARD);
-        let policy = get(NFTA_CHAIN_POLICY).and_then(|policy| get_u32(policy, 0)).map(u32::from_be);
-        let name = get(NFTA_CHAIN_NAME).map(get_text).unwrap_or_default();
-        let iptables = table == TABLE && family != NFPROTO_INET;
-        let drops = forward && policy == Some(NF_DROP);
-        for (index, concerned) in which.into_iter().enumerate() {
-            let foreign = concerned && forward && table != NAME;
-            seen.forward |= foreign;
-            let tables = &mut seen.tables[index];
-            match name.as_str() {
-                DOCKER if concerned && iptables => tables.docker = true,
-                FORWARD if concerned && iptables && forward => {
-                    (tables.forward, tables.drops) = (true, drops);
-                }
-                _ => seen.drop |= foreign && drops,
-            }
-        }
-    })?;
-    Ok(seen)
-}
-
-/// Returns the forward chains of other firewalls that drop by default and do not accept packets
-/// with our mark, as `family table chain`. Those of iptables are included: our rule is an exception
-/// there only while the daemon runs.
-pub(crate) fn dropping(socket: &mut Socket) -> Result<Vec<String>, KernelError> {
-    let question = message(NFT_MSG_GETCHAIN, NLM_F_REQUEST | NLM_F_DUMP, 0);
-    let chains = socket.dump("nftables chains", &question, |message, chains| {
-        let family = message.body.first().copied().unwrap_or_default();
-        let get = |kind| attribute(message.body, FIXED, kind);
-        let hook = get(NFTA_CHAIN_HOOK).and_then(|hook| attribute(hook, 0, NFTA_HOOK_HOOKNUM));
-        let number = |value: Option<&[u8]>| value.and_then(|v| get_u32(v, 0)).map(u32::from_be);
-        let text = |kind| get(kind).map(get_text).unwrap_or_default();
-        let (table, chain) = (text(NFTA_CHAIN_TABLE), text(NFTA_CHAIN_NAME));
-        let drops = number(hook) == Some(NF_INET_FORWARD)
-            && number(get(NFTA_CHAIN_POLICY)) == Some(NF_DROP);
-        if drops && table != NAME {
-            chains.push((family, table, chain));
-        }
-    })?;
-    let mut names = Vec::new();
-    for (family, table, chain) in chains {
-        let word = match family {
-            NFPROTO_IPV4 => "ip",
-            NFPROTO_IPV6 => "ip6",
-            NFPROTO_INET => "inet",
-            _ => continue,
-        };
-        if !accepts_our_packets(socket, family, &table, &chain)? {
-            names.push(format!("{word} {table} {chain}"));
-        }
-    }
-    Ok(names)
-}
-
-/// Returns whether a chain has a rule equivalent to ours.
-fn accepts_our_packets(
-    socket: &mut Socket,
-    family: u8,
-    table: &str,
-    chain: &str,
-) -> Result<bool, KernelError> {
-    let mut question = message(NFT_MSG_GETRULE, NLM_F_REQUEST | NLM_F_DUMP, family);
-    question.text(NFTA_RULE_TABLE, table).text(NFTA_RULE_CHAIN, chain);
-    let found = socket.dump("nftables rules", &question, |message, rows| {
-        let get = |kind| attribute(message.body, FIXED, kind);
-        let in_chain = get(NFTA_RULE_CHAIN).map(get_text).as_deref() == Some(chain);
-        let passes = get(NFTA_RULE_EXPRESSIONS).is_some_and(forward_accept::accepts_marked);
-        rows.extend((in_chain && passes).then_some(()));
-    })?;
-    Ok(!found.is_empty())
-}
-
-/// A rule in the chains of iptables that accepts packets with our mark.
-#[derive(Clone, Debug)]
-pub(crate) struct Found {
-    chain: &'static str,
+/// A rule of ours.
+#[derive(Debug)]
+struct Exception {
+    place: Place,
     handle: Vec<u8>,
-    /// Whether it has our comment. One without belongs to the administrator, or was restored
-    /// without its comment.
-    pub(crate) ours: bool,
-    /// Whether it is written exactly as we write it.
-    pub(crate) as_written: bool,
+    as_written: bool,
 }
 
-/// Returns the rules in the chains of iptables that accept packets with our mark.
-pub(crate) fn find(
-    socket: &mut Socket,
-    family: Family,
-    tables: Iptables,
-) -> Result<Vec<Found>, KernelError> {
-    let found = tables.chains().map(|chain| find_in(socket, family, chain));
-    Ok(found.collect::<Result<Vec<_>, _>>()?.concat())
+fn number(value: Option<&[u8]>) -> Option<u32> {
+    value.and_then(|value| get_u32(value, 0)).map(u32::from_be)
 }
 
-fn find_in(
-    socket: &mut Socket,
-    family: Family,
-    chain: &'static str,
-) -> Result<Vec<Found>, KernelError> {
-    let mut question = message(NFT_MSG_GETRULE, NLM_F_REQUEST | NLM_F_DUMP, protocol(family));
-    question.text(NFTA_RULE_TABLE, TABLE).text(NFTA_RULE_CHAIN, chain);
-    socket.dump("iptables rules", &question, |message, rows| {
+/// Returns the chains of other firewalls on a hook of IPv4 and IPv6. Bridge and netdev tables hook
+/// frames, not packets.
+pub(crate) fn bases(socket: &mut Socket, hook: Hook) -> Result<Vec<Base>, KernelError> {
+    let wanted = match hook {
+        Hook::Input => NF_INET_LOCAL_IN,
+        Hook::Forward => NF_INET_FORWARD,
+    };
+    let question = message(NFT_MSG_GETCHAIN, NLM_F_REQUEST | NLM_F_DUMP, 0);
+    socket.dump("nftables chains", &question, |message, bases| {
+        let protocol = message.body.first().copied().unwrap_or_default();
         let get = |kind| attribute(message.body, FIXED, kind);
-        let in_chain = get(NFTA_RULE_CHAIN).map(get_text).as_deref() == Some(chain);
-        let (Some(expressions), Some(handle)) = (get(NFTA_RULE_EXPRESSIONS), get(NFTA_RULE_HANDLE))
-        else {
-            return;
-        };
-        if in_chain && forward_accept::accepts_marked(expressions) {
-            let userdata = get(NFTA_RULE_USERDATA);
-            let ours = forward_accept::has_our_name(expressions, userdata);
-            let as_written = forward_accept::is_as_written(expressions, userdata);
-            rows.push(Found { chain, handle: handle.to_vec(), ours, as_written });
+        let text = |kind| get(kind).map(get_text).unwrap_or_default();
+        let of_hook = |kind| number(get(NFTA_CHAIN_HOOK).and_then(|it| attribute(it, 0, kind)));
+        let table = text(NFTA_CHAIN_TABLE);
+        if [NFPROTO_IPV4, NFPROTO_IPV6, NFPROTO_INET].contains(&protocol)
+            && of_hook(NFTA_HOOK_HOOKNUM) == Some(wanted)
+            && ![NAME, checkpoints::TABLE].contains(&table.as_str())
+        {
+            bases.push(Base {
+                protocol,
+                table,
+                name: text(NFTA_CHAIN_NAME),
+                priority: of_hook(NFTA_HOOK_PRIORITY).unwrap_or(0).cast_signed(),
+                drops: number(get(NFTA_CHAIN_POLICY)) == Some(NF_DROP),
+            });
         }
     })
 }
 
-/// Returns the message that inserts our rule: as the first rule of `DOCKER-USER`, or as the last of
-/// `FORWARD`, so that packets refused by other rules there stay refused.
-pub(crate) fn insert(family: Family, tables: Iptables) -> Option<Message> {
-    let chain = tables.our_chain()?;
-    let last = if chain == FORWARD { NLM_F_APPEND } else { 0 };
-    let flags = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE | last;
-    let mut insert = message(NFT_MSG_NEWRULE, flags, protocol(family));
-    insert.text(NFTA_RULE_TABLE, TABLE).text(NFTA_RULE_CHAIN, chain);
-    insert.put(NFTA_RULE_EXPRESSIONS, &forward_accept::expressions());
-    insert.put(NFTA_RULE_USERDATA, &forward_accept::comment());
-    Some(insert)
+/// Reads the chains of other firewalls on a hook.
+pub(crate) fn read(socket: &mut Socket, hook: Hook) -> Result<Vec<Foreign>, KernelError> {
+    let bases = bases(socket, hook)?;
+    if bases.is_empty() {
+        return Ok(Vec::new());
+    }
+    let question = message(NFT_MSG_GETTABLE, NLM_F_REQUEST | NLM_F_DUMP, 0);
+    let tables = socket.dump("nftables tables", &question, |message, tables| {
+        let get = |kind| attribute(message.body, FIXED, kind);
+        let key = (message.body.first().copied(), get(NFTA_TABLE_NAME).map(get_text));
+        tables.push((key, number(get(NFTA_TABLE_FLAGS)).unwrap_or(0)));
+    })?;
+    let mut all = Vec::new();
+    for base in bases {
+        let key = (Some(base.protocol), Some(base.table.clone()));
+        let flags = tables.iter().find(|table| table.0 == key).map_or(0, |table| table.1);
+        if flags & NFT_TABLE_F_DORMANT == 0 {
+            let (name, drops) = (base.name.clone(), base.drops);
+            let is_owned = flags & NFT_TABLE_F_OWNER != 0;
+            let mut found = Foreign { base, is_owned, ..Foreign::default() };
+            let rules = Rules::read(&name, drops, |chain| found.read_chain(socket, chain))?;
+            all.push(Foreign { rules, ..found });
+        }
+    }
+    Ok(all)
 }
 
-/// Returns the message that removes our rule.
-pub(crate) fn remove(found: &Found, family: Family) -> Message {
-    let mut remove = message(NFT_MSG_DELRULE, NLM_F_REQUEST | NLM_F_ACK, protocol(family));
-    remove.text(NFTA_RULE_TABLE, TABLE).text(NFTA_RULE_CHAIN, found.chain);
-    remove.put(NFTA_RULE_HANDLE, &found.handle);
-    remove
-}
+impl Foreign {
+    /// Returns the effects of the rules of others, and notes the handles and our rules.
+    fn read_chain(&mut self, socket: &mut Socket, chain: &str) -> Result<Vec<Effect>, KernelError> {
+        let mut question = message(NFT_MSG_GETRULE, NLM_F_REQUEST | NLM_F_DUMP, self.base.protocol);
+        question.text(NFTA_RULE_TABLE, &self.base.table).text(NFTA_RULE_CHAIN, chain);
+        let rules = socket.dump("nftables rules", &question, |message, rules| {
+            let get = |kind| attribute(message.body, FIXED, kind).map(<[u8]>::to_vec);
+            if get(NFTA_RULE_CHAIN).is_some_and(|name| get_text(&name) == chain) {
+                let expressions = get(NFTA_RULE_EXPRESSIONS).unwrap_or_default();
+                let handle = get(NFTA_RULE_HANDLE).unwrap_or_default();
+                rules.push((handle, expressions, get(NFTA_RULE_USERDATA)));
+            }
+        })?;
+        let (mut effects, mut handles) = (Vec::new(), Vec::new());
+        for (handle, expressions, userdata) in rules {
+            let userdata = userdata.as_deref();
+            if forward_accept::is_ours(&expressions, userdata) {
+                let place = Place { chain: chain.to_owned(), index: effects.len() };
+                let as_written =
+                    forward_accept::is_as_written(&expressions, userdata, self.is_iptables());
+                self.ours.push(Exception { place, handle, as_written });
+            } else {
+                effects.push(forward_accept::effect(&expressions));
+                handles.push(handle);
+            }
+        }
+        self.handles.insert(chain.to_owned(), handles);
+        Ok(effects)
+    }
 
-/// Returns the index of a family in [`ForeignRules::tables`].
-pub(crate) fn index(family: Family) -> usize {
-    match family {
-        Family::V4 => 0,
-        Family::V6 => 1,
+    fn is_iptables(&self) -> bool {
+        let Base { protocol, table, name, .. } = &self.base;
+        *protocol != NFPROTO_INET
+            && IPTABLES.contains(&table.as_str())
+            && ["INPUT", "FORWARD"].contains(&name.as_str())
+    }
+
+    /// Returns the family whose exception this chain is a part of. Chains for both count as IPv4.
+    pub(crate) fn family(&self) -> Family {
+        if self.base.protocol == NFPROTO_IPV6 { Family::V6 } else { Family::V4 }
+    }
+
+    /// Returns the place of our rule, if the chain needs one and can have it.
+    fn place(&self) -> Option<Place> {
+        self.rules.exception().filter(|_| !self.is_owned && MARKED.contains(&self.base.priority))
+    }
+
+    pub(crate) fn needs_exception(&self) -> bool {
+        self.place().is_some()
+    }
+
+    pub(crate) fn has_exception(&self) -> bool {
+        !self.is_owned && !self.ours.is_empty()
+    }
+
+    /// Returns whether our rule is as it should be, or rightly absent.
+    pub(crate) fn is_intact(&self) -> bool {
+        match (&self.ours[..], self.place()) {
+            ([only], Some(place)) => only.as_written && Rules::is_at(&only.place, &place),
+            (_, place) => !self.has_exception() && place.is_none(),
+        }
+    }
+
+    pub(crate) fn chain(&self) -> Chain {
+        let (family, program) = match self.base.protocol {
+            NFPROTO_IPV4 => ("ip", "iptables"),
+            NFPROTO_IPV6 => ("ip6", "ip6tables"),
+            _ => ("inet", ""),
+        };
+        let syntax = match (self.is_owned, self.is_iptables()) {
+            (true, _) => Syntax::Owned,
+            (false, true) => Syntax::Iptables(program),
+            (false, false) => Syntax::Nft,
+        };
+        let chain = Chain::new(family, &self.base.table, &self.rules, syntax);
+        let is_kept_open = self.needs_exception();
+        let refuses = chain.refuses && !(is_kept_open && self.is_intact());
+        Chain { priority: self.base.priority, refuses, is_kept_open, ..chain }
+    }
+
+    /// Returns the messages that remove our rules, and add a new one if it is `wanted`.
+    pub(crate) fn changes(&self, wanted: bool) -> Vec<Message> {
+        if self.is_owned || (wanted && self.is_intact()) {
+            return Vec::new();
+        }
+        let change = |kind: u16, flags: u16, chain: &str| {
+            let mut change = message(kind, NLM_F_REQUEST | NLM_F_ACK | flags, self.base.protocol);
+            change.text(NFTA_RULE_TABLE, &self.base.table).text(NFTA_RULE_CHAIN, chain);
+            change
+        };
+        let removals = self.ours.iter().map(|old| {
+            let mut remove = change(NFT_MSG_DELRULE, 0, &old.place.chain);
+            remove.put(NFTA_RULE_HANDLE, &old.handle);
+            remove
+        });
+        let insert = self.place().filter(|_| wanted).map(|Place { chain, index }| {
+            let next = self.handles.get(&chain).and_then(|handles| handles.get(index));
+            let last = if next.is_none() { NLM_F_APPEND } else { 0 };
+            let mut insert = change(NFT_MSG_NEWRULE, NLM_F_CREATE | last, &chain);
+            if let Some(next) = next {
+                insert.put(NFTA_RULE_POSITION, next);
+            }
+            insert.put(NFTA_RULE_EXPRESSIONS, &forward_accept::expressions(self.is_iptables()));
+            insert.put(NFTA_RULE_USERDATA, &forward_accept::comment());
+            insert
+        });
+        removals.chain(insert).collect()
     }
 }

@@ -1,13 +1,16 @@
-//! The rule that accepts marked packets in a chain of iptables: written as `iptables -m mark --mark
-//! 0x1000/0x1000 -j ACCEPT` writes it, and recognised by its effect.
+//! The rule that accepts marked packets in a chain of another firewall, and the effects of that
+//! firewall's own rules.
 //!
-//! iptables up to 1.8.7 prints a rule with an nftables expression for the mark as if it had no
-//! condition. Saved and restored rulesets may have such expressions nevertheless: later versions
-//! write them, and so does `nft`.
+//! In a chain of iptables the rule is written as `iptables -m mark` writes it: iptables up to 1.8.7
+//! prints a rule with an nftables expression for the mark as if it had no condition. Saved and
+//! restored rulesets may have such expressions nevertheless: later versions write them, and so does
+//! `nft`.
 
 use super::NAME;
+use super::expression::{self, Expression, list, nested, number};
+use crate::kernel::firewall::ending::Effect;
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{attribute, attributes, encode, get_text};
+use crate::kernel::wire::{attribute, get_text, get_u32};
 use crate::names::PASSED_MARK;
 
 /// Length of `struct xt_mark_mtinfo1`, aligned: mark, mask, and whether the match is inverted.
@@ -15,97 +18,129 @@ const MARK_INFO: usize = 16;
 /// The type of a comment in a rule's user data (`libnftnl`).
 const UDATA_COMMENT: u8 = 0;
 
-/// Returns the expressions of our rule.
-pub(crate) fn expressions() -> Vec<u8> {
-    let mut info = [PASSED_MARK.to_ne_bytes(), PASSED_MARK.to_ne_bytes()].concat();
-    info.resize(MARK_INFO, 0);
-    let mark = encode(&[
-        (NFTA_MATCH_NAME, b"mark\0".to_vec()),
-        (NFTA_MATCH_REV, 1u32.to_be_bytes().to_vec()),
-        (NFTA_MATCH_INFO, info),
-    ]);
-    let verdict = encode(&[(NFTA_VERDICT_CODE, NF_ACCEPT.to_be_bytes().to_vec())]);
-    let accept = encode(&[
-        (NFTA_IMMEDIATE_DREG, NFT_REG_VERDICT.to_be_bytes().to_vec()),
-        (NFTA_IMMEDIATE_DATA, encode(&[(NFTA_DATA_VERDICT, verdict)])),
-    ]);
-    let all = [("match", mark), ("counter", vec![]), ("immediate", accept)];
-    let all = all.map(|(name, data)| {
-        let name = [name.as_bytes(), &[0]].concat();
-        (NFTA_LIST_ELEM, encode(&[(NFTA_EXPR_NAME, name), (NFTA_EXPR_DATA, data)]))
-    });
-    encode(&all)
+/// Returns the expressions of our rule, for a chain of iptables or any other.
+pub(super) fn expressions(iptables: bool) -> Vec<u8> {
+    let mark = PASSED_MARK.to_ne_bytes();
+    let condition = if iptables {
+        let mut info = [mark, mark].concat();
+        info.resize(MARK_INFO, 0);
+        let name = (NFTA_MATCH_NAME, b"mark\0".to_vec());
+        expression::named("match", &[name, (NFTA_MATCH_REV, number(1)), (NFTA_MATCH_INFO, info)])
+    } else {
+        let load = expression::meta(NFT_META_MARK);
+        [load, expression::masked(mark), expression::equals(&mark)].concat()
+    };
+    [condition, expression::counter(), expression::verdict(NF_ACCEPT)].concat()
 }
 
 /// Returns our name, as the comment of a rule.
-pub(crate) fn comment() -> Vec<u8> {
+pub(super) fn comment() -> Vec<u8> {
     let text = [NAME.as_bytes(), &[0]].concat();
     let length = u8::try_from(text.len()).unwrap_or(u8::MAX);
     [&[UDATA_COMMENT, length][..], &text].concat()
 }
 
-/// Returns whether the comment of a rule is our name.
-pub(crate) fn has_our_name(expressions: &[u8], userdata: Option<&[u8]>) -> bool {
+/// Returns whether a rule accepts a mark and has our name as its comment. The mark may be that of
+/// another release.
+pub(super) fn is_ours(expressions: &[u8], userdata: Option<&[u8]>) -> bool {
     // iptables-restore turns the comment into a match.
-    let named = |(name, data): (String, &[u8])| {
-        xt_match(&name, data, "comment").is_some_and(|info| get_text(info) == NAME)
-    };
-    userdata == Some(&comment()[..]) || list(expressions).any(named)
+    let named =
+        |each: &Expression<'_>| xt(each, "match", "comment").is_some_and(|it| get_text(it) == NAME);
+    (userdata == Some(&comment()[..]) || list(expressions).iter().any(named))
+        && accepted_mark(&essence(expressions)).is_some()
 }
 
 /// Returns whether our rule is written exactly as we write it. A restored one may not be, and
 /// iptables could then save it without its condition, or `nft` without its comment.
-pub(crate) fn is_as_written(expressions: &[u8], userdata: Option<&[u8]>) -> bool {
-    let mut all = list(expressions);
-    all.any(|(name, data)| xt_match(&name, data, "mark").is_some())
+pub(super) fn is_as_written(expressions: &[u8], userdata: Option<&[u8]>, iptables: bool) -> bool {
+    let all = essence(expressions);
+    all.iter().any(|each| xt(each, "match", "mark").is_some()) == iptables
+        && accepted_mark(&all) == Some(PASSED_MARK)
         && userdata == Some(&comment()[..])
 }
 
-/// Returns whether a rule accepts packets with our mark, without any other condition.
-pub(crate) fn accepts_marked(expressions: &[u8]) -> bool {
-    let remarks = |(name, data): &(String, &[u8])| {
-        name == "counter" || xt_match(name, data, "comment").is_some()
+/// Returns what a rule of another firewall does with any packet.
+pub(super) fn effect(expressions: &[u8]) -> Effect {
+    let all = essence(expressions);
+    if accepted_mark(&all).is_some_and(|bits| bits & PASSED_MARK == bits) {
+        return Effect::AcceptMarked;
+    }
+    let is_log = |each: &Expression<'_>| {
+        each.0 == "log" || ["LOG", "NFLOG"].iter().any(|name| xt(each, "target", name).is_some())
     };
-    let rest: Vec<_> = list(expressions).filter(|each| !remarks(each)).collect();
-    let Some(((name, verdict), conditions)) = rest.split_last() else { return false };
-    let accepts = nested(verdict, &[NFTA_IMMEDIATE_DATA, NFTA_DATA_VERDICT, NFTA_VERDICT_CODE])
-        == Some(&NF_ACCEPT.to_be_bytes());
-    name == "immediate" && accepts && is_marked(conditions)
-}
-
-/// Returns whether the only condition of a rule is that a packet has our mark.
-fn is_marked(conditions: &[(String, &[u8])]) -> bool {
-    let mark = PASSED_MARK.to_ne_bytes();
-    match conditions {
-        [(name, data)] => xt_match(name, data, "mark").is_some_and(|info| {
-            info.get(..4) == Some(&mark) && info.get(4..8) == Some(&mark) && info.get(8) == Some(&0)
-        }),
-        [(meta, load), (bitwise, mask), (cmp, compare)] => {
-            [meta, bitwise, cmp] == ["meta", "bitwise", "cmp"]
-                && attribute(load, 0, NFTA_META_KEY) == Some(&NFT_META_MARK.to_be_bytes())
-                && nested(mask, &[NFTA_BITWISE_MASK, NFTA_DATA_VALUE]) == Some(&mark)
-                && nested(mask, &[NFTA_BITWISE_XOR, NFTA_DATA_VALUE]) == Some(&[0; 4])
-                && attribute(compare, 0, NFTA_CMP_OP) == Some(&NFT_CMP_EQ.to_be_bytes())
-                && nested(compare, &[NFTA_CMP_DATA, NFTA_DATA_VALUE]) == Some(&mark)
-        }
+    let Some((last, before)) = all.split_last().filter(|(last, _)| !is_log(last)) else {
+        return Effect::Prelude;
+    };
+    let conditions: Vec<_> = before.iter().filter(|each| !is_log(each)).collect();
+    let tests = |key: u32| match conditions[..] {
+        [(meta, load), (cmp, _)] => [meta, cmp] == ["meta", "cmp"] && loads(load, key),
         _ => false,
+    };
+    match action(last) {
+        action if conditions.is_empty() => action,
+        // nft adds this condition to a `reject` with a message of one family.
+        Effect::Refuse if last.0 == "reject" && tests(NFT_META_NFPROTO) => Effect::Refuse,
+        Effect::Refuse if tests(NFT_META_L4PROTO) => Effect::Prelude,
+        _ => Effect::Other,
     }
 }
 
-/// Returns the expressions of a rule: name and attributes.
-fn list(expressions: &[u8]) -> impl Iterator<Item = (String, &[u8])> {
-    attributes(expressions, 0).map(|(_, each)| {
-        let name = attribute(each, 0, NFTA_EXPR_NAME).map(get_text).unwrap_or_default();
-        (name, attribute(each, 0, NFTA_EXPR_DATA).unwrap_or(&[]))
-    })
+/// Returns the expressions of a rule without counters and comments.
+fn essence(expressions: &[u8]) -> Vec<Expression<'_>> {
+    let mut all = list(expressions);
+    all.retain(|each| each.0 != "counter" && xt(each, "match", "comment").is_none());
+    all
 }
 
-/// Returns the parameters of an expression, if it is the xtables match `wanted`.
-fn xt_match<'a>(expression: &str, data: &'a [u8], wanted: &str) -> Option<&'a [u8]> {
+fn action(last: &Expression<'_>) -> Effect {
+    if last.0 == "reject" || xt(last, "target", "REJECT").is_some() {
+        return Effect::Refuse;
+    }
+    let verdict = nested(last.1, &[NFTA_IMMEDIATE_DATA, NFTA_DATA_VERDICT]);
+    let Some(verdict) = verdict.filter(|_| last.0 == "immediate") else { return Effect::Other };
+    let chain = || attribute(verdict, 0, NFTA_VERDICT_CHAIN).map(get_text).unwrap_or_default();
+    let code = attribute(verdict, 0, NFTA_VERDICT_CODE).and_then(|code| get_u32(code, 0));
+    match code.map(u32::from_be) {
+        Some(NF_DROP) => Effect::Refuse,
+        Some(NF_ACCEPT) => Effect::Accept,
+        Some(NFT_RETURN) => Effect::Return,
+        Some(NFT_JUMP) => Effect::Jump(chain()),
+        Some(NFT_GOTO) => Effect::Goto(chain()),
+        _ => Effect::Other,
+    }
+}
+
+/// Returns the bits of the mark, if a rule accepts all packets that have them and no others.
+fn accepted_mark(all: &[Expression<'_>]) -> Option<u32> {
+    let (_, conditions) = all.split_last().filter(|(last, _)| action(last) == Effect::Accept)?;
+    let (mark, mask) = match conditions {
+        [only] => {
+            let info = xt(only, "match", "mark").filter(|info| info.get(8) == Some(&0))?;
+            (get_u32(info, 0)?, get_u32(info, 4)?)
+        }
+        [(meta, load), (bitwise, mask), (cmp, compare)]
+            if [meta, bitwise, cmp] == ["meta", "bitwise", "cmp"]
+                && loads(load, NFT_META_MARK)
+                && nested(mask, &[NFTA_BITWISE_XOR, NFTA_DATA_VALUE]) == Some(&[0; 4])
+                && attribute(compare, 0, NFTA_CMP_OP) == Some(&NFT_CMP_EQ.to_be_bytes()) =>
+        {
+            let mark = nested(compare, &[NFTA_CMP_DATA, NFTA_DATA_VALUE])?;
+            let mask = nested(mask, &[NFTA_BITWISE_MASK, NFTA_DATA_VALUE])?;
+            (get_u32(mark, 0)?, get_u32(mask, 0)?)
+        }
+        _ => return None,
+    };
+    (mark == mask).then_some(mark)
+}
+
+fn loads(meta: &[u8], key: u32) -> bool {
+    attribute(meta, 0, NFTA_META_KEY) == Some(&key.to_be_bytes())
+}
+
+/// Returns the parameters of an expression, if it is this `match` or `target` of xtables. Both
+/// number their attributes alike.
+fn xt<'a>(expression: &Expression<'a>, kind: &str, wanted: &str) -> Option<&'a [u8]> {
+    let data: &'a [u8] = expression.1;
     let name = attribute(data, 0, NFTA_MATCH_NAME).map(get_text)?;
-    (expression == "match" && name == wanted).then(|| attribute(data, 0, NFTA_MATCH_INFO))?
-}
-
-fn nested<'a>(data: &'a [u8], path: &[u16]) -> Option<&'a [u8]> {
-    path.iter().try_fold(data, |inner, kind| attribute(inner, 0, *kind))
+    (expression.0 == kind && name == wanted).then(|| attribute(data, 0, NFTA_MATCH_INFO))?
 }

@@ -3,10 +3,11 @@
 //! Each table has a fixed set of rules ([`skeleton`]), installed in one transaction. The kernel's
 //! listing after that is compared with later ones, to detect modifications.
 
+pub(crate) mod checkpoints;
 pub(crate) mod element;
+mod expression;
 pub(crate) mod foreign;
-pub(crate) mod forward_accept;
-pub(crate) mod inbound;
+mod forward_accept;
 pub(crate) mod listing;
 pub(crate) mod missing;
 pub(crate) mod ruleset;

@@ -194,8 +194,8 @@ kinds! {
     /// A table with all its chains, rules and empty sets.
     Table(table: Table, integrity: Integrity) by (Table);
     Element(element: Element) by (Set, Vec<Field>);
-    /// A rule in `DOCKER-USER` or `FORWARD` that accepts packets marked by our own forward chain.
-    /// This is the only object of ours in someone else's table, and it has a comment with our name.
+    /// A rule in each forward chain of another firewall that would refuse the packets that our own
+    /// has marked. These are our only objects in tables of others, and have our name as a comment.
     ForwardAccept(family: Family, integrity: Integrity) by (Family);
     Rule(rule: Rule) by (Rule);
     ProhibitRoute(route: ProhibitRoute) by (u32, IpNet);

@@ -1,4 +1,4 @@
-//! The kinds of objects in nftables: tables, elements, and our rule in the chains of iptables.
+//! The kinds of objects in nftables: tables, elements, and our rule in other firewalls.
 
 use std::fmt;
 
@@ -8,7 +8,8 @@ use super::{
 };
 use crate::kernel::nft::ruleset::{self, Skeletons};
 use crate::kernel::nft::{element, family, foreign};
-use crate::kernel::{KernelError, socket::Socket};
+use crate::kernel::{KernelError, firewall::Hook, socket::Socket};
+use crate::names::PASSED_MARK;
 
 impl ObjectKind<'_> for (&Table, &Integrity) {
     const NAME: &'static str = "nft-table";
@@ -108,24 +109,15 @@ impl ObjectKind<'_> for (&Family, &Integrity) {
     }
 
     fn print(self, verb: &Verb, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let program = if *self.0 == Family::V6 { "ip6tables" } else { "iptables" };
-        write!(
-            f,
-            "{program} {} DOCKER-USER -m mark --mark 0x1000/0x1000",
-            verb.either("-I", "-D")
-        )?;
-        write!(f, " -m comment --comment weft -j ACCEPT")
+        let family = if *self.0 == Family::V6 { "ip6" } else { "ip" };
+        let verb = verb.either("insert", "delete");
+        write!(f, "nft {verb} rule {family} TABLE FORWARD meta mark {PASSED_MARK:#x} accept")?;
+        write!(f, " comment weft")
     }
 
     fn nft_changes(self, verb: &Verb, socket: &mut Socket, _: &Skeletons) -> NftChanges {
-        let family = *self.0;
-        let tables = foreign::look(socket)?.tables[foreign::index(family)];
-        let found = foreign::find(socket, family, tables)?;
-        let ours = found.iter().filter(|rule| rule.ours);
-        let removals = ours.map(|rule| foreign::remove(rule, family));
-        Ok(match verb {
-            Verb::Remove => Some(removals.collect()),
-            _ => foreign::insert(family, tables).map(|rule| removals.chain([rule]).collect()),
-        })
+        let all = foreign::read(socket, Hook::Forward)?;
+        let chains = all.iter().filter(|chain| chain.family() == *self.0);
+        Ok(Some(chains.flat_map(|chain| chain.changes(*verb != Verb::Remove)).collect()))
     }
 }
