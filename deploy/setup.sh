@@ -15,7 +15,7 @@ needs=(gcc:gcc make:make)
 [ "$what" = deb ] || needs+=(
   nft:nftables ip:iproute2 bridge:iproute2 busybox:busybox-static conntrack:conntrack
   python3:python3 nsenter:util-linux setsid:util-linux docker-registry:docker-registry
-  umoci:umoci
+  umoci:umoci openssl:openssl
   faketime:faketime iptables:iptables ping:iputils-ping pgrep:procps wireguard-go:wireguard-go wg:wireguard-tools
 )
 # qemu and tools to unpack kernels and distributions, and Open vSwitch for tests in network namespaces.

@@ -59,19 +59,20 @@ impl Repository {
 }
 
 impl<'a> Blob<'a> {
-    /// Returns the next piece, or `None` at the end if size and digest are right. Resumes after a
-    /// broken connection.
+    /// Returns the next piece, or `None` at the end if the digest is right. Like Docker, it does not
+    /// rely on the size in the manifest. Resumes after a broken connection.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
-            if self.have == self.size {
-                return self.check().map(|()| None);
+            if self.have == self.size && self.check().is_ok() {
+                return Ok(None);
             }
             let Some(open) = &mut self.open else {
                 self.open = Some(self.open().await?);
                 continue;
             };
             let endpoint = open.endpoint;
-            let error = match endpoint.transport.next(&endpoint.host, &mut open.body).await {
+            let piece = endpoint.transport.next(&endpoint.host, &mut open.body).await;
+            let error = match piece {
                 Ok(Some(mut data)) => {
                     let known = open.skip.min(data.len() as u64);
                     open.skip -= known;
@@ -80,14 +81,12 @@ impl<'a> Blob<'a> {
                         continue;
                     }
                     self.have += data.len() as u64;
-                    if self.have > self.size {
-                        let reason =
-                            format!("{} is larger than {} bytes", self.call.what, self.size);
-                        return Err(Error::protocol(&endpoint.host, reason));
-                    }
                     self.hash.update(&data);
                     self.breaks = 0;
                     return Ok(Some(data));
+                }
+                Ok(None) if self.have >= self.size || self.check().is_ok() => {
+                    return self.check().map(|()| None);
                 }
                 Ok(None) => Error::protocol(&endpoint.host, "the connection was closed early"),
                 Err(error) => error,

@@ -4,6 +4,7 @@
 
 mod auth;
 mod debian;
+mod openssl;
 mod pull;
 mod push;
 mod quirks;

@@ -182,6 +182,17 @@ async fn download_resumes_without_range_support() {
 }
 
 #[tokio::test]
+async fn digest_decides_if_the_size_is_wrong() {
+    let server = Server::start(Rules::default()).await;
+    let blob = server.add_blob("a", OCI_LAYER, content(100));
+    let repository = client().repository(&server.name("a"), None).unwrap();
+    for size in [0, 99, 101] {
+        let blob = Descriptor { size, ..blob.clone() };
+        assert_eq!(download(&repository, &blob).await, Ok(content(100)), "{size}");
+    }
+}
+
+#[tokio::test]
 async fn damaged_blob_is_detected() {
     let (_server, result) = fetch(Rules { damage: true, ..Rules::default() }).await;
     let error = result.unwrap_err();

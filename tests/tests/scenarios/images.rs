@@ -2,6 +2,7 @@
 
 mod disk;
 mod layers;
+mod registries;
 mod services;
 mod settings;
 
