@@ -22,7 +22,7 @@ needs=(gcc:gcc make:make)
 [ "$what" != lab ] || needs+=(
   qemu-system-x86_64:qemu-system-x86 dpkg-deb:dpkg ovs-vsctl:openvswitch-switch mmdebstrap:mmdebstrap
   mke2fs:e2fsprogs docker-compose:docker-compose
-  dhcpcd:dhcpcd-base ctr:containerd dockerd:docker.io
+  dbus-daemon:dbus dhcpcd:dhcpcd-base ctr:containerd dockerd:docker.io
 )
 # Ubuntu has Chromium only as a snap, which cannot run in the lab.
 if [ "$what" = lab ] && grep -qx ID=debian /etc/os-release; then needs+=(chromium:chromium); fi
@@ -41,6 +41,8 @@ if [ "$what" != deb ] && [ -e /bin/busybox ] && ldd /bin/busybox >/dev/null 2>&1
 [ "$what" != arm64 ] || [ -e /usr/aarch64-linux-gnu/include/stdio.h ] || missing+=(libc6-dev-arm64-cross)
 [ "$what" = deb ] || python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv)
 [ "$what" != lab ] || /usr/bin/python3 -c 'from docker import from_env' 2>/dev/null || missing+=(python3-docker)
+[ "$what" != lab ] || /usr/bin/python3 -c 'import dbus, gi, nftables' 2>/dev/null ||
+  missing+=(python3-dbus python3-gi python3-nftables)
 [ -e /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)
 
 root=(env DEBIAN_FRONTEND=noninteractive)
@@ -73,6 +75,15 @@ if [ "$what" = lab ] && [ ! -d $servers ]; then
   "${root[@]}" mkdir -p $servers.new
   "${root[@]}" find "$downloads/servers" -name '*.deb' -exec dpkg-deb -x {} $servers.new ';'
   "${root[@]}" mv $servers.new $servers
+fi
+# So are the firewalls, which would close the ports of this machine.
+firewalls=$clients/firewalls
+if [ "$what" = lab ] && [ ! -d $firewalls ]; then
+  mkdir "$downloads/firewalls"
+  "${root[@]}" apt-get update -qq
+  (cd "$downloads/firewalls" && apt-get download -qq firewalld python3-firewall ufw)
+  "${root[@]}" find "$downloads/firewalls" -name '*.deb' -exec dpkg-deb -x {} $firewalls.new ';'
+  "${root[@]}" mv $firewalls.new $firewalls
 fi
 command -v cargo >/dev/null || {
   echo "error: cargo is missing: install Rust 1.90 or newer" >&2

@@ -39,25 +39,26 @@ SERVICES = ("systemd-networkd", "systemd-resolved")
 MASKED = ("serial-getty@ttyS0.service", "apt-daily.timer", "apt-daily-upgrade.timer")
 
 
-def installed(release: str, kernel: str, cache: Path) -> tuple[Path, Path, Path]:
+def installed(release: str, kernel: str, cache: Path, firewalld: bool) -> tuple[Path, Path, Path]:
     """Returns the kernel image, the directory of its modules, and the disk image of a Debian release."""
+    more = ["firewalld"] if firewalld else []
     tree = packages.unpacked(
-        f"debian-{release}-{kernel}",
+        "-".join(["debian", release, kernel, *more]),
         cache,
-        lambda _, into: install(release, kernel, into),
+        lambda _, into: install(release, kernel, more, into),
     )
     modules = next((tree / "modules").iterdir())
     return tree / "vmlinuz", modules, tree / "disk"
 
 
-def install(release: str, kernel: str, into: Path) -> None:
+def install(release: str, kernel: str, more: list[str], into: Path) -> None:
     if os.geteuid() != 0:
         raise Failure(
             "installing Debian needs root",
             "run `sudo deploy/lab/vm fetch --debian 13` once",
         )
     root = into / "root"
-    wanted = PACKAGES.split() + ([RESOLVED[release]] if release in RESOLVED else [])
+    wanted = PACKAGES.split() + more + ([RESOLVED[release]] if release in RESOLVED else [])
     said(
         program("mmdebstrap"),
         "--quiet",

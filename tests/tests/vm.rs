@@ -354,3 +354,17 @@ fn containers_on_open_vswitch_reach_each_other() {
         has_line(&output, &format!("vm1| {fact}"));
     }
 }
+
+#[test]
+fn cluster_works_behind_the_firewalld_of_debian() {
+    let options = ["--timeout", "1100", "--debian", "12", "--firewalld", "--memory", "1024"];
+    let output = run("firewalld", &options);
+    assert_eq!(output.code, 0, "{output}");
+    for fact in [
+        "a cluster works behind firewalld",
+        "the cluster works after a reload and a restart",
+        "a reset leaves nothing in firewalld",
+    ] {
+        has_line(&output, &format!("vm1| {fact}"));
+    }
+}

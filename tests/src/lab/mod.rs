@@ -7,6 +7,7 @@ pub mod command;
 pub mod container;
 pub mod docker;
 mod faults;
+mod firewall;
 mod guardian;
 pub mod host;
 mod namespaces;

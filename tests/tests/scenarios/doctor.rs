@@ -81,6 +81,7 @@ impl Drop for KillOnDrop {
 #[test]
 fn faults_of_a_cluster_are_reported_and_fixed() {
     let lab = lab("doctor");
+    let _names = lab.name_server("192.0.2.1", &lab.dir().join("names"));
     let clients = lab.clients("shop");
     let addresses: Vec<String> = clients
         .iter()
@@ -96,7 +97,7 @@ fn faults_of_a_cluster_are_reported_and_fixed() {
 
     // The firewall of another tool drops forwarded packets. The printed fix is run unchanged.
     let other = "nft 'add table inet other; add chain inet other forward { type filter hook forward \
-                 priority 0; policy drop; }'";
+                 priority 0; }; add rule inet other forward ct state new drop'";
     lab.host(1).sh(other).ok();
     reports(
         lab.host(1),
@@ -168,6 +169,7 @@ fn faults_of_a_cluster_are_reported_and_fixed() {
 #[test]
 fn blocked_vxlan_port_is_reported_on_both_nodes_and_fixed() {
     let lab = Lab::cluster("doctor-ports", 1, 1);
+    let _names = lab.name_server("192.0.2.1", &lab.dir().join("names"));
     lab.hosts().for_each(|host| host.resolvers("nameserver 10.99.0.254\n"));
     lab.network("shop", "10.20.0.0/24");
     let _clients = lab.clients("shop");
@@ -209,6 +211,7 @@ fn blocked_vxlan_port_is_reported_on_both_nodes_and_fixed() {
 #[test]
 fn wrong_clock_and_failed_task_are_reported_on_their_node() {
     let lab = Lab::new("doctor-clock", 2);
+    let _names = lab.name_server("192.0.2.1", &lab.dir().join("names"));
     lab.hosts().for_each(|host| host.resolvers("nameserver 10.99.0.254\n"));
     lab.host(1).start();
     lab.host(2).clock("+90s");
@@ -237,6 +240,7 @@ fn wrong_clock_and_failed_task_are_reported_on_their_node() {
 #[test]
 fn host_without_a_daemon_is_checked() {
     let lab = Lab::new("doctor-alone", 1);
+    let _names = lab.name_server("192.0.2.1", &lab.dir().join("names"));
     let host = lab.host(1);
     let (found, code) = faults(host);
     assert_eq!(code, 1);
@@ -252,6 +256,8 @@ fn host_without_a_daemon_is_checked() {
     host.sh(&format!("{inside} add br9 type bridge; {inside} set eth0 master br9")).ok();
     reports(host, "warning data-plane: another program keeps undoing a change");
     host.weft(&["rm", "-f", "box"]).ok();
+    host.resolvers("nameserver 10.99.0.253\n");
+    reports(host, "warning resolvers: no DNS server answers: 10.99.0.253");
     host.resolvers("");
     reports(host, "warning resolvers: /etc/resolv.conf of this host has no DNS server");
     host.sh(&format!("chmod 755 {}", host.state_dir().display())).ok();

@@ -17,6 +17,7 @@ mod doctor;
 mod encrypted;
 mod encrypted_traffic;
 mod exercises;
+mod firewalls;
 mod former_managers;
 mod grpc;
 mod guests;
