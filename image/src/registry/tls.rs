@@ -101,7 +101,7 @@ impl HostCertificates {
                     })?;
                     // The parser's errors quote lines of the file.
                     let secret = PrivateKeyDer::from_pem_slice(&pem).map_err(|_| {
-                        unreadable(&key, "expected a private key in PEM format, without a password")
+                        unreadable(&key, "expected a private key in PEM format, with its line breaks and no password")
                     })?;
                     self.client = Some((path.clone(), certificates(&path)?, secret));
                 }
@@ -113,9 +113,10 @@ impl HostCertificates {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    CertificateDer::pem_file_iter(path)
-        .and_then(Iterator::collect)
-        .map_err(|error| unreadable(path, error))
+    let pem = fs::read(path).map_err(|error| unreadable(path, error))?;
+    // The parser's errors quote lines of the file, which may hold a key as well.
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
+    all.map_err(|_| unreadable(path, "expected certificates in PEM format, with their line breaks"))
 }
 
 fn unreadable(path: &Path, error: impl std::fmt::Display) -> Error {
@@ -230,5 +231,26 @@ impl ServerCertVerifier for Verifier {
             schemes.push(SignatureScheme::ECDSA_NISTP521_SHA512);
         }
         schemes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_quote_nothing_of_a_file() {
+        for (names, expected) in
+            [(["a.crt", "b.crt"], "certificates"), (["a.cert", "a.key"], "key")]
+        {
+            let directory = tempfile::tempdir().unwrap();
+            for name in names {
+                let one_line = "-----BEGIN PRIVATE KEY----- AAAA -----END PRIVATE KEY-----\n";
+                fs::write(directory.path().join(name), one_line).unwrap();
+            }
+            let error = settings(&[directory.path().into()], None).unwrap_err().to_string();
+            assert!(error.contains(&format!("{expected} in PEM format")), "{error}");
+            assert!(!error.contains("AAAA") && !error.contains("65, 65"), "{error}");
+        }
     }
 }
