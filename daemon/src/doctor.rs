@@ -18,8 +18,8 @@ use weft_model::{State, Time, object::NodeState, spec::Role};
 use weft_proto::{
     tls::{self, HostPort, LiveIdentity},
     v1::{
-        GetNodeRequest, ProbeNodesResponse, dispatcher_service_client::DispatcherServiceClient,
-        node_service_client::NodeServiceClient,
+        GetNodeRequest, ProbeNodesRequest, ProbeNodesResponse, ProbeTarget,
+        dispatcher_service_client::DispatcherServiceClient, node_service_client::NodeServiceClient,
     },
 };
 use weft_worker::{
@@ -29,6 +29,7 @@ use weft_worker::{
         firewall, fragments,
         gather::{self, Query},
         ports::{self, Plan},
+        probe::TOKEN,
         resolvers,
     },
     local::Pending,
@@ -63,7 +64,12 @@ pub fn facts(node: Weak<Node>) -> BoxFuture<'static, Result<Facts, Status>> {
             if node.manager().is_some_and(|manager| manager.view().nodes().count() == 1) {
                 daemon.firewall.untried = super::firewall::needed(&node).ports;
             }
-            let (member, services) = tokio::join!(member(&node, &joined), services::ailing(&node));
+            let (member, services, port) = tokio::join!(
+                member(&node, &joined),
+                services::ailing(&node),
+                uncallable_port(&node, &joined)
+            );
+            daemon.firewall.uncallable = port;
             (daemon.member, daemon.services) = (Some(member?), services);
         }
         let host = host.await.map_err(|error| Status::internal(error.to_string()))?;
@@ -142,13 +148,7 @@ async fn probe_ports(node: &Node, joined: &Joined, plan: Option<Plan>) -> Vec<Po
         if let Some(manager) = node.manager() {
             return api::probe::nodes(&manager, manager.node(), request).await;
         }
-        let session = node.worker().session_status().borrow().manager;
-        let target = session.and_then(|manager| manager.to_string().parse::<HostPort>().ok());
-        let Some(target) = target else { return ProbeNodesResponse::default() };
-        let mut client = DispatcherServiceClient::new(tls::channel(&joined.identity, &target));
-        let answer = tokio::time::timeout(PROBE, client.probe_nodes(request)).await;
-        // 0.1.0 managers do not support probes.
-        answer.ok().and_then(Result::ok).map(tonic::Response::into_inner).unwrap_or_default()
+        probe_by_session(node, joined, request).await.unwrap_or_default()
     };
     let answered = async {
         let mut answer = asked.await;
@@ -158,6 +158,31 @@ async fn probe_ports(node: &Node, joined: &Joined, plan: Option<Plan>) -> Vec<Po
         answer
     };
     plan.run(answered).await
+}
+
+/// Returns `None` without a session, and with managers of 0.1.0, which do not support probes.
+async fn probe_by_session(
+    node: &Node,
+    joined: &Joined,
+    request: ProbeNodesRequest,
+) -> Option<ProbeNodesResponse> {
+    let manager = node.worker().session_status().borrow().manager?;
+    let target = manager.to_string().parse::<HostPort>().ok()?;
+    let mut client = DispatcherServiceClient::new(tls::channel(&joined.identity, &target));
+    Some(tokio::time::timeout(PROBE, client.probe_nodes(request)).await.ok()?.ok()?.into_inner())
+}
+
+/// Returns the cluster port if a manager fails to call this node, for a probe without packets.
+async fn uncallable_port(node: &Node, joined: &Joined) -> Option<u16> {
+    // A manager might only call itself. The others report it if they cannot.
+    if node.manager().is_some() {
+        return None;
+    }
+    let address = joined.member().announced().data_path.to_string();
+    let targets = vec![ProbeTarget { address, ..ProbeTarget::default() }];
+    let request = ProbeNodesRequest { token: vec![0; TOKEN], size: 0, targets };
+    let answer = probe_by_session(node, joined, request).await?;
+    answer.nodes.is_empty().then(|| node.listen_address().port())
 }
 
 fn translate(address: &mut String, to: impl Fn(IpAddr) -> IpAddr) {

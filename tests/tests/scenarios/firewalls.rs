@@ -229,8 +229,12 @@ fn cluster_works_behind_ufw_after_the_printed_commands() {
         |role| second.weft(&["cluster", "join", "--token", &lab.token(role), "10.99.0.1:2377"]);
     let refused = join("manager");
     assert_eq!(refused.code, 1, "{refused}");
-    second.firewall(&command(&refused.stderr)).ok();
-    second.firewall(&command(&join("worker").stderr)).ok();
+    let joined = join("worker");
+    let fix = doctor_says(second, "the managers cannot connect to TCP port 2377");
+    assert_eq!(fix, command(&refused.stderr));
+    second.firewall(&fix).ok();
+    doctor_says(second, "do not reach UDP port 4789 of this node");
+    second.firewall(&command(&joined.stderr)).ok();
     let works = service_on_both_hosts(&lab);
     works();
     lab.hosts().for_each(|host| drop(host.firewall("ufw reload").ok()));
@@ -280,6 +284,8 @@ fn settings_of_published_ports_hold_for_containers_and_services() {
         answers(&lab, "tcp", "10.99.0.101", port);
         assert!(is_closed(&lab, "10.99.0.1", port) && is_closed(&lab, "fd99::1", port), "{port}");
     }
+
+    assert!(host.weft(&["ps"]).ok().contains("10.99.0.101:8082->80"));
 
     host.stop();
     start("--publish-respects-host-firewall");

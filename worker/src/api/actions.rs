@@ -71,7 +71,8 @@ impl Actions {
 
     /// Describes a task's container, with its health while it runs.
     pub fn describe(&self, found: &Found, indexed: &AssignmentIndex<'_>) -> v1::Container {
-        let mut shown = describe::container(found, indexed, &self.state_dir);
+        let default_ip = self.sources.local.as_ref().and_then(|local| local.defaults.ip);
+        let mut shown = describe::container(found, indexed, &self.state_dir, default_ip);
         let task = found.id.as_str().parse().ok();
         let health = task.and_then(|task| self.sources.health.of(task));
         shown.health = health.as_ref().map(own::health);

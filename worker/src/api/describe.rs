@@ -17,11 +17,13 @@ use crate::{
     tasks::attachments_label,
 };
 
-/// Describes a container for the API. `state_dir` is the absolute path of the runtime's state.
+/// Describes a container for the API. `state_dir` is the absolute path of the runtime's state, and
+/// `default_ip` the daemon's address for published ports.
 pub(super) fn container(
     found: &Found,
     indexed: &AssignmentIndex<'_>,
     state_dir: &Path,
+    default_ip: Option<IpAddr>,
 ) -> v1::Container {
     let mut out = v1::Container {
         id: found.id.to_string(),
@@ -39,7 +41,7 @@ pub(super) fn container(
                 let network_name = "host".to_owned();
                 out.networks.push(v1::ContainerNetwork { network_name, ..Default::default() });
             }
-            out.ports = host_ports(&attachments, indexed);
+            out.ports = host_ports(&attachments, indexed, default_ip);
         }
         None => add_task(found, indexed, &mut out),
     }
@@ -52,11 +54,15 @@ pub(super) fn container(
 }
 
 /// Returns the ports of a task in host mode. Those in ingress mode belong to its service.
-fn host_ports(attachments: &[AttachmentId], indexed: &AssignmentIndex<'_>) -> Vec<v1::PortBinding> {
+fn host_ports(
+    attachments: &[AttachmentId],
+    indexed: &AssignmentIndex<'_>,
+    default_ip: Option<IpAddr>,
+) -> Vec<v1::PortBinding> {
     let endpoints = attachments.iter().filter_map(|id| indexed.endpoints.get(id));
     let ports = endpoints.flat_map(|it| &it.ports).filter(|port| port.mode == PublishMode::Host);
     let bindings = ports.map(|port| v1::PortBinding {
-        host_ip: port.address.unwrap_or(IpAddr::from([0_u8; 4])).to_string(),
+        host_ip: port.address.or(default_ip).unwrap_or(IpAddr::from([0_u8; 4])).to_string(),
         host_port: port.published.into(),
         container_port: port.target.into(),
         protocol: port.protocol.to_string(),

@@ -38,7 +38,7 @@ pub(super) fn untested(member: &Member) -> impl Iterator<Item = Finding> {
             "underlay",
             format!("the UDP ports of node {name} were not tested"),
             "the managers could not call it, as they must for logs and exec, or it runs Weft 0.1.0",
-            format!("on {name}: weft doctor, and open its TCP port for the managers"),
+            format!("on {name}: weft doctor"),
         )
     })
 }

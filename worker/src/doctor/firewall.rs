@@ -30,6 +30,8 @@ pub struct Firewall {
     pub translated: BTreeSet<String>,
     /// Ports of the cluster, if the node waits for the first other node.
     pub untried: Vec<Ports>,
+    /// The cluster port, if a manager has failed to call the node there.
+    pub uncallable: Option<u16>,
     pub status: FirewallStatus,
 }
 
@@ -47,6 +49,7 @@ pub async fn gather(worker: &Worker) -> Firewall {
         untested,
         translated,
         untried: Vec::new(),
+        uncallable: None,
         status,
     }
 }
@@ -72,6 +75,8 @@ pub(super) fn examine(facts: &Facts) -> Vec<Finding> {
         Finding::warning(CHECK, "cannot change another firewall", why, fix)
     }));
     findings.extend(input(&kernel.input, firewall));
+    findings
+        .extend(firewall.uncallable.map(|port| uncallable(port, &kernel.input, &firewall.status)));
     findings
 }
 
@@ -159,4 +164,17 @@ fn input(chains: &[Chain], firewall: &Firewall) -> Vec<Finding> {
         )
     });
     passing.into_iter().chain(waiting).collect()
+}
+
+fn uncallable(port: u16, chains: &[Chain], status: &FirewallStatus) -> Finding {
+    let ports = [Ports::one("tcp", port)];
+    let fix = match commands::open_ports(&status.still_closed(chains), &status.zones, &ports, None)
+    {
+        none if none.is_empty() => {
+            "allow or forward it in the network (in a cloud: the security group)".to_owned()
+        }
+        command => command,
+    };
+    let text = format!("the managers cannot connect to TCP port {port} of this node");
+    Finding::warning(CHECK, text, "they call it for logs, exec and diagnosis", fix)
 }
