@@ -23,8 +23,8 @@ use weft_proto::{
         image_service_client::ImageServiceClient,
         local_network_service_client::LocalNetworkServiceClient,
         network_service_client::NetworkServiceClient, node_service_client::NodeServiceClient,
-        policy_service_client::PolicyServiceClient, runtime_service_client::RuntimeServiceClient,
-        secret_service_client::SecretServiceClient,
+        plugin_service_client::PluginServiceClient, policy_service_client::PolicyServiceClient,
+        runtime_service_client::RuntimeServiceClient, secret_service_client::SecretServiceClient,
         service_image_service_client::ServiceImageServiceClient,
         service_service_client::ServiceServiceClient, stack_service_client::StackServiceClient,
         task_container_service_client::TaskContainerServiceClient,
@@ -112,6 +112,8 @@ stubs! {
     layers -> ContainerLayerServiceClient;
     /// Volumes of the connected node.
     volumes -> VolumeServiceClient;
+    /// Managed plugins of the connected node.
+    plugins -> PluginServiceClient;
     /// Attached external namespaces of the connected node.
     attachments -> AttachmentServiceClient;
     /// State of the connected node itself.

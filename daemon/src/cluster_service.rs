@@ -285,6 +285,8 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
         data_path: Some(data_path(node)),
         wireguard: format!("{} ({})", wireguard.engine.word(), wireguard.reason),
         locked: node.is_locked(),
+        volume_plugins: node.worker().plugins().names(weft_worker::plugins::Kind::Volume),
+        network_plugins: node.worker().plugins().names(weft_worker::plugins::Kind::Network),
         ..InfoResponse::default()
     };
     info.warnings.extend(node.is_locked().then(|| LOCKED.to_owned()));

@@ -16,7 +16,10 @@ use nix::{
     unistd::Pid,
 };
 use tokio::{net::UnixStream, time::Instant};
-use weft_worker::reset::{Containers, reset};
+use weft_worker::{
+    plugins,
+    reset::{Containers, reset},
+};
 
 use super::{lock, membership::MembershipStore, settings};
 use weft_client::{args, args::DaemonArgs, run};
@@ -29,7 +32,7 @@ const SYSTEMD: &str = "/run/systemd/system";
 const END_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 /// Files of the daemon in directories that may contain other files.
-const IN_STATE_DIR: [&str; 21] = [
+const IN_STATE_DIR: [&str; 22] = [
     "assignments",
     "assignments.changes",
     "assignments.changes.new",
@@ -48,16 +51,18 @@ const IN_STATE_DIR: [&str; 21] = [
     "member.json",
     "member.json.new",
     "member.new",
+    plugins::DIRECTORY,
     "raft",
     "volumes",
     "wireguard",
 ];
-const IN_RUN_DIR: [&str; 13] = [
+const IN_RUN_DIR: [&str; 14] = [
     "attachments",
     "containers",
     "environments",
     "environments.new",
     "narrow-paths.json",
+    plugins::DIRECTORY,
     "routers",
     "state.key",
     "state.key.new",
@@ -134,7 +139,8 @@ impl Installed {
     /// repeated.
     pub async fn remove(&self, containers: Containers) -> anyhow::Result<Remaining> {
         if containers == Containers::Remove {
-            ensure_no_mounts(&self.state_dir)?;
+            // The mounts of plugins end with them.
+            ensure_no_mounts(&self.state_dir, Some(plugins::DIRECTORY))?;
         }
         let unit = self.stop().await?;
         fs::create_dir_all(&self.state_dir)
@@ -142,7 +148,10 @@ impl Installed {
         let _only = lock::take(&self.state_dir).await?;
         let failures = reset(&self.state_dir, &self.run_dir, containers).await?;
         anyhow::ensure!(failures.is_empty(), "{}", failures.join("; "));
-        ensure_no_mounts(&self.run_dir)?;
+        ensure_no_mounts(&self.run_dir, None)?;
+        if containers == Containers::Remove {
+            ensure_no_mounts(&self.state_dir, None)?;
+        }
         let mut left = Remaining { unit, directories: Vec::new() };
         let mut erase = |directory: &Path, default: &str, names: &[&str]| {
             let all = directory == Path::new(default);
@@ -266,9 +275,9 @@ fn erase(directory: &Path, ours: impl Fn(&str) -> bool) -> io::Result<bool> {
 }
 
 /// Fails if something is mounted below the directory, because its files would be deleted.
-fn ensure_no_mounts(directory: &Path) -> anyhow::Result<()> {
+fn ensure_no_mounts(directory: &Path, except: Option<&str>) -> anyhow::Result<()> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").context("cannot list mounts")?;
-    match mounted_below(directory, &mounts) {
+    match mounted_below(directory, except, &mounts) {
         Some(point) => anyhow::bail!("{} is a mount point: unmount it first", point.display()),
         None => Ok(()),
     }
@@ -276,9 +285,13 @@ fn ensure_no_mounts(directory: &Path) -> anyhow::Result<()> {
 
 /// Returns the first mount point below a directory; `mounts` has the format of
 /// proc_pid_mountinfo(5).
-fn mounted_below(directory: &Path, mounts: &str) -> Option<PathBuf> {
+fn mounted_below(directory: &Path, except: Option<&str>, mounts: &str) -> Option<PathBuf> {
     let points = mounts.lines().filter_map(|line| line.split(' ').nth(4)).map(unescaped);
-    points.map(PathBuf::from).find(|point| point != directory && point.starts_with(directory))
+    let counts = |point: &PathBuf| except.is_none_or(|it| !point.starts_with(directory.join(it)));
+    points
+        .map(PathBuf::from)
+        .filter(counts)
+        .find(|point| point != directory && point.starts_with(directory))
 }
 
 /// Decodes octal escapes for spaces, tabs, newlines and backslashes.
@@ -315,7 +328,7 @@ mod tests {
 1 0 0:1 / / rw - ext4 /dev/vda rw
 2 1 0:2 / /var/lib/weft rw - ext4 /dev/vdb rw
 3 1 0:3 / /var/lib/weft-old/x rw - ext4 /dev/vdc rw";
-        let below = |mounts: &str| mounted_below(Path::new("/var/lib/weft"), mounts);
+        let below = |mounts: &str| mounted_below(Path::new("/var/lib/weft"), None, mounts);
         assert_eq!(below(mounts), None);
         let more = format!("{mounts}\n4 1 0:4 / /var/lib/weft/my\\040disk rw - ext4 /dev/vdd rw");
         assert_eq!(below(&more), Some("/var/lib/weft/my disk".into()));

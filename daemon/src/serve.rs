@@ -34,7 +34,7 @@ use weft_proto::{
         container_service_server::ContainerServiceServer, event_service_server::EventServiceServer,
         image_service_server::ImageServiceServer,
         local_network_service_server::LocalNetworkServiceServer,
-        recovery_service_server::RecoveryServiceServer,
+        plugin_service_server::PluginServiceServer, recovery_service_server::RecoveryServiceServer,
         runtime_service_server::RuntimeServiceServer, trace_service_server::TraceServiceServer,
         volume_service_server::VolumeServiceServer,
     },
@@ -142,6 +142,7 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
         .add_service(ContainerLayerServiceServer::new(Layers::new(node.worker())))
         .add_service(ImagePeerServiceServer::new(ImagePeer::new(node.worker())))
         .add_service(VolumeServiceServer::new(Volumes::new(node.worker())))
+        .add_service(PluginServiceServer::new(weft_worker::api::PluginApi::new(node.worker())))
         .add_service(AttachmentServiceServer::new(Attachments::new(node.worker())))
         .add_service(AgentServiceServer::new(agent))
         .add_service(AddressServiceServer::new(AddressApi(Arc::downgrade(node))))

@@ -10,7 +10,7 @@ use weft_client::output::escape::shown;
 use crate::{
     api::{
         attach, containers, events, exec, files, images, layers, lifecycle, logs, networks, nodes,
-        registry, runtime, secrets, services, swarm, system, tasks, volumes,
+        plugins, registry, runtime, secrets, services, swarm, system, tasks, volumes,
     },
     call::Call,
     error::Error,
@@ -58,10 +58,11 @@ async fn handle<'a>(call: &'a Call, path: Vec<&'a str>) -> Reply {
     }
 }
 
-/// Splits a path. The name of an image is one segment, although it may contain slashes.
+/// Splits a path. The name of an image or plugin is one segment, although it may contain slashes.
 fn segments<'a>(method: &Method, path: &'a str) -> Vec<&'a str> {
     match path.trim_matches('/').split_once('/') {
-        Some((kind @ ("images" | "distribution"), rest)) => match rest.rsplit_once('/') {
+        Some((kind @ ("images" | "distribution" | "plugins"), rest)) => match rest.rsplit_once('/')
+        {
             Some((name, action)) if method != Method::DELETE => vec![kind, name, action],
             _ => vec![kind, rest],
         },
@@ -98,8 +99,8 @@ fn reading<'a>(call: &'a Call, path: &[&'a str]) -> Handler<'a> {
         ["tasks", name, "logs"] => logs::task(call, name).boxed(),
         ["secrets" | "configs"] => secrets::list(call).boxed(),
         ["secrets" | "configs", name] => secrets::inspect(call, name).boxed(),
-        // Plugins cannot be installed through this API, so the list is complete.
-        ["plugins"] => ready(reply::json(json!([]))).boxed(),
+        ["plugins"] => plugins::list(call).boxed(),
+        ["plugins", name, "json"] => plugins::inspect(call, name).boxed(),
         _ => return None,
     })
 }
@@ -115,6 +116,7 @@ fn sensitive<'a>(call: &'a Call, path: &[&'a str]) -> Handler<'a> {
         ["images", "get"] => images::save(call, call.query.all("names")).boxed(),
         ["images", name, "get"] => images::save(call, vec![name.to_owned()]).boxed(),
         ["distribution", name, "json"] => registry::distribution(call, name).boxed(),
+        ["plugins", "privileges"] => plugins::privileges(call).boxed(),
         ["swarm", "unlockkey"] => swarm::unlock_key(call).boxed(),
         _ => return None,
     })
@@ -155,6 +157,11 @@ fn post<'a>(call: &'a Call, path: &[&'a str]) -> Handler<'a> {
         ["images", name, "tag"] => images::tag(call, name).boxed(),
         ["volumes", "create"] => volumes::create(call).boxed(),
         ["volumes", "prune"] => volumes::prune(call).boxed(),
+        ["plugins", "pull"] => plugins::pull(call).boxed(),
+        ["plugins", name, "upgrade"] => plugins::upgrade(call, name).boxed(),
+        ["plugins", name, "set"] => plugins::set(call, name).boxed(),
+        ["plugins", name, "enable"] => plugins::enable(call, name).boxed(),
+        ["plugins", name, "disable"] => plugins::disable(call, name).boxed(),
         ["networks", "create"] => networks::create(call).boxed(),
         ["networks", "prune"] => networks::prune(call).boxed(),
         ["networks", name, "connect"] => networks::connect(call, name).boxed(),
@@ -185,6 +192,7 @@ fn delete<'a>(call: &'a Call, path: &[&'a str]) -> Handler<'a> {
         ["containers", name] => lifecycle::remove(call, name).boxed(),
         ["images", name] => images::remove(call, name).boxed(),
         ["volumes", name] => volumes::remove(call, name).boxed(),
+        ["plugins", name] => plugins::remove(call, name).boxed(),
         ["networks", name] => networks::remove(call, name).boxed(),
         ["nodes", name] => nodes::remove(call, name).boxed(),
         ["services", name] => services::remove(call, name).boxed(),

@@ -15,6 +15,7 @@ pub mod json;
 pub mod manifest;
 pub mod name;
 pub mod platform;
+pub mod plugin;
 pub mod pull;
 pub mod push;
 pub mod registry;

@@ -38,8 +38,12 @@ pub(crate) fn uses(
 ) -> Vec<Use> {
     let Slot::Replica(number) = slot else { return Vec::new() };
     let is_alone = service.spec.mode.replicas().is_some_and(|replicas| replicas <= 1);
-    let of_mount = |(template, access): (&str, Access)| {
+    let of_mount = |(template, access, of_plugin): (&str, Access, bool)| {
         let name = templates::in_slot(template, service, number)?;
+        // Only a node that has the volume of a plugin knows whether its files are local.
+        if of_plugin && state.binding(&name).is_none() && copies(state, &name).is_empty() {
+            return None;
+        }
         let is_sole = is_alone
             || templates::in_slot(template, service, number + 1).is_some_and(|next| next != name);
         let writes = access == Access::ReadWrite;
@@ -53,13 +57,14 @@ pub(crate) fn mounts(state: &State, service: &Service, task: &Task, name: &str) 
     uses(state, service, &task.container, task.slot).iter().any(|usage| usage.name == name)
 }
 
-/// Returns the name and access of the named volumes with files on the disk of a node.
-fn local_mounts(container: &ContainerSpec) -> impl Iterator<Item = (&str, Access)> {
+/// Returns the name and access of the named volumes that may have files on the disk of a node, and
+/// whether they name a plugin.
+fn local_mounts(container: &ContainerSpec) -> impl Iterator<Item = (&str, Access, bool)> {
     container.mounts.iter().filter_map(|mount| match mount {
         Mount::Volume { name, access, options, driver, scope: VolumeScope::Cluster, .. }
-            if !name.is_empty() && options.is_empty() && driver.is_empty() =>
+            if !name.is_empty() && options.is_empty() =>
         {
-            Some((name.as_str(), *access))
+            Some((name.as_str(), *access, !driver.is_empty()))
         }
         Mount::Volume { .. } | Mount::Bind { .. } | Mount::Tmpfs { .. } => None,
     })
@@ -81,7 +86,7 @@ pub(crate) fn candidates<'a>(state: &'a State, name: &'a str) -> impl Iterator<I
     let may_mount = move |service: &&Service| {
         let specs = service.previous.iter().chain([&service.spec]);
         let mut all = specs.flat_map(|spec| local_mounts(&spec.container));
-        service.spec.mode.replicas().is_some() && all.any(|(template, _)| may_expand_to(template))
+        service.spec.mode.replicas().is_some() && all.any(|(template, ..)| may_expand_to(template))
     };
     state.services().map(|service| &**service).filter(may_mount)
 }

@@ -168,6 +168,7 @@ fn listing(kind: &str) -> Option<&'static str> {
         "container" => "weft container ls --all",
         "network" => "weft network ls",
         "node" => "weft node ls",
+        "plugin" => "weft plugin ls",
         "policy" => "weft policy ls",
         "secret" => "weft secret ls",
         "service" => "weft service ls",

@@ -13,7 +13,7 @@ use crate::{
     reconciler::{Assigned, DataplaneReconciler},
     report::ReportQueue,
     resolv_conf::HostResolver,
-    volumes::Volumes,
+    volumes::{VolumeDrivers, Volumes},
 };
 
 pub struct Context {
@@ -27,6 +27,7 @@ pub struct Context {
     /// Images of the containers.
     pub images: Arc<Images>,
     pub volumes: Volumes,
+    pub volume_drivers: VolumeDrivers,
     pub plugins: Plugins,
     pub drivers: Arc<NetworkDrivers>,
     /// Receives reports about the tasks.

@@ -115,11 +115,19 @@ impl Driver {
     pub async fn start(&self, owner: &mut impl Owner) -> Result<i32, Abort> {
         let runtime = &self.context.runtime;
         let Launch { config, secrets } = owner.prepare().await?;
+        let mounts = match (&config, runtime.embedded()) {
+            (Some(config), _) => config.spec.mounts.clone(),
+            (None, Some(embedded)) => embedded.mounts(&self.id)?,
+            (None, None) => Vec::new(),
+        };
+        let volume_drivers = &self.context.volume_drivers;
+        while_wanted(owner, volume_drivers.provide_all(&mounts)).await?;
         let Created { netns, dns, .. } = match config {
             Some(config) => runtime.create(config).await?,
             None => runtime.renew(&self.id).await?,
         };
         owner.created().await?;
+        while_wanted(owner, volume_drivers.mount_all(self.id.as_str(), &mounts)).await?;
         if let Some(sandbox) = owner.sandbox(netns, dns.as_ref().map(|dns| dns.port)) {
             self.connect(sandbox, dns).map_err(Abort::failed)?;
             self.wait_connected(owner).await?;
@@ -242,8 +250,11 @@ impl Driver {
     /// Releases the ports and namespaces, and keeps the writable layer. Returns whether it succeeded.
     pub async fn release(&self) -> bool {
         let released = self.context.runtime.release(&self.id).await;
-        if let Err(error) = &released {
-            tracing::warn!(container = %self.id, %error, "failed to release the container");
+        match &released {
+            Ok(()) => self.context.volume_drivers.release(self.id.as_str()).await,
+            Err(error) => {
+                tracing::warn!(container = %self.id, %error, "failed to release the container");
+            }
         }
         released.is_ok()
     }
@@ -262,12 +273,29 @@ impl Driver {
             tracing::warn!(container = %self.id, %error, "failed to remove the container, retrying");
             tokio::time::sleep(RETRY).await;
         }
+        self.context.volume_drivers.release(self.id.as_str()).await;
     }
 
     /// Removes those of the anonymous volumes `names` that no other container uses.
     pub async fn remove_volumes(&self, state: Option<&State>, names: Vec<String>) {
-        let Context { volumes, runtime, .. } = &*self.context;
-        usage::remove_volumes(volumes, &**runtime, state, self.id.as_str(), names).await;
+        usage::remove_volumes(&self.context, state, self.id.as_str(), names).await;
+    }
+}
+
+/// Waits for volume drivers, unless the start is cancelled meanwhile.
+async fn while_wanted(
+    owner: &mut impl Owner,
+    calls: impl Future<Output = Result<(), crate::volumes::Error>>,
+) -> Result<(), Abort> {
+    let mut calls = pin!(calls);
+    loop {
+        tokio::select! {
+            biased;
+            done = &mut calls => return done.map_err(|error| Abort::failed(chain(&error))),
+            () = owner.changed() => if !owner.is_wanted() {
+                return Err(Abort::Cancelled);
+            }
+        }
     }
 }
 

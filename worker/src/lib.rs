@@ -5,6 +5,7 @@
 //! derives kernel objects and DNS names from them, and [`reconciler`] applies these. [`tasks`] runs
 //! the containers of services and [`local`] those of this node alone, and [`health`] checks them.
 //! [`images`] and [`volumes`] are what they are made of, and [`usage`] tells which are in use.
+//! [`plugins`] finds, runs and calls Docker's plugins.
 //! [`attach`] connects external namespaces, [`tunnel`] has the node's keys for encrypted links,
 //! [`report`] collects results for the managers, [`resolv_conf`] follows the host's DNS servers,
 //! [`stand_in`] answers for a stopped daemon, and [`reset`] removes everything from the host.

@@ -53,6 +53,7 @@ pub async fn reset(
     let found = runtime.list().await?;
     let ended = found.iter().map(|found| end(&runtime, found, containers));
     let mut failures: Vec<String> = join_all(ended).await.into_iter().flatten().collect();
+    failures.extend(crate::plugins::stop_all(state_dir, run_dir).await);
     let holders = Holders::new(run_dir, state_dir)?;
     holders.end_all().await;
     failures.extend(Routers::new(run_dir, holders).remove_all());

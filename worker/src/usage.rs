@@ -7,7 +7,7 @@ use weft_model::{State, spec::Mount};
 
 use crate::{
     container::{Error, Image, Runtime},
-    volumes::Volumes,
+    context::Context,
 };
 
 /// Use by one container.
@@ -78,8 +78,7 @@ fn volumes(mounts: &[Mount]) -> BTreeSet<String> {
 /// Removes the anonymous volumes of a container that is gone, or is about to be. Others may use them,
 /// too; then they are kept.
 pub(crate) async fn remove_volumes(
-    volumes: &Volumes,
-    runtime: &dyn Runtime,
+    context: &Context,
     state: Option<&State>,
     container: &str,
     names: Vec<String>,
@@ -87,7 +86,7 @@ pub(crate) async fn remove_volumes(
     if names.is_empty() {
         return;
     }
-    let usage = match Usage::collect(runtime, state).await {
+    let usage = match Usage::collect(&*context.runtime, state).await {
         Ok(usage) => usage,
         Err(error) => {
             return tracing::warn!(container, %error, "failed to remove the container's anonymous volumes");
@@ -95,18 +94,18 @@ pub(crate) async fn remove_volumes(
     };
     let unused = |name: &String| usage.of_volume(name).all(|one| one.container == container);
     let names: Vec<String> = names.into_iter().filter(unused).collect();
-    let volumes = volumes.clone();
-    let removing = tokio::task::spawn_blocking(move || {
-        for name in names {
-            let removed = volumes.lock(&name).and_then(|volume| match volume {
-                Some(volume) => volume.remove(),
-                None => Ok(()),
-            });
-            if let Err(error) = removed {
-                tracing::warn!(volume = name, %error, "failed to remove the anonymous volume");
-            }
+    for name in names {
+        let (volumes, locked) = (context.volumes.clone(), name.clone());
+        // It can only fail by a panic, which was logged.
+        let Ok(volume) = tokio::task::spawn_blocking(move || volumes.lock(&locked)).await else {
+            continue;
+        };
+        let removed = match volume {
+            Ok(Some(volume)) => context.volume_drivers.remove(volume, false).await.map(drop),
+            missing => missing.map(drop),
+        };
+        if let Err(error) = removed {
+            tracing::warn!(volume = name, %error, "failed to remove the anonymous volume");
         }
-    });
-    // It can only fail by a panic, which was logged.
-    let _ = removing.await;
+    }
 }

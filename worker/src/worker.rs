@@ -20,7 +20,7 @@ use crate::{
         LiveBackend,
     },
     cache::Cache,
-    container::{self, Embedded, EmbeddedConfig, Holders, Runtime},
+    container::{self, Embedded, EmbeddedConfig, Holders, Phase, Runtime},
     context::Context,
     desired::AssignmentIndex,
     firewall::Firewalls,
@@ -36,7 +36,7 @@ use crate::{
     session::SessionStatus,
     tasks,
     tunnel::{Choice, KeyError, KeyStore, Links, NoWireguard, WireguardConfig},
-    volumes::Volumes,
+    volumes::{VolumeDrivers, Volumes},
 };
 
 /// Configuration of a worker.
@@ -124,7 +124,8 @@ impl Worker {
         Volumes::new(&config.state_dir).remove_leftovers();
         let images = Images::open(&config.state_dir, config.registries.clone())?;
         let state_dir = &config.state_dir;
-        let stores = (images, Plugins::of_host());
+        let plugins = Plugins::of_host(state_dir, &config.run_dir, config.registries.clone());
+        let stores = (images, plugins);
         let mut worker =
             Self::start_with(state_dir, runtime, kernel, backend, Some(own), wireguard, stores)
                 .await?;
@@ -137,6 +138,8 @@ impl Worker {
         worker.running.get_mut().spawn(housekeeping.run());
         let plugins = worker.plugins();
         worker.running.get_mut().spawn(plugins.run());
+        let volume_drivers = worker.volume_drivers();
+        worker.running.get_mut().spawn(volume_drivers.run());
         worker.running.get_mut().spawn(crate::memory::trim_heaps());
         Ok(worker)
     }
@@ -168,6 +171,10 @@ impl Worker {
         (images, plugins): (Images, Plugins),
     ) -> Result<Self, StartError> {
         let found = runtime.list().await?;
+        let running =
+            found.iter().filter(|it| matches!(it.status.phase, Phase::Starting | Phase::Running));
+        let running = running.map(|found| found.id.as_str()).collect();
+        let volume_drivers = VolumeDrivers::new(Volumes::new(state_dir), plugins.clone(), &running);
         if let Some(own) = &mut own {
             own.configure(&found)?;
         }
@@ -224,6 +231,7 @@ impl Worker {
             host,
             images: Arc::new(images),
             volumes: Volumes::new(state_dir),
+            volume_drivers,
             plugins,
             drivers,
             reports,
@@ -312,6 +320,10 @@ impl Worker {
     /// Returns the calls to network and address management drivers.
     pub fn drivers(&self) -> Arc<NetworkDrivers> {
         Arc::clone(&self.context.drivers)
+    }
+
+    pub fn volume_drivers(&self) -> VolumeDrivers {
+        self.context.volume_drivers.clone()
     }
 
     pub fn volumes(&self) -> &Volumes {

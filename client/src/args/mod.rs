@@ -10,6 +10,7 @@ pub mod context;
 pub mod daemon;
 pub mod image;
 pub mod layer;
+pub mod managed_plugin;
 pub mod nearest;
 pub mod network;
 pub mod node;
@@ -74,6 +75,9 @@ pub enum Command {
     /// Manage volumes
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
+    /// Manage plugins
+    #[command(subcommand)]
+    Plugin(managed_plugin::ManagedPluginCommand),
     /// Manage secrets
     #[command(subcommand)]
     Secret(secret::SecretCommand),

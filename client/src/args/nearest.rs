@@ -14,11 +14,7 @@ const COMMANDS: &[(&str, &str, &str)] = &[
     ("volume", "update", "create another volume: weft volume create --opt K=V NAME"),
     ("", "compose", STACKS),
     ("", "checkpoint", STOP),
-    (
-        "",
-        "plugin",
-        "start a network plugin yourself, then: weft network create --driver PLUGIN NAME",
-    ),
+    ("plugin", "create push", "pack and push it with Docker, then: weft plugin install NAME"),
     ("cluster", "recover", "weft cluster init --force-new-cluster"),
 ];
 
@@ -38,7 +34,6 @@ const SIGNAL: &str = "weft kill --signal SIGNAL CONTAINER";
 const FLAGS: &[(&str, &str, &str)] = &[
     ("pull", "all-tags a", "weft pull IMAGE:TAG for each tag"),
     ("", "kernel-memory memory-swappiness", MEMORY),
-    ("", "volume-driver", "--volume SOURCE:TARGET for each directory"),
     ("", "domainname", "--hostname NAME.DOMAIN"),
     ("", "annotation", "--label K=V"),
     ("", "attach a", "the output is shown unless --detach is given"),

@@ -186,6 +186,9 @@ pub struct FileFlags {
     /// Mount a volume or a host path: SOURCE:TARGET[:ro]; without a source, an anonymous volume
     #[arg(short, long, value_name = "[SOURCE:]TARGET", value_parser = mount::volume)]
     pub volume: Vec<v1::Mount>,
+    /// Plugin for the volumes of --volume
+    #[arg(long, value_name = "DRIVER", value_parser = mount::plugin)]
+    pub volume_driver: Option<String>,
     /// Mount the volumes and host paths of another container
     #[arg(long, value_name = "CONTAINER[:ro]")]
     pub volumes_from: Vec<String>,

@@ -19,8 +19,10 @@ const FLAGS: &[(&str, &str)] = &[
          cpu-rt-runtime cpuset-mems device-cgroup-rule device-read-bps device-read-iops \
          device-write-bps device-write-iops disable-content-trust domainname \
          isolation kernel-memory link-local-ip memory-swappiness oom-kill-disable storage-opt \
-         use-api-socket uts volume-driver",
+         use-api-socket uts",
     ),
+    ("plugin install", "disable-content-trust"),
+    ("plugin upgrade", "disable-content-trust"),
     ("secret create", "driver d"),
     ("start", "checkpoint checkpoint-dir"),
     ("restart", "signal s"),

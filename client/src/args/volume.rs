@@ -26,13 +26,13 @@ pub enum VolumeCommand {
 
 #[derive(Debug, Args)]
 pub struct VolumeCreateArgs {
-    /// Volume driver; only local is available
-    #[arg(short, long, default_value = "local", value_parser = values::mount::driver)]
+    /// Volume driver: local, or a plugin
+    #[arg(short, long, default_value = "local", value_parser = values::mount::plugin)]
     pub driver: String,
     /// Set metadata on the volume
     #[arg(long, value_name = "K=V", value_parser = values::label)]
     pub label: Vec<(String, String)>,
-    /// Set a mount option: type=nfs, device=:/export or o=addr=10.0.0.9,rw
+    /// Set an option of the driver; for local: type=nfs, device=:/export or o=addr=10.0.0.9,rw
     #[arg(short, long, value_name = "K=V", value_parser = values::option)]
     pub opt: Vec<(String, String)>,
     /// Volume name [default: random]
@@ -50,7 +50,7 @@ pub struct VolumeInspectArgs {
 
 #[derive(Debug, Args)]
 pub struct VolumeRmArgs {
-    /// Do not fail if a volume does not exist
+    /// Do not fail if a volume does not exist, or if its plugin does not remove it
     #[arg(short, long)]
     pub force: bool,
     #[arg(required = true, value_name = "VOLUME")]

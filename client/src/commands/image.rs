@@ -6,7 +6,7 @@ pub mod layer;
 mod list;
 mod missing;
 pub mod pin;
-mod progress;
+pub(super) mod progress;
 mod transfer;
 pub mod usage;
 

@@ -202,6 +202,7 @@ pub async fn container_value(client: &Client, container: &v1::Container) -> Valu
         let Some(name) = mount.get("Name").and_then(Value::as_str) else { continue };
         // Volumes are optional here.
         if let Ok(volume) = super::volume::get(client, name).await {
+            mount["Driver"] = docker::volume::driver(&volume).into();
             mount["Source"] = volume.mountpoint.into();
         }
     }

@@ -30,6 +30,7 @@ pub mod logs;
 pub mod network;
 pub mod node;
 pub mod overview;
+pub mod plugin;
 pub mod policy;
 pub mod prune;
 pub mod prune_filter;
@@ -168,6 +169,7 @@ pub async fn run(
         Command::Network(command) => network::run(client, command, context).await,
         Command::Policy(command) => policy::run(client, command, context).await,
         Command::Volume(command) => volume::run(client, command, context).await,
+        Command::Plugin(command) => plugin::run(client, command, context).await,
         Command::Secret(command) => secret::run(client, SecretKind::Secret, command, context).await,
         Command::Config(command) => secret::run(client, SecretKind::Config, command, context).await,
         Command::Service(command) => service::run(client, command, context).await,
@@ -269,6 +271,7 @@ pub fn not_implemented(command: &Command) -> Option<CliError> {
         | Command::Network(_)
         | Command::Policy(_)
         | Command::Volume(_)
+        | Command::Plugin(_)
         | Command::Secret(_)
         | Command::Config(_)
         | Command::Service(_)

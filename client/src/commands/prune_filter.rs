@@ -128,6 +128,7 @@ impl Matching {
             };
             let is_selected = (all || one.anonymous)
                 && one.options.is_empty()
+                && one.driver.is_empty()
                 && self.matches(&one.labels, one.created);
             if is_selected && one.bound {
                 pruned.bound.extend(one.used_by.is_empty().then_some(one.name));

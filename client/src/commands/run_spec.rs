@@ -57,7 +57,10 @@ pub fn discards_ports(args: &SpecArgs) -> bool {
 fn container(args: &SpecArgs) -> Result<v1::ContainerSpec, CliError> {
     let (image, command) = args.image_and_args.split_first().map_or(("", &[][..]), |(i, c)| (i, c));
     let (process, network, security) = (&args.process, &args.network, &args.security);
-    let mounts = [&args.files.volume, &args.files.mount, &args.files.tmpfs];
+    let mut volumes = args.files.volume.clone();
+    let driver = args.files.volume_driver.as_deref().unwrap_or_default();
+    crate::args::values::mount::set_driver(&mut volumes, driver);
+    let mounts = [&volumes, &args.files.mount, &args.files.tmpfs];
     let (entrypoint, command) = entrypoint(image, process.entrypoint.as_deref(), command);
     let mut env = environment(&process.env_file, &process.env)?;
     env.retain(|entry| has_effect(entry, image));

@@ -60,11 +60,15 @@ async fn create(
         name => what("volume create", name),
     };
     let (labels, options) = (args.label.into_iter().collect(), args.opt.into_iter().collect());
-    let (driver, request_id) = (String::new(), request_id());
+    let (driver, request_id) = (args.driver, request_id());
     let request = v1::CreateVolumeRequest { name, labels, options, driver, request_id };
     let answer = client.volumes().create(request.clone()).await;
     let answer = answer.map_err(|status| client.refused(&what, &status))?.into_inner();
     let volume = answer.volume.unwrap_or_default();
+    if !request.driver.is_empty() && volume.driver.is_empty() {
+        let why = "the daemon has no volume plugins, and has created a local volume";
+        return Err(CliError::refused(&what, why).or_hint("upgrade the daemon"));
+    }
     context.line(&one_line(&volume.name))?;
     let has_options = request.options.is_empty() || request.options == volume.options;
     if has_options && request.labels.iter().all(|(key, it)| volume.labels.get(key) == Some(it)) {
@@ -105,12 +109,13 @@ async fn ls(
         true => docker::volume::BOUND_COLUMNS,
         false => docker::volume::COLUMNS,
     };
+    binding::print_notices(&answer.warnings, context)?;
     let mut volumes = with_bindings(answer.volumes, bindings);
     volumes.retain(|(volume, binding)| {
         let is_dangling = volume.used_by.is_empty() && !volume.bound;
         (binding.is_some() || !cluster)
             && names.matches(&volume.name)
-            && filters.word("driver", "local")
+            && filters.any("driver", |name| docker::volume::has_driver(volume, name))
             && filters.labels("label", &volume.labels)
             && filters.any("dangling", |value| boolean(value) == Ok(is_dangling))
     });
@@ -184,7 +189,7 @@ async fn rm(
     args: &VolumeRmArgs,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    let remove = async |name: &str| {
+    let remove_one = async |name: &str| {
         // Without force, to learn whether the volume was here.
         let request = v1::RemoveVolumeRequest {
             name: name.to_owned(),
@@ -192,13 +197,18 @@ async fn rm(
             request_id: request_id(),
         };
         let Err(own) = client.volumes().remove(request).await else { return Ok(Vec::new()) };
+        if args.force && own.code() == Code::FailedPrecondition {
+            let removed = remove(client, name.to_owned()).await;
+            removed.map_err(|status| client.refused(&what("volume rm", name), &status))?;
+            return Ok(vec![format!("{}; this node has forgotten the volume", own.message())]);
+        }
         let status = binding::explain(client, "rm", name, own).await;
         if !args.force || status.code() != Code::NotFound {
             return Err(client.refused(&what("volume rm", name), &status));
         }
         Ok(Vec::from_iter(hint_of(&status).map(|hint| format!("{}: {hint}", status.message()))))
     };
-    binding::each_with_notices(&args.volumes, remove, context).await
+    binding::each_with_notices(&args.volumes, remove_one, context).await
 }
 
 async fn prune(

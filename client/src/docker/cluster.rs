@@ -202,6 +202,8 @@ pub fn info_text(info: &v1::InfoResponse) -> String {
     if !info.log_driver.is_empty() {
         text.line(0, "Images", info.images);
         text.line(0, "Logging Driver", &info.log_driver);
+        text.line(0, "Volume Drivers", super::host::volume_drivers(info).join(" "));
+        text.line(0, "Network Drivers", super::host::network_drivers(info).join(" "));
         text.line(0, "Operating System", &info.operating_system);
         text.line(0, "Architecture", &info.architecture);
     }

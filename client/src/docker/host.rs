@@ -15,6 +15,15 @@ fn security_options(info: &v1::InfoResponse) -> Vec<&'static str> {
     apparmor.into_iter().chain(["name=seccomp,profile=builtin", "name=cgroupns"]).collect()
 }
 
+pub(super) fn volume_drivers(info: &v1::InfoResponse) -> Vec<&str> {
+    ["local"].into_iter().chain(info.volume_plugins.iter().map(String::as_str)).collect()
+}
+
+pub(super) fn network_drivers(info: &v1::InfoResponse) -> Vec<&str> {
+    let plugins = info.network_plugins.iter().map(String::as_str);
+    super::network::DRIVERS.into_iter().chain(plugins).collect()
+}
+
 pub(super) fn info(info: &v1::InfoResponse) -> Value {
     json!({
         "ContainersPaused": info.containers_paused,
@@ -30,8 +39,8 @@ pub(super) fn info(info: &v1::InfoResponse) -> Value {
         "LoggingDriver": info.log_driver,
         "CgroupDriver": "cgroupfs",
         "Plugins": {
-            "Volume": ["local"],
-            "Network": super::network::DRIVERS,
+            "Volume": volume_drivers(info),
+            "Network": network_drivers(info),
             "Log": LogDriver::ALL.map(LogDriver::word),
         },
         "IndexServerAddress": "https://index.docker.io/v1/",

@@ -9,6 +9,7 @@ pub mod image;
 pub mod mount;
 pub mod network;
 pub mod node;
+pub mod plugin;
 pub mod port;
 mod pretty;
 mod rollout;

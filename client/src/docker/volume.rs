@@ -65,14 +65,17 @@ pub fn binding(binding: &v1::VolumeBinding) -> Value {
 pub fn row(volume: &v1::Volume, sized: bool) -> Row {
     let mut row = Row::new([
         ("Availability", UNKNOWN.to_owned()),
-        ("Driver", "local".to_owned()),
+        ("Driver", driver(volume).to_owned()),
         ("Group", UNKNOWN.to_owned()),
         ("Labels", label_text(&volume.labels)),
         ("Links", volume.used_by.len().to_string()),
         ("Mountpoint", volume.mountpoint.clone()),
         ("Name", volume.name.clone()),
-        ("Scope", "local".to_owned()),
-        ("Size", if sized { human(volume.size) } else { UNKNOWN.to_owned() }),
+        ("Scope", scope(volume).to_owned()),
+        (
+            "Size",
+            if sized && volume.driver.is_empty() { human(volume.size) } else { UNKNOWN.to_owned() },
+        ),
         ("Status", UNKNOWN.to_owned()),
     ]);
     row.labels = volume.labels.clone();
@@ -81,13 +84,31 @@ pub fn row(volume: &v1::Volume, sized: bool) -> Row {
 
 /// Formats a volume with all details.
 pub fn inspect(volume: &v1::Volume) -> Value {
-    json!({
+    let mut value = json!({
         "CreatedAt": rfc3339(volume.created.as_ref()),
-        "Driver": "local",
+        "Driver": driver(volume),
         "Labels": object(&volume.labels),
         "Mountpoint": volume.mountpoint,
         "Name": volume.name,
         "Options": object(&volume.options),
-        "Scope": "local",
-    })
+        "Scope": scope(volume),
+    });
+    if let Ok(status) = serde_json::from_str::<Value>(&volume.status) {
+        value["Status"] = status;
+    }
+    value
+}
+
+pub fn driver(volume: &v1::Volume) -> &str {
+    if volume.driver.is_empty() { "local" } else { &volume.driver }
+}
+
+/// Whether the volume has this driver, whose tag `latest` may be left out.
+pub fn has_driver(volume: &v1::Volume, name: &str) -> bool {
+    let own = driver(volume);
+    own.eq_ignore_ascii_case(name) || own.strip_suffix(":latest") == Some(name)
+}
+
+fn scope(volume: &v1::Volume) -> &'static str {
+    if volume.global { "global" } else { "local" }
 }

@@ -434,7 +434,6 @@ fn unsupported_docker_features_have_exit_code_125() {
         ("container run --runtime kata rootfs:/ sh", "unsupported: --runtime"),
         ("create --userns auto rootfs:/ sh", "unsupported: --userns auto"),
         ("run -v data:/data:rshared rootfs:/ sh", "unsupported: rshared"),
-        ("volume create -d rexray data", "unsupported: volume driver rexray"),
         ("compose up -d", "weft: unsupported: compose\nhint: weft stack deploy"),
         ("compose up", "unsupported: compose\nhint: weft stack deploy"),
         ("import root.tar web", "unsupported: import\nhint: build the image"),

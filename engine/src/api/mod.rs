@@ -11,6 +11,7 @@ pub mod lifecycle;
 pub mod logs;
 pub mod networks;
 pub mod nodes;
+pub mod plugins;
 pub mod registry;
 pub mod runtime;
 pub mod secrets;

@@ -61,7 +61,7 @@ pub async fn auth(call: &Call) -> Reply {
     reply::json(json!({"Status": "Login Succeeded", "IdentityToken": answer.identity_token}))
 }
 
-fn layer(layer: &v1::LayerProgress) -> Value {
+pub fn layer(layer: &v1::LayerProgress) -> Value {
     let detail = match layer.total {
         0 => json!({}),
         total => json!({"current": layer.current, "total": total}),
@@ -70,7 +70,7 @@ fn layer(layer: &v1::LayerProgress) -> Value {
 }
 
 /// Streams the progress of a transfer. After the headers, an error can only be a message.
-fn progress(
+pub fn progress(
     events: impl Stream<Item = std::result::Result<Vec<Value>, Status>> + Send + 'static,
 ) -> Reply {
     let failed = |status: Status| {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use weft_client::{client::request_id, docker};
+use weft_client::{args::values, client::request_id, docker};
 use weft_proto::v1;
 
 use crate::{
@@ -34,13 +34,15 @@ pub async fn all(call: &Call, sizes: bool) -> Result<Vec<v1::Volume>> {
 }
 
 pub async fn list(call: &Call) -> Reply {
-    let volumes = all(call, false).await?.iter().map(with_usage).collect();
+    let answer = rpc!(call, volumes.list(ListVolumesRequest {})).await?;
+    let volumes = call.visible(answer.volumes).iter().map(with_usage).collect();
     let mut volumes = filter::select(call, &RULES, volumes)?;
     for volume in volumes.iter_mut().filter_map(Value::as_object_mut) {
         // Sizes take time, and were not measured.
         volume.remove("UsageData");
     }
-    reply::json(json!({"Volumes": volumes, "Warnings": null}))
+    let warnings = Some(answer.warnings).filter(|warnings| !warnings.is_empty());
+    reply::json(json!({"Volumes": volumes, "Warnings": warnings}))
 }
 
 pub async fn inspect(call: &Call, name: &str) -> Reply {
@@ -50,17 +52,23 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
 
 type Pairs = BTreeMap<String, String>;
 
-/// Reads the name, labels and options of a new volume.
-pub fn read(body: &mut Fields<'_>) -> (String, Pairs, Pairs) {
-    body.only("Driver", "local");
-    (body.text("Name"), body.get("Labels"), body.get("DriverOpts"))
+/// Reads the name, driver, labels and options of a new volume.
+pub fn read(body: &mut Fields<'_>) -> (String, String, Pairs, Pairs) {
+    let driver = body.parsed("Driver", values::mount::plugin).unwrap_or_default();
+    (body.text("Name"), driver, body.get("Labels"), body.get("DriverOpts"))
 }
 
 pub async fn create(call: &Call) -> Reply {
-    let (name, labels, options) = call.read(read).await?;
+    let (name, driver, labels, options) = call.read(read).await?;
     let answer = rpc!(
         call,
-        volumes.create(CreateVolumeRequest { name, labels, options, request_id: request_id() })
+        volumes.create(CreateVolumeRequest {
+            name,
+            driver,
+            labels,
+            options,
+            request_id: request_id()
+        })
     )
     .await?;
     reply::created(docker::volume::inspect(&answer.volume.unwrap_or_default()))
@@ -82,6 +90,7 @@ pub async fn prune(call: &Call) -> Reply {
     let mut volumes = all(call, true).await?;
     volumes
         .retain(|volume| volume.used_by.is_empty() && !volume.bound && (named || volume.anonymous));
+    volumes.retain(|volume| volume.driver.is_empty());
     let mut rules = filter::prune_rules("/Labels", "/CreatedAt");
     rules.push(("all", Rule::Applied));
     let (mut removed, mut reclaimed) = (Vec::new(), 0);

@@ -10,9 +10,8 @@ use crate::fields::Fields;
 
 pub fn create(body: &mut Fields<'_>) -> v1::RunSpec {
     let (mut run, mut container) = (v1::RunSpec::default(), process(body));
-    let mode = body.within("HostConfig", |config| {
-        host::read(config, &mut run, &mut container);
-        config.text("NetworkMode")
+    let (volume_driver, mode) = body.within("HostConfig", |config| {
+        (host::read(config, &mut run, &mut container), config.text("NetworkMode"))
     });
     networks(body, &mode, &mut run);
     run.expose = body.set("ExposedPorts");
@@ -23,6 +22,7 @@ pub fn create(body: &mut Fields<'_>) -> v1::RunSpec {
             container.mounts.push(v1::Mount {
                 r#type: "volume".into(),
                 target,
+                volume_driver: volume_driver.clone(),
                 ..Default::default()
             });
         }

@@ -8,11 +8,15 @@ use weft_proto::v1;
 use super::parts;
 use crate::fields::Fields;
 
-pub fn read(config: &mut Fields<'_>, run: &mut v1::RunSpec, container: &mut v1::ContainerSpec) {
+/// Returns the driver of the volumes that name none.
+pub fn read(
+    config: &mut Fields<'_>,
+    run: &mut v1::RunSpec,
+    container: &mut v1::ContainerSpec,
+) -> String {
     // The client writes the file, and resizes the terminal after the start.
     config.skip(&["ContainerIDFile", "ConsoleSize"]);
     config.only("Isolation", "default");
-    config.only("VolumeDriver", "local");
     config.only("UsernsMode", "host");
     config.only("CgroupnsMode", "private");
     config.only("Runtime", weft_client::options::sharing::RUNTIME);
@@ -29,7 +33,8 @@ pub fn read(config: &mut Fields<'_>, run: &mut v1::RunSpec, container: &mut v1::
     container.dns = config.words("Dns");
     container.dns_search = config.words("DnsSearch");
     container.dns_options = config.words("DnsOptions");
-    container.mounts = mounts(config, run);
+    let volume_driver = config.parsed("VolumeDriver", values::mount::plugin).unwrap_or_default();
+    container.mounts = mounts(config, run, &volume_driver);
     container.shm_size = config.get("ShmSize");
     let init = config.optional("Init");
     (container.init, container.init_declined) = (init == Some(true), init == Some(false));
@@ -43,6 +48,7 @@ pub fn read(config: &mut Fields<'_>, run: &mut v1::RunSpec, container: &mut v1::
     (container.limits, container.cgroup) = (resources.limits, resources.cgroup);
     devices(config, container);
     security(config, container);
+    volume_driver
 }
 
 pub fn restart_policy(config: &mut Fields<'_>) -> String {
@@ -91,12 +97,13 @@ fn port_bindings(by_port: &mut Fields<'_>) -> Vec<v1::PortSpec> {
     all
 }
 
-fn mounts(config: &mut Fields<'_>, run: &mut v1::RunSpec) -> Vec<v1::Mount> {
+fn mounts(config: &mut Fields<'_>, run: &mut v1::RunSpec, driver: &str) -> Vec<v1::Mount> {
     let mut mounts = config.each("Binds", |bind| match bind.starts_with('.') {
         // The client's working directory is not known here.
         true => Err("the source must be an absolute path or the name of a volume".into()),
         false => values::mount::volume(bind),
     });
+    values::mount::set_driver(&mut mounts, driver);
     let long = config.list("Mounts", parts::mount);
     run.long_mounts = long.iter().map(|mount| mount.target.clone()).collect();
     mounts.extend(long);

@@ -3,7 +3,6 @@
 use weft_model::{
     NodeId, Service, State,
     object::{Slot, VolumeBinding, VolumeStage},
-    spec::Mount,
 };
 
 use super::{BINDINGS, Use, copies, needs_binding, node_name, used_by_any_on, used_on, uses};
@@ -19,12 +18,6 @@ pub(crate) enum Home {
 /// Returns where a task of the service's current spec may run in this slot.
 pub(crate) fn home(state: &State, service: &Service, slot: Slot) -> Home {
     let container = &service.spec.container;
-    if let Some(driver) = container.mounts.iter().find_map(Mount::missing_driver) {
-        return Home::Nowhere {
-            reason: format!("missing plugin: no node has the volume driver {driver}"),
-            hint: "use the driver local; its options can mount NFS or another file system".into(),
-        };
-    }
     let mut found = Home::Anywhere;
     for usage in uses(state, service, container, slot) {
         match (&found, home_of(state, service, slot, &usage)) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use weft_model::{
     Node, NodeId, Service, State, Task,
-    object::{NodeVolumes, Slot},
+    object::{NodePlugin, NodeVolumes, Slot},
     spec::{Availability, ContainerSpec, Mount, UpdateOrder},
 };
 
@@ -26,6 +26,7 @@ pub(crate) fn of_service(state: &State, service: &Service) -> Vec<String> {
             .filter_map(|slot| obstacle(state, service, slot))
             .take(MAX),
     );
+    notices.extend(mounts.iter().filter_map(|mount| missing_driver(state, service, mount)));
     notices.extend(shared_by_replicas(state, service));
     let orders = [Some(service.spec.update), service.spec.rollback].into_iter().flatten();
     if orders.map(|it| it.order).any(|order| order == UpdateOrder::StartFirst)
@@ -68,6 +69,17 @@ fn obstacle(state: &State, service: &Service, slot: Slot) -> Option<String> {
         }
         (Home::Node { .. } | Home::Anywhere, _) => None,
     }
+}
+
+fn missing_driver(state: &State, service: &Service, mount: &Mount) -> Option<String> {
+    let (name, driver) = (&service.spec.name, mount.volume_driver()?);
+    let mut plugins = state.nodes().flat_map(|node| &node.description.plugins);
+    (!plugins.any(|plugin| plugin.is(NodePlugin::VOLUME, driver))).then(|| {
+        format!(
+            "new tasks of {name} stay pending: missing plugin: no node has the volume driver \
+             {driver}; start it on the nodes, or install it: weft plugin install {driver}"
+        )
+    })
 }
 
 fn how_to_move(volume: &str) -> String {

@@ -78,7 +78,7 @@ pub enum Mount {
         /// Labels of a volume that does not exist yet.
         #[serde(default, skip_serializing_if = "is_default")]
         labels: BTreeMap<String, String>,
-        /// Empty: `local`, the only one that nodes have.
+        /// Name of a plugin; empty: `local`.
         #[serde(default, skip_serializing_if = "is_default")]
         driver: String,
         #[serde(default, skip_serializing_if = "is_default")]
@@ -140,8 +140,8 @@ impl Mount {
         }
     }
 
-    /// Returns the driver of a volume that no node can provide.
-    pub fn missing_driver(&self) -> Option<&str> {
+    /// Returns the plugin of a volume.
+    pub fn volume_driver(&self) -> Option<&str> {
         match self {
             Self::Volume { driver, .. } if !driver.is_empty() => Some(driver),
             Self::Volume { .. } | Self::Bind { .. } | Self::Tmpfs { .. } => None,
@@ -154,7 +154,7 @@ impl Mount {
         if bad(target) || target == "/" {
             return Err(Invalid::new("--mount target", target, "must be an absolute path below /"));
         }
-        self.missing_driver().map_or(Ok(()), check_volume_driver)?;
+        self.volume_driver().map_or(Ok(()), check_volume_driver)?;
         match self {
             Self::Bind { source, .. } if bad(source) => {
                 Err(Invalid::new("--mount source", source, "must be an absolute path"))

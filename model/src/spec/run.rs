@@ -152,10 +152,6 @@ impl RunSpec {
     pub fn check(&self) -> Result<(), Invalid> {
         check_name("container name", &self.name)?;
         self.container.check().map_err(with_flags_of_run)?;
-        if let Some(driver) = self.container.mounts.iter().find_map(super::Mount::missing_driver) {
-            return Err(Invalid::new("volume driver", driver, "plugin not found")
-                .hint("use the driver local; its options can mount NFS or another file system"));
-        }
         if self.auto_remove && self.restart != Restart::No {
             return Err(Invalid::new("--restart", self.restart, "cannot be combined with --rm"));
         }

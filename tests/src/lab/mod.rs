@@ -12,6 +12,7 @@ mod guardian;
 pub mod host;
 mod namespaces;
 pub mod netns;
+mod plugin;
 pub mod registry;
 mod rootfs;
 pub mod snapshot;

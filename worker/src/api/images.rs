@@ -323,7 +323,7 @@ fn short(digest: &Digest) -> String {
     digest.hex().chars().take(SHORT).collect()
 }
 
-fn pull_progress(event: LayerEvent) -> v1::LayerProgress {
+pub(super) fn pull_progress(event: LayerEvent) -> v1::LayerProgress {
     let (current, total) = match event.state {
         LayerState::Downloading { current, total } => (current, total),
         _ => (0, 0),

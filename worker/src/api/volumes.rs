@@ -6,7 +6,7 @@ use tonic::{Code, Request, Response, Status};
 use weft_proto::{
     convert::{
         environment::shown_to,
-        status::{hinted, invalid},
+        status::{hinted, invalid, refused},
     },
     v1::{
         self, binding_service_client::BindingServiceClient, volume_service_server::VolumeService,
@@ -17,13 +17,14 @@ use super::{RetryCache, Sources};
 use crate::{
     container::chain,
     usage::{Usage, Use},
-    volumes::{self, Error, Volume},
+    volumes::{self, Details, Error, Listed, Volume, VolumeDrivers},
     worker::Worker,
 };
 
 /// The service.
 pub struct Volumes {
     sources: Sources,
+    drivers: VolumeDrivers,
     retries: RetryCache,
 }
 
@@ -37,7 +38,8 @@ enum Sizes {
 impl Volumes {
     /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
-        Self { sources: worker.into(), retries: RetryCache::default() }
+        let drivers = worker.volume_drivers();
+        Self { sources: worker.into(), drivers, retries: RetryCache::default() }
     }
 
     /// Runs work that blocks.
@@ -71,7 +73,8 @@ impl Volumes {
 
     /// Removes a volume unless a container uses it. Returns the bytes of its files, or `None` if there
     /// is no such volume.
-    async fn remove_one(&self, name: &str) -> Result<Option<u64>, Status> {
+    async fn remove_one(&self, name: &str, force: bool) -> Result<Option<u64>, Status> {
+        self.drivers.adopt(name).await.map_err(status)?;
         let locked = name.to_owned();
         let Some(volume) = self.blocking(move |volumes| volumes.lock(&locked)).await? else {
             return Ok(self.release(name).await?.then_some(0));
@@ -84,11 +87,14 @@ impl Volumes {
             return Err(hinted(Code::FailedPrecondition, text, Some("remove the container first")));
         }
         self.release(name).await?;
-        let remove = move |_: &volumes::Volumes| {
-            let size = volume.size();
-            volume.remove().map(|()| Some(size))
-        };
-        self.blocking(remove).await
+        self.drivers.remove(volume, force).await.map(Some).map_err(|error| match error {
+            Error::Plugin(error) => {
+                let hint =
+                    format!("{}; to forget the volume: weft volume rm -f {name}", error.hint());
+                hinted(Code::FailedPrecondition, error.to_string(), Some(&hint))
+            }
+            other => status(other),
+        })
     }
 
     /// Removes the anonymous volumes that no container uses, and with `all` the named ones. Bound
@@ -98,15 +104,16 @@ impl Volumes {
         let (mut removed, mut bound, mut reclaimed) = (Vec::new(), Vec::new(), 0);
         for volume in self.blocking(volumes::Volumes::list).await? {
             let unused = usage.of_volume(&volume.name).next().is_none();
-            // The files of a volume with options are elsewhere.
-            if !unused || !volume.options.is_empty() || !(all || volume.is_anonymous()) {
+            // The files of a volume with options or a plugin are elsewhere.
+            let is_elsewhere = !volume.options.is_empty() || !volume.driver.is_empty();
+            if !unused || is_elsewhere || !(all || volume.is_anonymous()) {
                 continue;
             }
             if self.bound().contains(&volume.name) {
                 bound.push(volume.name);
                 continue;
             }
-            match self.remove_one(&volume.name).await {
+            match self.remove_one(&volume.name, false).await {
                 Ok(size) => {
                     reclaimed += size.unwrap_or(0);
                     removed.push(volume.name);
@@ -127,15 +134,23 @@ impl VolumeService for Volumes {
         request: Request<v1::CreateVolumeRequest>,
     ) -> Result<Response<v1::CreateVolumeResponse>, Status> {
         let request = request.into_inner();
-        let v1::CreateVolumeRequest { mut name, mut labels, options, .. } = request.clone();
+        let v1::CreateVolumeRequest { mut name, mut labels, options, driver, .. } = request.clone();
         if name.is_empty() {
             name = volumes::random_name();
             labels.insert(volumes::ANONYMOUS.to_owned(), String::new());
         }
         let create = async {
-            let create = move |volumes: &volumes::Volumes| volumes.create(&name, &labels, &options);
+            let driver = if driver == "local" { "" } else { driver.as_str() };
+            self.drivers.provide(&name, driver, &labels, &options).await.map_err(status)?;
+            let is_local = driver.is_empty();
+            let create = move |volumes: &volumes::Volumes| match is_local {
+                true => volumes.create(&name, &labels, &options),
+                false => volumes.get(&name),
+            };
             let volume = self.blocking(create).await?;
-            let volume = Some(shown(volume, &self.sources.usage().await?, &self.bound(), 0));
+            let (details, usage) =
+                (self.drivers.details(&volume).await, self.sources.usage().await?);
+            let volume = Some(shown(volume, details, &usage, &self.bound(), 0));
             Ok(v1::CreateVolumeResponse { volume })
         };
         self.retries.once(&request.request_id, &request, create).await.map(Response::new)
@@ -146,15 +161,18 @@ impl VolumeService for Volumes {
         request: Request<v1::ListVolumesRequest>,
     ) -> Result<Response<v1::ListVolumesResponse>, Status> {
         let sizes = if request.get_ref().sizes { Sizes::Count } else { Sizes::Skip };
-        let list = move |volumes: &volumes::Volumes| {
-            let all = volumes.list()?.into_iter();
-            Ok(all.map(|volume| (size(&volume, sizes), volume)).collect::<Vec<_>>())
+        let recorded = self.blocking(volumes::Volumes::list).await?;
+        let Listed { volumes, warnings } = self.drivers.list(recorded).await;
+        let measure = move |_: &volumes::Volumes| {
+            Ok(Vec::from_iter(volumes.into_iter().map(|listed| (size(&listed.0, sizes), listed))))
         };
-        let (all, usage) = (self.blocking(list).await?, self.sources.usage().await?);
+        let (all, usage) = (self.blocking(measure).await?, self.sources.usage().await?);
         let bound = self.bound();
-        let volumes = all.into_iter().map(|(size, volume)| shown(volume, &usage, &bound, size));
+        let volumes = all
+            .into_iter()
+            .map(|(size, (volume, details))| shown(volume, details, &usage, &bound, size));
         let volumes = shown_to(request.extensions(), volumes.collect::<Vec<_>>());
-        Ok(Response::new(v1::ListVolumesResponse { volumes, warnings: Vec::new() }))
+        Ok(Response::new(v1::ListVolumesResponse { volumes, warnings }))
     }
 
     async fn get(
@@ -162,12 +180,19 @@ impl VolumeService for Volumes {
         request: Request<v1::GetVolumeRequest>,
     ) -> Result<Response<v1::GetVolumeResponse>, Status> {
         let (_, caller, v1::GetVolumeRequest { name }) = request.into_parts();
+        let recorded = name.clone();
         let get = move |volumes: &volumes::Volumes| {
-            let volume = volumes.get(&name)?;
-            Ok((size(&volume, Sizes::Count), volume))
+            Ok(volumes.get(&recorded).map(|volume| (size(&volume, Sizes::Count), volume)))
         };
-        let (size, volume) = self.blocking(get).await?;
-        let volume = shown(volume, &self.sources.usage().await?, &self.bound(), size);
+        let (size, details, volume) = match self.blocking(get).await? {
+            Ok((size, volume)) => (size, self.drivers.details(&volume).await, volume),
+            Err(error) => {
+                let (volume, details) =
+                    self.drivers.search(&name).await.ok_or_else(|| status(error))?;
+                (0, details, volume)
+            }
+        };
+        let volume = shown(volume, details, &self.sources.usage().await?, &self.bound(), size);
         let volume = Some(shown_to(&caller, volume));
         Ok(Response::new(v1::GetVolumeResponse { volume }))
     }
@@ -178,7 +203,7 @@ impl VolumeService for Volumes {
     ) -> Result<Response<v1::RemoveVolumeResponse>, Status> {
         let request = request.into_inner();
         let remove = async {
-            match self.remove_one(&request.name).await? {
+            match self.remove_one(&request.name, request.force).await? {
                 None if !request.force => {
                     Err(status(Error::NotFound { name: request.name.clone() }))
                 }
@@ -216,22 +241,33 @@ pub(super) async fn ignored_options(sources: &Sources, spec: &v1::RunSpec) -> Ve
 }
 
 fn size(volume: &Volume, sizes: Sizes) -> u64 {
-    if sizes == Sizes::Count { volume.size() } else { 0 }
+    if sizes == Sizes::Count && volume.driver.is_empty() { volume.size() } else { 0 }
 }
 
-fn shown(volume: Volume, usage: &Usage, bound: &BTreeSet<String>, size: u64) -> v1::Volume {
+fn shown(
+    volume: Volume,
+    details: Details,
+    usage: &Usage,
+    bound: &BTreeSet<String>,
+    size: u64,
+) -> v1::Volume {
     let name = |one: &Use| one.name.clone();
     v1::Volume {
         anonymous: volume.is_anonymous(),
         bound: bound.contains(&volume.name),
         used_by: usage.of_volume(&volume.name).map(name).collect(),
-        mountpoint: volume.mountpoint.display().to_string(),
+        mountpoint: match volume.driver.is_empty() {
+            true => volume.mountpoint.display().to_string(),
+            false => details.mountpoint,
+        },
         created: Some(volume.created.into()),
         name: volume.name,
         labels: volume.labels,
         options: volume.options,
         size,
-        ..Default::default()
+        driver: volume.driver,
+        global: volume.global,
+        status: details.status.map(|it| serde_json::json!(it).to_string()).unwrap_or_default(),
     }
 }
 
@@ -239,9 +275,11 @@ fn status(error: Error) -> Status {
     match &error {
         Error::Invalid(error) => invalid(error),
         Error::NotFound { .. } => Status::not_found(error.to_string()),
-        Error::Mounted { .. } | Error::Lost { .. } | Error::Outdated { .. } => {
-            Status::failed_precondition(error.to_string())
-        }
+        Error::Plugin(_) | Error::OtherDriver { .. } => refused(&error.into()),
+        Error::Mounted { .. }
+        | Error::Lost { .. }
+        | Error::Outdated { .. }
+        | Error::NotMounted { .. } => Status::failed_precondition(error.to_string()),
         Error::Io { .. } | Error::Mount { .. } | Error::Fill { .. } => {
             Status::internal(chain(&error))
         }

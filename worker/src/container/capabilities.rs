@@ -70,6 +70,7 @@ pub(crate) fn of(config: &ContainerConfig, guard: DeviceGuard) -> Result<BTreeSe
     if config.spec.privileged {
         return Ok(all);
     }
+    let guard = if config.allows_all_devices() { DeviceGuard::Cgroup } else { guard };
     effective(&config.spec.cap_add, &config.spec.cap_drop, &all, guard)
 }
 

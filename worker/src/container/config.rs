@@ -130,6 +130,9 @@ pub struct ContainerConfig {
     /// Additions for the spec's CDI devices. The runtime looks them up for each run.
     #[serde(default)]
     pub cdi: cdi::Edits,
+    /// `Some` for the container of a managed plugin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plugin: Option<super::PluginAccess>,
     /// AppArmor profile, which the runtime chooses for each run; empty: none.
     #[serde(default)]
     pub apparmor: String,
@@ -155,6 +158,7 @@ impl ContainerConfig {
             network: NetNamespace::Own,
             stdin_once: spec.open_stdin,
             cdi: cdi::Edits::default(),
+            plugin: None,
             apparmor: String::new(),
         }
     }

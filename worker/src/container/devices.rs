@@ -90,7 +90,7 @@ pub(super) fn of(config: &ContainerConfig) -> Result<Vec<Device>, Error> {
 
 /// Returns the access rules for these devices.
 pub(super) fn rules(config: &ContainerConfig, devices: &[Device]) -> Devices {
-    if config.spec.privileged {
+    if config.allows_all_devices() {
         return Devices::All;
     }
     Devices::Only(devices.iter().map(|device| device.rule.clone()).collect())

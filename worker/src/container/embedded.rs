@@ -30,6 +30,7 @@ mod copy;
 mod events;
 mod locks;
 mod options;
+mod plugins;
 mod runtime;
 mod trees;
 mod volumes;

@@ -104,7 +104,9 @@ pub(super) fn renew(
 pub(super) fn create_volumes(config: &ContainerConfig, layout: &Layout) -> Result<(), Error> {
     let volumes = Volumes::new(layout.node_state());
     for mount in &config.spec.mounts {
-        if let Mount::Volume { name, options, labels, .. } = mount {
+        if let Mount::Volume { name, options, labels, driver, .. } = mount
+            && driver.is_empty()
+        {
             volumes.create(name, labels, options).map_err(Error::volume(name))?;
         }
     }

@@ -101,13 +101,15 @@ impl Local {
         if !mounts.iter().any(|mount| matches!(mount, Mount::Volume { .. })) {
             return Ok(());
         }
-        let Err(error) = runtime.provide_volumes(self.files_of(container)?).await else {
-            return Ok(());
+        let provide = async {
+            self.context.volume_drivers.provide_all(mounts).await.map_err(Rejected::from)?;
+            Ok::<_, CallError>(runtime.provide_volumes(self.files_of(container)?).await?)
         };
+        let Err(error) = provide.await else { return Ok(()) };
         self.remove(None, id, Force::Yes).await?;
         let names = volumes::anonymous(mounts);
         self.driver(id).remove_volumes(Some(&self.state()), names).await;
-        Err(error.into())
+        Err(error)
     }
 
     /// Merges the spec of a new container with its image. Rejects invalid options and a missing image

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use super::{
     Error, Kind, lock,
+    tls::Tls,
     transport::{Address, Failure},
 };
 
@@ -157,29 +158,34 @@ impl External {
 struct Description {
     #[serde(rename = "Addr")]
     address: String,
+    #[serde(default, rename = "TLSConfig")]
+    tls: Tls,
 }
 
 fn read(path: &Path, ending: &str) -> Result<Address, String> {
     let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
     if ending == "spec" {
-        return parse_url(text.trim());
+        return parse_url(text.trim(), Tls::default());
     }
     let description: Description =
-        serde_json::from_str(&text).map_err(|error| error.to_string())?;
-    parse_url(&description.address)
+        weft_image::json::from_slice(text.as_bytes()).map_err(|error| error.to_string())?;
+    parse_url(&description.address, description.tls)
 }
 
-fn parse_url(url: &str) -> Result<Address, String> {
+fn parse_url(url: &str, tls: Tls) -> Result<Address, String> {
     if let Some(path) = url.strip_prefix("unix://") {
         return Ok(Address::Unix(path.into()));
     }
-    let invalid = || "the address must be unix://PATH or tcp://HOST:PORT".to_owned();
+    let invalid =
+        || "the address must be unix://PATH, tcp://HOST:PORT or https://HOST:PORT".to_owned();
     let uri: Uri = url.parse().map_err(|_| invalid())?;
     let host = uri.host().ok_or_else(invalid)?.to_owned();
-    match uri.scheme_str() {
-        Some("tcp" | "http") => Ok(Address::Tcp { host, port: uri.port_u16().unwrap_or(80) }),
-        _ => Err(invalid()),
-    }
+    let (port, tls) = match uri.scheme_str() {
+        Some("tcp" | "http") => (80, None),
+        Some("https") => (443, Some(tls)),
+        _ => return Err(invalid()),
+    };
+    Ok(Address::Tcp { host, port: uri.port_u16().unwrap_or(port), tls })
 }
 
 #[cfg(test)]

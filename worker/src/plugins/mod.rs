@@ -1,18 +1,22 @@
 //! Docker's plugins on this host: drivers of networks, addresses and volumes.
 //!
-//! [`Plugins`] finds a plugin by name, and [`Plugin`] calls it. [`external`] plugins are started by
-//! others and found by a socket or a file with their address.
+//! [`Plugins`] finds a plugin by name, and [`Plugin`] calls it. [`managed`] plugins are installed
+//! from a registry and run by this daemon. [`external`] ones are started by others, and found by a
+//! socket or a file with their address.
 //!
 //! **Architecture invariant:** each call has its own connection and a time limit, and no lock is held
 //! during it, so a plugin that hangs holds up only its callers.
 
 mod error;
 mod external;
+mod managed;
+mod tls;
 mod transport;
 
 use std::{
     collections::BTreeSet,
     fmt::{self, Display},
+    path::{Path, PathBuf},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -25,10 +29,16 @@ use tokio::sync::watch;
 
 pub use error::Error;
 use external::External;
-use transport::Address;
+pub use managed::{DIRECTORY, InstallError, Source, stop_all};
+use managed::{Installed, Managed};
+use transport::{Address, Failure};
+
+use crate::images;
 
 /// Time between two searches for external plugins.
 const SCAN_EVERY: Duration = Duration::from_secs(2);
+/// Attempts to reach a managed plugin whose end the supervisor has yet to see, and their distance.
+const ATTEMPTS: (usize, Duration) = (10, Duration::from_millis(200));
 
 /// An interface that a plugin implements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,11 +92,12 @@ impl Display for Kind {
 }
 
 /// One interface of a plugin that was found.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Plugin {
     kind: Kind,
     name: String,
     address: Address,
+    managed: Option<Arc<Installed>>,
 }
 
 impl Plugin {
@@ -100,8 +111,24 @@ impl Plugin {
     /// If the plugin cannot be reached, does not reply in time, or replies with an error.
     pub async fn call(&self, method: &str, body: &Value) -> Result<Value, Error> {
         let path = format!("{}.{method}", self.kind.interface());
-        let reply = self.address.post(&path, body, self.kind.deadline()).await;
+        let mut reply = self.address.post(&path, body, self.kind.deadline()).await;
+        for _ in 1..ATTEMPTS.0 {
+            let (Err(Failure::Unreachable(_)), Some(managed)) = (&reply, &self.managed) else {
+                break;
+            };
+            tokio::time::sleep(ATTEMPTS.1).await;
+            managed.listening(self.kind).await?;
+            reply = self.address.post(&path, body, self.kind.deadline()).await;
+        }
         reply.map_err(|failure| Error::of_call(self.kind, &self.name, method, failure))
+    }
+
+    /// Returns where the host has a path that the plugin has named; `None` if it is not absolute.
+    pub fn on_host(&self, path: &Path) -> Option<PathBuf> {
+        match &self.managed {
+            Some(managed) => managed.on_host(path),
+            None => path.is_absolute().then(|| path.to_owned()),
+        }
     }
 
     /// Returns the error for a reply that cannot be used.
@@ -110,6 +137,7 @@ impl Plugin {
     }
 }
 
+type Available = watch::Sender<BTreeSet<(Kind, String)>>;
 /// Returns pairs of a plugin's name and one of its users.
 type Users = Arc<dyn Fn() -> Vec<(String, String)> + Send + Sync>;
 
@@ -120,27 +148,41 @@ pub struct Plugins(Arc<Inner>);
 #[derive(Default)]
 struct Inner {
     external: External,
-    available: watch::Sender<BTreeSet<(Kind, String)>>,
+    managed: Managed,
+    available: Available,
     has_scanned: AtomicBool,
     users: Mutex<Vec<Users>>,
 }
 
 impl Plugins {
-    /// Returns the plugins in Docker's directories.
-    pub fn of_host() -> Self {
-        Self(Arc::new(Inner { external: External::of_host(), ..Inner::default() }))
+    /// Returns the managed plugins of these directories, and the plugins in Docker's.
+    pub fn of_host(state_dir: &Path, run_dir: &Path, registries: images::Settings) -> Self {
+        let (external, available) = (External::of_host(), Available::default());
+        let managed = Managed::load(state_dir, run_dir, registries, &available);
+        Self(Arc::new(Inner { external, managed, available, ..Inner::default() }))
     }
 
-    /// Finds and activates a plugin.
+    /// Finds and activates a plugin. Waits for a managed one that is starting.
     ///
     /// # Errors
     /// If there is no such plugin, it does not answer, or it lacks the interface.
     pub async fn get(&self, name: &str, kind: Kind) -> Result<Plugin, Error> {
-        let (address, kinds) = self.0.external.get(name, kind).await?;
-        let plugin = Plugin { kind, name: name.to_owned(), address };
-        match kinds.contains(&kind) {
+        let (plugin, implements) = match self.0.managed.named(name) {
+            Some(managed) => {
+                managed.listening(kind).await?;
+                let (name, address) = (managed.name.clone(), managed.address());
+                let implements = managed.implements(kind);
+                (Plugin { kind, name, address, managed: Some(managed) }, implements)
+            }
+            None => {
+                let (address, kinds) = self.0.external.get(name, kind).await?;
+                let name = name.to_owned();
+                (Plugin { kind, name, address, managed: None }, kinds.contains(&kind))
+            }
+        };
+        match implements {
             true => Ok(plugin),
-            false => Err(plugin.error(format!("it is not a {kind} driver"))),
+            false => Err(plugin.error(format!("it is no {kind} driver"))),
         }
     }
 
@@ -160,21 +202,29 @@ impl Plugins {
         lock(&self.0.users).push(Arc::new(users));
     }
 
-    /// Keeps [`Self::available`] up to date.
-    pub async fn run(self) {
-        loop {
-            self.publish(self.0.external.scan().await);
-            tokio::time::sleep(SCAN_EVERY).await;
-        }
+    /// Returns the names of the available plugins of a kind.
+    pub fn names(&self, kind: Kind) -> Vec<String> {
+        let all = self.0.available.borrow();
+        all.iter().filter(|(its, _)| *its == kind).map(|(_, name)| name.clone()).collect()
     }
 
-    fn publish(&self, now: BTreeSet<(Kind, String)>) {
-        self.0.available.send_if_modified(|known| {
-            let is_first = !self.0.has_scanned.swap(true, Ordering::AcqRel);
-            let is_new = is_first || *known != now;
-            *known = now;
-            is_new
-        });
+    /// Starts the managed plugins, and keeps [`Self::available`] up to date.
+    pub async fn run(self) {
+        tokio::join!(self.0.managed.resume(), self.follow_external());
+    }
+
+    async fn follow_external(&self) {
+        let mut known = BTreeSet::new();
+        loop {
+            let now = self.0.external.scan().await;
+            self.0.available.send_if_modified(|all| {
+                all.retain(|plugin| !known.contains(plugin));
+                all.extend(now.iter().cloned());
+                !self.0.has_scanned.swap(true, Ordering::AcqRel) || known != now
+            });
+            known = now;
+            tokio::time::sleep(SCAN_EVERY).await;
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Calls of plugins: JSON in HTTP/1.1, over a Unix socket or TCP.
+//! Calls of plugins: JSON in HTTP/1.1, over a Unix socket, TCP or TLS.
 
 use std::{
     fs::File,
@@ -20,6 +20,8 @@ use tokio::{
 };
 use weft_model::spec::escape;
 
+use super::tls::Tls;
+
 const MEDIA_TYPE: &str = "application/vnd.docker.plugins.v1.2+json";
 /// `Host` header on a Unix socket (Docker's).
 const SOCKET_HOST: &str = "plugin.moby.localhost";
@@ -32,7 +34,7 @@ const PATH_MAX: usize = 107;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Address {
     Unix(PathBuf),
-    Tcp { host: String, port: u16 },
+    Tcp { host: String, port: u16, tls: Option<Tls> },
 }
 
 /// Why a call failed.
@@ -51,8 +53,13 @@ impl Address {
     pub(super) async fn connect(&self) -> io::Result<Box<dyn Stream>> {
         Ok(match self {
             Self::Unix(path) => Box::new(connect_unix(path).await?),
-            Self::Tcp { host, port } => {
-                Box::new(TcpStream::connect((host.trim_matches(['[', ']']), *port)).await?)
+            Self::Tcp { host, port, tls } => {
+                let host = host.trim_matches(['[', ']']);
+                let stream = TcpStream::connect((host, *port)).await?;
+                match tls {
+                    Some(tls) => Box::new(tls.connect(host, stream).await?),
+                    None => Box::new(stream),
+                }
             }
         })
     }
@@ -71,7 +78,7 @@ impl Address {
         };
         let host = match self {
             Self::Unix(_) => SOCKET_HOST.to_owned(),
-            Self::Tcp { host, port } => format!("{host}:{port}"),
+            Self::Tcp { host, port, .. } => format!("{host}:{port}"),
         };
         match timeout_at(until, exchange(stream, &host, method, body)).await {
             Ok(Ok((status, bytes))) => parse(status, &bytes),

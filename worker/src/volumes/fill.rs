@@ -25,6 +25,7 @@ impl Locked {
         let data = self.data();
         let fill = || -> io::Result<()> {
             if self.options().is_empty()
+                && self.volume.driver.is_empty()
                 && fs::metadata(data)?.dev() == fs::metadata(&self.path)?.dev()
             {
                 return fill(source, &self.path, data);

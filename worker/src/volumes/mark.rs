@@ -26,13 +26,20 @@ impl Volumes {
     /// If a volume is missing or older than its binding, or the disk fails.
     pub async fn claim_all(&self, mounts: &[Mount], assigned: &Assignments) -> Result<(), Error> {
         for mount in mounts {
-            let Mount::Volume { name, labels, options, scope: VolumeScope::Cluster, .. } = mount
+            let Mount::Volume {
+                name, labels, options, driver, scope: VolumeScope::Cluster, ..
+            } = mount
             else {
                 continue;
             };
             let Some(mark) = bound(assigned).remove(name).filter(|_| options.is_empty()) else {
                 continue;
             };
+            // Its plugin creates it, and the next task marks it.
+            if !driver.is_empty() && mark.stage == VolumeStage::Reserved && self.get(name).is_err()
+            {
+                continue;
+            }
             let (volumes, name, labels) = (self.clone(), name.clone(), labels.clone());
             let claim = tokio::task::spawn_blocking(move || volumes.claim(&name, &labels, mark));
             claim.await.map_err(|error| super::failed("mark", &self.directory)(error.into()))??;

@@ -5,6 +5,7 @@
 //!                    volume.json  labels, options, time of creation, generation
 //!                    fill         files of the image that are being moved to _data
 //!                    users.json   for a tmpfs: the processes that have it mounted
+//!                    mounts/      for a volume of a plugin: the mount of each container
 //! ```
 //!
 //! A volume whose options name a device is mounted over `_data` by each container in its own mount
@@ -12,6 +13,7 @@
 //! the device's files.
 
 mod copy;
+mod drivers;
 mod fill;
 mod mark;
 mod record;
@@ -24,9 +26,11 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use weft_model::Rejected;
 use weft_model::spec::{Invalid, Mount, check_volume_name};
 
 pub(crate) use copy::attributes as copy_attributes;
+pub use drivers::{Details, Listed, VolumeDrivers};
 pub use mark::bound;
 use record::Record;
 
@@ -74,6 +78,28 @@ pub enum Error {
          weft volume bind {name} NODE"
     )]
     Outdated { name: String },
+    #[error(transparent)]
+    Plugin(#[from] crate::plugins::Error),
+    #[error("volume {name} exists with the driver {driver}")]
+    OtherDriver { name: String, driver: String },
+    #[error("volume {name} is mounted by its plugin only while the container runs")]
+    NotMounted { name: String },
+}
+
+impl From<Error> for Rejected {
+    fn from(error: Error) -> Self {
+        let (what, why, hint) = match error {
+            Error::Invalid(invalid) => return invalid.into(),
+            Error::Plugin(error) => return error.into(),
+            Error::OtherDriver { name, driver } => (
+                format!("volume {name}"),
+                format!("it exists with the driver {driver}"),
+                format!("choose another name, or remove it: weft volume rm {name}"),
+            ),
+            other => ("volume".to_owned(), weft_model::error::chain(&other), String::new()),
+        };
+        Self::Forbidden { what, why, hint }
+    }
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
@@ -92,6 +118,10 @@ pub struct Volume {
     pub created: SystemTime,
     /// Generation of its last binding; 0: it was never bound.
     pub generation: u64,
+    /// Name of its plugin; empty: a local volume.
+    pub driver: String,
+    /// Whether its plugin has it on all nodes.
+    pub global: bool,
 }
 
 impl Volume {
@@ -102,7 +132,11 @@ impl Volume {
 
     /// Whether its files are in memory, and last only while a container runs.
     pub fn is_tmpfs(&self) -> bool {
-        self.options.get("type").is_some_and(|kind| kind == "tmpfs")
+        self.driver.is_empty() && self.options.get("type").is_some_and(|kind| kind == "tmpfs")
+    }
+
+    fn driver_name(&self) -> &str {
+        if self.driver.is_empty() { "local" } else { &self.driver }
     }
 
     /// Returns the bytes of all files. Blocks.
@@ -165,7 +199,7 @@ impl Volumes {
             Err(_) if path.exists() => Ok(()),
             renamed => {
                 renamed.and_then(|()| sync(&self.directory)).map_err(failed("create", &path))?;
-                announce("create", name);
+                announce("create", &self.get(name)?);
                 Ok(())
             }
         }
@@ -201,6 +235,13 @@ impl Volumes {
         }
         all.sort_by(|a: &Volume, b| a.name.cmp(&b.name));
         Ok(all)
+    }
+
+    /// Returns the volumes of plugins whose records can be read.
+    fn of_plugins(&self) -> Vec<Volume> {
+        let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
+        let all = entries.filter_map(|entry| self.get(entry.file_name().to_str()?).ok());
+        all.filter(|volume| !volume.driver.is_empty()).collect()
     }
 
     /// Removes what calls that a crash interrupted have left.
@@ -282,12 +323,18 @@ impl Locked {
         if device(&self.path) != device(self.data()) {
             return Err(Error::Mounted { path: self.data().to_owned() });
         }
-        let going = self.path.with_file_name(format!(".{}.new", random_name()));
-        fs::rename(&self.path, &going).map_err(failed("remove", &self.path))?;
-        drop(Removed(going));
-        announce("destroy", &self.volume.name);
+        discard(&self.path)?;
+        announce("destroy", &self.volume);
         Ok(())
     }
+}
+
+/// Removes the directory of a volume in one step.
+fn discard(path: &Path) -> Result<(), Error> {
+    let going = path.with_file_name(format!(".{}.new", random_name()));
+    fs::rename(path, &going).map_err(failed("remove", path))?;
+    drop(Removed(going));
+    Ok(())
 }
 
 /// A directory that is removed when this is dropped, unless it got another name.
@@ -301,8 +348,8 @@ impl Drop for Removed {
     }
 }
 
-fn announce(action: &str, name: &str) {
-    crate::events::publish("volume", action, name, &[("driver", "local")]);
+fn announce(action: &str, volume: &Volume) {
+    crate::events::publish("volume", action, &volume.name, &[("driver", volume.driver_name())]);
 }
 
 fn sync(directory: &Path) -> io::Result<()> {

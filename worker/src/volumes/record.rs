@@ -21,6 +21,10 @@ pub(super) struct Record {
     options: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(super) generation: u64,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) driver: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) global: bool,
 }
 
 fn is_zero(generation: &u64) -> bool {
@@ -34,7 +38,8 @@ impl Record {
     ) -> Self {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let created = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-        Self { created, labels: labels.clone(), options: options.clone(), generation: 0 }
+        let (labels, options) = (labels.clone(), options.clone());
+        Self { created, labels, options, generation: 0, driver: String::new(), global: false }
     }
 
     /// Returns `None` if there is no file.
@@ -61,6 +66,8 @@ impl Record {
             labels: self.labels,
             options: self.options,
             generation: self.generation,
+            driver: self.driver,
+            global: self.global,
             created: created.unwrap_or(SystemTime::UNIX_EPOCH),
         }
     }

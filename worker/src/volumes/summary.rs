@@ -11,7 +11,7 @@ use super::{Volumes, fill::is_empty};
 const PAUSE: Duration = Duration::from_millis(500);
 
 impl Volumes {
-    /// Returns the named volumes that have files or options.
+    /// Returns the named volumes that have files or options. Those of plugins may have files.
     pub fn summary(&self) -> NodeVolumes {
         let mut summary = NodeVolumes::default();
         let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
@@ -20,7 +20,7 @@ impl Volumes {
         for name in names.into_iter().filter(|name| check_volume_name(name).is_ok()) {
             match self.get(&name) {
                 Ok(volume) if volume.is_anonymous() => {}
-                Ok(volume) if !volume.options.is_empty() => {
+                Ok(volume) if volume.global || !volume.options.is_empty() => {
                     if summary.mounted.len() < NodeVolumes::MAX {
                         summary.mounted.insert(name, NodeVolumes::digest(&volume.options));
                     }
@@ -28,7 +28,8 @@ impl Volumes {
                 // The files count even if their record is damaged.
                 volume => {
                     if summary.filled.len() < NodeVolumes::MAX
-                        && is_empty(&self.data(&name)).is_ok_and(|empty| !empty)
+                        && (volume.as_ref().is_ok_and(|volume| !volume.driver.is_empty())
+                            || is_empty(&self.data(&name)).is_ok_and(|empty| !empty))
                     {
                         summary.filled.insert(name, volume.map_or(0, |it| it.generation));
                     }

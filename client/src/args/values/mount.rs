@@ -153,11 +153,10 @@ pub fn scope(text: &str) -> Result<String, String> {
     }
 }
 
-/// Checks the driver of a volume.
-pub fn driver(name: &str) -> Result<String, String> {
-    match name {
-        "" | "local" => Ok("local".to_owned()),
-        other => Err(format!("unsupported: volume driver {}", shown(other))),
+/// Sets the driver of the volumes among these mounts.
+pub fn set_driver(mounts: &mut [v1::Mount], driver: &str) {
+    for mount in mounts.iter_mut().filter(|mount| mount.r#type == "volume") {
+        driver.clone_into(&mut mount.volume_driver);
     }
 }
 

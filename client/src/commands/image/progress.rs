@@ -23,7 +23,7 @@ type Screen = (usize, usize);
 
 /// Prints the layers of one image.
 #[derive(Debug)]
-pub(super) struct Printer {
+pub(in crate::commands) struct Printer {
     terminal: bool,
     layers: Vec<LayerProgress>,
     /// Number of lines on the terminal to redraw.
@@ -32,12 +32,12 @@ pub(super) struct Printer {
 }
 
 impl Printer {
-    pub(super) fn new(terminal: bool) -> Self {
+    pub(in crate::commands) fn new(terminal: bool) -> Self {
         Self { terminal, layers: Vec::new(), drawn: 0, screen }
     }
 
     /// Prints the progress of a layer, if it is visible.
-    pub(super) fn update(
+    pub(in crate::commands) fn update(
         &mut self,
         layer: LayerProgress,
         out: &mut dyn Write,
@@ -56,7 +56,7 @@ impl Printer {
     }
 
     /// Leaves all layers on the terminal, also if they do not fit.
-    pub(super) fn finish(&mut self, out: &mut dyn Write) -> Result<(), CliError> {
+    pub(in crate::commands) fn finish(&mut self, out: &mut dyn Write) -> Result<(), CliError> {
         if self.terminal && !self.layers.is_empty() { self.draw(true, out) } else { Ok(()) }
     }
 

@@ -56,5 +56,7 @@ pub(super) fn is_task(config: &ContainerConfig) -> bool {
 }
 
 pub(super) fn publish(config: &ContainerConfig, action: &str, more: &[(&str, &str)]) {
-    events::container(action, &config.id, &config.name, &config.spec, more);
+    if config.plugin.is_none() {
+        events::container(action, &config.id, &config.name, &config.spec, more);
+    }
 }

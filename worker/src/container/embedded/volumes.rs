@@ -20,7 +20,7 @@ impl Embedded {
             let mut mounts = config.spec.mounts;
             mounts.retain(|mount| {
                 matches!(mount, Mount::Volume { name, nocopy: false, .. }
-                    if volumes.get(name).is_ok_and(|volume| !volume.is_tmpfs()))
+                    if volumes.get(name).is_ok_and(|volume| !volume.is_tmpfs() && volume.driver.is_empty()))
             });
             if mounts.is_empty() {
                 return Ok(());
@@ -29,7 +29,7 @@ impl Embedded {
             on_own_thread(|| {
                 let root =
                     mount_read_only(&image).map_err(Error::os("cannot open the image's files"))?;
-                provide(&mounts, &volumes, &root, None)
+                provide(&config.id, &mounts, &volumes, &root, None)
             })
         })
         .await

@@ -102,7 +102,13 @@ fn mount_stopped(request: &Request, layout: &Layout) -> Result<(), Error> {
     for hidden in image.iter().flat_map(|image| rootfs::hidden(image, &request.protected)) {
         cover(&root.join(hidden.strip_prefix("/").unwrap_or(&hidden)), MsFlags::MS_RDONLY)?;
     }
-    volumes::provide(&config.spec.mounts, &Volumes::new(layout.node_state()), &root, None)?;
+    volumes::provide(
+        &config.id,
+        &config.spec.mounts,
+        &Volumes::new(layout.node_state()),
+        &root,
+        None,
+    )?;
     // They exist only while the container runs.
     config.spec.secrets.clear();
     mounts::make_all(&root, &Value::from(spec::own_mounts(&config, layout)).to_string())?;

@@ -32,6 +32,7 @@ use crate::container::capabilities::DeviceGuard;
 use crate::container::chain;
 use crate::container::confinement::Confinement;
 use crate::container::layout::Layout;
+use crate::container::plugin::Trees;
 use crate::container::stored::StoredContainer;
 use crate::container::user::{self, Identity};
 use crate::container::{
@@ -72,14 +73,15 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
     user_namespace::set_oom_score(config.spec.oom_score_adj).map_err(refused)?;
     let room = cgroup::Room::open(&applied, config.spec.limits.pids);
     cgroup::join(&applied.dirs).map_err(refused)?;
+    let trees = Trees::open(&config).map_err(refused)?;
     private_mounts(&config.spec.mounts).map_err(refused)?;
     namespaces::share_shm(&config.spec, layout).map_err(refused)?;
     // A device cgroup restricts device files; without one, the mount must disable them.
-    let guarded = config.spec.privileged || applied.guard() == DeviceGuard::Cgroup;
+    let guarded = config.allows_all_devices() || applied.guard() == DeviceGuard::Cgroup;
     let flags = if guarded { MsFlags::empty() } else { MsFlags::MS_NODEV };
     rootfs::mount_overlay(&image, layer, layout, flags, config.volatile).map_err(refused)?;
     let node_volumes = Volumes::new(layout.node_state());
-    volumes::provide(&config.spec.mounts, &node_volumes, &layout.root(), network)
+    volumes::provide(&config.id, &config.spec.mounts, &node_volumes, &layout.root(), network)
         .map_err(refused)?;
     let identity = user::find_in(&layout.root(), &config.spec.user, &config.groups())
         .map_err(|e| Refused { code: NOT_EXECUTABLE, reason: e.to_string() })?;
@@ -93,7 +95,7 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
     mounts::make_early(layout).map_err(refused)?;
     hide_cgroups().map_err(refused)?;
     let log = diagnosis::Log::start().map_err(Error::os("pipe")).map_err(refused)?;
-    let pid = build(&config, layout, &applied, identity, log).map_err(|unexplained| {
+    let pid = build(&config, layout, &applied, identity, log, trees).map_err(|unexplained| {
         diagnosis::repeat(&config, layout).err().map_or(unexplained, refused)
     })?;
     room.map_or(Ok(()), cgroup::Room::close).map_err(refused)?;
@@ -166,6 +168,7 @@ fn build(
     applied: &cgroup::Applied,
     identity: Identity,
     log: diagnosis::Log,
+    trees: Trees,
 ) -> Result<i32, Refused> {
     let confinement = Confinement::of(config, applied.guard()).map_err(refused)?;
     let mut env = config.effective_env();
@@ -186,6 +189,7 @@ fn build(
             confinement,
             identity,
             terminal: config.spec.tty,
+            trees,
             own_devices: has_own_dev.then(|| devices::of(config)).transpose().map_err(refused)?,
         })
         .with_root_path(layout.library())
@@ -210,6 +214,7 @@ struct Exec {
     confinement: Confinement,
     identity: Identity,
     terminal: bool,
+    trees: Trees,
     private: Vec<String>,
     /// Additional devices; `None` if /dev is a mount of the user.
     own_devices: Option<Vec<devices::Device>>,
@@ -263,6 +268,7 @@ impl Exec {
         if self.terminal {
             take_terminal(&self.identity, self.own_devices.is_some())?;
         }
+        self.trees.attach().map_err(refused)?;
         confine(&self.confinement, &self.identity)?;
         let file = self.command.find()?;
         self.command.run(&file)

@@ -10,12 +10,13 @@ use std::path::Path;
 
 use libcontainer::oci_spec::runtime::Mount as BundleMount;
 use nix::fcntl::OFlag;
+use nix::mount::{MsFlags, mount as mount_at};
 use nix::sched::{CloneFlags, setns};
 use nix::unistd::getpid;
 use serde_json::json;
 
 use super::tmpfs;
-use crate::container::{Error, Mount, mounts, rootfs};
+use crate::container::{ContainerId, Error, Mount, mounts, rootfs};
 use crate::volumes::{self, Locked, Volumes};
 
 /// Option with the server of a network file system.
@@ -24,6 +25,7 @@ const SERVER: &str = "addr=";
 /// Prepares the volumes of a container whose files are mounted at `root`, in the caller's own mount
 /// namespace. `network` is the namespace from which servers are reached.
 pub(crate) fn provide(
+    container: &ContainerId,
     mounts: &[Mount],
     volumes: &Volumes,
     root: &Path,
@@ -35,10 +37,12 @@ pub(crate) fn provide(
         let failed = Error::volume(name);
         let missing = || failed(volumes::Error::NotFound { name: name.clone() });
         let volume = volumes.lock(name).map_err(&failed)?.ok_or_else(missing)?;
-        if !volume.options().is_empty() && mounted.insert(name) {
-            let done = match volume.is_tmpfs() {
-                true => mount_tmpfs(&volume),
-                false => in_network(network, || mount_device(&volume, None)),
+        let of_plugin = volume.mounted_for(container.as_str()).map_err(&failed)?;
+        if (of_plugin.is_some() || !volume.options().is_empty()) && mounted.insert(name) {
+            let done = match of_plugin {
+                Some(source) => bind(&source, volume.data()),
+                None if volume.is_tmpfs() => mount_tmpfs(&volume),
+                None => in_network(network, || mount_device(&volume, None)),
             };
             done.map_err(|source| failed(not_mounted(&volume, source)))?;
         }
@@ -69,6 +73,11 @@ fn not_mounted(volume: &Locked, source: io::Error) -> volumes::Error {
     // Without the options, which may contain a password.
     let device = volume.options().get("device").cloned().unwrap_or_default();
     volumes::Error::Mount { device, source }
+}
+
+fn bind(source: &Path, target: &Path) -> io::Result<()> {
+    let flags = MsFlags::MS_BIND | MsFlags::MS_REC;
+    Ok(mount_at(Some(source), target, None::<&str>, flags, None::<&str>)?)
 }
 
 fn mount_tmpfs(volume: &Locked) -> io::Result<()> {

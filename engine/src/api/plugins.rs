@@ -1,0 +1,130 @@
+//! `/plugins`
+
+use futures::TryStreamExt as _;
+use http::HeaderValue;
+use serde_json::{Value, json};
+use tonic::Streaming;
+use weft_client::{client::request_id, docker};
+use weft_image::name::ImageName;
+use weft_proto::v1::{self, install_plugin_response::Event};
+
+use super::registry::{credentials, layer, progress};
+use crate::{
+    call::Call,
+    error::{Error, Result},
+    filter::{self, Rule},
+    reply::{self, Reply},
+};
+
+const RULES: [(&str, Rule); 3] = [
+    ("capability", Rule::Test(docker::plugin::has_capability)),
+    ("enabled", Rule::Is(|plugin| plugin["Enabled"] == true)),
+    // The name in Docker's reference of the API.
+    ("enable", Rule::Is(|plugin| plugin["Enabled"] == true)),
+];
+
+pub async fn list(call: &Call) -> Reply {
+    let plugins = call.visible(rpc!(call, plugins.list(ListPluginsRequest {})).await?.plugins);
+    let shown = plugins.iter().map(docker::plugin::inspect).collect();
+    reply::json(filter::select(call, &RULES, shown)?)
+}
+
+pub async fn inspect(call: &Call, name: &str) -> Reply {
+    let plugin = rpc!(call, plugins.get(GetPluginRequest { plugin: name.into() })).await?.plugin;
+    reply::json(docker::plugin::inspect(&call.visible(plugin).unwrap_or_default()))
+}
+
+pub async fn privileges(call: &Call) -> Reply {
+    let (remote, credentials) = (call.query.text("remote").into(), credentials(call)?);
+    let answer =
+        rpc!(call, plugins.privileges(PluginPrivilegesRequest { remote, credentials })).await?;
+    let shown = answer.privileges.into_iter().map(|privilege| {
+        json!({"Name": privilege.name, "Description": privilege.description, "Value": privilege.values})
+    });
+    reply::json(shown.collect::<Value>())
+}
+
+/// Reads the privileges that the user has granted.
+async fn granted(call: &Call) -> Result<Vec<v1::PluginPrivilege>> {
+    let invalid = |error| Error::invalid(format!("expected a list of privileges: {error}"));
+    let list: Option<Vec<Value>> = serde_json::from_value(call.json().await?).map_err(invalid)?;
+    let mut all = Vec::new();
+    for privilege in list.unwrap_or_default() {
+        let read = crate::fields::read(privilege, |fields| v1::PluginPrivilege {
+            name: fields.text("Name"),
+            description: fields.text("Description"),
+            values: fields.get("Value"),
+        });
+        all.push(read?.0);
+    }
+    Ok(all)
+}
+
+async fn download(events: Streaming<v1::InstallPluginResponse>) -> Reply {
+    progress(reply::started(events).await?.map_ok(|answer| match answer.event {
+        Some(Event::Layer(progress)) => vec![layer(&progress)],
+        Some(Event::Installed(installed)) => {
+            vec![json!({"status": format!("Digest: {}", installed.digest)})]
+        }
+        None => Vec::new(),
+    }))
+}
+
+pub async fn pull(call: &Call) -> Reply {
+    let (remote, alias) =
+        (call.query.text("remote").to_owned(), call.query.text("name").to_owned());
+    let name = ImageName::parse(if alias.is_empty() { &remote } else { &alias });
+    let name = name.map_err(|error| Error::invalid(error.to_string()))?.familiar();
+    let (privileges, credentials) = (granted(call).await?, credentials(call)?);
+    let events = rpc!(
+        call,
+        plugins.install(InstallPluginRequest { remote, credentials, privileges, alias })
+    )
+    .await?;
+    let mut response = download(events).await?;
+    // Clients use this name to configure and enable the plugin.
+    if let Ok(name) = HeaderValue::try_from(name) {
+        response.headers_mut().insert("docker-plugin-name", name);
+    }
+    Ok(response)
+}
+
+pub async fn upgrade(call: &Call, name: &str) -> Reply {
+    let (remote, plugin) = (call.query.text("remote").into(), name.into());
+    let (privileges, credentials) = (granted(call).await?, credentials(call)?);
+    let events = rpc!(
+        call,
+        plugins.upgrade(UpgradePluginRequest { remote, credentials, privileges, plugin })
+    )
+    .await?;
+    download(events).await
+}
+
+pub async fn set(call: &Call, name: &str) -> Reply {
+    // The error of the parser would show a value.
+    let settings = serde_json::from_value(call.json().await?)
+        .map_err(|_| Error::invalid("expected a list of KEY=VALUE"))?;
+    let (plugin, request_id) = (name.into(), request_id());
+    rpc!(call, plugins.set(SetPluginRequest { plugin, settings, request_id })).await?;
+    reply::no_content()
+}
+
+pub async fn enable(call: &Call, name: &str) -> Reply {
+    let timeout_seconds = call.query.number("timeout")?.unwrap_or(0);
+    let (plugin, request_id) = (name.into(), request_id());
+    rpc!(call, plugins.enable(EnablePluginRequest { plugin, timeout_seconds, request_id })).await?;
+    reply::ok()
+}
+
+pub async fn disable(call: &Call, name: &str) -> Reply {
+    let (plugin, force, request_id) = (name.into(), call.query.flag("force"), request_id());
+    rpc!(call, plugins.disable(DisablePluginRequest { plugin, force, request_id })).await?;
+    reply::ok()
+}
+
+pub async fn remove(call: &Call, name: &str) -> Reply {
+    let (plugin, force, request_id) = (name.into(), call.query.flag("force"), request_id());
+    let answer =
+        rpc!(call, plugins.remove(RemovePluginRequest { plugin, force, request_id })).await?;
+    reply::json(docker::plugin::inspect(&answer.plugin.unwrap_or_default()))
+}

@@ -1,0 +1,231 @@
+//! Mounts at volume drivers. Each has an ID of its own, which is saved before the plugin learns of
+//! it and removed after the plugin has replied to Unmount, so a crash or reboot loses none.
+
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::{sync::OwnedMutexGuard, task::JoinHandle, time::timeout};
+use weft_model::spec::{Mount, escape};
+use weft_proto::file;
+
+use super::{VolumeDrivers, lock, lookup};
+use crate::{
+    plugins::{self, Plugin},
+    volumes::{Error, Locked, failed, random_name},
+};
+
+/// Directory of a volume with one file for each container.
+pub(super) const MOUNTS: &str = "mounts";
+/// How long the end of a container waits for Unmount, which then goes on alone.
+const RELEASE_PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_EVERY: Duration = Duration::from_secs(2);
+
+#[derive(Serialize, Deserialize)]
+struct Record {
+    id: String,
+    /// Path on the host; `None` until the plugin has replied.
+    path: Option<PathBuf>,
+}
+
+impl Record {
+    fn load(file: &Path) -> io::Result<Self> {
+        Ok(serde_json::from_slice(&fs::read(file)?)?)
+    }
+
+    fn save(&self, path: &Path) -> Result<(), Error> {
+        let save = || -> io::Result<()> {
+            let directory = path.parent().unwrap_or(path);
+            fs::create_dir_all(directory)?;
+            crate::volumes::sync(directory.parent().unwrap_or(directory))?;
+            file::replace(path, &serde_json::to_vec(self)?)
+        };
+        save().map_err(failed("write", path))
+    }
+}
+
+impl Locked {
+    /// Returns where the plugin has mounted the volume for a container; `None` for a local volume.
+    ///
+    /// # Errors
+    /// If the plugin has not mounted it.
+    pub fn mounted_for(&self, container: &str) -> Result<Option<PathBuf>, Error> {
+        if self.volume.driver.is_empty() {
+            return Ok(None);
+        }
+        let record = Record::load(&self.path.join(MOUNTS).join(container)).ok();
+        let path = record.and_then(|record| record.path);
+        path.map(Some).ok_or_else(|| Error::NotMounted { name: self.volume.name.clone() })
+    }
+}
+
+impl VolumeDrivers {
+    fn mounts_of(&self, name: &str) -> PathBuf {
+        self.0.volumes.directory.join(name).join(MOUNTS)
+    }
+
+    /// Returns the containers that have a mount of a volume.
+    fn containers(&self, name: &str) -> Vec<String> {
+        let entries = fs::read_dir(self.mounts_of(name)).into_iter().flatten().flatten();
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        names.filter(|name| !name.ends_with(file::UNFINISHED)).collect()
+    }
+
+    pub(super) fn adopt_mounts(&self, running: &BTreeSet<&str>) {
+        for volume in self.0.volumes.of_plugins() {
+            for container in self.containers(&volume.name) {
+                match running.contains(container.as_str()) {
+                    true => lock(&self.0.active).insert((container, volume.name.clone())),
+                    false => lock(&self.0.due).insert(volume.name.clone()),
+                };
+            }
+        }
+    }
+
+    /// Has the plugins mount their volumes for a container. Cancel-safe. Whatever the result, the
+    /// caller must [`release`](Self::release) the container.
+    ///
+    /// # Errors
+    /// If a plugin or the disk fails.
+    pub async fn mount_all(&self, container: &str, mounts: &[Mount]) -> Result<(), Error> {
+        let mut seen = BTreeSet::new();
+        for mount in mounts {
+            if let Mount::Volume { name, .. } = mount
+                && seen.insert(name)
+                && let Some(volume) = self.known(name)?.filter(|it| !it.driver.is_empty())
+            {
+                self.mount(container, name, &volume.driver).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn mount(&self, container: &str, name: &str, driver: &str) -> Result<(), Error> {
+        let (plugin, file) = (self.plugin(driver).await?, self.mounts_of(name).join(container));
+        let pair = (container.to_owned(), name.to_owned());
+        lock(&self.0.active).remove(&pair);
+        // First, because many plugins only count mounts, and take a late Unmount for the new one.
+        let calling = joined(self.spawn_unmount(name, self.lock(name).await), &file).await?;
+        lock(&self.0.active).insert(pair);
+        let (name, path) = (name.to_owned(), file.clone());
+        // A task of its own, so that Unmount cannot overtake the call.
+        let mount = tokio::spawn(async move {
+            let _calling = calling;
+            mount_at(&plugin, &name, &path).await
+        });
+        joined(mount, &file).await
+    }
+
+    /// Unmounts the volumes of a container that has ended. Those whose plugin does not reply are
+    /// unmounted later.
+    pub async fn release(&self, container: &str) {
+        let mut names = Vec::new();
+        lock(&self.0.active).retain(|(user, name)| {
+            names.extend((user == container).then(|| name.clone()));
+            user != container
+        });
+        if names.is_empty() {
+            return;
+        }
+        lock(&self.0.due).extend(names.iter().cloned());
+        let mut tasks = Vec::new();
+        for name in names {
+            let me = self.clone();
+            tasks.push(tokio::spawn(async move {
+                let _calling = me.lock(&name).await;
+                if let Err(error) = me.unmount_ended(&name).await {
+                    tracing::warn!(volume = name, %error, "failed to unmount the volume, retrying");
+                }
+            }));
+        }
+        // After the time limit, the tasks go on alone.
+        let _ = timeout(RELEASE_PATIENCE, join_all(tasks)).await;
+    }
+
+    /// Repeats the Unmount calls that plugins have missed.
+    pub async fn run(self) {
+        loop {
+            let due = lock(&self.0.due).clone();
+            for name in due {
+                if let Ok(calling) = self.lock_of(&name).try_lock_owned() {
+                    // The volume stays due after a failure.
+                    drop(self.spawn_unmount(&name, calling));
+                }
+            }
+            tokio::time::sleep(RETRY_EVERY).await;
+        }
+    }
+
+    fn spawn_unmount(
+        &self,
+        name: &str,
+        calling: OwnedMutexGuard<()>,
+    ) -> JoinHandle<Result<OwnedMutexGuard<()>, Error>> {
+        let (me, name) = (self.clone(), name.to_owned());
+        tokio::spawn(async move { me.unmount_ended(&name).await.map(|()| calling) })
+    }
+
+    /// Ends the mounts of a volume that no container uses. The caller holds the volume's lock.
+    pub(super) async fn unmount_ended(&self, name: &str) -> Result<(), Error> {
+        lock(&self.0.due).remove(name);
+        for container in self.containers(name) {
+            if lock(&self.0.active).contains(&(container.clone(), name.to_owned())) {
+                continue;
+            }
+            if let Err(error) = self.unmount(name, &self.mounts_of(name).join(container)).await {
+                lock(&self.0.due).insert(name.to_owned());
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    async fn unmount(&self, name: &str, file: &Path) -> Result<(), Error> {
+        // A damaged record has no ID that could be sent.
+        if let Ok(record) = Record::load(file) {
+            let plugin = self.plugin(&self.0.volumes.get(name)?.driver).await?;
+            match plugin.call("Unmount", &json!({ "Name": name, "ID": record.id })).await {
+                Err(
+                    error @ (plugins::Error::Refused { .. } | plugins::Error::Unimplemented { .. }),
+                ) => {
+                    tracing::warn!(volume = name, %error, "the plugin has refused to unmount the volume");
+                }
+                reply => drop(reply?),
+            }
+        }
+        fs::remove_file(file).map_err(failed("remove", file))
+    }
+}
+
+async fn joined<T>(task: JoinHandle<Result<T, Error>>, file: &Path) -> Result<T, Error> {
+    task.await.map_err(|error| failed("write", file)(error.into()))?
+}
+
+async fn mount_at(plugin: &Plugin, name: &str, file: &Path) -> Result<(), Error> {
+    let mut record = Record { id: random_name(), path: None };
+    record.save(file)?;
+    let reply = match plugin.call("Mount", &json!({ "Name": name, "ID": record.id })).await {
+        Ok(reply) => lookup::parse::<lookup::Reply>(plugin, reply)?,
+        Err(error) => {
+            if !matches!(error, plugins::Error::NoReply { .. }) {
+                fs::remove_file(file).map_err(failed("remove", file))?;
+            }
+            return Err(error.into());
+        }
+    };
+    record.path = plugin.on_host(Path::new(&reply.mountpoint));
+    // On another thread, because the plugin may also serve the file system.
+    let path = record.path.clone();
+    let is_there = tokio::task::spawn_blocking(|| path.is_some_and(|path| path.is_dir())).await;
+    if !is_there.unwrap_or(false) {
+        let path = escape(&reply.mountpoint, 200);
+        return Err(plugin.error(format!("Mount: the host has no directory {path}")).into());
+    }
+    record.save(file)
+}
