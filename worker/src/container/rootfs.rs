@@ -211,7 +211,8 @@ fn copy_root_attributes(image: &Path, upper: &Path) -> Result<(), Error> {
     let meta = fs::metadata(image).map_err(Error::io("cannot access", image))?;
     std::os::unix::fs::chown(upper, Some(meta.uid()), Some(meta.gid()))
         .map_err(Error::io("cannot set the owner of", upper))?;
-    set_mode(upper, (meta.mode() & 0o7777) | 0o755)
+    let added = if meta.mode() & 0o111 == 0o111 { 0 } else { 0o755 };
+    set_mode(upper, (meta.mode() & 0o7777) | added)
 }
 
 /// Creates `path` in the mounted root, as Docker does for a working directory, without ever leaving

@@ -1,7 +1,6 @@
 #!/bin/sh
 # Prints what a program sees in its container, as lines of KEY=VALUE. Runs with busybox.
 id=$(hostname)
-exec 3>&1
 
 # Prefixes the lines of the input, whose first word is the rest of the key.
 each() { awk -v kind="$1" '{ key = $1; $1 = ""; print kind " " key "=" substr($0, 2) }'; }
@@ -23,15 +22,16 @@ show() {
   show process /proc/self/oom_score_adj /proc/self/personality
   awk 'NR > 1 { name = substr($0, 5, 21); sub(/ +$/, "", name); $0 = substr($0, 27); print "ulimit " name "=" $1 ":" $2 }' /proc/$$/limits
   for fd in 0 1 2; do echo "descriptor $fd=$(stat -Lc '%F %a %u:%g' /proc/$$/fd/$fd)"; done
-  for fd in 4 5 6 7 8 9; do echo "descriptor $fd=$(readlink /proc/$$/fd/$fd)"; done
+  for fd in 3 4 5 6 7 8 9; do echo "descriptor $fd=$(readlink /proc/$$/fd/$fd)"; done
 
   find / /etc /dev /dev/pts /dev/net /run /work /new /sys/fs/cgroup -maxdepth 1 -print0 2>/dev/null | xargs -0 stat -c '%n %A %u:%g %t,%T %N' |
     tr -d "'" | awk '{ print "file " $1 "=" $2, $3, $4, $7 }'
   show text /etc/hostname /etc/hosts
   grep -v '^#' /etc/resolv.conf | grep . | each resolver
 
-  # The topmost mount of each path, with the options of the file systems in memory.
+  # The mounts that no later one covers, with the options of the file systems in memory.
   awk '{ for (at = 7; $at != "-"; at++); type = $(at + 1); propagation = $7; sub(/:.*/, "", propagation)
+    for (path in all) if (index(path, $5 "/") == 1) delete all[path]
     all[$5] = type " " $6 " " propagation " " (type ~ /tmpfs|devpts/ ? $(at + 3) : "") }
     END { for (path in all) print "mount " path "=" all[path] }' /proc/$$/mountinfo
 
@@ -50,4 +50,4 @@ show() {
       net/ipv4/ping_* net/ipv4/tcp_keep* net/ipv4/conf/eth0/* net/ipv6/conf/lo/disable_ipv6 net/ipv6/conf/eth0/disable_ipv6
   )
   calls
-} | sed "s/$id/HOSTNAME/g; s/172\.[0-9]*\.0\.[0-9]*/ADDRESS/g" >&3
+} | sed -E "/^(env HOSTNAME|text .etc.hostname)=/s/=$id/=NAME/; s/[0-9a-f]{12};$/ID;/; s/172\.[0-9]*\.0\.[0-9]*/ADDRESS/g"
