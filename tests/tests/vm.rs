@@ -279,7 +279,7 @@ fn arm64_node_works_in_a_cluster_of_x86() {
         "vm1| a manager on aarch64 has the state of the cluster",
         "vm2| a program with glibc runs on aarch64 under the filter",
         "vm2| terminal, init, limits and health checks work",
-        "vm2| an image is imported for arm64 and runs",
+        "vm2| an image is made for arm64 and runs",
         "vm2| tasks on aarch64 reach the other node over plain and encrypted overlays",
     ] {
         has_line(&output, fact);

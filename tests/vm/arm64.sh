@@ -39,10 +39,9 @@ else
   [ "$(weft inspect -f '{{.State.ExitCode}}' own)" = 143 ]
   echo "terminal, init, limits and health checks work"
 
-  tar -C /srv/busybox -cf /tmp/image.tar .
-  weft image import /tmp/image.tar small >/dev/null
+  weft commit own small >/dev/null
   [ "$(weft run --rm small /bin/uname -m)" = "$arch" ]
-  echo "an image is imported for $(weft image inspect -f '{{.Architecture}}' small) and runs"
+  echo "an image is made for $(weft image inspect -f '{{.Architecture}}' small) and runs"
 fi
 tell arch "$arch"
 theirs=$(wait_for 900 cat "/run/told/$other.arch")

@@ -60,6 +60,8 @@ impl Host {
         let host = Self::within(number, lab, switch, cgroups, |outer| {
             let (built, program) = (weft_binary(), program.display());
             outer.sh(&format!("touch {program}; mount --bind {} {program}", built.display()));
+            // Without udev, the machine's own device is only for its root.
+            outer.sh("mount -t tmpfs none /dev/net; mknod -m 666 /dev/net/tun c 10 200");
             outer.unprivileged(map)
         });
         host.runs(&program);

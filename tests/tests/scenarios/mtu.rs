@@ -120,7 +120,8 @@ fn networks_fit_devices_of_1280_bytes() {
     let doctor = || eventually("no problem", PATIENCE, || weft(&lab, "doctor").text());
     check("plain", "", 1230);
     check("sealed", "-o encrypted", 1166);
-    let counters = lab.host(1).sh("busybox awk '/^Ip: [0-9]/ { print $NF }' /proc/net/snmp").ok();
+    // The column is FragCreates.
+    let counters = lab.host(1).sh("busybox awk '/^Ip: [0-9]/ { print $20 }' /proc/net/snmp").ok();
     assert_eq!(counters, "0", "fragments were created");
     assert!(!doctor().contains("fragments"));
     check("dual", "--ipv6", 1280);

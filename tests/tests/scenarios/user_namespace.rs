@@ -40,20 +40,23 @@ fn unprivileged_host_runs_tasks_of_a_cluster() {
 
 #[test]
 fn unprivileged_host_has_images_devices_and_limits() {
-    let lab = Lab::new("userns-alone", 0);
-    let guest = lab.unprivileged_host(1, LXC);
+    let lab = Lab::new("userns-alone", 1);
+    let (builder, guest) = (lab.host(1), lab.unprivileged_host(2, LXC));
+    builder.start();
     guest.start();
-    let (root, files) = (lab.image().replace("rootfs:", ""), guest.state_dir().join("../files"));
-    let files = files.display();
-    // The guest can neither create this device nor give a file to this owner.
-    lab.outside(&format!(
-        "set -e; cp -a {root} {files}; cd {files}; mkdir -p gone/deep; echo old >gone/deep/old; \
-         chown -R 33:34 gone; mknod zero c 1 5; tar -cf ../base.tar .; \
-         tar -cf ../large.tar --owner 70000 etc"
-    ))
-    .ok();
-    guest.weft(&["import", &format!("{files}/../base.tar"), "base"]).ok();
-    let large = guest.weft(&["import", &format!("{files}/../large.tar"), "large"]);
+    let load = |name: &str, script: &str| {
+        let archive = lab.dir().join(name).display().to_string();
+        builder.weft(&["run", "--name", name, &lab.image(), "sh", "-ec", script]).ok();
+        builder.weft(&["commit", name, name]).ok();
+        builder.weft(&["save", "-o", &archive, name]).ok();
+        builder.sh(&format!("chmod 644 {archive}")).ok();
+        guest.weft(&["load", "-i", &archive])
+    };
+    // The guest can neither create this device nor give a file to the second owner.
+    let script =
+        "mkdir -p gone/deep; echo old >gone/deep/old; chown -R 33:34 gone; mknod zero c 1 5";
+    load("base", script).ok();
+    let large = load("large", "chown 70000 www");
     large.refused(1, &["70000", "user namespace"]);
 
     let run = |options: &str, script: &str| {
@@ -81,7 +84,7 @@ fn unprivileged_host_has_images_devices_and_limits() {
         run(&format!("--rm {options} base"), "true").refused(125, &["user namespace"]);
     }
     guest.weft(&words("run -d --name web -p 8080:80 base peer serve 80")).ok();
-    connect(lab.outside_pid(), "10.99.0.1:8080").echo("hello").expect("the container answers");
+    connect(lab.outside_pid(), "10.99.0.2:8080").echo("hello").expect("the container answers");
 }
 
 #[test]

@@ -13,7 +13,7 @@ use super::{ContainerConfig, Error};
 
 const DEV: &str = "/dev";
 /// Paths below `/dev` that every container has of its own.
-const OWN: [&str; 5] = ["console", "fd", "mqueue", "pts", "shm"];
+const OWN: [&str; 6] = ["console", "fd", "mqueue", "ptmx", "pts", "shm"];
 /// Rights to a device without explicit ones: read, write, and create device files.
 const RIGHTS: &str = "rwm";
 
@@ -100,7 +100,9 @@ pub(super) fn rules(config: &ContainerConfig, devices: &[Device]) -> Devices {
 fn walk(dir: &Path, target: &Path, rights: &str, found: &mut Vec<Device>) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let (path, target) = (entry.path(), target.join(entry.file_name()));
-        if OWN.iter().any(|own| path == Path::new(DEV).join(own)) {
+        // LXC keeps whole mounts of /proc and /sys in a hidden directory.
+        let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
+        if is_hidden || OWN.iter().any(|own| path == Path::new(DEV).join(own)) {
             continue;
         }
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {

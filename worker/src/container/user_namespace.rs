@@ -3,6 +3,8 @@
 use std::fs;
 use std::io::{self, ErrorKind};
 
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
 use weft_image::user_namespace::{has_group, is_inside};
 use weft_model::spec::Invalid;
 
@@ -32,6 +34,24 @@ pub(super) fn set_oom_score(score: i32) -> Result<(), Error> {
         }
         written => written.map_err(Error::io("cannot write", FILE)),
     }
+}
+
+/// Whether cgroups of version 1 are mounted that may stem from outside of this user namespace. The
+/// kernel keeps such mounts, and the runtime library finds them even if they are covered.
+pub(super) fn has_locked_cgroups() -> bool {
+    let mounts = || fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    is_inside() && mounts().contains(" - cgroup ")
+}
+
+/// Mounts read-only cgroups of version 2, which the library leaves alone in a user namespace.
+pub(super) fn cover_cgroups(target: &str) -> Result<(), Error> {
+    let (kind, none) = (Some("cgroup2"), None::<&str>);
+    // Only this mount becomes read-only: the file system is shared with the host.
+    let read_only = MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
+    unshare(CloneFlags::CLONE_NEWCGROUP)
+        .and_then(|()| mount(kind, target, kind, MsFlags::empty(), none))
+        .and_then(|()| mount(none, target, none, read_only, none))
+        .map_err(|errno| Error::io("cannot cover", target)(errno.into()))
 }
 
 /// Adds the usual cause to the reason why a container could not be set up.

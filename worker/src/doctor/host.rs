@@ -138,7 +138,7 @@ fn tun(host: &Host) -> Finding {
             "tun",
             "cannot open /dev/net/tun",
             format!("{why}; it is needed for encrypted networks if the kernel has no WireGuard"),
-            "modprobe tun",
+            "modprobe tun; an LXC guest needs the device from its host",
         ),
     }
 }

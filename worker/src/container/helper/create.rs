@@ -156,8 +156,10 @@ fn hide_cgroups() -> Result<(), Error> {
     if !Path::new(CGROUPS).is_dir() {
         return Ok(());
     }
-    // Fails if nothing is mounted there, which is fine.
-    let _ = umount2(CGROUPS, MntFlags::MNT_DETACH);
+    // Also fails if nothing is mounted there, which is fine.
+    if umount2(CGROUPS, MntFlags::MNT_DETACH).is_err() && user_namespace::has_locked_cgroups() {
+        return user_namespace::cover_cgroups(CGROUPS);
+    }
     mount(Some("tmpfs"), CGROUPS, Some("tmpfs"), MsFlags::MS_RDONLY, None::<&str>)
         .map_err(|e| Error::Io { what: "cannot cover", path: CGROUPS.into(), source: e.into() })
 }
