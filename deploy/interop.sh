@@ -5,16 +5,16 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 clients=$PWD/target/clients
-if [ ! -d "$clients" ]; then
+if [ ! -x "$clients/bin/rclone" ]; then
   command -v micromamba >/dev/null || {
     echo "error: micromamba is missing" >&2
     echo "hint: install it; it fetches the programs that Debian lacks from conda-forge" >&2
     exit 1
   }
-  micromamba create -qy -p "$clients" -c conda-forge cni docker-cli docker-compose netavark nomad podman traefik
+  micromamba create -qy -p "$clients" -c conda-forge cni docker-cli docker-compose netavark nomad podman rclone traefik
 fi
 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
-  libvirt-clients libvirt-daemon-driver-qemu python3-venv python3-yaml </dev/null >/dev/null
+  fuse3 libvirt-clients libvirt-daemon-driver-qemu python3-venv python3-yaml </dev/null >/dev/null
 deploy/lab/vm fetch
 deploy/docker-py.sh
 

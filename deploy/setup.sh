@@ -21,7 +21,7 @@ needs=(gcc:gcc make:make)
 # qemu and tools to unpack kernels and distributions, and Open vSwitch for tests in network namespaces.
 [ "$what" != lab ] || needs+=(
   qemu-system-x86_64:qemu-system-x86 dpkg-deb:dpkg ovs-vsctl:openvswitch-switch mmdebstrap:mmdebstrap
-  mke2fs:e2fsprogs docker-compose:docker-compose
+  curl:curl mke2fs:e2fsprogs docker-compose:docker-compose
   dbus-daemon:dbus dhcpcd:dhcpcd-base ctr:containerd dockerd:docker.io
 )
 # Ubuntu has Chromium only as a snap, which cannot run in the lab.

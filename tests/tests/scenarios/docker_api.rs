@@ -5,7 +5,7 @@ use weft_tests::{Host, Lab, Registry, weft_binary};
 /// Debian's docker and prometheus, as `make test` unpacks them.
 pub const CLIENTS: &str = "/usr/local/lib/weft-tests/usr/bin";
 /// Environment variable with a directory of other releases of the clients.
-const OTHER_CLIENTS: &str = "WEFT_TEST_CLIENTS";
+pub const OTHER_CLIENTS: &str = "WEFT_TEST_CLIENTS";
 
 fn socket(host: &Host, name: &str) -> String {
     format!("unix://{}/{name}.sock", host.run_dir().display())

@@ -1,5 +1,7 @@
 //! Programs that are too large for `make test`. Each test runs a script of `interop/`.
 
+mod rclone;
+
 use crate::docker_api::{ScriptLab, run_script, start_daemon};
 
 #[test]

@@ -1,5 +1,8 @@
 //! Weft as a network plugin of containerd, Podman and Docker, and Docker's plugins as drivers.
 
+mod managed;
+mod volumes;
+
 use serde_json::{Value, json};
 use weft_tests::{Host, Lab};
 
@@ -9,7 +12,7 @@ use crate::{
 };
 
 /// Hides the sockets and files of this machine's container runtimes from a host.
-fn private_directories(host: &Host) {
+pub fn private_directories(host: &Host) {
     let script = "for dir in /run /opt /var/lib /etc/cni /etc/docker; do \
         mkdir -p $dir && mount -t tmpfs none $dir || exit; done";
     host.sh(script).ok();
