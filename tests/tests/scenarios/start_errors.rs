@@ -43,6 +43,13 @@ fn devices_can_be_covered_and_moved_and_one_process_is_enough() {
     let lab = Lab::alone("start-unusual", 1);
     let dir = lab.dir().join("net");
     fs::create_dir(&dir).expect("the directory can be created");
+    let dev = lab.dir().join("dev").display().to_string();
+    let script = format!(
+        "mkdir -p {dev}/pts {dev}/shm; mknod {dev}/null c 1 3; mount -t tmpfs none {dev}/shm
+         mount -t devpts -o newinstance none {dev}/pts"
+    );
+    lab.host(1).sh(&script).ok();
+    let (with_terminal, read_only) = (format!("-t -v {dev}:/dev"), format!("-v {dev}:/dev:ro"));
     let limit =
         "cd /sys/fs/cgroup; read -r max 2>&- <pids.max || read -r max <pids/pids.max; echo $max";
     for (flags, script, expected) in [
@@ -50,6 +57,8 @@ fn devices_can_be_covered_and_moved_and_one_process_is_enough() {
         ("--device /dev/null:/dev/own/x -v DIR:/dev/own", "ls /dev/own | wc -l", "0"),
         ("--device /dev/zero:/elsewhere", "stat -c %t,%T /elsewhere", "1,5"),
         ("--cap-add NET_ADMIN", "mknod /dev/tun c 10 200 && : </dev/tun && echo open", "open"),
+        (with_terminal.as_str(), "echo /dev/pts/*", "/dev/pts/0 /dev/pts/ptmx"),
+        (read_only.as_str(), "touch /dev/shm/x 2>&- || echo /dev/pts/*", "/dev/pts/ptmx"),
         ("--pids-limit 1", limit, "1"),
         ("--privileged -t", "stat -c %F /dev/console", "character special file"),
     ] {

@@ -127,11 +127,14 @@ pub(super) fn make(root: &Path, wanted: &Mount) -> io::Result<()> {
     let options = parse_mount(wanted).map_err(io::Error::other)?;
     // The library uses another version of this type.
     let mut flags = MsFlags::from_bits_truncate(options.flags.bits());
-    // Attributes of a whole tree need mount_setattr(2), so only the topmost mount gets them.
-    if options.rec_attr.is_some_and(|attributes| attributes.attr_set & libc::MOUNT_ATTR_RDONLY != 0)
-    {
+    let has = |name: &str| wanted.options().iter().flatten().any(|option| option == name);
+    if has("rro") {
         flags |= MsFlags::MS_RDONLY;
     }
+    // The library's parser loses this flag after `rprivate`. Without mount_setattr(2), the mounts
+    // below a read-only one would stay writable, so they are left out.
+    let is_tree = has("rbind") && !(has("rro") && library_cannot_mount());
+    flags.set(MsFlags::MS_REC, is_tree);
     let source = wanted.source().as_deref();
     let kind = wanted.typ().as_deref();
     let target = open_or_create(root, wanted.destination(), source.filter(|_| is_bind(wanted)))?;
@@ -149,9 +152,34 @@ pub(super) fn make(root: &Path, wanted: &Mount) -> io::Result<()> {
     let attributes =
         (flags - MsFlags::MS_REC - PROPAGATION) | MsFlags::MS_BIND | MsFlags::MS_REMOUNT;
     mount(nothing, &by_descriptor(&target), nothing, attributes, nothing)?;
-    let slave = wanted.options().iter().flatten().any(|option| option == "rslave");
-    let propagation = MsFlags::MS_REC | if slave { MsFlags::MS_SLAVE } else { MsFlags::MS_PRIVATE };
+    if is_tree && has("rro") {
+        make_tree_read_only(&target)?;
+    }
+    let propagation =
+        MsFlags::MS_REC | if has("rslave") { MsFlags::MS_SLAVE } else { MsFlags::MS_PRIVATE };
     Ok(mount(nothing, &by_descriptor(&target), nothing, propagation, nothing)?)
+}
+
+fn make_tree_read_only(tree: &OwnedFd) -> io::Result<()> {
+    let attributes = libc::mount_attr {
+        attr_set: libc::MOUNT_ATTR_RDONLY,
+        attr_clr: 0,
+        propagation: 0,
+        userns_fd: 0,
+    };
+    let (flags, size) = (libc::AT_EMPTY_PATH | libc::AT_RECURSIVE, size_of_val(&attributes));
+    // SAFETY: the path and the attributes outlive the call, which only reads them.
+    let done = unsafe {
+        libc::syscall(
+            libc::SYS_mount_setattr,
+            tree.as_raw_fd(),
+            c"".as_ptr(),
+            flags,
+            &raw const attributes,
+            size,
+        )
+    };
+    Ok(Errno::result(done).map(drop)?)
 }
 
 const PROPAGATION: MsFlags = MsFlags::MS_PRIVATE

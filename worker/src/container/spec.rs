@@ -10,7 +10,7 @@ use weft_model::spec::{Namespace, Propagation};
 use super::cgroup::Applied;
 use super::devices::{self, Device};
 use super::layout::Layout;
-use super::{Access, ContainerConfig, Mount, Ulimit, secrets, ulimits, user_namespace};
+use super::{Access, ContainerConfig, Mount, secrets, user_namespace};
 use crate::volumes::Volumes;
 
 /// Paths that a container must not read (moby `oci/defaults.go`).
@@ -71,7 +71,8 @@ pub(crate) fn spec(
             "cwd": "/",
             "args": config.spec.command(),
             "env": config.effective_env(),
-            "rlimits": config.spec.ulimits.iter().filter_map(rlimit).collect::<Vec<_>>(),
+            // The helper sets them last, so that small ones do not hinder the library.
+            "rlimits": [],
             // The container must not inherit the shim's score.
             "oomScoreAdj": config.spec.oom_score_adj,
         },
@@ -83,12 +84,6 @@ pub(crate) fn spec(
             "devices": devices,
         },
     })
-}
-
-fn rlimit(ulimit: &Ulimit) -> Option<Value> {
-    let (_, limit) = ulimits::limit(ulimit)?;
-    let name = format!("RLIMIT_{}", ulimit.name.to_ascii_uppercase());
-    Some(json!({ "type": name, "soft": limit.rlim_cur, "hard": limit.rlim_max }))
 }
 
 fn fs(kind: &str, target: &Path, options: &[&str]) -> Value {

@@ -31,8 +31,8 @@ pub(super) fn limit(ulimit: &Ulimit) -> Option<(u32, libc::rlimit)> {
     (limit.rlim_cur <= limit.rlim_max).then_some((*resource, limit))
 }
 
-/// Raises the hard limit of this process if a container needs a higher one. The runtime library
-/// would fail without naming the limit.
+/// Raises the hard limit of this process if a container needs a higher one. Doing so early gives
+/// an error with a hint.
 pub(super) fn make_room(ulimit: &Ulimit) -> Result<(), Invalid> {
     let Some((resource, wanted)) = limit(ulimit) else { return Ok(()) };
     let mut own = libc::rlimit { rlim_cur: 0, rlim_max: 0 };

@@ -25,7 +25,7 @@ use nix::sys::socket::MsgFlags;
 use weft_image::config::merge_env;
 
 use super::confine::confine;
-use super::process::{Command, NOT_EXECUTABLE, Refused, die_with_parent, enter_dir};
+use super::process::{Command, NOT_EXECUTABLE, Refused, die_with_parent, enter_dir, set_limits};
 use super::user::chown_stdio;
 use super::{diagnosis, terminal, volumes};
 use crate::container::capabilities::DeviceGuard;
@@ -36,7 +36,7 @@ use crate::container::plugin::Trees;
 use crate::container::stored::StoredContainer;
 use crate::container::user::{self, Identity};
 use crate::container::{
-    ContainerConfig, EXIT_NOT_STARTED, Error, Mount, NetNamespace, cgroup, devices, mounts,
+    ContainerConfig, EXIT_NOT_STARTED, Error, Mount, NetNamespace, Ulimit, cgroup, devices, mounts,
     namespaces, rootfs, secrets,
     spec::{is_slave, own_mounts},
     ulimits, user_namespace, wire,
@@ -191,6 +191,7 @@ fn build(
             confinement,
             identity,
             terminal: config.spec.tty,
+            ulimits: config.spec.ulimits.clone(),
             trees,
             own_devices: has_own_dev.then(|| devices::of(config)).transpose().map_err(refused)?,
         })
@@ -216,6 +217,7 @@ struct Exec {
     confinement: Confinement,
     identity: Identity,
     terminal: bool,
+    ulimits: Vec<Ulimit>,
     trees: Trees,
     private: Vec<String>,
     /// Additional devices; `None` if /dev is a mount of the user.
@@ -271,6 +273,7 @@ impl Exec {
             take_terminal(&self.identity, self.own_devices.is_some())?;
         }
         self.trees.attach().map_err(refused)?;
+        set_limits(&self.ulimits)?;
         confine(&self.confinement, &self.identity)?;
         let file = self.command.find()?;
         self.command.run(&file)
