@@ -50,7 +50,9 @@ fn explain(uri: &str, error: &TrialError) -> CliError {
             "the files belong to another cluster, or to a root that was rotated; create new ones \
              on a manager: weft cluster client-cert NAME",
         ),
-        TrialError::OtherProtocol | TrialError::Connect(ConnectError::Tls { .. }) => {
+        TrialError::Worker
+        | TrialError::OtherProtocol
+        | TrialError::Connect(ConnectError::Tls { .. }) => {
             (chain(error), "give the address and the cluster port of a manager, usually 2377")
         }
     };

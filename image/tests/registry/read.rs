@@ -9,6 +9,7 @@ use weft_image::{
     manifest::{Descriptor, OCI_LAYER, OCI_MANIFEST},
     registry::{Client, Error, MAX_MANIFEST, Repository, Settings},
 };
+use weft_mock_registry::{certificate_for, self_signed};
 
 use crate::{
     Current as _, client, password,
@@ -213,21 +214,7 @@ async fn unreachable_server_is_not_retried() {
 /// Returns a certificate for `0.0.0.0`. Linux connects this address to the loopback interface, but
 /// it is not insecure by default.
 fn certificate() -> (String, Arc<rustls::ServerConfig>) {
-    self_signed(&rcgen::CertificateParams::new(["0.0.0.0".to_owned()]).unwrap())
-}
-
-fn self_signed(params: &rcgen::CertificateParams) -> (String, Arc<rustls::ServerConfig>) {
-    let key = rcgen::KeyPair::generate().unwrap();
-    let made = params.self_signed(&key).unwrap();
-    let key = key.serialize_der().try_into().unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = rustls::ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(vec![made.der().clone()], key)
-        .unwrap();
-    (made.pem(), Arc::new(config))
+    certificate_for("0.0.0.0")
 }
 
 #[tokio::test]

@@ -23,6 +23,8 @@ pub enum TrialError {
     Connect(ConnectError),
     #[error("the server's certificate is not signed by this certificate authority")]
     OtherAuthority,
+    #[error("the server is a worker, not a manager")]
+    Worker,
     #[error("the server does not speak TLS as a manager does")]
     OtherProtocol,
     #[error("the client certificate has expired")]
@@ -66,6 +68,10 @@ fn of_server(error: ConnectError) -> TrialError {
         Some(rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         )) => TrialError::OtherAuthority,
+        // The name in a node's certificate is its role.
+        Some(rustls::Error::InvalidCertificate(
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+        )) => TrialError::Worker,
         Some(rustls::Error::InvalidMessage(_) | rustls::Error::AlertReceived(_)) => {
             TrialError::OtherProtocol
         }

@@ -6,6 +6,7 @@ mod blobs;
 mod login;
 mod routes;
 mod rules;
+mod tls;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -29,6 +30,7 @@ use weft_image::{
 };
 
 pub use rules::{Login, Quirk, Rules};
+pub use tls::{certificate_for, self_signed};
 
 pub const USER: &str = "ann";
 pub const PASSWORD: &str = "s3cret: ü";

@@ -168,6 +168,11 @@ impl Host {
         ]
     }
 
+    /// Makes the certificates in a PEM file the system's authorities, from the daemon's next start.
+    pub fn trusts(&self, file: &Path) {
+        self.environment.borrow_mut().push(format!("SSL_CERT_FILE={}", file.display()));
+    }
+
     /// Starts the daemon and waits until it responds.
     #[track_caller]
     pub fn start(&self) {

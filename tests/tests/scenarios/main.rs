@@ -7,6 +7,7 @@ mod attach;
 mod autolock;
 mod bad_input;
 mod certificates;
+mod cloud_stack;
 mod cluster;
 mod containers;
 mod credentials;

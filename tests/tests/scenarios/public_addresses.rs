@@ -2,7 +2,10 @@
 
 use weft_tests::{ARCHITECTURE, Host, Lab, Output, Site, TIMEOUT, eventually};
 
-use crate::publish::{tasks_behind, weft, words};
+use crate::{
+    docker_api::CLIENTS,
+    publish::{tasks_behind, weft, words},
+};
 
 /// The private address of the first machine of every site.
 pub const FIRST: &str = "172.31.0.10";
@@ -69,12 +72,18 @@ fn managers_and_workers_of_two_clouds_form_one_cluster() {
     let lab = Lab::new("clouds", 4);
     let _first = cloud(&lab, &[(1, FIRST), (2, SECOND)]);
     let second = cloud(&lab, &[(3, FIRST), (4, SECOND)]);
-    lab.hosts().for_each(Host::start);
-    let created = weft(&lab, "cluster init --advertise-addr 198.51.100.1");
+    lab.hosts().take(3).for_each(Host::start);
+    let socket = format!("unix://{}/docker.sock", lab.host(4).run_dir().display());
+    lab.host(4).start_with(&["--docker-socket", &socket]);
+    lab.host(4).wait_until_ready();
+    let created = weft(&lab, "cluster init --public-addr 198.51.100.1");
     assert!(created.ok().contains(" 198.51.100.1:2377") && created.stderr.contains(FIRST));
     joins(&lab, 2, "manager", "172.31.0.10:2377");
     joins(&lab, 3, "manager", "198.51.100.1:2377");
-    joins(&lab, 4, "worker", "--public-addr 198.51.100.4 198.51.100.1:2377");
+    let (own, token) =
+        ("--advertise-addr 198.51.100.4 --data-path-addr 198.51.100.4", lab.token("worker"));
+    let docker = format!("{CLIENTS}/docker -H {socket} swarm join {own} --token {token}");
+    lab.host(4).sh(&format!("{docker} 198.51.100.1:2377")).ok();
     // Host 2 learns its public address from the hosts of the other cloud.
     (1..=4).for_each(|n| is_ready_at(&lab, &format!("n{n}"), &public(n)));
     assert_eq!(weft(&lab, "node inspect -f {{.Status.PrivateAddr}} n3").ok(), FIRST);
