@@ -3,7 +3,12 @@
 use std::time::Duration;
 
 use tonic::{Code, Status, transport::Channel};
-use weft_model::{TaskState, command::TaskReport, spec::Role};
+use weft_model::{
+    TaskState,
+    command::{Command, Proposal, TaskReport},
+    object::NodeDescription,
+    spec::Role,
+};
 use weft_proto::{
     convert::{details::reason_of, session::Reports},
     v1::{
@@ -268,4 +273,27 @@ async fn a_watch_of_one_service_skips_the_others_on_request() {
         names.sort();
         assert_eq!(names, expected);
     }
+}
+
+#[tokio::test]
+async fn unconfined_service_is_accepted_during_an_upgrade() {
+    let node = Node::first().await;
+    network(&node).await;
+    let old = node.join("old", Role::Worker).await;
+    let description =
+        NodeDescription { engine_version: "0.2.0".to_owned(), ..old.description.clone() };
+    let commands = vec![Command::DescribeNode { id: old.id, description, raft_incarnation: None }];
+    let proposal = Proposal { commands, ..Default::default() };
+    node.manager().store().propose(proposal).await.unwrap().1.into_result().unwrap();
+
+    let mut client = ServiceServiceClient::new(node.local());
+    let with = |profile: &str| {
+        let mut spec = web(0, "a");
+        spec.container.as_mut().unwrap().apparmor_profile = profile.to_owned();
+        spec
+    };
+    let refusal = create(&mut client, with("own")).await.unwrap_err();
+    assert!(refusal.message().contains("apparmor profile"), "{refusal}");
+    let made = create(&mut client, with("unconfined")).await.unwrap();
+    assert_eq!(made.spec.unwrap().container.unwrap().apparmor_profile, "");
 }
