@@ -47,7 +47,11 @@ fn query(connection: &Connection) -> Result<Query, CliError> {
             .is_none_or(|dir| *dir == outline.run_dir)
             .then_some(outline.state_dir),
         run_dir: run_dir.unwrap_or(outline.run_dir),
-        policy: Policy { nftables: outline.nftables, ip_forward: outline.ip_forward },
+        policy: Policy {
+            nftables: outline.nftables,
+            ip_forward: outline.ip_forward,
+            forward_all: outline.forward_all,
+        },
         wireguard,
         ports: vec![("tcp", outline.listen.port(), "managers and nodes")],
     })

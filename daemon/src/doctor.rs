@@ -85,7 +85,11 @@ fn query(node: &Node) -> Query {
     Query {
         state_dir: Some(settings.state_dir.clone()),
         run_dir: settings.run_dir.clone(),
-        policy: Policy { nftables: defaults.nftables, ip_forward: defaults.ip_forward },
+        policy: Policy {
+            nftables: defaults.nftables,
+            ip_forward: defaults.ip_forward,
+            forward_all: defaults.forward_all,
+        },
         wireguard: format!("{} ({})", wireguard.engine.word(), wireguard.reason),
         ports: gather::ports(node.listen_address().port(), &assignments),
     }

@@ -294,6 +294,8 @@ pub struct FileSettings {
     pub nftables: bool,
     /// Whether the daemon enables IP forwarding.
     pub ip_forward: bool,
+    /// Whether that includes packets between the host's own links.
+    pub forward_all: bool,
 }
 
 /// Reads the default configuration file.
@@ -311,6 +313,7 @@ pub fn file_settings() -> anyhow::Result<FileSettings> {
         },
         nftables: file.nftables.unwrap_or(plain.nftables),
         ip_forward: file.ip_forward.unwrap_or(plain.ip_forward),
+        forward_all: file.ip_forward_no_drop.unwrap_or(plain.forward_all),
     })
 }
 

@@ -61,7 +61,8 @@ pub async fn reset(
     let devices = own_devices().unwrap_or_default();
     failures.extend(firewall::remove(devices, containers == Containers::Remove).await);
     failures.extend(refused(&Reconciler::new(run_dir)?.clear().await?));
-    failures.extend(forwarding::undo(run_dir).err().map(|error| error.to_string()));
+    failures
+        .extend(forwarding::restore_bridge_filter(run_dir).err().map(|error| error.to_string()));
     Ok(failures)
 }
 

@@ -8,13 +8,15 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::{KernelError, sysctl};
-use crate::kernel::state::Setting;
+use crate::kernel::state::{Family, Setting};
 
 /// Parameters that enable forwarding, for IPv4 and IPv6.
 pub(crate) const FORWARD: [&str; 2] = ["net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding"];
 /// Parameters that pass bridged frames to the firewalls of IPv4 and IPv6.
 pub(crate) const BRIDGE_FILTER: [&str; 2] =
     ["net/bridge/bridge-nf-call-iptables", "net/bridge/bridge-nf-call-ip6tables"];
+/// The kernel sets this parameter to the opposite of each new value of `ip_forward`.
+const REDIRECTS: &str = "net/ipv4/conf/all/accept_redirects";
 /// Prefixes of the devices of other engines; also in the chain `foreign` of `host.nft`.
 const ENGINES: [&str; 10] =
     ["docker", "br-", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr", "cali", "cilium"];
@@ -42,37 +44,66 @@ pub(crate) fn has_disabled_bridge_filter(run_dir: &Path) -> bool {
     BRIDGE_FILTER.iter().any(|path| file(run_dir, path).exists())
 }
 
-/// Records that a parameter of the host is about to get this value.
-pub(crate) fn record(run_dir: &Path, path: &str, value: &str) -> Result<(), KernelError> {
-    let enables = FORWARD.contains(&path) && forwards_nothing(path);
-    let disables = BRIDGE_FILTER.contains(&path) && value == "0";
-    if !enables && !disables {
-        return Ok(());
-    }
-    let file = file(run_dir, path);
-    let written = fs::create_dir_all(run_dir).and_then(|()| fs::write(&file, ""));
-    written.map_err(|error| KernelError::io(format!("writing {}", file.display()), &error))
+/// Returns whether the host has a device of another engine, which may rely on forwarding. Our own
+/// bridges have names like Docker's, which also has `docker0`.
+pub(crate) fn has_other_engine() -> bool {
+    let is_theirs = |name: &str| ENGINES.iter().any(|prefix| name.starts_with(prefix));
+    devices().any(|name| is_theirs(&name) && !name.starts_with("br-"))
 }
 
-/// Restores the recorded parameters, after our tables have been removed. Forwarding stays on if
-/// another engine has come to rely on it.
+/// Records that we are about to enable forwarding.
+pub(crate) fn claim(run_dir: &Path, family: Family) -> Result<(), KernelError> {
+    let redirects = fs::read_to_string(format!("/proc/sys/{REDIRECTS}")).unwrap_or_default();
+    create(&file(run_dir, FORWARD[family as usize]), &redirects)
+}
+
+/// Disables forwarding again, unless another engine has come to rely on it.
+pub(crate) fn release(run_dir: &Path, family: Family) -> Result<(), KernelError> {
+    let path = FORWARD[family as usize];
+    let file = file(run_dir, path);
+    if !has_other_engine() {
+        set(path, "0")?;
+        if let Some(text) = fs::read_to_string(&file).ok().filter(|_| family == Family::V4) {
+            set(REDIRECTS, &text)?;
+        }
+    }
+    remove(&file).map(drop)
+}
+
+/// Records it if a parameter is about to take bridged frames away from other firewalls.
+pub(crate) fn note(run_dir: &Path, path: &str, value: &str) -> Result<(), KernelError> {
+    let disables = BRIDGE_FILTER.contains(&path) && value == "0";
+    if disables { create(&file(run_dir, path), "") } else { Ok(()) }
+}
+
+/// Passes bridged frames to other firewalls again, if we have changed that.
 ///
 /// # Errors
 /// Fails if a parameter cannot be written, or its record cannot be removed.
-pub fn undo(run_dir: &Path) -> Result<(), KernelError> {
-    let is_needed = devices().any(|name| ENGINES.iter().any(|prefix| name.starts_with(prefix)));
-    let forward = FORWARD.map(|path| (path, if is_needed { "1" } else { "0" }));
-    for (path, value) in forward.into_iter().chain(BRIDGE_FILTER.map(|path| (path, "1"))) {
-        let file = file(run_dir, path);
-        match fs::remove_file(&file) {
-            Ok(()) => sysctl::write(path, &Setting::Is(value.to_owned()))?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => {
-                return Err(KernelError::io(format!("removing {}", file.display()), &error));
-            }
+pub fn restore_bridge_filter(run_dir: &Path) -> Result<(), KernelError> {
+    for path in BRIDGE_FILTER {
+        if remove(&file(run_dir, path))? {
+            set(path, "1")?;
         }
     }
     Ok(())
+}
+
+fn set(path: &str, value: &str) -> Result<(), KernelError> {
+    sysctl::write(path, &Setting::Is(value.to_owned()))
+}
+
+fn create(file: &Path, text: &str) -> Result<(), KernelError> {
+    fs::write(file, text).map_err(|it| KernelError::io(format!("writing {}", file.display()), &it))
+}
+
+/// Removes a record, and returns whether it existed.
+fn remove(file: &Path) -> Result<bool, KernelError> {
+    match fs::remove_file(file) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(KernelError::io(format!("removing {}", file.display()), &error)),
+    }
 }
 
 fn file(run_dir: &Path, path: &str) -> PathBuf {

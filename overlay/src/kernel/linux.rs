@@ -185,6 +185,15 @@ impl LinuxKernel {
         sysctl::read(&look.sysctls).into_iter().for_each(|object| put(&mut objects, object));
         seen.facts.underlay_mtu = links.underlay_mtu;
         seen.facts.forwarding = forwarding::observe(&self.run_dir);
+        for (family, forwarding) in [Family::V4, Family::V6].into_iter().zip(seen.facts.forwarding)
+        {
+            if forwarding == forwarding::Forwarding::ByUs {
+                put(&mut objects, Object::Forwarding(family));
+            }
+        }
+        // The list of devices is long on a busy host.
+        seen.facts.other_engine = seen.facts.forwarding.contains(&forwarding::Forwarding::ByUs)
+            && forwarding::has_other_engine();
         seen.facts.bridge_filter_disabled = forwarding::has_disabled_bridge_filter(&self.run_dir);
         seen.facts.first_foreign_rule = rule::first_foreign(&mut self.host.route)?;
         seen.facts.no_ipv6 = !sysctl::has_ipv6();

@@ -130,6 +130,8 @@ pub struct Facts {
     pub last_group: Option<i32>,
     /// Who has enabled forwarding, for IPv4 and IPv6.
     pub forwarding: [forwarding::Forwarding; 2],
+    /// Whether the host has a device of another container engine or hypervisor.
+    pub other_engine: bool,
     /// Whether we have taken bridged frames away from other firewalls since the host has booted.
     pub bridge_filter_disabled: bool,
     /// Priority of the first IPv4 routing rule of another program.

@@ -77,14 +77,14 @@ fn filters_and_referenced_objects_are_created_first() {
         "nft -f Host.nft",
         "nft add element inet weft bridges { \"wb010000\" }",
         "ip rule add iif wb010000 priority 933 lookup 9338 protocol 219",
-        "ip route add prohibit 10.1.0.0/24 table 9338 protocol 219",
         "ip link add wb010000 type bridge mcast_snooping 0 address 02:42:0a:01:00:01 mtu 1450 alias weft:n up",
         "ip link add wx010000 type vxlan id 65536 local 192.0.2.1 dstport 4789 nolearning",
         "[t] ip link set eth0",
-        "ip address add 10.1.0.1/24 dev wb010000 nodad",
+        "ip address add 169.254.93.38/32 dev wb010000 nodad",
         "[t] ip address add 10.1.0.2/24 dev eth0 nodad",
         "bridge fdb add 02:42:0a:01:00:03 dev wx010000 master static",
         "ip neigh add 10.1.0.3 lladdr 02:42:0a:01:00:03 dev wb010000 nud permanent",
+        "ip route add 10.1.0.0/24 dev wb010000 protocol 219 table 9339",
         "[t] ip route add 0.0.0.0/0 via 10.1.0.1 dev eth0 protocol 219",
     ];
     let positions: Vec<usize> = order.iter().map(|start| position(&lines, start)).collect();
@@ -111,7 +111,8 @@ fn recreated_bridge_gets_ports_entries_and_addresses_again() {
     for start in [
         "ip link add wb010000",
         "ip link set wx010000",
-        "ip address add 10.1.0.1/24 dev wb010000",
+        "ip address add 169.254.93.38/32 dev wb010000",
+        "ip route add 10.1.0.0/24 dev wb010000",
         "bridge fdb add 02:42:0a:01:00:03 dev wx010000 master static",
         "ip neigh add 10.1.0.3",
     ] {
@@ -181,13 +182,7 @@ fn only_complete_state_removes_in_reverse_order() {
     let wanted = Wanted::default();
     assert_eq!(lines(&plan(&wanted, seen.clone(), Completeness::Partial)), [""; 0]);
     let lines = lines(&plan(&wanted, seen, Completeness::Complete));
-    let order = [
-        "ip link del wx010000",
-        "ip link del wb010000",
-        "ip route del prohibit",
-        "ip rule del",
-        "nft delete table",
-    ];
+    let order = ["ip link del wx010000", "ip link del wb010000", "ip rule del", "nft delete table"];
     let positions: Vec<usize> = order.iter().map(|start| position(&lines, start)).collect();
     assert!(positions.is_sorted(), "{positions:?} {lines:#?}");
 }

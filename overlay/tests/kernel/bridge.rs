@@ -192,6 +192,9 @@ fn administrators_bridge_masquerades_only_containers() {
     outside.sh("ip route add 10.1.0.0/24 via 192.0.2.1");
     outside.serve_tcp("192.0.2.9:80", "out");
     assert_eq!(a.ask_tcp("192.0.2.9:80").unwrap(), "out 192.0.2.1");
+    assert!(!other.tcp_passes("192.0.2.9:80"), "the host did not forward before");
+    lab.nodes[0].desired.host.forward_all = true;
+    lab.settle();
     assert_eq!(other.ask_tcp("192.0.2.9:80").unwrap(), "out 10.1.0.9");
 }
 

@@ -73,7 +73,7 @@ fn machines_with_the_addresses_of_an_overlay_stay_reachable() {
     hears(&local, "10.0.0.1", 8080, "web ");
     local.eventually("its own port answers", 30, |it| it.tcp("10.99.0.1", 8081));
     local.pings("10.0.0.1");
-    hears(&apart, "10.0.0.3", PORT, "db 10.99.0.1");
+    hears(&apart, "10.0.0.7", PORT, "db 10.99.0.1");
     assert!(apart.tcp(&own, 80).is_err(), "another network is reachable");
 }
 
@@ -82,9 +82,9 @@ fn nodes_with_one_route_for_the_whole_private_range_stay_together() {
     let site = Site::new("hetzner", &["db"]);
     for (name, address) in [("n1", "10.0.1.2"), ("n2", "10.0.1.3"), ("db", "10.0.0.5")] {
         let device = site.unplug(name);
-        let router = format!("ip address add 10.0.0.1/32 dev {device}");
+        let router = format!("ip address add 10.0.9.1/32 dev {device}");
         site.lab.outside(&format!("{router} && ip route add {address} dev {device}")).ok();
-        let routes = "ip route add 10.0.0.1 dev eth0; ip route add 10.0.0.0/8 via 10.0.0.1";
+        let routes = "ip route add 10.0.9.1 dev eth0; ip route add 10.0.0.0/8 via 10.0.9.1";
         site.host(name).sh(&format!("ip address add {address}/32 dev eth0; {routes}")).ok();
     }
     let table: &[Row] = &[
@@ -122,6 +122,8 @@ fn host_with_a_vpn_does_not_become_a_router() {
     site.deploy("10.99.0.1");
     site.shows("afterwards", table);
     let n1 = site.host("n1");
+    let report = n1.weft(&["doctor"]).stdout;
+    assert!(report.contains("forwarding: on, for containers only"), "{report}");
     n1.kill9();
     n1.sh("nft flush ruleset").ok();
     n1.start();
@@ -148,6 +150,7 @@ fn host_with_a_vpn_does_not_become_a_router() {
 fn marks_bridges_and_vxlans_of_other_programs_keep_working() {
     let site = Site::new("engines", &["pod", "whale", "desk"]);
     site.behind_n1("pod", "10.88.0", "podman0", true);
+    site.host("n1").sh("ip link set v3 type bridge_slave hairpin on").ok();
     site.behind_n1("whale", "172.17.0", "docker0", true);
     let n1 = site.host("n1");
     n1.sh("sysctl -qw net.ipv4.ip_forward=1; nft -f - <<END
@@ -159,7 +162,7 @@ table ip other {
   chain check { type filter hook input priority 100
     ip saddr 10.99.0.5 meta mark != 0xffffffff drop; ip saddr 10.99.0.5 ct mark != 0xffffffff drop; }
   chain leave { type nat hook postrouting priority 100
-    meta mark & 0x3000 == 0x3000 masquerade; ip saddr 172.17.0.0/24 masquerade; }
+    ct status dnat meta mark & 0x3000 == 0x3000 masquerade; ip saddr 172.17.0.0/24 masquerade; }
 }
 END")
         .ok();
@@ -201,6 +204,7 @@ fn connections_survive_when_the_host_loses_its_routes_to_overlays() {
     let n1 = site.host("n1");
     n1.stop();
     n1.start_with(&["--overlay-routes=true"]);
+    n1.wait_until_ready();
     let local = n1.container("shop_local");
     let own = local.address("shop_old").expect("an address");
     eventually("the host reaches its task", TIMEOUT, || {

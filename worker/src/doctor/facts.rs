@@ -36,6 +36,8 @@ pub struct Host {
     pub wireguard: String,
     /// Whether IPv4 forwarding is enabled.
     pub forwards: Option<bool>,
+    /// Whether the host forwarded nothing until the daemon enabled it.
+    pub enabled_by_us: bool,
     /// Seconds after which connection tracking forgets an idle TCP connection.
     pub idle_seconds: Option<u64>,
     /// Daemon settings for the host's firewall and forwarding.
@@ -57,6 +59,8 @@ pub struct Policy {
     pub nftables: bool,
     /// `--ip-forward`.
     pub ip_forward: bool,
+    /// `--ip-forward-no-drop`.
+    pub forward_all: bool,
 }
 
 /// A required port that is in use.

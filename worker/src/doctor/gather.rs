@@ -11,6 +11,7 @@ use std::{
 
 use weft_model::{Assignments, Desired, Task, TaskState, Time};
 use weft_overlay::kernel::checkup::checkup;
+use weft_overlay::kernel::forwarding::{self, Forwarding};
 
 use super::{
     facts::{self, Directory, Failed, FoundDirectory, Host, LargeProbe, Names, Policy, TakenPort},
@@ -73,6 +74,7 @@ pub fn host(query: &Query) -> Host {
         no_tun: open.err().map(|error| error.to_string()),
         wireguard: query.wireguard.clone(),
         forwards: forwards.map(|text| text.trim() != "0"),
+        enabled_by_us: forwarding::observe(&query.run_dir)[0] == Forwarding::ByUs,
         idle_seconds: idle.ok().and_then(|text| text.trim().parse().ok()),
         policy: query.policy,
         taken: taken(&query.ports),

@@ -116,7 +116,10 @@ fn forwarding(host: &Host, used: bool) -> Option<Finding> {
             "containers can reach the host and each other, but nothing outside",
             "sysctl -w net.ipv4.ip_forward=1, if this is not intended",
         )),
-        Some(true) => Some(Finding::ok("forwarding", "on")),
+        Some(true) if host.enabled_by_us && host.policy.nftables && !host.policy.forward_all => {
+            Some(Finding::ok("forwarding", "on, for containers only (see ip-forward-no-drop)"))
+        }
+        Some(true) => Some(Finding::ok("forwarding", "on, also between the host's own links")),
         Some(false) | None => None,
     }
 }

@@ -84,11 +84,16 @@ fn sysctls(kernel: &LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results, 
     };
     let handle = match netns {
         Netns::Host => {
-            let record = |op: &&Op| match &op.object {
-                Object::Sysctl(path, to) => forwarding::record(&kernel.run_dir, path, &to.text()),
+            let run_dir = &kernel.run_dir;
+            let in_host = |op: &&Op| match (&op.object, &op.verb) {
+                (Object::Forwarding(family), Verb::Remove) => forwarding::release(run_dir, *family),
+                (Object::Forwarding(family), _) => forwarding::claim(run_dir, *family),
+                (Object::Sysctl(path, to), _) => {
+                    forwarding::note(run_dir, path, &to.text()).and_then(|()| write(op))
+                }
                 _ => Ok(()),
             };
-            return Ok(ops.iter().map(|op| record(op).and_then(|()| write(op))).collect());
+            return Ok(ops.iter().map(in_host).collect());
         }
         Netns::Tunnel => &kernel.tunnel.as_ref().ok_or(KernelError::NoTunnel)?.netns,
         Netns::Sandbox(key) => &sandbox(kernel, key)?.netns,

@@ -19,6 +19,7 @@ use crate::names::Mac;
 
 pub(super) mod address;
 mod flows;
+mod forwarding;
 mod link;
 mod neighbour;
 pub(super) mod nft;
@@ -204,6 +205,8 @@ kinds! {
     SwitchPort(port: SwitchPort) by (String);
     Secret(secret: Secret) by (String);
     Peer(peer: Peer) by (String, weft_wire::Key);
+    /// The record that forwarding was off before we enabled it. Its removal disables it again.
+    Forwarding(family: Family) by (Family);
     /// A kernel parameter, by its path below /proc/sys.
     Sysctl(path: String, setting: Setting) by (String);
     Address(link: String, net: IpNet) by (String, IpNet);
