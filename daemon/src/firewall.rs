@@ -1,7 +1,7 @@
 //! The ports of the cluster in the host's firewall. They are opened in firewalld while the node is
 //! a member; for other firewalls the user is given the command.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use tonic::Status;
 use weft_model::{
@@ -12,6 +12,9 @@ use weft_proto::convert::status::{hint_of, with_hint};
 use weft_worker::firewall::{ClusterPorts, Ports, commands, published};
 
 use super::{addresses, node::Node};
+
+/// Maximum time for which a new member waits for its assignments.
+const ASSIGNMENTS: Duration = Duration::from_secs(10);
 
 /// Follows the membership and the cluster's settings.
 pub async fn run(node: Arc<Node>) {
@@ -77,7 +80,10 @@ pub async fn entering<T>(
         open(node, ClusterPorts { ports: first.clone(), ..ClusterPorts::default() }).await;
     }
     let result = match enter.await {
-        Ok(entered) => Ok(entered),
+        Ok(entered) => {
+            learn_ports(node).await;
+            Ok(entered)
+        }
         Err(status) => Err(explained(node, &first, status).await),
     };
     let needed = needed(node);
@@ -94,6 +100,18 @@ pub async fn entering<T>(
         ));
     }
     Ok((entered, warnings))
+}
+
+/// Waits for the first assignments, which name the UDP ports, if the host has a firewall.
+async fn learn_ports(node: &Node) {
+    if tokio::task::spawn_blocking(published::input_chains).await.is_ok_and(|it| !it.is_empty()) {
+        let mut assigned = node.worker().assigned();
+        let known = async {
+            assigned.wait_for(|(_, it)| it.items.get(&Key::Cluster).is_some()).await.is_ok()
+        };
+        // The ports are opened later in any case.
+        let _ = tokio::time::timeout(ASSIGNMENTS, known).await;
+    }
 }
 
 /// Adds the command that opens the cluster port to an error that a closed port may have caused.

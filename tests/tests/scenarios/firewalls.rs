@@ -52,14 +52,15 @@ fn reset(host: &Host) {
 
 #[test]
 fn containers_pass_final_refusals_and_nothing_else_does() {
-    let lab = Lab::alone("firewall-endings", 2);
+    let lab = Lab::new("firewall-endings", 2);
     let (host, neighbour, _server) = (lab.host(1), lab.host(2), lab.outside_server(7000));
-    // The host is a router before Weft has a network, and host 2 has a subnet behind it.
+    // The host is a router before Weft starts, and host 2 has a subnet behind it.
     host.sh("sysctl -qw net.ipv4.ip_forward=1; ip route add 10.77.0.0/24 via 10.99.0.2; \
          sysctl -qw net.ipv4.conf.all.send_redirects=0 net.ipv4.conf.eth0.send_redirects=0")
         .ok();
     neighbour.sh("ip addr add 10.77.0.1/24 dev lo").ok();
     lab.outside("ip route add 10.77.0.0/24 via 10.99.0.1; ip addr add 10.99.0.253/24 dev br0").ok();
+    host.start();
     host.weft(&words(DUAL_STACK)).ok();
     let web = lab.run("web", &["--network", "both", "-p", "8080:80"], SERVE);
     let routes = || lab.outside("ping -c1 -W0.3 10.77.0.1").text();
