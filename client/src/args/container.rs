@@ -128,6 +128,7 @@ pub enum ObjectKind {
     Task,
     Secret,
     Config,
+    Plugin,
 }
 
 #[derive(Debug, Args)]

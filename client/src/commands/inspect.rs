@@ -158,6 +158,9 @@ async fn get(client: &Client, name: &str, kind: ObjectKind) -> Result<Value, Sta
             let volume = super::volume::get(client, &name).await?;
             Ok(docker::volume::inspect(&volume))
         }
+        ObjectKind::Plugin => {
+            Ok(docker::plugin::inspect(&super::plugin::get(client, &name).await?))
+        }
         ObjectKind::Network => network_value(client, &name, false).await.map(|(_, value)| value),
         ObjectKind::Service => {
             let request = v1::GetServiceRequest { service: name };

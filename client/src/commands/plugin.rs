@@ -67,7 +67,8 @@ pub async fn run(
     }
 }
 
-async fn get(client: &Client, name: &str) -> Result<v1::ManagedPlugin, Status> {
+/// Returns a plugin by name or ID.
+pub async fn get(client: &Client, name: &str) -> Result<v1::ManagedPlugin, Status> {
     let answer = client
         .try_call(|| {
             let (mut stub, plugin) = (client.plugins(), name.to_owned());

@@ -11,12 +11,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::{Request, Response, Status, Streaming};
 use weft_proto::{
     Message as _,
+    convert::status::refused,
     v1::{self, runtime_service_server::RuntimeService},
 };
 
 use super::{RetryCache, Sources, containers::run_detached, refusal::status};
 use crate::{
     container::{CopyAction, Copying},
+    volumes::VolumeDrivers,
     worker::Worker,
 };
 
@@ -28,12 +30,14 @@ type Answer<T> = Result<Response<T>, Status>;
 /// The service.
 pub struct RuntimeApi {
     sources: Sources,
+    volume_drivers: VolumeDrivers,
     retries: RetryCache,
 }
 
 impl RuntimeApi {
     pub fn new(worker: &Worker) -> Self {
-        Self { sources: worker.into(), retries: RetryCache::default() }
+        let volume_drivers = worker.volume_drivers();
+        Self { sources: worker.into(), volume_drivers, retries: RetryCache::default() }
     }
 
     async fn set_paused(
@@ -54,7 +58,10 @@ impl RuntimeApi {
             return Err(Status::invalid_argument("the path must have 1 to 4095 bytes"));
         }
         let config = self.sources.config(&at.container).await?;
-        self.sources.embedded()?.copy(config, action, at.path).await.map_err(status)
+        let runs = self.sources.runtime.status(&config.id).await.is_ok_and(|it| it.pid.is_some());
+        let volumes = self.volume_drivers.borrow_all(if runs { &[] } else { &config.spec.mounts });
+        let volumes = volumes.await.map_err(|error| refused(&error.into()))?;
+        self.sources.embedded()?.copy(config, action, at.path, volumes).await.map_err(status)
     }
 }
 

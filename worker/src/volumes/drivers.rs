@@ -14,6 +14,7 @@ use tokio::sync::OwnedMutexGuard;
 use weft_model::spec::{Mount, check_volume_driver, check_volume_name};
 
 pub use lookup::{Details, Listed};
+pub use mounts::Borrowed;
 
 use super::{ANONYMOUS, Error, Locked, RECORD, Record, Volume, Volumes, failed};
 use crate::plugins::{self, Kind, Plugin, Plugins};

@@ -30,7 +30,7 @@ use weft_model::Rejected;
 use weft_model::spec::{Invalid, Mount, check_volume_name};
 
 pub(crate) use copy::attributes as copy_attributes;
-pub use drivers::{Details, Listed, VolumeDrivers};
+pub use drivers::{Borrowed, Details, Listed, VolumeDrivers};
 pub use mark::bound;
 use record::Record;
 
@@ -82,7 +82,7 @@ pub enum Error {
     Plugin(#[from] crate::plugins::Error),
     #[error("volume {name} exists with the driver {driver}")]
     OtherDriver { name: String, driver: String },
-    #[error("volume {name} is mounted by its plugin only while the container runs")]
+    #[error("volume {name} is not mounted by its plugin")]
     NotMounted { name: String },
 }
 

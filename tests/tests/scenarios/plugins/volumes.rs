@@ -76,10 +76,11 @@ fn volumes_are_created_used_and_removed_at_their_driver() {
     assert_eq!(sh("rm -r data/one; weft run --rm -v one:/v $IMAGE cat /v/greeting").ok(), "hello");
 
     sh("weft volume prune -af; weft create --name user -v one:/v $IMAGE true").ok();
+    assert_eq!(sh("weft cp user:/v/greeting - | tar -xO").ok(), "hello");
     sh("weft volume rm -f one").refused(1, &["in use"]);
     sh("weft rm user; weft volume rm one two").ok();
     assert_eq!(sh("ls data; weft volume ls -q").ok(), "three\nthree");
-    has_mounts(&lab.dir().join("data"), 6, 0);
+    has_mounts(&lab.dir().join("data"), 7, 0);
     sh("kill $(cat /run/toy.pid)").ok();
     prints("[local]", || sh("weft info -f '{{.Plugins.Volume}}'"));
     sh("weft volume rm three").refused(1, &["cannot be reached", "weft volume rm -f three"]);

@@ -11,12 +11,14 @@ use crate::container::{
     helper::copy::{CopyAction, EXIT_MISSING, Request, VERB},
     pid,
 };
+use crate::volumes::Borrowed;
 
 /// A copy in progress. Dropping it ends the copy.
 pub struct Copying {
     /// Helper process, with pipes as its standard input and output.
     pub helper: Child,
     _layer: Option<OwnedMutexGuard<()>>,
+    _volumes: Borrowed,
 }
 
 impl Copying {
@@ -49,6 +51,7 @@ impl Embedded {
         config: ContainerConfig,
         action: CopyAction,
         path: String,
+        volumes: Borrowed,
     ) -> Result<Copying, Error> {
         let guard = self.inner.layer_locks.lock(&config.id).await;
         let layout = self.layout(&config.id);
@@ -65,11 +68,11 @@ impl Embedded {
                 Ok(staged)
             })
             .await?;
-        let request =
-            Request { action, path, pid, run, state, protected: self.inner.protected.clone() };
+        let (borrower, protected) = (volumes.id.clone(), self.inner.protected.clone());
+        let request = Request { action, path, pid, borrower, run, state, protected };
         let helper =
             self.spawn_copy(&request).map_err(Error::os("failed to run the copy helper"))?;
-        Ok(Copying { helper, _layer: pid.is_none().then_some(guard) })
+        Ok(Copying { helper, _layer: pid.is_none().then_some(guard), _volumes: volumes })
     }
 
     fn spawn_copy(&self, request: &Request) -> io::Result<Child> {

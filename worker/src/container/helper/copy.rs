@@ -22,7 +22,7 @@ use weft_proto::{Message as _, v1::PathStat};
 use super::{create::private_mounts, volumes};
 use crate::container::rootfs::{self, Layer};
 use crate::container::{Error, chain, layout::Layout, mounts, spec, stored::StoredContainer};
-use crate::volumes::Volumes;
+use crate::{container::ContainerId, volumes::Volumes};
 
 pub(crate) const VERB: &str = "__container-copy";
 /// Exit code if the path does not exist.
@@ -50,6 +50,8 @@ pub(crate) struct Request {
     pub path: String,
     /// First process, if the container runs.
     pub pid: Option<i32>,
+    /// Name under which plugins have mounted the volumes of a container that does not run.
+    pub borrower: ContainerId,
     pub run: PathBuf,
     pub state: PathBuf,
     /// Directories with Weft's keys and state.
@@ -103,7 +105,7 @@ fn mount_stopped(request: &Request, layout: &Layout) -> Result<(), Error> {
         cover(&root.join(hidden.strip_prefix("/").unwrap_or(&hidden)), MsFlags::MS_RDONLY)?;
     }
     volumes::provide(
-        &config.id,
+        &request.borrower,
         &config.spec.mounts,
         &Volumes::new(layout.node_state()),
         &root,

@@ -17,6 +17,7 @@ use weft_proto::file;
 
 use super::{VolumeDrivers, lock, lookup};
 use crate::{
+    container::ContainerId,
     plugins::{self, Plugin},
     volumes::{Error, Locked, failed, random_name},
 };
@@ -65,7 +66,35 @@ impl Locked {
     }
 }
 
+/// Mounts for the access to a container that does not run. They end when this is dropped.
+pub struct Borrowed {
+    /// Stands for the container, which may start meanwhile.
+    pub id: ContainerId,
+    drivers: VolumeDrivers,
+}
+
+impl Drop for Borrowed {
+    fn drop(&mut self) {
+        // Without a runtime the daemon is ending, and the next one unmounts.
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            let (id, drivers) = (self.id.clone(), self.drivers.clone());
+            runtime.spawn(async move { drivers.release(id.as_str()).await });
+        }
+    }
+}
+
 impl VolumeDrivers {
+    /// Mounts the volumes of plugins among these mounts.
+    ///
+    /// # Errors
+    /// If a plugin or the disk fails.
+    pub async fn borrow_all(&self, mounts: &[Mount]) -> Result<Borrowed, Error> {
+        let id = ContainerId::new(random_name()).expect("64 hex digits are an ID");
+        let borrowed = Borrowed { id, drivers: self.clone() };
+        self.mount_all(borrowed.id.as_str(), mounts).await?;
+        Ok(borrowed)
+    }
+
     fn mounts_of(&self, name: &str) -> PathBuf {
         self.0.volumes.directory.join(name).join(MOUNTS)
     }
