@@ -166,6 +166,10 @@ impl Writer<'_> {
             options.entry("encrypted").and_modify(|value| *value = "true".into());
         }
         let mut entry = transfer(&mut source, NETWORK);
+        if !matches!(text(&network["IPAM"]["Driver"]), "" | "default") {
+            fields::set(&mut entry, "ipam/driver", network["IPAM"]["Driver"].clone());
+            fields::set(&mut entry, "ipam/options", network["IPAM"]["Options"].clone());
+        }
         let subnets = items(&network["IPAM"]["Config"]).iter();
         if subnets.clone().all(|pool| (self.options.keeps_subnet)(name, text(&pool["Subnet"]))) {
             let pools = subnets.map(|pool| transfer(&mut pool.clone(), SUBNET));

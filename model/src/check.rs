@@ -65,7 +65,10 @@ impl State {
                 found.push(format!("network {name} is in the wrong state"));
             }
             let driver = network.spec.driver;
-            let shared = matches!(driver, Driver::Overlay | Driver::Macvlan | Driver::Ipvlan);
+            let shared = matches!(
+                driver,
+                Driver::Overlay | Driver::Macvlan | Driver::Ipvlan | Driver::Plugin
+            );
             if self.cluster().is_some() && !shared {
                 found.push(format!("cluster network {name} has driver {}", driver.word()));
             }

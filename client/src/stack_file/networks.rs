@@ -107,7 +107,10 @@ impl Converter<'_> {
         let pools = node.get("ipam").map_or(&[][..], |ipam| ipam.items_of("config"));
         spec.ipam = pools.iter().map(pool).collect::<Result<_>>()?;
         let checked = convert::network::spec_of(&spec).and_then(|spec| spec.check());
-        checked.map(|()| spec).map_err(|error| invalid(node, error))
+        checked.map(|()| spec).map_err(|error| {
+            let ipam = node.get("ipam").filter(|_| error.field == "--ipam-driver");
+            invalid(ipam.unwrap_or(node), error)
+        })
     }
 }
 

@@ -4,10 +4,14 @@ mod driver;
 
 use std::{fs, process::Stdio};
 
+use serde_json::json;
 use weft_tests::{Host, Lab, TIMEOUT, eventually};
 
-use self::driver::Driver;
-use crate::guests::{prints, weft};
+use self::driver::{Driver, SCRIPT};
+use crate::{
+    docker_api::{CLIENTS, start_daemon},
+    guests::{prints, weft},
+};
 
 /// Starts the creation of a service of `peer serve 80`.
 fn create_service(lab: &Lab, flags: &str) {
@@ -26,6 +30,61 @@ fn runs(lab: &Lab, service: &str) {
 fn remove_networks(host: &Host, names: &[&str]) {
     for name in names {
         prints("", || weft(host, &format!("network rm {name}")));
+    }
+}
+
+/// The last exercise of Docker's networking tutorials.
+#[test]
+fn installed_driver_connects_services_on_two_machines() {
+    let lab = Lab::new("drivers-installed", 2);
+    let socket = |host: &Host| format!("unix://{}/docker.sock", host.run_dir().display());
+    lab.hosts().for_each(|it| start_daemon(it, &[&format!("--docker-socket={}", socket(it))]));
+    lab.found(1, 1);
+    let config = json!({
+        "interface": {
+            "types": ["docker.networkdriver/1.0", "docker.ipamdriver/1.0"],
+            "socket": "mesh.sock",
+        },
+        "network": { "type": "host" },
+        "linux": { "capabilities": ["CAP_NET_ADMIN"] },
+        "args": { "name": "args", "value": ["/books"] },
+        "mounts": [{
+            "name": "books", "settable": ["source"], "source": "/nowhere", "destination": "/books",
+            "type": "bind", "options": ["rbind"],
+        }],
+    });
+    let registry = lab.registry(5000);
+    let name = lab.push_python_plugin(&registry, "acme/mesh:2", SCRIPT, &config);
+    let drivers = [1, 2].map(|n| Driver::new(&lab, n));
+    for (host, driver) in lab.hosts().zip(&drivers) {
+        let books = format!("books.source={}", driver.directory.display());
+        weft(host, &format!("plugin install --grant-all-permissions {name} {books}")).ok();
+    }
+    let (one, two) = (lab.host(1), lab.host(2));
+    let docker = |line: &str| {
+        let config = lab.dir().display();
+        one.sh(&format!("DOCKER_CONFIG={config} {CLIENTS}/docker -H {} {line}", socket(one)))
+    };
+    weft(one, &format!("network create -d {name} blue")).ok();
+    docker(&format!("network create -d {name} --ipam-driver {name} green")).ok();
+    let shown = docker("network inspect -f '{{.Scope}} {{.Driver}} {{.IPAM.Driver}}' green");
+    assert_eq!(shown.ok(), format!("swarm {name} {name}"));
+    weft(one, &format!("plugin disable {name}")).refused(1, &["network blue"]);
+
+    create_service(&lab, "--name a --network blue --network green --constraint node.hostname==n1");
+    create_service(&lab, "--name b --network blue --network green --constraint node.hostname==n2");
+    runs(&lab, "a");
+    runs(&lab, "b");
+    for (host, from, to) in [(one, "a", "b.blue"), (two, "b", "a.green")] {
+        host.container(from).eventually("the other service answers", 30, |it| it.tcp(to, 80));
+    }
+    assert!(docker("node inspect --pretty n2").ok().contains(&name));
+
+    weft(one, "service rm a b").ok();
+    remove_networks(one, &["blue", "green"]);
+    for (host, driver) in lab.hosts().zip(&drivers) {
+        driver.holds("");
+        prints("", || weft(host, &format!("plugin disable {name}")));
     }
 }
 
