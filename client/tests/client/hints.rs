@@ -60,8 +60,8 @@ fn suggested_commands_exist() {
     for wrong in ["task ls", "node ls --everything", "config create|change"] {
         assert!(unknown(&weft, &wrong.split(' ').collect::<Vec<_>>()).is_some(), "{wrong}");
     }
-    // Byte strings are labels of keys, and after `-d` comes the name of a driver.
-    let mention = Regex::new(r#"(b"|-d )?\bweft((?: [\w{}|=/-]+)+)"#).unwrap();
+    // The word is also a label of keys, and the name of a driver and of a table of nftables.
+    let mention = Regex::new(r#"(b"|-d |inet )?\bweft((?: [\w{}|=/-]+)+)"#).unwrap();
     let (mut files, mut wrong, mut count) = (Vec::new(), Vec::new(), 0);
     sources(Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap(), &mut files);
     for (file, code) in &files {

@@ -34,9 +34,10 @@ fn passwords_are_not_repeated() {
         let line = format!("weft service create {flags} app");
         assert_eq!(typed(&line.split(' ').map(OsString::from).collect::<Vec<_>>()), None, "{line}");
     }
-    for (flags, flag) in
-        [("-e =hunter2", "--env"), ("--mount type=no,volume-opt=o=password=hunter2", "--mount")]
-    {
+    for (flags, flag) in [
+        ("-e =hunter2", "--env"),
+        ("--mount source=a/b,target=/a,volume-opt=o=password=hunter2", "--mount"),
+    ] {
         let (_, text) = refused(&format!("run {flags} app"));
         assert!(text.contains(flag) && !text.contains("hunter2"), "{text}");
     }

@@ -116,7 +116,8 @@ fn used_by_nodes(state: &State) -> impl Iterator<Item = (IpNet, &str)> {
 pub(crate) fn in_use(state: &State, chosen: &[Subnet]) -> Vec<IpNet> {
     let networks = state.networks().flat_map(|network| network.subnets.iter());
     let nodes = used_by_nodes(state).chain(addresses_of_nodes(state)).map(|(prefix, _)| prefix);
-    networks.chain(chosen).map(|subnet| subnet.cidr).chain(nodes).collect()
+    // Joined, the adjacent subnets of a thousand networks are a few prefixes to search.
+    IpNet::aggregate(&networks.chain(chosen).map(|subnet| subnet.cidr).chain(nodes).collect())
 }
 
 fn from_pools(state: &State, cluster: &Cluster, chosen: &[Subnet]) -> Result<IpNet, Rejected> {

@@ -151,5 +151,5 @@ async fn merge(
     }
     let Some(first) = errors.first() else { return Ok(()) };
     let words: Vec<_> = errors.iter().map(Status::message).collect();
-    Err(Status::new(first.code(), words.join("; ")))
+    Err(weft_proto::convert::status::hinted(first.code(), words.join("; "), None))
 }

@@ -456,16 +456,19 @@ fn named(manager: &Manager, name: &str) -> Result<Arc<Node>, Status> {
     resolve::node(&manager.view(), name, Some(manager.node()))
 }
 
-/// Adds the reason for its code to an error without details.
+/// Adds the reason for its code to an error without details, and shortens its message to what a
+/// header can take.
 fn with_some_reason(mut response: Response<Body>) -> Response<Body> {
     let status = Status::from_header_map(response.headers());
     let bare = |status: &Status| status.code() != Code::Ok && status.details().is_empty();
     if let Some(status) = status.filter(bare) {
         let code = status.code();
-        let explained =
-            with_reason(Status::new(code, ""), reason_of_code(code)).into_http::<Body>();
-        if let Some(details) = explained.headers().get(details::HEADER) {
-            response.headers_mut().insert(details::HEADER, details.clone());
+        let explained = with_reason(Status::new(code, ""), reason_of_code(code));
+        let short = hinted(code, status.message(), None);
+        for (status, header) in [(explained, details::HEADER), (short, "grpc-message")] {
+            if let Some(value) = status.into_http::<Body>().headers().get(header) {
+                response.headers_mut().insert(header, value.clone());
+            }
         }
     }
     response

@@ -9,6 +9,14 @@ use crate::{
     secrets::shell,
 };
 
+/// Loads an image with a path that is longer than the headers in which an error travels.
+const LONG_PATH: &str = r#"
+    tar -cf layer.tar --transform "s,^,$(printf '%020000d' 0)," ca.crt
+    digest=sha256:$(sha256sum layer.tar | head -c 64)
+    printf '{"os": "linux", "rootfs": {"type": "layers", "diff_ids": ["%s"]}}' $digest >config
+    echo '[{"Config": "config", "Layers": ["layer.tar"]}]' >manifest.json
+    tar -c config layer.tar manifest.json | weft load"#;
+
 #[track_caller]
 fn assert_not_on_disk(host: &Host) {
     let state = host.state_dir();
@@ -76,6 +84,10 @@ fn read_only_callers_get_no_values_and_the_real_cause() {
     viewer("exec c true").refused(125, &["read-only"]);
     viewer("stop c").refused(1, &["read-only"]);
     viewer("stop nobody").refused(1, &["no such container"]);
+
+    sh(LONG_PATH).refused(1, &["too long"]);
+    sh("head -c 200000 /dev/zero | tr '\\0' x | sed s/^/A=/ >env; weft run --rm --env-file env $IMAGE true")
+        .refused(126, &["at most 128 KiB"]);
 
     fs::write(lab.dir().join("label"), "k=\u{1b}[31mred\nforged").expect("a file can be written");
     let node =

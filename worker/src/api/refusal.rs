@@ -70,7 +70,7 @@ fn code(error: &Error) -> Code {
 
 /// Converts an error of an operation on images.
 pub(super) fn image_status(error: ImageError) -> Status {
-    Status::new(image_code(&error), chain(&error))
+    hinted(image_code(&error), chain(&error), None)
 }
 
 fn image_code(error: &ImageError) -> Code {

@@ -12,6 +12,9 @@ const ELF: &[u8] = b"\x7fELF";
 
 /// Explains an error of execve(2), whose own text blames the wrong file or nothing.
 pub(super) fn explain(file: &Path, errno: Errno) -> Option<String> {
+    if errno == Errno::E2BIG {
+        return Some("the kernel takes at most 128 KiB for one argument or variable".to_owned());
+    }
     if !matches!(errno, Errno::ENOENT | Errno::ENOEXEC) {
         return None;
     }
