@@ -70,12 +70,18 @@ fn contents(task: &Task, state: &State) -> Result<Vec<(Key, SecretData)>, String
 
 /// Checks the syntax of a template.
 pub(crate) fn check_template(spec: &SecretSpec, data: &SecretData) -> Result<(), Invalid> {
-    parse(data).map(drop).map_err(|why| Invalid::new("template", &spec.name, why))
+    parse(spec.kind, data).map(drop).map_err(|why| Invalid::new("template", &spec.name, why))
 }
 
-fn parse(data: &SecretData) -> Result<Template, String> {
+fn parse(kind: SecretKind, data: &SecretData) -> Result<Template, String> {
     let text = str::from_utf8(data.bytes()).map_err(|_| "must be UTF-8 text")?;
-    Template::parse_with(text, FUNCTIONS).map_err(|error| error.to_string())
+    Template::parse_with(text, FUNCTIONS).map_err(|error| match error {
+        // The reason quotes the text.
+        TemplateError::Parse { line, .. } if kind == SecretKind::Secret => {
+            format!("syntax error in line {line}")
+        }
+        error => error.to_string(),
+    })
 }
 
 fn expand(data: &SecretData, task: &Task, state: &State) -> Result<SecretData, String> {
@@ -93,7 +99,7 @@ fn expand(data: &SecretData, task: &Task, state: &State) -> Result<SecretData, S
         "config" => file(SecretKind::Config, name),
         _ => Some(variable(name)),
     };
-    match parse(data)?.render_with(&templates::values(task, state), &lookup) {
+    match parse(SecretKind::Secret, data)?.render_with(&templates::values(task, state), &lookup) {
         Ok(text) => Ok(text.into_bytes().into()),
         // The reason may quote a secret, and a task's error is shown to everybody.
         Err(TemplateError::Exec { at, .. }) if FUNCTIONS.contains(&at.as_str()) => {

@@ -205,7 +205,9 @@ fn expand_texts(
         match expand(text, scope, &mut spent) {
             Ok(expanded) => *text = expanded,
             Err(error) if must_expand(field, text) => {
-                return Err(Invalid::new(field, &*text, error.to_string()).hint(HINT));
+                // The value of a variable or of a mount option may contain a password.
+                let name = text.split('=').next().unwrap_or_default();
+                return Err(Invalid::new(field, name, error.to_string()).hint(HINT));
             }
             Err(_) => {}
         }
@@ -314,5 +316,11 @@ mod tests {
         ] {
             assert_eq!(check(&spec(&[env], hostname)).unwrap_err().field, field, "{env}");
         }
+    }
+
+    #[test]
+    fn refusal_names_the_variable_without_its_value() {
+        let error = check(&spec(&["URL=db://me:hunter2@{{.Service.Nme}}"], "")).unwrap_err();
+        assert!(error.value == "\"URL\"" && !error.reason.contains("hunter2"), "{error}");
     }
 }

@@ -22,6 +22,13 @@ fn typed_command_keeps_the_node_option() {
 }
 
 #[test]
+fn bridge_of_the_daemon_has_a_short_flag() {
+    for line in ["daemon -b br0", "daemon -b=br0"] {
+        assert!(format!("{:?}", parse(line).unwrap()).contains(r#"bridge: Some("br0")"#), "{line}");
+    }
+}
+
+#[test]
 fn passwords_are_not_repeated() {
     for flags in [
         "-e KEY=hunter2",

@@ -12,13 +12,24 @@ pub struct InstructionError {
     reason: &'static str,
 }
 
+/// Leaves out the values of `ENV`, which may be passwords.
+fn shown(instruction: &str) -> String {
+    let mut words = instruction.trim().split([' ', '\t', '=']);
+    match (words.next(), words.next()) {
+        (Some(word), Some(name)) if word.eq_ignore_ascii_case("ENV") => {
+            format!("{word} {name} ...")
+        }
+        _ => instruction.to_owned(),
+    }
+}
+
 impl RunConfig {
     /// Applies an instruction such as `ENV A=1`. Variables in it are not expanded.
     pub fn apply(&mut self, instruction: &str) -> Result<(), InstructionError> {
         let split = instruction.trim().split_once(char::is_whitespace).ok_or(KNOWN);
         split
             .and_then(|(word, value)| self.set(&word.to_ascii_uppercase(), value.trim()))
-            .map_err(|reason| InstructionError { instruction: instruction.to_owned(), reason })
+            .map_err(|reason| InstructionError { instruction: shown(instruction), reason })
     }
 
     fn set(&mut self, word: &str, value: &str) -> Result<(), &'static str> {
@@ -102,6 +113,7 @@ mod tests {
         for wrong in ["", "CMD", "RUN x", "ENV A", "ENV A='", "EXPOSE 1 0", "STOPSIGNAL X"] {
             assert!(config.apply(wrong).is_err(), "{wrong}");
         }
+        assert!(!config.apply("ENV A='hunter2").unwrap_err().to_string().contains("hunter2"));
         assert_eq!(config, serde_json::from_str(expected).unwrap());
     }
 }

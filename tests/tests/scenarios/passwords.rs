@@ -85,6 +85,8 @@ fn read_only_callers_get_no_values_and_the_real_cause() {
     viewer("stop c").refused(1, &["read-only"]);
     viewer("stop nobody").refused(1, &["no such container"]);
 
+    sh("echo '{{hunter2}}' | weft secret create --template-driver golang key -")
+        .refused(1, &["syntax error in line 1"]);
     sh(LONG_PATH).refused(1, &["too long"]);
     sh("head -c 200000 /dev/zero | tr '\\0' x | sed s/^/A=/ >env; weft run --rm --env-file env $IMAGE true")
         .refused(126, &["at most 128 KiB"]);

@@ -218,3 +218,18 @@ fn only_disposable_containers_skip_disk_syncs() {
         assert_eq!(root.contains("volatile"), name == "disposable", "{root}");
     }
 }
+
+#[test]
+fn host_and_none_are_listed_as_networks() {
+    let lab = Lab::cluster("modes", 1, 0);
+    let host = lab.host(1);
+    lab.service("web", &["--network", "host"], &["sleep", "1000"]);
+    sleeper(&lab, "open", "--network host");
+    sleeper(&lab, "closed", "--network none");
+    let task = host.container("web");
+    for (name, network) in [(task.id(), "host"), ("open", "host"), ("closed", "none")] {
+        let shown = &weft(host, &format!("inspect {name}")).json()[0];
+        assert!(shown["NetworkSettings"]["Networks"][network].is_object(), "{shown}");
+        assert_eq!(shown["HostConfig"]["NetworkMode"], network);
+    }
+}

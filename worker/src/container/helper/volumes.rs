@@ -71,7 +71,10 @@ pub(super) fn hand_over(mounts: &[Mount], volumes: &Volumes, pid: i32) -> Result
 
 fn not_mounted(volume: &Locked, source: io::Error) -> volumes::Error {
     // Without the options, which may contain a password.
-    let device = volume.options().get("device").cloned().unwrap_or_default();
+    let device = volume.options().get("device").map_or("", String::as_str);
+    let device =
+        device.rsplit_once('@').filter(|_| device.contains("//")).map_or(device, |it| it.1);
+    let device = device.to_owned();
     volumes::Error::Mount { device, source }
 }
 
