@@ -21,7 +21,7 @@ pub struct Report {
     pub refused: BTreeMap<String, String>,
     /// Whether another firewall drops forwarded packets by default and offers no chain for an
     /// exception: containers may have no external access. An administrator has to add a rule that
-    /// accepts packets with mark 0x1000/0x1000 ([`FOREIGN_DROP_HINT`]).
+    /// accepts our packets ([`FOREIGN_DROP_HINT`]).
     pub foreign_drop: bool,
     /// MTU of the path to the other nodes, in bytes; see [`Facts::underlay_mtu`](crate::kernel::Facts::underlay_mtu).
     pub underlay_mtu: Option<u32>,
@@ -31,8 +31,7 @@ pub struct Report {
 }
 
 /// Hint for the administrator if [`Report::foreign_drop`] is set.
-pub const FOREIGN_DROP_HINT: &str =
-    "another firewall drops forwarded packets; let it accept those with mark 0x1000/0x1000";
+pub const FOREIGN_DROP_HINT: &str = "weft doctor names the chain and prints a rule for it";
 
 impl Report {
     /// Returns whether the kernel is in the desired state.

@@ -171,6 +171,9 @@ fn cluster_works_behind_firewalld_with_default_settings() {
     assert!(init.stderr.contains("opened 2377/tcp, 4789/udp, 51820-"), "{init}");
     lab.join(2, "manager");
     let works = service_on_both_hosts(&lab);
+    if std::path::Path::new("/proc/sys/net/bridge").exists() {
+        second.sh(&doctor_says(second, "firewalld may drop IPv6 clients")).ok();
+    }
     works();
     doctor_says(first, "ok firewall: test packets");
     doctor_says(second, "input rules of firewalld say: 8080/tcp");
@@ -183,8 +186,8 @@ fn cluster_works_behind_firewalld_with_default_settings() {
 
     // A bridge stays in the zone that the administrator chooses, and doctor names the way back.
     let bridges = first.firewall("firewall-cmd --zone=weft --list-interfaces").ok();
-    let moves = bridges.split(' ').map(|it| format!(" --change-interface={it}"));
-    first.firewall(&format!("firewall-cmd --zone=work{}", moves.collect::<String>())).ok();
+    let shop = bridges.split(' ').min().expect("the first overlay");
+    first.firewall(&format!("firewall-cmd --zone=work --change-interface={shop}")).ok();
     first.firewall(&doctor_says(first, "problem firewall: another firewall drops")).ok();
     doctor_says(first, "ok firewall: test packets");
 

@@ -1,7 +1,8 @@
 //! Checks of the host's other firewalls.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fs, net::IpAddr};
 
+use weft_overlay::Ingress;
 use weft_overlay::kernel::{
     checkup::Checkup,
     firewall::{
@@ -18,6 +19,7 @@ use crate::{
 };
 
 const CHECK: &str = "firewall";
+const BRIDGED_IPV6: &str = "/proc/sys/net/bridge/bridge-nf-call-ip6tables";
 
 /// What the daemon knows about other firewalls.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +34,9 @@ pub struct Firewall {
     pub untried: Vec<Ports>,
     /// The cluster port, if a manager has failed to call the node there.
     pub uncallable: Option<u16>,
+    /// Whether IPv6 packets that other nodes pass on to our tasks meet the filters of the host,
+    /// although they are only bridged.
+    pub filters_relayed_ipv6: bool,
     pub status: FirewallStatus,
 }
 
@@ -40,6 +45,11 @@ pub async fn gather(worker: &Worker) -> Firewall {
     let Some(firewalls) = worker.firewalls() else { return Firewall::default() };
     let (status, dataplane) = (firewalls.settled().await, firewalls.dataplane());
     let translated = published::translated(&dataplane);
+    let Ingress { networks, ports, .. } = &dataplane.ingress;
+    let is_relayed = !ports.is_empty()
+        && networks.values().any(|it| it.gateways.iter().flatten().any(IpAddr::is_ipv6));
+    let filters_relayed_ipv6 =
+        is_relayed && fs::read_to_string(BRIDGED_IPV6).is_ok_and(|it| it.trim() == "1");
     let test = move || probe::forwarding(&dataplane, &chains(Hook::Forward)?);
     let tested = tokio::task::spawn_blocking(test).await.map_err(|error| error.to_string());
     let tested = tested.and_then(|tested| tested.map_err(|error| error.to_string()));
@@ -50,6 +60,7 @@ pub async fn gather(worker: &Worker) -> Firewall {
         translated,
         untried: Vec::new(),
         uncallable: None,
+        filters_relayed_ipv6,
         status,
     }
 }
@@ -75,6 +86,16 @@ pub(super) fn examine(facts: &Facts) -> Vec<Finding> {
         Finding::warning(CHECK, "cannot change another firewall", why, fix)
     }));
     findings.extend(input(&kernel.input, firewall));
+    if firewall.filters_relayed_ipv6 && kernel.input.iter().any(|it| it.syntax == Syntax::Firewalld)
+    {
+        findings.push(Finding::warning(
+            CHECK,
+            "firewalld may drop IPv6 clients that other nodes pass on to this one",
+            "br_netfilter shows it bridged packets, which fail its check of the way back, unless \
+             firewalld.conf has IPv6_rpfilter=no",
+            "sysctl -w net.bridge.bridge-nf-call-ip6tables=0",
+        ));
+    }
     findings
         .extend(firewall.uncallable.map(|port| uncallable(port, &kernel.input, &firewall.status)));
     findings

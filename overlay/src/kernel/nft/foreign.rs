@@ -14,6 +14,9 @@ use crate::kernel::wire::{Message, attribute, get_text, get_u32};
 /// Tables of iptables with chains on the input and forward hooks.
 const IPTABLES: [&str; 3] = ["filter", "mangle", "security"];
 
+/// Table with which firewalld stops all new connections during a reload.
+const RELOADING: &str = "firewalld_policy_drop";
+
 /// A chain of another firewall on a hook.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Base {
@@ -64,7 +67,7 @@ pub(crate) fn bases(socket: &mut Socket, hook: Hook) -> Result<Vec<Base>, Kernel
         let table = text(NFTA_CHAIN_TABLE);
         if [NFPROTO_IPV4, NFPROTO_IPV6, NFPROTO_INET].contains(&protocol)
             && of_hook(NFTA_HOOK_HOOKNUM) == Some(wanted)
-            && ![NAME, checkpoints::TABLE].contains(&table.as_str())
+            && ![NAME, checkpoints::TABLE, RELOADING].contains(&table.as_str())
         {
             bases.push(Base {
                 protocol,
