@@ -103,7 +103,10 @@ fn tasks_wait_for_their_driver_and_use_its_network_across_nodes() {
     );
     first.holds("allocation");
 
-    create_service(&lab, "--name a --network blue --constraint node.hostname==n1");
+    create_service(
+        &lab,
+        "--name a --network blue --constraint node.hostname==n1 --host node:host-gateway",
+    );
     create_service(&lab, "--name b --network blue --constraint node.hostname==n2 -p 8080:80");
     prints("missing plugin on 1 node: mesh", || weft(one, "service ps --no-trunc b"));
     let second = Driver::on_socket(&lab, 2);
@@ -122,6 +125,7 @@ fn tasks_wait_for_their_driver_and_use_its_network_across_nodes() {
     prints("1 packets received", || a.sh("ping -6 -c1 -W1 tasks.b"));
     assert!(a.sh("ip route").ok().contains("224.0.0.0/4 dev eth0"));
     // The driver gives no gateway.
+    a.pings("node");
     a.pings("10.99.0.254");
     prints("", || lab.outside(&format!("{} tcp 10.99.0.1 8080", lab.peer())));
 

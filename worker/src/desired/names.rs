@@ -8,7 +8,7 @@ use std::{
 use weft_dns::{NetworkNames, SharedNames, in_stack};
 use weft_model::{
     NetworkId, Task,
-    assignments::{EndpointItem, NetworkItem, ServiceItem, Visibility},
+    assignments::{EndpointItem, NetworkItem, Segment, ServiceItem, Visibility},
     spec::EndpointMode,
     stack,
 };
@@ -73,12 +73,16 @@ impl AssignmentIndex<'_> {
         if task.container.host_network {
             return Some(Ipv4Addr::LOCALHOST.into());
         }
-        let networks = task.attachments.iter().filter_map(|id| self.member(*id));
-        let mut routed = networks.filter(|(_, it)| it.segment.is_none() && !it.internal);
-        routed.find_map(|(member, network)| match &network.ingress {
+        let networks = || task.attachments.iter().filter_map(|id| self.member(*id));
+        let mut routed = networks().filter(|(_, it)| it.segment.is_none() && !it.internal);
+        let gateway = routed.find_map(|(member, network)| match &network.ingress {
             Some(gateways) => gateways.get(&member.node)?.addresses.first().copied(),
             None => network.subnets.first().map(|(_, gateway)| *gateway),
-        })
+        });
+        // Behind a plugin, the way out leads to any address of the node.
+        let has_plugin = networks()
+            .any(|(_, it)| matches!(it.segment, Some(Segment::Plugin(_))) && !it.internal);
+        gateway.or(self.node.filter(|_| has_plugin).map(|node| node.data_path))
     }
 
     /// Returns the stack of a task. Its own label still tells when its service has been removed.
