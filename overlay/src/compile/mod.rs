@@ -226,6 +226,11 @@ pub(crate) fn host_parameters(dataplane: &Dataplane) -> BTreeSet<String> {
             network::bridge(*key, network).map(|bridge| network::enable_ipv6(&bridge)),
         );
     }
+    for network in dataplane.networks.values() {
+        if let Kind::Bridge(bridge) = &network.kind {
+            put(&mut host, network::ignore_unused_route(&bridge.device));
+        }
+    }
     put_all(&mut host, publish::source_checks(dataplane));
     crate::kernel::state::parameters(&host)
 }

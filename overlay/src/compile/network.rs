@@ -60,7 +60,15 @@ pub(super) fn compile(
         Kind::Bridge(bridge) if bridge.owned => {
             put(host, Object::Link(bridge.device.clone(), bridge_link(network, mtu)));
             gateways(host, &bridge.device, network, |_| true, facts);
-            add_isolation(host, &bridge.device, network, |_| true, facts);
+            let is_used = dataplane.sandboxes.values().any(|it| it.attachments.contains_key(&key));
+            add_isolation(
+                host,
+                &bridge.device,
+                network,
+                |it| is_used || it.gateway.is_ipv6(),
+                facts,
+            );
+            put(host, ignore_unused_route(&bridge.device));
             let masked = bridge.masquerade && !network.internal;
             put_all(host, masked.then(|| masquerade(&bridge.device)));
             openings(host, bridge);
@@ -212,6 +220,13 @@ fn bridge_entries(bridge: &str, device: &str, mac: Mac, addresses: &[IpAddr]) ->
 pub(super) fn enable_ipv6(bridge: &str) -> Object {
     let path = format!("net/ipv6/conf/{bridge}/disable_ipv6");
     Object::Sysctl(path, Setting::Is("0".to_owned()))
+}
+
+/// Makes the host ignore the IPv4 route of a bridge without members. The default bridge exists on
+/// every host, and real machines may be in its subnet.
+pub(super) fn ignore_unused_route(bridge: &str) -> Object {
+    let path = format!("net/ipv4/conf/{bridge}/ignore_routes_with_linkdown");
+    Object::Sysctl(path, Setting::Is("1".to_owned()))
 }
 
 /// Adds the gateway addresses; the bridge gets those of the subnets that are `routed`.

@@ -23,7 +23,8 @@ fn hears(container: &Container<'_>, target: &str, port: u16, expected: &str) {
 
 #[test]
 fn machines_with_the_addresses_of_an_overlay_stay_reachable() {
-    let site = Site::new("aws", &["db"]);
+    let site = Site::new("aws", &["db", "peer"]);
+    site.behind_router("peer", "172.17.0", &[2]);
     // The gateway, the virtual addresses and the tasks of the overlay have the same addresses.
     site.behind_router("db", "10.0.0", &[3, 1, 2, 4, 5, 6, 7]);
     let table: &[Row] = &[
@@ -36,6 +37,8 @@ fn machines_with_the_addresses_of_an_overlay_stay_reachable() {
         ("n2", "10.0.0.5", "db 10.99.0.2"),
         ("n2", "10.0.0.6", "db 10.99.0.2"),
         ("n1", "10.0.0.4:80", "-"),
+        ("n1", "172.17.0.2", "peer 10.99.0.1"),
+        ("peer", "10.99.0.1", "n1 172.17.0.2"),
     ];
     site.shows("before", table);
     site.deploy("10.99.0.1");
@@ -56,6 +59,13 @@ fn machines_with_the_addresses_of_an_overlay_stay_reachable() {
         let said = db.run(&[&site.lab.peer(), "udp", "10.99.0.1", "8080", "1"]).ok();
         assert!(said.starts_with("web "), "UDP from 10.0.0.{source}: {said}");
     }
+    // In the machine's own, larger subnet, the overlay's broadcast address is an ordinary one.
+    let route = "ip route replace default via 10.0.0.254 src 10.0.0.255";
+    db.sh("ip address flush dev eth0; ip address add 10.0.0.255/16 dev eth0").ok();
+    db.sh(&format!("ip address add 10.0.0.7/16 dev eth0; {route}")).ok();
+    site.lab.outside("ip address flush dev v3 && ip address add 10.0.0.254/16 dev v3").ok();
+    site.shows("at the broadcast address", &[("db", "10.99.0.1:8080", "web *")]);
+    db.sh("ip route replace default via 10.0.0.254 src 10.0.0.7").ok();
     site.shows(
         "other clients keep their address",
         &[
@@ -74,6 +84,7 @@ fn machines_with_the_addresses_of_an_overlay_stay_reachable() {
     local.eventually("its own port answers", 30, |it| it.tcp("10.99.0.1", 8081));
     local.pings("10.0.0.1");
     hears(&apart, "10.0.0.7", PORT, "db 10.99.0.1");
+    hears(&apart, "172.17.0.2", PORT, "peer 10.99.0.1");
     assert!(apart.tcp(&own, 80).is_err(), "another network is reachable");
 }
 
@@ -144,6 +155,27 @@ fn host_with_a_vpn_does_not_become_a_router() {
     n1.stop();
     n1.start_with(&["--ip-forward-no-drop=true"]);
     site.shows("with the setting", &[("desk", "172.30.0.5", "vpn 10.99.0.3")]);
+}
+
+#[test]
+fn guests_on_a_bridge_of_the_host_keep_their_network() {
+    let site = Site::new("guests", &["one", "two"]);
+    site.behind_n1("one", "192.168.5", "lan", true);
+    let (n1, port) = (site.host("n1"), site.unplug("two"));
+    site.lab.outside(&format!("ip link set {port} netns {}", n1.holder())).ok();
+    // With a forward chain of another program, bridged frames pass all such chains.
+    n1.sh(&format!(
+        "ip link set {port} master lan up; sysctl -qw net.bridge.bridge-nf-call-iptables=1
+         nft 'add table inet other; add chain inet other f {{ type filter hook forward priority 0; }}'"
+    ))
+    .ok();
+    site.host("two").sh("ip address add 192.168.5.6/24 dev eth0").ok();
+    site.host("n2").sh("ip route add 192.168.5.0/24 via 10.99.0.1").ok();
+    let table: &[Row] = &[("one", "192.168.5.6", "two 192.168.5.5"), ("one", "10.99.0.2", "-")];
+    site.shows("before", table);
+    site.deploy("10.99.0.1");
+    site.shows("afterwards", table);
+    assert_eq!(n1.sh("sysctl -n net.bridge.bridge-nf-call-iptables").ok(), "1");
 }
 
 #[test]
