@@ -43,7 +43,7 @@ const RUN_USAGE: &[Case] = &[
     ("--add-host banana", &["NAME:IP"]),
     ("--add-host a:banana", &["banana"]),
     ("--dns banana", &["banana"]),
-    ("-e =x", &["=x", "empty"]),
+    ("-e =x", &["--env", "name before `=` is empty"]),
     ("-l =x", &["empty"]),
     ("--stop-signal NONSENSE", &["NONSENSE"]),
     ("--stop-signal 99", &["1 to 64"]),
