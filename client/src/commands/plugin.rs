@@ -1,5 +1,7 @@
 //! `weft plugin ...`
 
+use std::io::IsTerminal as _;
+
 use tonic::{Status, Streaming};
 use weft_image::name::ImageName;
 use weft_proto::v1::{self, install_plugin_response::Event};
@@ -119,6 +121,10 @@ async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Resu
 
 fn agrees(context: &mut Context<'_>, question: &str) -> Result<bool, CliError> {
     let answer = terminal::line(context, &format!("{question} [y/N] "))?;
+    // Only a terminal echoes the end of the answer.
+    if !std::io::stdin().is_terminal() {
+        writeln!(context.err)?;
+    }
     Ok(matches!(answer.to_lowercase().as_str(), "y" | "yes"))
 }
 

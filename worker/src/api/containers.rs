@@ -219,9 +219,7 @@ impl ContainerService for Containers {
         let read = |spec: &v1::RunSpec, state: &State| run::spec_of(spec, &Resolver(state));
         let create = async move {
             let made = local.create(request, spec, read).await?;
-            if !starts_next {
-                local.provide_volumes(made.id).await?;
-            }
+            local.provide_volumes(made.id, starts_next).await?;
             Ok::<_, CallError>(made)
         };
         let made = run_detached(create).await?;

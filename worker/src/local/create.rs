@@ -86,11 +86,15 @@ impl Local {
     }
 
     /// Creates and fills the volumes of a new container. They come after the container, which
-    /// protects them from removal.
+    /// protects them from removal. A start that follows at once creates the local ones itself.
     ///
     /// # Errors
     /// If a volume cannot be created or filled. The container is removed then.
-    pub async fn provide_volumes(&self, id: ContainerId) -> Result<(), CallError> {
+    pub async fn provide_volumes(
+        &self,
+        id: ContainerId,
+        starts_next: bool,
+    ) -> Result<(), CallError> {
         let state = self.state();
         let (Some(container), Some(runtime)) =
             (state.container(id), self.context.runtime.embedded())
@@ -103,7 +107,10 @@ impl Local {
         }
         let provide = async {
             self.context.volume_drivers.provide_all(mounts).await.map_err(Rejected::from)?;
-            Ok::<_, CallError>(runtime.provide_volumes(self.files_of(container)?).await?)
+            if !starts_next {
+                runtime.provide_volumes(self.files_of(container)?).await?;
+            }
+            Ok::<_, CallError>(())
         };
         let Err(error) = provide.await else { return Ok(()) };
         self.remove(None, id, Force::Yes).await?;

@@ -8,7 +8,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::{Request, StatusCode, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
@@ -103,7 +102,7 @@ async fn exchange(
     host: &str,
     method: &str,
     body: &Value,
-) -> Result<(StatusCode, Bytes), BoxError> {
+) -> Result<(StatusCode, Vec<u8>), BoxError> {
     let text = if body.is_null() { String::new() } else { format!("{body}\n") };
     let request = Request::post(format!("/{method}"))
         .header(header::HOST, host)
@@ -117,7 +116,16 @@ async fn exchange(
     // The connection is closed when the sender and the reply are dropped.
     tokio::spawn(connection);
     let (head, body) = sender.send_request(request).await?.into_parts();
-    Ok((head.status, Limited::new(body, REPLY_MAX).collect().await?.to_bytes()))
+    let (mut body, mut bytes) = (Limited::new(body, REPLY_MAX), Vec::new());
+    while let Some(frame) = body.frame().await {
+        match frame {
+            Ok(frame) => bytes.extend(frame.into_data().unwrap_or_default()),
+            // Small servers send no length, and end TLS without a notice.
+            Err(_) if serde_json::from_slice::<Value>(&bytes).is_ok() => break,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok((head.status, bytes))
 }
 
 fn parse(status: StatusCode, bytes: &[u8]) -> Result<Value, Failure> {

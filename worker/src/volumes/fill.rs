@@ -1,7 +1,7 @@
 //! The first contents of a volume, copied from an image.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -33,6 +33,13 @@ impl Locked {
             // In this order: the copy exists until its last entry has been moved.
             if !is_empty(data)? && !data.join(INSIDE).join(FILL).exists() {
                 return Ok(());
+            }
+            // Spares a remote file system the lock and the renames.
+            if !self.volume.driver.is_empty()
+                && fs::read_dir(source)?.next().is_none()
+                && is_empty(data)?
+            {
+                return copy::attributes(source, data);
             }
             let shared = SharedLock::take(data.join(INSIDE))?;
             fill(source, &shared.directory, data)
@@ -112,6 +119,9 @@ impl SharedLock {
         let mut options = File::options();
         options.write(true).create(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
         let file = options.open(&path)?;
+        // Some file systems, such as rclone's, store a file when a descriptor is closed after a
+        // write. The last close would otherwise bring back the removed file. Others need neither.
+        let _ = file.try_clone().and_then(|mut copy| copy.write_all(b"\n"));
         match file.lock() {
             // A server without locks is no reason to leave the volume empty.
             Err(error) if matches!(error.raw_os_error(), Some(libc::ENOLCK | libc::ENOTSUP)) => {}

@@ -24,6 +24,7 @@ fn rclone_serves_volumes() {
         "mkdir remote; HOME=$PWD {rclone} serve docker --base-dir /run/rclone >rclone.log 2>&1 &"
     ))
     .ok();
+    sh(&format!("echo seed >{}/www/file", lab.image().replace("rootfs:", ""))).ok();
     prints("rclone", || sh("weft info -f '{{.Plugins.Volume}}'"));
     let remote = lab.dir().join("remote").display().to_string();
     let config = json!({
@@ -47,7 +48,7 @@ fn rclone_serves_volumes() {
             sh(&format!("weft run --rm -v {volume}:/v $IMAGE grep ' /v ' /proc/mounts")).ok();
         assert!(mounts.contains("fuse.rclone"), "{mounts}");
         // The volume gets the image's files.
-        sh(&format!("weft run --rm -v {volume}:/etc $IMAGE grep -q root /etc/passwd")).ok();
+        sh(&format!("weft run --rm -v {volume}:/www $IMAGE grep -q seed /www/file")).ok();
         sh(&format!(
             "weft service create --name db --init --mount src={volume},dst=/v $IMAGE sleep 1000
              weft exec db.1 sh -c 'echo orders >/v/table'"
@@ -60,7 +61,8 @@ fn rclone_serves_volumes() {
         prints("db", || sh("weft service rm db"));
         // rclone refuses to remove a volume that lacks an Unmount.
         prints(&volume, || sh(&format!("weft volume rm {volume}")));
-        sh(&format!("! grep fuse.rclone /proc/mounts && test -f {path}/passwd")).ok();
+        sh("! grep fuse.rclone /proc/mounts").ok();
+        assert_eq!(sh(&format!("ls -A {path}")).ok(), "file\ntable");
     }
     sh("weft plugin disable managed; weft plugin rm managed").ok();
 }

@@ -187,7 +187,8 @@ fn plugin_outlives_the_daemon_and_returns_after_its_death_and_a_reboot() {
         .ok();
     start(host);
     prints("run\nrun", || sh("cat data/one/runs"));
-    assert_eq!(sh("weft inspect -f '{{.RestartCount}}' user").ok(), "0");
+    let log = std::fs::read_to_string(host.log()).unwrap();
+    assert!(!log.contains("failed to start"), "{log}");
     has_mounts(&data, 3, 1);
 
     let state = host.state_dir();

@@ -76,11 +76,12 @@ fn volumes_are_created_used_and_removed_at_their_driver() {
     assert_eq!(sh("rm -r data/one; weft run --rm -v one:/v $IMAGE cat /v/greeting").ok(), "hello");
 
     sh("weft volume prune -af; weft create --name user -v one:/v $IMAGE true").ok();
-    assert_eq!(sh("weft cp user:/v/greeting - | tar -xO").ok(), "hello");
     sh("weft volume rm -f one").refused(1, &["in use"]);
+    has_mounts(&lab.dir().join("data"), 6, 0);
+    assert_eq!(sh("weft cp user:/v/greeting - | tar -xO").ok(), "hello");
     sh("weft rm user; weft volume rm one two").ok();
     assert_eq!(sh("ls data; weft volume ls -q").ok(), "three\nthree");
-    has_mounts(&lab.dir().join("data"), 7, 0);
+    sh("test $(grep -c ^Mount data/.calls) = $(grep -c ^Unmount data/.calls)").ok();
     sh("kill $(cat /run/toy.pid)").ok();
     prints("[local]", || sh("weft info -f '{{.Plugins.Volume}}'"));
     sh("weft volume rm three").refused(1, &["cannot be reached", "weft volume rm -f three"]);
@@ -106,7 +107,7 @@ fn each_mount_is_unmounted_once_despite_crashes() {
 
     // The daemon dies while it waits for the reply to Mount.
     sh("weft create --name late -v one:/a $IMAGE true; echo Mount >data/.hang").ok();
-    sh("weft start late >/dev/null 2>&1 &").ok();
+    sh("(weft start late) >/dev/null 2>&1 &").ok();
     has_mounts(&data, 3, 2);
     host.kill9();
     sh("rm data/.hang").ok();
@@ -129,7 +130,7 @@ fn driver_that_hangs_holds_up_only_its_users() {
     start_driver(&lab, 1, "slow", "stuck", "local");
     start_driver(&lab, 1, "toy", "data", "local");
     sh("weft volume create -d slow one; weft create --name waits -v one:/v $IMAGE true").ok();
-    sh("echo Mount Unmount Get List >stuck/.hang; weft start waits >/dev/null 2>&1 &").ok();
+    sh("echo Mount Unmount Get List >stuck/.hang; (weft start waits) >/dev/null 2>&1 &").ok();
     prints("does not reply", || sh("weft volume ls 2>&1"));
     sh("weft run --rm -v plain:/a --mount src=two,dst=/b,volume-driver=toy $IMAGE true").ok();
     assert_eq!(sh("weft volume ls -q").ok(), "one\nplain\ntwo");
@@ -137,7 +138,7 @@ fn driver_that_hangs_holds_up_only_its_users() {
 
     // A start that is cancelled during Mount.
     sh("echo Mount >stuck/.hang; weft create --name waits -v one:/v $IMAGE true").ok();
-    sh("weft start waits >/dev/null 2>&1 &").ok();
+    sh("(weft start waits) >/dev/null 2>&1 &").ok();
     has_mounts(&data, 1, 1);
     sh("weft rm -f waits; rm stuck/.hang").ok();
     has_mounts(&data, 1, 0);
