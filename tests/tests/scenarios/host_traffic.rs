@@ -113,7 +113,7 @@ fn nodes_with_one_route_for_the_whole_private_range_stay_together() {
     let apart = site.host("n1").container("shop_apart");
     assert!(apart.address("shop_default").expect("an address").starts_with("198.18.0."));
     hears(&apart, "10.0.0.5", PORT, "db 10.0.1.2");
-    hears(&apart, "10.0.1.2", PORT, "n1 198.18.0.");
+    assert!(apart.tcp("10.0.1.2", PORT).is_ok_and(|said| said.starts_with("n1 198.18.0.")));
     hears(&apart, "web", 80, "web ");
 }
 
