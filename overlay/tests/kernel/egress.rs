@@ -281,7 +281,10 @@ fn accept_rule_survives_saving_and_restoring() {
         node.settle();
         let rules = node.space.sh("iptables-save | grep -e '-A FORWARD'");
         assert_eq!(rules.lines().count(), 1, "{restore}: {rules}");
-        assert!(rules.contains("--mark 0x1000/0x1000") && rules.contains("weft"), "{rules}");
+        assert!(
+            rules.contains("--mark 0x56001000/0x56001000") && rules.contains("weft"),
+            "{rules}"
+        );
     }
 }
 
