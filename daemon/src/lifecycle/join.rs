@@ -6,7 +6,11 @@ use tokio::net::TcpListener;
 use tonic::{Code, Status};
 use weft_model::spec::Role;
 use weft_proto::{
-    convert::{self, details::with_reason, status::hinted},
+    convert::{
+        self,
+        details::with_reason,
+        status::{hint_of, hinted, with_hint},
+    },
     tls::{
         self, ConnectError, HostPort, Identity, JoinToken, LiveIdentity, NodeKey, OTHER_ROOT,
         bootstrap_channel,
@@ -103,8 +107,13 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
     let (node_id, role, address) = (member.node, member.role, member.announced().address);
     let live = LiveIdentity::new(identity);
     if let Err(status) = become_member(node, member, &live, listener).await {
-        abandon(node, &live, &remote).await;
-        return Err(status);
+        if abandon(node, &live, &remote).await {
+            return Err(status);
+        }
+        let rest =
+            format!("remove its entry on a manager: weft node rm --force {}", node_id.short());
+        let hints: Vec<_> = hint_of(&status).into_iter().chain([rest]).collect();
+        return Err(with_hint(status, &hints.join("; ")));
     }
     let mut warnings = Vec::from_iter(warning);
     if role == Role::Manager
@@ -158,21 +167,16 @@ async fn become_member(
     ))
 }
 
-/// Undoes a join on this host and in the cluster.
-async fn abandon(node: &Node, live: &LiveIdentity, remote: &HostPort) {
+/// Undoes a join on this host. Returns whether the cluster has removed the node, too.
+async fn abandon(node: &Node, live: &LiveIdentity, remote: &HostPort) -> bool {
     node.exit().await;
     node.worker().leave().await;
-    let mut client = DispatcherServiceClient::new(tls::channel(live, remote));
-    let request = LeaveClusterRequest { abandon: true, ..Default::default() };
-    if let Err(status) = with_deadline(remote, client.leave(request)).await {
-        tracing::warn!(
-            error = status.message(),
-            "failed to remove this node from the cluster's list"
-        );
-    }
     if let Err(error) = node.membership().erase() {
         tracing::error!(%error, "failed to remove the files of the failed join");
     }
+    let mut client = DispatcherServiceClient::new(tls::channel(live, remote));
+    let request = LeaveClusterRequest { abandon: true, ..Default::default() };
+    with_deadline(remote, client.leave(request)).await.is_ok()
 }
 
 /// Waits until the leader has committed this manager as a voter. Before that, the cluster does not
