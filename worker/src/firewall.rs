@@ -127,6 +127,8 @@ impl Firewalls {
     /// Opens the ports of the cluster in firewalld, if it runs.
     pub async fn open(&self, cluster: ClusterPorts) {
         self.change(|before| Wanted { cluster, ..before.clone() }).await;
+        // Another caller may have asked for the same a moment ago.
+        self.settled().await;
     }
 
     async fn change(&self, next: impl FnOnce(&Wanted) -> Wanted) {
