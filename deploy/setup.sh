@@ -43,6 +43,7 @@ if [ "$what" != deb ] && [ -e /bin/busybox ] && ldd /bin/busybox >/dev/null 2>&1
 [ "$what" != lab ] || /usr/bin/python3 -c 'from docker import from_env' 2>/dev/null || missing+=(python3-docker)
 [ "$what" != lab ] || /usr/bin/python3 -c 'import dbus, gi, nftables' 2>/dev/null ||
   missing+=(python3-dbus python3-gi python3-nftables)
+[ "$what" != lab ] || [ -e /etc/protocols ] || missing+=(netbase)
 [ -e /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)
 
 root=(env DEBIAN_FRONTEND=noninteractive)

@@ -41,7 +41,8 @@ MASKED = ("serial-getty@ttyS0.service", "apt-daily.timer", "apt-daily-upgrade.ti
 
 def installed(release: str, kernel: str, cache: Path, firewalld: bool) -> tuple[Path, Path, Path]:
     """Returns the kernel image, the directory of its modules, and the disk image of a Debian release."""
-    more = ["firewalld"] if firewalld else []
+    # firewalld does not start without the names of protocols.
+    more = ["firewalld", "netbase"] if firewalld else []
     tree = packages.unpacked(
         "-".join(["debian", release, kernel, *more]),
         cache,
