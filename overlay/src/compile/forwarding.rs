@@ -23,11 +23,13 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) {
         }
     }
     // Docker and Kubernetes rely on filtering bridged frames, also if they start after us.
-    let value = match facts.foreign_forward {
-        true => facts.bridge_filter_disabled.then_some("1"),
-        false => (!dataplane.networks.is_empty()).then_some("0"),
-    };
-    put_all(host, BRIDGE_FILTER.into_iter().filter_map(|path| Some(setting(path, value?))));
+    for (path, is_disabled) in BRIDGE_FILTER.into_iter().zip(facts.bridge_filter_disabled) {
+        let value = match facts.foreign_forward {
+            true => is_disabled.then_some("1"),
+            false => (!dataplane.networks.is_empty()).then_some("0"),
+        };
+        put_all(host, value.map(|value| setting(path, value)));
+    }
 }
 
 /// Returns whether the host is the gateway of a subnet of this family.

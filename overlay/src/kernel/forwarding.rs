@@ -40,8 +40,8 @@ pub fn observe(run_dir: &Path) -> [Forwarding; 2] {
     })
 }
 
-pub(crate) fn has_disabled_bridge_filter(run_dir: &Path) -> bool {
-    BRIDGE_FILTER.iter().any(|path| file(run_dir, path).exists())
+pub(crate) fn has_disabled_bridge_filter(run_dir: &Path) -> [bool; 2] {
+    BRIDGE_FILTER.map(|path| file(run_dir, path).exists())
 }
 
 /// Returns whether the host has a device of another engine, which may rely on forwarding. Our own
@@ -70,10 +70,14 @@ pub(crate) fn release(run_dir: &Path, family: Family) -> Result<(), KernelError>
     remove(&file).map(drop)
 }
 
-/// Records it if a parameter is about to take bridged frames away from other firewalls.
+/// Records it if a parameter is about to take bridged frames away from other firewalls. Once it is
+/// restored, its value is the administrator's again.
 pub(crate) fn note(run_dir: &Path, path: &str, value: &str) -> Result<(), KernelError> {
-    let disables = BRIDGE_FILTER.contains(&path) && value == "0";
-    if disables { create(&file(run_dir, path), "") } else { Ok(()) }
+    match (BRIDGE_FILTER.contains(&path), value) {
+        (true, "0") => create(&file(run_dir, path), ""),
+        (true, _) => remove(&file(run_dir, path)).map(drop),
+        (false, _) => Ok(()),
+    }
 }
 
 /// Passes bridged frames to other firewalls again, if we have changed that.

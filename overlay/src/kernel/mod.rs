@@ -132,8 +132,8 @@ pub struct Facts {
     pub forwarding: [forwarding::Forwarding; 2],
     /// Whether the host has a device of another container engine or hypervisor.
     pub other_engine: bool,
-    /// Whether we have taken bridged frames away from other firewalls since the host has booted.
-    pub bridge_filter_disabled: bool,
+    /// Whether we have taken bridged frames away from other firewalls of IPv4 and IPv6.
+    pub bridge_filter_disabled: [bool; 2],
     /// Priority of the first IPv4 routing rule of another program.
     pub first_foreign_rule: Option<u32>,
     /// Whether another firewall needs a rule that accepts our forwarded packets, for IPv4 or for
