@@ -138,7 +138,12 @@ impl Firewalld {
             };
             let interface = format!("{}.{kind}", CONFIG.interface);
             let object = Object { service: SERVICE, path: path.text(), interface: &interface };
+            let properties = Object { interface: "org.freedesktop.DBus.Properties", ..object };
+            let arguments = [interface.as_str().into(), "path".into()];
+            let directory = self.bus.call(properties, "Get", &arguments).await?;
             self.bus.call(object, "remove", &[]).await?;
+            // firewalld keeps a copy of each file that it removes; one that stays has no effect.
+            let _ = fs::remove_file(format!("{}/{name}.xml.old", directory.text()));
         }
         Ok(())
     }
