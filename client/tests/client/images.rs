@@ -346,7 +346,8 @@ async fn volumes() {
         (&["volume", "inspect", "nope"], 1, "[]\n".into()),
         (&["volume", "create", "--label", "a=b", "-o", "type=tmpfs", "db"], 0, "db\n".into()),
         (&["volume", "create"], 0, format!("{}\n", "f".repeat(64))),
-        (&["volume", "create", "-d", "rexray", "db"], 125, String::new()),
+        // The daemon ignores the driver, as those of 0.2.0 do.
+        (&["volume", "create", "-d", "rexray", "db"], 1, String::new()),
         (&["volume", "rm", "data", "busy"], 1, "data\n".into()),
         (
             &["volume", "prune", "-f"],
@@ -359,8 +360,9 @@ async fn volumes() {
         assert_eq!((found.code, &found.out), (*code, out), "{words:?} {}", found.err);
     }
     let created = daemon.fake.state().created_volumes.clone();
-    assert_eq!((created[0].name.as_str(), created.len()), ("db", 2));
+    assert_eq!((created[0].name.as_str(), created.len()), ("db", 3));
     assert_eq!(created[0].options["type"], "tmpfs");
+    assert_eq!((created[1].driver.as_str(), created[2].driver.as_str()), ("", "rexray"));
 }
 
 #[tokio::test]

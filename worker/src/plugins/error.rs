@@ -30,7 +30,9 @@ impl Error {
         let (name, method) = (name.to_owned(), method.to_owned());
         match failure {
             Failure::Unreachable(why) => Self::Unreachable { kind, name, why },
-            Failure::NoReply(why) => Self::NoReply { kind, name, method, why },
+            Failure::Broken(why) | Failure::NoReply(why) => {
+                Self::NoReply { kind, name, method, why }
+            }
             Failure::Unimplemented => Self::Unimplemented { kind, name, method },
             Failure::Refused(why) => Self::Refused { kind, name, method, why },
         }

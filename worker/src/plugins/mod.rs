@@ -39,6 +39,9 @@ use crate::images;
 const SCAN_EVERY: Duration = Duration::from_secs(2);
 /// Attempts to reach a managed plugin whose end the supervisor has yet to see, and their distance.
 const ATTEMPTS: (usize, Duration) = (10, Duration::from_millis(200));
+/// Methods that change nothing.
+const QUESTIONS: [&str; 5] =
+    ["Capabilities", "Get", "GetCapabilities", "GetDefaultAddressSpaces", "List"];
 
 /// An interface that a plugin implements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -113,9 +116,12 @@ impl Plugin {
         let path = format!("{}.{method}", self.kind.interface());
         let mut reply = self.address.post(&path, body, self.kind.deadline()).await;
         for _ in 1..ATTEMPTS.0 {
-            let (Err(Failure::Unreachable(_)), Some(managed)) = (&reply, &self.managed) else {
-                break;
+            let is_repeatable = match &reply {
+                Err(Failure::Unreachable(_)) => true,
+                Err(Failure::Broken(_)) => QUESTIONS.contains(&method),
+                _ => false,
             };
+            let Some(managed) = self.managed.as_ref().filter(|_| is_repeatable) else { break };
             tokio::time::sleep(ATTEMPTS.1).await;
             managed.listening(self.kind).await?;
             reply = self.address.post(&path, body, self.kind.deadline()).await;

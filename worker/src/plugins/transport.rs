@@ -40,6 +40,8 @@ pub(super) enum Address {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Failure {
     Unreachable(String),
+    /// The connection has ended before the reply.
+    Broken(String),
     NoReply(String),
     Unimplemented,
     Refused(String),
@@ -81,7 +83,7 @@ impl Address {
         };
         match timeout_at(until, exchange(stream, &host, method, body)).await {
             Ok(Ok((status, bytes))) => parse(status, &bytes),
-            Ok(Err(error)) => Err(Failure::NoReply(error.to_string())),
+            Ok(Err(error)) => Err(Failure::Broken(error.to_string())),
             Err(_) => Err(Failure::NoReply(format!("no reply within {seconds}s"))),
         }
     }
