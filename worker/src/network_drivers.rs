@@ -10,6 +10,7 @@ mod endpoints;
 mod ipam;
 mod networks;
 mod records;
+mod replies;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -26,7 +26,8 @@ pub fn move_in(source: &str, netns: &NetnsRef, interface: &Interface) -> Result<
     let mut inside = sandbox.enter(&home, Netlink::open)??;
     let index = inside.need(&interface.name)?.index;
     inside
-        .change(LinkUnspec::new_with_index(index).address(interface.mac.0.to_vec()).up().build())?;
+        .offer_mac(LinkUnspec::new_with_index(index).address(interface.mac.0.to_vec()).build())?;
+    inside.change(LinkUnspec::new_with_index(index).up().build())?;
     for net in &interface.addresses {
         inside.add_address(index, *net)?;
     }

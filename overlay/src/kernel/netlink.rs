@@ -67,6 +67,12 @@ impl Netlink {
         self.send("configuring a link", Message::request(&SetLink(link), 0), &[]).map(drop)
     }
 
+    /// Changes a MAC address, unless the kind of link has none of its own, such as ipvlan and tun.
+    pub(super) fn offer_mac(&mut self, link: LinkMessage) -> Result<(), KernelError> {
+        let request = Message::request(&SetLink(link), 0);
+        self.send("setting a MAC address", request, &[libc::EOPNOTSUPP]).map(drop)
+    }
+
     pub(super) fn delete_links_of(&mut self, group: u32) -> Result<(), KernelError> {
         for found in link::dump(&mut self.0)?.iter().filter(|link| link.group == group) {
             self.send("removing a link", link::delete(&found.name), &[libc::ENODEV])?;

@@ -277,6 +277,21 @@ fn driver_assigns_the_addresses_of_a_local_network() {
 }
 
 #[test]
+fn driver_may_do_what_docker_tolerates() {
+    let lab = Lab::cluster("drivers-tolerated", 1, 0);
+    let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
+    driver.write("lower", "");
+    let addresses = "--ipam-driver mesh --ipam-opt placeholder=1";
+    weft(host, &format!("network create -d mesh -o tun=1 --attachable {addresses} blue")).ok();
+    let shown = lab.try_run(&["--rm", "--network", "blue"], &["ip", "route"]).ok();
+    assert!(shown.contains("src 10.77.0.253") && shown.contains("224.0.0.0/4 dev eth0"), "{shown}");
+    driver.is_called(&["RequestPool", r#""AddressSpace": "all""#]);
+    driver.is_called(&["CreateEndpoint", r#"exposedports": []"#, r#"portmap": []"#]);
+    remove_networks(host, &["blue"]);
+    driver.holds("");
+}
+
+#[test]
 fn driver_assigns_the_addresses_of_a_stack() {
     let lab = Lab::cluster("drivers-ipam-stack", 1, 1);
     let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));

@@ -1,6 +1,6 @@
 //! Endpoints of sandboxes at their drivers.
 
-use std::{collections::BTreeSet, net::IpAddr, path::Path};
+use std::{collections::BTreeSet, path::Path};
 
 use ipnet::IpNet;
 use serde_json::{Value, json};
@@ -18,6 +18,7 @@ use weft_overlay::{
 use super::{
     Line, NetworkDrivers, PluginNetwork, notify,
     records::{EndpointRecord, Stage, owner_of},
+    replies::Joined,
 };
 use crate::{
     attach,
@@ -66,10 +67,8 @@ impl PluginEndpoint {
         Self { id, network, interface, ports: Vec::new() }
     }
 
+    /// Has both lists even if they are empty, since drivers rely on Docker sending them.
     fn options(&self) -> Value {
-        if self.ports.is_empty() {
-            return json!({});
-        }
         let number = |port: &PortBinding| match port.protocol {
             Protocol::Tcp => libc::IPPROTO_TCP,
             Protocol::Udp => libc::IPPROTO_UDP,
@@ -195,7 +194,8 @@ impl NetworkDrivers {
         self.advance(&plugin, &mut record, Stage::Created, "CreateEndpoint", request).await?;
         let request = json!({ "Options": wanted.options(), "SandboxKey": netns });
         let reply = self.advance(&plugin, &mut record, Stage::Joined, "Join", request).await?;
-        let source = reply["InterfaceName"]["SrcName"].as_str().filter(|it| !it.is_empty());
+        let reply: Joined = plugin.parse(reply)?;
+        let source = Some(reply.interface_name.src_name.as_str()).filter(|it| !it.is_empty());
         let source = source.ok_or_else(|| plugin.error("Join: the reply names no interface"))?;
         let lent = self.lend(&plugin, &mut record, wanted, source, &reply).await;
         if lent.is_err() {
@@ -213,10 +213,10 @@ impl NetworkDrivers {
         record: &mut EndpointRecord,
         wanted: &PluginEndpoint,
         source: &str,
-        reply: &Value,
+        reply: &Joined,
     ) -> Result<(), Error> {
         let internal = wanted.network.internal;
-        let routes = routes(reply, internal);
+        let routes = reply.routes(internal);
         let routes = routes.ok_or_else(|| plugin.error("Join: invalid route or gateway"))?;
         record.has_gateway =
             routes.iter().any(|(to, _)| to.prefix_len() == 0 && to.addr().is_ipv4());
@@ -235,7 +235,7 @@ impl NetworkDrivers {
             }
         }
         let mut records = self.records();
-        if !record.has_gateway && !internal && reply["DisableGatewayService"] != true {
+        if !record.has_gateway && !internal && !reply.disable_gateway_service {
             let address = records.choose_way_out(&record.owner);
             let full = || plugin.error("the node's bridge for networks without a gateway is full");
             record.way_out = Some(address.ok_or_else(full)?);
@@ -297,23 +297,4 @@ async fn move_out(source: String, record: &EndpointRecord) {
     let (netns, name) = (NetnsRef(record.netns.clone()), record.ifname.clone());
     // Fails if the interface is gone.
     let _ = spawn_blocking(move || moved::move_out(&source, &netns, &name)).await;
-}
-
-/// Parses the routes in the reply to Join.
-fn routes(reply: &Value, internal: bool) -> Option<Vec<(IpNet, Option<IpAddr>)>> {
-    let hop = |value: &Value| {
-        value.as_str().filter(|text| !text.is_empty()).map(str::parse::<IpAddr>).transpose().ok()
-    };
-    let mut routes = Vec::new();
-    for route in reply["StaticRoutes"].as_array().into_iter().flatten() {
-        let to: IpNet = route["Destination"].as_str()?.parse().ok()?;
-        routes.push((to.trunc(), hop(&route["NextHop"])?));
-    }
-    for key in ["Gateway", "GatewayIPv6"] {
-        let gateway = hop(&reply[key])?.filter(|_| !internal);
-        routes.extend(gateway.map(|via| (IpNet::new_assert(via, 0).trunc(), Some(via))));
-    }
-    // A next hop may only be reachable by one of the direct routes.
-    routes.sort_by_key(|(_, via)| via.is_some());
-    Some(routes)
 }

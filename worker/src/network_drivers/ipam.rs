@@ -14,7 +14,10 @@ use weft_model::{
 use weft_overlay::Mac;
 use weft_proto::allocator::Allocator;
 
-use super::{NetworkDrivers, PluginNetwork, notify};
+use super::{
+    NetworkDrivers, PluginNetwork, notify,
+    replies::{AddressSpaces, AllocatedNetwork, GrantedAddress, GrantedPool, IpamCapabilities},
+};
 use crate::plugins::{Error, Kind, Plugin};
 
 /// Key of a pool's gateway, and the type of the request for one.
@@ -64,7 +67,7 @@ impl Allocator for NetworkDrivers {
         let ipam = Ipam(self.plugins.get(name, Kind::Ipam).await?, &network.spec);
         let mut options = ipam.options();
         if let Some(mac) = mac
-            && ipam.requires("RequiresMACAddress").await?
+            && ipam.capabilities().await?.requires_mac
         {
             options["com.docker.network.endpoint.macaddress"] = Mac(mac).to_string().into();
         }
@@ -88,7 +91,7 @@ impl Allocator for NetworkDrivers {
         let mut replayed = replayed.lock().await;
         if !replayed.contains(&network.id) {
             let ipam = Ipam(self.plugins.get(name, Kind::Ipam).await?, &network.spec);
-            if ipam.requires("RequiresRequestReplay").await? {
+            if ipam.capabilities().await?.requires_replay {
                 ipam.replay(state, network).await?;
             }
             replayed.insert(network.id);
@@ -152,10 +155,8 @@ impl NetworkDrivers {
         let plugin = self.driver(name).await?;
         let reply = plugin.call("AllocateNetwork", &network.request(json!(spec.options))).await?;
         let driver = DriverState { plugin: name.clone(), options: BTreeMap::new() };
-        let options = serde_json::from_value::<Option<_>>(reply["Options"].clone());
         let driver = allocation.driver.insert(driver);
-        let invalid = |_| plugin.error("AllocateNetwork: the options must be strings");
-        driver.options = options.map_err(invalid)?.unwrap_or_default();
+        driver.options = plugin.parse::<AllocatedNetwork>(reply)?.options;
         Ok(())
     }
 }
@@ -168,28 +169,31 @@ impl Ipam<'_> {
         json!(self.1.ipam_options)
     }
 
-    /// Returns a capability. A driver need not have the method.
-    async fn requires(&self, capability: &str) -> Result<bool, Error> {
+    /// A driver need not have the method.
+    async fn capabilities(&self) -> Result<IpamCapabilities, Error> {
         match self.0.call("GetCapabilities", &Value::Null).await {
-            Ok(reply) => Ok(reply[capability] == true),
-            Err(Error::Unimplemented { .. } | Error::Refused { .. }) => Ok(false),
+            Ok(reply) => self.0.parse(reply),
+            Err(Error::Unimplemented { .. } | Error::Refused { .. }) => {
+                Ok(IpamCapabilities::default())
+            }
             Err(error) => Err(error),
         }
     }
 
     /// Returns the address space for the scope of the network.
     async fn space(&self) -> Result<String, Error> {
-        let key = match self.1.scope() {
-            Scope::Local => "LocalDefaultAddressSpace",
-            Scope::Cluster if self.requires("RequiresMACAddress").await? => {
+        let is_local = match self.1.scope() {
+            Scope::Local => true,
+            Scope::Cluster if self.capabilities().await?.requires_mac => {
                 let why = "it requires MAC addresses, which members of cluster networks derive from \
                            their IP addresses";
                 return Err(self.0.error(why));
             }
-            Scope::Cluster => "GlobalDefaultAddressSpace",
+            Scope::Cluster => false,
         };
         let reply = self.0.call("GetDefaultAddressSpaces", &Value::Null).await?;
-        Ok(reply[key].as_str().unwrap_or_default().to_owned())
+        let spaces: AddressSpaces = self.0.parse(reply)?;
+        Ok(if is_local { spaces.local } else { spaces.global })
     }
 
     fn pool_request(&self, space: &str, pool: &PoolSpec, v6: bool) -> Value {
@@ -213,11 +217,13 @@ impl Ipam<'_> {
     ) -> Result<Subnet, Error> {
         let given = self.1.pools.iter().find(|pool| pool.subnet == Some(like));
         let mut spec = given.cloned().unwrap_or_default();
-        let (id, cidr, reply) = self.pool(space, &spec, like.addr().is_ipv6(), used).await?;
+        let (id, cidr, offered) = self.pool(space, &spec, like.addr().is_ipv6(), used).await?;
         let (plugin, at) = (self.1.ipam_driver.clone().unwrap_or_default(), pools.len());
         pools.push(PluginPool { plugin, space: space.to_owned(), id, cidr, reserved: Vec::new() });
         let pool = &mut pools[at];
-        spec.gateway = match (spec.gateway, address_in(&reply["Data"][GATEWAY])) {
+        // Drivers without a use for a gateway, such as Weave's, offer the network address.
+        let offered = offered.filter(|it| cidr.contains(it) && *it != cidr.network());
+        spec.gateway = match (spec.gateway, offered) {
             (None, Some(offered)) => Some(offered),
             (asked, _) => {
                 let options = json!({ "RequestAddressType": GATEWAY });
@@ -240,24 +246,23 @@ impl Ipam<'_> {
         Ok(Subnet::of(cidr, &spec))
     }
 
-    /// Requests a pool. Offers that overlap `used` are held until the end, so that the driver makes
-    /// other ones.
+    /// Requests a pool, and returns its ID, prefix and gateway. Offers that overlap `used` are held
+    /// until the end, so that the driver makes other ones.
     async fn pool(
         &self,
         space: &str,
         spec: &PoolSpec,
         v6: bool,
         used: &[IpNet],
-    ) -> Result<(String, IpNet, Value), Error> {
+    ) -> Result<(String, IpNet, Option<IpAddr>), Error> {
         let (request, mut declined) = (self.pool_request(space, spec, v6), Vec::new());
         let result = loop {
-            let reply = match self.0.call("RequestPool", &request).await {
+            let reply = self.0.call("RequestPool", &request).await;
+            let GrantedPool { id, pool, data } = match reply.and_then(|it| self.0.parse(it)) {
                 Ok(reply) => reply,
                 Err(error) => break Err(error),
             };
-            let id = reply["PoolID"].as_str().unwrap_or_default().to_owned();
-            let cidr = reply["Pool"].as_str().and_then(|it| it.parse::<IpNet>().ok());
-            let cidr = cidr.map(|it| it.trunc());
+            let cidr = pool.parse::<IpNet>().ok().map(|it| it.trunc());
             let fits =
                 |it: &IpNet| it.addr().is_ipv6() == v6 && spec.subnet.is_none_or(|own| own == *it);
             let Some(cidr) = cidr.filter(fits) else {
@@ -265,7 +270,7 @@ impl Ipam<'_> {
                 break Err(self.0.error("RequestPool: the reply is not a pool as requested"));
             };
             if spec.subnet.is_some() || !used.iter().any(|it| overlaps(*it, cidr)) {
-                break Ok((id, cidr, reply));
+                break Ok((id, cidr, data.get(GATEWAY).and_then(|it| address_in(it))));
             }
             let is_repeated = declined.contains(&id);
             declined.push(id);
@@ -290,7 +295,7 @@ impl Ipam<'_> {
         options: &Value,
     ) -> Result<IpAddr, Error> {
         let reply = self.0.call("RequestAddress", &address_request(pool, asked, options)).await?;
-        let Some(address) = address_in(&reply["Address"]) else {
+        let Some(address) = address_in(&self.0.parse::<GrantedAddress>(reply)?.address) else {
             return Err(self.0.error("RequestAddress: the reply has no address"));
         };
         if pool.cidr.contains(&address) && asked.is_none_or(|it| it == address) {
@@ -375,6 +380,6 @@ fn address_request(pool: &PluginPool, asked: Option<IpAddr>, options: &Value) ->
 }
 
 /// Parses an address with or without a prefix length.
-fn address_in(value: &Value) -> Option<IpAddr> {
-    value.as_str()?.split('/').next()?.parse().ok()
+fn address_in(text: &str) -> Option<IpAddr> {
+    text.split('/').next()?.parse().ok()
 }

@@ -11,7 +11,7 @@ use weft_model::{
     spec::Scope,
 };
 
-use super::{Line, NetworkDrivers, notify, records::NetworkRecord};
+use super::{Line, NetworkDrivers, notify, records::NetworkRecord, replies::NetworkCapabilities};
 use crate::plugins::{Error, Plugin};
 
 /// A network whose driver is a plugin.
@@ -102,9 +102,10 @@ impl NetworkDrivers {
     /// Returns whether a network driver has scope global.
     pub(crate) async fn is_global(&self, name: &str) -> Result<bool, Error> {
         let plugin = self.driver(name).await?;
-        match plugin.call("GetCapabilities", &Value::Null).await?["Scope"].as_str() {
-            Some("local") => Ok(false),
-            Some("global") => Ok(true),
+        let reply = plugin.call("GetCapabilities", &Value::Null).await?;
+        match plugin.parse::<NetworkCapabilities>(reply)?.scope.as_str() {
+            "local" => Ok(false),
+            "global" => Ok(true),
             _ => Err(plugin.error("GetCapabilities: the scope must be local or global")),
         }
     }

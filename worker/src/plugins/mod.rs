@@ -24,6 +24,7 @@ use std::{
     time::Duration,
 };
 
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::watch;
 
@@ -127,6 +128,15 @@ impl Plugin {
             reply = self.address.post(&path, body, self.kind.deadline()).await;
         }
         reply.map_err(|failure| Error::of_call(self.kind, &self.name, method, failure))
+    }
+
+    /// Reads a reply as Go does, because plugins are tested only with Docker.
+    ///
+    /// # Errors
+    /// If a field has another type.
+    pub fn parse<T: DeserializeOwned>(&self, reply: Value) -> Result<T, Error> {
+        weft_image::json::from_value(reply)
+            .map_err(|why| self.error(format!("invalid reply: {why}")))
     }
 
     /// Returns where the host has a path that the plugin has named; `None` if it is not absolute.

@@ -3,13 +3,15 @@
 Usage: driver.py SOCKET DIRECTORY
 
 A network is a bridge on each node, with a VXLAN device that floods to the discovered nodes. With the option `gateway`
-the bridge is the gateway, and with `closed` the members get no way out. Addresses are assigned from the top of a pool.
+the bridge is the gateway, with `closed` the members get no way out, and with `tun` a link without a MAC address.
+Addresses are assigned from the top of a pool. With the option `placeholder`, a pool names itself as its gateway.
 
 Files in DIRECTORY:
   calls  a line for each call: method and request
   held   the resources that exist now
   wrong  calls that the protocol does not allow, such as a second removal
   hang   written by the test: replies to this method wait while the file names it
+  lower  written by the test: replies are in lower case
 """
 
 import ipaddress
@@ -90,6 +92,9 @@ def network_driver(method, call):
             del held["network", network]
             run(f"ip link del dx{network}")
             run(f"ip link del db{network}")
+        case "CreateEndpoint" if "tun" in held["network", network][0]:
+            take("endpoint", endpoint, network)
+            run(f"ip tuntap add dv{endpoint} mode tun")
         case "CreateEndpoint":
             take("endpoint", endpoint, network)
             run(f"ip link add dh{endpoint} up master db{network} type veth peer name dv{endpoint}")
@@ -131,7 +136,8 @@ def ipam_driver(method, call):
             if not free:
                 raise RefusedError("no free pool")
             take("pool", free[0])
-            return {"PoolID": free[0], "Pool": free[0]}
+            data = {"com.docker.network.gateway": free[0]} if "placeholder" in call["Options"] else None
+            return {"PoolID": free[0], "Pool": free[0], "Data": data}
         case "ReleasePool":
             del held["pool", pool]
         case "RequestAddress":
@@ -174,7 +180,8 @@ class Handler(BaseHTTPRequestHandler):
             time.sleep(0.05)
         self.send_response_only(200)
         self.end_headers()
-        self.wfile.write(json.dumps(reply).encode())
+        text = json.dumps(reply)
+        self.wfile.write((text.lower() if (directory / "lower").exists() else text).encode())
 
 
 for name in ["calls", "held", "wrong", "hang"]:

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures::future::join_all;
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 use weft_model::spec::check_volume_name;
@@ -58,10 +58,6 @@ struct Capabilities {
     scope: String,
 }
 
-pub(super) fn parse<T: DeserializeOwned>(plugin: &Plugin, reply: Value) -> Result<T, Error> {
-    weft_image::json::from_value(reply).map_err(|why| plugin.error(format!("invalid reply: {why}")))
-}
-
 fn on_host(plugin: &Plugin, mut details: Details) -> Details {
     let path = plugin.on_host(Path::new(&details.mountpoint)).unwrap_or_default();
     details.mountpoint = path.display().to_string();
@@ -73,14 +69,14 @@ pub(super) async fn get(plugin: &Plugin, name: &str) -> Result<Option<Details>, 
     match plugin.call("Get", &json!({ "Name": name })).await {
         Err(Error::Refused { .. } | Error::Unimplemented { .. }) => Ok(None),
         reply => {
-            let found = parse::<Reply>(plugin, reply?)?.volume.filter(|it| !it.name.is_empty());
+            let found = plugin.parse::<Reply>(reply?)?.volume.filter(|it| !it.name.is_empty());
             Ok(found.map(|details| on_host(plugin, details)))
         }
     }
 }
 
 pub(super) async fn names(plugin: &Plugin) -> Result<BTreeMap<String, Details>, Error> {
-    let mut all = parse::<Reply>(plugin, plugin.call("List", &json!({})).await?)?.volumes;
+    let mut all = plugin.parse::<Reply>(plugin.call("List", &json!({})).await?)?.volumes;
     all.retain(|details| check_volume_name(&details.name).is_ok());
     Ok(all.into_iter().map(|details| (details.name.clone(), on_host(plugin, details))).collect())
 }
@@ -88,7 +84,7 @@ pub(super) async fn names(plugin: &Plugin) -> Result<BTreeMap<String, Details>, 
 /// The method is optional, and the default scope is local.
 pub(super) async fn is_global(plugin: &Plugin) -> bool {
     let reply = plugin.call("Capabilities", &json!({})).await;
-    let reply = reply.and_then(|reply| parse::<Reply>(plugin, reply));
+    let reply = reply.and_then(|reply| plugin.parse::<Reply>(reply));
     reply.is_ok_and(|reply| reply.capabilities.scope.eq_ignore_ascii_case("global"))
 }
 

@@ -240,7 +240,7 @@ async fn mount_at(plugin: &Plugin, name: &str, file: &Path) -> Result<(), Error>
     let mut record = Record { id: random_name(), path: None };
     record.save(file)?;
     let reply = match plugin.call("Mount", &json!({ "Name": name, "ID": record.id })).await {
-        Ok(reply) => lookup::parse::<lookup::Reply>(plugin, reply)?,
+        Ok(reply) => plugin.parse::<lookup::Reply>(reply)?,
         Err(error) => {
             if !matches!(error, plugins::Error::NoReply { .. }) {
                 fs::remove_file(file).map_err(failed("remove", file))?;
