@@ -6,9 +6,9 @@
 other() { nsenter --net=/run/netns/other "$@"; }
 second() { other weft -H unix:///run/second/weft.sock "$@"; }
 works() {
-  wait_for 120 weft exec web wget -T 5 -qO- http://10.98.0.2:7000/ >/dev/null
-  wait_for 120 other busybox wget -T 5 -qO- http://10.98.0.1:8080/ >/dev/null
-  wait_for 120 weft exec web wget -T 5 -qO- http://far/ >/dev/null
+  wait_for 120 weft exec web timeout 20 wget -qO- http://10.98.0.2:7000/ >/dev/null
+  wait_for 120 other timeout 20 busybox wget -qO- http://10.98.0.1:8080/ >/dev/null
+  wait_for 120 weft exec web timeout 20 wget -qO- http://far/ >/dev/null
 }
 
 systemctl is-system-running --wait >/dev/null || systemctl --failed
