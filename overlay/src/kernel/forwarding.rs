@@ -51,10 +51,18 @@ pub(crate) fn has_other_engine() -> bool {
     devices().any(|name| is_theirs(&name) && !name.starts_with("br-"))
 }
 
-/// Records that we are about to enable forwarding.
+/// Records that we are about to enable forwarding, and the parameters that change with it.
 pub(crate) fn claim(run_dir: &Path, family: Family) -> Result<(), KernelError> {
-    let redirects = fs::read_to_string(format!("/proc/sys/{REDIRECTS}")).unwrap_or_default();
-    create(&file(run_dir, FORWARD[family as usize]), &redirects)
+    let paths = match family {
+        Family::V4 => vec![REDIRECTS.to_owned()],
+        Family::V6 => sysctl::advertisement_listeners(),
+    };
+    let line = |path: &String| {
+        let value = fs::read_to_string(format!("/proc/sys/{path}")).ok()?;
+        Some(format!("{path} {}\n", value.trim()))
+    };
+    let record: String = paths.iter().filter_map(line).collect();
+    create(&file(run_dir, FORWARD[family as usize]), &record)
 }
 
 /// Disables forwarding again, unless another engine has come to rely on it.
@@ -63,8 +71,12 @@ pub(crate) fn release(run_dir: &Path, family: Family) -> Result<(), KernelError>
     let file = file(run_dir, path);
     if !has_other_engine() {
         set(path, "0")?;
-        if let Some(text) = fs::read_to_string(&file).ok().filter(|_| family == Family::V4) {
-            set(REDIRECTS, &text)?;
+        let record = fs::read_to_string(&file).unwrap_or_default();
+        for (path, value) in record.lines().filter_map(|line| line.split_once(' ')) {
+            // The parameter's device may be gone.
+            if Path::new("/proc/sys").join(path).exists() {
+                set(path, value)?;
+            }
         }
     }
     remove(&file).map(drop)

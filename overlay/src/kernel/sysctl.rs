@@ -29,17 +29,23 @@ pub(crate) fn write(path: &str, setting: &Setting) -> Result<(), KernelError> {
 /// ignores them, and loses a default route that it learned from them. The value 2 says "also when
 /// forwarding" (Documentation/networking/ip-sysctl.rst).
 fn keep_router_advertisements() {
-    let Ok(links) = fs::read_dir("/proc/sys/net/ipv6/conf") else { return };
-    for link in links.flatten() {
-        let path = link.path().join("accept_ra");
-        let listens = fs::read_to_string(&path).is_ok_and(|text| text.trim() == "1");
-        if listens && let Err(error) = fs::write(&path, "2") {
-            tracing::warn!(
-                path = %path.display(), %error,
-                "failed to keep accepting router advertisements"
-            );
+    for path in advertisement_listeners() {
+        if let Err(error) = fs::write(format!("/proc/sys/{path}"), "2") {
+            tracing::warn!(%path, %error, "failed to keep accepting router advertisements");
         }
     }
+}
+
+/// Returns the parameters `accept_ra` that accept router advertisements only without forwarding.
+pub(crate) fn advertisement_listeners() -> Vec<String> {
+    let links = fs::read_dir("/proc/sys/net/ipv6/conf").into_iter().flatten().flatten();
+    let listens = |path: &String| {
+        fs::read_to_string(format!("/proc/sys/{path}")).is_ok_and(|text| text.trim() == "1")
+    };
+    links
+        .map(|link| format!("net/ipv6/conf/{}/accept_ra", link.file_name().to_string_lossy()))
+        .filter(listens)
+        .collect()
 }
 
 /// Returns whether the legacy `iptables` (without nftables) has a filter table here, which sees
