@@ -45,6 +45,11 @@ pub(super) enum RouterError {
     Io(#[from] io::Error),
     #[error("network {0} is not an overlay network")]
     NoOverlay(String),
+    #[error(
+        "network {network} contains {node}, the address of another node, which this host could \
+         then not reach; use a network with another subnet"
+    )]
+    HidesNode { network: String, node: IpAddr },
 }
 
 /// The routers of this node.
@@ -116,6 +121,11 @@ impl Connection {
             return Ok(());
         };
         let vni = network.vni.ok_or_else(|| RouterError::NoOverlay(network.name.clone()))?;
+        if device.kind == DeviceKind::Host
+            && let Some(node) = node_within(network, indexed)
+        {
+            return Err(RouterError::HidesNode { network: network.name.clone(), node });
+        }
         let guest = Guest {
             device: device.clone(),
             addresses: with_prefixes(&endpoint.addresses, network),
@@ -151,6 +161,13 @@ impl Connection {
         }
         Ok(())
     }
+}
+
+/// Returns the address of another node that lies in a subnet of the network.
+fn node_within(network: &NetworkItem, indexed: &AssignmentIndex<'_>) -> Option<IpAddr> {
+    let own = indexed.node.map(|node| node.data_path);
+    let mut others = indexed.cluster?.members.iter().copied().filter(|it| Some(*it) != own);
+    others.find(|node| network.subnets.iter().any(|(subnet, _)| subnet.contains(node)))
 }
 
 fn lease(
