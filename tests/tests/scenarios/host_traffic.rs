@@ -1,5 +1,6 @@
 //! Weft changes nothing for the other traffic of hosts that are shaped like real ones.
 
+mod edges;
 mod site;
 
 use std::{
