@@ -171,7 +171,8 @@ fn mounts(config: &Config, paths: &Paths) -> (Vec<Mount>, Vec<HostMount>) {
             continue;
         }
         let access = if read_only { Access::ReadOnly } else { Access::ReadWrite };
-        let receives = shared || mount.has(&["slave", "rslave"]);
+        // Unlike the binds of containers, those of Docker's plugins are not private by default.
+        let receives = !mount.has(&["private", "rprivate"]);
         let propagation = if receives { Propagation::Slave } else { Propagation::Private };
         plain.push(bind(source, target, access, propagation));
     }
@@ -238,6 +239,19 @@ mod tests {
             Vec::from_iter(shown),
             [("/var/run", false), ("/mnt/volumes", true), (SOCKETS, false)]
         );
+    }
+
+    #[test]
+    fn bind_receives_the_mounts_of_the_host_unless_it_is_private() {
+        let (mut config, paths) = plugin();
+        for (option, expected) in
+            [("rbind", Propagation::Slave), ("rprivate", Propagation::Private)]
+        {
+            config.mounts[1].options = vec![option.to_owned()];
+            let (plain, _) = mounts(&config, &paths);
+            let Mount::Bind { propagation, .. } = &plain[0] else { panic!("{plain:?}") };
+            assert_eq!(*propagation, expected);
+        }
     }
 
     #[test]
