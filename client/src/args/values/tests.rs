@@ -123,7 +123,8 @@ fn signals_times_words_and_mounts() {
     assert_eq!(scale("a=b=3"), Ok(("a=b".into(), 3)));
     assert!(scale("web=-1").is_err() && scale("web").is_err());
     assert_eq!(platform("linux/arm64/v8").as_deref(), Ok("linux/arm64/v8"));
-    assert!(platform("arm64").is_err());
+    assert_eq!(platform("aarch64").as_deref(), Ok("linux/arm64"));
+    assert!(platform("linux/").is_err());
     assert!(file_name("../x").is_err() && file_name("").is_err() && file_name("ci-1").is_ok());
 }
 
