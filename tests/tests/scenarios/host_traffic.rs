@@ -25,6 +25,10 @@ fn hears(container: &Container<'_>, target: &str, port: u16, expected: &str) {
 #[test]
 fn machines_with_the_addresses_of_an_overlay_stay_reachable() {
     let site = Site::new("aws", &["db", "peer"]);
+    site.host("n1")
+        .sh("nft 'add table ip strict; add chain ip strict p { type filter hook prerouting priority -140; }
+             add rule ip strict p iifname != eth0 fib saddr . mark . iif oif missing drop'")
+        .ok();
     site.behind_router("peer", "172.17.0", &[2]);
     // The gateway, the virtual addresses and the tasks of the overlay have the same addresses.
     site.behind_router("db", "10.0.0", &[3, 1, 2, 4, 5, 6, 7]);
