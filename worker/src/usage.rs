@@ -96,7 +96,7 @@ pub(crate) async fn remove_volumes(
     let names: Vec<String> = names.into_iter().filter(unused).collect();
     for name in names {
         let (volumes, locked) = (context.volumes.clone(), name.clone());
-        // It can only fail by a panic, which was logged.
+        // The task can only fail by a panic, which was logged.
         let Ok(volume) = tokio::task::spawn_blocking(move || volumes.lock(&locked)).await else {
             continue;
         };

@@ -21,7 +21,7 @@ use crate::{
 const CHECK: &str = "firewall";
 const BRIDGED_IPV6: &str = "/proc/sys/net/bridge/bridge-nf-call-ip6tables";
 
-/// What the daemon knows about other firewalls.
+/// Observations of other firewalls.
 #[derive(Clone, Debug, Default)]
 pub struct Firewall {
     /// Test packets from containers to the outside.

@@ -8,7 +8,7 @@
 //! RUN/plugins/sockets/ID/                      the plugin's /run/docker/plugins
 //! ```
 //!
-//! They have a store and a runtime of their own, so commands for images and containers never see them.
+//! Plugins have their own store and runtime, so commands for images and containers never see them.
 
 mod config;
 mod container;

@@ -35,7 +35,7 @@ impl Volumes {
             let Some(mark) = bound(assigned).remove(name).filter(|_| options.is_empty()) else {
                 continue;
             };
-            // Its plugin creates it, and the next task marks it.
+            // The plugin creates the volume, and the next task marks it.
             if !driver.is_empty() && mark.stage == VolumeStage::Reserved && self.get(name).is_err()
             {
                 continue;

@@ -7,7 +7,7 @@ const DEPTH_MAX: usize = 16;
 /// Docker's chain for rules of its users, which it promises not to change.
 const DOCKER: &str = "DOCKER-USER";
 
-/// What a rule does with any packet.
+/// Effect of a rule on any packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     Refuse,

@@ -27,7 +27,7 @@ pub enum Flows {
         port: u16,
     },
     /// Connections of an overlay's members from the time when the host had a route to its subnet.
-    /// They are kept, and get the mark that routes their replies.
+    /// The entries stay, and get the mark that routes replies.
     Unmarked { subnet: IpNet },
 }
 

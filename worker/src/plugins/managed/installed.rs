@@ -89,7 +89,7 @@ impl Supervisor {
     /// Returns when the supervisor has finished its present step.
     pub(super) async fn end(self) {
         self.cancel.cancel();
-        // It can only fail by a panic, which was logged.
+        // The task can only fail by a panic, which was logged.
         let _ = self.task.await;
     }
 }
