@@ -35,6 +35,7 @@ pub use blob::Blob;
 pub use error::Error;
 pub use read::{MAX_CONFIG, MAX_MANIFEST, RawManifest};
 pub(crate) use text::without_secrets;
+pub use tls::any_certificate;
 pub use upload::{Mount, Upload};
 
 use self::{endpoint::Endpoint, proxy::Proxies, rate_limit::RateLimit};

@@ -66,6 +66,11 @@ pub(super) fn settings(
     }
 }
 
+/// Returns a verifier that accepts every server.
+pub fn any_certificate(provider: Arc<CryptoProvider>) -> Arc<dyn ServerCertVerifier> {
+    Arc::new(Verifier { provider, trust: Trust::Any })
+}
+
 /// Certificates in a host's directories.
 #[derive(Default)]
 struct HostCertificates {

@@ -3,14 +3,13 @@
 use std::{io, path::PathBuf, sync::Arc};
 
 use rustls::{
-    ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
-    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _},
+    ClientConfig, RootCertStore,
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
 };
 use serde::Deserialize;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
+use weft_image::registry::any_certificate;
 
 /// `TLSConfig` in `NAME.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -35,9 +34,8 @@ impl Tls {
     }
 
     fn settings(&self) -> io::Result<ClientConfig> {
-        let provider = rustls::crypto::ring::default_provider();
-        let any = Arc::new(AnyCertificate(provider.signature_verification_algorithms));
-        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?;
         let unreadable = |path: &PathBuf, error: rustls::pki_types::pem::Error| {
@@ -48,7 +46,7 @@ impl Tls {
             all.and_then(Iterator::collect::<Result<Vec<_>, _>>).map_err(|it| unreadable(path, it))
         };
         let builder = if self.insecure_skip_verify || self.ca_file.as_os_str().is_empty() {
-            builder.dangerous().with_custom_certificate_verifier(any)
+            builder.dangerous().with_custom_certificate_verifier(any_certificate(provider))
         } else {
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(certificates(&self.ca_file)?);
@@ -60,43 +58,5 @@ impl Tls {
         let key = PrivateKeyDer::from_pem_file(&self.key_file);
         let key = key.map_err(|error| unreadable(&self.key_file, error))?;
         builder.with_client_auth_cert(certificates(&self.cert_file)?, key).map_err(io::Error::other)
-    }
-}
-
-#[derive(Debug)]
-struct AnyCertificate(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.0)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
     }
 }
