@@ -123,6 +123,13 @@ fn docker_installs_a_plugin_that_gets_what_its_config_asks_for() {
     let (lab, registry) = lab("plugin-config");
     let sh = |script: &str| run(&lab, script);
     let wide = json!({
+        "mounts": [
+            { "source": lab.dir().join("data"), "destination": "./data", "type": "bind" },
+            { "source": "proc", "destination": "/proc", "type": "proc" },
+            { "source": "proc", "destination": "host/proc", "type": "proc" },
+            { "source": "sysfs", "destination": "/host/sys", "type": "sysfs", "options": ["ro"] },
+        ],
+        "propagatedMount": "mnt/volumes",
         "network": { "type": "host" },
         "pidhost": true,
         "ipchost": true,
@@ -151,6 +158,9 @@ fn docker_installs_a_plugin_that_gets_what_its_config_asks_for() {
     }
     sh(&format!("grep -qzx KEY=hunter2 {process}/environ; grep -qzxe -b {process}/cmdline")).ok();
     sh(&format!("test -c {process}/root/dev/kmsg; test {process}/cwd -ef data")).ok();
+    let kinds = format!("stat -f -c %T {process}/root/host/proc {process}/root/host/sys");
+    assert_eq!(sh(&kinds).ok(), "proc\nsysfs");
+    sh(&format!("grep -q ' /host/sys ro,' {process}/mountinfo")).ok();
     sh(&format!("docker plugin enable {narrow}; docker plugin rm -f toy; docker volume rm -f one"))
         .ok();
     // In a namespace of its own, the plugin's process is the second.

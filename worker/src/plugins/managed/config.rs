@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    path::{Component, Path},
+    path::{Component, Path, PathBuf},
 };
 
 use serde::{Deserialize, Serialize};
@@ -125,6 +125,25 @@ impl Mount {
     pub(super) fn is_bind(&self) -> bool {
         self.kind == "bind" || self.has(&["bind", "rbind"])
     }
+
+    /// Whether every container has this mount.
+    pub(super) fn is_given(&self) -> bool {
+        let is = |kind, path| self.kind == kind && Path::new(&self.destination) == Path::new(path);
+        !self.is_bind() && (is("proc", "/proc") || (is("sysfs", "/sys") && self.has(&["ro"])))
+    }
+}
+
+/// As in runc, a relative mount point starts at the root.
+fn make_absolute(target: &mut String) -> Result<(), String> {
+    let path = PathBuf::from_iter(Path::new("/").join(&*target).components());
+    if path.parent().is_none() {
+        let target = escape(target, 200);
+        return Err(format!("invalid config.json: mount point {target} is not below /"));
+    }
+    if !target.starts_with('/') {
+        *target = path.to_string_lossy().into_owned();
+    }
+    Ok(())
 }
 
 /// A config with the user's settings.
@@ -139,7 +158,7 @@ pub(super) struct Settled {
 impl Config {
     /// Reads the config of a plugin that Weft can use, or returns why it cannot.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let config: Self = weft_image::json::from_slice(bytes)
+        let mut config: Self = weft_image::json::from_slice(bytes)
             .map_err(|error| format!("invalid config.json: {error}"))?;
         let Interface { protocol_scheme, socket, types } = &config.interface;
         if config.kinds().is_empty() {
@@ -153,16 +172,24 @@ impl Config {
         if socket.is_empty() || !Path::new(socket).components().all(is_name) {
             return Err("invalid config.json: interface.socket must be a file name".to_owned());
         }
-        let targets = config.mounts.iter().map(|mount| &mount.destination);
-        let mut targets = targets.chain(Some(&config.propagated_mount).filter(|it| !it.is_empty()));
-        if let Some(target) = targets.find(|it| !it.starts_with('/') || it.as_str() == "/") {
-            let target = escape(target, 200);
-            return Err(format!("invalid config.json: mount point {target} is not below /"));
-        }
-        if let Some(mount) = config.mounts.iter().find(|it| !it.is_bind() && it.kind != "tmpfs") {
-            return Err(format!("unsupported type of mount {}", escape(&mount.kind, 100)));
-        }
+        let propagated = Some(&mut config.propagated_mount).filter(|it| !it.is_empty());
+        let targets = config.mounts.iter_mut().map(|mount| &mut mount.destination);
+        targets.chain(propagated).try_for_each(make_absolute)?;
+        config.mounts.iter().try_for_each(|mount| config.check_type(mount))?;
         Ok(config)
+    }
+
+    /// The kernel's file systems show namespaces, so the host's mounts stand in for them only if the
+    /// plugin shares those.
+    fn check_type(&self, mount: &Mount) -> Result<(), String> {
+        let needs = |what: &str| Err(format!("a mount of type {} needs {what}", mount.kind));
+        match mount.kind.as_str() {
+            _ if mount.is_bind() || mount.is_given() => Ok(()),
+            "proc" if !self.pid_host => needs("pidhost"),
+            "sysfs" if self.network.kind != "host" => needs("the network type host"),
+            "tmpfs" | "proc" | "sysfs" => Ok(()),
+            other => Err(format!("unsupported type of mount {}", escape(other, 100))),
+        }
     }
 
     pub(super) fn kinds(&self) -> BTreeSet<Kind> {
@@ -344,11 +371,14 @@ mod tests {
     fn unusable_configs_are_refused() {
         let interface =
             |kind, socket| json!({ "interface": { "types": [kind], "socket": socket } });
+        let mounts = |kind| json!([{ "destination": "/p", "type": kind }]);
         for (more, why) in [
             (interface("docker.authz/1.0", "a.sock"), "docker.authz"),
             (interface("docker.ipamdriver/1.0", "../a.sock"), "interface.socket"),
-            (json!({ "propagatedMount": "mnt" }), "not below /"),
-            (json!({ "mounts": [{ "destination": "/p", "type": "proc" }] }), "type of mount"),
+            (json!({ "propagatedMount": "./" }), "not below /"),
+            (json!({ "mounts": mounts("nfs") }), "type of mount"),
+            (json!({ "mounts": mounts("proc"), "pidhost": false }), "needs pidhost"),
+            (json!({ "mounts": mounts("sysfs"), "network": {} }), "network type host"),
             (json!({ "entrypoint": 5 }), "invalid config.json"),
         ] {
             assert!(parse(&more).unwrap_err().contains(why), "{more}");

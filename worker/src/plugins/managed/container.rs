@@ -157,20 +157,25 @@ fn mounts(config: &Config, paths: &Paths) -> (Vec<Mount>, Vec<HostMount>) {
             plain.push(bind(file, file, Access::ReadOnly, Propagation::Private));
         }
     }
-    for mount in &config.mounts {
+    for mount in config.mounts.iter().filter(|mount| !mount.is_given()) {
         let target = mount.destination.trim_end_matches('/');
-        if !mount.is_bind() {
+        if !mount.is_bind() && mount.kind == "tmpfs" {
             let (target, options) = (target.to_owned(), mount.options.clone());
             plain.push(Mount::Tmpfs { target, size: None, mode: None, options });
             continue;
         }
         let Some(source) = source(mount) else { continue };
         let (shared, read_only) = (mount.has(&["shared", "rshared"]), mount.has(&["ro", "rro"]));
+        let access = if read_only { Access::ReadOnly } else { Access::ReadWrite };
+        if !mount.is_bind() {
+            let source = if mount.kind == "proc" { "/proc" } else { "/sys" };
+            plain.push(bind(source, target, access, Propagation::Private));
+            continue;
+        }
         if shared && !read_only {
             of_host.push(HostMount { source: source.into(), target: target.into(), shared });
             continue;
         }
-        let access = if read_only { Access::ReadOnly } else { Access::ReadWrite };
         // Unlike the binds of containers, those of Docker's plugins are not private by default.
         let receives = !mount.has(&["private", "rprivate"]);
         let propagation = if receives { Propagation::Slave } else { Propagation::Private };
