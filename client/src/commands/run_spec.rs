@@ -101,6 +101,7 @@ fn container(args: &SpecArgs) -> Result<v1::ContainerSpec, CliError> {
         groups: process.group_add.clone(),
         ..Default::default()
     };
+    crate::args::values::mount::set_image_driver(&mut spec, driver);
     args.log.apply(&mut spec);
     args.sharing.apply(&mut spec);
     security.security_opt.iter().try_for_each(|option| secure(&mut spec, option))?;

@@ -13,6 +13,7 @@ pub fn create(body: &mut Fields<'_>) -> v1::RunSpec {
     let (volume_driver, mode) = body.within("HostConfig", |config| {
         (host::read(config, &mut run, &mut container), config.text("NetworkMode"))
     });
+    values::mount::set_image_driver(&mut container, &volume_driver);
     networks(body, &mode, &mut run);
     run.expose = body.set("ExposedPorts");
     for target in body.set("Volumes") {

@@ -306,7 +306,10 @@ fn mount_of(wire: &v1::Mount) -> Result<Mount, Invalid> {
     }
 }
 
-/// Parses `NAME:ADDRESS`, whose address may contain colons.
+/// Label that names the driver of the volumes that the image of a new container declares. The
+/// container does not keep it.
+pub const VOLUME_DRIVER_LABEL: &str = "weft.volume-driver";
+
 /// Suffix that stands for the host's own address in an entry of the hosts file, as in Docker.
 pub const HOST_GATEWAY: &str = ":host-gateway";
 

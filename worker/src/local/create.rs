@@ -9,7 +9,7 @@ use weft_model::{
     spec::{Mount, Protocol, RunSpec},
 };
 use weft_proto::{
-    convert::container::{HOST_GATEWAY, spec_of},
+    convert::container::{HOST_GATEWAY, VOLUME_DRIVER_LABEL, spec_of},
     v1,
 };
 
@@ -122,7 +122,8 @@ impl Local {
     /// Merges the spec of a new container with its image. Rejects invalid options and a missing image
     /// before anything is created.
     async fn prepare(&self, wire: &v1::RunSpec) -> Result<Prepared, CallError> {
-        let spec = wire.container.clone().unwrap_or_default();
+        let mut spec = wire.container.clone().unwrap_or_default();
+        let volume_driver = spec.labels.remove(VOLUME_DRIVER_LABEL).filter(|it| it != "local");
         let spec = spec_of(&spec).map_err(Rejected::from)?;
         // Errors name the flags of `weft run`.
         RunSpec::new("new", spec.clone()).check().map_err(Rejected::from)?;
@@ -130,7 +131,13 @@ impl Local {
         if let Some(runtime) = self.context.runtime.embedded() {
             runtime.check(&spec)?;
         }
-        let prepared = self.context.images.prepare(&spec).await?;
+        let mut prepared = self.context.images.prepare(&spec).await?;
+        // The image's volumes follow the user's mounts.
+        for mount in prepared.spec.mounts.iter_mut().skip(spec.mounts.len()) {
+            if let (Mount::Volume { driver, .. }, Some(wanted)) = (mount, &volume_driver) {
+                driver.clone_from(wanted);
+            }
+        }
         if let Image::Rootfs(directory) = &prepared.image {
             self.context.runtime.check_image(directory).await?;
         }

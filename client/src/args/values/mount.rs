@@ -3,7 +3,7 @@
 use std::path::{Component, Path, PathBuf};
 
 use weft_model::spec::{cdi_name, check_volume_driver, check_volume_name};
-use weft_proto::v1;
+use weft_proto::{convert::container::VOLUME_DRIVER_LABEL, v1};
 
 use super::{boolean, bytes, label, option};
 use crate::output::escape::shown;
@@ -157,6 +157,13 @@ pub fn scope(text: &str) -> Result<String, String> {
 pub fn set_driver(mounts: &mut [v1::Mount], driver: &str) {
     for mount in mounts.iter_mut().filter(|mount| mount.r#type == "volume") {
         driver.clone_into(&mut mount.volume_driver);
+    }
+}
+
+/// Sets the driver of the volumes that the image declares.
+pub fn set_image_driver(spec: &mut v1::ContainerSpec, driver: &str) {
+    if !driver.is_empty() {
+        spec.labels.insert(VOLUME_DRIVER_LABEL.to_owned(), driver.to_owned());
     }
 }
 

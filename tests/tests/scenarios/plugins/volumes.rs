@@ -89,6 +89,21 @@ fn volumes_are_created_used_and_removed_at_their_driver() {
 }
 
 #[test]
+fn volume_driver_applies_to_the_volumes_of_the_image() {
+    let lab = alone("volume-of-image");
+    let sh = |script: &str| shell(&lab, 1, script);
+    start_driver(&lab, 1, "toy", "data", "local");
+    sh("weft run --name base $IMAGE true; weft commit -c 'VOLUME /db' base db").ok();
+    sh("weft run --name one --volume-driver toy --mount src=plain,dst=/v db /bin/touch /db/file")
+        .ok();
+    sh("test -f data/*/file").ok();
+    assert_eq!(sh("weft volume ls -qf driver=local").ok(), "plain");
+    assert_eq!(sh("weft inspect -f '{{len .Config.Labels}}' one").ok(), "0");
+    sh("weft rm -v one").ok();
+    assert_eq!(sh("ls data").ok(), "");
+}
+
+#[test]
 fn each_mount_is_unmounted_once_despite_crashes() {
     let lab = alone("volume-crashes");
     let (host, data) = (lab.host(1), lab.dir().join("data"));
