@@ -224,7 +224,7 @@ pub async fn all(
 async fn connect(
     client: &Client,
     args: &NetworkConnectArgs,
-    _: &mut Context<'_>,
+    context: &mut Context<'_>,
 ) -> Result<(), CliError> {
     let endpoint = v1::EndpointSpec {
         network: args.network.clone(),
@@ -239,13 +239,24 @@ async fn connect(
         request_id: request_id(),
     };
     let what = what("network connect", &args.network);
-    client
+    let connected = client
         .call(&what, || {
             let (mut stub, request) = (client.local_networks(), request.clone());
             async move { stub.connect_container(request).await }
         })
-        .await
-        .map(drop)
+        .await?;
+    let given = connected.network.map(|it| it.mac_address).filter(|it| !it.is_empty());
+    if let (Some(asked), Some(given)) = (&args.mac_address, given)
+        && !asked.replace('-', ":").eq_ignore_ascii_case(&given)
+    {
+        let given = crate::output::escape::one_line(&given);
+        // A closed standard error cannot be reported.
+        let _ = writeln!(
+            context.err,
+            "warning: --mac-address is ignored: the network has assigned {given}"
+        );
+    }
+    Ok(())
 }
 
 async fn disconnect(client: &Client, args: &NetworkDisconnectArgs) -> Result<(), CliError> {

@@ -8,6 +8,9 @@ use rtnetlink::LinkUnspec;
 use super::{KernelError, netlink::Netlink, netns::NetnsHandle};
 use crate::{Mac, NetnsRef};
 
+/// Index that leaves the link of a route to the kernel.
+const ANY_LINK: u32 = 0;
+
 /// Configuration of such an interface in the sandbox.
 #[derive(Clone, Debug)]
 pub struct Interface {
@@ -37,11 +40,28 @@ pub fn move_in(source: &str, netns: &NetnsRef, interface: &Interface) -> Result<
     Ok(())
 }
 
+/// Adds the routes with a next hop, through whichever links of the sandbox reach it. Blocks.
+pub fn add_routes(netns: &NetnsRef, routes: &[(IpNet, Option<IpAddr>)]) -> Result<(), KernelError> {
+    let mut inside = open_inside(netns)?;
+    for (to, via) in routes.iter().filter(|(_, via)| via.is_some()) {
+        inside.add_route(libc::RT_TABLE_MAIN.into(), *to, ANY_LINK, *via)?;
+    }
+    Ok(())
+}
+
+/// Returns the MAC address of the sandbox's link `name`, if it has one. Blocks.
+pub fn mac_of(netns: &NetnsRef, name: &str) -> Option<Mac> {
+    open_inside(netns).ok()?.need(name).ok()?.mac
+}
+
 /// Returns the sandbox's link `name` to the host as `source`. Blocks.
 pub fn move_out(source: &str, netns: &NetnsRef, name: &str) -> Result<(), KernelError> {
+    transfer(&mut open_inside(netns)?, name, &NetnsHandle::current()?, source)
+}
+
+fn open_inside(netns: &NetnsRef) -> Result<Netlink, KernelError> {
     let home = NetnsHandle::current()?;
-    let mut inside = NetnsHandle::open(netns, &home)?.enter(&home, Netlink::open)??;
-    transfer(&mut inside, name, &home, source)
+    NetnsHandle::open(netns, &home)?.enter(&home, Netlink::open)?
 }
 
 fn transfer(from: &mut Netlink, old: &str, to: &NetnsHandle, new: &str) -> Result<(), KernelError> {

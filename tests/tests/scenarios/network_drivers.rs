@@ -292,6 +292,59 @@ fn driver_may_do_what_docker_tolerates() {
 }
 
 #[test]
+fn driver_chooses_name_and_mac_address_of_an_interface_or_provides_none() {
+    const MAC: &str = "ee:00:00:00:00:07";
+    let lab = Lab::cluster("drivers-interface", 1, 0);
+    let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
+    let create = "network create -d mesh --attachable";
+    weft(host, &format!("{create} -o prefix=ethwe -o mac={MAC} blue")).ok();
+    weft(host, &format!("{create} -o prefix=ethwe green")).ok();
+    let guest = lab.run("guest", &["--network", "blue", "--network", "green"], &["sleep", "1000"]);
+    assert!(guest.sh("ip link show ethwe0").ok().contains(MAC));
+    assert!(guest.sh("ip link show ethwe1").ok().contains("02:42:"));
+    let shown = || weft(host, "inspect -f {{.NetworkSettings.Networks.blue.MacAddress}} guest");
+    assert_eq!(shown().ok(), MAC);
+    host.restart();
+    lab.nodes_ready(1);
+    prints(MAC, shown);
+    weft(host, "network disconnect blue guest").ok();
+    guest.sh("! ip link show ethwe0 && ip link show ethwe1").ok();
+
+    let connected = weft(host, "network connect --mac-address 02:00:00:00:00:09 blue guest");
+    assert!(connected.stderr.contains(&format!("has assigned {MAC}")), "{connected}");
+    let flags = ["--rm", "--network", "green", "--mac-address", "02:00:00:00:00:09"];
+    let ran = lab.try_run(&flags, &["true"]);
+    assert!(ran.code == 0 && ran.stderr.contains("--mac-address is ignored"), "{ran}");
+    weft(host, "rm -f guest").ok();
+
+    weft(host, &format!("{create} -o inside=1 -o gateway=1 --subnet 10.31.0.0/24 red")).ok();
+    let routes = lab.try_run(&["--rm", "--network", "red"], &["ip", "route"]).ok();
+    assert!(routes.contains("default via 10.31.0.1 dev own0"), "{routes}");
+    remove_networks(host, &["blue", "green", "red"]);
+    driver.holds("");
+}
+
+#[test]
+fn driver_that_requires_mac_addresses_gets_those_of_the_containers() {
+    let lab = Lab::cluster("drivers-ipam-mac", 1, 0);
+    let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
+    driver.write("macs", "");
+    weft(host, "network create -d overlay --ipam-driver mesh green")
+        .refused(1, &["requires MAC addresses"]);
+    weft(host, "network create --ipam-driver mesh blue").ok();
+    let mac_of = |flags: &[&str]| {
+        let flags = [&["--rm", "--network", "blue"], flags].concat();
+        let mac = lab.try_run(&flags, &["cat", "/sys/class/net/eth0/address"]).ok();
+        driver.is_called(&["RequestAddress", &format!(r#"endpoint.macaddress": "{mac}""#)]);
+        mac
+    };
+    assert_ne!(mac_of(&[]), "");
+    assert_eq!(mac_of(&["--mac-address", "02:00:00:00:00:09"]), "02:00:00:00:00:09");
+    remove_networks(host, &["blue"]);
+    driver.holds("");
+}
+
+#[test]
 fn driver_assigns_the_addresses_of_a_stack() {
     let lab = Lab::cluster("drivers-ipam-stack", 1, 1);
     let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));

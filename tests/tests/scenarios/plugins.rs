@@ -174,14 +174,39 @@ fn docker_connects_containers_by_the_network_driver() {
     assert_eq!(weft(host, "attach ls -q").ok(), "");
 }
 
-#[test]
-fn docker_plugin_is_the_driver_of_a_network() {
-    let lab = Lab::alone("plugin-remote", 1);
+/// Starts a host with the network driver `toy`.
+fn with_driver(name: &str) -> Lab {
+    let lab = Lab::alone(name, 1);
     let host = lab.host(1);
     private_directories(host);
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenarios/plugins/driver.py");
     host.sh("mkdir -p /run/docker/plugins").ok();
     host.sh(&format!("python3 {script} /run/docker/plugins/toy.sock >/run/log 2>&1 &")).ok();
+    lab
+}
+
+#[test]
+fn driver_changes_neither_a_chosen_mac_address_nor_the_names_on_an_old_network() {
+    let lab = with_driver("plugin-choices");
+    let host = lab.host(1);
+    prints("", || weft(host, "network create -d toy -o prefix=toy -o mac=ee:00:00:00:00:07 blue"));
+    let chosen = ["--network", "blue", "--mac-address", "02:00:00:00:00:09"];
+    let one = lab.run("one", &chosen, &["sleep", "1000"]);
+    assert!(one.sh("ip link show toy0").ok().contains("02:00:00:00:00:09"));
+
+    // 0.2.0 keeps no records of networks.
+    host.stop();
+    std::fs::remove_dir_all(host.state_dir().join("local/plugin-networks")).unwrap();
+    host.start();
+    weft(host, "network rm blue").refused(1, &["one"]);
+    let link = lab.try_run(&["--rm", "--network", "blue"], &["ip", "link", "show", "eth0"]).ok();
+    assert!(link.contains("ee:00:00:00:00:07"), "{link}");
+}
+
+#[test]
+fn docker_plugin_is_the_driver_of_a_network() {
+    let lab = with_driver("plugin-remote");
+    let host = lab.host(1);
     prints("", || weft(host, "network create -d toy --subnet 10.30.0.0/24 blue"));
     weft(host, "network create -d toy -o refuse=CreateNetwork red")
         .refused(1, &["refused on request"]);

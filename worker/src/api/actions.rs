@@ -73,6 +73,9 @@ impl Actions {
     pub fn describe(&self, found: &Found, indexed: &AssignmentIndex<'_>) -> v1::Container {
         let default_ip = self.sources.local.as_ref().and_then(|local| local.defaults.ip);
         let mut shown = describe::container(found, indexed, &self.state_dir, default_ip);
+        if let Some(local) = &self.sources.local {
+            local.describe_plugins(&mut shown.networks);
+        }
         let task = found.id.as_str().parse().ok();
         let health = task.and_then(|task| self.sources.health.of(task));
         shown.health = health.as_ref().map(own::health);

@@ -113,6 +113,14 @@ fn platform_warning(image: &Platform) -> Option<String> {
     })
 }
 
+/// Returns a warning if a container has asked for a MAC address on a cluster network.
+fn mac_warning(container: &weft_model::Container) -> Option<String> {
+    let mut shared = container.endpoints.iter().filter(|it| it.is_on_cluster_network());
+    shared.any(|it| it.spec.mac.is_some()).then(|| {
+        "--mac-address is ignored on cluster networks, which assign MAC addresses".to_owned()
+    })
+}
+
 #[tonic::async_trait]
 impl ContainerService for Containers {
     type LogsStream = Records;
@@ -226,6 +234,8 @@ impl ContainerService for Containers {
         let (container_id, name) = (made.id.to_string(), made.name);
         let platform = made.platform.filter(|_| !platform_chosen);
         warnings.extend(platform.iter().filter_map(platform_warning));
+        let state = self.sources.local()?.state();
+        warnings.extend(state.container(made.id).and_then(|it| mac_warning(it)));
         warnings.extend(crate::firewall::published::warning(self.sources.local()?, made.id).await);
         Ok(Response::new(v1::CreateContainerResponse { container_id, name, warnings }))
     }

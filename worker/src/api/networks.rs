@@ -121,9 +121,10 @@ impl LocalNetworkService for Networks {
         let network = connected.map_err(own::status)?;
         let (_, assignments) = self.sources.assigned.borrow().clone();
         let (state, indexed) = (local.state(), AssignmentIndex::new(&assignments));
-        let network = state.container(id).and_then(|container| {
+        let mut network = state.container(id).and_then(|container| {
             own::network(container, container.endpoint_on(network)?, &state, &indexed)
         });
+        local.describe_plugins(network.as_mut_slice());
         Ok(Response::new(ConnectNetworkResponse { network }))
     }
 

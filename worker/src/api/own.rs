@@ -174,6 +174,7 @@ pub(super) fn container(
         out.spec = Some(convert::container::spec(&shown));
         out.apparmor_profile.clone_from(&config.apparmor);
     }
+    local.describe_plugins(&mut out.networks);
     describe::add_own_paths(&out.id.clone(), found, state_dir, &mut out);
     add_status(container, &live, found.is_some_and(|found| found.paused), &mut out);
     out

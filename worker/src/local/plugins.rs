@@ -10,6 +10,7 @@ use std::{
 
 use tokio::task::JoinSet;
 use weft_model::{Command, ContainerId, NetworkId, Rejected, State, object::Holder};
+use weft_overlay::Mac;
 use weft_proto::{allocator::Allocator as _, v1};
 
 use super::{CallError, Local, ProposeError, leases::Leased};
@@ -33,7 +34,7 @@ impl Local {
         let Some(container) = state.container(id) else { return Vec::new() };
         let cluster = AssignmentIndex::new(&assigned);
         let endpoints = container.endpoints.iter().filter_map(|it| {
-            PluginEndpoint::of_node(&state, it.attachment, &it.ifname)
+            PluginEndpoint::of_node(&state, it)
                 .or_else(|| PluginEndpoint::of_cluster(&cluster, it.attachment, &it.ifname))
         });
         let mut endpoints: Vec<_> = endpoints.collect();
@@ -42,6 +43,13 @@ impl Local {
             first.ports.clone_from(&container.ports);
         }
         endpoints
+    }
+
+    /// Corrects the descriptions of connections by the choices of their drivers.
+    pub(crate) fn describe_plugins(&self, networks: &mut [v1::ContainerNetwork]) {
+        for shown in networks {
+            self.context.drivers.describe(shown);
+        }
     }
 
     /// Returns the address of a container on the bridge for networks without a gateway.
@@ -65,7 +73,7 @@ impl Local {
             }
             // The change that follows reports invalid addresses.
             let given: Vec<_> = wire.addresses.iter().filter_map(|it| it.parse().ok()).collect();
-            let mac = mac_of(&wire.mac_address).unwrap_or_else(random_mac);
+            let mac = Mac::parse(&wire.mac_address).map_or_else(random_mac, |mac| mac.0);
             let request = async {
                 // A removed container may have had the address.
                 self.release_to(plugin).await?;
@@ -158,11 +166,6 @@ impl Local {
 /// Returns the plugins that have resources to take back.
 fn owed(state: &State) -> BTreeSet<String> {
     state.releases().map(|release| release.plugin.clone()).collect()
-}
-
-fn mac_of(text: &str) -> Option<[u8; 6]> {
-    let bytes = text.split([':', '-']).map(|byte| u8::from_str_radix(byte, 16).ok());
-    bytes.collect::<Option<Vec<_>>>()?.try_into().ok()
 }
 
 /// Returns a local unicast address. A driver may need it before there is an IP address to derive

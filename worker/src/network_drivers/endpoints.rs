@@ -7,18 +7,19 @@ use serde_json::{Value, json};
 use tokio::{task::spawn_blocking, time::Instant};
 use weft_model::{
     AttachmentId, State,
-    object::{Holder, PortBinding},
+    object::{Endpoint, Holder, PortBinding},
     spec::Protocol,
 };
 use weft_overlay::{
     Mac, NetnsRef,
     kernel::moved::{self, Interface},
 };
+use weft_proto::v1;
 
 use super::{
     Line, NetworkDrivers, PluginNetwork, notify,
     records::{EndpointRecord, Stage, owner_of},
-    replies::Joined,
+    replies::{CreatedEndpoint, Joined},
 };
 use crate::{
     attach,
@@ -31,6 +32,8 @@ pub(crate) struct PluginEndpoint {
     id: AttachmentId,
     network: PluginNetwork,
     interface: Interface,
+    /// Whether the user has chosen the MAC address, so that the driver cannot.
+    keeps_mac: bool,
     /// Published ports, which a driver with a gateway provides.
     pub(crate) ports: Vec<PortBinding>,
 }
@@ -48,11 +51,13 @@ impl PluginEndpoint {
     }
 
     /// Returns an attachment to a network of this node, if its driver is a plugin.
-    pub(crate) fn of_node(own: &State, id: AttachmentId, ifname: &str) -> Option<Self> {
+    pub(crate) fn of_node(own: &State, endpoint: &Endpoint) -> Option<Self> {
+        let (id, ifname) = (endpoint.attachment, &endpoint.ifname);
         let attachment = own.attachment(id)?;
         let network = own.network(attachment.network)?;
         let addresses = prefixed(&attachment.addresses, network);
-        Some(Self::new(id, PluginNetwork::of(network)?, ifname, attachment.mac, addresses))
+        let new = Self::new(id, PluginNetwork::of(network)?, ifname, attachment.mac, addresses);
+        Some(Self { keeps_mac: endpoint.spec.mac.is_some(), ..new })
     }
 
     fn new(
@@ -64,7 +69,7 @@ impl PluginEndpoint {
     ) -> Self {
         let (name, mac) = (ifname.to_owned(), Mac(mac));
         let interface = Interface { name, mac, addresses, routes: Vec::new() };
-        Self { id, network, interface, ports: Vec::new() }
+        Self { id, network, interface, keeps_mac: false, ports: Vec::new() }
     }
 
     /// Has both lists even if they are empty, since drivers rely on Docker sending them.
@@ -116,6 +121,16 @@ impl NetworkDrivers {
             }
         }
         Ok(())
+    }
+
+    /// Corrects the description of a connection by the choices of its driver.
+    pub(crate) fn describe(&self, shown: &mut v1::ContainerNetwork) {
+        let records = self.records();
+        let Some(record) = shown.endpoint_id.parse().ok().and_then(|id| records.joined(id)) else {
+            return;
+        };
+        shown.interface.clone_from(&record.ifname);
+        shown.mac_address = record.mac.map(|mac| mac.to_string()).unwrap_or_default();
     }
 
     /// Removes all endpoints of a sandbox. A driver that does not answer is told later.
@@ -185,28 +200,44 @@ impl NetworkDrivers {
             identity,
             ifname: wanted.interface.name.clone(),
             source: None,
+            mac: None,
             stage: Stage::Unknown,
             has_gateway: false,
             way_out: None,
         };
         self.used.notify_one();
         let request = json!({ "Options": wanted.options(), "Interface": wanted.addresses() });
-        self.advance(&plugin, &mut record, Stage::Created, "CreateEndpoint", request).await?;
+        let reply =
+            self.advance(&plugin, &mut record, Stage::Created, "CreateEndpoint", request).await?;
+        // Weft needs nothing of this reply, so a malformed one is no reason to fail.
+        let created: CreatedEndpoint = plugin.parse(reply).unwrap_or_default();
+        record.mac = Mac::parse(&created.interface.mac_address).filter(|_| !wanted.keeps_mac);
         let request = json!({ "Options": wanted.options(), "SandboxKey": netns });
         let reply = self.advance(&plugin, &mut record, Stage::Joined, "Join", request).await?;
         let reply: Joined = plugin.parse(reply)?;
-        let source = Some(reply.interface_name.src_name.as_str()).filter(|it| !it.is_empty());
-        let source = source.ok_or_else(|| plugin.error("Join: the reply names no interface"))?;
+        let (source, prefix) = (&reply.interface_name.src_name, &reply.interface_name.dst_prefix);
+        if source.is_empty() {
+            record.ifname.clear();
+        } else if let Some(name) = self.ifname_for(&record, prefix) {
+            record.ifname = name;
+        }
         let lent = self.lend(&plugin, &mut record, wanted, source, &reply).await;
         if lent.is_err() {
-            move_out(source.to_owned(), &record).await;
+            move_out(source.clone(), &record).await;
             // A record that stays on disk ends with its namespace.
             let _ = self.records().end(record.endpoint);
         }
         lent
     }
 
-    /// Moves the driver's interface into the sandbox, and gives the sandbox a way out.
+    /// Networks of 0.2.0 have no record. Their containers may rely on `ethN`.
+    fn ifname_for(&self, record: &EndpointRecord, prefix: &str) -> Option<String> {
+        let records = self.records();
+        records.network(record.network)?;
+        records.choose_ifname(&record.owner, prefix)
+    }
+
+    /// Moves the driver's interface, if any, into the sandbox, and gives the sandbox a way out.
     async fn lend(
         &self,
         plugin: &Plugin,
@@ -220,10 +251,18 @@ impl NetworkDrivers {
         let routes = routes.ok_or_else(|| plugin.error("Join: invalid route or gateway"))?;
         record.has_gateway =
             routes.iter().any(|(to, _)| to.prefix_len() == 0 && to.addr().is_ipv4());
-        let interface = Interface { routes, ..wanted.interface.clone() };
+        let (name, mac) = (record.ifname.clone(), record.mac.unwrap_or(wanted.interface.mac));
+        let interface = Interface { name, mac, routes, ..wanted.interface.clone() };
         let (link, netns) = (source.to_owned(), NetnsRef(record.netns.clone()));
-        let done = spawn_blocking(move || moved::move_in(&link, &netns, &interface)).await;
-        done.map_err(|error| plugin.error(error))?.map_err(|error| plugin.error(error))?;
+        let configure = move || {
+            if link.is_empty() {
+                return moved::add_routes(&netns, &interface.routes).map(|()| None);
+            }
+            moved::move_in(&link, &netns, &interface)?;
+            Ok(moved::mac_of(&netns, &interface.name))
+        };
+        let done = spawn_blocking(configure).await.map_err(|error| plugin.error(error))?;
+        record.mac = done.map_err(|error| plugin.error(error))?;
         if record.has_gateway {
             let (method, request) =
                 ("ProgramExternalConnectivity", json!({ "Options": wanted.options() }));
@@ -294,6 +333,9 @@ fn with_ids(mut request: Value, record: &EndpointRecord) -> Value {
 
 /// Returns an interface to the host, where its driver expects it.
 async fn move_out(source: String, record: &EndpointRecord) {
+    if source.is_empty() {
+        return;
+    }
     let (netns, name) = (NetnsRef(record.netns.clone()), record.ifname.clone());
     // Fails if the interface is gone.
     let _ = spawn_blocking(move || moved::move_out(&source, &netns, &name)).await;

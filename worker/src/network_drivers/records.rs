@@ -9,6 +9,7 @@ use std::{
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use weft_model::{AttachmentId, NetworkId, State, object::Holder};
+use weft_overlay::{Mac, NetnsRef, kernel::moved};
 
 use crate::{
     attach::{self, Identity},
@@ -41,8 +42,12 @@ pub(super) struct EndpointRecord {
     pub netns: PathBuf,
     pub identity: Identity,
     pub ifname: String,
-    /// The driver's name of the interface, while the sandbox has it.
+    /// The driver's name of the interface, while the sandbox has it. Empty if the driver has named
+    /// none.
     pub source: Option<String>,
+    /// MAC address of the interface. A daemon that starts reads it from the sandbox.
+    #[serde(skip)]
+    pub mac: Option<Mac>,
     #[serde(default)]
     pub stage: Stage,
     /// Whether the driver has given a default route for IPv4.
@@ -92,6 +97,9 @@ impl Records {
         for directory in fs::read_dir(state_dir.join(ENDPOINTS)).into_iter().flatten().flatten() {
             for mut record in read_all::<EndpointRecord>(&directory.path()) {
                 record.owner = directory.file_name().to_string_lossy().into_owned();
+                if record.is_joined() {
+                    record.mac = moved::mac_of(&NetnsRef(record.netns.clone()), &record.ifname);
+                }
                 endpoints.insert(record.endpoint, record);
             }
         }
@@ -118,7 +126,25 @@ impl Records {
     }
 
     pub fn is_joined(&self, id: AttachmentId) -> bool {
-        self.endpoints.get(&id).is_some_and(EndpointRecord::is_joined)
+        self.joined(id).is_some()
+    }
+
+    /// Returns the endpoint of this ID, while a sandbox has it.
+    pub fn joined(&self, id: AttachmentId) -> Option<&EndpointRecord> {
+        self.endpoints.get(&id).filter(|it| it.is_joined())
+    }
+
+    /// Returns the first name of `prefix` and a number that the sandbox of `owner` does not use.
+    /// `None` if that is not valid, or if names of this prefix are chosen with the attachments.
+    pub fn choose_ifname(&self, owner: &str, prefix: &str) -> Option<String> {
+        if matches!(prefix, "" | "eth") {
+            return None;
+        }
+        let own = || self.endpoints.values().filter(|it| it.owner == owner && it.source.is_some());
+        let is_free =
+            |name: &String| name != way_out::INTERFACE && !own().any(|it| it.ifname == *name);
+        let name = (0..).map(|index: u32| format!("{prefix}{index}")).find(is_free);
+        name.filter(|name| attach::check_ifname(name).is_ok())
     }
 
     pub fn endpoints_of(&self, owner: &str) -> Vec<EndpointRecord> {
@@ -218,5 +244,20 @@ mod tests {
         assert!(ended.stage == Stage::Joined && ended.owner == "c1");
         records.forget_endpoint(&ended);
         assert!(Records::open(state.path()).plugins().is_empty());
+    }
+
+    #[test]
+    fn prefix_of_a_driver_gives_a_free_and_valid_name() {
+        let records = Records::open(tempfile::tempdir().unwrap().path());
+        for (prefix, name) in [
+            ("ethwe", Some("ethwe0")),
+            ("gw", Some("gw1")),
+            ("eth", None),
+            ("", None),
+            ("a/b", None),
+            ("fifteen-letters", None),
+        ] {
+            assert_eq!(records.choose_ifname("c1", prefix).as_deref(), name, "{prefix}");
+        }
     }
 }

@@ -22,6 +22,18 @@ pub(super) struct AllocatedNetwork {
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
+pub(super) struct CreatedEndpoint {
+    pub interface: EndpointInterface,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct EndpointInterface {
+    pub mac_address: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
 pub(super) struct Joined {
     pub interface_name: InterfaceName,
     pub disable_gateway_service: bool,
@@ -35,6 +47,7 @@ pub(super) struct Joined {
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct InterfaceName {
     pub src_name: String,
+    pub dst_prefix: String,
 }
 
 #[derive(Default, Deserialize)]

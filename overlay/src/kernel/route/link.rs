@@ -35,7 +35,7 @@ pub(crate) struct RawLink {
     up: bool,
     pub(crate) loopback: bool,
     pub(crate) alias: String,
-    mac: Option<Mac>,
+    pub(crate) mac: Option<Mac>,
     master: Option<u32>,
     /// Index of the other end of a veth, in that end's namespace.
     peer: Option<u32>,

@@ -4,6 +4,8 @@ Usage: driver.py SOCKET DIRECTORY
 
 A network is a bridge on each node, with a VXLAN device that floods to the discovered nodes. With the option `gateway`
 the bridge is the gateway, with `closed` the members get no way out, and with `tun` a link without a MAC address.
+The options `mac` and `prefix` choose the members' MAC address and `DstPrefix`. With `inside`, the driver puts the link
+into the sandbox itself, and names none.
 Addresses are assigned from the top of a pool. With the option `placeholder`, a pool names itself as its gateway.
 
 Files in DIRECTORY:
@@ -12,6 +14,7 @@ Files in DIRECTORY:
   wrong  calls that the protocol does not allow, such as a second removal
   hang   written by the test: replies to this method wait while the file names it
   lower  written by the test: replies are in lower case
+  macs   written by the test: addresses are assigned only to MAC addresses
 """
 
 import ipaddress
@@ -28,6 +31,7 @@ directory = Path(sys.argv[2])
 lock = threading.Lock()
 held = {}
 peers = set()
+addresses = {}
 
 
 class RefusedError(Exception):
@@ -98,6 +102,8 @@ def network_driver(method, call):
         case "CreateEndpoint":
             take("endpoint", endpoint, network)
             run(f"ip link add dh{endpoint} up master db{network} type veth peer name dv{endpoint}")
+            addresses[endpoint] = call["Interface"]["Address"]
+            return {"Interface": {"MacAddress": held["network", network][0].get("mac", "")}}
         case "DeleteEndpoint":
             if ("join", endpoint) in held:
                 raise ValueError("the endpoint has not left")
@@ -107,8 +113,13 @@ def network_driver(method, call):
         case "Join":
             take("join", endpoint)
             options, gateway = held["network", network]
+            name = {"SrcName": f"dv{endpoint}", "DstPrefix": options.get("prefix", "eth")}
+            if "inside" in options:
+                run(f"ip link set dv{endpoint} netns {call['SandboxKey']} name own0")
+                run(f"nsenter --net={call['SandboxKey']} ip address add {addresses[endpoint]} dev own0")
+                run(f"nsenter --net={call['SandboxKey']} ip link set own0 up")
             return {
-                "InterfaceName": {"SrcName": f"dv{endpoint}", "DstPrefix": "eth"},
+                "InterfaceName": None if "inside" in options else name,
                 "Gateway": gateway.split("/")[0] if "gateway" in options else "",
                 "StaticRoutes": [{"Destination": "224.0.0.0/4", "RouteType": 1}],
                 "DisableGatewayService": "closed" in options,
@@ -123,10 +134,10 @@ def network_driver(method, call):
 
 
 def ipam_driver(method, call):
-    pool = call.get("PoolID")
+    pool, needs_mac = call.get("PoolID"), (directory / "macs").exists()
     match method:
         case "GetCapabilities":
-            return {"RequiresRequestReplay": (directory / "replay").exists()}
+            return {"RequiresRequestReplay": (directory / "replay").exists(), "RequiresMACAddress": needs_mac}
         case "GetDefaultAddressSpaces":
             return {"LocalDefaultAddressSpace": "node", "GlobalDefaultAddressSpace": "all"}
         case "RequestPool":
@@ -141,6 +152,9 @@ def ipam_driver(method, call):
         case "ReleasePool":
             del held["pool", pool]
         case "RequestAddress":
+            keys = {"RequestAddressType", "com.docker.network.endpoint.macaddress"}
+            if needs_mac and keys.isdisjoint(call["Options"]):
+                raise RefusedError("no MAC address")
             prefix = ipaddress.ip_network(pool)
             offers = [call["Address"]] if call["Address"] else [str(host) for host in prefix.hosts()]
             free = [address for address in offers if ("address", address) not in held]

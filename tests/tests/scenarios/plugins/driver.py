@@ -17,9 +17,9 @@ def handle(method, call):
     bridge, link = "tb" + call.get("NetworkID", "")[:8], "tv" + call.get("EndpointID", "")[:8]
     if method == "CreateNetwork":
         options = call["Options"]["com.docker.network.generic"]
-        networks[bridge] = (call["IPv4Data"][0]["Gateway"], options.get("refuse"))
-    gateway, refused = networks.get(bridge, ("", None))
-    if method == refused:
+        networks[bridge] = (call["IPv4Data"][0]["Gateway"], options)
+    gateway, options = networks.get(bridge, ("", {}))
+    if method == options.get("refuse"):
         return {"Err": "refused on request"}
     match method:
         case "Activate":
@@ -33,11 +33,12 @@ def handle(method, call):
             ip(f"link del {bridge}")
         case "CreateEndpoint":
             ip(f"link add {link}h up master {bridge} type veth peer name {link}")
+            return {"Interface": {"MacAddress": options.get("mac")}}
         case "DeleteEndpoint":
             ip(f"link del {link}")
         case "Join":
             return {
-                "InterfaceName": {"SrcName": link, "DstPrefix": "eth"},
+                "InterfaceName": {"SrcName": link, "DstPrefix": options.get("prefix", "eth")},
                 "Gateway": gateway.split("/")[0],
                 "StaticRoutes": [{"Destination": "192.0.2.0/24", "RouteType": 1}],
             }
