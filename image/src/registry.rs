@@ -14,6 +14,7 @@ mod host;
 mod proxy;
 pub(crate) mod rate_limit;
 mod read;
+mod signature;
 mod text;
 mod tls;
 mod token;

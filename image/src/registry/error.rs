@@ -13,7 +13,7 @@ use super::{connect::ProxyFailure, text::printable, tls::OldVersion};
 use crate::digest::Digest;
 
 /// Keys whose signatures can be checked.
-const KEYS: &str = "an RSA key of at least 2048 bits, or a key on P-256, P-384 or Ed25519";
+const KEYS: &str = "an RSA key of at least 2048 bits, or a key on P-256, P-384, P-521 or Ed25519";
 
 /// Failure of a request to a registry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -127,7 +127,8 @@ impl Error {
             Some(rustls::Error::AlertReceived(_) | rustls::Error::PeerIncompatible(_)) => {
                 let hint = format!(
                     "The server must offer TLS 1.3, or 1.2 with ECDHE and AES-GCM or ChaCha20, and \
-                     have a certificate with {KEYS}. An insecure registry may have any key"
+                     have a certificate with {KEYS}; P-521 needs TLS 1.3. The server may also want a \
+                     client certificate, as {certificates}/client.cert and client.key"
                 );
                 Error::Tls { host, reason, hint }
             }

@@ -103,6 +103,21 @@ async fn requests_go_through_the_proxy() {
     assert!(head.contains(login), "{head}");
 }
 
+#[tokio::test]
+async fn proxy_that_wants_a_login_is_named() {
+    let (listener, address) = listen().await;
+    let text = "HTTP/1.1 407 Proxy Authentication Required\r\nContent-Length: 0\r\n\r\n";
+    for scheme in [Scheme::HTTP, Scheme::HTTPS] {
+        let shared = shared(&format!("http://ann:s3cret@{address}"));
+        let registry = Endpoint::new(shared, "registry.invalid", Some(scheme), None);
+        let request = endpoint::Call::new(http::Method::GET, "/v2/".into(), "", "");
+        let (answered, _) = tokio::join!(registry.send(&request), answer(&listener, text));
+        let error = answered.unwrap_err().to_string();
+        assert!(error.contains(&format!("through the proxy {address}: ")), "{error}");
+        assert!(error.contains("authorization required") && !error.contains("s3cret"), "{error}");
+    }
+}
+
 #[test]
 fn mirror_must_be_a_url_without_login_and_query() {
     assert!(mirror("https://a.example:5000/").is_ok() && mirror("http://a.example/path").is_ok());

@@ -14,12 +14,12 @@ use rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
-    crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
+    crypto::{verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
     server::ParsedCertificate,
 };
 
-use super::Error;
+use super::{Error, signature::ALGORITHMS};
 
 /// Returns the certificate authorities that this machine trusts.
 pub(super) fn system_roots() -> RootCertStore {
@@ -40,7 +40,7 @@ pub(super) fn settings(
     system: Option<&RootCertStore>,
 ) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider.clone())
+    let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| Error::Settings(error.to_string()))?;
     let mut own = HostCertificates::default();
@@ -55,7 +55,7 @@ pub(super) fn settings(
     } else {
         Trust::Any
     };
-    let verifier = Arc::new(Verifier { provider, trust });
+    let verifier = Arc::new(Verifier { trust });
     let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
     match own.client {
         None => Ok(builder.with_no_client_auth()),
@@ -67,8 +67,8 @@ pub(super) fn settings(
 }
 
 /// Returns a verifier that accepts every server.
-pub fn any_certificate(provider: Arc<CryptoProvider>) -> Arc<dyn ServerCertVerifier> {
-    Arc::new(Verifier { provider, trust: Trust::Any })
+pub fn any_certificate() -> Arc<dyn ServerCertVerifier> {
+    Arc::new(Verifier { trust: Trust::Any })
 }
 
 /// Certificates in a host's directories.
@@ -140,7 +140,6 @@ enum Trust {
 
 #[derive(Debug)]
 struct Verifier {
-    provider: Arc<CryptoProvider>,
     trust: Trust,
 }
 
@@ -191,13 +190,12 @@ impl ServerCertVerifier for Verifier {
         if listed.iter().any(|one| one.as_ref() == leaf.as_ref()) {
             check_dates(leaf, now)?;
         } else {
-            let algorithms = self.provider.signature_verification_algorithms.all;
             verify_server_cert_signed_by_trust_anchor(
                 &parsed,
                 roots,
                 intermediates,
                 now,
-                algorithms,
+                ALGORITHMS.all,
             )?;
         }
         verify_server_name(&parsed, name)?;
@@ -213,8 +211,7 @@ impl ServerCertVerifier for Verifier {
         if matches!(self.trust, Trust::Any) {
             return Ok(HandshakeSignatureValid::assertion());
         }
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, algorithms)
+        verify_tls12_signature(message, certificate, signature, &ALGORITHMS)
     }
 
     fn verify_tls13_signature(
@@ -226,16 +223,11 @@ impl ServerCertVerifier for Verifier {
         if matches!(self.trust, Trust::Any) {
             return Ok(HandshakeSignatureValid::assertion());
         }
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
+        verify_tls13_signature(message, certificate, signature, &ALGORITHMS)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let mut schemes = self.provider.signature_verification_algorithms.supported_schemes();
-        if matches!(self.trust, Trust::Any) {
-            schemes.push(SignatureScheme::ECDSA_NISTP521_SHA512);
-        }
-        schemes
+        ALGORITHMS.supported_schemes()
     }
 }
 

@@ -35,7 +35,7 @@ impl Tls {
 
     fn settings(&self) -> io::Result<ClientConfig> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?;
         let unreadable = |path: &PathBuf, error: rustls::pki_types::pem::Error| {
@@ -46,7 +46,7 @@ impl Tls {
             all.and_then(Iterator::collect::<Result<Vec<_>, _>>).map_err(|it| unreadable(path, it))
         };
         let builder = if self.insecure_skip_verify || self.ca_file.as_os_str().is_empty() {
-            builder.dangerous().with_custom_certificate_verifier(any_certificate(provider))
+            builder.dangerous().with_custom_certificate_verifier(any_certificate())
         } else {
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(certificates(&self.ca_file)?);

@@ -1,0 +1,91 @@
+//! Signatures that Go checks and `ring` does not: ECDSA on P-521, and ECDSA with SHA-512.
+
+use std::sync::LazyLock;
+
+use p521::ecdsa::signature::hazmat::PrehashVerifier as _;
+use ring::digest::{self, SHA256, SHA384, SHA512};
+use rustls::{
+    SignatureScheme,
+    crypto::WebPkiSupportedAlgorithms,
+    pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, alg_id},
+};
+
+/// The algorithms of `ring`, followed by those of this module.
+pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
+    let ring = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+    let all = [ring.all, WITH_SHA512, WITH_OTHERS].concat();
+    let mapping = [ring.mapping, &[(SignatureScheme::ECDSA_NISTP521_SHA512, WITH_SHA512)]].concat();
+    WebPkiSupportedAlgorithms { all: all.leak(), mapping: mapping.leak() }
+});
+
+/// TLS 1.3 uses only the first. In TLS 1.2, the scheme of P-521 means SHA-512 on any curve.
+const WITH_SHA512: &[&dyn SignatureVerificationAlgorithm] = &[
+    &Ecdsa(Curve::P521, Hash::Sha512),
+    &Ecdsa(Curve::P384, Hash::Sha512),
+    &Ecdsa(Curve::P256, Hash::Sha512),
+];
+const WITH_OTHERS: &[&dyn SignatureVerificationAlgorithm] =
+    &[&Ecdsa(Curve::P521, Hash::Sha256), &Ecdsa(Curve::P521, Hash::Sha384)];
+
+#[derive(Debug)]
+enum Curve {
+    P256,
+    P384,
+    P521,
+}
+
+#[derive(Debug)]
+enum Hash {
+    Sha256,
+    Sha384,
+    Sha512,
+}
+
+#[derive(Debug)]
+struct Ecdsa(Curve, Hash);
+
+impl SignatureVerificationAlgorithm for Ecdsa {
+    fn verify_signature(
+        &self,
+        key: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), InvalidSignature> {
+        let algorithm = match self.1 {
+            Hash::Sha256 => &SHA256,
+            Hash::Sha384 => &SHA384,
+            Hash::Sha512 => &SHA512,
+        };
+        let hash = digest::digest(algorithm, message);
+        macro_rules! verify {
+            ($curve:ident) => {
+                $curve::ecdsa::VerifyingKey::from_sec1_bytes(key).and_then(|key| {
+                    let signature = $curve::ecdsa::Signature::from_der(signature)?;
+                    key.verify_prehash(hash.as_ref(), &signature)
+                })
+            };
+        }
+        let verified = match self.0 {
+            Curve::P256 => verify!(p256),
+            Curve::P384 => verify!(p384),
+            Curve::P521 => verify!(p521),
+        };
+        verified.map_err(|_| InvalidSignature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        match self.0 {
+            Curve::P256 => alg_id::ECDSA_P256,
+            Curve::P384 => alg_id::ECDSA_P384,
+            Curve::P521 => alg_id::ECDSA_P521,
+        }
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        match self.1 {
+            Hash::Sha256 => alg_id::ECDSA_SHA256,
+            Hash::Sha384 => alg_id::ECDSA_SHA384,
+            Hash::Sha512 => alg_id::ECDSA_SHA512,
+        }
+    }
+}
