@@ -178,7 +178,7 @@ impl Blobs for Contents<'_> {
 
 /// Returns the path in the form that manifests use, or `None` if they cannot refer to it.
 fn text(path: &[u8]) -> Option<String> {
-    String::from_utf8(clean(path)?).ok()
+    String::from_utf8(clean(path)).ok()
 }
 
 /// Detects layers by their content, because file names differ from tool to tool.

@@ -30,17 +30,17 @@ fn open(root: &impl AsFd, path: &[u8], flags: OFlag, resolve: ResolveFlag) -> io
 }
 
 /// Removes empty and "." parts from a path, and resolves ".." by the text alone, as Docker does.
-/// Returns `None` if the path leads out.
-pub(crate) fn clean(path: &[u8]) -> Option<Vec<u8>> {
+/// The parent of the root is the root, because Docker unpacks in a chroot.
+pub(crate) fn clean(path: &[u8]) -> Vec<u8> {
     let mut parts: Vec<&[u8]> = Vec::new();
     for part in path.split(|byte| *byte == b'/') {
         match part {
             b"" | b"." => {}
-            b".." => drop(parts.pop()?),
+            b".." => drop(parts.pop()),
             part => parts.push(part),
         }
     }
-    Some(parts.join(&b'/'))
+    parts.join(&b'/')
 }
 
 /// Splits a path into the directory and the last part.
@@ -66,14 +66,10 @@ mod tests {
 
     #[test]
     fn paths_are_cleaned() {
-        for (path, expected) in [
-            ("./a//b/", Some("a/b")),
-            ("/a/../b", Some("b")),
-            ("./", Some("")),
-            ("..", None),
-            ("a/../../b", None),
-        ] {
-            assert_eq!(clean(path.as_bytes()), expected.map(|p| p.as_bytes().to_vec()), "{path}");
+        for (path, expected) in
+            [("./a//b/", "a/b"), ("/a/../b", "b"), ("./", ""), ("..", ""), ("a/../../b", "b")]
+        {
+            assert_eq!(clean(path.as_bytes()), expected.as_bytes(), "{path}");
         }
         assert!(is_within(b"a/b", b"a") && is_within(b"a", b"a") && is_within(b"a", b""));
         assert!(!is_within(b"ab", b"a"));

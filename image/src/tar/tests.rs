@@ -197,7 +197,7 @@ fn later_entries_replace_earlier_ones() {
 fn hard_links_outside_the_layer_are_refused() {
     assert!(refused(&[Entry::link(b'1', "a", "lower")]).contains("does not have"));
     assert!(refused(&[Entry::link(b'1', "a", "x/lower")]).contains("does not have"));
-    assert!(refused(&[Entry::link(b'1', "a", "../../etc/passwd")]).contains("leads out"));
+    assert!(refused(&[Entry::link(b'1', "a", "../../etc/passwd")]).contains("does not have"));
     let outside =
         [Entry::link(b'2', "up", "../../../../.."), Entry::link(b'1', "a", "up/etc/passwd")];
     assert!(refused(&outside).contains("does not have"));
@@ -306,10 +306,22 @@ fn long_and_binary_names() {
 }
 
 #[test]
-fn paths_outside_the_layer_are_refused() {
-    for path in ["../f", "a/../../f", "/../f"] {
-        assert!(refused(&[Entry::file(path, b"")]).contains("leads out"), "{path}");
+fn paths_above_the_root_stay_inside() {
+    for path in ["/f", "../f", "a/../../f", "/../f", "../../f"] {
+        let layer = Layer::new(&[
+            Entry::file(path, b"1"),
+            Entry::link(b'1', "../h", "../f"),
+            Entry::file("../.wh.kept", b""),
+        ]);
+        assert_eq!((layer.read("f"), layer.read("h")), ("1".into(), "1".into()), "{path}");
+        assert!(layer.is_whiteout("kept"));
+        assert_eq!(fs::read_dir(layer.dir.path()).unwrap().count(), 1, "{path}");
     }
+    assert!(refused(&[Entry::file("..", b"")]).contains("only a directory"));
+}
+
+#[test]
+fn symbolic_links_stay_inside() {
     let outside = tempfile::tempdir().unwrap();
     let target = outside.path().to_str().unwrap();
     let layer = Layer::new(&[

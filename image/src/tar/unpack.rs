@@ -108,8 +108,7 @@ pub(crate) fn unpack<R: Read, W: Write>(
 
 impl<R: Read, W: Write> Unpacker<'_, R, W> {
     fn entry(&mut self, member: Member) -> Result<(), Error> {
-        let path = clean(&member.path)
-            .ok_or_else(|| Error::entry(&member.path, "the path leads out of the layer"))?;
+        let path = clean(&member.path);
         let (up, name) = split(&path);
         if name.is_empty() {
             if member.kind != Kind::Directory {
@@ -291,8 +290,7 @@ impl<R: Read, W: Write> Unpacker<'_, R, W> {
     }
 
     fn link(&self, dir: &Dir, name: &[u8], member: &Member) -> Result<(), Error> {
-        let target = clean(&member.link)
-            .ok_or_else(|| Error::entry(&member.path, "the link leads out of the layer"))?;
+        let target = clean(&member.link);
         let (up, base) = split(&target);
         let linked = open_in(self.root, up, OFlag::O_PATH | OFlag::O_DIRECTORY)
             .and_then(|up| Ok(linkat(&up, base, &dir.fd, name, AtFlags::empty())?));
