@@ -20,7 +20,7 @@ use tokio::sync::{Mutex, OnceCell};
 use super::{
     Error, Shared, challenge,
     rate_limit::RateLimit,
-    token::Root,
+    token::{Root, Token},
     transport::{Transport, full},
     url::{self, authority, is_https, origin},
 };
@@ -40,9 +40,9 @@ pub(super) struct Endpoint {
     pub(super) shared: Arc<Shared>,
     pub(super) transport: Transport,
     pub(super) credentials: Option<Credentials>,
-    /// `Authorization` headers by origin and scope.
-    pub(super) tokens: Mutex<HashMap<(String, String), HeaderValue>>,
-    /// Secrets of all such headers so far.
+    /// Tokens by origin and scope.
+    pub(super) tokens: Mutex<HashMap<(String, String), Token>>,
+    /// Secrets of all `Authorization` headers so far.
     pub(super) sent: std::sync::Mutex<Vec<String>>,
     pub(super) root: OnceCell<Root>,
     scheme: OnceCell<Scheme>,
@@ -186,7 +186,7 @@ impl Endpoint {
         let mut uri = self.address(&call.target).await?;
         let mut answered = Vec::new();
         for _ in 0..MAX_REQUESTS {
-            let token = self.token_for(&uri, &call.scope).await;
+            let token = self.token_for(&uri, call).await;
             let mut answer = self.exchange(call, &uri, token.clone()).await?;
             let status = answer.status();
             if status.is_success() {

@@ -1,6 +1,6 @@
 //! Errors for the responses that report no success.
 
-use http::{Method, Response, StatusCode, Uri};
+use http::{Method, Response, StatusCode, Uri, header};
 use hyper::body::Incoming;
 use serde::Deserialize;
 
@@ -12,7 +12,7 @@ use super::{
     text::without_secrets,
     url::authority,
 };
-use crate::{auth::Credentials, json};
+use crate::json;
 
 const MAX_BODY: usize = 64 << 10;
 
@@ -45,9 +45,9 @@ impl Endpoint {
         // The storage behind a registry answers 403 and 404 for reasons of its own.
         let is_registry =
             self.is_home(uri) || challenge.is_some() || uri.path().contains("/manifests/");
-        let has_sent_password = matches!(self.credentials, Some(Credentials::Password { .. }))
-            && challenge == Some(Challenge::Basic)
-            && self.is_home(uri);
+        let has_sent_password = challenge == Some(Challenge::Basic)
+            && self.is_home(uri)
+            && self.has_sent_password(uri, call).await;
         let (what, is_read) =
             (call.what.clone(), [Method::GET, Method::HEAD].contains(&call.method));
         match self.status_error(answer, uri).await {
@@ -66,8 +66,12 @@ impl Endpoint {
     pub(super) async fn status_error(&self, mut answer: Response<Incoming>, uri: &Uri) -> Error {
         let (status, host, wait) = (answer.status(), authority(uri), retry_after(answer.headers()));
         let body = self.transport.read(&host, answer.body_mut(), "error", MAX_BODY).await;
-        let complaint = body.ok().and_then(|body| json::from_slice::<Complaint>(&body).ok());
-        let said = complaint.and_then(Complaint::text);
+        let kind = answer.headers().get(header::CONTENT_TYPE);
+        let is_text = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/plain"));
+        let said = body.ok().and_then(|body| match json::from_slice::<Complaint>(&body) {
+            Ok(complaint) => complaint.text(),
+            Err(_) => is_text.then(|| String::from_utf8_lossy(&body).trim().to_owned()),
+        });
         let said = said.map(|text| without_secrets(&text, &self.secrets())).unwrap_or_default();
         match status {
             StatusCode::TOO_MANY_REQUESTS => Error::RateLimited { host, said, wait },

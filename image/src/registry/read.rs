@@ -112,8 +112,9 @@ impl Repository {
         let target = format!("/v2/{}/manifests/{reference}", self.name.repository);
         let separator = if reference.contains(':') { '@' } else { ':' };
         let what = format!("{}{separator}{reference}", self.name.familiar_repository());
-        Call::new(method, target, &self.scope("pull"), &what)
-            .header(header::ACCEPT, &ACCEPT.join(", "))
+        // Old releases of Artifactory answer 406 unless `application/json` is accepted.
+        let accepted = format!("{}, */*", ACCEPT.join(", "));
+        Call::new(method, target, &self.scope("pull"), &what).header(header::ACCEPT, &accepted)
     }
 
     pub(super) fn blob_call(&self, method: Method, digest: &Digest, kind: &str) -> Call {

@@ -1,9 +1,10 @@
 //! Access tokens and logins.
 
-use std::sync::PoisonError;
+use std::{sync::PoisonError, time::Duration};
 
 use http::{HeaderValue, Method, StatusCode, Uri, header};
 use serde::Deserialize;
+use tokio::time::Instant;
 
 use super::{
     Error,
@@ -15,6 +16,18 @@ use crate::{auth::Credentials, json};
 
 const MAX_ANSWER: usize = 1 << 20;
 const CLIENT_ID: &str = "weft";
+/// Seconds that a token is taken to last at least, as the specification says, and at most.
+const LIFETIME: (u64, u64) = (60, 86_400);
+/// Seconds before its end at which a token is renewed.
+const MARGIN: u64 = 10;
+
+/// An `Authorization` header, with the challenge that it answers.
+#[derive(Clone)]
+pub(super) struct Token {
+    header: HeaderValue,
+    challenge: Challenge,
+    renewal: Option<Instant>,
+}
 
 /// Response of a token service.
 #[derive(Deserialize, Default)]
@@ -24,6 +37,15 @@ struct Granted {
     /// Takes precedence unless it is empty, as Harbor's is.
     access_token: String,
     refresh_token: String,
+    /// Seconds. A value of another type is ignored.
+    expires_in: serde_json::Value,
+}
+
+impl Granted {
+    fn renewal(&self) -> Instant {
+        let seconds = self.expires_in.as_u64().unwrap_or(0).clamp(LIFETIME.0, LIFETIME.1);
+        Instant::now() + Duration::from_secs(seconds - MARGIN)
+    }
 }
 
 /// Response to `/v2/` without credentials.
@@ -44,9 +66,27 @@ struct Wanted<'a> {
 }
 
 impl Endpoint {
-    /// Returns the `Authorization` header that was got for this server and scope.
-    pub(super) async fn token_for(&self, uri: &Uri, scope: &str) -> Option<HeaderValue> {
-        self.tokens.lock().await.get(&(origin(uri), scope.to_owned())).cloned()
+    /// Returns the `Authorization` header that was got for this server and the call's scope. Renews
+    /// an old one first, because not every registry answers an expired token with a challenge.
+    pub(super) async fn token_for(&self, uri: &Uri, call: &Call) -> Option<HeaderValue> {
+        let Token { header, challenge, renewal } = self.held(uri, call).await?;
+        if renewal.is_none_or(|time| Instant::now() < time) {
+            return Some(header);
+        }
+        if let Err(error) = self.authorize(&challenge, call, uri, Some(header)).await {
+            tracing::debug!(host = self.host, %error, "failed to renew a token");
+        }
+        Some(self.held(uri, call).await?.header)
+    }
+
+    /// Whether the call was authorized with the password itself instead of a token.
+    pub(super) async fn has_sent_password(&self, uri: &Uri, call: &Call) -> bool {
+        matches!(self.credentials, Some(Credentials::Password { .. }))
+            && self.held(uri, call).await.is_some_and(|held| held.challenge == Challenge::Basic)
+    }
+
+    async fn held(&self, uri: &Uri, call: &Call) -> Option<Token> {
+        self.tokens.lock().await.get(&(origin(uri), call.scope.clone())).cloned()
     }
 
     /// Returns the challenge for a refusal without one. Docker authenticates as `/v2/` asks it to,
@@ -61,7 +101,12 @@ impl Endpoint {
             return None;
         }
         let root = self.root().await.ok()?;
-        root.challenge.clone().filter(|_| self.is_home(&root.uri))
+        let mut challenge = root.challenge.clone().filter(|_| self.is_home(&root.uri))?;
+        if let Challenge::Bearer { scope, .. } = &mut challenge {
+            // A repository in the scope of `/v2/` is only an example, as on GHCR.
+            scope.take_if(|scope| scope.starts_with("repository:"));
+        }
+        Some(challenge)
     }
 
     async fn root(&self) -> Result<&Root, Error> {
@@ -97,10 +142,17 @@ impl Endpoint {
         let key = (origin(uri), call.scope.clone());
         // The lock is held during the request, so that concurrent calls share one token.
         let mut tokens = self.tokens.lock().await;
-        if tokens.get(&key) != refused.as_ref() {
+        let held = tokens.get(&key);
+        if held.map(|held| &held.header) != refused.as_ref() {
             return Ok(true);
         }
-        let secret = match (challenge, credentials) {
+        let challenge = match (challenge, held) {
+            // Harbor answers every refused token with a challenge for a password.
+            (Challenge::Basic, Some(held)) => held.challenge.clone(),
+            _ => challenge.clone(),
+        };
+        let mut renewal = None;
+        let secret = match (&challenge, credentials) {
             (_, Some(token @ Credentials::RegistryToken(_))) => token.header(),
             (Challenge::Basic, credentials) => credentials.and_then(Credentials::header),
             (Challenge::Bearer { realm, service, scope }, credentials) => {
@@ -114,13 +166,15 @@ impl Endpoint {
                 };
                 let (service, what) = (service.as_deref(), &call.what);
                 let wanted = Wanted { realm, service, scope: &scope, credentials, what };
-                Some(format!("Bearer {}", self.token(uri, &wanted).await?.access_token))
+                let granted = self.token_with_any_class(uri, &wanted).await?;
+                renewal = Some(granted.renewal());
+                Some(format!("Bearer {}", granted.access_token))
             }
         };
         let Some(secret) = secret else { return Ok(false) };
-        let value = self.secret_header(&secret)?;
-        let is_new = refused.as_ref() != Some(&value);
-        tokens.insert(key, value);
+        let header = self.secret_header(&secret)?;
+        let is_new = refused.as_ref() != Some(&header);
+        tokens.insert(key, Token { header, challenge, renewal });
         Ok(is_new)
     }
 
@@ -137,6 +191,23 @@ impl Endpoint {
         }
         self.send(&Call::new(Method::GET, "/v2/".to_owned(), "", &self.host)).await?;
         Ok((!identity.is_empty()).then_some(Credentials::IdentityToken(identity)))
+    }
+
+    /// Like [`Self::token`], but asks again without the scopes that have a class, such as
+    /// `repository(plugin)`, if the service refuses the whole request for them, as Quay does.
+    async fn token_with_any_class(
+        &self,
+        from: &Uri,
+        wanted: &Wanted<'_>,
+    ) -> Result<Granted, Error> {
+        let plain: Vec<&str> = wanted.scope.split(' ').filter(|one| !one.contains('(')).collect();
+        let plain = plain.join(" ");
+        match self.token(from, wanted).await {
+            Err(Error::Status { status: StatusCode::BAD_REQUEST, .. }) if plain != wanted.scope => {
+                self.token(from, &Wanted { scope: &plain, ..*wanted }).await
+            }
+            granted => granted,
+        }
     }
 
     /// Asks the token service that the server of `from` has named. A request without a scope is a

@@ -133,14 +133,14 @@ impl Upload<'_> {
         *request.uri_mut() = self.location.clone();
         let headers = request.headers_mut();
         headers.insert(header::CONTENT_TYPE, header::HeaderValue::from_static(OCTET_STREAM));
-        if let Some(token) = registry.token_for(&self.location, &self.scope).await {
+        let what = self.repository.name.familiar_repository();
+        let call = Call::new(Method::PATCH, String::new(), &self.scope, &what);
+        if let Some(token) = Box::pin(registry.token_for(&self.location, &call)).await {
             headers.insert(header::AUTHORIZATION, token);
         }
         let timeout = registry.shared.settings.timeout * PATIENCE;
         let answer = registry.transport.exchange(request, timeout, Some(&sent)).await?;
         if !answer.status().is_success() {
-            let what = self.repository.name.familiar_repository();
-            let call = Call::new(Method::PATCH, String::new(), &self.scope, &what);
             return Err(registry.failure(answer, &call, &self.location).await);
         }
         if answer.headers().contains_key(header::LOCATION) {

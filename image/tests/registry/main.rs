@@ -9,6 +9,7 @@ mod pull;
 mod push;
 mod quirks;
 mod read;
+mod tokens;
 
 use std::time::Duration;
 

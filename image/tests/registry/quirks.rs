@@ -48,6 +48,16 @@ async fn login_push_and_pull_work_with_each_quirk_and_imitated_registry() {
         MovedTokenService,
         OwnScope,
         ExpiringTokens,
+        BasicAfterToken,
+        BadRequestAfterToken,
+        ForbiddenAfterToken,
+        ExampleScope,
+        ForbiddenLogins,
+        NoClasses,
+        LastScopeOnly,
+        RefusedBlobHeads,
+        NeedsJson,
+        NoChunks,
         HiddenRepositories,
         ForbiddenRepositories,
         NoHead,
@@ -66,11 +76,16 @@ async fn login_push_and_pull_work_with_each_quirk_and_imitated_registry() {
     let registries = [
         Rules::docker_hub(),
         Rules::harbor(),
+        Rules::ghcr(),
+        Rules::quay(),
+        Rules::gitlab(),
         Rules::ecr(),
+        Rules::ecr_public(),
         Rules::artifact_registry(),
         Rules::acr(),
         Rules::nexus(),
         Rules::artifactory(),
+        Rules::with(Login::PrivateToken, &[ExampleScope, ForbiddenRepositories]),
     ];
     let alone = quirks.map(|quirk| Rules::with(Login::PrivateToken, &[quirk]));
     for rules in alone.into_iter().chain(registries) {
@@ -212,6 +227,14 @@ async fn charts_and_plugins_are_not_images() {
     let open = || client().repository(&server.name("a:1"), None).unwrap();
     assert!(matches!(open().current().await, Err(Error::Denied { .. })));
     pull::find(&open().of_plugin(), &Platform::host()).await.unwrap();
+}
+
+#[tokio::test]
+async fn message_in_plain_text_is_quoted() {
+    let server = Server::start(Rules { busy: usize::MAX, ..Rules::docker_hub() }).await;
+    let error =
+        client().repository(&server.name("a:1"), None).unwrap().current().await.unwrap_err();
+    assert!(error.to_string().contains("requests (no pulls are left)"), "{error}");
 }
 
 #[tokio::test]

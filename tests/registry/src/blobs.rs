@@ -94,6 +94,9 @@ pub(crate) fn upload(
     let Some(received) = state.uploads.get_mut(upload) else {
         return refuse(StatusCode::NOT_FOUND, "BLOB_UPLOAD_UNKNOWN", &[]);
     };
+    if rules.has(Quirk::NoChunks) && !received.is_empty() && !body.is_empty() {
+        return refuse(StatusCode::METHOD_NOT_ALLOWED, "UNSUPPORTED", &[]);
+    }
     received.extend_from_slice(body);
     if *method == Method::PATCH {
         let status = if rules.has(Quirk::CreatedAfterPatch) {

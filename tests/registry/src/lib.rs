@@ -63,6 +63,13 @@ pub struct State {
     tokens: HashMap<String, String>,
 }
 
+impl State {
+    /// Ends the rights of all tokens that were issued so far.
+    pub fn expire_tokens(&mut self) {
+        self.tokens.values_mut().for_each(String::clear);
+    }
+}
+
 pub struct Server {
     pub address: SocketAddr,
     state: Arc<Mutex<State>>,

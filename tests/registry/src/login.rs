@@ -8,19 +8,33 @@ use crate::{Answer, IDENTITY, Login, PASSWORD, Quirk, Seen, State, USER, fields,
 
 const SERVICE: &str = "test, service";
 const OWN_SCOPE: &str = "project:all:enter";
+const EXAMPLE_SCOPE: &str = "repository:user/image:pull";
 
 /// Returns the refusal of a request for a path below `/v2/`, unless the request is permitted.
 pub(crate) fn refusal(state: &mut State, request: &Seen, path: &str) -> Option<Answer> {
     if request.method == Method::PATCH && state.rules.has(Quirk::ExpiringTokens) {
         state.rules.quirks.retain(|quirk| *quirk != Quirk::ExpiringTokens);
-        state.tokens.values_mut().for_each(String::clear);
+        state.expire_tokens();
     }
     let rules = &state.rules;
     let is_mount = request.path.contains("mount=");
-    if is_allowed(state, request, path) && !(is_mount && rules.has(Quirk::RefusedMounts)) {
+    let is_blob_head = request.method == Method::HEAD && path.contains("/blobs/");
+    let is_refused = (is_mount && rules.has(Quirk::RefusedMounts))
+        || (is_blob_head && rules.has(Quirk::RefusedBlobHeads));
+    let is_allowed = is_allowed(state, request, path);
+    if is_allowed && !is_refused {
         return None;
     }
-    if !path.is_empty() && !request.headers.contains_key(header::AUTHORIZATION) {
+    let has_login = request.headers.contains_key(header::AUTHORIZATION);
+    if has_login && !is_allowed {
+        if rules.has(Quirk::BadRequestAfterToken) {
+            return Some(refuse(StatusCode::BAD_REQUEST, "DENIED", &[]));
+        }
+        if rules.has(Quirk::ForbiddenAfterToken) {
+            return Some(refuse(StatusCode::FORBIDDEN, "DENIED", &[]));
+        }
+    }
+    if !path.is_empty() && !has_login {
         if rules.has(Quirk::HiddenRepositories) {
             return Some(refuse(StatusCode::NOT_FOUND, "NAME_UNKNOWN", &[]));
         }
@@ -31,13 +45,19 @@ pub(crate) fn refusal(state: &mut State, request: &Seen, path: &str) -> Option<A
     let has_tls = rules.tls.is_some() && !rules.has(Quirk::PlainTokenService);
     let scheme = if has_tls { "https" } else { "http" };
     let host = request.header(header::HOST).unwrap();
-    let scope = if rules.has(Quirk::OwnScope) { OWN_SCOPE } else { "" };
-    let challenge = match rules.login {
-        Login::Basic => "Basic realm=\"here\"".to_owned(),
-        _ => {
-            format!(r#"Bearer realm="{scheme}://{host}/token",service="{SERVICE}",scope="{scope}""#)
-        }
+    let scope = if rules.has(Quirk::OwnScope) {
+        OWN_SCOPE
+    } else if path.is_empty() && rules.has(Quirk::ExampleScope) {
+        EXAMPLE_SCOPE
+    } else {
+        ""
     };
+    let challenge =
+        if rules.login == Login::Basic || (has_login && rules.has(Quirk::BasicAfterToken)) {
+            "Basic realm=\"here\"".to_owned()
+        } else {
+            format!(r#"Bearer realm="{scheme}://{host}/token",service="{SERVICE}",scope="{scope}""#)
+        };
     Some(refuse(StatusCode::UNAUTHORIZED, "UNAUTHORIZED", &[("WWW-Authenticate", &challenge)]))
 }
 
@@ -54,6 +74,9 @@ fn is_allowed(state: &State, request: &Seen, path: &str) -> bool {
     };
     let action =
         if [Method::GET, Method::HEAD].contains(&request.method) { "pull" } else { "push" };
+    if action == "push" && rules.read_only {
+        return false;
+    }
     let end = ["/blobs/", "/manifests/"].iter().find_map(|part| path.find(part));
     let class = rules.class.map(|class| format!("({class})")).unwrap_or_default();
     let repository = format!("repository{class}:{}:", &path[..end.unwrap_or(0)]);
@@ -80,10 +103,22 @@ pub(crate) fn token(state: &mut State, request: &Seen, body: &[u8]) -> Answer {
         None => find("refresh_token") == Some(IDENTITY),
     };
     if (login.is_some() || find("refresh_token").is_some()) && !is_user {
+        if state.rules.has(Quirk::ForbiddenLogins) {
+            return refuse(StatusCode::FORBIDDEN, "DENIED", &[]);
+        }
         return refuse(StatusCode::UNAUTHORIZED, "UNAUTHORIZED", &[]);
     }
-    let scopes: Vec<_> =
-        fields.iter().filter(|(key, _)| key == "scope").map(|(_, s)| &**s).collect();
+    let scopes = fields.iter().filter(|(key, _)| key == "scope");
+    let mut scopes: Vec<_> = scopes.flat_map(|(_, scope)| scope.split(' ')).collect();
+    if state.rules.has(Quirk::ExampleScope) && scopes.contains(&EXAMPLE_SCOPE) {
+        return refuse(StatusCode::FORBIDDEN, "DENIED", &[]);
+    }
+    if state.rules.has(Quirk::NoClasses) && scopes.iter().any(|scope| scope.contains('(')) {
+        return refuse(StatusCode::BAD_REQUEST, "INVALID_REQUEST", &[]);
+    }
+    if state.rules.has(Quirk::LastScopeOnly) {
+        scopes = scopes.pop().into_iter().collect();
+    }
     let is_granted = is_user || state.rules.login == Login::Token;
     let token = format!("bearer-secret-{}", state.tokens.len());
     state.tokens.insert(token.clone(), if is_granted { scopes.join(" ") } else { String::new() });

@@ -77,6 +77,10 @@ fn fault(state: &mut State, request: &Seen) -> Option<Answer> {
         Some(plain(StatusCode::METHOD_NOT_ALLOWED, &[], ""))
     } else if counts && rules.busy > 0 {
         rules.busy -= 1;
+        if rules.has(Quirk::PlainLimit) {
+            let headers = [("Content-Type", "text/plain; charset=utf-8")];
+            return Some(plain(StatusCode::TOO_MANY_REQUESTS, &headers, "no pulls are left\n"));
+        }
         let wait: Vec<_> = rules.retry_after.iter().map(|wait| ("Retry-After", *wait)).collect();
         Some(refuse(StatusCode::TOO_MANY_REQUESTS, "TOOMANYREQUESTS", &wait))
     } else if counts && rules.broken > 0 {
@@ -89,7 +93,11 @@ fn fault(state: &mut State, request: &Seen) -> Option<Answer> {
 
 fn manifest(state: &State, request: &Seen, repository: &str, reference: &str) -> Answer {
     let rules = &state.rules;
-    let is_accepted = request.header(header::ACCEPT).is_some_and(|t| t.contains(DOCKER_MANIFEST));
+    let accepts = |kind: &str| request.header(header::ACCEPT).is_some_and(|t| t.contains(kind));
+    if rules.has(Quirk::NeedsJson) && !accepts("application/json") && !accepts("*/*") {
+        return plain(StatusCode::NOT_ACCEPTABLE, &[], "");
+    }
+    let is_accepted = accepts(DOCKER_MANIFEST);
     let is_hidden = request.method == Method::HEAD && rules.has(Quirk::HeadFindsNothing);
     let found = state.manifests.get(&(repository.to_owned(), reference.to_owned()));
     let Some((media_type, bytes)) = found.filter(|_| is_accepted && !is_hidden) else {

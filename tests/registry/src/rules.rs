@@ -30,6 +30,20 @@ pub enum Quirk {
     OwnScope,
     /// All tokens expire before the first `PATCH`.
     ExpiringTokens,
+    /// A request with a refused token gets a challenge for a password.
+    BasicAfterToken,
+    /// A request with a refused token gets 400 without a challenge.
+    BadRequestAfterToken,
+    /// A request with a refused token gets 403 without a challenge.
+    ForbiddenAfterToken,
+    /// The challenge of `/v2/` has the scope of an example, for which there are no tokens.
+    ExampleScope,
+    /// The token service answers a wrong password with 403.
+    ForbiddenLogins,
+    /// The token service answers a scope with a class with 400.
+    NoClasses,
+    /// A token has only the last of several scopes.
+    LastScopeOnly,
     /// Only `/v2/` has a challenge. Other requests without a token get 404.
     HiddenRepositories,
     /// Only `/v2/` has a challenge. Other requests without a token get 403.
@@ -38,6 +52,12 @@ pub enum Quirk {
     NoHead,
     /// `HEAD` for a manifest gets 404, as from a cache that does not have it yet.
     HeadFindsNothing,
+    /// `HEAD` for a blob gets 401, also with a token.
+    RefusedBlobHeads,
+    /// A request for a manifest gets 406 unless it accepts `application/json`.
+    NeedsJson,
+    /// The body of a 429 is plain text.
+    PlainLimit,
     NoDigestHeader,
     WrongDigestHeader,
     /// Manifests have the type `text/plain`.
@@ -58,6 +78,8 @@ pub enum Quirk {
     LocationWithPort,
     /// `PATCH` gets 201 instead of 202.
     CreatedAfterPatch,
+    /// All bytes of a blob must come in one request.
+    NoChunks,
     /// The response to `PATCH` has no location.
     NoLocationAfterPatch,
     /// The messages of errors repeat the request's URL, credentials and body.
@@ -71,6 +93,8 @@ pub struct Rules {
     pub quirks: Vec<Quirk>,
     /// Class of all repositories, which the scope of a token must name.
     pub class: Option<&'static str>,
+    /// Whether no token permits a push.
+    pub read_only: bool,
     /// Path before `/v2/`.
     pub prefix: &'static str,
     /// Number of requests that are answered with 429.
@@ -93,19 +117,41 @@ pub struct Rules {
     pub tls: Option<Arc<rustls::ServerConfig>>,
 }
 
-/// The registries below are imitations, after their documentation and public reports of their users.
+/// The registries below are imitations, after the sources that docs/registries.md names.
 impl Rules {
     pub fn with(login: Login, quirks: &[Quirk]) -> Rules {
         Rules { login, quirks: quirks.to_vec(), ..Rules::default() }
     }
 
     pub fn docker_hub() -> Rules {
-        Rules::with(Login::Token, &[])
+        Rules::with(Login::Token, &[Quirk::PlainLimit])
     }
 
     /// Harbor with a public project.
     pub fn harbor() -> Rules {
-        Rules::with(Login::Token, &[Quirk::EmptyAccessToken, Quirk::RefusedMounts])
+        Rules::with(
+            Login::Token,
+            &[Quirk::EmptyAccessToken, Quirk::RefusedMounts, Quirk::BasicAfterToken],
+        )
+    }
+
+    pub fn ghcr() -> Rules {
+        let quirks = [Quirk::ExampleScope, Quirk::ForbiddenLogins, Quirk::ForbiddenAfterToken];
+        Rules::with(Login::Token, &quirks)
+    }
+
+    pub fn quay() -> Rules {
+        Rules::with(Login::Token, &[Quirk::NoClasses])
+    }
+
+    /// GitLab as of 2017.
+    pub fn gitlab() -> Rules {
+        Rules::with(Login::PrivateToken, &[Quirk::LastScopeOnly])
+    }
+
+    pub fn ecr_public() -> Rules {
+        let quirks = [Quirk::OwnScope, Quirk::BadRequestAfterToken, Quirk::RefusedBlobHeads];
+        Rules::with(Login::Token, &quirks)
     }
 
     pub fn ecr() -> Rules {
@@ -113,7 +159,7 @@ impl Rules {
     }
 
     pub fn artifact_registry() -> Rules {
-        Rules::with(Login::PrivateToken, &[Quirk::NeedsLength])
+        Rules::with(Login::PrivateToken, &[Quirk::NeedsLength, Quirk::NoChunks])
     }
 
     pub fn acr() -> Rules {
@@ -125,7 +171,8 @@ impl Rules {
     }
 
     pub fn artifactory() -> Rules {
-        Rules::with(Login::PrivateToken, &[Quirk::LocationWithPort, Quirk::HiddenRepositories])
+        let quirks = [Quirk::LocationWithPort, Quirk::HiddenRepositories, Quirk::NeedsJson];
+        Rules::with(Login::PrivateToken, &quirks)
     }
 
     pub(crate) fn has(&self, quirk: Quirk) -> bool {
