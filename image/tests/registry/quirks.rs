@@ -125,6 +125,17 @@ async fn storage_that_asks_for_a_token_gets_an_anonymous_one() {
 }
 
 #[tokio::test]
+async fn storage_behind_a_302_gets_no_token() {
+    let storage = Server::start(Rules::default()).await;
+    let address = Some(format!("http://{}", storage.address));
+    let server = Server::start(Rules { storage: address, ..Rules::quay() }).await;
+    let config = storage.add_blob("a", OCI_LAYER, b"content".to_vec());
+    let repository = client().repository(&server.name("a"), password(PASSWORD)).unwrap();
+    assert_eq!(repository.config(&config).await.unwrap(), "content");
+    assert!(storage.state().seen.iter().all(|seen| seen.header(header::AUTHORIZATION).is_none()));
+}
+
+#[tokio::test]
 async fn download_resumes_with_unusual_ranges() {
     for quirk in [Quirk::RefusedRanges, Quirk::RangeWithoutStatus] {
         let server =

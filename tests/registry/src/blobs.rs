@@ -15,7 +15,12 @@ pub(crate) fn download(state: &State, request: &Seen, repository: &str, digest: 
     let digest: Digest = digest.parse().unwrap();
     if let Some(storage) = &state.rules.storage {
         let to = format!("{storage}/v2/{repository}/blobs/{digest}?signature=a%2Fb");
-        return plain(StatusCode::TEMPORARY_REDIRECT, &[("Location", &to)], "");
+        let status = if state.rules.has(Quirk::FoundInStorage) {
+            StatusCode::FOUND
+        } else {
+            StatusCode::TEMPORARY_REDIRECT
+        };
+        return plain(status, &[("Location", &to)], "");
     }
     if !state.links.contains(&(repository.to_owned(), digest)) {
         return refuse(StatusCode::NOT_FOUND, "BLOB_UNKNOWN", &[]);

@@ -64,6 +64,8 @@ pub enum Quirk {
     WrongContentType,
     /// Manifests of OCI cannot be pushed.
     OnlyDockerManifests,
+    /// Redirects to storage have the status 302 instead of 307.
+    FoundInStorage,
     /// A request for a range gets 416.
     RefusedRanges,
     /// A range comes with the status 200.
@@ -141,7 +143,7 @@ impl Rules {
     }
 
     pub fn quay() -> Rules {
-        Rules::with(Login::Token, &[Quirk::NoClasses])
+        Rules::with(Login::Token, &[Quirk::NoClasses, Quirk::FoundInStorage])
     }
 
     /// GitLab as of 2017.
@@ -155,7 +157,7 @@ impl Rules {
     }
 
     pub fn ecr() -> Rules {
-        Rules::with(Login::Basic, &[Quirk::CreatedAfterPatch])
+        Rules::with(Login::Basic, &[Quirk::CreatedAfterPatch, Quirk::NoChunks])
     }
 
     pub fn artifact_registry() -> Rules {
@@ -171,7 +173,12 @@ impl Rules {
     }
 
     pub fn artifactory() -> Rules {
-        let quirks = [Quirk::LocationWithPort, Quirk::HiddenRepositories, Quirk::NeedsJson];
+        let quirks = [
+            Quirk::LocationWithPort,
+            Quirk::HiddenRepositories,
+            Quirk::NeedsJson,
+            Quirk::FoundInStorage,
+        ];
         Rules::with(Login::PrivateToken, &quirks)
     }
 
