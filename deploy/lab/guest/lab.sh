@@ -78,6 +78,8 @@ only_container() {
 
 # Starts Open vSwitch. The lab must run with --ovs.
 open_vswitch() {
+  # In the first 10 seconds after a boot, version 3.1 counts no processors, and its first bridge never gets packets.
+  wait_for 20 grep -q '^[0-9][0-9]' /proc/uptime >/dev/null
   mkdir -p /etc/openvswitch /var/run/openvswitch /var/log/openvswitch
   ovsdb-tool create /etc/openvswitch/conf.db /usr/share/openvswitch/vswitch.ovsschema
   ovsdb-server --remote=punix:/var/run/openvswitch/db.sock --pidfile --detach --log-file -vconsole:emer 3<&- 4>&-
