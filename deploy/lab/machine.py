@@ -153,10 +153,8 @@ def disk(image: Path | None) -> list[str]:
     if not image:
         return ["-no-reboot"]
     # With snapshot=on, writes go to a temporary file that is deleted with the VM.
-    # systemd starts many services and benefits from two processors.
+    # There is one processor: with two emulated ones, Linux can panic while it patches its own code.
     return [
-        "-smp",
-        "2",
         "-drive",
         f"file={image},format=raw,if=none,id=disk,snapshot=on,cache=unsafe",
         "-device",
