@@ -128,7 +128,7 @@ pub struct Facts {
     pub no_ipv6: bool,
     /// Highest group ID that a range from 0 may have, if a user namespace limits it.
     pub last_group: Option<i32>,
-    /// Who has enabled forwarding, for IPv4 and IPv6.
+    /// State of IPv4 and IPv6 forwarding.
     pub forwarding: [forwarding::Forwarding; 2],
     /// Whether the host has a device of another container engine or hypervisor.
     pub other_engine: bool,

@@ -17,7 +17,7 @@ struct Image {
     files: BTreeMap<PathBuf, u8>,
     /// Paths of the current layer's entries.
     touched: BTreeSet<PathBuf>,
-    /// Those of them that are no directories.
+    /// Paths of the current layer that are not directories.
     leaves: BTreeSet<PathBuf>,
 }
 
