@@ -9,7 +9,7 @@ use std::{
 use anyhow::Context as _;
 use nix::unistd::Group;
 use tokio::{net::UnixListener, task::JoinSet};
-use weft_engine::Access;
+use weft_docker_api::Access;
 use weft_proto::tls::bind_unix;
 
 use super::Settings;
@@ -55,7 +55,7 @@ impl Sockets {
 
     /// Serves the sockets until the result is dropped.
     pub fn serve(self) -> JoinSet<()> {
-        let serve = |(listener, access)| weft_engine::serve(listener, self.api.clone(), access);
+        let serve = |(listener, access)| weft_docker_api::serve(listener, self.api.clone(), access);
         self.listeners.into_iter().map(serve).collect()
     }
 }

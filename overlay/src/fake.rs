@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use weft_wire::{Config, Status};
+use weft_wireguard::{Config, Status};
 
 use crate::dataplane::MacvlanMode;
 use crate::dataplane::NetnsRef;

@@ -36,4 +36,4 @@ pub use reconcile::{
     Changes, Completeness, Driver, FOREIGN_DROP_HINT, Failure, Reconciler, ReconcilerError, Report,
     Scope,
 };
-pub use weft_wire as wire;
+pub use weft_wireguard as wireguard;

@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
 use tokio::sync::watch;
 use weft_model::{Assignments, TunnelReport, tunnel::PublicKey};
-use weft_overlay::wire::Key;
+use weft_overlay::wireguard::Key;
 use weft_proto::tls::Cipher;
 
 pub use choice::{Choice, NoWireguard, WireguardConfig};

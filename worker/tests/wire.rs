@@ -9,7 +9,7 @@ use nix::{
 };
 use tokio::time::timeout;
 use weft_model::Engine;
-use weft_overlay::wire::{Client, Config, Identity, Key, SOCKET};
+use weft_overlay::wireguard::{Client, Config, Identity, Key, SOCKET};
 use weft_worker::tunnel::{
     Choice, WireguardConfig,
     process::{Process, ProcessError, Program},

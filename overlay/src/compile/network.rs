@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use weft_wire::Member;
+use weft_wireguard::Member;
 
 use super::{Facts, element, network_mtu, put_all, tunnel, unrouted};
 use crate::dataplane::{

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use ipnet::{IpNet, Ipv4Net};
-use weft_wire::{Config, Identity, Member};
+use weft_wireguard::{Config, Identity, Member};
 
 use super::{Facts, element, put_all};
 use crate::dataplane::{Dataplane, Engine, Network, NetworkKey, Overlay, Tunnel};
@@ -94,7 +94,7 @@ pub(super) fn members(network: &Network) -> Option<&BTreeMap<Mac, Member>> {
 fn config(tunnel: &Tunnel, networks: &BTreeMap<u32, &BTreeMap<Mac, Member>>) -> Config {
     let network = |(vni, members): (&u32, &&BTreeMap<Mac, Member>)| {
         let members = members.iter().map(|(mac, member)| (mac.0, member.clone())).collect();
-        (*vni, weft_wire::Network { device: names::vxlan(*vni), members })
+        (*vni, weft_wireguard::Network { device: names::vxlan(*vni), members })
     };
     Config {
         identities: tunnel.identities.clone(),

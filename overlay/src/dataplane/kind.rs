@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 pub use weft_model::spec::{IpvlanMode, MacvlanMode, Protocol};
-use weft_wire::Member;
+use weft_wireguard::Member;
 
 use crate::mac::Mac;
 

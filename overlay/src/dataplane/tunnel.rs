@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use weft_wire::{Identity, Node};
+use weft_wireguard::{Identity, Node};
 
 /// Encrypted link to the nodes that share an encrypted network with this one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 use proptest::prelude::*;
-use weft_wire::{Identity, Key, Member, Node, PeerIdentity};
+use weft_wireguard::{Identity, Key, Member, Node, PeerIdentity};
 
 use super::*;
 use crate::compile::compile;
@@ -117,7 +117,7 @@ fn apply_step(driver: &mut Driver<FakeKernel>, desired: &mut Dataplane, step: St
         Step::Engine { away } => {
             kernel.engine.away = away;
             // The engine was restarted.
-            kernel.engine.config = weft_wire::Config::default();
+            kernel.engine.config = weft_wireguard::Config::default();
         }
         Step::Reconcile => {
             driver.reconcile(desired, Completeness::Complete, &Scope::Full);
@@ -318,7 +318,7 @@ fn check(kernel: &FakeKernel, desired: &Dataplane) -> Result<(), TestCaseError> 
         [&kernel.state, &wanted.state].map(|state| state.namespaces.contains_key(&Netns::Tunnel));
     prop_assert_eq!(namespaces[0], namespaces[1], "the tunnel's namespace");
     if !wanted.state.namespaces[&Netns::Host].contains_key(&state::Key::Wire) {
-        prop_assert_eq!(&kernel.engine.config, &weft_wire::Config::default());
+        prop_assert_eq!(&kernel.engine.config, &weft_wireguard::Config::default());
     }
     let host = &kernel.state.namespaces[&Netns::Host];
     for object in foreign() {

@@ -4,7 +4,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use weft_wire::{Client, ClientError, Config, Status};
+use weft_wireguard::{Client, ClientError, Config, Status};
 
 use super::KernelError;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use weft_wire::Config;
+use weft_wireguard::Config;
 
 use super::engine::WireEngine;
 use super::firewall::{Hook, Syntax};

@@ -15,7 +15,7 @@ use std::{
 use ipnet::IpNet;
 use netlink_packet_wireguard::WireguardAttribute;
 use rtnetlink::packet_core::Emitable as _;
-use weft_wire::PeerStatus;
+use weft_wireguard::PeerStatus;
 
 use super::KernelError;
 use super::socket::Socket;
@@ -56,7 +56,7 @@ impl fmt::Debug for Device {
 /// A peer, as the kernel reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SeenPeer {
-    pub(crate) key: weft_wire::Key,
+    pub(crate) key: weft_wireguard::Key,
     pub(crate) endpoint: Option<SocketAddr>,
     pub(crate) keepalive: u16,
     /// Time of the last handshake since 1970, by the host's clock.
@@ -175,8 +175,8 @@ fn parse_peer(peer: &[u8]) -> Option<SeenPeer> {
     })
 }
 
-pub(crate) fn key(bytes: &[u8]) -> Option<weft_wire::Key> {
-    bytes.try_into().ok().map(weft_wire::Key)
+pub(crate) fn key(bytes: &[u8]) -> Option<weft_wireguard::Key> {
+    bytes.try_into().ok().map(weft_wireguard::Key)
 }
 
 /// Parses a `struct __kernel_timespec`; zero is never.
@@ -227,7 +227,7 @@ mod tests {
     fn peer(endpoint: &str) -> Peer {
         Peer {
             link: "weft-wg0".into(),
-            key: weft_wire::Key([7; 32]),
+            key: weft_wireguard::Key([7; 32]),
             allowed: vec!["100.64.0.4/32".parse().unwrap()],
             endpoint: endpoint.parse().ok(),
             keepalive: 25,
@@ -241,7 +241,7 @@ mod tests {
     fn secret() -> Object {
         Object::Secret(Secret {
             link: "weft-wg0".into(),
-            key: weft_wire::Key([9; 32]),
+            key: weft_wireguard::Key([9; 32]),
             port: 51820,
         })
     }

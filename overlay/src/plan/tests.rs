@@ -189,7 +189,7 @@ fn only_complete_state_removes_in_reverse_order() {
 
 /// One encrypted network with an interface on node 2, over the kernel's WireGuard.
 fn encrypted() -> Dataplane {
-    use weft_wire::{Identity, Key as WireKey, Member, Node, PeerIdentity};
+    use weft_wireguard::{Identity, Key as WireKey, Member, Node, PeerIdentity};
     let mut state = small();
     let address = |number: u8| Ipv4Addr::new(100, 64, 0, number);
     let far: IpAddr = "10.1.0.3".parse().unwrap();
@@ -262,7 +262,11 @@ fn encrypted_network_without_tunnel_stays_local() {
 #[test]
 fn clamped_and_unclamped_keys_are_equal() {
     let secret = |key: [u8; 32]| {
-        Object::Secret(Secret { link: "weft-wg0".into(), key: weft_wire::Key(key), port: 51820 })
+        Object::Secret(Secret {
+            link: "weft-wg0".into(),
+            key: weft_wireguard::Key(key),
+            port: 51820,
+        })
     };
     let mut clamped = [7; 32];
     (clamped[0], clamped[31]) = (0, 71);

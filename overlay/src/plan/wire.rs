@@ -1,6 +1,6 @@
 //! Configuration of the userspace WireGuard engine while the desired state is incomplete.
 
-use weft_wire::{Config, Node};
+use weft_wireguard::{Config, Node};
 
 use super::Completeness;
 use crate::kernel::state::Object;

@@ -12,7 +12,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot, watch};
-use weft_wire::Status;
+use weft_wireguard::Status;
 
 use super::{Completeness, Driver, Report, Scope};
 use crate::dataplane::{Dataplane, Tunnel};

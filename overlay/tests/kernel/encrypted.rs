@@ -12,7 +12,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use weft_overlay::kernel::wireguard_available;
-use weft_overlay::wire::{Client, Identity, Key, Member, Node as Far, PeerIdentity, Reason};
+use weft_overlay::wireguard::{Client, Identity, Key, Member, Node as Far, PeerIdentity, Reason};
 use weft_overlay::*;
 
 use super::lab::*;
@@ -122,7 +122,7 @@ const ENGINE_DIR: &str = "WEFT_ENGINE_DIR";
 #[ignore = "the engine of other tests, which is a process of its own"]
 fn engine() {
     if let Some(run) = std::env::var_os(ENGINE_DIR) {
-        weft_overlay::wire::run(Path::new(&run)).unwrap();
+        weft_overlay::wireguard::run(Path::new(&run)).unwrap();
     }
 }
 

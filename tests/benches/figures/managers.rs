@@ -1,5 +1,5 @@
 //! Writes per second beside etcd, and one manager with a thousand workers. The load comes from
-//! `cli/benches/load`.
+//! `weft/benches/load`.
 
 use std::{
     collections::BTreeMap,

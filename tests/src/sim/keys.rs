@@ -15,7 +15,7 @@ use weft_model::{
     assignments::{Item, Key},
     schema::{self, Level},
 };
-use weft_overlay::wire::Config;
+use weft_overlay::wireguard::Config;
 use weft_proto::convert::session::AssignmentsUpdate;
 
 use super::{daemon::host_name, host::Host, net::HostId, trace::Trace};
@@ -246,7 +246,7 @@ fn rejection(sends: &Config, takes: &Config) -> Option<String> {
     let Some(to) = to.and_then(|node| node.identities.first()) else {
         return Some("no node with this address".to_owned());
     };
-    let at = |identity: &&weft_overlay::wire::Identity| identity.address == to.address;
+    let at = |identity: &&weft_overlay::wireguard::Identity| identity.address == to.address;
     // An engine shows its own public key in place of the private one.
     if own.iter().find(at).is_none_or(|identity| identity.private_key != to.public_key) {
         return Some(format!("the receiver does not have the destination key at {}", to.address));

@@ -9,7 +9,7 @@ use std::{
 };
 
 use weft_tests::{Container, Host, Lab, eventually, stays};
-use weft_wire::{Client, Config, Identity};
+use weft_wireguard::{Client, Config, Identity};
 
 /// Maximum restart time of a killed WireGuard process.
 const RESTART: Duration = Duration::from_secs(1);

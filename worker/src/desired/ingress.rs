@@ -9,7 +9,9 @@ use weft_model::{
     NodeId,
     assignments::{EndpointItem, GatewayItem, Visibility},
 };
-use weft_overlay::{Dataplane, Ingress, IngressNetwork, Overlay, Remote, mac_for, wire::Member};
+use weft_overlay::{
+    Dataplane, Ingress, IngressNetwork, Overlay, Remote, mac_for, wireguard::Member,
+};
 
 use super::{AssignmentIndex, network_key};
 

@@ -7,7 +7,7 @@ use weft_model::{
 };
 use weft_overlay::{
     Engine, Mac, Overlay, Tunnel,
-    wire::{Identity, Key, Member, Node, PeerIdentity},
+    wireguard::{Identity, Key, Member, Node, PeerIdentity},
 };
 
 use super::AssignmentIndex;

@@ -5,7 +5,7 @@ use std::path::Path;
 use weft_model::{Engine, tunnel::LANES_MAX};
 use weft_overlay::{
     kernel::{KernelError, wireguard_available},
-    wire::Client,
+    wireguard::Client,
 };
 
 /// Maximum number of CPUs with only one lane, which leaves the other CPU to the daemon and the

@@ -9,7 +9,7 @@ use std::{
 };
 
 use rand::{TryRng as _, rngs::SysRng};
-use weft_overlay::wire::Key;
+use weft_overlay::wireguard::Key;
 use weft_proto::file;
 use weft_proto::tls::Cipher;
 

@@ -7,7 +7,7 @@ use tonic::Status;
 use weft_model::NodeId;
 use weft_overlay::{
     Reconciler,
-    wire::{self, PeerStatus, Reason},
+    wireguard::{self, PeerStatus, Reason},
 };
 use weft_proto::v1::{NodeLinksResponse, TunnelPeer};
 
@@ -42,7 +42,7 @@ impl Links {
     }
 }
 
-fn to_wire(indexed: &AssignmentIndex<'_>, status: &wire::Status) -> NodeLinksResponse {
+fn to_wire(indexed: &AssignmentIndex<'_>, status: &wireguard::Status) -> NodeLinksResponse {
     let peers = indexed.peers.iter().map(|(id, item)| {
         let seen = status.peers.get(&item.number).cloned().unwrap_or_default();
         peer(*id, &item.hostname, &seen)

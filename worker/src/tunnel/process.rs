@@ -22,7 +22,7 @@ use tokio::{
     process::{Child, Command},
     time::{Instant, sleep, timeout},
 };
-use weft_overlay::wire::{Client, ClientError, SOCKET};
+use weft_overlay::wireguard::{Client, ClientError, SOCKET};
 
 use crate::container::CgroupParents;
 

@@ -16,7 +16,7 @@ fn main() -> ExitCode {
         return helper::main(args);
     }
     if args.first().is_some_and(|word| word == "wire") {
-        return weft_overlay::wire::main(args.into_iter().skip(1));
+        return weft_overlay::wireguard::main(args.into_iter().skip(1));
     }
     let words: Vec<String> = args.iter().map(|a| a.to_string_lossy().into_owned()).collect();
     let [run, state, rootfs, id, upto, command @ ..] = words.as_slice() else {

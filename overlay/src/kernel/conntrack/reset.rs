@@ -12,7 +12,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use nix::sys::socket::{
     self, AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrStorage,
 };
-use weft_wire::packet::checksum::Sum;
+use weft_wireguard::packet::checksum::Sum;
 
 use super::abort::Connections;
 use crate::dataplane::Protocol;

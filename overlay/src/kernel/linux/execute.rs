@@ -3,7 +3,7 @@
 mod routing;
 mod verify;
 
-use weft_wire::Config;
+use weft_wireguard::Config;
 
 use self::verify::{name_conflicts, wait_for_carrier};
 use super::{Inside, LinuxKernel, Sockets};

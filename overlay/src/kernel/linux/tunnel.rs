@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::SystemTime;
 
-use weft_wire::{Key, Reason, Status};
+use weft_wireguard::{Key, Reason, Status};
 
 use super::{LinuxKernel, Sockets};
 use crate::dataplane::Tunnel;

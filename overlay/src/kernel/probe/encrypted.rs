@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use nix::net::if_::if_nametoindex;
 use nix::sys::socket::{self, MsgFlags};
-use weft_wire::Node;
+use weft_wireguard::Node;
 
 use super::{PathMtus, SIZES, SMALL, own_interfaces};
 use crate::dataplane::{Dataplane, NetworkKey, Overlay};

@@ -10,7 +10,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 
 use nix::net::if_::if_nametoindex;
 use nix::sys::socket::{self, MsgFlags};
-use weft_wire::packet::checksum::Sum;
+use weft_wireguard::packet::checksum::Sum;
 
 use super::{Interface, own_interfaces};
 use crate::dataplane::{Dataplane, NetworkKey};

@@ -204,7 +204,7 @@ kinds! {
     Link(name: String, link: Link) by (LinkOrder, String);
     SwitchPort(port: SwitchPort) by (String);
     Secret(secret: Secret) by (String);
-    Peer(peer: Peer) by (String, weft_wire::Key);
+    Peer(peer: Peer) by (String, weft_wireguard::Key);
     /// The record that forwarding was off before we enabled it. Its removal disables it again.
     Forwarding(family: Family) by (Family);
     /// A kernel parameter, by its path below /proc/sys.
@@ -214,7 +214,7 @@ kinds! {
     Neighbour(neighbour: Neighbour) by (String, IpAddr);
     Route(route: Route) by (u32, IpNet);
     /// Configuration of the userspace WireGuard engine; after its devices.
-    Wire(config: weft_wire::Config);
+    Wire(config: weft_wireguard::Config);
     /// Last, when the rules for these connections have already changed.
     Flows(flows: Flows) by (Flows);
 }

@@ -8,7 +8,7 @@ use netlink_packet_wireguard::{
     WireguardAddressFamily, WireguardAllowedIp, WireguardAllowedIpAttr, WireguardAttribute,
     WireguardPeer, WireguardPeerAttribute as PeerAttribute, WireguardPeerFlags,
 };
-use weft_wire::Config;
+use weft_wireguard::Config;
 
 use super::{Backend, Key, Object, ObjectKind, Objects, Update, Verb, put};
 use crate::kernel::uapi::{WGDEVICE_A_LISTEN_PORT, WGDEVICE_A_PRIVATE_KEY};
@@ -33,7 +33,7 @@ impl ObjectKind<'_> for () {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Secret {
     pub link: String,
-    pub key: weft_wire::Key,
+    pub key: weft_wireguard::Key,
     /// UDP port that it listens on, in the host's namespace.
     pub port: u16,
 }
@@ -79,7 +79,7 @@ impl<'a> ObjectKind<'a> for &'a Secret {
 
 /// Returns a private key as it is used: some bits are fixed (RFC 7748, section 5), and the kernel
 /// sets them.
-fn clamped(key: &weft_wire::Key) -> [u8; 32] {
+fn clamped(key: &weft_wireguard::Key) -> [u8; 32] {
     let mut bytes = key.0;
     bytes[0] &= 248;
     bytes[31] = bytes[31] & 127 | 64;
@@ -90,7 +90,7 @@ fn clamped(key: &weft_wire::Key) -> [u8; 32] {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     pub link: String,
-    pub key: weft_wire::Key,
+    pub key: weft_wireguard::Key,
     /// Allowed IPs: the one tunnel address that it sends from and receives at.
     pub allowed: Vec<IpNet>,
     /// Destination of packets to the peer. `None` in an observation: the peer has a session, and

@@ -11,7 +11,7 @@ use std::{
 };
 
 use weft_tests::{Host, Lab, eventually};
-use weft_wire::{Client, Config, Identity, Key, Mac, Member, Network, PeerIdentity};
+use weft_wireguard::{Client, Config, Identity, Key, Mac, Member, Network, PeerIdentity};
 
 use crate::{
     cluster::{PATIENCE, home},
@@ -83,7 +83,7 @@ impl<'a> Node<'a> {
             let identities = vec![identity];
             (
                 u64::from(*number),
-                weft_wire::Node { endpoint: *endpoint, identities, keepalive: None },
+                weft_wireguard::Node { endpoint: *endpoint, identities, keepalive: None },
             )
         };
         let member = |(number, ..): &(u16, IpAddr, Vec<u16>)| {

@@ -14,7 +14,7 @@ use boringtun::{
     x25519::{PublicKey, StaticSecret},
 };
 use nix::sched::{CloneFlags, unshare};
-use weft_wire::{
+use weft_wireguard::{
     Config, Identity, Key, Member, Network, Node, PeerIdentity, fuzzing,
     packet::{
         Coalescer, Ecn, Merging, Outer, Segments, VnetHeader, claims, destination, flow_hash,

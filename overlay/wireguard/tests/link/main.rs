@@ -1,0 +1,22 @@
+//! Engines in separate namespaces on one switch, with a container behind each.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+mod crowd;
+mod flows;
+mod hostile;
+mod interop;
+mod keys;
+mod lab;
+mod life;
+mod marks;
+
+/// Process of an engine, started by the other tests.
+#[test]
+#[ignore = "it is no test: it runs until it is stopped"]
+fn engine_process() {
+    let Some(dir) = std::env::var_os(lab::RUN_DIR) else { return };
+    // The process must not outlive a killed test.
+    nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL).unwrap();
+    weft_wireguard::run(std::path::Path::new(&dir)).unwrap();
+}
