@@ -13,7 +13,6 @@ use tonic::{
 };
 use weft_proto::{
     convert::status::{is_no_quorum, is_outcome_unknown, place_of},
-    tls,
     v1::{
         agent_service_client::AgentServiceClient,
         attachment_service_client::AttachmentServiceClient,
@@ -153,7 +152,8 @@ impl Client {
 
     /// Returns a client of the daemon on this socket, which connects on first use.
     pub fn local(socket: &Path) -> Self {
-        let (channel, uri) = (tls::inner_channel(socket), format!("unix://{}", socket.display()));
+        let (channel, uri) =
+            (weft_identity::inner_channel(socket), format!("unix://{}", socket.display()));
         Self { channel, uri, typed: None, node: TargetNode::default() }
     }
 
@@ -255,7 +255,7 @@ async fn unix(uri: &str, path: &str) -> Result<Channel, CliError> {
         why: short_message(&error),
     };
     UnixStream::connect(path).await.map_err(unreachable)?;
-    Ok(tls::unix_channel(Path::new(path)))
+    Ok(weft_identity::unix_channel(Path::new(path)))
 }
 
 /// The system's error message without "(os error N)".

@@ -12,10 +12,7 @@ use std::{
 
 use tokio::process::Command;
 use tonic::transport::Channel;
-use weft_proto::{
-    tls,
-    v1::{InfoRequest, cluster_service_client::ClusterServiceClient},
-};
+use weft_proto::v1::{InfoRequest, cluster_service_client::ClusterServiceClient};
 
 use crate::error::CliError;
 
@@ -27,7 +24,7 @@ pub(crate) async fn connect(uri: &str, address: &str) -> Result<Channel, CliErro
     let mut stream =
         Some(start(&args).map_err(|error| unreachable(format!("cannot run ssh: {error}")))?);
     // A second login could ask for a password in the middle of the output.
-    let channel = tls::stream_channel(move || {
+    let channel = weft_identity::stream_channel(move || {
         std::future::ready(stream.take().ok_or_else(|| io::Error::other("ssh has exited")))
     });
     let answer = ClusterServiceClient::new(channel.clone()).info(InfoRequest {}).await;

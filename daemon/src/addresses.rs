@@ -5,7 +5,7 @@ mod own;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 use tonic::Status;
-use weft_proto::tls::HostPort;
+use weft_identity::HostPort;
 use weft_worker::facts;
 
 use super::{

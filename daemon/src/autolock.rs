@@ -10,11 +10,9 @@ use std::{
 
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use tonic::Status;
+use weft_identity::seal::{key_of_text, key_text};
 use weft_model::{object::SecretKey, spec::Role};
-use weft_proto::{
-    convert::details::with_reason,
-    tls::seal::{key_of_text, key_text},
-};
+use weft_proto::convert::details::with_reason;
 
 use super::{
     datakeys::{DataKeys, KeysError},
@@ -172,7 +170,7 @@ pub fn handed_over() -> Option<SecretKey> {
 
 #[cfg(test)]
 mod tests {
-    use weft_proto::tls::seal::draw;
+    use weft_identity::seal::draw;
 
     use super::*;
 

@@ -9,7 +9,7 @@ use tokio::{
     sync::{Mutex, oneshot},
     task::JoinHandle,
 };
-use weft_proto::tls::{ConnectionInfo, Registry};
+use weft_identity::{ConnectionInfo, Registry};
 
 /// Maximum time for open calls to end when a listener closes.
 const CLOSING: Duration = Duration::from_millis(500);

@@ -3,8 +3,8 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
+use weft_identity::{NotOpened, seal};
 use weft_model::{Cluster, object::SecretKey};
-use weft_proto::tls::{NotOpened, seal};
 
 /// Context for [`seal::seal`], so that no other encrypted text is accepted as data keys.
 const PLACE: &str = "data keys";
@@ -83,7 +83,7 @@ impl DataKeys {
         self.keys.first().is_some_and(Option::is_some)
     }
 
-    /// Returns the keys for [`weft_proto::tls::Cipher::set`].
+    /// Returns the keys for [`weft_identity::Cipher::set`].
     pub fn keys(&self) -> Vec<Option<SecretKey>> {
         self.keys.clone()
     }

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use nix::unistd::Group;
 use tokio::{net::UnixListener, task::JoinSet};
 use weft_docker_api::Access;
-use weft_proto::tls::bind_unix;
+use weft_identity::bind_unix;
 
 use super::Settings;
 

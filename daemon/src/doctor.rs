@@ -13,14 +13,12 @@ use std::{
 
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use tonic::Status;
+use weft_identity::{HostPort, LiveIdentity};
 use weft_manager::{api, manager::Manager};
 use weft_model::{State, Time, object::NodeState, spec::Role};
-use weft_proto::{
-    tls::{self, HostPort, LiveIdentity},
-    v1::{
-        GetNodeRequest, ProbeNodesRequest, ProbeNodesResponse, ProbeTarget,
-        dispatcher_service_client::DispatcherServiceClient, node_service_client::NodeServiceClient,
-    },
+use weft_proto::v1::{
+    GetNodeRequest, ProbeNodesRequest, ProbeNodesResponse, ProbeTarget,
+    dispatcher_service_client::DispatcherServiceClient, node_service_client::NodeServiceClient,
 };
 use weft_worker::{
     doctor::{
@@ -172,7 +170,8 @@ async fn probe_by_session(
 ) -> Option<ProbeNodesResponse> {
     let manager = node.worker().session_status().borrow().manager?;
     let target = manager.to_string().parse::<HostPort>().ok()?;
-    let mut client = DispatcherServiceClient::new(tls::channel(&joined.identity, &target));
+    let mut client =
+        DispatcherServiceClient::new(weft_identity::channel(&joined.identity, &target));
     Some(tokio::time::timeout(PROBE, client.probe_nodes(request)).await.ok()?.ok()?.into_inner())
 }
 
@@ -207,8 +206,9 @@ fn seconds_until(end: SystemTime) -> i64 {
 /// 9110, section 6.6.1), so half a second is added.
 async fn clock_offset(identity: &LiveIdentity, address: SocketAddr) -> Result<f64, String> {
     let target: HostPort = address.to_string().parse().map_err(|error| format!("{error}"))?;
-    let mut health =
-        tonic_health::pb::health_client::HealthClient::new(tls::channel(identity, &target));
+    let mut health = tonic_health::pb::health_client::HealthClient::new(weft_identity::channel(
+        identity, &target,
+    ));
     let asked = health.check(tonic_health::pb::HealthCheckRequest::default());
     let answer = tokio::time::timeout(CALL, asked).await.map_err(|_| "no answer".to_owned())?;
     let answer = answer.map_err(|status| super::refusal::causes(&status))?;
@@ -248,7 +248,7 @@ type Excluded = BTreeMap<u64, String>;
 async fn excluded_by_leader(node: &Node) -> Option<Excluded> {
     let manager = node.manager().filter(|manager| !manager.is_leader())?;
     manager.store().status().leadership.leader?;
-    let client = NodeServiceClient::new(tls::unix_channel(&node.settings().socket()));
+    let client = NodeServiceClient::new(weft_identity::unix_channel(&node.settings().socket()));
     let state = manager.view();
     let managers = state.nodes().filter(|node| node.spec.role == Role::Manager);
     let asked = join_all(managers.map(|node| {

@@ -2,8 +2,8 @@
 
 use std::io::{self, ErrorKind};
 
+use weft_identity::store::StoreError;
 use weft_manager::{manager, store::FileFault};
-use weft_proto::tls::store::StoreError;
 use weft_worker::worker::StartError;
 
 /// The way out for a manager without a usable store.

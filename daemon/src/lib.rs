@@ -15,6 +15,7 @@ mod addresses;
 mod autolock;
 mod cluster_port;
 mod cluster_service;
+mod crowd;
 mod datakeys;
 mod docker_api;
 mod doctor;

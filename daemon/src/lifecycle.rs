@@ -13,6 +13,7 @@ use std::{
 
 use tokio::net::TcpListener;
 use tonic::{Code, Status};
+use weft_identity::{Identity, LiveIdentity, seal};
 use weft_manager::{
     ca::{Authority, Subject, join_token},
     manager::{Manager, ManagerConfig, StartError, new_cluster},
@@ -28,7 +29,6 @@ use weft_proto::{
         self,
         status::{self, hinted},
     },
-    tls::{self, Identity, LiveIdentity, seal},
     v1::{InitRequest, InitResponse},
 };
 
@@ -71,7 +71,7 @@ pub async fn init(node: &Arc<Node>, request: InitRequest) -> Result<InitResponse
     let node_id = NodeId::from_bytes(rand::random());
     let authority = Authority::create(&cluster_id.to_string(), now)
         .map_err(|error| failed("failed to create the certificate authority", &error))?;
-    let subject = Subject { role: tls::Role::Manager, node_id: node_id.to_string() };
+    let subject = Subject { role: weft_identity::Role::Manager, node_id: node_id.to_string() };
     let identity = authority
         .issue_identity(&subject, spec.certificate_expiry, now)
         .map_err(|error| failed("failed to create the node's certificate", &error))?;

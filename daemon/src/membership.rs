@@ -12,16 +12,16 @@ use std::{
 
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
+use weft_identity::{
+    Cipher, Identity, PrivatePaths,
+    store::{self, StoreError},
+};
 use weft_model::{
     ClusterId, NodeId,
     object::{NodeAddresses, SecretKey},
     spec::Role,
 };
 use weft_proto::file;
-use weft_proto::tls::{
-    Cipher, Identity, PrivatePaths,
-    store::{self, StoreError},
-};
 
 use super::{
     datakeys::{DataKeys, KeysError},

@@ -8,7 +8,7 @@ use std::{
 };
 
 use tonic::Code;
-use weft_proto::tls::{HostPort, member_channel};
+use weft_identity::{HostPort, member_channel};
 use weft_worker::facts::{self, FactError};
 
 use super::{

@@ -16,15 +16,13 @@ use tokio::{
     sync::{Mutex, watch},
     task::JoinSet,
 };
+use weft_identity::{Identity, LiveIdentity};
 use weft_manager::manager::{Manager, ManagerConfig, ManagerSlot};
 use weft_model::{
     Time,
     object::{NodeAddresses, NodeDescription, NodePlugin},
 };
-use weft_proto::{
-    tls::{Identity, LiveIdentity},
-    v1::LeaveClusterRequest,
-};
+use weft_proto::v1::LeaveClusterRequest;
 use weft_worker::{Worker, facts};
 
 use super::{

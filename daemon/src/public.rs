@@ -12,8 +12,8 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use weft_identity::LiveIdentity;
 use weft_model::{NodeId, object::NodeAddresses};
-use weft_proto::tls::{self, LiveIdentity};
 
 use crate::node::{Joined, Node};
 
@@ -72,8 +72,10 @@ async fn announce(node: &Arc<Node>, joined: &Arc<Joined>, address: SocketAddr) -
 
 /// Returns whether a member answers at exactly this address.
 async fn answers(identity: &LiveIdentity, address: SocketAddr, node: NodeId) -> bool {
-    let config = tls::member_client_config(identity, &node.to_string());
-    tokio::time::timeout(ANSWER, tls::answers(config, address, node)).await.unwrap_or(false)
+    let config = weft_identity::member_client_config(identity, &node.to_string());
+    tokio::time::timeout(ANSWER, weft_identity::answers(config, address, node))
+        .await
+        .unwrap_or(false)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::{
 
 use tokio::time::Instant;
 use tonic::{Code, Request, Response, Status};
+use weft_identity::seal;
 use weft_manager::{
     backup::{Backup, BackupError},
     ca::{Authority, Subject, join_token},
@@ -15,7 +16,6 @@ use weft_manager::{
 use weft_model::{State, object::PUBLIC_ADDRESSES, schema::release, spec::Role};
 use weft_proto::{
     convert::status::{hinted, locked},
-    tls::{self, seal},
     v1::{
         FollowRequest, FollowResponse, InitResponse, RestoreRequest, RestoreResponse,
         recovery_service_server::RecoveryService,
@@ -152,7 +152,7 @@ pub(super) async fn restore(
     }
     let authority = Authority::of(&cluster)
         .map_err(|error| failed("the certificate authority in the backup is invalid", &error))?;
-    let subject = Subject { role: tls::Role::Manager, node_id: id.to_string() };
+    let subject = Subject { role: weft_identity::Role::Manager, node_id: id.to_string() };
     let identity = authority
         .issue_identity(&subject, cluster.spec.certificate_expiry, SystemTime::now())
         .map_err(|error| failed("failed to create the node's certificate", &error))?;

@@ -8,10 +8,9 @@ use std::{
     time::Duration,
 };
 
+use weft_identity::HostPort;
 use weft_proto::{
-    convert::status::is_not_member,
-    tls::{self, HostPort},
-    v1::dispatcher_service_client::DispatcherServiceClient,
+    convert::status::is_not_member, v1::dispatcher_service_client::DispatcherServiceClient,
 };
 
 use super::node::{Joined, Node};
@@ -48,7 +47,8 @@ pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
 async fn confirm_removal(node: &Node, joined: &Joined) -> bool {
     for manager in node.known_managers() {
         let Ok(address) = manager.to_string().parse::<HostPort>() else { continue };
-        let mut client = DispatcherServiceClient::new(tls::channel(&joined.identity, &address));
+        let mut client =
+            DispatcherServiceClient::new(weft_identity::channel(&joined.identity, &address));
         let told = client.leave(joined.leave_request(false));
         match tokio::time::timeout(DEADLINE, told).await {
             Ok(Ok(_)) => return true,

@@ -7,10 +7,12 @@ use std::{
 
 use anyhow::Context as _;
 use tonic::Status;
+use weft_identity::{
+    HostPort, Identity, LiveIdentity, NodeKey, anonymous_channel, channel, renew_at,
+};
 use weft_manager::{ca::sign_own, manager::Manager};
 use weft_proto::{
     convert::status::is_not_member,
-    tls::{HostPort, Identity, LiveIdentity, NodeKey, anonymous_channel, channel, renew_at},
     v1::{
         RenewCertificateRequest, RenewCertificateResponse, RenewExpiredCertificateRequest,
         join_service_client::JoinServiceClient,

@@ -6,7 +6,6 @@ use std::{
 };
 
 use weft_model::spec::Role;
-use weft_proto::tls;
 
 use super::{
     node::{Joined, Node},
@@ -70,7 +69,7 @@ async fn change(node: &Arc<Node>, joined: &Arc<Joined>, role: Role) -> anyhow::R
             }
             renewal::renew(node, joined).await?;
             anyhow::ensure!(
-                joined.identity.subject().role == tls::Role::Manager,
+                joined.identity.subject().role == weft_identity::Role::Manager,
                 "the managers have issued the certificate of a worker"
             );
             // A store from a previous promotion contains votes of another Raft node ID.

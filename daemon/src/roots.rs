@@ -8,11 +8,11 @@ use std::{
 
 use anyhow::Context as _;
 use tokio::time::Instant;
+use weft_identity::root_id;
 use weft_model::{
     assignments::{Item, Key},
     root::RootsItem,
 };
-use weft_proto::tls::root_id;
 use weft_worker::reconciler::{Assigned, Source};
 
 use super::{

@@ -13,31 +13,27 @@ use tokio::{
     sync::{Mutex, oneshot, watch},
 };
 use tonic::service::Routes;
+use weft_identity::{
+    AcceptLimits, LiveIdentity, bind_unix, incoming,
+    serve::{server, unix_server},
+    unix_incoming,
+};
 use weft_manager::{
     api,
     gate::{AuthorizationLayer, ClusterFacts, KnownManagers},
 };
 use weft_model::assignments::{Item, Key};
-use weft_proto::v1::container_layer_service_server::ContainerLayerServiceServer;
-use weft_proto::v1::image_peer_service_server::ImagePeerServiceServer;
-use weft_proto::{
-    tls::{
-        AcceptLimits, LiveIdentity, bind_unix, incoming,
-        serve::{server, unix_server},
-        unix_incoming,
-    },
-    v1::{
-        FILE_DESCRIPTOR_SET, address_service_server::AddressServiceServer,
-        agent_service_server::AgentServiceServer,
-        attachment_service_server::AttachmentServiceServer,
-        cluster_service_server::ClusterServiceServer,
-        container_service_server::ContainerServiceServer, event_service_server::EventServiceServer,
-        image_service_server::ImageServiceServer,
-        local_network_service_server::LocalNetworkServiceServer,
-        plugin_service_server::PluginServiceServer, recovery_service_server::RecoveryServiceServer,
-        runtime_service_server::RuntimeServiceServer, trace_service_server::TraceServiceServer,
-        volume_service_server::VolumeServiceServer,
-    },
+use weft_proto::v1::{
+    FILE_DESCRIPTOR_SET, address_service_server::AddressServiceServer,
+    agent_service_server::AgentServiceServer, attachment_service_server::AttachmentServiceServer,
+    cluster_service_server::ClusterServiceServer,
+    container_layer_service_server::ContainerLayerServiceServer,
+    container_service_server::ContainerServiceServer, event_service_server::EventServiceServer,
+    image_peer_service_server::ImagePeerServiceServer, image_service_server::ImageServiceServer,
+    local_network_service_server::LocalNetworkServiceServer,
+    plugin_service_server::PluginServiceServer, recovery_service_server::RecoveryServiceServer,
+    runtime_service_server::RuntimeServiceServer, trace_service_server::TraceServiceServer,
+    volume_service_server::VolumeServiceServer,
 };
 use weft_worker::{
     api::{
@@ -48,8 +44,8 @@ use weft_worker::{
 };
 
 use super::{
-    cluster_port::ClusterListener, cluster_service::ClusterApi, doctor, health, node::Node,
-    public::AddressApi, recovery::Recovery,
+    cluster_port::ClusterListener, cluster_service::ClusterApi, crowd::CrowdLayer, doctor, health,
+    node::Node, public::AddressApi, recovery::Recovery,
 };
 
 /// Time without a session after which a node follows managers that it does not know.
@@ -81,7 +77,7 @@ impl UnixServer {
         let (gate, routes) = services(&self.node);
         let incoming = unix_incoming(self.listener);
         unix_server()
-            .layer(incoming.crowd_layer())
+            .layer(CrowdLayer(incoming.room()))
             .layer(gate)
             .add_routes(routes)
             .serve_with_incoming(incoming)

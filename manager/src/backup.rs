@@ -1,8 +1,8 @@
 //! The backup file of a cluster.
 
 use serde::{Deserialize, Serialize};
+use weft_identity::{NotOpened, seal};
 use weft_model::{NodeId, State, object::SecretKey, schema};
-use weft_proto::tls::{NotOpened, seal};
 
 use crate::raft::codec::{self, Kind};
 

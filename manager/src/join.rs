@@ -5,6 +5,7 @@ use std::{net::IpAddr, time::Duration};
 use sha2::{Digest as _, Sha256};
 use tonic::{Code, Request, Response, Status};
 use tracing::{info, warn};
+use weft_identity::{JoinToken, issued_by};
 use weft_model::{
     Cluster, Command, Node, NodeId, Rejected, RequestId, State,
     command::NewNode,
@@ -16,7 +17,6 @@ use weft_proto::{
         node::{availability_of, description_of, private_addr, role},
         status::{hinted, invalid, refused},
     },
-    tls::{JoinToken, issued_by},
     v1::{
         IssueCertificateRequest, IssueCertificateResponse, ManagerPeer, RenewCertificateRequest,
         RenewCertificateResponse, RenewExpiredCertificateRequest, RootCertificateRequest,

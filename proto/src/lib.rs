@@ -1,5 +1,5 @@
-//! Protobuf schema of `weft/v1/*.proto` as Rust types, TLS for all connections, and conversions
-//! between messages and the model. Only this crate names the types of prost.
+//! Protobuf schema of `weft/v1/*.proto` as Rust types, and conversions between messages and the
+//! model. Only this crate names the types of prost.
 
 /// Generated types of package `weft.v1`.
 #[allow(clippy::doc_markdown)]
@@ -22,4 +22,3 @@ pub mod allocator;
 pub mod convert;
 pub mod file;
 pub mod session;
-pub mod tls;

@@ -13,9 +13,9 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use weft_identity::Cipher;
 use weft_model::{Assignments, Change, assignments::Item};
 use weft_proto::file;
-use weft_proto::tls::Cipher;
 
 use self::environments::Environments;
 

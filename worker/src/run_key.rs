@@ -11,11 +11,11 @@ use std::{
     sync::Arc,
 };
 
-use weft_proto::file;
-use weft_proto::tls::{
+use weft_identity::{
     Cipher,
     seal::{draw, key_of_text, key_text},
 };
+use weft_proto::file;
 
 const FILE: &str = "state.key";
 

@@ -23,10 +23,10 @@ use tokio::{
     time::timeout,
 };
 use tonic::{Status, transport::Channel};
+use weft_identity::{LiveIdentity, bind_unix};
 use weft_model::{TaskId, command::TaskReport};
 use weft_proto::{
     convert::{session::Reports, value},
-    tls::{self, LiveIdentity, bind_unix},
     v1::{StoppedRequest, dispatcher_service_client::DispatcherServiceClient},
 };
 
@@ -61,7 +61,7 @@ pub(crate) struct Orders {
     /// Boot ID of the stopped daemon.
     pub(crate) boot: String,
     pub(crate) managers: Vec<SocketAddr>,
-    pub(crate) private_paths: tls::PrivatePaths,
+    pub(crate) private_paths: weft_identity::PrivatePaths,
     /// Tasks that run.
     pub(crate) tasks: Vec<TaskId>,
 }
@@ -75,7 +75,7 @@ pub(crate) struct Reporter {
 impl Reporter {
     /// Connects on first use.
     pub(crate) fn new(identity: &LiveIdentity, manager: SocketAddr, boot: &str) -> Option<Self> {
-        let channel = tls::channel(identity, &manager.to_string().parse().ok()?);
+        let channel = weft_identity::channel(identity, &manager.to_string().parse().ok()?);
         Some(Self { client: DispatcherServiceClient::new(channel), boot: boot.to_owned() })
     }
 

@@ -13,9 +13,9 @@ pub mod process;
 use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
 use tokio::sync::watch;
+use weft_identity::Cipher;
 use weft_model::{Assignments, TunnelReport, tunnel::PublicKey};
 use weft_overlay::wireguard::Key;
-use weft_proto::tls::Cipher;
 
 pub use choice::{Choice, NoWireguard, WireguardConfig};
 pub use keys::KeyError;

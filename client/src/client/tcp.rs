@@ -3,10 +3,10 @@
 use std::{path::PathBuf, time::SystemTime};
 
 use tonic::transport::Channel;
-use weft_model::error::chain;
-use weft_proto::tls::{
-    self, ConnectError, HostPort, Identity, IdentityError, LiveIdentity, TrialError, pem,
+use weft_identity::{
+    ConnectError, HostPort, Identity, IdentityError, LiveIdentity, TrialError, pem,
 };
+use weft_model::error::chain;
 
 use super::short_message;
 use crate::{args::Connection, error::CliError, text_file};
@@ -22,8 +22,10 @@ pub(super) async fn connect(
     let address: HostPort =
         address.parse().map_err(|error| CliError::usage(format!("--host {uri}"), error))?;
     let identity = LiveIdentity::new(identity(connection)?);
-    tls::try_connection(&identity, &address).await.map_err(|error| explain(uri, &error))?;
-    Ok(tls::channel(&identity, &address))
+    weft_identity::try_connection(&identity, &address)
+        .await
+        .map_err(|error| explain(uri, &error))?;
+    Ok(weft_identity::channel(&identity, &address))
 }
 
 fn explain(uri: &str, error: &TrialError) -> CliError {

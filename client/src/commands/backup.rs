@@ -5,7 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use weft_proto::{tls::seal, v1};
+use weft_identity::seal;
+use weft_proto::v1;
 
 use super::{Context, autolock};
 use crate::{

@@ -2,10 +2,8 @@
 
 use std::{io::Write, net::SocketAddr, os::unix::fs::OpenOptionsExt, path::Path};
 
-use weft_proto::{
-    tls::{Identity, NodeKey, Role},
-    v1,
-};
+use weft_identity::{Identity, NodeKey, Role};
+use weft_proto::v1;
 
 use super::{
     Context, autolock, availability,

@@ -9,7 +9,6 @@ use weft_client::condition::{self, Severity};
 use weft_model::{State, Task};
 use weft_proto::{
     convert::{service::service, task::task},
-    tls,
     v1::{self, task_service_client::TaskServiceClient},
 };
 use weft_worker::doctor::{facts::AilingService, gather};
@@ -66,7 +65,7 @@ async fn of_worker(node: &Node) -> Vec<AilingService> {
 }
 
 async fn has_recovered(node: &Node, failed: &Task) -> bool {
-    let mut client = TaskServiceClient::new(tls::unix_channel(&node.settings().socket()));
+    let mut client = TaskServiceClient::new(weft_identity::unix_channel(&node.settings().socket()));
     let asked = client.get(v1::GetTaskRequest { task: failed.name() });
     match tokio::time::timeout(CALL, asked).await {
         Ok(Ok(answer)) => answer.into_inner().task.is_some_and(|now| {

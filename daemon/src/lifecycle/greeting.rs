@@ -10,10 +10,10 @@ use std::{
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{io::AsyncWriteExt as _, net::TcpListener};
 use tonic::{Code, Status, transport::Channel};
+use weft_identity::{HostPort, JoinToken};
 use weft_model::{NodeId, object::PUBLIC_ADDRESSES, schema::release};
 use weft_proto::{
     convert::status::hinted,
-    tls::{self, HostPort, JoinToken},
     v1::{
         self, AdoptAddressRequest, GreetRequest, GreetResponse,
         address_service_client::AddressServiceClient,
@@ -113,8 +113,10 @@ impl Contact<'_> {
     }
 
     async fn adopt(&self, address: SocketAddr) -> Result<(), Status> {
-        let mut client =
-            AddressServiceClient::new(tls::bootstrap_channel(self.token, &address.into()));
+        let mut client = AddressServiceClient::new(weft_identity::bootstrap_channel(
+            self.token,
+            &address.into(),
+        ));
         let request =
             AdoptAddressRequest { token: self.token.to_string(), addr: address.to_string() };
         with_deadline(self.remote, client.adopt(request)).await.map(drop)
@@ -124,9 +126,10 @@ impl Contact<'_> {
     async fn first_answer(&self, candidates: Vec<(NodeId, SocketAddr)>) -> Option<SocketAddr> {
         let mut attempts = FuturesUnordered::new();
         for (node, address) in candidates {
-            let config = tls::bootstrap_client_config(self.token.ca_digest);
-            attempts
-                .push(async move { tls::answers(config, address, node).await.then_some(address) });
+            let config = weft_identity::bootstrap_client_config(self.token.ca_digest);
+            attempts.push(async move {
+                weft_identity::answers(config, address, node).await.then_some(address)
+            });
         }
         while let Some(answered) = attempts.next().await {
             if answered.is_some() {

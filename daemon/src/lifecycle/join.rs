@@ -4,16 +4,16 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use tokio::net::TcpListener;
 use tonic::{Code, Status};
+use weft_identity::{
+    ConnectError, HostPort, Identity, JoinToken, LiveIdentity, NodeKey, OTHER_ROOT,
+    bootstrap_channel,
+};
 use weft_model::spec::Role;
 use weft_proto::{
     convert::{
         self,
         details::with_reason,
         status::{hint_of, hinted, with_hint},
-    },
-    tls::{
-        self, ConnectError, HostPort, Identity, JoinToken, LiveIdentity, NodeKey, OTHER_ROOT,
-        bootstrap_channel,
     },
     v1::{
         IssueCertificateRequest, IssueCertificateResponse, JoinRequest, JoinResponse,
@@ -174,7 +174,7 @@ async fn abandon(node: &Node, live: &LiveIdentity, remote: &HostPort) -> bool {
     if let Err(error) = node.membership().erase() {
         tracing::error!(%error, "failed to remove the files of the failed join");
     }
-    let mut client = DispatcherServiceClient::new(tls::channel(live, remote));
+    let mut client = DispatcherServiceClient::new(weft_identity::channel(live, remote));
     let request = LeaveClusterRequest { abandon: true, ..Default::default() };
     with_deadline(remote, client.leave(request)).await.is_ok()
 }
@@ -235,9 +235,13 @@ pub(super) async fn with_deadline<T>(
             "OTHER_ROOT",
         )),
         Ok(Err(status))
-            if matches!(tls::connect_error(&status), Some(ConnectError::Clock { .. })) =>
+            if matches!(
+                weft_identity::connect_error(&status),
+                Some(ConnectError::Clock { .. })
+            ) =>
         {
-            let why = tls::connect_error(&status).map(ToString::to_string).unwrap_or_default();
+            let why =
+                weft_identity::connect_error(&status).map(ToString::to_string).unwrap_or_default();
             Err(hinted(
                 Code::FailedPrecondition,
                 why,

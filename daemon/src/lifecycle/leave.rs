@@ -3,11 +3,11 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use tonic::{Code, Status};
+use weft_identity::HostPort;
 use weft_manager::manager::Manager;
 use weft_model::spec::Role;
 use weft_proto::{
     convert::status::{LOCKED, hinted},
-    tls::{self, HostPort},
     v1::{
         self, UpdateNodeRequest, dispatcher_service_client::DispatcherServiceClient,
         node_service_client::NodeServiceClient,
@@ -81,7 +81,7 @@ async fn leave_locked(node: &Arc<Node>, force: bool) -> Result<(), Status> {
 /// Asks the other managers to remove this one from Raft and waits for it. Fails without a quorum,
 /// but then the user has forced the leave.
 async fn step_down(node: &Arc<Node>, manager: &Manager, member: &Member) {
-    let channel = tls::unix_channel(&node.settings().socket());
+    let channel = weft_identity::unix_channel(&node.settings().socket());
     let demote = UpdateNodeRequest {
         node: member.node.to_string(),
         role: Some(v1::Role::Worker.into()),
@@ -115,7 +115,8 @@ async fn notify_leave(joined: &Joined, managers: Vec<SocketAddr>, force: bool) {
     let own = joined.member().announced().address;
     for manager in managers.into_iter().filter(|manager| *manager != own) {
         let Ok(address) = manager.to_string().parse::<HostPort>() else { continue };
-        let mut client = DispatcherServiceClient::new(tls::channel(&joined.identity, &address));
+        let mut client =
+            DispatcherServiceClient::new(weft_identity::channel(&joined.identity, &address));
         let told = client.leave(joined.leave_request(force));
         match tokio::time::timeout(NOTIFY_DEADLINE, told).await {
             Ok(Ok(_)) => return,

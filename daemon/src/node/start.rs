@@ -13,12 +13,10 @@ use tokio::{
     task::JoinSet,
     time::Instant,
 };
+use weft_identity::{Identity, LiveIdentity};
 use weft_manager::manager::Manager;
 use weft_model::spec::Role;
-use weft_proto::{
-    convert::status::LOCKED,
-    tls::{Identity, LiveIdentity},
-};
+use weft_proto::convert::status::LOCKED;
 use weft_worker::{Config, Worker, facts, network_drivers, worker::Membership};
 
 use super::{Joined, Node, chain};

@@ -11,8 +11,8 @@ use std::{
 };
 
 use tokio::{task::JoinSet, time::Instant};
+use weft_identity::LiveIdentity;
 use weft_model::{NodeId, assignments::AddressItem};
-use weft_proto::tls::LiveIdentity;
 
 use super::answers;
 use crate::node::{Joined, Node};

@@ -9,10 +9,10 @@ use std::{
 
 use futures::future::join_all;
 use rand::seq::SliceRandom as _;
+use weft_identity::member_channel;
 use weft_model::{Assignments, NodeId};
-use weft_proto::{
-    tls::member_channel,
-    v1::{ReflectRequest, ReflectResponse, address_service_client::AddressServiceClient},
+use weft_proto::v1::{
+    ReflectRequest, ReflectResponse, address_service_client::AddressServiceClient,
 };
 
 use super::{ANSWER, announce};

@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 use tonic::{Code, Status};
+use weft_identity::seal;
 use weft_model::{
     Command, Rejected, State, Time,
     object::{ClientCertificate, ClientRole, ClusterSpec, ExtraToken, SERIALS_BETWEEN, Secret},
@@ -18,7 +19,6 @@ use weft_proto::{
         status::{hinted, invalid, refused},
         value::{span, timestamp},
     },
-    tls::{self, seal},
     v1::{
         self, ClientCertificateInfo, ClientCertificateRequest, ClientCertificateResponse,
         InfoResponse, InspectClusterResponse, JoinTokenRequest, JoinTokenResponse,
@@ -201,8 +201,8 @@ pub async fn client_certificate(
     }
     let state = manager.current().await?;
     let holder = match role {
-        ClientRole::Admin => tls::Role::Client,
-        ClientRole::Read => tls::Role::Reader,
+        ClientRole::Admin => weft_identity::Role::Client,
+        ClientRole::Read => weft_identity::Role::Reader,
     };
     let subject = Subject { role: holder, node_id: request.name };
     let authority = authority(&state)?;

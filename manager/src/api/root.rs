@@ -2,10 +2,10 @@
 
 use tonic::Status;
 use tracing::info;
+use weft_identity::root_id;
 use weft_model::{Command, Node, State, spec::Invalid};
 use weft_proto::{
     convert::{node::state as node_state, status::invalid, value::span},
-    tls::root_id,
     v1::{RootRotation, RootRotationNode, RotateRootRequest, RotateRootResponse},
 };
 

@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use tonic::{Request, Response, Status};
+use weft_identity::seal::keyed_digest;
 use weft_model::{
     Command, SecretId, Service, State,
     secret::{Secret, SecretData, SecretKind, SecretSpec, SecretUse, SecretVersion},
 };
 use weft_proto::{
     convert::{environment::HideEnvironment, secret as convert, status::invalid},
-    tls::seal::keyed_digest,
     v1::{self, secret_service_server::SecretService},
 };
 

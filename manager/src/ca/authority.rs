@@ -11,9 +11,9 @@ use rcgen::{
 };
 use thiserror::Error;
 use time::OffsetDateTime;
+use weft_identity::peer::{PeerError, cluster_of_root, is_id};
+use weft_identity::{Identity, IdentityError, NodeKey, Peer, Role, ca_digest, pem};
 use weft_model::Cluster;
-use weft_proto::tls::peer::{PeerError, cluster_of_root, is_id};
-use weft_proto::tls::{Identity, IdentityError, NodeKey, Peer, Role, ca_digest, pem};
 
 use super::csr::{self, CsrError};
 
@@ -102,7 +102,7 @@ pub enum IssueError {
 #[derive(Debug, Error)]
 pub enum IdentityIssueError {
     #[error("cannot generate a node key")]
-    Key(#[from] weft_proto::tls::request::NodeKeyError),
+    Key(#[from] weft_identity::request::NodeKeyError),
     #[error("cannot issue a certificate for this node")]
     Issue(#[from] IssueError),
     #[error("the issued certificate, key and root do not match")]

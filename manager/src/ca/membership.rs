@@ -10,8 +10,8 @@
 
 use rcgen::PublicKeyData as _;
 use thiserror::Error;
+use weft_identity::{IssuedError, Peer, issued_by};
 use weft_model::Cluster;
-use weft_proto::tls::{IssuedError, Peer, issued_by};
 
 use super::csr::{self, CsrError};
 
@@ -46,7 +46,7 @@ pub fn prove_member(
     let peer = issued_by(roots_pem, certificate_der)?;
     let key = csr::proven_key(csr_der)?;
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate_der)
-        .map_err(|_| IssuedError::Subject(weft_proto::tls::PeerError::Syntax))?;
+        .map_err(|_| IssuedError::Subject(weft_identity::PeerError::Syntax))?;
     if *certificate.public_key().subject_public_key.data == *key.der_bytes() {
         Ok(peer)
     } else {

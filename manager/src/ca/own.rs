@@ -12,8 +12,8 @@
 use std::time::SystemTime;
 
 use thiserror::Error;
+use weft_identity::{Identity, IssuedError, Peer, issued_by};
 use weft_model::{State, spec::Role};
-use weft_proto::tls::{Identity, IssuedError, Peer, issued_by};
 
 use super::{
     Authority, AuthorityError, MAX_VALIDITY, Subject, authority::IdentityIssueError, valid_roots,

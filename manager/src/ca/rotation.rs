@@ -9,11 +9,11 @@ use rcgen::{
 };
 use thiserror::Error;
 use time::OffsetDateTime;
+use weft_identity::{IdentityError, IssuedError, pem, root_id};
 use weft_model::{
     Cluster,
     root::{FormerRoot, RootRotation},
 };
-use weft_proto::tls::{self, IdentityError, IssuedError, pem, root_id};
 use x509_parser::{
     certificate::X509Certificate, der_parser::asn1_rs::Tag, extensions::ParsedExtension,
     x509::X509Name,
@@ -195,7 +195,7 @@ fn check_issued(
 ) -> Result<(), RotationError> {
     let mut during = cluster.clone();
     during.root_rotation = Some(next.clone().into());
-    let subject = Subject { role: tls::Role::Manager, node_id: "test".to_owned() };
+    let subject = Subject { role: weft_identity::Role::Manager, node_id: "test".to_owned() };
     let identity = Authority::of(&during)?.issue_identity(&subject, MIN_VALIDITY, now)?;
     identity.trusting(&next.certificate)?;
     Ok(())

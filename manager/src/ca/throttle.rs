@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use weft_identity::budget;
 use weft_model::Time;
-use weft_proto::tls::budget;
 
 /// Number of invalid tokens that a source may send at once.
 pub const BURST: u32 = 5;

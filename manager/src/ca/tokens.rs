@@ -2,10 +2,10 @@
 
 use subtle::{Choice, ConstantTimeEq as _};
 use thiserror::Error;
+use weft_identity::{JoinToken, ca_digest};
 use weft_model::Time;
 use weft_model::object::{ExtraToken, Secret, Tokens};
 use weft_model::spec::Role;
-use weft_proto::tls::{JoinToken, ca_digest};
 
 /// Permissions of a valid token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

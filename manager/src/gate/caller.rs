@@ -4,13 +4,11 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use tonic::{Code, Status};
+use weft_identity::{ConnectionInfo, Peer, UnixConnected};
 use weft_model::{NodeId, State, Time, spec::Role};
-use weft_proto::{
-    convert::{
-        details::with_reason,
-        status::{hinted, not_member},
-    },
-    tls::{self, ConnectionInfo, Peer, UnixConnected},
+use weft_proto::convert::{
+    details::with_reason,
+    status::{hinted, not_member},
 };
 
 use crate::{ca::authority::BACKDATE, clock::model_time};
@@ -133,12 +131,12 @@ impl Holder {
         matches!(self, Self::Client | Self::Reader)
     }
 
-    fn of(role: tls::Role) -> Self {
+    fn of(role: weft_identity::Role) -> Self {
         match role {
-            tls::Role::Manager => Self::Manager,
-            tls::Role::Worker => Self::Worker,
-            tls::Role::Client => Self::Client,
-            tls::Role::Reader => Self::Reader,
+            weft_identity::Role::Manager => Self::Manager,
+            weft_identity::Role::Worker => Self::Worker,
+            weft_identity::Role::Client => Self::Client,
+            weft_identity::Role::Reader => Self::Reader,
         }
     }
 }

@@ -12,11 +12,9 @@ use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body::{Body as HttpBody, Frame};
 use tonic::{Code, Status, body::Body};
 use tower::{Service as _, ServiceExt as _};
+use weft_identity::{address::HostPortError, connect_error};
 use weft_model::{Node, error::chain};
-use weft_proto::{
-    convert::status::{RETRY, hinted, outcome_unknown},
-    tls::{address::HostPortError, connect_error},
-};
+use weft_proto::convert::status::{RETRY, hinted, outcome_unknown};
 
 use super::{Origin, ending::trailers};
 use crate::{

@@ -14,14 +14,12 @@ use http::{HeaderMap, Request, Response};
 use tokio::sync::watch;
 use tonic::{Code, Status, body::Body};
 use tower::{Layer, Service};
+use weft_identity::{ConnectionInfo, LiveIdentity};
 use weft_model::{Node, State};
-use weft_proto::{
-    convert::{
-        details::{self, reason_of_code, with_reason},
-        environment::HideEnvironment,
-        status::{self, RETRY, hinted, with_place},
-    },
-    tls::{ConnectionInfo, LiveIdentity},
+use weft_proto::convert::{
+    details::{self, reason_of_code, with_reason},
+    environment::HideEnvironment,
+    status::{self, RETRY, hinted, with_place},
 };
 
 use super::{

@@ -9,10 +9,8 @@ use http::{Request, Response, Uri, request::Parts};
 use http_body_util::{BodyExt as _, Full, Limited};
 use tonic::{Code, Status, body::Body};
 use tower::{Service as _, ServiceExt as _};
-use weft_proto::{
-    convert::status::{elsewhere, hinted, is_no_quorum},
-    tls::{HostPort, LiveIdentity, channel},
-};
+use weft_identity::{HostPort, LiveIdentity, channel};
+use weft_proto::convert::status::{elsewhere, hinted, is_no_quorum};
 
 /// Maximum size of a request; they contain little more than names.
 const REQUEST_MAX: usize = 64 << 10;

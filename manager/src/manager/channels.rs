@@ -6,10 +6,10 @@ use std::{
 };
 
 use tonic::{Status, transport::Channel};
-use weft_model::NodeId;
-use weft_proto::tls::{
+use weft_identity::{
     CHECK_CLOCKS, HostPort, LiveIdentity, address::HostPortError, channel, member_channel,
 };
+use weft_model::NodeId;
 
 use super::raft_line::RaftLine;
 

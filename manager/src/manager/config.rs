@@ -2,11 +2,9 @@
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
+use weft_identity::{Cipher, LiveIdentity};
 use weft_model::{ClusterId, NodeId};
-use weft_proto::{
-    allocator::Allocator,
-    tls::{Cipher, LiveIdentity},
-};
+use weft_proto::allocator::Allocator;
 
 use crate::{
     clock::{Clock, SystemClock},

@@ -3,8 +3,9 @@
 use std::sync::{Arc, Mutex};
 
 use tokio_util::sync::CancellationToken;
+use weft_identity::LiveIdentity;
 use weft_model::{ClusterId, NodeId, State};
-use weft_proto::{allocator::Allocator, tls::LiveIdentity};
+use weft_proto::allocator::Allocator;
 
 use super::{channels::Channels, claims::InFlight, config::ManagerTimings};
 use crate::{

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use weft_proto::tls::Cipher;
+use weft_identity::Cipher;
 
 use super::fence::{Boot, Fence};
 use super::files::Files;

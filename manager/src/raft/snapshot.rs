@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError, TryLockError};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use weft_proto::tls::Cipher;
+use weft_identity::Cipher;
 
 use super::codec::{self, CodecError, Kind};
 use super::files::Files;
@@ -153,7 +153,7 @@ fn name_of(meta: &SnapshotMeta) -> String {
 
 #[cfg(test)]
 mod tests {
-    use weft_proto::tls::seal;
+    use weft_identity::seal;
 
     use super::*;
     use crate::raft::types::log_id;

@@ -3,7 +3,7 @@
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
-use weft_proto::tls::{Cipher, seal};
+use weft_identity::{Cipher, seal};
 
 use super::files::Files;
 use super::log::disk::DiskLog;

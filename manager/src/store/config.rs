@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use weft_proto::tls::Cipher;
+use weft_identity::Cipher;
 
 use crate::raft::log::memory::MemoryDisk;
 

@@ -10,6 +10,10 @@ use rcgen::{
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateSigningRequestDer, ServerName, UnixTime};
 use rustls::time_provider::TimeProvider;
+use weft_identity::{
+    Identity, LiveIdentity, NodeKey, Peer, Role, bootstrap_client_config, client_config, pem,
+    server_config,
+};
 use weft_manager::ca::authority::{AuthorityError, BACKDATE, IssueError, MAX_VALIDITY};
 use weft_manager::ca::csr::{CsrError, MAX_CSR_BYTES};
 use weft_manager::ca::{
@@ -18,10 +22,6 @@ use weft_manager::ca::{
 };
 use weft_manager::manager::new_cluster;
 use weft_model::{Cluster, Time, object::ClusterSpec, root::RootRotation};
-use weft_proto::tls::{
-    Identity, LiveIdentity, NodeKey, Peer, Role, bootstrap_client_config, client_config, pem,
-    server_config,
-};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const CLUSTER: &str = "c0ffee";
@@ -212,7 +212,7 @@ fn an_authority_loads_from_its_certificate_and_key() {
     assert_eq!((two.cluster_id(), two.digest()), (CLUSTER, one.digest()));
     let csr = NodeKey::generate().unwrap().csr_der().unwrap();
     let issued = two.sign_csr(&csr, &worker(), DAY, now()).unwrap();
-    let peer = weft_proto::tls::issued_by(one.root_pem(), &leaf_der(&issued.chain_pem)).unwrap();
+    let peer = weft_identity::issued_by(one.root_pem(), &leaf_der(&issued.chain_pem)).unwrap();
     assert_eq!(peer, issued.peer);
 }
 
@@ -311,7 +311,7 @@ fn issued_certificates_work_in_tls_handshakes() {
     let manager = server_config(&LiveIdentity::new(identity));
     let token = |authority: &Authority| join_token(authority.root_pem(), [7; 16]).to_string();
     let joins = |token: &str| {
-        let token: weft_proto::tls::JoinToken = token.parse().unwrap();
+        let token: weft_identity::JoinToken = token.parse().unwrap();
         agree(manager.clone(), bootstrap_client_config(token.ca_digest))
     };
     assert!(joins(&token(&today)));

@@ -3,16 +3,14 @@
 use std::collections::BTreeSet;
 
 use tonic::Code;
+use weft_identity::{Identity, LiveIdentity, NodeKey};
 use weft_manager::api;
 use weft_model::spec::Role;
-use weft_proto::{
-    tls::{self, Identity, LiveIdentity, NodeKey},
-    v1::{
-        self, ClientCertificateRequest, CreateNetworkRequest, GetNodeRequest, ListNodesRequest,
-        NetworkSpec, RemoveNodeRequest, RevokeClientCertificateRequest, Role as WireRole,
-        UpdateNodeRequest, WatchRequest, network_service_client::NetworkServiceClient,
-        node_service_client::NodeServiceClient, watch_service_client::WatchServiceClient,
-    },
+use weft_proto::v1::{
+    self, ClientCertificateRequest, CreateNetworkRequest, GetNodeRequest, ListNodesRequest,
+    NetworkSpec, RemoveNodeRequest, RevokeClientCertificateRequest, Role as WireRole,
+    UpdateNodeRequest, WatchRequest, network_service_client::NetworkServiceClient,
+    node_service_client::NodeServiceClient, watch_service_client::WatchServiceClient,
 };
 
 use crate::support::{Node, PATIENCE, Session, host_port, refused, wait_for};
@@ -254,7 +252,8 @@ async fn a_revoked_client_is_refused_by_all_managers_and_its_streams_end() {
     let leader = nodes.iter().find(|node| node.manager().is_leader()).unwrap();
     let (mallory, alice) = (client(leader, "mallory").await, client(leader, "alice").await);
     let serial = alice.subject().serial;
-    let channel = |who: &LiveIdentity, node: &Node| tls::channel(who, &host_port(node.address));
+    let channel =
+        |who: &LiveIdentity, node: &Node| weft_identity::channel(who, &host_port(node.address));
     let list = async |who: &LiveIdentity, node: &Node| {
         NodeServiceClient::new(channel(who, node)).list(ListNodesRequest::default()).await
     };

@@ -13,6 +13,7 @@ use http::{Request, Response};
 use prost_types::FileDescriptorSet;
 use tonic::{Code, Status, body::Body};
 use tower::{Layer as _, Service as _};
+use weft_identity::{ConnectionInfo, Peer, Signer, UnixConnected};
 use weft_manager::{
     ca::authority::BACKDATE,
     clock::{Clock as _, SystemClock},
@@ -30,7 +31,6 @@ use weft_model::{
 use weft_proto::Message as _;
 use weft_proto::{
     convert::{details::reason_of, status::hint_of},
-    tls::{self, ConnectionInfo, Peer, Signer, UnixConnected},
     v1,
 };
 
@@ -211,7 +211,7 @@ impl Members {
     }
 
     /// Returns a certificate that was signed an hour ago.
-    fn certificate(&self, role: tls::Role, name: impl ToString) -> Peer {
+    fn certificate(&self, role: weft_identity::Role, name: impl ToString) -> Peer {
         let issued = SystemTime::now() - Duration::from_secs(3600);
         Peer {
             role,
@@ -225,7 +225,7 @@ impl Members {
 
     /// Returns every kind of caller with its letter in [`allowed`]; `-` for none.
     fn callers(&self) -> Vec<(&'static str, char, Option<Peer>)> {
-        use tls::Role::{Client, Manager, Reader, Worker};
+        use weft_identity::Role::{Client, Manager, Reader, Worker};
         let foreign = |mut peer: Peer| {
             peer.cluster_id = "f".repeat(64);
             Some(peer)
@@ -320,7 +320,7 @@ async fn a_forwarded_call_needs_a_valid_origin() {
     let forwarded = async |note: &str| {
         let request = Request::builder().uri("/weft.v1.NodeService/List");
         let request = request.header("weft-origin", note).body(Body::empty()).unwrap();
-        let manager = members.certificate(tls::Role::Manager, members.manager);
+        let manager = members.certificate(weft_identity::Role::Manager, members.manager);
         send(&gate, request, 'M', Some(manager)).await
     };
     forwarded(r#"{"credential":"Local","source":null,"asked":null}"#).await.unwrap();
@@ -374,7 +374,7 @@ async fn a_worker_accepts_container_calls_forwarded_by_managers() {
     let slot = Arc::new(ArcSwapOption::empty());
     let gate = AuthorizationLayer::new(slot, Arc::new(move || cluster_facts.clone()));
     let list = "/weft.v1.ContainerService/List";
-    let client = members.certificate(tls::Role::Client, "alice");
+    let client = members.certificate(weft_identity::Role::Client, "alice");
     let status = reach(&gate, list, 'C', Some(client.clone())).await.unwrap_err();
     assert_eq!(status.code(), Code::FailedPrecondition, "{status:?}");
     assert!(hint_of(&status).unwrap().contains("10.0.0.1:2377"), "{status:?}");
@@ -388,7 +388,7 @@ async fn a_worker_accepts_container_calls_forwarded_by_managers() {
             "asked": null,
         });
         let request = Request::builder().uri(path).header("weft-origin", note.to_string());
-        let manager = members.certificate(tls::Role::Manager, members.manager);
+        let manager = members.certificate(weft_identity::Role::Manager, members.manager);
         send(&gate, request.body(Body::empty()).unwrap(), 'M', Some(manager)).await
     };
     forwarded(list, "Client").await.unwrap();
@@ -419,7 +419,7 @@ async fn a_worker_obeys_only_the_managers_in_its_assignments() {
             .obeying(known.subscribe())
     };
     let call = async |path, node, adrift| {
-        let peer = members.certificate(tls::Role::Manager, node);
+        let peer = members.certificate(weft_identity::Role::Manager, node);
         reach(&gate(adrift), path, 'M', Some(peer)).await.map_err(|status| status.code())
     };
     let (exec, follow) = ("/weft.v1.AgentService/Exec", "/weft.v1.RecoveryService/Follow");
@@ -447,12 +447,13 @@ async fn a_worker_obeys_only_the_managers_in_its_assignments() {
 async fn a_removed_forwarder_does_not_make_a_worker_think_that_it_was_removed() {
     let members = Members::new().await;
     let gate = AuthorizationLayer::new(members.node.slot.clone(), Arc::new(ClusterFacts::default));
-    let worker = Credential::of_peer(&members.certificate(tls::Role::Worker, members.worker), "");
+    let worker =
+        Credential::of_peer(&members.certificate(weft_identity::Role::Worker, members.worker), "");
     let note = serde_json::json!({"credential": worker, "source": null, "asked": null});
     let request = Request::builder()
         .uri("/weft.v1.DispatcherService/Session")
         .header("weft-origin", note.to_string());
-    let gone = members.certificate(tls::Role::Manager, NodeId::from_bytes([99; 32]));
+    let gone = members.certificate(weft_identity::Role::Manager, NodeId::from_bytes([99; 32]));
     let status = send(&gate, request.body(Body::empty()).unwrap(), 'M', Some(gone)).await;
     assert_eq!(reason_of(&status.unwrap_err()).as_deref(), Some("NOT_A_MANAGER"));
 }

@@ -1,6 +1,7 @@
 //! Tests of joining: tokens, roles, retries, and the permissions of certificates.
 
 use tonic::Code;
+use weft_identity::{Identity, JoinToken, LiveIdentity, NodeKey, anonymous_channel};
 use weft_manager::ca::{join_token, new_secret, throttle::BURST};
 use weft_model::{
     Command, Proposal,
@@ -10,7 +11,6 @@ use weft_model::{
 };
 use weft_proto::{
     convert::{node::description, status::is_not_member},
-    tls::{Identity, JoinToken, LiveIdentity, NodeKey, anonymous_channel},
     v1::{
         ListNodesRequest, RenewExpiredCertificateRequest, Role as WireRole, UpdateNodeRequest,
         join_service_client::JoinServiceClient, node_service_client::NodeServiceClient,

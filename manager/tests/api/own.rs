@@ -4,6 +4,7 @@
 use std::time::{Duration, SystemTime};
 
 use crate::support::describe;
+use weft_identity::Identity;
 use weft_manager::{
     ca::{Authority, OwnError, Subject, sign_own},
     clock::{model_time, system_time},
@@ -16,7 +17,6 @@ use weft_model::{
     object::ClusterSpec,
     spec::{NodeSpec, Role},
 };
-use weft_proto::tls::{self, Identity};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -69,7 +69,7 @@ impl Fixture {
 
     /// Returns the node's certificate, which has expired.
     fn expired(&self, n: u8) -> Identity {
-        let subject = Subject { role: tls::Role::Manager, node_id: id(n).to_string() };
+        let subject = Subject { role: weft_identity::Role::Manager, node_id: id(n).to_string() };
         let issued = system_time(self.powered_off) - HOUR / 2;
         self.authority.issue_identity(&subject, HOUR, issued).unwrap()
     }

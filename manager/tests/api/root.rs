@@ -1,6 +1,7 @@
 //! Tests of root certificate rotation, with simulated nodes.
 
 use tonic::{Code, Status};
+use weft_identity::{LiveIdentity, NodeKey};
 use weft_manager::api;
 use weft_model::{
     Command, Proposal,
@@ -10,7 +11,6 @@ use weft_model::{
 };
 use weft_proto::{
     convert::status::is_not_member,
-    tls::{self, LiveIdentity, NodeKey},
     v1::{
         ListNodesRequest, RemoveNodeRequest, RootRotation, RotateRootRequest, WatchRequest,
         node_service_client::NodeServiceClient, watch_service_client::WatchServiceClient,
@@ -79,7 +79,7 @@ async fn root_rotation_keeps_streams_open_and_refuses_old_certificates() {
     let waiting = progress(&first).await.unwrap().without_certificate;
     assert_eq!(waiting.iter().map(|node| node.hostname.as_str()).collect::<Vec<_>>(), ["away"]);
     let list = async |who: &LiveIdentity| {
-        let channel = tls::channel(who, &host_port(first.address));
+        let channel = weft_identity::channel(who, &host_port(first.address));
         NodeServiceClient::new(channel).list(ListNodesRequest::default()).await
     };
     list(&ci).await.expect("the old root counts until the end");

@@ -15,6 +15,10 @@ use tempfile::TempDir;
 use tokio::{net::TcpListener, sync::mpsc, task::JoinSet, time::Instant};
 use tokio_stream::{Stream, StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Request, Status, Streaming, service::Routes, transport::Channel};
+use weft_identity::{
+    AcceptLimits, HostPort, Identity, LiveIdentity, NodeKey, bind_unix, serve, unix_channel,
+    unix_incoming,
+};
 use weft_manager::{
     Manager, ManagerConfig, ManagerSlot,
     api::add_services,
@@ -34,10 +38,6 @@ use weft_proto::{
         node::description,
         session::{AssignmentsUpdate, Reports},
         status::hint_of,
-    },
-    tls::{
-        self, AcceptLimits, HostPort, Identity, LiveIdentity, NodeKey, bind_unix, serve,
-        unix_channel, unix_incoming,
     },
     v1::{
         AgentLinksRequest, AgentLogsRequest, Container, ContainerSpec, CreateServiceRequest,
@@ -236,7 +236,7 @@ impl Node {
         let (cluster, id) = (ClusterId::from_bytes(random_id()), NodeId::from_bytes(random_id()));
         let now = SystemTime::now();
         let authority = Authority::create(&cluster.to_string(), now).unwrap();
-        let subject = Subject { role: tls::Role::Manager, node_id: id.to_string() };
+        let subject = Subject { role: weft_identity::Role::Manager, node_id: id.to_string() };
         let identity = authority.issue_identity(&subject, VALIDITY, now).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -301,7 +301,7 @@ impl Node {
     ) -> Result<IssueCertificateResponse, Status> {
         let root = self.manager().view().cluster().unwrap().root_certificate.clone();
         let token = join_token(&root, new_secret());
-        let channel = tls::bootstrap_channel(&token, &host_port(self.address));
+        let channel = weft_identity::bootstrap_channel(&token, &host_port(self.address));
         let mut client = JoinServiceClient::new(channel);
         client.issue_certificate(request).await.map(tonic::Response::into_inner)
     }
@@ -327,9 +327,9 @@ impl Node {
         let identity =
             Identity::from_pem(&answer.certificate, &key.pem(), &answer.root_certificate).unwrap();
         let role = match identity.subject().role {
-            tls::Role::Manager => Role::Manager,
-            tls::Role::Worker => Role::Worker,
-            tls::Role::Client | tls::Role::Reader => {
+            weft_identity::Role::Manager => Role::Manager,
+            weft_identity::Role::Worker => Role::Worker,
+            weft_identity::Role::Client | weft_identity::Role::Reader => {
                 panic!("a node got the certificate of a client")
             }
         };
@@ -358,7 +358,7 @@ impl Node {
             .asking_managers(Arc::new(move || Some(own.clone())));
         let dir = TempDir::new().unwrap();
         let mut servers = JoinSet::new();
-        let tcp = tls::incoming(listener, &live, AcceptLimits::default());
+        let tcp = weft_identity::incoming(listener, &live, AcceptLimits::default());
         let routes = add_services(Routes::new(AgentServiceServer::new(Agent)), slot.clone());
         let router = serve::server().layer(gate.clone()).add_routes(routes.clone());
         servers.spawn(async move { router.serve_with_incoming(tcp).await.unwrap() });
@@ -424,7 +424,7 @@ impl Node {
     /// Connects to `other` with this node's certificate.
     pub fn channel_to(&self, other: &Self) -> Channel {
         // Workers also connect to their managers without checking the node ID.
-        tls::member_channel(&self.live, &host_port(other.address), &other.id.to_string())
+        weft_identity::member_channel(&self.live, &host_port(other.address), &other.id.to_string())
     }
 
     /// Opens a session through `via`.

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use tonic::Code;
+use weft_identity::{Identity, LiveIdentity, NodeKey};
 use weft_manager::api::cluster;
 use weft_model::spec::Role;
 use weft_proto::{
     convert::value::duration,
-    tls::{self, Identity, LiveIdentity, NodeKey},
     v1::{
         ClientCertificateRequest, InfoResponse, JoinTokenRequest, ListNodesRequest,
         Role as WireRole, UpdateClusterRequest, node_service_client::NodeServiceClient,
@@ -71,9 +71,9 @@ async fn a_client_certificate_opens_the_api_and_no_more() {
     let answer = cluster::client_certificate(&manager, request.clone()).await.unwrap();
     let identity =
         Identity::from_pem(&answer.certificate, &key.pem(), &answer.root_certificate).unwrap();
-    assert_eq!(identity.subject().role, tls::Role::Client);
+    assert_eq!(identity.subject().role, weft_identity::Role::Client);
     let live = LiveIdentity::new(identity);
-    let channel = tls::channel(&live, &host_port(node.address));
+    let channel = weft_identity::channel(&live, &host_port(node.address));
     let nodes = NodeServiceClient::new(channel).list(ListNodesRequest::default()).await.unwrap();
     assert_eq!(nodes.into_inner().nodes.len(), 1);
     for spoil in [

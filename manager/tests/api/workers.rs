@@ -2,10 +2,10 @@
 
 use tokio::net::TcpListener;
 use tonic::{Code, Status, service::Routes};
+use weft_identity::{AcceptLimits, serve};
 use weft_model::spec::Role;
 use weft_proto::{
     convert::status::place_of,
-    tls::{self, AcceptLimits, serve},
     v1::{
         CreateNetworkRequest, GetNetworkRequest, GetNodeRequest, GetTaskRequest,
         ListNetworksRequest, ListNodesRequest, ListTasksRequest, NetworkSpec,
@@ -99,7 +99,7 @@ async fn unreachable_and_outdated_managers_are_named() {
     // A server without any of the methods.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let old = listener.local_addr().unwrap();
-    let incoming = tls::incoming(listener, &node.live, AcceptLimits::default());
+    let incoming = weft_identity::incoming(listener, &node.live, AcceptLimits::default());
     let server = serve::server().add_routes(Routes::default()).serve_with_incoming(incoming);
     let serving = tokio::spawn(server);
     // An address without a listener.

@@ -8,8 +8,8 @@ use std::{
 use async_trait::async_trait;
 use rand::RngExt as _;
 use tonic::{Code, Status};
+use weft_identity::LiveIdentity;
 use weft_model::{AttachmentId, NodeId};
-use weft_proto::tls::LiveIdentity;
 use weft_proto::v1::{GetSecretRequest, SecretSpec};
 use weft_worker::{
     attach::{AttachmentBackend, Held, Identity, LeaderRequest, NetnsError, RouteOwner},

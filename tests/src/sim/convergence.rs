@@ -164,7 +164,7 @@ fn local_tunnel(host: &Host, state: &State) -> Option<Arc<LocalTunnel>> {
     let (engine, reason, lanes) = (tunnel.engine, tunnel.reason, tunnel.lanes);
     let keys = KeyStore::open(
         host.site.dir.path(),
-        weft_proto::tls::Cipher::default(),
+        weft_identity::Cipher::default(),
         Choice { engine, reason, lanes },
     )
     .ok()?;

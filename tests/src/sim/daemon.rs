@@ -13,6 +13,7 @@ use arc_swap::ArcSwapOption;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tempfile::TempDir;
 use tokio::{sync::watch, task::JoinSet};
+use weft_identity::{Cipher, LiveIdentity};
 use weft_manager::{
     Manager, ManagerConfig, ManagerSlot, ManagerTimings,
     store::{self, Backend, LogLimits},
@@ -24,7 +25,6 @@ use weft_model::{
     schema::{self, LEVEL, Level},
     spec::{NodeSpec, Role},
 };
-use weft_proto::tls::{Cipher, LiveIdentity};
 use weft_worker::{Worker, worker::Membership};
 
 use super::{

@@ -16,12 +16,12 @@ use std::{
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
+use weft_identity::{LiveIdentity, Role as TlsRole};
 use weft_manager::{
     Manager,
     ca::{Authority, Subject},
 };
 use weft_model::{object::NodeState, schema::LEVEL, spec::Role};
-use weft_proto::tls::{LiveIdentity, Role as TlsRole};
 
 use super::{
     HOSTS, MANAGERS, TICK,

@@ -3,7 +3,7 @@
 use std::{fs, path::Path, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use weft_proto::tls::seal;
+use weft_identity::seal;
 use weft_tests::{Host, Lab, Output, eventually};
 
 const PATIENCE: Duration = Duration::from_secs(30);

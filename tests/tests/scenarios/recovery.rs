@@ -10,7 +10,6 @@ use tonic_health::pb::{
     health_check_response::ServingStatus::{self, NotServing, Serving},
     health_client::HealthClient,
 };
-use weft_proto::tls;
 use weft_tests::{Host, Lab, eventually};
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -29,7 +28,7 @@ fn managers(host: &Host) -> Result<Vec<String>, String> {
 fn health(host: &Host) -> [ServingStatus; 3] {
     let runtime = tokio::runtime::Runtime::new().expect("the runtime can be created");
     let _entered = runtime.enter();
-    let client = HealthClient::new(tls::unix_channel(&host.run_dir().join("weft.sock")));
+    let client = HealthClient::new(weft_identity::unix_channel(&host.run_dir().join("weft.sock")));
     ["", "weft.v1.ContainerService", "weft.v1.ServiceService"].map(|service| {
         let request = HealthCheckRequest { service: service.to_owned() };
         let answer = runtime.block_on(client.clone().check(request)).expect("the service is known");

@@ -9,11 +9,11 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow};
 use tokio::sync::mpsc::UnboundedSender;
+use weft_identity::{Identity, LiveIdentity, NodeKey};
 use weft_model::{Change, TaskId, TaskState, assignments::Item, command::TaskReport};
 use weft_proto::{
     convert::{node::description_of, session::Reports},
     session::{FromWorker, Hello, ToWorker},
-    tls::{self, Identity, LiveIdentity, NodeKey},
     v1::{self, join_service_client::JoinServiceClient},
 };
 use weft_worker::session::{Dial as _, Pipe, grpc::GrpcDial};
@@ -52,7 +52,7 @@ pub async fn join(number: u32, token: &str, root: &str) -> Result<Pipe> {
         description: Some(description),
         ..Default::default()
     };
-    let channel = tls::bootstrap_channel(&token.parse()?, &manager.to_string().parse()?);
+    let channel = weft_identity::bootstrap_channel(&token.parse()?, &manager.to_string().parse()?);
     let issued = JoinServiceClient::new(channel).issue_certificate(request).await?.into_inner();
     let identity = LiveIdentity::new(Identity::from_pem(&issued.certificate, &key.pem(), root)?);
     let pipe = GrpcDial::new(identity).dial(manager).await.map_err(|ended| anyhow!(ended.why))?;

@@ -6,10 +6,8 @@ use std::{path::Path, sync::Arc};
 use async_trait::async_trait;
 use tokio::sync::watch;
 use tonic::Status;
-use weft_proto::{
-    tls::LiveIdentity,
-    v1::{GetSecretRequest, Network, SecretSpec},
-};
+use weft_identity::LiveIdentity;
+use weft_proto::v1::{GetSecretRequest, Network, SecretSpec};
 
 use super::{
     Identity, Leader, LeaderRequest, NetnsError, RouteOwner, Routers,

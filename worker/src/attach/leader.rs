@@ -4,10 +4,10 @@ use std::{net::SocketAddr, time::Duration};
 
 use tokio::{sync::watch, time::timeout};
 use tonic::{Code, Status, transport::Channel};
+use weft_identity::{HostPort, LiveIdentity, channel};
 use weft_model::AttachmentId;
 use weft_proto::{
     convert::status::{hinted, locked},
-    tls::{HostPort, LiveIdentity, channel},
     v1::{
         AttachForeignRequest, DetachForeignRequest, ForeignReadyRequest, GetNetworkRequest,
         GetSecretRequest, Network, SecretSpec, dispatcher_service_client::DispatcherServiceClient,

@@ -8,9 +8,10 @@ use std::{
 
 use rand::RngExt as _;
 use tokio::{sync::watch, time::timeout};
+use weft_identity::LiveIdentity;
 use weft_model::{AttachmentId, assignments::Segment};
 use weft_overlay::kernel::router::UPLINK;
-use weft_proto::{tls::LiveIdentity, v1::AttachForeignRequest};
+use weft_proto::v1::AttachForeignRequest;
 
 use super::{
     AttachError, AttachmentBackend, AttachmentRequest, AttachmentStore, DeviceKind, Identity,

@@ -4,7 +4,8 @@ mod quorum;
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
-use weft_proto::{tls::CHECK_CLOCKS, v1::TunnelPeer};
+use weft_identity::CHECK_CLOCKS;
+use weft_proto::v1::TunnelPeer;
 
 use super::{
     Finding, Severity, closed,

@@ -6,14 +6,12 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use tokio::{sync::watch, time::timeout};
 use tonic::{Status, transport::Channel};
+use weft_identity::{HostPort, LiveIdentity, member_channel};
 use weft_image::{digest::Digest, registry::MAX_CONFIG};
 use weft_model::TaskId;
-use weft_proto::{
-    tls::{HostPort, LiveIdentity, member_channel},
-    v1::{
-        self, image_directory_service_client::ImageDirectoryServiceClient as Directory,
-        image_peer_service_client::ImagePeerServiceClient,
-    },
+use weft_proto::v1::{
+    self, image_directory_service_client::ImageDirectoryServiceClient as Directory,
+    image_peer_service_client::ImagePeerServiceClient,
 };
 
 use super::Error;
@@ -45,7 +43,7 @@ impl Cluster {
     }
 
     pub(super) fn is_manager(&self) -> bool {
-        self.identity.subject().role == weft_proto::tls::Role::Manager
+        self.identity.subject().role == weft_identity::Role::Manager
     }
 
     pub(super) async fn sources(&self, task: TaskId) -> Result<v1::ImageSourcesResponse, Error> {

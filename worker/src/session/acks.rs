@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn unsaved_assignments_are_not_acknowledged() {
         let directory = tempfile::tempdir().unwrap();
-        let cache = Cache::new(directory.path(), weft_proto::tls::Cipher::default());
+        let cache = Cache::new(directory.path(), weft_identity::Cipher::default());
         let mut acks = AckTracker::default();
         assert_eq!(acks.next_ack(5), None, "no assignments yet");
         acks.save(&cache, &set(7));

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 
 use tokio::sync::mpsc;
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
+use weft_identity::{HostPort, LiveIdentity, connect_error, session_channel};
 use weft_proto::{
     convert,
     session::{FromWorker, ToWorker},
-    tls::{HostPort, LiveIdentity, connect_error, session_channel},
     v1::dispatcher_service_client::DispatcherServiceClient,
 };
 

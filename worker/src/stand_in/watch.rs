@@ -17,11 +17,9 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use tonic::{Code, Status};
+use weft_identity::{Identity, LiveIdentity};
 use weft_model::{TaskId, TaskState, command::TaskReport, object::DAEMON_GRACE};
-use weft_proto::{
-    convert::status::is_not_member,
-    tls::{Identity, LiveIdentity},
-};
+use weft_proto::convert::status::is_not_member;
 
 use super::{ANSWER_WITHIN, Ending, Orders, Reporter, SOCKET, WITHDRAW_WITHIN};
 use crate::container::{ContainerId, Phase, saved_phase};

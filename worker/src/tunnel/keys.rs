@@ -9,9 +9,9 @@ use std::{
 };
 
 use rand::{TryRng as _, rngs::SysRng};
+use weft_identity::Cipher;
 use weft_overlay::wireguard::Key;
 use weft_proto::file;
-use weft_proto::tls::Cipher;
 
 /// Directory below the state directory.
 const DIRECTORY: &str = "wireguard";

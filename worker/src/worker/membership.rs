@@ -3,12 +3,13 @@
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
+use weft_identity::LiveIdentity;
 use weft_model::{
     Assignments, NodeId,
     assignments::{AddressItem, Item, Key},
     object::NodeDescription,
 };
-use weft_proto::{convert::status::COPY_HINT, tls::LiveIdentity};
+use weft_proto::convert::status::COPY_HINT;
 
 use super::Worker;
 use crate::{

@@ -8,18 +8,16 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming, transport::Channel};
+use weft_identity::{bind_unix, serve::server, unix_channel, unix_incoming};
 use weft_model::{Assignments, TaskId};
-use weft_proto::{
-    tls::{bind_unix, serve::server, unix_channel, unix_incoming},
-    v1::{
-        ExecRequest, ExecResponse,
-        agent_service_client::AgentServiceClient,
-        agent_service_server::AgentServiceServer,
-        container_service_client::ContainerServiceClient,
-        container_service_server::ContainerServiceServer,
-        exec_request::{Request, Start},
-        exec_response::Response,
-    },
+use weft_proto::v1::{
+    ExecRequest, ExecResponse,
+    agent_service_client::AgentServiceClient,
+    agent_service_server::AgentServiceServer,
+    container_service_client::ContainerServiceClient,
+    container_service_server::ContainerServiceServer,
+    exec_request::{Request, Start},
+    exec_response::Response,
 };
 use weft_worker::{
     api::{Agent, Containers, Sources},

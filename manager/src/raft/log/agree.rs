@@ -8,7 +8,7 @@ use openraft::RaftLogReader;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use proptest::prelude::*;
-use weft_proto::tls::{Cipher, seal};
+use weft_identity::{Cipher, seal};
 
 use super::disk::DiskLog;
 use super::memory::{MemoryDisk, MemoryLog};

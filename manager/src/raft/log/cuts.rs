@@ -10,8 +10,8 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::alias::OneshotOf;
 
+use weft_identity::Cipher;
 use weft_model::object::SecretKey;
-use weft_proto::tls::Cipher;
 
 use super::disk::DiskLog;
 use super::{Backend, LogStore};

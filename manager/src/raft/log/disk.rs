@@ -18,7 +18,7 @@ use raft_log::api::raft_log_writer::RaftLogWriter;
 use raft_log::codeq::{Decode, Encode};
 use raft_log::{Config, RaftLog, Types};
 use tokio::sync::oneshot;
-use weft_proto::tls::Cipher;
+use weft_identity::Cipher;
 
 use super::{Done, LogSummary, opened, sealed};
 use crate::raft::files;

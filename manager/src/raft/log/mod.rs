@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
-use weft_proto::tls::Cipher;
+use weft_identity::Cipher;
 
 use super::codec;
 use super::high_water_mark::DurableMark;

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use arbitrary::Unstructured;
 use prost::Message;
+use weft_identity::{HostPort, JoinToken, Peer, issued_by, peer, pem};
 use weft_manager::{
     ca::csr::proven_key,
     fuzzing::{self, Read},
@@ -21,7 +22,6 @@ use weft_proto::{
         service,
         session::{AssignmentsUpdate, DecodedUpdate, Reports, tunnel_from_wire, tunnel_to_wire},
     },
-    tls::{HostPort, JoinToken, Peer, issued_by, peer, pem},
     v1,
 };
 use weft_worker::desired::{

@@ -1,9 +1,9 @@
 //! Replacing the identity while connections are open.
 
 use super::*;
-use crate::tls::connect::{channel, channel_to_node};
-use crate::tls::peer::Role;
-use crate::tls::testing::TestCa;
+use crate::connect::{channel, channel_to_node};
+use crate::peer::Role;
+use crate::testing::TestCa;
 
 #[tokio::test]
 async fn new_certificate_is_only_used_for_new_connections() {

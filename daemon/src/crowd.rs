@@ -10,12 +10,8 @@ use http::{Request, Response};
 use tokio::sync::Semaphore;
 use tonic::{Code, body::Body};
 use tower::{Layer, Service};
-
-use super::UnixConnected;
-use crate::convert::status::hinted;
-
-/// Connections that followers may not take.
-pub(super) const SPARE_CONNECTIONS: usize = 64;
+use weft_identity::unix::{SPARE_CONNECTIONS, UnixConnected};
+use weft_proto::convert::status::hinted;
 
 /// Refuses calls for logs and events while a socket has few connections left.
 #[derive(Clone, Debug)]

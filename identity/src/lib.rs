@@ -12,6 +12,8 @@
 //! Reading order: [`token`], [`peer`], [`identity`], [`store`], [`live`], [`config`], [`accept`],
 //! [`connect`].
 
+#![forbid(unsafe_code)]
+
 pub mod accept;
 pub mod address;
 mod authority;
@@ -23,7 +25,6 @@ mod checked;
 pub mod config;
 pub mod connect;
 pub mod connection;
-pub mod crowd;
 pub mod identity;
 pub mod live;
 mod member;

@@ -9,10 +9,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::*;
-use crate::tls::config::client_config;
-use crate::tls::connect::{anonymous_channel, bootstrap_channel, channel};
-use crate::tls::testing::{Stopped, TestCa};
-use crate::tls::{budget::Shares, serve::KEEPALIVE_INTERVAL};
+use crate::config::client_config;
+use crate::connect::{anonymous_channel, bootstrap_channel, channel};
+use crate::testing::{Stopped, TestCa};
+use crate::{budget::Shares, serve::KEEPALIVE_INTERVAL};
 
 /// Short for a test, long for a handshake on a busy machine.
 const SOON: Duration = Duration::from_millis(300);

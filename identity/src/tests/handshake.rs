@@ -10,16 +10,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::{TestServer, call, full_message};
-use crate::tls::accept::AcceptLimits;
-use crate::tls::bootstrap::{bootstrap_client_config, bootstrap_client_config_with_clock};
-use crate::tls::config::{
-    anonymous_client_config, client_config, client_config_to_node, server_config,
-};
-use crate::tls::connect::{CHECK_CLOCKS, channel};
-use crate::tls::identity::Identity;
-use crate::tls::live::LiveIdentity;
-use crate::tls::peer::{Peer, Role};
-use crate::tls::testing::{LIFE, Stopped, TestCa};
+use crate::accept::AcceptLimits;
+use crate::bootstrap::{bootstrap_client_config, bootstrap_client_config_with_clock};
+use crate::config::{anonymous_client_config, client_config, client_config_to_node, server_config};
+use crate::connect::{CHECK_CLOCKS, channel};
+use crate::identity::Identity;
+use crate::live::LiveIdentity;
+use crate::peer::{Peer, Role};
+use crate::testing::{LIFE, Stopped, TestCa};
 
 /// Size of the in-memory pipe: larger than a complete handshake.
 const PIPE: usize = 1 << 16;
@@ -113,10 +111,10 @@ async fn certificates_of_other_clusters_are_rejected() {
 /// Returns the configuration of a client that presents its certificate and trusts any server under
 /// its roots.
 fn trusting(live: &LiveIdentity) -> Arc<ClientConfig> {
-    let roots = crate::tls::pem::certificates(&live.current().roots_pem()).unwrap();
+    let roots = crate::pem::certificates(&live.current().roots_pem()).unwrap();
     let mut store = rustls::RootCertStore::empty();
     roots.into_iter().for_each(|root| store.add(root).unwrap());
-    let mut config = ClientConfig::builder_with_provider(crate::tls::provider())
+    let mut config = ClientConfig::builder_with_provider(crate::provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .with_root_certificates(store)
@@ -193,7 +191,7 @@ async fn man_in_the_middle_is_rejected_before_anything_is_sent() {
     refused_by_client(&outcome, "OtherRoot");
     // Replaying the genuine root, which is public, does not help.
     let identity = evil.manager("m1");
-    let leaf = crate::tls::pem::certificate_pem(identity.certificate_der());
+    let leaf = crate::pem::certificate_pem(identity.certificate_der());
     let replayed =
         Identity::from_pem(&(leaf + &ca.root_pem), &identity.key_pem(), &evil.root_pem).unwrap();
     let outcome = handshake(server_config(&live(replayed)), bootstrap_client_config(digest)).await;
@@ -209,8 +207,8 @@ async fn other_protocols_are_rejected() {
     http1.alpn_protocols = vec![b"http/1.1".to_vec()];
     refused_by_server(&handshake(manager.clone(), Arc::new(http1)).await, "known protocol");
     let mut roots = rustls::RootCertStore::empty();
-    roots.add(crate::tls::pem::certificates(&ca.root_pem).unwrap()[0].clone()).unwrap();
-    let tls12 = ClientConfig::builder_with_provider(crate::tls::provider())
+    roots.add(crate::pem::certificates(&ca.root_pem).unwrap()[0].clone()).unwrap();
+    let tls12 = ClientConfig::builder_with_provider(crate::provider())
         .with_protocol_versions(&[&rustls::version::TLS12])
         .unwrap()
         .with_root_certificates(roots)

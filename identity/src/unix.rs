@@ -24,7 +24,8 @@ use tracing::debug;
 use super::authority::AuthorityFilter;
 use super::backoff::AcceptBackoff;
 use super::connect::with_windows;
-use super::crowd::{CrowdLayer, SPARE_CONNECTIONS};
+/// Connections that followers of logs and events may not take.
+pub const SPARE_CONNECTIONS: usize = 64;
 
 /// Maximum concurrent connections to one socket; more wait in the kernel's queue.
 pub const MAX_UNIX_CONNECTIONS: usize = 256 + SPARE_CONNECTIONS;
@@ -106,9 +107,9 @@ pub struct UnixIncoming {
 }
 
 impl UnixIncoming {
-    /// Returns the layer that keeps some of these connections free of followers.
-    pub fn crowd_layer(&self) -> CrowdLayer {
-        CrowdLayer(Arc::clone(&self.room))
+    /// Returns the semaphore that has a permit for each further connection.
+    pub fn room(&self) -> Arc<Semaphore> {
+        Arc::clone(&self.room)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 
 use super::*;
-use crate::tls::testing::TestCa;
+use crate::testing::TestCa;
 
 const STEPS: [Step; 7] = [
     Step::MakeDirectory,

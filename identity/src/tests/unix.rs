@@ -6,7 +6,7 @@ use std::path::Path;
 use tonic::service::interceptor::InterceptedService;
 
 use super::*;
-use crate::tls::unix::{
+use crate::unix::{
     BindError, SOCKET_MODE, UnixConnected, bind_unix, caller_of, unix_channel, unix_incoming,
 };
 
