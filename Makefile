@@ -68,7 +68,7 @@ mutants: setup ## Check that the simulation finds planted bugs (needs Python 3.1
 fuzz: setup ## Fuzz all parsers (FUZZ_SECONDS=60 each, TARGET=name for one)
 	@deploy/fuzz.sh
 
-bench: setup ## Run the benchmarks and update docs/benchmarks.md
+bench: setup ## Run the benchmarks and update docs/reference/benchmarks.md
 	@deploy/bench.sh
 
 deb: setup-deb ## Build the Debian package, target/debian/weft_*.deb (DEBIAN=11: for that release and later)

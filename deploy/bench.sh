@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs the benchmarks and writes the results to docs/benchmarks.md.
+# Runs the benchmarks and writes the results to docs/reference/benchmarks.md.
 #
 #   FIGURES="flow names"   only these, of: flow create names memory outage run bridge publish connections crowd
 #                          encrypted engine writes workers images balancing propagation

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Fuzzes all parsers, one after the other, in one process at the lowest priority. See docs/testing.md.
+# Fuzzes all parsers, one after the other, in one process at the lowest priority. See docs/development/testing.md.
 #
 #   fuzz.sh          run all targets; TARGET=name: only one; FUZZ_SECONDS=60: time for each
 #   fuzz.sh list     print the names of the targets

@@ -1,6 +1,6 @@
 //! Benchmarks of the project. Each figure is a ratio to a peer or has a limit, measured in the same
 //! run. Run them with `make bench`, or some with `cargo bench --profile dev -p weft-tests --bench
-//! figures -- NAME...`. The results are written to `docs/benchmarks.md`. `PEER=0` excludes Docker
+//! figures -- NAME...`. The results are written to `docs/reference/benchmarks.md`. `PEER=0` excludes Docker
 //! Swarm.
 //!
 //! Root is required, as well as `target/release/weft` and the programs that `deploy/bench.sh`

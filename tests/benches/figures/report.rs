@@ -1,4 +1,4 @@
-//! Tables of `docs/benchmarks.md`. Each is between two markers, so that the manually written text
+//! Tables of `docs/reference/benchmarks.md`. Each is between two markers, so that the manually written text
 //! around it remains when a figure is measured again.
 
 use std::{
@@ -79,7 +79,7 @@ pub enum PageMode {
 
 impl Page {
     pub fn new(mode: PageMode) -> Self {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks.md");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/benchmarks.md");
         Self { path, mode }
     }
 
@@ -117,6 +117,6 @@ impl Page {
         });
         let (before, after) = parts.unwrap_or_else(|| (format!("{page}\n"), "\n".to_owned()));
         fs::write(&self.path, format!("{before}{begin}{text}{end}{after}"))
-            .expect("docs/benchmarks.md can be written");
+            .expect("docs/reference/benchmarks.md can be written");
     }
 }

@@ -1,4 +1,4 @@
-//! The intended differences from Swarm: the rows of the table in docs/swarm.md.
+//! The intended differences from Swarm: the rows of the table in docs/reference/swarm.md.
 
 use crate::{
     command::{

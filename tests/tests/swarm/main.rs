@@ -1,5 +1,5 @@
 //! The differential test: the `docker` client gives the same commands to Weft and to a real Swarm,
-//! and both must settle in the same way, except as docs/swarm.md says.
+//! and both must settle in the same way, except as docs/reference/swarm.md says.
 #![forbid(unsafe_code)]
 
 mod client;
@@ -75,12 +75,12 @@ fn each_intended_difference_exists() {
             missing.push(format!("{}\n{}", difference.case, pair.story()));
         }
     }
-    assert!(missing.is_empty(), "not as docs/swarm.md says:\n{}", missing.join("\n"));
+    assert!(missing.is_empty(), "not as docs/reference/swarm.md says:\n{}", missing.join("\n"));
 }
 
 #[test]
 fn the_docs_list_exactly_the_intended_differences() {
-    let page = include_str!("../../../docs/swarm.md");
+    let page = include_str!("../../../docs/reference/swarm.md");
     let rows = page.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());
     let cases: Vec<&str> = DIFFERENCES.iter().map(|difference| difference.case).collect();
     assert_eq!(rows.skip(1).collect::<Vec<_>>(), cases);

@@ -1,5 +1,5 @@
 #!/bin/bash
-# The commands of docs/virtual-machines.md with real machines: qemu, libvirt, and a hypervisor that needs a bridge.
+# The commands of docs/guides/virtual-machines.md with real machines: qemu, libvirt, and a hypervisor that needs a bridge.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/common.sh"
 

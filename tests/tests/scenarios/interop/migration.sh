@@ -1,5 +1,5 @@
 #!/bin/bash
-# Follows steps 1 to 4 of docs/migrating.md with a Swarm of two real Docker engines.
+# Follows steps 1 to 4 of docs/guides/migrating.md with a Swarm of two real Docker engines.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/common.sh"
 source "$(dirname "$0")/prometheus.sh"

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Follows step 5 of docs/migrating.md after migration.sh. The daemons now serve Docker's socket.
+# Follows step 5 of docs/guides/migrating.md after migration.sh. The daemons now serve Docker's socket.
 # shellcheck source-path=SCRIPTDIR
 
 # migration.sh has given each host a /run of its own.

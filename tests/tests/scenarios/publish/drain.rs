@@ -131,7 +131,7 @@ fn no_request_is_lost() {
     lab.nodes_ready(3);
     load.assert_no_failure("loss of the leader");
 
-    // The steps of docs/upgrading.md. The soak takes them from an older release, in upgrade.rs.
+    // The steps of docs/guides/upgrading.md. The soak takes them from an older release, in upgrade.rs.
     for host in lab.hosts() {
         host.stop();
         host.start();
