@@ -167,7 +167,6 @@ impl Settings {
             forward_all: network.ip_forward_no_drop.unwrap_or(plain.forward_all),
             overlay_routes: network.overlay_routes.unwrap_or(plain.overlay_routes),
             nftables: network.nftables.unwrap_or(plain.nftables),
-            fast_path: network.fast_path.unwrap_or(plain.fast_path),
             preload_vips: network.preload_vips.unwrap_or(plain.preload_vips),
             dns: network.dns.clone(),
             dns_search: network.dns_search.clone(),
@@ -363,12 +362,17 @@ mod tests {
     }
 
     #[test]
+    fn setting_without_effect_is_accepted() {
+        check_text("fast-path = false").unwrap();
+    }
+
+    #[test]
     fn packaged_configuration_lists_every_flag_and_sets_none() {
         toml::from_str::<File>(EXAMPLE).unwrap();
         let command = weft_client::run::command();
         let daemon = command.find_subcommand("daemon").unwrap();
         let flags = daemon.get_arguments().filter_map(clap::Arg::get_long);
-        for flag in flags.filter(|flag| !["config", "help"].contains(flag)) {
+        for flag in flags.filter(|flag| !["config", "help", "fast-path"].contains(flag)) {
             let start = format!("#{flag} = ");
             let line = EXAMPLE.lines().find(|line| line.starts_with(&start));
             let line = line.unwrap_or_else(|| panic!("no line {start}"));

@@ -55,8 +55,6 @@ pub struct Dataplane {
     pub silent: BTreeSet<SilentTask>,
     /// Endpoints of the nodes whose silent tasks do not answer.
     pub unreachable: BTreeSet<IpAddr>,
-    /// Whether busy ports of overlays may take the fast path.
-    pub fast_path: bool,
     /// Addresses of sandboxes on overlays that accept only these connections from other members.
     pub protected: BTreeMap<IpAddr, BTreeSet<Allowed>>,
     /// The same for members on other nodes, with the connections from this one.

@@ -219,7 +219,6 @@ impl<K: Kernel> Driver<K> {
         }
         report.foreign_drop = seen.facts.foreign_drop && !desired.networks.is_empty();
         report.underlay_mtu = seen.facts.underlay_mtu;
-        report.allows_fast_path = !seen.facts.foreign_forward;
         let mut wanted = outside(desired, seen.facts);
         if let Some(error) = &seen.switch_error {
             without_switches(&mut wanted, desired, &error.to_string());

@@ -160,8 +160,8 @@ pub struct NetworkDefaults {
     /// Open the ports of the cluster in firewalld while the node is a member [default: true]
     #[arg(long)]
     pub open_cluster_ports: Option<bool>,
-    /// Forward TCP of busy containers on overlays with eBPF instead of the bridge [default: true]
-    #[arg(long)]
+    /// Accepted for compatibility; has no effect
+    #[arg(long, hide = true)]
     pub fast_path: Option<bool>,
     /// Give containers all virtual addresses at their start, also on very large networks
     #[arg(long)]

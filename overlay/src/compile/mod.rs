@@ -10,7 +10,6 @@ use crate::dataplane::{
 use crate::kernel::state::{Element, Field, KernelState, Netns, Object, Objects, Set, put};
 use crate::mtu;
 
-pub mod fast_path;
 mod forwarding;
 mod host;
 mod ingress;

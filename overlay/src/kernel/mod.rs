@@ -14,7 +14,6 @@ pub use wireguard::available::wireguard_available;
 pub mod checkup;
 pub(crate) mod conntrack;
 pub mod engine;
-pub mod fast_path;
 pub mod firewall;
 pub mod forwarding;
 #[doc(hidden)]

@@ -25,9 +25,6 @@ pub struct Report {
     pub foreign_drop: bool,
     /// MTU of the path to the other nodes, in bytes; see [`Facts::underlay_mtu`](crate::kernel::Facts::underlay_mtu).
     pub underlay_mtu: Option<u32>,
-    /// Whether frames may skip the bridges. Another firewall may see bridged frames, and would lose
-    /// track of their connections.
-    pub allows_fast_path: bool,
 }
 
 /// Hint for the administrator if [`Report::foreign_drop`] is set.

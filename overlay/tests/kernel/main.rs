@@ -5,7 +5,6 @@ mod bridge;
 mod cost;
 mod egress;
 mod encrypted;
-mod fast_path;
 mod lab;
 mod life;
 mod on_demand;

@@ -31,8 +31,6 @@ pub struct Defaults {
     pub overlay_routes: bool,
     /// Whether to add rules to the host's nftables.
     pub nftables: bool,
-    /// Whether busy containers on overlays may use the eBPF fast path.
-    pub fast_path: bool,
     /// Whether containers get all VIPs at their start, however many they are.
     pub preload_vips: bool,
     /// DNS servers of containers, instead of the host's.
@@ -60,7 +58,6 @@ impl Default for Defaults {
             forward_all: false,
             overlay_routes: false,
             nftables: true,
-            fast_path: true,
             preload_vips: false,
             dns: Vec::new(),
             dns_search: Vec::new(),

@@ -6,7 +6,7 @@ use std::{
 
 use weft_overlay::{
     Changes, Completeness, Dataplane, Engine, Ingress, Reconciler, ReconcilerError, Report, Scope,
-    kernel::{fast_path::FastPath, probe::PathMtus},
+    kernel::probe::PathMtus,
 };
 
 use super::{
@@ -72,7 +72,6 @@ pub struct LiveKernel {
     ports: PortHolder,
     paths: PathMonitor,
     silent: SilenceMonitor,
-    fast_path: FastPath,
     firewalls: Arc<Firewalls>,
 }
 
@@ -87,10 +86,9 @@ impl LiveKernel {
         let changes = reconciler.changed();
         let process = Process::new(Program::default(), run_dir);
         let paths = PathMonitor::open(run_dir).map_err(ReconcilerError::Open)?;
-        let fast_path = FastPath::start().map_err(ReconcilerError::Thread)?;
         let (ports, silent) = (PortHolder::new(holders), SilenceMonitor::new());
         let firewalls = Arc::new(Firewalls::start());
-        Ok(Self { reconciler, changes, process, ports, paths, silent, fast_path, firewalls })
+        Ok(Self { reconciler, changes, process, ports, paths, silent, firewalls })
     }
 
     pub fn firewalls(&self) -> Arc<Firewalls> {
@@ -128,8 +126,6 @@ impl HostKernel for LiveKernel {
         self.firewalls.follow(&desired, completeness).await;
         self.paths.follow(&desired, report.underlay_mtu);
         self.silent.nodes.follow(&desired);
-        let applied = if report.allows_fast_path { Arc::clone(&desired) } else { Arc::default() };
-        self.fast_path.follow(applied, report.troubled().into_keys().collect());
         if !needed && completeness == Completeness::Complete {
             self.process.stop().await;
         }

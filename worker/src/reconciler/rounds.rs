@@ -84,7 +84,6 @@ impl<K: HostKernel> Loop<K> {
                     respects_firewall: defaults.respects_firewall,
                 };
                 indexed.use_default_address(defaults.ip, &mut desired.ingress);
-                desired.fast_path = defaults.fast_path;
                 desired.preload_vips = defaults.preload_vips;
             }
             if seen.source != Source::None {
