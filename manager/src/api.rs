@@ -7,7 +7,6 @@
 mod bindings;
 mod by_hand;
 mod changes;
-pub(crate) mod choose;
 pub mod cluster;
 pub(crate) mod external;
 pub(crate) mod history;

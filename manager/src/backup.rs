@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use weft_identity::{NotOpened, seal};
 use weft_model::{NodeId, State, object::SecretKey, schema};
 
-use crate::raft::codec::{self, Kind};
+use crate::store::codec::{self, Kind};
 
 const BACKUP: Kind = Kind { what: "the backup", magic: *b"WEFTBKUP", format: 1 };
 

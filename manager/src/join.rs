@@ -205,7 +205,7 @@ async fn admit_node(
                 manager.core.write(aside).await?;
             }
             let secret = token.secret;
-            let add = |_: &State, ids: &mut dyn crate::ids::IdSource| {
+            let add = |_: &State, ids: &mut dyn weft_manager_controller::ids::IdSource| {
                 let node = NewNode { id: NodeId::from_bytes(ids.bytes()), ..node.clone() };
                 Ok(Command::AddNode { node, secret })
             };

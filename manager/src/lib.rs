@@ -12,23 +12,13 @@ pub mod api;
 pub mod backup;
 pub mod ca;
 pub mod clock;
-pub mod controller;
 pub mod dispatcher;
-#[cfg(test)]
-mod fixtures;
 pub mod gate;
-pub mod ids;
 pub mod join;
 mod leader;
 pub mod manager;
-pub(crate) mod raft;
 mod recovery;
-mod secrets;
-pub mod store;
-mod templates;
-mod volumes;
 
-#[doc(hidden)]
-pub use raft::fuzzing;
+pub use weft_manager_store as store;
 
 pub use manager::{Manager, ManagerConfig, ManagerSlot, ManagerTimings, StartError};

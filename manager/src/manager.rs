@@ -33,13 +33,10 @@ use weft_model::{
 use crate::{
     api::history::History,
     dispatcher::Sessions,
-    ids::SeededIds,
-    leader,
-    raft::identity::next_group,
-    recovery,
+    leader, recovery,
     store::{
         Backend, FatalError, Incarnation, Leadership, MemberError, OpenError, ProposeError,
-        RecoverError, Refusal, Store, StoreConfig, Transport,
+        RecoverError, Refusal, Store, StoreConfig, Transport, next_group,
     },
 };
 
@@ -53,6 +50,7 @@ pub(crate) use raft_line::STREAM_LIFETIME;
 use shared::Core;
 pub use state_store::StateStore;
 pub(crate) use status::{no_leader, read_failed, write_failed};
+use weft_manager_controller::ids::SeededIds;
 
 /// Slot with the current manager; empty if this node is not a manager.
 pub type ManagerSlot = Arc<ArcSwapOption<Manager>>;

@@ -103,7 +103,7 @@ mod tests {
     use weft_model::{Proposal, Time};
 
     use super::*;
-    use crate::fixtures::{cluster, new_node, node_id};
+    use weft_manager_controller::fixtures::{cluster, new_node, node_id};
 
     #[test]
     fn managers_are_demoted_although_one_was_down_before() {

@@ -3,6 +3,10 @@
 use std::collections::BTreeSet;
 
 use tonic::{Code, Request, Response, Status};
+use weft_manager_controller::{
+    ids::IdSource,
+    volumes::{self, node_name},
+};
 use weft_model::{
     Command, Desired, NodeId, State, Task,
     object::{VolumeBinding, VolumeStage},
@@ -14,12 +18,7 @@ use weft_proto::{
 };
 
 use super::{Api, origin_of, resolve};
-use crate::{
-    dispatcher::grpc::calling_node,
-    ids::IdSource,
-    manager::named,
-    volumes::{self, node_name},
-};
+use crate::{dispatcher::grpc::calling_node, manager::named};
 
 #[tonic::async_trait]
 impl BindingService for Api {

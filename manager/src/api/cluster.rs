@@ -7,6 +7,7 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 use tonic::{Code, Status};
 use weft_identity::seal;
+use weft_manager_controller::{ids::IdSource, ingress};
 use weft_model::{
     Command, Rejected, State, Time,
     object::{ClientCertificate, ClientRole, ClusterSpec, ExtraToken, SERIALS_BETWEEN, Secret},
@@ -33,9 +34,7 @@ use crate::{
     backup::Backup,
     ca::{Authority, IssueError, Subject, join_token, new_secret},
     clock::{model_time, system_time},
-    controller::ingress,
     dispatcher::managers,
-    ids::IdSource,
     manager::{Manager, named, no_leader},
     store::{Member, Status as StoreStatus},
 };

@@ -206,8 +206,8 @@ mod tests {
     /// Returns a state with one node.
     fn with_cluster(revision: u64) -> Arc<State> {
         let now = weft_model::Time(1);
-        let made = crate::fixtures::cluster(Default::default(), now);
-        let node = crate::fixtures::new_node(2, Default::default());
+        let made = weft_manager_controller::fixtures::cluster(Default::default(), now);
+        let node = weft_manager_controller::fixtures::new_node(2, Default::default());
         let command = weft_model::Command::CreateCluster { cluster: Box::new(made), node };
         let mut state = State::default();
         let proposal = weft_model::Proposal { request: None, now, commands: vec![command] };

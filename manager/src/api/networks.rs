@@ -6,6 +6,7 @@ mod local_names;
 use std::sync::Arc;
 
 use tonic::{Request, Response, Status};
+use weft_manager_controller::choose;
 use weft_model::{Command, NetworkId, Rejected, State, spec::Driver};
 use weft_proto::{
     convert::{
@@ -23,7 +24,7 @@ pub(super) use self::{
     allocated::{Allocated, with_allocations},
     local_names::refuse_local_names,
 };
-use super::{Api, choose, pages, resolve};
+use super::{Api, pages, resolve};
 use crate::manager::named;
 
 #[tonic::async_trait]
@@ -81,7 +82,7 @@ impl NetworkService for Api {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
         let RemoveNetworkRequest { network, .. } = request.into_inner();
-        let choice = |state: &State, _: &mut dyn crate::ids::IdSource| {
+        let choice = |state: &State, _: &mut dyn weft_manager_controller::ids::IdSource| {
             Ok(Command::RemoveNetwork { id: resolve::network(state, &network)?.id })
         };
         let (network_id, _) = manager.decide(name, choice).await?;
@@ -112,7 +113,7 @@ impl NetworkService for Api {
 pub(super) fn create(
     state: &State,
     spec: &weft_model::spec::NetworkSpec,
-    ids: &mut dyn crate::ids::IdSource,
+    ids: &mut dyn weft_manager_controller::ids::IdSource,
     allocated: &Allocated,
 ) -> Result<Command, Status> {
     let id = NetworkId::from_bytes(ids.bytes());

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tonic::{Code, Request, Response, Status};
+use weft_manager_controller::{forecast, keys, volumes::notices};
 use weft_model::{
     Command, Node, NodeId, Rejected, Rotation, State,
     command::Force,
@@ -27,10 +28,8 @@ use weft_proto::{
 
 use super::{Api, changes, origin_of, pages, resolve, votes};
 use crate::{
-    controller::{forecast, keys},
     manager::{Manager, named},
     store::Status as StoreStatus,
-    volumes::notices,
 };
 
 /// Timeout for reading the links of a node.
@@ -82,7 +81,7 @@ impl NodeService for Api {
         {
             votes::wait_for_successors(&manager, &node).await;
         }
-        let choice = |state: &State, _: &mut dyn crate::ids::IdSource| {
+        let choice = |state: &State, _: &mut dyn weft_manager_controller::ids::IdSource| {
             let node = resolve::node(state, &request.node, asked)?;
             let expect = (request.version != 0).then_some(request.version);
             let spec = changes::node(&node.spec, &request).map_err(|error| invalid(&error))?;
@@ -120,7 +119,7 @@ impl NodeService for Api {
         if force == Force::Yes {
             demote_absent(&manager, &node, asked).await?;
         }
-        let choice = |state: &State, _: &mut dyn crate::ids::IdSource| {
+        let choice = |state: &State, _: &mut dyn weft_manager_controller::ids::IdSource| {
             let id = match resolve::node(state, &node, asked) {
                 Ok(found) => found.id,
                 // A node that was already removed may still hold addresses.
@@ -146,7 +145,7 @@ impl NodeService for Api {
         let asked = origin_of(&request)?.asked;
         let name = named(request.get_ref())?;
         let RotateKeyRequest { node, .. } = request.into_inner();
-        let choice = |state: &State, _: &mut dyn crate::ids::IdSource| {
+        let choice = |state: &State, _: &mut dyn weft_manager_controller::ids::IdSource| {
             let node = resolve::node(state, &node, asked)?;
             let generation = node.tunnel.as_ref().map_or(0, |tunnel| tunnel.current.generation);
             // The generation makes a repeated request a no-op.
@@ -247,7 +246,7 @@ async fn demote_absent(manager: &Manager, node: &str, asked: Option<NodeId>) -> 
         return Ok(());
     }
     let (id, spec) = (found.id, NodeSpec { role: Role::Worker, ..found.spec.clone() });
-    let demote = |state: &State, _: &mut dyn crate::ids::IdSource| {
+    let demote = |state: &State, _: &mut dyn weft_manager_controller::ids::IdSource| {
         let checked = votes::check_demotion(state, &manager.store().status(), &found);
         checked.map_err(|rejected| refused(&rejected))?;
         Ok(Command::UpdateNode { id, expect: None, spec: spec.clone() })

@@ -1,6 +1,7 @@
 //! Preview of a service update: its changes and its cost.
 
 use tonic::{Code, Status};
+use weft_manager_controller::{forecast, ids::SeededIds};
 use weft_model::{Command, Proposal, Service, State, spec::ServiceSpec};
 use weft_proto::{
     convert::{
@@ -13,7 +14,6 @@ use weft_proto::{
 };
 
 use super::resolve;
-use crate::{controller::forecast, ids::SeededIds};
 
 /// Applies `update` to a copy of the state and describes the result.
 pub(super) fn of(

@@ -3,6 +3,7 @@
 use std::{num::NonZeroU16, sync::Arc};
 
 use tonic::{Request, Response, Status};
+use weft_manager_controller::ids::IdSource;
 use weft_model::{
     Command, Network, Proposal, Service, State,
     spec::{Invalid, Policy, Protocol},
@@ -13,7 +14,7 @@ use weft_proto::{
 };
 
 use super::{Api, resolve};
-use crate::{ids::IdSource, manager::named};
+use crate::manager::named;
 
 #[tonic::async_trait]
 impl PolicyService for Api {

@@ -3,6 +3,7 @@
 use tonic::Status;
 use tracing::info;
 use weft_identity::root_id;
+use weft_manager_controller::ids::IdSource;
 use weft_model::{Command, Node, State, spec::Invalid};
 use weft_proto::{
     convert::{node::state as node_state, status::invalid, value::span},
@@ -13,7 +14,6 @@ use super::networks::cluster;
 use crate::{
     ca::{ExternalRoot, RotationError, next_root},
     clock::system_time,
-    ids::IdSource,
     manager::{Manager, named},
 };
 

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use tonic::{Request, Response, Status};
 use weft_identity::seal::keyed_digest;
+use weft_manager_controller::{ids::IdSource, secrets::check_template};
 use weft_model::{
     Command, SecretId, Service, State,
     secret::{Secret, SecretData, SecretKind, SecretSpec, SecretUse, SecretVersion},
@@ -18,7 +19,7 @@ use super::{
     networks::{cluster, pruned},
     pages, resolve,
 };
-use crate::{ids::IdSource, manager::named, secrets::check_template};
+use crate::manager::named;
 
 #[tonic::async_trait]
 impl SecretService for Api {

@@ -6,6 +6,11 @@ use std::{
 };
 
 use tonic::{Code, Request, Response, Status};
+use weft_manager_controller::{
+    ids::{IdSource, SeededIds},
+    ingress, templates,
+    volumes::notices,
+};
 use weft_model::{
     Command, Service, ServiceId, State, Task,
     command::UpdateKind,
@@ -26,13 +31,7 @@ use weft_proto::{
 };
 
 use super::{Api, changes, logs, pages, plan, resolve, secrets};
-use crate::{
-    controller::ingress,
-    ids::{IdSource, SeededIds},
-    manager::named,
-    templates,
-    volumes::notices,
-};
+use crate::manager::named;
 
 #[tonic::async_trait]
 impl ServiceService for Api {

@@ -7,6 +7,7 @@ mod remove;
 use std::sync::Arc;
 
 use tonic::{Request, Response, Status};
+use weft_manager_controller::ids::IdSource;
 use weft_model::{Command, Proposal, State};
 use weft_proto::{
     convert::status::refused,
@@ -17,10 +18,7 @@ use super::{
     Api,
     networks::{Allocated, with_allocations},
 };
-use crate::{
-    ids::IdSource,
-    manager::{Manager, named},
-};
+use crate::manager::{Manager, named};
 
 #[tonic::async_trait]
 impl StackService for Api {

@@ -307,7 +307,7 @@ impl<L: StateStore> Session<'_, L> {
         };
         let mut next = state.own_assignments(self.node);
         self.rejected = self.specs.apply(&mut next, &state);
-        crate::secrets::add_contents(&mut next, &state);
+        weft_manager_controller::secrets::add_contents(&mut next, &state);
         let nothing = Default::default();
         let (sent, sent_groups) = self.sent.as_ref().unwrap_or(&nothing);
         let mut changes = sent.changes_to(&next);

@@ -6,14 +6,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use weft_manager_controller::templates;
 use weft_model::{
     Assignments, Desired, ServiceId, State, Task, TaskId, TaskState,
     assignments::{Item, Key},
     command::TaskReport,
     spec::{ContainerSpec, Invalid, ServiceSpec},
 };
-
-use crate::templates;
 
 /// Size from which a spec is large.
 const LARGE: usize = 16 * 1024;

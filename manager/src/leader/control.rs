@@ -3,10 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use tracing::warn;
+use weft_manager_controller as controller;
 use weft_model::{Command, Proposal, Time};
 
 use super::RETRY;
-use crate::{controller, manager::shared::Core, store::ProposeError};
+use crate::{manager::shared::Core, store::ProposeError};
 
 /// Maximum time between two runs, in case a wake-up time was computed wrongly.
 pub(super) const RESYNC: Duration = Duration::from_secs(30);

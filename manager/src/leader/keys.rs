@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use super::control::{RESYNC, write};
-use crate::{controller::keys, manager::shared::Core};
+use weft_manager_controller::keys;
+
+use crate::manager::shared::Core;
 
 pub(super) async fn run(core: Arc<Core>) {
     let (mut changes, mut tasks) = (core.store.watch_cluster(), core.store.watch());

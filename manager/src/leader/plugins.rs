@@ -7,16 +7,14 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::task::JoinSet;
 use tonic::Status;
 use tracing::warn;
+use weft_manager_controller::ids::IdSource;
 use weft_model::{
     AttachmentId, Command, Desired, NetworkId, ServiceId, State, Task, TaskState,
     command::NewAttachment, object::PendingReason,
 };
 use weft_proto::convert::status::{hint_of, refused};
 
-use crate::{
-    ids::IdSource,
-    manager::{Granted, shared::Core},
-};
+use crate::manager::{Granted, shared::Core};
 
 /// Delay after a failed job.
 const RETRY: Duration = Duration::from_secs(2);

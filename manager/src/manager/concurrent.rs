@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use tonic::Status;
+use weft_manager_controller::ids::IdSource;
 use weft_model::{Command, Named, Proposal, State};
 
 use super::{
@@ -14,7 +15,7 @@ use super::{
     claims::{Claim, Resource},
     write_failed,
 };
-use crate::{ids::IdSource, store::ProposeError};
+use crate::store::ProposeError;
 
 impl Core {
     /// Writes the command of `choose` and returns the ID of its object. Returns `None` if nothing

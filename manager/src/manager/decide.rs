@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use tonic::{Code, Status};
+use weft_manager_controller::ids::IdSource;
 use weft_model::{Command, Named, Outcome, Proposal, Rejected, RequestId, State, spec::Invalid};
 use weft_proto::convert::status::{RETRY, hinted, invalid, refused};
 
 use super::{Core, Manager, read_failed, write_failed};
-use crate::ids::IdSource;
 
 /// Maximum number of attempts if another write took what was chosen.
 const CHOICES_MAX: usize = 4;

@@ -4,17 +4,13 @@ use std::sync::{Arc, Mutex};
 
 use tokio_util::sync::CancellationToken;
 use weft_identity::LiveIdentity;
+use weft_manager_controller::ids::{IdSource, SeededIds};
 use weft_model::{ClusterId, NodeId, State};
 use weft_proto::allocator::Allocator;
 
 use super::{channels::Channels, claims::InFlight, config::ManagerTimings};
 use crate::{
-    api::history::History,
-    ca::Throttle,
-    clock::Clock,
-    dispatcher::Sessions,
-    ids::{IdSource, SeededIds},
-    store::Store,
+    api::history::History, ca::Throttle, clock::Clock, dispatcher::Sessions, store::Store,
 };
 
 pub(crate) struct Core {

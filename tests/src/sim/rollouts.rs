@@ -11,7 +11,7 @@ mod rules;
 use std::{collections::BTreeMap, time::Duration};
 
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
-use weft_manager::{controller, ids::SeededIds};
+use weft_manager_controller::{self as controller, ids::SeededIds};
 use weft_model::{Command, NodeId, Proposal, State, Time};
 
 use hosts::Hosts;

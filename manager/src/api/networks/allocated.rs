@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tonic::Status;
+use weft_manager_controller::choose;
 use weft_model::{
     Command, NetworkId, Proposal, State, Subnet, object::Allocation, spec::NetworkSpec,
 };
@@ -12,7 +13,7 @@ use weft_proto::convert::{
     status::{is_outcome_unknown, refused},
 };
 
-use crate::{api::choose, manager::Manager};
+use crate::manager::Manager;
 
 /// Maximum number of attempts if other networks take the subnets while a plugin is called.
 const ATTEMPTS: usize = 8;
@@ -56,7 +57,7 @@ impl Allocated {
             if draft.network_named(&spec.name).is_ok_and(|it| it.spec.name == spec.name) {
                 continue;
             }
-            let trial = |ids: &mut dyn crate::ids::IdSource| {
+            let trial = |ids: &mut dyn weft_manager_controller::ids::IdSource| {
                 super::create(&draft, spec, ids, &Self::trial())
             };
             let mut command = manager.core.with_ids(trial)?;

@@ -6,6 +6,7 @@ use std::{
 };
 
 use tonic::{Code, Status};
+use weft_manager_controller::{ids::IdSource, volumes::notices};
 use weft_model::{
     Command, Network, Service, State,
     command::UpdateKind,
@@ -31,9 +32,7 @@ use crate::{
         networks::{self, Allocated},
         plan, secrets, services,
     },
-    ids::IdSource,
     store::MAX_PROPOSAL_BYTES,
-    volumes::notices,
 };
 
 impl Draft {

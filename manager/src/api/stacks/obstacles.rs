@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use weft_manager_controller::{self as controller, ids::SeededIds};
 use weft_model::{Command, Proposal, Service, State, command::UpdateKind, stack};
 use weft_proto::{convert::value, v1};
-
-use crate::{controller, ids::SeededIds};
 
 /// Maximum number of runs of the controllers; each decides as much as fits in a log entry.
 const RUNS: usize = 4;

@@ -1,13 +1,13 @@
 //! Decides the removal of a stack's objects.
 
 use tonic::Status;
+use weft_manager_controller::volumes::notices;
 use weft_model::{
     Command, Desired, State, object::UpdateState, secret::SecretKind, spec::ServiceSpec, stack,
 };
 use weft_proto::v1::{StackAction, StackChange};
 
 use super::{Draft, change};
-use crate::volumes::notices;
 
 impl Draft {
     /// Removes the selected objects of a stack, except for those in use.

@@ -7,7 +7,7 @@ use prost::Message;
 use weft_identity::{HostPort, JoinToken, Peer, issued_by, peer, pem};
 use weft_manager::{
     ca::csr::proven_key,
-    fuzzing::{self, Read},
+    store::fuzzing::{self, Read},
 };
 use weft_model::{
     Assignments, AttachmentId, ContainerId, NetworkId, NodeId, RequestId, TaskId,

@@ -1,0 +1,113 @@
+//! Keeps tasks on the nodes that have the data of their volumes.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use weft_model::{
+    Command, Desired, NodeId, Service, State, Task, TaskId,
+    object::{NodeState, VolumeBinding, VolumeMark, VolumeStage},
+};
+
+use crate::draft::Draft;
+use crate::volumes::{
+    BINDINGS, Use, all_uses, has_started, needs_binding, used_by_any_on, used_on, uses,
+};
+
+/// Binds the volumes of a task to the node that it is about to be assigned to.
+pub(crate) fn bind(draft: &mut Draft, task: &Task, node: NodeId) {
+    let Some(service) = draft.state().service(task.service).cloned() else { return };
+    for usage in uses(draft.state(), &service, &task.container, task.slot) {
+        let state = draft.state();
+        let (mark, mut markers) = match state.binding(&usage.name) {
+            Some(binding) if binding.node == node && binding.mark.stage != VolumeStage::Marked => {
+                (binding.mark, binding.markers.clone())
+            }
+            // While tasks use copies on other nodes, a binding would take those from them.
+            None if state.supports(BINDINGS)
+                && needs_binding(state, &service, &usage)
+                && used_by_any_on(state, &usage.name).iter().all(|other| *other == node) =>
+            {
+                (state.new_mark(VolumeStage::Reserved), BTreeSet::new())
+            }
+            Some(_) | None => continue,
+        };
+        markers.retain(|marker| state.task(*marker).is_some());
+        markers.insert(task.id);
+        draft.decide(Command::BindVolume { name: usage.name, node, mark, markers });
+    }
+}
+
+/// Updates the bindings from what the nodes have reported, and binds the volumes that are in use
+/// without a binding: after an upgrade, or when a service is scaled down to one replica.
+pub(crate) fn run(draft: &mut Draft) {
+    let unsettled = draft.state().bindings().filter(|it| {
+        it.mark.stage != VolumeStage::Marked
+            || (draft.scope.is_none() && is_mounted(draft.state(), it))
+    });
+    for binding in unsettled.cloned().collect::<Vec<_>>() {
+        settle(draft, &binding);
+    }
+    if draft.scope.is_none() {
+        follow_rejoined_nodes(draft);
+    }
+    let mut services = draft.services();
+    services.retain(|service| !service.spec.container.mounts.is_empty());
+    if !services.is_empty() && draft.state().supports(BINDINGS) {
+        services.iter().for_each(|service| adopt(draft, service));
+    }
+}
+
+/// Returns whether the node has reported that the volume's files are not on its disk.
+fn is_mounted(state: &State, binding: &VolumeBinding) -> bool {
+    state
+        .node(binding.node)
+        .is_some_and(|it| it.description.volumes.mounted.contains_key(&binding.name))
+}
+
+fn settle(draft: &mut Draft, binding: &VolumeBinding) {
+    let (state, name, node) = (draft.state(), binding.name.clone(), binding.node);
+    let on_node = |id: &TaskId| state.task(*id).filter(|task| task.node == Some(node));
+    let markers: Vec<Arc<Task>> = binding.markers.iter().filter_map(on_node).cloned().collect();
+    let may_start = state.node(node).is_some_and(|node| node.state != NodeState::Down)
+        && markers.iter().any(|task| !task.status.state.is_final());
+    if is_mounted(state, binding) {
+        draft.decide(Command::UnbindVolume { name, forget: BTreeSet::new() });
+    } else if markers.iter().any(|task| has_started(task)) {
+        let mark = VolumeMark { stage: VolumeStage::Marked, ..binding.mark };
+        draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });
+    } else if binding.mark.stage == VolumeStage::Reserved && !may_start {
+        // A node that returns must not start them beside their successors.
+        for task in markers.iter().filter(|task| task.is_live()) {
+            draft.decide(Command::Stop { task: task.id, desired: Desired::Shutdown });
+        }
+        draft.decide(Command::UnbindVolume { name, forget: BTreeSet::new() });
+    }
+}
+
+/// Moves bindings from removed nodes to the nodes that have those very volumes: a machine that joins
+/// again has a new ID.
+fn follow_rejoined_nodes(draft: &mut Draft) {
+    let state = draft.state().clone();
+    for binding in state.bindings().filter(|binding| state.node(binding.node).is_none()) {
+        let (name, mark) = (binding.name.clone(), binding.mark);
+        let having =
+            state.nodes().map(|node| (node.id, node.description.volumes.filled.get(&name)));
+        let having: Vec<_> = having.filter(|(_, it)| *it == Some(&mark.generation)).collect();
+        if let [(node, _)] = having[..] {
+            draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });
+        }
+    }
+}
+
+fn adopt(draft: &mut Draft, service: &Service) {
+    let sole = all_uses(draft.state(), service).filter(|(_, usage)| usage.is_sole);
+    for (slot, Use { name, .. }) in sole.collect::<Vec<_>>() {
+        let state = draft.state();
+        if state.binding(&name).is_none()
+            && !used_on(state, service, Some(slot), &name).is_empty()
+            && let [node] = Vec::from_iter(used_by_any_on(state, &name))[..]
+        {
+            let mark = state.new_mark(VolumeStage::Adopted);
+            draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! A working copy of the state, to which decisions are applied immediately.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use weft_model::{Command, Proposal, Service, ServiceId, State, Task, Time};
+
+use crate::Step;
+
+/// Maximum number of commands in one step, which keeps the log entry well below the maximum message
+/// size. The rest follows in the next step.
+const COMMANDS_MAX: usize = 2_000;
+
+/// Working copy of the controllers.
+pub(crate) struct Draft {
+    state: State,
+    now: Time,
+    commands: Vec<Command>,
+    wake_at: Option<Time>,
+    /// The services that may need a decision; `None`: all.
+    pub(crate) scope: Option<BTreeSet<ServiceId>>,
+}
+
+impl Draft {
+    pub(crate) fn new(state: &State, now: Time) -> Self {
+        Self { state: state.clone(), now, commands: Vec::new(), wake_at: None, scope: None }
+    }
+
+    /// Returns the state with all decisions applied.
+    pub(crate) fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Returns the services in scope.
+    pub(crate) fn services(&self) -> Vec<Arc<Service>> {
+        match &self.scope {
+            Some(ids) => ids.iter().filter_map(|id| self.state.service(*id)).cloned().collect(),
+            None => self.state.services().cloned().collect(),
+        }
+    }
+
+    /// Returns the tasks of the services in scope, including removed services.
+    pub(crate) fn tasks(&self) -> Vec<&Arc<Task>> {
+        match &self.scope {
+            Some(ids) => ids.iter().flat_map(|id| self.state.tasks_of(*id)).collect(),
+            None => self.state.tasks().collect(),
+        }
+    }
+
+    /// Returns the leader's time.
+    pub(crate) fn now(&self) -> Time {
+        self.now
+    }
+
+    /// Applies and records a command. Commands that the state rejects are dropped; the next run
+    /// decides again.
+    pub(crate) fn decide(&mut self, command: Command) {
+        if self.is_full() {
+            return;
+        }
+        let commands = vec![command.clone()];
+        let proposal = Proposal { request: None, now: self.now, commands };
+        let outcome = self.state.apply(self.state.revision(), &proposal);
+        if outcome.into_result().is_ok() {
+            self.commands.push(command);
+        }
+    }
+
+    /// Requests another run at `at`, unless something changes before.
+    pub(crate) fn wake(&mut self, at: Time) {
+        self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
+    }
+
+    /// Discards requested runs. Only those of the last round count, because earlier rounds saw an
+    /// outdated state.
+    pub(crate) fn forget_wakes(&mut self) {
+        self.wake_at = None;
+    }
+
+    /// Returns the number of decisions.
+    pub(crate) fn decisions(&self) -> usize {
+        self.commands.len()
+    }
+
+    /// Returns whether the maximum number of decisions is reached.
+    pub(crate) fn is_full(&self) -> bool {
+        self.commands.len() >= COMMANDS_MAX
+    }
+
+    pub(crate) fn finish(self) -> Step {
+        Step { commands: self.commands, wake_at: self.wake_at }
+    }
+}

@@ -1,0 +1,138 @@
+//! Keeps one task in a slot: creates it if there is none, and stops duplicates.
+
+use std::sync::Arc;
+
+use weft_model::{Command, Desired, Service, State, Task, TaskId, object::Slot};
+
+use crate::ids::IdSource;
+use crate::{
+    draft::Draft,
+    restart::{self, Start},
+    slots::{
+        self, best, fills, has_started, is_current, is_ending, is_in_touch, may_stay, node_of,
+        serves,
+    },
+    volumes::{self, Home},
+};
+
+/// A task to create.
+pub(crate) struct NewTask<'a> {
+    pub slot: Slot,
+    pub start: Start,
+    /// See [`Task::takes_over`].
+    pub takes_over: bool,
+    /// See [`Task::held`].
+    pub held: bool,
+    pub predecessor: Option<&'a Task>,
+}
+
+pub(crate) fn create(
+    draft: &mut Draft,
+    service: &Service,
+    new: NewTask<'_>,
+    ids: &mut dyn IdSource,
+) {
+    let NewTask { slot, start, takes_over, held, predecessor } = new;
+    let like = predecessor.filter(|task| keeps_spec(draft.state(), service, task));
+    draft.decide(Command::CreateTask {
+        id: TaskId::from_bytes(ids.bytes()),
+        service: service.id,
+        slot,
+        attempt: start.attempt,
+        start_at: start.at,
+        takes_over,
+        held,
+        like: like.map(|task| task.id),
+    });
+}
+
+/// Returns whether the successor of a task gets that task's spec: a release that has failed must
+/// not spread by crashes, reboots and drains.
+fn keeps_spec(state: &State, service: &Service, task: &Task) -> bool {
+    let has_secrets = task.container.secret_versions().all(|version| {
+        state.secret(version.id).is_some_and(|secret| secret.content(version.number).is_some())
+    });
+    service.is_paused()
+        && !is_current(service, task)
+        // The nodes of volumes are looked up by the service's spec.
+        && task.container.mounts == service.spec.container.mounts
+        && task.networks.iter().all(|usage| state.network(usage.network).is_some())
+        && has_secrets
+        && state.supports(Task::HANDOVER_LEVEL)
+}
+
+/// Creates a task in a slot that has none, if the restart policy allows it. Returns whether it did.
+pub(crate) fn fill(
+    draft: &mut Draft,
+    service: &Service,
+    slot: Slot,
+    tasks: &[Arc<Task>],
+    takes_over: bool,
+    ids: &mut dyn IdSource,
+) -> bool {
+    let state = draft.state();
+    if tasks.iter().any(|task| fills(state, task) || is_ending(state, task)) {
+        return false;
+    }
+    // A task on a node that is down may still write to its volume when the node returns.
+    let held = tasks.iter().any(|task| !task.status.state.is_final())
+        && volumes::is_exclusive(state, service, slot);
+    if held && !state.supports(Task::HANDOVER_LEVEL) {
+        return false;
+    }
+    let predecessor = last(state, tasks);
+    let start = match predecessor {
+        Some(last) if is_current(service, last) || keeps_spec(state, service, last) => {
+            restart::after(service, last, tasks, draft.now())
+        }
+        Some(_) | None => Some(Start::first(draft.now())),
+    };
+    let Some(start) = start else { return false };
+    create(draft, service, NewTask { slot, start, takes_over, held, predecessor }, ids);
+    true
+}
+
+/// Returns the task that has left an empty slot last, by its end or by the loss of its node.
+fn last<'a>(state: &State, tasks: &'a [Arc<Task>]) -> Option<&'a Task> {
+    let left = |task: &Task| match node_of(state, task) {
+        Some(node) if !task.status.state.is_final() => node.since,
+        Some(_) | None => task.status.since,
+    };
+    let kept = tasks.iter().filter(|task| task.desired != Desired::Remove);
+    kept.map(|task| &**task).max_by_key(|task| (left(task), task.meta.created, task.attempt))
+}
+
+/// Stops the duplicates in a slot, and lets a held task start when it is alone.
+pub(crate) fn settle(draft: &mut Draft, service: &Service, tasks: &[Arc<Task>]) {
+    let state = draft.state();
+    let present: Vec<_> = tasks.iter().filter(|task| fills(state, task)).collect();
+    if let [only] = present[..] {
+        let is_alone = !tasks.iter().any(|task| is_ending(state, task));
+        if only.held && is_alone && is_in_touch(state, only) {
+            draft.decide(Command::Proceed { task: only.id });
+        }
+        return;
+    }
+    let Some(slot) = present.first().map(|task| task.slot) else { return };
+    // The volume was given up while the task's node was down, and its successor has another.
+    let home = volumes::home(state, service, slot);
+    let (stale, present): (Vec<_>, Vec<_>) = present.into_iter().partition(|task| {
+        matches!(home, Home::Node { node, .. } if task.node.is_some_and(|own| own != node))
+            && task.container.mounts == service.spec.container.mounts
+    });
+    let (staying, leaving): (Vec<_>, Vec<_>) =
+        present.into_iter().partition(|task| may_stay(state, service, task));
+    let surplus = [stale, duplicates(state, &staying), duplicates(state, &leaving)];
+    surplus.into_iter().flatten().for_each(|task| slots::stop(draft, task));
+}
+
+/// Returns the tasks that the best one makes unnecessary.
+fn duplicates<'a>(state: &State, tasks: &[&'a Arc<Task>]) -> Vec<&'a Arc<Task>> {
+    let Some(kept) = best(state, tasks) else { return Vec::new() };
+    let is_surplus = |task: &Task| match has_started(task) {
+        // The report of a node that has just returned decides which of the two is kept.
+        true => serves(state, kept) && !(task.unconfirmed && is_in_touch(state, task)),
+        false => task.held || task.node.is_none() || !kept.unconfirmed,
+    };
+    tasks.iter().copied().filter(|task| task.id != kept.id && is_surplus(task)).collect()
+}

@@ -1,0 +1,92 @@
+//! Keeps one task in each slot that a service should have. Tasks that still serve are left to
+//! [`replace`](super::replace).
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use weft_model::{Command, Desired, NodeId, Service, State, Task, TaskState};
+
+use crate::ids::IdSource;
+use crate::{
+    draft::Draft,
+    fill::{fill, settle},
+    jobs, scale,
+    slots::{self, has_started, is_away, is_current, matches_spec, may_stay, must_move, node_of},
+    volumes::{self, Home},
+};
+
+/// Reconciles the tasks of every service.
+pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
+    for service in draft.services() {
+        retain(draft, &service);
+        review(draft, &service);
+        let wanted = scale::run(draft, &service);
+        // Decisions about one slot do not change the others.
+        let mut slots = slots::of(draft.state(), &service);
+        slots.values().for_each(|tasks| settle(draft, &service, tasks));
+        if service.spec.mode.is_job() {
+            jobs::run(draft, &service, &wanted, ids);
+            continue;
+        }
+        let has_served = slots.values().flatten().any(|task| task.ran_since.is_some());
+        let takes_over = has_served && draft.state().hands_over(&service);
+        for slot in wanted {
+            let tasks = slots.remove(&slot).unwrap_or_default();
+            fill(draft, &service, slot, &tasks, takes_over, ids);
+        }
+    }
+}
+
+/// Marks the tasks of earlier specs as current if new ones would be no different.
+fn retain(draft: &mut Draft, service: &Service) {
+    let state = draft.state().clone();
+    let live = || state.tasks_of(service.id).filter(|task| task.is_live());
+    let mut same: Vec<_> = live()
+        .filter(|task| !is_current(service, task) && state.has_spec(task, &service.spec))
+        .filter(|task| node_of(&state, task).is_none_or(|it| matches_spec(&state, service, it)))
+        .collect();
+    if same.is_empty() || service.spec.mode.is_job() || !state.supports(Task::HANDOVER_LEVEL) {
+        return;
+    }
+    same.sort_by_key(|task| task.slot);
+    let mut held = BTreeMap::<NodeId, u32>::new();
+    for node in live().filter(|task| is_current(service, task)).filter_map(|task| task.node) {
+        *held.entry(node).or_default() += 1;
+    }
+    let most = service.spec.placement.max_replicas_per_node;
+    for task in same {
+        if let Some(held) = task.node.map(|node| held.entry(node).or_default()) {
+            if most > 0 && *held >= most {
+                continue;
+            }
+            *held += 1;
+        }
+        draft.decide(Command::Retain { task: task.id, spec_version: service.spec_version });
+    }
+}
+
+/// Decides what follows for each task from its own state and that of its node.
+fn review(draft: &mut Draft, service: &Service) {
+    let state = draft.state().clone();
+    for task in state.tasks_of(service.id).filter(|task| task.desired == Desired::Running) {
+        if task.status.state.is_final() || is_useless(&state, service, task) {
+            slots::stop(draft, task);
+        } else if is_away(&state, task)
+            && task.status.state == TaskState::Running
+            && !task.unconfirmed
+            && state.supports(Task::HANDOVER_LEVEL)
+        {
+            draft.decide(Command::Doubt { task: task.id });
+        }
+    }
+}
+
+/// Returns whether a live task has to go, and there is no successor to wait for.
+fn is_useless(state: &State, service: &Service, task: &Arc<Task>) -> bool {
+    if !has_started(task) {
+        return !may_stay(state, service, task) || (task.held && is_away(state, task));
+    }
+    let is_movable = service.spec.mode.replicas().is_some() && !service.spec.mode.is_job();
+    must_move(state, service, task)
+        && !(is_movable && task.is_ready())
+        && !matches!(volumes::home(state, service, task.slot), Home::Node { .. })
+}

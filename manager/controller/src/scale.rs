@@ -1,0 +1,136 @@
+//! Chooses the slots of a service, and removes the tasks of all others.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use weft_model::{
+    Command, Desired, Node, NodeId, Service, State, Task,
+    object::{NodeState, Slot},
+    spec::{Availability, Mount},
+};
+
+use crate::{
+    draft::Draft,
+    filter::runs_image,
+    slots::{self, Slots, best, fills, is_suitable, must_move, node_of, serves},
+    spread::Spread,
+};
+
+/// Removes the slots that are no longer needed, and returns those that should have a task.
+pub(crate) fn run(draft: &mut Draft, service: &Service) -> BTreeSet<Slot> {
+    let state = draft.state().clone();
+    let wanted = wanted(&state, service);
+    for task in state.tasks_of(service.id).filter(|task| task.desired != Desired::Remove) {
+        let is_unwanted = match task.slot {
+            slot if wanted.contains(&slot) => false,
+            Slot::Replica(_) => true,
+            // A node that takes no new task keeps the one that it has, and its history.
+            Slot::Node(node) => state.node(node).is_none() || task.node.is_none(),
+        };
+        if is_unwanted {
+            draft.decide(Command::Stop { task: task.id, desired: Desired::Remove });
+        }
+    }
+    wanted
+}
+
+fn wanted(state: &State, service: &Service) -> BTreeSet<Slot> {
+    let Some(replicas) = service.spec.mode.replicas() else {
+        let nodes = state.nodes().filter(|node| takes_global_task(state, service, node));
+        return nodes.map(|node| Slot::Node(node.id)).collect();
+    };
+    let numbers = (1..).map(Slot::Replica);
+    if service.spec.mode.is_job() {
+        return numbers.take(replicas as usize).collect();
+    }
+    let kept = state.tasks_of(service.id).filter(|task| task.desired != Desired::Remove);
+    let mut used: BTreeSet<_> = kept.map(|task| task.slot).collect();
+    if let Some(surplus @ 1..) = used.len().checked_sub(replicas as usize) {
+        let mut slots = slots::of(state, service);
+        slots.retain(|slot, _| used.contains(slot));
+        return &used - &least_needed(state, service, &slots, surplus);
+    }
+    let missing = replicas as usize - used.len();
+    let free: Vec<_> = numbers.filter(|slot| !used.contains(slot)).take(missing).collect();
+    used.extend(free);
+    used
+}
+
+/// Returns whether a new task of a global service can start on the node.
+pub(crate) fn takes_global_task(state: &State, service: &Service, node: &Node) -> bool {
+    is_suitable(state, service, node)
+        && runs_image(service, node)
+        && node.spec.availability == Availability::Active
+        && matches!(node.state, NodeState::Unknown | NodeState::Ready)
+}
+
+/// Use of a slot's task, least first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Worth {
+    Unplaced,
+    NotServing,
+    Leaving,
+    Serving,
+}
+
+/// Returns `count` slots to remove: first those that do not serve, then those on the fullest nodes,
+/// then those with the highest numbers.
+fn least_needed(state: &State, service: &Service, slots: &Slots, count: usize) -> BTreeSet<Slot> {
+    // A leader of an earlier release would close the gaps between the numbers by new tasks.
+    if has_data_by_slot(service) || !state.supports(Task::HANDOVER_LEVEL) {
+        return slots.keys().rev().take(count).copied().collect();
+    }
+    let (mut spread, by_number) = (Spread::new(service), has_identity_by_slot(service));
+    let mut groups = BTreeMap::<(Worth, Option<NodeId>), Vec<Slot>>::new();
+    for (slot, tasks) in slots {
+        let present: Vec<_> = tasks.iter().filter(|task| fills(state, task)).collect();
+        let task = best(state, &present);
+        let node = task.and_then(|task| node_of(state, task));
+        node.inspect(|node| spread.add(node));
+        let node = node.filter(|_| !by_number).map(|node| node.id);
+        groups.entry((worth(state, service, task), node)).or_default().push(*slot);
+    }
+    let mut chosen = BTreeSet::new();
+    while chosen.len() < count {
+        let node = |id: Option<NodeId>| state.node(id?);
+        let next = groups.iter_mut().filter(|(_, slots)| !slots.is_empty()).max_by_key(
+            |((worth, id), slots)| {
+                let crowding = node(*id).map(|node| spread.crowding(node));
+                (std::cmp::Reverse(*worth), crowding, slots.last().copied())
+            },
+        );
+        let Some(((_, id), slots)) = next else { break };
+        chosen.extend(slots.pop());
+        node(*id).inspect(|node| spread.remove(node));
+    }
+    chosen
+}
+
+fn worth(state: &State, service: &Service, task: Option<&Arc<Task>>) -> Worth {
+    match task.filter(|task| task.node.is_some()) {
+        None => Worth::Unplaced,
+        Some(task) if !serves(state, task) => Worth::NotServing,
+        Some(task) if must_move(state, service, task) => Worth::Leaving,
+        Some(_) => Worth::Serving,
+    }
+}
+
+/// Returns whether each slot has files of its own, which a gap in the numbers would hide.
+fn has_data_by_slot(service: &Service) -> bool {
+    service.spec.container.mounts.iter().any(|mount| match mount {
+        Mount::Bind { source, .. } | Mount::Volume { name: source, .. } => names_slot(source),
+        Mount::Tmpfs { .. } => false,
+    })
+}
+
+/// Returns whether tasks know their slots, and so may give the first one a special role.
+fn has_identity_by_slot(service: &Service) -> bool {
+    let container = &service.spec.container;
+    container.env.iter().chain([&container.hostname]).any(|text| names_slot(text))
+}
+
+fn names_slot(template: &str) -> bool {
+    template.contains("{{") && template.contains(".Slot")
+}

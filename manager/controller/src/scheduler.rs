@@ -1,0 +1,147 @@
+//! Assigns tasks to nodes, spread within the constraints, or records why no node is suitable.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use weft_model::{
+    Command, Desired, Node, NodeId, Service, ServiceId, State, Task, TaskState,
+    object::{PendingReason, Slot},
+};
+
+use crate::{
+    bind,
+    draft::Draft,
+    filter::{self, FilterReason, Reasons},
+    load::Load,
+    start_order,
+    volumes::{self, Home},
+};
+
+/// Reason why a task has no node, and a hint.
+type Obstacle = (String, String);
+
+/// Assigns a node to every task that has its addresses and whose start time has come.
+pub(crate) fn run(draft: &mut Draft) {
+    let mut waiting: Vec<_> = draft
+        .state()
+        .unassigned_tasks()
+        .filter(|task| task.status.state == TaskState::Pending && task.desired == Desired::Running)
+        .cloned()
+        .collect();
+    if waiting.is_empty() {
+        return;
+    }
+    // In the order of the slots, scaling down by the spread tends to leave the lowest numbers.
+    waiting.sort_by_key(|task| (task.service, task.slot));
+    let mut load = Load::of(draft.state(), &waiting, draft.now());
+    // If no node is suitable for one replica, none is for the next of the same spec.
+    let mut unplaceable: BTreeMap<(ServiceId, u64), Obstacle> = BTreeMap::new();
+    let mut dependencies = BTreeMap::new();
+    for task in waiting {
+        if draft.is_full() {
+            return;
+        }
+        if task.start_at > draft.now() {
+            draft.wake(task.start_at);
+            continue;
+        }
+        let state = draft.state();
+        let Some(service) = state.service(task.service).cloned() else { continue };
+        let dependency = || start_order::obstacle(state, &service);
+        let dependency = dependencies.entry(service.id).or_insert_with(dependency).clone();
+        let (home, before) = (volumes::home(state, &service, task.slot), predecessor(&load, &task));
+        let is_like_others =
+            matches!((&home, task.slot, before), (Home::Anywhere, Slot::Replica(_), None));
+        let same = (task.service, task.spec_version);
+        let known = unplaceable.get(&same).filter(|_| is_like_others).cloned();
+        let placed = match dependency.or(known) {
+            Some(obstacle) => Err(obstacle),
+            None => place(state, &load, &service, &task, home),
+        };
+        match placed {
+            Ok(node) => {
+                bind::bind(draft, &task, node.id);
+                draft.decide(Command::Assign { task: task.id, node: node.id });
+                load.add(service.id, node);
+            }
+            Err(obstacle) => {
+                set_pending(draft, &task, &obstacle);
+                if is_like_others {
+                    unplaceable.insert(same, obstacle);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the node of the live task that `task` is going to replace.
+fn predecessor(load: &Load, task: &Task) -> Option<NodeId> {
+    let slot = load.of_service(task.service)?.slots.get(&task.slot)?;
+    slot.iter().filter(|other| other.is_live()).find_map(|other| other.node)
+}
+
+fn place(
+    state: &State,
+    load: &Load,
+    service: &Service,
+    task: &Task,
+    home: Home,
+) -> Result<Arc<Node>, Obstacle> {
+    let overlaps = !task.held && predecessor(load, task).is_some();
+    let (node, volume) = match home {
+        Home::Anywhere => {
+            return choose(state, load, service, task).map_err(|reasons| {
+                (filter::explain(&reasons), filter::hint(&reasons, overlaps).to_owned())
+            });
+        }
+        Home::Node { node, volume } => (state.node(node), volume),
+        Home::Nowhere { reason, hint } => return Err((reason, hint)),
+    };
+    let node = node.ok_or_else(|| {
+        let reason = format!("volume {volume} is on a node that was removed");
+        (reason, format!("to start with an empty volume: weft volume forget {volume}"))
+    })?;
+    match filter::check(state, service, task, node) {
+        Ok(()) => Ok(Arc::clone(node)),
+        Err(reason) => Err(filter::explain_home(node, &volume, reason)),
+    }
+}
+
+/// Chooses a suitable node. In this order, it prefers one that stays within the maximum of replicas,
+/// one on which the service does not keep failing, one with few tasks of the service, one with few
+/// tasks, and that of the task's predecessor.
+fn choose(
+    state: &State,
+    load: &Load,
+    service: &Service,
+    task: &Task,
+) -> Result<Arc<Node>, Reasons> {
+    let (mut reasons, mut best) = (Reasons::new(), None::<(_, &Arc<Node>)>);
+    let Some(own) = load.of_service(service.id) else { return Err(reasons) };
+    let before = predecessor(load, task);
+    for (tasks, node) in load.nodes() {
+        let is_same = before == Some(node.id);
+        let exceeds = is_same && filter::overlap_exceeds_replicas(state, service, task, node);
+        let (is_faulty, crowding) = (own.faulty.contains(&node.id), own.spread.crowding(node));
+        // No later node can be better.
+        let is_ideal = before.is_none() && !is_faulty && crowding.iter().all(|count| *count == 0);
+        let rank = (exceeds, is_faulty, crowding, tasks, !is_same);
+        if best.as_ref().is_some_and(|(best, _)| *best <= rank) {
+            continue;
+        }
+        match filter::check(state, service, task, node) {
+            Ok(()) if is_ideal => return Ok(Arc::clone(node)),
+            Ok(()) => best = Some((rank, node)),
+            Err(FilterReason::NotItsNode) => {}
+            Err(reason) => *reasons.entry(reason).or_default() += 1,
+        }
+    }
+    best.map(|(_, node)| Arc::clone(node)).ok_or(reasons)
+}
+
+fn set_pending(draft: &mut Draft, task: &Task, (reason, hint): &Obstacle) {
+    if task.stuck.as_ref().is_none_or(|stuck| stuck.reason != *reason) {
+        let (reason, hint) = (reason.clone(), hint.clone());
+        let stuck = Some(PendingReason { reason, hint, since: draft.now() });
+        draft.decide(Command::Explain { task: task.id, stuck });
+    }
+}

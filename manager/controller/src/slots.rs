@@ -1,0 +1,134 @@
+//! The tasks of a service by slot, and how each stands to its service and its node.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use weft_model::{
+    Command, Desired, Node, Service, State, Task, TaskState, Time,
+    object::{Cause, NodeState, Slot},
+    spec::Availability,
+};
+
+use crate::{draft::Draft, filter::carries_networks};
+
+/// Tasks by slot, newest first.
+pub(crate) type Slots = BTreeMap<Slot, Vec<Arc<Task>>>;
+
+/// Returns all tasks of a service by slot, newest first.
+pub(crate) fn of(state: &State, service: &Service) -> Slots {
+    let mut slots = Slots::new();
+    for task in state.tasks_of(service.id) {
+        slots.entry(task.slot).or_default().push(Arc::clone(task));
+    }
+    for tasks in slots.values_mut() {
+        tasks.sort_by_key(|task| std::cmp::Reverse((task.meta.created, task.attempt, task.id)));
+    }
+    slots
+}
+
+/// Stops a task. One that never had a node is not worth a place in the history.
+pub(crate) fn stop(draft: &mut Draft, task: &Task) {
+    let desired = if task.node.is_some() { Desired::Shutdown } else { Desired::Remove };
+    draft.decide(Command::Stop { task: task.id, desired });
+}
+
+pub(crate) fn node_of<'a>(state: &'a State, task: &Task) -> Option<&'a Arc<Node>> {
+    state.node(task.node?)
+}
+
+/// Returns whether the task fills its slot: it should run, has not ended, and its node is not down.
+pub(crate) fn fills(state: &State, task: &Task) -> bool {
+    task.is_live() && !is_away(state, task)
+}
+
+/// Returns whether the task is on a node that is down.
+pub(crate) fn is_away(state: &State, task: &Task) -> bool {
+    node_of(state, task).is_some_and(|node| node.state == NodeState::Down)
+}
+
+/// Returns whether the task's node hears what the managers decide.
+pub(crate) fn is_in_touch(state: &State, task: &Task) -> bool {
+    node_of(state, task).is_some_and(|node| node.in_touch())
+}
+
+/// Returns whether the task was told to stop but has not ended yet, on a node that can still report
+/// it.
+pub(crate) fn is_ending(state: &State, task: &Task) -> bool {
+    !task.is_live() && !task.status.state.is_final() && !is_away(state, task)
+}
+
+/// Returns whether the task is known to do its work.
+pub(crate) fn serves(state: &State, task: &Task) -> bool {
+    task.is_ready() && is_in_touch(state, task)
+}
+
+/// Returns whether the command of a task that has not ended was started.
+pub(crate) fn has_started(task: &Task) -> bool {
+    task.status.state >= TaskState::Starting
+}
+
+/// Returns whether the task ended by a fault of its own.
+pub(crate) fn has_failed(task: &Task) -> bool {
+    matches!(task.cause(), Some(Cause::Failed | Cause::Unhealthy))
+}
+
+/// Returns whether the managers have stopped the task after it had begun to serve.
+pub(crate) fn was_retired(task: &Task) -> bool {
+    task.ran_since.is_some()
+        && task.desired == Desired::Shutdown
+        && task.cause().is_none_or(|cause| cause == Cause::Stopped)
+}
+
+/// Returns for how long the task has run, until its end or until `now`.
+pub(crate) fn run_time(task: &Task, now: Time) -> Option<std::time::Duration> {
+    let end = if task.status.state.is_final() { task.status.since } else { now };
+    task.ran_since.map(|start| end.since(start))
+}
+
+pub(crate) fn is_current(service: &Service, task: &Task) -> bool {
+    task.spec_version == service.spec_version
+}
+
+/// Returns whether an operator has excluded the task's node. Constraints that came after the task
+/// do not count: they take effect by an update, which may fail.
+pub(crate) fn must_move(state: &State, service: &Service, task: &Task) -> bool {
+    node_of(state, task).is_some_and(|node| {
+        node.spec.availability == Availability::Drain
+            || (is_current(service, task) && !is_suitable(state, service, node))
+    })
+}
+
+/// Returns whether the task needs no successor. A paused update asks for none.
+pub(crate) fn may_stay(state: &State, service: &Service, task: &Task) -> bool {
+    (is_current(service, task) || service.is_paused()) && !must_move(state, service, task)
+}
+
+/// Returns whether the node is suitable for tasks of the service.
+pub(crate) fn is_suitable(state: &State, service: &Service, node: &Node) -> bool {
+    node.spec.availability != Availability::Drain && matches_spec(state, service, node)
+}
+
+/// Returns whether the node has what the spec asks for, whatever its availability.
+pub(crate) fn matches_spec(state: &State, service: &Service, node: &Node) -> bool {
+    carries_networks(state, service, node)
+        && service.spec.placement.constraints.iter().all(|constraint| constraint.allows(node))
+}
+
+/// Returns whether a suitable node is neither connected nor given up, so that it is too early to
+/// say that a task has no place.
+pub(crate) fn awaits_node(state: &State, service: &Service) -> bool {
+    state.nodes().any(|node| {
+        matches!(node.state, NodeState::Unknown | NodeState::Silent)
+            && is_suitable(state, service, node)
+    })
+}
+
+/// Returns the task that is most worth keeping. The oldest of equals wins, so that a node that
+/// returns keeps its tasks, unless the cluster cannot ask whether these still run.
+pub(crate) fn best<'a>(state: &State, tasks: &[&'a Arc<Task>]) -> Option<&'a Arc<Task>> {
+    let confirms = tasks.len() > 1 && state.supports(Task::HANDOVER_LEVEL);
+    tasks.iter().copied().max_by_key(|task| {
+        let age = (task.meta.created, task.id);
+        let oldest = confirms.then_some(std::cmp::Reverse(age));
+        (serves(state, task), has_started(task), oldest, age)
+    })
+}

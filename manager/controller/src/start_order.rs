@@ -1,0 +1,54 @@
+//! Holds back the first start of a service until the services that it depends on are ready.
+//!
+//! Later tasks do not wait: the failure of one service must not stop the repair of others.
+
+use std::collections::BTreeSet;
+
+use weft_model::{
+    Service, State, Task, TaskState,
+    stack::{self, Condition},
+};
+
+/// Returns the reason and a hint if the tasks of the service have to wait.
+pub(crate) fn obstacle(state: &State, service: &Service) -> Option<(String, String)> {
+    let (name, condition) =
+        stack::dependencies(&service.spec.labels).find(|(name, condition)| {
+            let other = state.service_named(name).filter(|other| other.spec.name == *name);
+            other.is_some_and(|other| other.id != service.id && !is_ready(state, other, *condition))
+        })?;
+    if state.tasks_of(service.id).any(|task| task.node.is_some() || task.attempt > 0) {
+        return None;
+    }
+    let goal = match condition {
+        Condition::Started => "start",
+        Condition::Healthy => "become healthy",
+        Condition::Completed => "complete",
+    };
+    Some((format!("waiting for service {name} to {goal}"), format!("weft service ps {name}")))
+}
+
+/// A service that needs no tasks is ready.
+fn is_ready(state: &State, service: &Service, condition: Condition) -> bool {
+    let tasks = || state.tasks_of(service.id);
+    let is_complete = |task: &Task| task.status.state == TaskState::Complete;
+    let current = || tasks().filter(|task| task.spec_version == service.spec_version);
+    match condition {
+        _ if tasks().next().is_none() => true,
+        Condition::Started => tasks().any(|task| is_complete(task) || has_started(task)),
+        Condition::Healthy => {
+            tasks().any(|task| task.status.state == TaskState::Running && !task.status.unhealthy)
+        }
+        Condition::Completed => {
+            let slots: BTreeSet<_> = current().map(|task| task.slot).collect();
+            let done = current().filter(|task| is_complete(task)).map(|task| task.slot);
+            !slots.is_empty() && slots == done.collect()
+        }
+    }
+}
+
+/// A task with a health check is `Starting` until it is healthy, for which it may need the waiting
+/// service.
+fn has_started(task: &Task) -> bool {
+    task.ran_since.is_some()
+        || (task.status.state == TaskState::Starting && task.container.health.is_some())
+}

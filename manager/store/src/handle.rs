@@ -1,0 +1,293 @@
+//! The handle to a store.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::watch;
+
+use crate::engine::Engine;
+use crate::{
+    Backend, Boot, FatalError, Incarnation, Leadership, Machine, Member, MemberError, OpenError,
+    Proposals, ProposeError, ReadError, RecoverError, Refusal, Status, StoreConfig, Transport,
+};
+
+/// A replicated store. All clones share it; it stops when the last one is dropped, and cleanly with
+/// [`Store::shutdown`].
+pub struct Store<M: Machine = weft_model::State> {
+    engine: Arc<Engine<M>>,
+}
+
+impl<M: Machine> Clone for Store<M> {
+    fn clone(&self) -> Self {
+        Store { engine: self.engine.clone() }
+    }
+}
+
+impl<M: Machine> fmt::Debug for Store<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Store").field("boot", &self.engine.boot()).finish_non_exhaustive()
+    }
+}
+
+impl<M: Machine> Store<M> {
+    /// Opens the store in `config.dir`, or creates it. A new store belongs to no cluster: the first
+    /// one is [`Store::initialize`]d, the others are added by the leader.
+    ///
+    /// # Errors
+    /// [`OpenError`] if the directory is in use, belongs to another cluster or manager, or has
+    /// damaged data.
+    pub async fn open<T: Transport>(config: StoreConfig, transport: T) -> Result<Self, OpenError> {
+        let backend = Backend::Disk(config.dir.clone());
+        Self::open_with(config, backend, transport).await
+    }
+
+    /// Opens the store on another backend.
+    ///
+    /// # Errors
+    /// See [`Store::open`].
+    pub async fn open_with<T: Transport>(
+        config: StoreConfig,
+        backend: Backend,
+        transport: T,
+    ) -> Result<Self, OpenError> {
+        Ok(Store { engine: Arc::new(Engine::open(config, backend, transport).await?) })
+    }
+
+    /// Makes a closed store the only member of a new cluster, after the majority of the old one is
+    /// lost for good. Everything in its log counts as committed, even entries that never were;
+    /// entries that only the lost managers had are gone. `config.cluster_id` must differ from the
+    /// old cluster's ID, so that managers of the old cluster are refused if they come back. An
+    /// interrupted recovery can be repeated.
+    ///
+    /// # Errors
+    /// [`RecoverError`].
+    pub async fn recover(
+        config: StoreConfig,
+        backend: Backend,
+        address: impl Into<String>,
+    ) -> Result<(), RecoverError> {
+        crate::recover::recover(config, backend, address.into()).await
+    }
+
+    /// Creates a store from `state`, the state after the entry at `revision`, as the only member of
+    /// `group`. The directory must be empty. `incarnation` is the one that the state has for this
+    /// store.
+    ///
+    /// # Errors
+    /// [`RecoverError`].
+    pub async fn restore(
+        config: StoreConfig,
+        backend: Backend,
+        (address, incarnation): (String, Incarnation),
+        group: String,
+        (revision, state): (u64, M),
+    ) -> Result<(), RecoverError> {
+        crate::recover::restore(config, backend, (address, incarnation), group, (revision, state))
+            .await
+    }
+
+    /// Returns the group that a recovery of the closed store in `backend` creates.
+    ///
+    /// # Errors
+    /// [`RecoverError::Open`] if this manager has no store there.
+    pub fn next_group(
+        config: &StoreConfig,
+        backend: &Backend,
+        now: u64,
+    ) -> Result<String, RecoverError> {
+        crate::recover::next_group(config, backend, now)
+    }
+
+    /// Returns the ID of the managers' group; each recovery creates a new one.
+    pub fn group(&self) -> String {
+        self.engine.group()
+    }
+
+    /// Excludes this store from the cluster if `group` was created by a later recovery.
+    pub fn superseded_by(&self, group: &str) {
+        self.engine.superseded_by(group);
+    }
+
+    /// Makes this store the first and only member of a new cluster; others reach it at `address`.
+    ///
+    /// # Errors
+    /// [`MemberError::AlreadyInitialized`] if it already belongs to a cluster.
+    pub async fn initialize(&self, address: impl Into<String>) -> Result<(), MemberError> {
+        self.engine.initialize(address.into()).await
+    }
+
+    /// Returns the state as last applied here. Never waits; the state may be behind the leader's.
+    pub fn view(&self) -> Arc<M> {
+        self.engine.view()
+    }
+
+    /// Returns the states after each entry applied since the last call, for a single reader. The
+    /// oldest are dropped if it is not called for a long time.
+    pub fn take_applied_states(&self) -> Vec<Arc<M>> {
+        self.engine.take_applied_states()
+    }
+
+    /// Watches the index of the last applied entry. Once it changes, `view` has the new state.
+    pub fn watch(&self) -> watch::Receiver<u64> {
+        self.engine.applied()
+    }
+
+    /// Like [`Self::watch`], but ignores entries that [only change workloads](Machine::is_workload).
+    pub fn watch_cluster(&self) -> watch::Receiver<()> {
+        self.engine.applied_cluster_changes()
+    }
+
+    /// Watches the leadership.
+    pub fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.engine.leadership()
+    }
+
+    /// Writes a command through the majority; returns its index and outcome. By then the view of
+    /// this manager includes it.
+    ///
+    /// # Errors
+    /// [`ProposeError`]; its variants document whether the command may still take effect.
+    pub async fn propose(&self, proposal: M::Proposal) -> Result<(u64, M::Outcome), ProposeError> {
+        self.engine.propose(&proposal).await
+    }
+
+    /// Returns the number of commands proposed here, and of those that failed.
+    pub fn proposals(&self) -> Proposals {
+        self.engine.proposals()
+    }
+
+    /// Waits until `view` has everything committed before this call, which requires a majority to
+    /// confirm the leader. Returns the index up to which the view is current.
+    ///
+    /// # Errors
+    /// [`ReadError`]; the view may be outdated then.
+    pub async fn read_barrier(&self) -> Result<u64, ReadError> {
+        self.engine.read_barrier().await
+    }
+
+    /// Handles a message from another manager. `from` is the number that its connection has
+    /// authenticated. The returned bytes must be sent back as the answer, whatever they are.
+    pub async fn handle(&self, from: u64, request: Bytes) -> Bytes {
+        self.engine.handle(from, request).await
+    }
+
+    /// Adds a manager without a vote, which starts replicating the log to it. Repeating it is not
+    /// an error. Leader only.
+    ///
+    /// # Errors
+    /// [`MemberError`].
+    pub async fn add_learner(&self, member: Member) -> Result<(), MemberError> {
+        self.engine.add_learner(member).await
+    }
+
+    /// Gives a learner a vote once it has caught up. Leader only.
+    ///
+    /// # Errors
+    /// [`MemberError::NotCaughtUp`] with its lag.
+    pub async fn promote(&self, number: u64) -> Result<(), MemberError> {
+        self.engine.promote(number).await
+    }
+
+    /// Completes an interrupted change of the voters. Leader only.
+    ///
+    /// # Errors
+    /// [`MemberError`].
+    pub async fn settle(&self) -> Result<(), MemberError> {
+        self.engine.settle().await
+    }
+
+    /// Removes the vote of a manager, which stays as a learner. Leader only.
+    ///
+    /// # Errors
+    /// [`MemberError`].
+    pub async fn demote(&self, number: u64) -> Result<(), MemberError> {
+        self.engine.demote(number).await
+    }
+
+    /// Removes a manager. Its number must never be reused. Leader only; a leader that removes
+    /// itself hands over its leadership.
+    ///
+    /// # Errors
+    /// [`MemberError`].
+    pub async fn remove(&self, number: u64) -> Result<(), MemberError> {
+        self.engine.remove(number).await
+    }
+
+    /// Changes the address of a member. Leader only.
+    ///
+    /// # Errors
+    /// [`MemberError`].
+    pub async fn set_address(&self, number: u64, address: String) -> Result<(), MemberError> {
+        self.engine.set_address(number, address).await
+    }
+
+    /// Transfers leadership to `to`, or to the most up-to-date voter, and waits until another
+    /// manager leads. Leader only.
+    ///
+    /// # Errors
+    /// [`MemberError`]; this manager may still be the leader then.
+    pub async fn transfer_leadership(&self, to: Option<u64>) -> Result<(), MemberError> {
+        self.engine.transfer_leadership(to).await
+    }
+
+    /// Returns the voters, according to the last membership in this manager's log.
+    pub fn voters(&self) -> Vec<Member> {
+        self.engine.voters()
+    }
+
+    /// Returns the managers without a vote.
+    pub fn learners(&self) -> Vec<Member> {
+        self.engine.learners()
+    }
+
+    /// Returns the current start of this store; a leader needs its incarnation to add it.
+    pub fn boot(&self) -> Boot {
+        self.engine.boot()
+    }
+
+    /// Waits until the Raft engine has failed. It cannot recover by itself; the process must be
+    /// restarted. A clean shutdown does not count.
+    pub async fn fatal(&self) -> FatalError {
+        self.engine.fatal().await
+    }
+
+    /// Watches whether this store is excluded from the cluster, because it was wiped, rolled back
+    /// or copied. It stays readable and refuses everything else.
+    pub fn condemned(&self) -> watch::Receiver<Option<Refusal>> {
+        self.engine.condemned()
+    }
+
+    /// Returns the free and the reserved bytes while the store's disk is nearly full: proposals are
+    /// refused then, and another manager takes over as leader if it has room.
+    pub fn no_room(&self) -> Option<(u64, u64)> {
+        self.engine.no_room()
+    }
+
+    /// Returns the status of the store.
+    pub fn status(&self) -> Status {
+        self.engine.status()
+    }
+
+    /// Starts a snapshot in the background, regardless of the limits.
+    ///
+    /// # Errors
+    /// The engine has stopped.
+    pub async fn snapshot_now(&self) -> Result<(), FatalError> {
+        self.engine.snapshot_now().await
+    }
+
+    /// Rewrites everything on disk with the current key of [`StoreConfig::cipher`]. The log is
+    /// locked meanwhile.
+    ///
+    /// # Errors
+    /// A write failed. The existing data can still be read with the same keys.
+    pub async fn encrypt(&self) -> std::io::Result<()> {
+        self.engine.encrypt().await
+    }
+
+    /// Stops the store and waits until its files are closed.
+    pub async fn shutdown(&self) {
+        self.engine.shutdown().await;
+    }
+}

@@ -1,0 +1,120 @@
+//! Opening and checking a store's files, before the library runs on them.
+
+use std::io;
+use std::path::Path;
+
+use weft_identity::Cipher;
+
+use crate::fence::{Boot, Fence};
+use crate::files::Files;
+use crate::identity::{self, RandomIds};
+use crate::log::disk::{DiskLog, WeakLog};
+use crate::log::memory::MemoryLog;
+use crate::log::{self, LogStore};
+use crate::machine::Work;
+use crate::snapshot::Snapshots;
+use crate::{Backend, IdentityError, OpenError, StoreConfig};
+
+/// Directory of the log within the store.
+pub(super) const LOG_DIR: &str = "log";
+/// Directory of the snapshots within the store.
+const SNAPSHOT_DIR: &str = "snapshots";
+
+/// The open files of a store.
+pub(super) struct Opened {
+    pub(super) files: Files,
+    pub(super) snapshots: Snapshots,
+    pub(super) log: LogStore,
+    pub(super) work: Work,
+    pub(super) log_in_use: LogInUse,
+}
+
+/// An opened store whose start was counted.
+pub(super) struct Parts {
+    pub(super) opened: Opened,
+    pub(super) group: String,
+    pub(super) boot: Boot,
+    pub(super) fence: Fence,
+}
+
+/// Tells whether the files of a log are still open.
+#[derive(Clone, Debug)]
+pub(super) enum LogInUse {
+    Disk(WeakLog),
+    /// In-memory disks can always be opened again.
+    Never,
+}
+
+impl LogInUse {
+    pub(super) fn is_in_use(&self) -> bool {
+        match self {
+            LogInUse::Disk(log) => log.is_in_use(),
+            LogInUse::Never => false,
+        }
+    }
+
+    /// Encrypts all entries with the current key.
+    pub(super) fn encrypt(&self, cipher: &Cipher) -> io::Result<()> {
+        match self {
+            LogInUse::Disk(log) => log.encrypt(cipher),
+            LogInUse::Never => Ok(()),
+        }
+    }
+}
+
+impl Opened {
+    /// Opens the files. Reading the log back takes a while on a disk.
+    pub(super) fn open(backend: &Backend, cipher: &Cipher) -> Result<Self, OpenError> {
+        match backend {
+            Backend::Disk(dir) => Self::on_disk(dir, cipher),
+            Backend::Memory(disk) => {
+                let files = Files::Memory(disk.clone());
+                let log = log::Backend::Memory(MemoryLog::open(disk));
+                let place = files.place("");
+                let log = LogStore::new(log, cipher.clone())
+                    .map_err(|source| OpenError::Storage { place, source })?;
+                let snapshots = Snapshots::new(files.clone(), cipher.clone());
+                let (work, log_in_use) = (Work::InPlace, LogInUse::Never);
+                Ok(Opened { files, snapshots, log, work, log_in_use })
+            }
+        }
+    }
+
+    fn on_disk(dir: &Path, cipher: &Cipher) -> Result<Self, OpenError> {
+        let storage = |source| OpenError::Storage { place: dir.display().to_string(), source };
+        let files = Files::Disk(dir.to_owned()).open().map_err(storage)?;
+        let images = Files::Disk(dir.join(SNAPSHOT_DIR)).open().map_err(storage)?;
+        let log = DiskLog::open(&dir.join(LOG_DIR)).map_err(storage)?;
+        let log_in_use = LogInUse::Disk(log.weak());
+        let log = LogStore::new(log::Backend::Disk(log), cipher.clone()).map_err(storage)?;
+        let snapshots = Snapshots::new(images, cipher.clone());
+        let work = Work::OnBlockingThreads;
+        Ok(Opened { files, snapshots, log, work, log_in_use })
+    }
+
+    /// Returns whether anything was ever written to the log.
+    pub(super) fn is_used(&self) -> Result<bool, OpenError> {
+        let summary = self.log.summary();
+        let place = self.files.place("");
+        let summary = summary.map_err(|source| OpenError::Storage { place, source })?;
+        Ok(summary.vote.is_some())
+    }
+}
+
+impl Parts {
+    /// Opens the files and counts this start.
+    pub(super) fn open(
+        config: &StoreConfig,
+        backend: &Backend,
+        draws: RandomIds,
+    ) -> Result<Self, OpenError> {
+        let opened = Opened::open(backend, &config.cipher)?;
+        let files = &opened.files;
+        if !identity::exists(files)? && opened.is_used()? {
+            return Err(IdentityError::Missing { path: files.place("identity") }.into());
+        }
+        let (group, boot) = identity::start(files, &config.cluster_id, config.number, draws)?;
+        let fence = identity::read_peers(files)?;
+        Ok(Parts { opened, group, boot, fence })
+    }
+}
