@@ -15,8 +15,9 @@ use tokio::net::TcpListener;
 use tonic::{Code, Status};
 use weft_identity::{Identity, LiveIdentity, seal};
 use weft_manager::{
+    ManagerConfig,
     ca::{Authority, Subject, join_token},
-    manager::{Manager, ManagerConfig, StartError, new_cluster},
+    manager::{Manager, StartError, new_cluster},
 };
 use weft_model::{
     ClusterId, NodeId, Time,

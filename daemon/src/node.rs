@@ -17,7 +17,10 @@ use tokio::{
     task::JoinSet,
 };
 use weft_identity::{Identity, LiveIdentity};
-use weft_manager::manager::{Manager, ManagerConfig, ManagerSlot};
+use weft_manager::{
+    ManagerConfig,
+    manager::{Manager, ManagerSlot},
+};
 use weft_model::{
     Time,
     object::{NodeAddresses, NodeDescription, NodePlugin},

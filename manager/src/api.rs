@@ -8,10 +8,10 @@ mod bindings;
 mod by_hand;
 mod changes;
 pub mod cluster;
-pub(crate) mod external;
-pub(crate) mod history;
+mod external;
 mod image_directory;
 mod image_pins;
+pub mod join;
 mod logs;
 mod networks;
 mod nodes;
@@ -20,18 +20,20 @@ mod plan;
 mod policies;
 pub mod probe;
 mod raft;
-pub(crate) mod resolve;
 pub mod root;
-pub(crate) mod secrets;
+mod secrets;
 mod services;
+mod sessions;
 mod stacks;
+mod stopped;
 mod task_containers;
 mod tasks;
 pub mod votes;
 mod watch;
-pub(crate) mod worker_view;
+mod worker_view;
 
 use tonic::{Request, Status, service::Routes};
+use weft_model::NodeId;
 use weft_proto::v1::binding_service_server::BindingServiceServer;
 use weft_proto::v1::image_directory_service_server::ImageDirectoryServiceServer;
 use weft_proto::v1::service_image_service_server::ServiceImageServiceServer;
@@ -100,6 +102,12 @@ pub(crate) fn caller_of<T>(request: &Request<T>) -> Result<&Caller, Status> {
         .extensions()
         .get()
         .ok_or_else(|| Status::permission_denied("the caller is not authenticated"))
+}
+
+pub(crate) fn calling_node<T>(request: &Request<T>) -> Result<NodeId, Status> {
+    caller_of(request)?
+        .node()
+        .ok_or_else(|| Status::permission_denied("only nodes can call this method"))
 }
 
 /// Returns the origin of a call.

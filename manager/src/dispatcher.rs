@@ -2,31 +2,32 @@
 //!
 //! A session sends a node its assignments, first all of them and then the differences, and receives
 //! its reports. The core ([`SessionHandler`]) exchanges plain values over channels and does not
-//! depend on gRPC, so that a simulation can run it; [`grpc`] connects it to the network. All state
+//! depend on gRPC, so that a simulation can run it; the API connects it to the network. All state
 //! of sessions is in the leader's memory and intentionally lost with it: the next leader gives
 //! every node a grace period.
 
 mod admission;
 mod changes;
-pub(crate) mod grpc;
 mod handler;
 pub mod liveness;
 mod pace;
 mod sessions;
 mod specs;
-mod stopped;
-mod term;
+mod start;
+mod state_store;
+pub(crate) mod stopped;
 
 use std::time::Duration;
 
 use weft_model::{NodeId, Rejected};
 pub use weft_proto::session::{FromWorker, Hello, ToWorker, Welcome};
 
-pub(crate) use admission::Start;
 pub use handler::SessionHandler;
-pub(crate) use handler::{managers, move_aside, other_machines_at};
+pub(crate) use handler::{managers, move_aside, other_machines_at, report_commands};
 pub use sessions::Sessions;
 pub(crate) use specs::check_total;
+pub(crate) use start::Start;
+pub use state_store::StateStore;
 
 use crate::store::ProposeError;
 

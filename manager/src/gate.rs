@@ -5,7 +5,7 @@
 //! call a method; a method without a rule does not exist.
 
 mod caller;
-pub(crate) mod ending;
+mod ending;
 mod forward;
 mod layer;
 mod managers;

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tracing::{info, warn};
 use weft_model::Proposal;
 
-use crate::{manager::shared::Core, store::Leadership};
+use crate::{shared::Core, store::Leadership};
 
 /// Delay after an error, so that a failing store is not retried in a busy loop.
 const RETRY: Duration = Duration::from_millis(100);

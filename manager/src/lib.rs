@@ -4,21 +4,25 @@
 //! **Architecture invariant:** the manager never touches the kernel and does not depend on the
 //! worker crate. They communicate over the network; the daemon assembles both.
 //!
-//! Reading order: [`store`], [`manager`], [`gate`], [`api`], [`join`], [`dispatcher`], the leader's
-//! loops and the [`controller`]s they run.
+//! From the lowest layer to the highest: [`store`], [`ca`], [`dispatcher`] (sessions), `shared`
+//! (decisions), `leader` (the loops that run the controllers), [`manager`], [`gate`], [`api`].
 #![forbid(unsafe_code)]
 
 pub mod api;
 pub mod backup;
 pub mod ca;
 pub mod clock;
+mod config;
 pub mod dispatcher;
 pub mod gate;
-pub mod join;
+mod history;
 mod leader;
 pub mod manager;
 mod recovery;
+mod resolve;
+mod shared;
 
 pub use weft_manager_store as store;
 
-pub use manager::{Manager, ManagerConfig, ManagerSlot, ManagerTimings, StartError};
+pub use config::{ManagerConfig, ManagerTimings};
+pub use manager::{Manager, ManagerSlot, StartError};

@@ -4,19 +4,7 @@
 //! services of [`crate::api`] find it in a [`ManagerSlot`], because a node can be promoted or
 //! demoted while its listeners stay open.
 
-mod channels;
-mod claims;
-mod concurrent;
-mod config;
-mod decide;
 mod founding;
-mod named;
-mod plugins;
-mod raft_line;
-pub(crate) mod shared;
-mod state_store;
-mod status;
-mod transport;
 
 use std::{
     future::Future,
@@ -24,33 +12,25 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
+use tokio::{sync::mpsc, task::JoinSet};
+use tonic::Status;
+use weft_manager_controller::ids::IdSource;
 use weft_model::{
-    Cluster, ClusterId, Command, NodeId, Proposal, Rejected, State, Time, command::NewNode,
+    Cluster, ClusterId, Command, Named, NodeId, Proposal, Rejected, State, Time, command::NewNode,
 };
 
 use crate::{
-    api::history::History,
-    dispatcher::Sessions,
+    config::ManagerConfig,
+    dispatcher::{FromWorker, SessionEnd, ToWorker},
     leader, recovery,
+    shared::{Channels, Core, RaftTransport},
     store::{
         Backend, FatalError, Incarnation, Leadership, MemberError, OpenError, ProposeError,
         RecoverError, Refusal, Store, StoreConfig, Transport, next_group,
     },
 };
 
-pub(crate) use channels::{Channels, Reserved, Stream};
-pub use config::{ManagerConfig, ManagerTimings};
-pub(crate) use decide::parse_request_id;
 pub use founding::new_cluster;
-pub(crate) use named::named;
-pub(crate) use plugins::Granted;
-pub(crate) use raft_line::STREAM_LIFETIME;
-use shared::Core;
-pub use state_store::StateStore;
-pub(crate) use status::{no_leader, read_failed, write_failed};
-use weft_manager_controller::ids::SeededIds;
 
 /// Slot with the current manager; empty if this node is not a manager.
 pub type ManagerSlot = Arc<ArcSwapOption<Manager>>;
@@ -190,7 +170,7 @@ impl Manager {
     /// [`StartError::Open`].
     pub async fn open(config: ManagerConfig) -> Result<Self, StartError> {
         let channels = Channels::new(config.identity.clone());
-        let transport = transport::RaftTransport::new(config.number, channels.clone());
+        let transport = RaftTransport::new(config.number, channels.clone());
         let backend = Backend::Disk(config.dir.clone());
         let manager = Self::assemble(config, channels, backend, transport).await?;
         manager.spawn(recovery::notify_nodes(Arc::clone(&manager.core)));
@@ -217,28 +197,10 @@ impl Manager {
         transport: impl Transport,
     ) -> Result<Self, StartError> {
         let store = Store::open_with(store_config(&config), backend, transport).await?;
-        let core = Arc::new(Core {
-            history: History::new(store.view()),
-            restrictions: Default::default(),
-            store,
-            node: config.node,
-            number: config.number,
-            cluster: config.cluster,
-            identity: config.identity,
-            clock: config.clock,
-            timings: config.timings,
-            plugins: config.plugins,
-            sessions: Sessions::default(),
-            channels,
-            wrong_tokens: Mutex::default(),
-            closing: CancellationToken::new(),
-            ids: Mutex::new(SeededIds::new(config.seed)),
-            deciding: tokio::sync::RwLock::new(()),
-            in_flight: claims::InFlight::default(),
-        });
+        let core = Arc::new(Core::new(config, store, channels));
         let mut tasks = JoinSet::new();
         tasks.spawn(leader::follow(Arc::clone(&core)));
-        tasks.spawn(crate::gate::ending::signal_restrictions(Arc::clone(&core)));
+        tasks.spawn(Arc::clone(&core).signal_restrictions());
         let shared = Arc::clone(&core);
         tasks.spawn(async move { shared.history.record(&shared.store).await });
         Ok(Self { core, tasks: Arc::new(Mutex::new(tasks)) })
@@ -287,6 +249,35 @@ impl Manager {
     /// Waits until the Raft engine has failed; the process must be restarted then.
     pub async fn fatal(&self) -> FatalError {
         self.core.store.fatal().await
+    }
+
+    /// Returns a state that has everything committed before this call.
+    pub(crate) async fn current(&self) -> Result<Arc<State>, Status> {
+        self.core.current().await
+    }
+
+    /// Lets `choose` decide on the current state, and writes its command. A repeated request is not
+    /// written again; its name with other contents is refused. Returns the ID of the object and a
+    /// state that has the change.
+    ///
+    /// `choose` is called again if another write took what it had chosen.
+    pub(crate) async fn decide(
+        &self,
+        name: Option<Named>,
+        choose: impl FnMut(&State, &mut dyn IdSource) -> Result<Command, Status>,
+    ) -> Result<(String, Arc<State>), Status> {
+        self.core.decide(name, choose).await
+    }
+
+    /// Runs the session of `node`, whose identity the caller has authenticated, until it ends or
+    /// this manager loses leadership. Messages are plain values, sent over gRPC or by a simulation.
+    pub async fn session(
+        &self,
+        node: NodeId,
+        inbound: mpsc::Receiver<FromWorker>,
+        outbound: mpsc::Sender<ToWorker>,
+    ) -> SessionEnd {
+        self.core.session(node, inbound, outbound).await
     }
 
     /// Runs `task` until it ends or the manager shuts down.

@@ -15,7 +15,7 @@ use weft_proto::{
 
 use crate::{
     dispatcher::{managers, move_aside},
-    manager::shared::Core,
+    shared::Core,
 };
 
 /// Interval between calls to the nodes without a session.

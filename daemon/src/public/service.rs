@@ -9,8 +9,8 @@ use std::{
 use tokio::{io::AsyncReadExt as _, net::TcpStream, time::timeout};
 use tonic::{Code, Request, Response, Status};
 use weft_manager::{
+    api::join::{check_newcomer, manager_peers},
     gate::{Caller, Origin},
-    join::{check_newcomer, manager_peers},
     manager::Manager,
 };
 use weft_model::{object::PUBLIC_ADDRESSES, schema::release};

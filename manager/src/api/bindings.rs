@@ -17,8 +17,8 @@ use weft_proto::{
     v1::{self, binding_service_server::BindingService},
 };
 
-use super::{Api, origin_of, resolve};
-use crate::{dispatcher::grpc::calling_node, manager::named};
+use super::{Api, origin_of};
+use crate::{api::calling_node, resolve, shared::named};
 
 #[tonic::async_trait]
 impl BindingService for Api {

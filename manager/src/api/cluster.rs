@@ -29,13 +29,15 @@ use weft_proto::{
     },
 };
 
-use super::{networks::cluster, resolve::NAME_SHOWN, root};
+use super::{networks::cluster, root};
 use crate::{
     backup::Backup,
     ca::{Authority, IssueError, Subject, join_token, new_secret},
     clock::{model_time, system_time},
     dispatcher::managers,
-    manager::{Manager, named, no_leader},
+    manager::Manager,
+    resolve::NAME_SHOWN,
+    shared::{named, no_leader},
     store::{Member, Status as StoreStatus},
 };
 

@@ -13,10 +13,11 @@ use weft_proto::{
     v1::AttachForeignRequest,
 };
 
-use super::resolve;
 use crate::{
     gate::Caller,
-    manager::{Granted, Manager, parse_request_id},
+    manager::Manager,
+    resolve,
+    shared::{Granted, parse_request_id},
 };
 
 /// Chooses the addresses and writes the attachment. Its ID is also the request ID, so that a retry

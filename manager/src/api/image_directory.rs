@@ -18,7 +18,7 @@ use weft_proto::{
 };
 
 use super::Api;
-use crate::{dispatcher::grpc::calling_node, manager::Manager};
+use crate::{api::calling_node, manager::Manager};
 
 /// Time for one node to answer from its store.
 const ANSWER: Duration = Duration::from_secs(3);

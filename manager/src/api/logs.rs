@@ -17,8 +17,7 @@ use weft_proto::{
     v1::{AgentLogsRequest, ServiceLogsRequest, ServiceLogsResponse},
 };
 
-use super::resolve;
-use crate::manager::Manager;
+use crate::{manager::Manager, resolve};
 use task::TaskLog;
 
 /// Maximum number of tasks whose logs are read at once.

@@ -24,8 +24,8 @@ pub(super) use self::{
     allocated::{Allocated, with_allocations},
     local_names::refuse_local_names,
 };
-use super::{Api, pages, resolve};
-use crate::manager::named;
+use super::{Api, pages};
+use crate::{resolve, shared::named};
 
 #[tonic::async_trait]
 impl NetworkService for Api {

@@ -13,7 +13,7 @@ use weft_proto::{
     v1,
 };
 
-use super::resolve;
+use crate::resolve;
 
 /// Applies `update` to a copy of the state and describes the result.
 pub(super) fn of(

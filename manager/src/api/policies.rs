@@ -13,8 +13,8 @@ use weft_proto::{
     v1::{self, policy_service_server::PolicyService},
 };
 
-use super::{Api, resolve};
-use crate::manager::named;
+use super::Api;
+use crate::{resolve, shared::named};
 
 #[tonic::async_trait]
 impl PolicyService for Api {

@@ -6,7 +6,7 @@ use weft_model::NodeId;
 use weft_proto::v1::{RaftCallRequest, RaftCallResponse, raft_service_server::RaftService};
 
 use super::{Api, caller_of};
-use crate::manager::STREAM_LIFETIME;
+use crate::shared::STREAM_LIFETIME;
 
 #[tonic::async_trait]
 impl RaftService for Api {

@@ -14,7 +14,8 @@ use super::networks::cluster;
 use crate::{
     ca::{ExternalRoot, RotationError, next_root},
     clock::system_time,
-    manager::{Manager, named},
+    manager::Manager,
+    shared::named,
 };
 
 /// Starts a rotation of the root certificate.

@@ -17,9 +17,9 @@ use weft_proto::{
 use super::{
     Api,
     networks::{cluster, pruned},
-    pages, resolve,
+    pages,
 };
-use crate::manager::named;
+use crate::{resolve, shared::named};
 
 #[tonic::async_trait]
 impl SecretService for Api {

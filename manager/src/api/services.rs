@@ -30,8 +30,8 @@ use weft_proto::{
     },
 };
 
-use super::{Api, changes, logs, pages, plan, resolve, secrets};
-use crate::manager::named;
+use super::{Api, changes, logs, pages, plan, secrets};
+use crate::{resolve, shared::named};
 
 #[tonic::async_trait]
 impl ServiceService for Api {

@@ -18,7 +18,7 @@ use super::{
     Api,
     networks::{Allocated, with_allocations},
 };
-use crate::manager::{Manager, named};
+use crate::{manager::Manager, shared::named};
 
 #[tonic::async_trait]
 impl StackService for Api {

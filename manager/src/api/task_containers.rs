@@ -20,8 +20,11 @@ use weft_proto::{
     },
 };
 
-use super::{Api, resolve};
-use crate::manager::{self, Reserved};
+use super::Api;
+use crate::{
+    resolve,
+    shared::{self, Reserved},
+};
 
 /// Timeout for the node's first answer, and for the caller's first message.
 const ANSWER: Duration = Duration::from_secs(10);
@@ -33,7 +36,7 @@ struct ContainerLocation {
     client: AgentServiceClient<Channel>,
     node: Arc<Node>,
     task: Arc<Task>,
-    stream: manager::Stream,
+    stream: shared::Stream,
 }
 
 impl Api {

@@ -9,7 +9,8 @@ use weft_proto::{
     },
 };
 
-use super::{Api, origin_of, pages, resolve};
+use super::{Api, origin_of, pages};
+use crate::resolve;
 
 #[tonic::async_trait]
 impl TaskService for Api {

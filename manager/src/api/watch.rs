@@ -19,12 +19,13 @@ use weft_proto::{
     },
 };
 
-use super::{
-    Api,
+use super::{Api, nodes};
+use crate::{
     history::{Event, Kind, Next, Object, Step, listing},
-    nodes, resolve,
+    manager::Manager,
+    resolve,
+    shared::no_leader,
 };
-use crate::manager::{Manager, no_leader};
 
 /// Valid values of `WatchRequest.objects`.
 const WORDS: [&str; 4] = ["node", "network", "service", "task"];

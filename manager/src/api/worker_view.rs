@@ -19,8 +19,8 @@ use weft_proto::{
     },
 };
 
-use super::{nodes, pages, resolve};
-use crate::manager::Manager;
+use super::{nodes, pages};
+use crate::{manager::Manager, resolve};
 
 pub(crate) async fn networks(
     manager: &Manager,

@@ -23,10 +23,7 @@ use super::{
     FromWorker, Hello, SessionEnd, Sessions, Start, ToWorker, Welcome, changes::Groups, pace::Pace,
     sessions::Registered, specs::Specs,
 };
-use crate::{
-    clock::Clock,
-    manager::{ManagerTimings, StateStore},
-};
+use crate::{clock::Clock, config::ManagerTimings, dispatcher::StateStore};
 
 const HELLO_WAIT: Duration = Duration::from_secs(10);
 /// Maximum time for which a worker may leave its messages unread.
@@ -428,7 +425,7 @@ fn gather(
 }
 
 /// Returns the commands that write the new reports, one for each log entry.
-pub(super) fn report_commands(
+pub(crate) fn report_commands(
     state: &State,
     node: NodeId,
     reports: Vec<TaskReport>,

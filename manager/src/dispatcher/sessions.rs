@@ -130,7 +130,7 @@ impl Sessions {
 
     /// Records a heartbeat in the name of the stopped daemon with the ID `boot`, and ends its
     /// session. Returns false if another daemon has a session as the node.
-    pub(super) fn stop(&self, node: NodeId, boot: &str, now: Instant) -> bool {
+    pub(crate) fn stop(&self, node: NodeId, boot: &str, now: Instant) -> bool {
         let mut table = self.table();
         if table.by_node.get(&node).is_some_and(|entry| entry.start.boot != boot) {
             return false;

@@ -1,87 +1,18 @@
-//! Nodes whose daemon was stopped on purpose.
-//!
-//! The daemon reports its stop, and a process that it leaves behind repeats that in place of its
-//! heartbeats. When these calls end, [`super::liveness`] treats the node like any silent one.
+//! The state of a node whose daemon was stopped on purpose.
 
-use std::time::Duration;
-
-use tokio::time::{Instant, sleep, timeout};
-use tonic::Status;
-use weft_model::{
-    Command, Node, NodeId, State,
-    object::{NodeDescription, NodeState},
-};
-use weft_proto::{
-    convert::{session::Reports, value},
-    v1::{StoppedRequest, StoppedResponse},
-};
-
-use super::handler::report_commands;
-use crate::manager::{Manager, shared::Core};
+use weft_model::{Command, Node, NodeId, State, object::NodeDescription};
 
 /// Reason for the state of such a node.
-pub(super) const STOPPED: &str = "its daemon is stopped";
-/// Longest wait for the other nodes to apply the change, and the interval of the checks.
-const APPLIED_WITHIN: Duration = Duration::from_secs(1);
-const POLL: Duration = Duration::from_millis(10);
-
-/// Records the stop of a node's daemon, and answers how long its tasks are still kept.
-pub(super) async fn take(
-    manager: &Manager,
-    id: NodeId,
-    request: &StoppedRequest,
-) -> Result<StoppedResponse, Status> {
-    let reports = Reports::from_wire(&request.reports)
-        .map_err(|error| Status::invalid_argument(format!("{error}: {}", error.source)))?;
-    let (core, state) = (&manager.core, manager.current().await?);
-    let done = Ok(StoppedResponse::default());
-    let (Some(node), Some(cluster)) = (state.node(id), state.cluster()) else { return done };
-    if node.state == NodeState::Down || !core.sessions.stop(id, &request.boot_id, Instant::now()) {
-        return done;
-    }
-    for command in report_commands(&state, id, reports.reports) {
-        core.write(vec![command]).await?;
-    }
-    let limit = cluster.spec.daemon_grace().max(core.timings.down);
-    let passed = match node.state {
-        NodeState::Silent => core.clock.now().since(node.since),
-        NodeState::Unknown | NodeState::Ready | NodeState::Down => Duration::ZERO,
-    };
-    if passed >= limit {
-        let message = format!("{STOPPED} for more than {} s", limit.as_secs());
-        core.write(vec![Command::SetNodeState { id, state: NodeState::Down, message }]).await?;
-        return done;
-    }
-    let stopped = !request.withdraw;
-    if node.state != NodeState::Silent || node.description.stopped != stopped {
-        let message = STOPPED.to_owned();
-        let silent = Command::SetNodeState { id, state: NodeState::Silent, message };
-        core.write(vec![mark(node, stopped), silent]).await?;
-        // The caller is about to stop the containers, or this leader. A slow node must not prevent
-        // either.
-        if request.withdraw || id == core.node {
-            let _ = timeout(APPLIED_WITHIN, applied_by_others(core)).await;
-        }
-    }
-    let is_needed = stopped && has_members(&core.store.view(), id);
-    Ok(StoppedResponse { remaining: is_needed.then(|| value::duration(limit - passed)) })
-}
+pub(crate) const STOPPED: &str = "its daemon is stopped";
 
 /// Returns the command that sets whether the tasks of a silent node keep their traffic.
-pub(super) fn mark(node: &Node, stopped: bool) -> Command {
+pub(crate) fn mark(node: &Node, stopped: bool) -> Command {
     let description = NodeDescription { stopped, ..node.description.clone() };
     Command::DescribeNode { id: node.id, description, raft_incarnation: None }
 }
 
 /// Returns whether anything on the node may get traffic.
-pub(super) fn has_members(state: &State, node: NodeId) -> bool {
+pub(crate) fn has_members(state: &State, node: NodeId) -> bool {
     state.tasks_on(node).any(|task| task.is_ready())
         || state.externals().any(|external| external.node == node && external.ready)
-}
-
-async fn applied_by_others(core: &Core) {
-    let revision = core.store.view().revision();
-    while core.sessions.all_applied().values().any(|applied| *applied < revision) {
-        sleep(POLL).await;
-    }
 }

@@ -9,7 +9,6 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
-    time::Duration,
 };
 
 use bytes::Bytes;
@@ -20,13 +19,9 @@ use futures::{
 use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame};
 use tonic::{Status, body::Body};
-use weft_model::Time;
 
 use super::{Credential, Rule, admit};
-use crate::manager::shared::Core;
-
-/// A certificate that is newer than the state counts until the state's time has passed it.
-const RECHECK: Duration = Duration::from_secs(1);
+use crate::shared::Core;
 
 /// Resolves to the reason when a stream must end.
 pub(super) type EndSignal = Shared<BoxFuture<'static, Status>>;
@@ -54,28 +49,6 @@ pub(super) fn end_signal(
         }
     };
     watched.boxed().shared()
-}
-
-/// Signals the changes that may end streams, so that a write does not wake a thousand of them.
-pub(crate) async fn signal_restrictions(core: Arc<Core>) {
-    let (mut cluster, mut all) = (core.store.watch_cluster(), core.store.watch());
-    let mut before = core.store.view();
-    let mut signalled = Time::default();
-    loop {
-        // Workloads restrict nobody, but they advance the state's time.
-        let later = tokio::time::sleep(RECHECK).then(|()| all.changed());
-        tokio::select! {
-            Ok(()) = cluster.changed() => {}
-            Ok(()) = later => {}
-            else => return,
-        }
-        let after = core.store.view();
-        if before.may_restrict_access(&after) || after.now().since(signalled) >= RECHECK {
-            core.restrictions.send_replace(());
-            signalled = after.now();
-        }
-        before = after;
-    }
 }
 
 fn stopped() -> Status {

@@ -18,7 +18,7 @@ use weft_proto::convert::status::{RETRY, hinted, outcome_unknown};
 
 use super::{Origin, ending::trailers};
 use crate::{
-    manager::{Reserved, Stream, no_leader, shared::Core},
+    shared::{Core, Reserved, Stream, no_leader},
     store::Peer,
 };
 

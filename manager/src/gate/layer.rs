@@ -34,8 +34,8 @@ use super::{
     rules::FOLLOW,
 };
 use crate::{
-    api::resolve,
     manager::{Manager, ManagerSlot},
+    resolve,
 };
 
 /// Header that names the node for a call about one node's containers or networks.

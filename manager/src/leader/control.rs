@@ -7,7 +7,7 @@ use weft_manager_controller as controller;
 use weft_model::{Command, Proposal, Time};
 
 use super::RETRY;
-use crate::{manager::shared::Core, store::ProposeError};
+use crate::{shared::Core, store::ProposeError};
 
 /// Maximum time between two runs, in case a wake-up time was computed wrongly.
 pub(super) const RESYNC: Duration = Duration::from_secs(30);

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use weft_model::{Command, State, TaskId};
 
 use super::control::write;
-use crate::manager::shared::Core;
+use crate::shared::Core;
 
 /// Interval at which the nodes' progress is checked while a task waits for it.
 const POLL: Duration = Duration::from_millis(20);

@@ -7,7 +7,7 @@ use tracing::{info, warn};
 use weft_model::{Command, Proposal};
 
 use super::RETRY;
-use crate::{dispatcher::liveness::Liveness, manager::shared::Core};
+use crate::{dispatcher::liveness::Liveness, shared::Core};
 
 pub(super) async fn run(core: Arc<Core>) {
     let mut liveness = Liveness::new(core.timings.silent, core.timings.down);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::control::{RESYNC, write};
 use weft_manager_controller::keys;
 
-use crate::manager::shared::Core;
+use crate::shared::Core;
 
 pub(super) async fn run(core: Arc<Core>) {
     let (mut changes, mut tasks) = (core.store.watch_cluster(), core.store.watch());

@@ -7,7 +7,7 @@ use tracing::{debug, info};
 use weft_model::{Backoff, State, spec::Role};
 
 use crate::{
-    manager::shared::Core,
+    shared::Core,
     store::{Incarnation, Member, MemberError, Status},
 };
 

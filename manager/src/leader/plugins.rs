@@ -14,7 +14,7 @@ use weft_model::{
 };
 use weft_proto::convert::status::{hint_of, refused};
 
-use crate::manager::{Granted, shared::Core};
+use crate::shared::{Core, Granted};
 
 /// Delay after a failed job.
 const RETRY: Duration = Duration::from_secs(2);

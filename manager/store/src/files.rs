@@ -4,20 +4,17 @@
 //! after a power failure there is the old file or the new one, never a partial one. The same
 //! operations exist in memory for the simulation.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use weft_proto::file;
 
+use crate::directory::{list_dir, make_private_dir, sync_dir};
 use crate::log::memory::MemoryDisk;
 
-/// Only the daemon may read the store, which has the cluster's secrets.
-const DIR_MODE: u32 = 0o700;
-const FILE_MODE: u32 = 0o600;
 /// Suffix of a file that is still being written.
 /// Release 0.1.0 used the second one.
 const UNFINISHED: [&str; 2] = [file::UNFINISHED, ".tmp"];
@@ -136,45 +133,6 @@ impl Files {
     }
 }
 
-/// Creates `dir` and its parents, accessible only to the owner.
-pub(crate) fn make_private_dir(dir: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(DIR_MODE).create(dir)?;
-    fs::set_permissions(dir, fs::Permissions::from_mode(DIR_MODE))
-}
-
-/// Restricts the files that another library has created in `dir` to the owner.
-pub(crate) fn make_files_private(dir: &Path) -> io::Result<()> {
-    for name in list_dir(dir)? {
-        fs::set_permissions(dir.join(name), fs::Permissions::from_mode(FILE_MODE))?;
-    }
-    Ok(())
-}
-
-/// Removes a directory with its files, if it exists.
-pub(crate) fn remove_dir(dir: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
-}
-
-/// Makes the rename of `path` durable.
-pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), sync_dir)
-}
-
-fn list_dir(dir: &Path) -> io::Result<Vec<String>> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        if entry.file_type()?.is_file() {
-            names.push(entry.file_name().to_string_lossy().into_owned());
-        }
-    }
-    names.sort();
-    Ok(names)
-}
-
 fn twin_of(name: &str) -> String {
     format!("{name}{TWIN}")
 }
@@ -191,12 +149,10 @@ fn write_and_swap(dir: &Path, name: &str, bytes: &Bytes) -> io::Result<()> {
     sync_dir(dir)
 }
 
-fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
-}
-
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
 
     #[test]
@@ -209,7 +165,7 @@ mod tests {
             assert_eq!(files.read("a").expect("reads"), Some(Bytes::from(text)));
         }
         let mode = |path: &Path| fs::metadata(path).expect("exists").permissions().mode() & 0o777;
-        assert_eq!((mode(&home), mode(&home.join("a"))), (DIR_MODE, FILE_MODE));
+        assert_eq!((mode(&home), mode(&home.join("a"))), (0o700, 0o600));
         assert_eq!(files.list().expect("lists"), ["a"]);
         files.remove("a").expect("removes");
         files.remove("a").expect("removing twice is no error");

@@ -22,6 +22,7 @@ pub mod codec;
 mod config;
 mod context;
 mod decoded;
+mod directory;
 mod disk_space;
 mod engine;
 mod error;

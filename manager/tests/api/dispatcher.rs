@@ -17,10 +17,10 @@ use weft_manager::{
     ca::Authority,
     clock::ManualClock,
     dispatcher::{
-        FromWorker, Hello, SessionEnd, SessionHandler, Sessions, ToWorker, Welcome,
+        FromWorker, Hello, SessionEnd, SessionHandler, Sessions, StateStore, ToWorker, Welcome,
         liveness::Liveness,
     },
-    manager::{StateStore, new_cluster},
+    manager::new_cluster,
     store::ProposeError,
 };
 use weft_model::{

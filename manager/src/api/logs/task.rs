@@ -15,7 +15,7 @@ use weft_proto::v1::{
 };
 
 use super::Sender;
-use crate::manager::{Manager, Reserved};
+use crate::{manager::Manager, shared::Reserved};
 
 /// Pause before a follower asks a node again.
 const RETRY: Duration = Duration::from_secs(1);

@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 use weft_identity::Cipher;
 
 use super::{Done, LogSummary, opened, sealed};
-use crate::files;
+use crate::directory;
 use crate::types::{LogId, Vote, log_id};
 
 /// Limits of the entries kept in memory for replication, by number and by size. The library's
@@ -84,8 +84,8 @@ impl DiskLog {
         if !dir.exists() && former.exists() {
             fs::rename(&former, dir)?;
         }
-        files::remove_dir(&next)?;
-        files::remove_dir(&former)?;
+        directory::remove_dir(&next)?;
+        directory::remove_dir(&former)?;
         Ok(DiskLog(Arc::new(Shared { log: Mutex::new(open(dir)?), commit_due: false.into() })))
     }
 
@@ -95,22 +95,22 @@ impl DiskLog {
         let mut log = self.lock()?;
         let dir = Path::new(&log.config().wal.dir).to_owned();
         let (next, former) = (dir.with_extension(NEXT), dir.with_extension(FORMER));
-        files::remove_dir(&next)?;
-        files::remove_dir(&former)?;
+        directory::remove_dir(&next)?;
+        directory::remove_dir(&former)?;
         copy(&log, &next, change)?;
         // The log's thread may still have work for files with their current names.
         log.wait_worker_idle()?;
         fs::rename(&dir, &former)?;
-        let renamed = fs::rename(&next, &dir).and_then(|()| files::sync_parent(&dir));
+        let renamed = fs::rename(&next, &dir).and_then(|()| directory::sync_parent(&dir));
         match renamed.and_then(|()| open(&dir)) {
             Ok(new) => *log = new,
             Err(error) => {
-                files::remove_dir(&dir)?;
+                directory::remove_dir(&dir)?;
                 fs::rename(&former, &dir)?;
                 return Err(error);
             }
         }
-        files::remove_dir(&former)
+        directory::remove_dir(&former)
     }
 
     /// Returns a handle that does not keep the log open.
@@ -226,7 +226,7 @@ impl DiskLog {
 }
 
 fn open(dir: &Path) -> io::Result<RaftLog<Records>> {
-    files::make_private_dir(dir)?;
+    directory::make_private_dir(dir)?;
     let mut config = Config::new(dir.display());
     config.log_cache_max_items = Some(CACHE_ENTRIES);
     config.log_cache_capacity = Some(CACHE_BYTES);
@@ -236,7 +236,7 @@ fn open(dir: &Path) -> io::Result<RaftLog<Records>> {
     config.wal.flush_batch_wait = Some(GROUP_WAIT);
     config.wal.truncate_incomplete_record = Some(true);
     let log = RaftLog::open(Arc::new(config))?;
-    files::make_files_private(dir)?;
+    directory::make_files_private(dir)?;
     Ok(log)
 }
 

@@ -18,7 +18,7 @@ use crate::store::Store;
 const STEPS_MAX: usize = 1_024;
 
 #[derive(Clone, Debug)]
-pub(super) enum Object {
+pub(crate) enum Object {
     Node(Arc<Node>),
     Network(Arc<Network>),
     Service(Arc<Service>),
@@ -26,28 +26,28 @@ pub(super) enum Object {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Created,
     Updated,
     Removed,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Event {
-    pub(super) kind: Kind,
-    pub(super) object: Object,
+pub(crate) struct Event {
+    pub(crate) kind: Kind,
+    pub(crate) object: Object,
 }
 
 /// The changes from one state to a later one.
 #[derive(Clone, Debug)]
-pub(super) struct Step {
+pub(crate) struct Step {
     /// Revision of the later state.
-    pub(super) revision: u64,
+    pub(crate) revision: u64,
     /// Revision up to which nothing else has changed.
     until: u64,
-    pub(super) events: Arc<[Event]>,
-    pub(super) before: Arc<State>,
-    pub(super) after: Arc<State>,
+    pub(crate) events: Arc<[Event]>,
+    pub(crate) before: Arc<State>,
+    pub(crate) after: Arc<State>,
 }
 
 /// The most recent steps.
@@ -57,7 +57,7 @@ pub(crate) struct History {
 }
 
 /// Result of looking up the next step.
-pub(super) enum Next {
+pub(crate) enum Next {
     Step(Step),
     /// There is no later change yet.
     Wait,
@@ -80,18 +80,18 @@ impl History {
     }
 
     /// Returns the newest recorded state.
-    pub(super) fn newest(&self) -> Arc<State> {
+    pub(crate) fn newest(&self) -> Arc<State> {
         let steps = self.steps.read().expect("lock is not poisoned");
         Arc::clone(&steps.back().expect("there is always a step").after)
     }
 
     /// Watches the newest revision.
-    pub(super) fn watch(&self) -> watch::Receiver<u64> {
+    pub(crate) fn watch(&self) -> watch::Receiver<u64> {
         self.newest.subscribe()
     }
 
     /// Returns the first step after `revision`, which must be the result of a recorded step.
-    pub(super) fn after(&self, revision: u64) -> Next {
+    pub(crate) fn after(&self, revision: u64) -> Next {
         let steps = self.steps.read().expect("lock is not poisoned");
         let next = steps.partition_point(|step| step.revision <= revision);
         let newest = steps.back().map_or(0, |step| step.until);
@@ -147,7 +147,7 @@ impl History {
 }
 
 /// Returns every object as a creation.
-pub(super) fn listing(state: &State) -> Vec<Event> {
+pub(crate) fn listing(state: &State) -> Vec<Event> {
     changes(&State::default(), state)
 }
 

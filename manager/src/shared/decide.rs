@@ -7,32 +7,12 @@ use weft_manager_controller::ids::IdSource;
 use weft_model::{Command, Named, Outcome, Proposal, Rejected, RequestId, State, spec::Invalid};
 use weft_proto::convert::status::{RETRY, hinted, invalid, refused};
 
-use super::{Core, Manager, read_failed, write_failed};
+use super::{Core, read_failed, write_failed};
 
 /// Maximum number of attempts if another write took what was chosen.
 const CHOICES_MAX: usize = 4;
 /// Maximum time to wait for other decisions: as long as one write may take.
 const TURN_WAIT: Duration = Duration::from_secs(5);
-
-impl Manager {
-    /// Returns a state that has everything committed before this call.
-    pub(crate) async fn current(&self) -> Result<Arc<State>, Status> {
-        self.core.current().await
-    }
-
-    /// Lets `choose` decide on the current state, and writes its command. A repeated request is not
-    /// written again; its name with other contents is refused. Returns the ID of the object and a
-    /// state that has the change.
-    ///
-    /// `choose` is called again if another write took what it had chosen.
-    pub(crate) async fn decide(
-        &self,
-        name: Option<Named>,
-        choose: impl FnMut(&State, &mut dyn IdSource) -> Result<Command, Status>,
-    ) -> Result<(String, Arc<State>), Status> {
-        self.core.decide(name, choose).await
-    }
-}
 
 impl Core {
     pub(crate) async fn current(&self) -> Result<Arc<State>, Status> {

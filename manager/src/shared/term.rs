@@ -6,33 +6,20 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use weft_model::{NodeId, State};
 
-use super::{FromWorker, SessionEnd, SessionHandler, ToWorker};
+use super::Core;
 use crate::{
-    manager::{Manager, shared::Core},
+    dispatcher::{FromWorker, SessionEnd, SessionHandler, ToWorker},
     store::{Leadership, Store},
 };
 
-impl Manager {
-    /// Runs the session of `node`, whose identity the caller has authenticated, until it ends or
-    /// this manager loses leadership. Messages are plain values, sent over gRPC or by a simulation.
-    pub async fn session(
-        &self,
-        node: NodeId,
-        inbound: mpsc::Receiver<FromWorker>,
-        outbound: mpsc::Sender<ToWorker>,
-    ) -> SessionEnd {
-        self.core.session(node, inbound, outbound).await
-    }
-}
-
 impl Core {
-    pub(super) fn handler(&self) -> SessionHandler<Store<State>> {
+    pub(crate) fn handler(&self) -> SessionHandler<Store<State>> {
         let clock = Arc::clone(&self.clock);
         SessionHandler::new(self.store.clone(), self.sessions.clone(), clock, self.timings)
     }
 
-    /// See [`Manager::session`].
-    pub(super) async fn session(
+    /// Runs the session of `node` until it ends or this manager loses leadership.
+    pub(crate) async fn session(
         &self,
         node: NodeId,
         inbound: mpsc::Receiver<FromWorker>,

@@ -25,11 +25,15 @@ use weft_proto::{
     },
 };
 
-use super::{FromWorker, SessionEnd, Start, ToWorker, stopped};
+use super::{
+    Api, caller_of, calling_node, cluster, external, origin_of, probe, root, secrets, stopped,
+    worker_view,
+};
 use crate::{
-    api::{Api, caller_of, cluster, external, origin_of, probe, root, secrets, worker_view},
-    manager::{Manager, shared::Core, write_failed},
+    dispatcher::{FromWorker, SessionEnd, Start, ToWorker},
+    manager::Manager,
     recovery,
+    shared::{Core, write_failed},
 };
 
 /// Maximum number of queued messages from a worker; more wait in its connection.
@@ -211,12 +215,6 @@ async fn remove_newcomer(manager: &Manager, id: NodeId) -> Result<(), Status> {
     }
     leave(manager, id).await?;
     Ok(manager.core.write(vec![Command::RemoveNode { id, force: Force::No }]).await?)
-}
-
-pub(crate) fn calling_node<T>(request: &Request<T>) -> Result<NodeId, Status> {
-    caller_of(request)?
-        .node()
-        .ok_or_else(|| Status::permission_denied("only nodes can call this method"))
 }
 
 /// Connects a session to its gRPC streams.

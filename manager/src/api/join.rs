@@ -233,7 +233,7 @@ fn join_request_id(
     token: &JoinToken,
     request: &IssueCertificateRequest,
 ) -> Result<RequestId, Status> {
-    crate::manager::parse_request_id(&request.request_id)?;
+    crate::shared::parse_request_id(&request.request_id)?;
     let digest = Sha256::new()
         .chain_update(b"weft join\0")
         .chain_update(token.secret)
