@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use futures::future::join_all;
 use weft_overlay::{
-    Reconciler, ReconcilerError, Report, kernel::firewall::own_devices, kernel::forwarding,
+    Reconciler, ReconcilerError, Report, kernel::forwarding, kernel::links::own_devices,
 };
 
 use crate::{

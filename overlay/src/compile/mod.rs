@@ -10,6 +10,7 @@ use crate::dataplane::{
 use crate::kernel::state::{Element, Field, KernelState, Netns, Object, Objects, Set, put};
 use crate::mtu;
 
+mod device;
 mod forwarding;
 mod host;
 mod ingress;
@@ -81,7 +82,7 @@ pub(crate) fn outside(dataplane: &Dataplane, facts: Facts) -> Wanted {
     for (key, network) in &dataplane.networks {
         network::compile(&mut host, *key, network, dataplane, facts);
         narrow::compile(&mut host, *key, network, dataplane, facts);
-        wanted.borrowed.extend(network::borrowed(network));
+        wanted.borrowed.extend(device::borrowed(network));
         parent::compile(&mut host, &mut wanted, *key, network, dataplane);
     }
     let published = publish::targets(dataplane);
@@ -177,7 +178,7 @@ pub(crate) fn host_links(dataplane: &Dataplane) -> BTreeSet<String> {
     let networks = dataplane.networks.iter();
     networks
         .flat_map(|(key, network)| {
-            network::bridge(*key, network).into_iter().chain(parent::subinterface(network))
+            device::bridge(*key, network).into_iter().chain(parent::subinterface(network))
         })
         .collect()
 }
@@ -194,7 +195,7 @@ pub(crate) fn linked_to<'a>(
 /// Returns the desired Open vSwitch bridges.
 pub(crate) fn switches(dataplane: &Dataplane) -> BTreeSet<String> {
     let networks = dataplane.networks.values();
-    networks.filter_map(|network| network::switch(network).map(|ovs| ovs.bridge.clone())).collect()
+    networks.filter_map(|network| device::switch(network).map(|ovs| ovs.bridge.clone())).collect()
 }
 
 /// Handles a failed query of Open vSwitch: its objects are left unchanged, and the sandboxes on its
@@ -202,7 +203,7 @@ pub(crate) fn switches(dataplane: &Dataplane) -> BTreeSet<String> {
 pub(crate) fn without_switches(wanted: &mut Wanted, dataplane: &Dataplane, why: &str) {
     for (key, sandbox) in &dataplane.sandboxes {
         let networks = sandbox.attachments.keys().filter_map(|on| dataplane.networks.get(on));
-        if networks.filter_map(network::switch).next().is_some() {
+        if networks.filter_map(device::switch).next().is_some() {
             wanted.refused.insert(key.clone(), why.to_owned());
         }
     }
@@ -222,7 +223,7 @@ pub(crate) fn host_parameters(dataplane: &Dataplane) -> BTreeSet<String> {
     for (key, network) in dataplane.networks.iter().filter(|(_, network)| network.has_ipv6()) {
         put_all(
             &mut host,
-            network::bridge(*key, network).map(|bridge| network::enable_ipv6(&bridge)),
+            device::bridge(*key, network).map(|bridge| network::enable_ipv6(&bridge)),
         );
     }
     for network in dataplane.networks.values() {

@@ -9,9 +9,9 @@ use std::net::IpAddr;
 
 use weft_wireguard::Member;
 
-use super::{Facts, element, network_mtu, put_all, tunnel, unrouted};
+use super::{Facts, device, element, network_mtu, put_all, tunnel, unrouted};
 use crate::dataplane::{
-    Bridge, Dataplane, Kind, Network, NetworkKey, Overlay, Ovs, Plain, Remote, Subnet,
+    Bridge, Dataplane, Kind, Network, NetworkKey, Overlay, Plain, Remote, Subnet,
 };
 use crate::kernel::state::{
     Family, Fdb, Field, Link, LinkKind, Neighbour, Object, Objects, PortFlags, ProhibitRoute, Rule,
@@ -94,54 +94,11 @@ pub(super) fn compile(
     }
 }
 
-/// Returns the bridge that has the ports of a network's sandboxes, if there is one.
-pub(super) fn bridge(key: NetworkKey, network: &Network) -> Option<String> {
-    match &network.kind {
-        Kind::Overlay(_) => Some(names::bridge(key)),
-        Kind::Bridge(bridge) => Some(bridge.device.clone()),
-        Kind::Ovs(ovs) => Some(ovs.bridge.clone()),
-        Kind::Macvlan(_) | Kind::Ipvlan(_) => None,
-    }
-}
-
-/// Returns the host device, owned by others, that a network is built on.
-pub(super) fn borrowed(network: &Network) -> Option<String> {
-    match &network.kind {
-        Kind::Bridge(bridge) if !bridge.owned => Some(bridge.device.clone()),
-        Kind::Ovs(ovs) if !ovs.owned => Some(ovs.bridge.clone()),
-        Kind::Bridge(_) | Kind::Overlay(_) | Kind::Macvlan(_) | Kind::Ipvlan(_) | Kind::Ovs(_) => {
-            None
-        }
-    }
-}
-
-/// Returns whether packets from containers on an administrator's bridge are masqueraded.
-pub(super) fn masquerades_members(network: &Network) -> bool {
-    match &network.kind {
-        Kind::Bridge(bridge) => !bridge.owned && bridge.masquerade && !network.internal,
-        Kind::Overlay(_) | Kind::Macvlan(_) | Kind::Ipvlan(_) | Kind::Ovs(_) => false,
-    }
-}
-
-/// Returns the Open vSwitch configuration of a network of that kind.
-pub(super) fn switch(network: &Network) -> Option<&Ovs> {
-    match &network.kind {
-        Kind::Ovs(ovs) => Some(ovs),
-        Kind::Overlay(_) | Kind::Bridge(_) | Kind::Macvlan(_) | Kind::Ipvlan(_) => None,
-    }
-}
-
-/// Returns the MAC of a network's bridge. It is the same on every node, so that a container keeps
-/// its neighbour entry when it moves.
-pub(super) fn gateway_mac(network: &Network) -> Mac {
-    names::mac_for(network.subnets.iter().map(|subnet| subnet.gateway))
-}
-
 fn bridge_link(network: &Network, mtu: u32) -> Link {
     Link {
         kind: LinkKind::Bridge,
         alias: names::alias(&network.id),
-        mac: Some(gateway_mac(network)),
+        mac: Some(device::gateway_mac(network)),
         mtu,
         master: None,
         port: None,

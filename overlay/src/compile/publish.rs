@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::{Facts, network, put_all};
+use super::{Facts, device, put_all};
 use crate::dataplane::{Dataplane, Protocol, Publish};
 use crate::kernel::state::{
     Element, Family, Field, Object, Objects, Rule, RuleAction, RuleMatch, Set, Setting, put,
@@ -28,8 +28,8 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) {
 /// Lets `rp_filter` see the mark of translated packets. Otherwise it finds the way back to another
 /// of our bridges prohibited, and drops the packets of containers to published ports.
 pub(super) fn source_checks(dataplane: &Dataplane) -> impl Iterator<Item = Object> {
-    let own = dataplane.networks.iter().filter(|(_, it)| network::borrowed(it).is_none());
-    own.filter_map(|(key, it)| network::bridge(*key, it)).map(|bridge| {
+    let own = dataplane.networks.iter().filter(|(_, it)| device::borrowed(it).is_none());
+    own.filter_map(|(key, it)| device::bridge(*key, it)).map(|bridge| {
         let path = format!("net/ipv4/conf/{bridge}/src_valid_mark");
         Object::Sysctl(path, Setting::Is("1".to_owned()))
     })
@@ -45,7 +45,7 @@ pub(super) fn targets(dataplane: &Dataplane) -> BTreeSet<IpAddr> {
 /// Returns whether the kernel translates a published port. All others are served by the proxy.
 fn is_translated(publish: &Publish, dataplane: &Dataplane) -> bool {
     let reachable = dataplane.networks.get(&publish.network).is_some_and(|network| {
-        !network.internal && network::bridge(publish.network, network).is_some()
+        !network.internal && device::bridge(publish.network, network).is_some()
     });
     let same_family = publish.host.is_ipv4() == publish.target.is_ipv4();
     reachable && same_family && !publish.host.is_loopback() && !dataplane.host.respects_firewall

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::{
-    Facts, InnerEnd, TUNNEL_USERS, Wanted, by_family, element, ingress, network, network_mtu,
+    Facts, InnerEnd, TUNNEL_USERS, Wanted, by_family, device, element, ingress, network_mtu,
     parent, policy, tunnel, unrouted, vip,
 };
 use crate::dataplane::{Bridge, Dataplane, IpvlanMode, Kind, Network, NetworkKey, Port, Sandbox};
@@ -54,7 +54,7 @@ pub(super) fn outside(
             }
             continue;
         };
-        let Some(bridge) = network::bridge(*on, network) else { continue };
+        let Some(bridge) = device::bridge(*on, network) else { continue };
         let mtu = network_mtu(dataplane, *on, *facts);
         let outer = names::veth(key, *on);
         for link in [&outer, &bridge].into_iter().cloned().chain(overlay_devices(*on, network)) {
@@ -66,11 +66,11 @@ pub(super) fn outside(
         let reflected = facts.foreign_forward
             && port.addresses.iter().any(|net| published.contains(&net.addr()));
         let flags = PortFlags { hairpin: reflected, ..port_flags(network, port) };
-        match network::switch(network) {
+        match device::switch(network) {
             Some(_) => switch_end(host, key, &outer, &bridge, network, mtu),
             None => outer_end(host, &outer, &bridge, network, port, mtu, flags),
         }
-        if network::borrowed(network).is_none() {
+        if device::borrowed(network).is_none() {
             neighbours(host, &bridge, port, unrouted::is_unrouted(*on, network, dataplane));
         } else {
             allow_forwarding(host, port);
@@ -103,7 +103,7 @@ pub(super) fn inside(key: &str, sandbox: &Sandbox, dataplane: &Dataplane, facts:
     for (on, network, port) in by_rank(sandbox, dataplane) {
         let mtu = network_mtu(dataplane, on, facts);
         let veth =
-            network::bridge(on, network).map(|_| LinkKind::Inner { outer: names::veth(key, on) });
+            device::bridge(on, network).map(|_| LinkKind::Inner { outer: names::veth(key, on) });
         let Some(kind) = veth.or_else(|| parent::member(on, network)) else { continue };
         inner_end(&mut inside, kind, network, port, mtu);
         if network.kind.overlay().is_some() {
@@ -212,7 +212,7 @@ fn outer_end(
     put(host, element(Set::Macs, vec![field(), Field::Mac(port.mac)]));
     for net in &port.addresses {
         let address = Field::from(net.addr());
-        if network::masquerades_members(network) {
+        if device::masquerades_members(network) {
             let set = if net.addr().is_ipv4() { Set::Masqueraded4 } else { Set::Masqueraded6 };
             put(host, element(set, vec![Field::Name(bridge.to_owned()), address.clone()]));
         }

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 use ipnet::{IpNet, Ipv4Net};
 
-use super::{Facts, element, network, put_all};
+use super::{Facts, device, element, put_all};
 use crate::dataplane::{Dataplane, Network, NetworkKey, Port, Subnet};
 use crate::kernel::state::{
     Element, Family, Field, Neighbour, Object, Objects, Route, Rule, RuleAction, RuleMatch, Set,
@@ -93,8 +93,8 @@ fn rules(dataplane: &Dataplane, facts: Facts) -> impl Iterator<Item = Rule> {
     let first = before_others.map_or(OVERLAY_PRIORITY, |before| before.min(OVERLAY_PRIORITY));
     // A reply of the host needs some route before it gets its mark, and so does `rp_filter`. On a
     // host without a default route that is the overlay's own, which other networks must not take.
-    let own = dataplane.networks.iter().filter(|(_, it)| network::borrowed(it).is_none());
-    let isolation = own.filter_map(|(key, it)| network::bridge(*key, it)).map(move |bridge| {
+    let own = dataplane.networks.iter().filter(|(_, it)| device::borrowed(it).is_none());
+    let isolation = own.filter_map(|(key, it)| device::bridge(*key, it)).map(move |bridge| {
         rule(LAST_RESORT_PRIORITY + 1, RuleMatch::Iif(bridge), RuleAction::Prohibit)
     });
     isolation.chain([
@@ -113,7 +113,7 @@ pub(super) fn gateway_neighbours(
     dataplane: &Dataplane,
 ) {
     for subnet in ipv4_subnets(network).filter(|_| is_unrouted(key, network, dataplane)) {
-        let (link, mac) = (port.ifname.clone(), network::gateway_mac(network));
+        let (link, mac) = (port.ifname.clone(), device::gateway_mac(network));
         put(inside, Object::Neighbour(Neighbour { link, address: subnet.gateway, mac }));
     }
 }

@@ -1,6 +1,8 @@
 //! Checks what a host's kernel supports and the state of our objects in it, for diagnostics.
 //! Nothing is changed: trials run in a network namespace that is removed with its thread.
 
+pub(super) mod available;
+
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -11,14 +11,12 @@ use ipnet::IpNet;
 use self::abort::Connections;
 pub(crate) use self::{abort::abort, reset::provoke_resets};
 use super::KernelError;
+use super::codec::{Message, attribute, family_byte, get_ip, get_u32};
 use super::socket::Socket;
 use super::uapi::*;
-use super::wire::{Message, attribute, family_byte, get_ip, get_u32};
 use crate::dataplane::Protocol;
 use crate::names::OVERLAY_MARK;
 
-/// Length of `struct nfgenmsg`.
-const FIXED: usize = 4;
 /// Attribute with the status of an entry, and its bit for a seen reply (nf_conntrack_common.h).
 const CTA_STATUS: u16 = 3;
 const IPS_SEEN_REPLY: u32 = 1 << 1;
@@ -99,7 +97,7 @@ struct Entry {
 
 impl Entry {
     fn parse(body: &[u8]) -> Option<Self> {
-        let get = |which| attribute(body, FIXED, which);
+        let get = |which| attribute(body, NFGENMSG_LEN, which);
         let (original, reply) = (get(CTA_TUPLE_ORIG)?, get(CTA_TUPLE_REPLY)?);
         let status = get(CTA_STATUS).and_then(|value| get_u32(value, 0)).map(u32::from_be);
         Some(Self {
@@ -206,7 +204,7 @@ pub(crate) fn mark_overlays(socket: &mut Socket, subnets: &[IpNet]) -> Result<()
 }
 
 fn all_entries() -> Message {
-    Message::new(kind(IPCTNL_MSG_CT_GET), NLM_F_REQUEST | NLM_F_DUMP, &[0; FIXED])
+    Message::new(kind(IPCTNL_MSG_CT_GET), NLM_F_REQUEST | NLM_F_DUMP, &[0; NFGENMSG_LEN])
 }
 
 /// Sends requests for entries, and ignores those that are gone.
@@ -224,10 +222,10 @@ fn kind(message: u16) -> u16 {
 /// Returns the number of connections in the namespace, if the kernel reports it.
 fn count(socket: &mut Socket) -> Result<Option<u32>, KernelError> {
     let flags = NLM_F_REQUEST | NLM_F_ACK;
-    let question = Message::new(kind(IPCTNL_MSG_CT_GET_STATS), flags, &[0; FIXED]);
+    let question = Message::new(kind(IPCTNL_MSG_CT_GET_STATS), flags, &[0; NFGENMSG_LEN]);
     let mut entries = None;
     socket.ask("conntrack count", question, |message| {
-        let value = attribute(message.body, FIXED, CTA_STATS_GLOBAL_ENTRIES);
+        let value = attribute(message.body, NFGENMSG_LEN, CTA_STATS_GLOBAL_ENTRIES);
         entries = value.and_then(|value| get_u32(value, 0)).map(u32::from_be);
     })?;
     Ok(entries)
@@ -250,7 +248,7 @@ fn end(tuple: &[u8], end: End) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::wire::{encode, messages},
+        super::codec::{encode, messages},
         *,
     };
 
@@ -264,11 +262,14 @@ mod tests {
         let (client, vip, backend) = ([10, 0, 0, 5], [10, 0, 0, 2], [10, 0, 0, 7]);
         let tuples =
             [(CTA_TUPLE_ORIG, tuple(client, vip)), (CTA_TUPLE_REPLY, tuple(backend, client))];
-        let entry = Entry::parse(&[vec![0; FIXED], encode(&tuples)].concat()).unwrap();
+        let entry = Entry::parse(&[vec![0; NFGENMSG_LEN], encode(&tuples)].concat()).unwrap();
         let request = entry.deletion().finish(1);
         let body = messages(&request).next().unwrap().body;
         // The kernel prefers the original tuple if it gets both.
-        assert_eq!(attribute(body, FIXED, CTA_TUPLE_ORIG), None);
-        assert_eq!(attribute(body, FIXED, CTA_TUPLE_REPLY), Some(&tuple(backend, client)[..]));
+        assert_eq!(attribute(body, NFGENMSG_LEN, CTA_TUPLE_ORIG), None);
+        assert_eq!(
+            attribute(body, NFGENMSG_LEN, CTA_TUPLE_REPLY),
+            Some(&tuple(backend, client)[..])
+        );
     }
 }

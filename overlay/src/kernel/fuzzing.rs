@@ -6,15 +6,16 @@ use std::os::fd::{AsRawFd, OwnedFd};
 
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, send, socketpair};
 
+use super::codec::{self, Message};
 use super::conntrack::{self, Departed};
+use super::firewall::{Hook, foreign};
 use super::indexes::Indexes;
-use super::nft::{element, foreign, ruleset};
+use super::nft::{element, ruleset};
 use super::socket::Socket;
 use super::uapi::NLMSG_DONE;
 use super::watch::Dirty;
-use super::wire::{self, Message};
 use super::{HostLook, KernelError, ovs, route, wireguard};
-use crate::kernel::state::{Netns, Object, Objects, Observer, Set};
+use crate::kernel::state::{Netns, Object, Objects, Observer, Set, put};
 
 /// Request whose answer is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +80,9 @@ pub fn ask(question: Question, answers: &[Vec<u8>]) -> Result<usize, KernelError
         }
         Question::Elements => {
             for set in Set::ALL {
-                element::dump(socket, *set, &mut objects)?;
+                for element in element::dump(socket, *set)? {
+                    put(&mut objects, Object::Element(element));
+                }
             }
         }
         Question::Tables => {
@@ -87,7 +90,7 @@ pub fn ask(question: Question, answers: &[Vec<u8>]) -> Result<usize, KernelError
             return Ok(usize::from(ruleset::dump(socket, family)?.is_some()));
         }
         Question::Chains => {
-            return Ok(foreign::bases(socket, super::firewall::Hook::Forward)?.len());
+            return Ok(foreign::bases(socket, Hook::Forward)?.len());
         }
         Question::Conntrack => {
             let own = Ipv4Addr::new(192, 0, 2, 1).into();
@@ -108,7 +111,7 @@ pub fn ask(question: Question, answers: &[Vec<u8>]) -> Result<usize, KernelError
         }
         Question::Changes => {
             let mut dirty = Dirty::default();
-            let told = answers.iter().flat_map(|answer| wire::messages(answer));
+            let told = answers.iter().flat_map(|answer| codec::messages(answer));
             return Ok(told.filter(|message| dirty.record(None, message)).count());
         }
     }
@@ -151,7 +154,7 @@ fn answering(answers: &[Vec<u8>]) -> Result<Socket, KernelError> {
 fn numbered(answer: &[u8], number: u32) -> Vec<u8> {
     let mut bytes = answer.to_vec();
     let lengths: Vec<_> =
-        wire::messages(answer).map(|message| wire::HEADER + message.body.len()).collect();
+        codec::messages(answer).map(|message| codec::HEADER + message.body.len()).collect();
     let mut at = 0;
     for length in lengths {
         bytes[at + 8..at + 12].copy_from_slice(&number.to_ne_bytes());

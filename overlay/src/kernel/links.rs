@@ -27,3 +27,9 @@ pub fn host_links() -> Result<BTreeMap<String, HostLink>, KernelError> {
     });
     Ok(described.collect())
 }
+
+/// Returns the names of the links that we have created in the calling thread's namespace.
+pub fn own_devices() -> Result<Vec<String>, KernelError> {
+    let links = link::dump(&mut Socket::open(libc::NETLINK_ROUTE)?)?.into_iter();
+    Ok(links.filter(|link| link.alias.starts_with(ALIAS_PREFIX)).map(|link| link.name).collect())
+}

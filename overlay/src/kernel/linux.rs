@@ -7,11 +7,11 @@ use std::sync::Arc;
 use weft_wireguard::Config;
 
 use super::engine::WireEngine;
+use super::firewall::foreign::{self, Foreign};
 use super::firewall::{Hook, Syntax};
 use super::forwarding;
 use super::indexes::Indexes;
 use super::netns::NetnsHandle;
-use super::nft::foreign::{self, Foreign};
 use super::nft::ruleset::Skeletons;
 use super::nft::skeleton;
 use super::ovs::Switches;

@@ -9,11 +9,13 @@ use std::net::IpAddr;
 use crate::dataplane::NetnsRef;
 use crate::kernel::state::{KernelState, Op, Set};
 
-pub use wireguard::available::wireguard_available;
+pub use checkup::available::wireguard_available;
 
 pub mod checkup;
+pub(crate) mod codec;
 pub(crate) mod conntrack;
 pub mod engine;
+mod family;
 pub mod firewall;
 pub mod forwarding;
 #[doc(hidden)]
@@ -37,7 +39,6 @@ pub(crate) mod sysctl;
 pub(crate) mod tap;
 pub(crate) mod uapi;
 pub mod watch;
-pub(crate) mod wire;
 pub(crate) mod wireguard;
 
 /// A kernel with links, routes and tables: Linux, or the [fake](crate::fake).

@@ -14,7 +14,7 @@ use rtnetlink::packet_route::{
 use crate::kernel::route::link::{self, RawLink};
 use crate::kernel::state::{Verb, address, route};
 use crate::kernel::uapi::{NLM_F_CREATE, NLM_F_EXCL};
-use crate::kernel::{KernelError, socket::Socket, wire::Message};
+use crate::kernel::{KernelError, codec::Message, socket::Socket};
 
 const NEW: u16 = NLM_F_CREATE | NLM_F_EXCL;
 /// Above the kernel's default metrics of both families.

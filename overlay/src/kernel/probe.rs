@@ -18,7 +18,7 @@ use super::nft::element;
 use super::socket::Socket;
 use super::{KernelError, sys};
 use crate::dataplane::{Dataplane, NetworkKey};
-use crate::kernel::state::{Field, Key, Objects, Set};
+use crate::kernel::state::{Field, Set};
 use crate::mtu;
 use crate::names::{self, Mac};
 
@@ -94,14 +94,11 @@ impl ProbeReader {
     /// # Errors
     /// Fails if the kernel does not list the sets.
     pub fn read(&mut self) -> Result<PathMtus, KernelError> {
-        let mut probes = Objects::new();
-        for set in [Set::Probes4, Set::Probes6] {
-            element::dump(&mut self.0, set, &mut probes)?;
-        }
+        let mut probes = element::dump(&mut self.0, Set::Probes4)?;
+        probes.extend(element::dump(&mut self.0, Set::Probes6)?);
         let mut largest = PathMtus::new();
-        for key in probes.keys() {
-            let Key::Element(_, fields) = key else { continue };
-            let (node, size) = match fields[..] {
+        for probe in probes {
+            let (node, size) = match probe.key[..] {
                 [Field::V4(node), Field::Number(size)] => (node.into(), size),
                 [Field::V6(node), Field::Number(size)] => (node.into(), size),
                 _ => continue,

@@ -5,10 +5,9 @@ use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 
 use super::KernelError;
-use super::nft::FIXED;
+use super::codec::{Message, Received, attribute};
 use super::socket::Socket;
-use super::uapi::{NLM_F_ACK, NLM_F_REQUEST};
-use super::wire::{Message, Received, attribute};
+use super::uapi::{NFGENMSG_LEN, NLM_F_ACK, NLM_F_REQUEST};
 
 /// Number of the queue. Programs in a container may use queues too, and count from zero.
 const NUMBER: u16 = 0x5745;
@@ -96,7 +95,7 @@ fn parse(message: &Received<'_>) -> Option<([u8; 4], Option<IpAddr>)> {
     if message.kind != message_type(libc::NFQNL_MSG_PACKET) {
         return None;
     }
-    let get = |kind: i32| attribute(message.body, FIXED, kind as u16);
+    let get = |kind: i32| attribute(message.body, NFGENMSG_LEN, kind as u16);
     let id = *get(libc::NFQA_PACKET_HDR)?.first_chunk()?;
     Some((id, get(libc::NFQA_PAYLOAD).and_then(destination)))
 }

@@ -10,11 +10,11 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use nix::sys::socket::{MsgFlags, send, setsockopt, sockopt};
 
 use super::KernelError;
+use super::codec::{self, Message, Received, get_u32};
 use super::sys;
 use super::uapi::{
     NETLINK_CAP_ACK, NLM_F_ACK, NLM_F_DUMP_INTR, NLMSG_DONE, NLMSG_ERROR, SOL_NETLINK,
 };
-use super::wire::{self, Message, Received, get_u32};
 
 /// The kernel builds dumps in pieces of up to 32 KiB; a larger buffer holds any single message.
 const BUFFER: usize = 64 * 1024;
@@ -108,7 +108,7 @@ impl Socket {
         for (index, message) in messages.into_iter().enumerate() {
             self.sequence = self.sequence.wrapping_add(1);
             let finished = message.finish(self.sequence);
-            if wire::get_u16(&finished, 6).is_some_and(|flags| flags & NLM_F_ACK != 0) {
+            if codec::get_u16(&finished, 6).is_some_and(|flags| flags & NLM_F_ACK != 0) {
                 last_ack = Some(index);
             }
             bytes.extend(finished);
@@ -123,7 +123,7 @@ impl Socket {
         let mut errors = Vec::new();
         loop {
             let (length, _) = sys::receive(&self.fd, &mut self.buffer, 0)?;
-            for message in wire::messages(&self.buffer[..length]) {
+            for message in codec::messages(&self.buffer[..length]) {
                 let index = message.sequence.wrapping_sub(first) as usize;
                 if message.kind != NLMSG_ERROR || index > last {
                     continue;
@@ -152,7 +152,7 @@ impl Socket {
             else {
                 return;
             };
-            wire::messages(&self.buffer[..length]).for_each(|message| each(&message));
+            codec::messages(&self.buffer[..length]).for_each(|message| each(&message));
         }
     }
 
@@ -165,7 +165,7 @@ impl Socket {
         let mut answers = vec![None; count];
         while answers.iter().any(Option::is_none) {
             let (length, _) = sys::receive(&self.fd, &mut self.buffer, 0)?;
-            for message in wire::messages(&self.buffer[..length]) {
+            for message in codec::messages(&self.buffer[..length]) {
                 let index = message.sequence.wrapping_sub(first) as usize;
                 if message.kind == NLMSG_ERROR
                     && let Some(answer) = answers.get_mut(index)
@@ -192,7 +192,7 @@ impl Socket {
         let mut interrupted = false;
         loop {
             let (length, _) = sys::receive(&self.fd, &mut self.buffer, 0).map_err(fail)?;
-            for message in wire::messages(&self.buffer[..length]) {
+            for message in codec::messages(&self.buffer[..length]) {
                 if message.sequence != sequence {
                     continue;
                 }

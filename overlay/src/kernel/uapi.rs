@@ -149,6 +149,8 @@ pub const FR_ACT_PROHIBIT: u8 = 8;
 pub const NETNSA_NSID: u16 = 1;
 
 // nfnetlink.h
+/// Length of `struct nfgenmsg`.
+pub const NFGENMSG_LEN: usize = 4;
 pub const NFNL_SUBSYS_CTNETLINK: u16 = 1;
 pub const NFNL_SUBSYS_NFTABLES: u16 = 10;
 pub const NFNL_MSG_BATCH_BEGIN: u16 = 0x10;

@@ -13,8 +13,8 @@ use std::time::Duration;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tokio::sync::watch;
 
+use super::codec::{self, Received, get_u16};
 use super::uapi::*;
-use super::wire::{self, Received, get_u16};
 use super::{KernelError, sys};
 
 /// Large enough for any notification.
@@ -189,7 +189,7 @@ fn drain(socket: &OwnedFd, buffer: &mut [u8], dirty: &Mutex<Dirty>) -> bool {
         match sys::receive(socket, buffer, libc::MSG_DONTWAIT) {
             Ok((length, nsid)) => {
                 let mut dirty = lock(dirty);
-                for message in wire::messages(&buffer[..length]) {
+                for message in codec::messages(&buffer[..length]) {
                     relevant |= dirty.record(nsid.filter(|id| *id >= 0), &message);
                 }
             }

@@ -4,8 +4,6 @@
 //! device is created in the tunnel's. Keys are in the messages only: no error and no operation
 //! prints them.
 
-pub(super) mod available;
-
 use std::time::{Duration, SystemTime};
 use std::{
     fmt,
@@ -18,9 +16,9 @@ use rtnetlink::packet_core::Emitable as _;
 use weft_wireguard::PeerStatus;
 
 use super::KernelError;
+use super::codec::{Message, attribute, attributes, get_ip, get_u16};
 use super::socket::Socket;
 use super::uapi::*;
-use super::wire::{Message, attribute, attributes, get_ip, get_u16};
 
 /// Length of `struct genlmsghdr`.
 const FIXED: usize = 4;
@@ -219,8 +217,8 @@ pub(crate) fn change(family: Family, index: u32, attributes: &[WireguardAttribut
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kernel::codec::messages;
     use crate::kernel::state::{Object, Objects, Peer, Secret, Verb};
-    use crate::kernel::wire::messages;
 
     const FAMILY: Family = Family(0x21);
 

@@ -6,9 +6,9 @@ use std::net::{IpAddr, SocketAddr};
 
 use crate::dataplane::Protocol;
 use crate::kernel::KernelError;
+use crate::kernel::codec::{Message, get_ip};
 use crate::kernel::socket::Socket;
 use crate::kernel::uapi::{NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST};
-use crate::kernel::wire::{Message, get_ip};
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const SOCK_DESTROY: u16 = 21;

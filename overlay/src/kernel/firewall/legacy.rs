@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 use super::ending::{Effect, Place, Rules};
 use super::{Chain, Hook, Syntax};
 use crate::kernel::KernelError;
+use crate::kernel::family::Family;
 use crate::kernel::nft::NAME;
-use crate::kernel::state::Family;
 use crate::names::PASSED_MARK;
 
 /// Seconds to wait for the lock.

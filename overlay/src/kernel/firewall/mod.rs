@@ -1,9 +1,13 @@
 //! Other firewalls of the host, in nftables or in legacy iptables.
 //!
-//! [`ending`] interprets their rules, [`legacy`] keeps our exception in iptables, and [`probe`]
-//! sends packets through them. Our exception in nftables is a kernel object like any other.
+//! `foreign` reads their chains in nftables, `ending` interprets their rules, [`legacy`] keeps our
+//! exception in iptables, and [`probe`] sends packets through them. Our exception in nftables
+//! (`forward_accept`) is a kernel object like any other.
 
-pub(crate) mod ending;
+mod checkpoints;
+mod ending;
+pub(super) mod foreign;
+mod forward_accept;
 pub mod legacy;
 pub mod probe;
 
@@ -11,10 +15,7 @@ use std::fmt;
 use std::ops::Range;
 
 use super::KernelError;
-use super::nft::foreign;
-use super::route::link;
 use super::socket::Socket;
-use crate::names::ALIAS_PREFIX;
 use ending::Rules;
 
 /// Priorities of the forward hook at which packets have our mark; see `host.nft`.
@@ -55,7 +56,7 @@ pub struct Chain {
 
 impl Chain {
     /// Describes a chain with priority 0. `syntax` applies unless a known firewall has the rules.
-    pub(crate) fn new(family: &'static str, table: &str, rules: &Rules, syntax: Syntax) -> Self {
+    fn new(family: &'static str, table: &str, rules: &Rules, syntax: Syntax) -> Self {
         let syntax = match syntax {
             _ if table == "firewalld" || rules.is_firewalld() => Syntax::Firewalld,
             _ if rules.is_ufw() => Syntax::Ufw,
@@ -108,13 +109,4 @@ pub fn chains(hook: Hook) -> Result<Vec<Chain>, KernelError> {
     let mut chains: Vec<Chain> = found.iter().map(foreign::Foreign::chain).collect();
     chains.extend(legacy::chains(hook)?);
     Ok(chains)
-}
-
-/// Returns the names of the devices that we have created in the host.
-///
-/// # Errors
-/// Fails without permission to open netlink sockets.
-pub fn own_devices() -> Result<Vec<String>, KernelError> {
-    let links = link::dump(&mut Socket::open(libc::NETLINK_ROUTE)?)?.into_iter();
-    Ok(links.filter(|link| link.alias.starts_with(ALIAS_PREFIX)).map(|link| link.name).collect())
 }

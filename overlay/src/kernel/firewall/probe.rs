@@ -7,11 +7,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use super::checkpoints::Checkpoints;
 use super::{Chain, MARKED};
 use crate::dataplane::{Dataplane, Kind, NetworkKey, Sandbox};
 use crate::kernel::KernelError;
 use crate::kernel::netns::NetnsHandle;
-use crate::kernel::nft::checkpoints::Checkpoints;
 use crate::names;
 
 /// Destinations, from the ranges for documentation (RFC 5737, RFC 3849).

@@ -1,13 +1,13 @@
 //! Executes operations in order, many in one system call.
 
 mod routing;
+mod tables;
 mod verify;
 
 use weft_wireguard::Config;
 
 use self::verify::{name_conflicts, wait_for_carrier};
 use super::{Inside, LinuxKernel, Sockets};
-use crate::kernel::nft::transaction;
 use crate::kernel::state::{Backend, Flows, Netns, Object, Op, Verb, address};
 use crate::kernel::{KernelError, conntrack, forwarding, netns, sysctl};
 
@@ -74,7 +74,7 @@ fn nft(kernel: &mut LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results, 
         Netns::Sandbox(key) => sandbox(kernel, key)?.skeletons.clone(),
         Netns::Host | Netns::Tunnel => kernel.skeletons.clone(),
     };
-    Ok(transaction::execute(&mut sockets(kernel, netns)?.netfilter, &skeletons, ops))
+    Ok(tables::execute(&mut sockets(kernel, netns)?.netfilter, &skeletons, ops))
 }
 
 fn sysctls(kernel: &LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results, KernelError> {

@@ -4,12 +4,12 @@ use std::net::Ipv4Addr;
 
 use ipnet::{Ipv4Net, Ipv4Subnets};
 
-use super::{FIXED, NAME, family, message};
+use super::sets::{Element, Field, Kind, Set};
+use super::{NAME, family, message};
 use crate::kernel::KernelError;
+use crate::kernel::codec::{Message, attribute, attributes, get_text};
 use crate::kernel::socket::Socket;
-use crate::kernel::state::{Element, Field, Kind, Object, Objects, Set, put};
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{Message, attribute, attributes, get_text};
 use crate::names::Mac;
 
 /// Registers are 4 bytes wide: each part of a concatenation is padded to that.
@@ -85,27 +85,18 @@ fn decode(kinds: &[Kind], bytes: &[u8]) -> Option<Vec<Field>> {
 }
 
 /// Reads the elements of a set. A missing set has none.
-pub(crate) fn dump(
-    socket: &mut Socket,
-    set: Set,
-    objects: &mut Objects,
-) -> Result<(), KernelError> {
+pub(crate) fn dump(socket: &mut Socket, set: Set) -> Result<Vec<Element>, KernelError> {
     let mut question = message(NFT_MSG_GETSETELEM, NLM_F_REQUEST | NLM_F_DUMP, family(set.table()));
     question.text(NFTA_SET_ELEM_LIST_TABLE, NAME).text(NFTA_SET_ELEM_LIST_SET, set.name());
     let elements = socket.dump("nftables elements", &question, |message, rows| {
-        let list = attribute(message.body, FIXED, NFTA_SET_ELEM_LIST_ELEMENTS).unwrap_or(&[]);
+        let list =
+            attribute(message.body, NFGENMSG_LEN, NFTA_SET_ELEM_LIST_ELEMENTS).unwrap_or(&[]);
         rows.extend(attributes(list, 0).filter_map(|(_, it)| Some((parse(set, it)?, is_end(it)))));
     });
     match elements {
-        Ok(found) => {
-            let elements = match set.key() {
-                [Kind::Prefix] => prefixes(set, &found),
-                _ => found.into_iter().map(|(element, _)| element).collect(),
-            };
-            elements.into_iter().for_each(|element| put(objects, Object::Element(element)));
-            Ok(())
-        }
-        Err(KernelError::Refused { errno: libc::ENOENT, .. }) => Ok(()),
+        Ok(found) if set.key() == [Kind::Prefix] => Ok(prefixes(set, &found)),
+        Ok(found) => Ok(found.into_iter().map(|(element, _)| element).collect()),
+        Err(KernelError::Refused { errno: libc::ENOENT, .. }) => Ok(Vec::new()),
         Err(error) => Err(error),
     }
 }

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use super::NAME;
 use super::ruleset::{Attributes, Ruleset};
+use crate::kernel::codec::encode;
 use crate::kernel::uapi::*;
-use crate::kernel::wire::encode;
 
 /// Attributes of each kind of message, expression and nested attribute, in the order of their
 /// numbers, which start at 1.
@@ -145,7 +145,7 @@ fn string(text: &str) -> Vec<u8> {
 /// Formats the rules that a kernel lists, such that any kernel accepts the result of [`read`].
 #[cfg(test)]
 pub(crate) fn write(ruleset: &Ruleset) -> String {
-    use crate::kernel::wire::{attribute, attributes, get_text};
+    use crate::kernel::codec::{attribute, attributes, get_text};
     let own = |attributes: &Attributes, skipped: &[u16]| -> Attributes {
         attributes.iter().filter(|(kind, _)| !skipped.contains(kind)).cloned().collect()
     };
@@ -176,7 +176,7 @@ pub(crate) fn write(ruleset: &Ruleset) -> String {
 
 #[cfg(test)]
 fn spelled(of: &str, bytes: &[u8]) -> String {
-    use crate::kernel::wire::{attributes, get_text};
+    use crate::kernel::codec::{attributes, get_text};
     let names: Vec<&str> = names(of).unwrap_or_else(|| panic!("no names for {of}")).collect();
     let name = |kind: u16| names[usize::from(kind) - 1];
     // An expression that writes a header option is listed with flags, but rejected with them

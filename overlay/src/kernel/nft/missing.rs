@@ -3,9 +3,9 @@
 use super::ruleset::{self, Ruleset};
 use super::transaction;
 use crate::kernel::KernelError;
+use crate::kernel::codec::{attribute, attributes, get_text};
 use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{attribute, attributes, get_text};
 
 /// Builds the table piece by piece, and returns the feature that the first rejected piece needs.
 /// `None`: the kernel rejected the table for another reason.

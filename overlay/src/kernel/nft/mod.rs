@@ -3,26 +3,21 @@
 //! Each table has a fixed set of rules ([`skeleton`]), installed in one transaction. The kernel's
 //! listing after that is compared with later ones, to detect modifications.
 
-pub(crate) mod checkpoints;
 pub(crate) mod element;
-mod expression;
-pub(crate) mod foreign;
-mod forward_accept;
+pub(super) mod expression;
 pub(crate) mod listing;
 pub(crate) mod missing;
 pub(crate) mod ruleset;
+pub(super) mod sets;
 pub(crate) mod skeleton;
 pub(crate) mod transaction;
 
-use crate::kernel::state::nft::Table;
+use self::sets::Table;
+use crate::kernel::codec::Message;
 use crate::kernel::uapi::{NFNL_SUBSYS_NFTABLES, NFPROTO_BRIDGE, NFPROTO_INET, NFPROTO_IPV4};
-use crate::kernel::wire::Message;
 
 /// Name of each of our tables.
 pub(crate) const NAME: &str = "weft";
-
-/// Length of `struct nfgenmsg`.
-pub(crate) const FIXED: usize = 4;
 
 /// Returns the address family of a table.
 pub(crate) fn family(table: Table) -> u8 {

@@ -6,12 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{FIXED, NAME, family, message};
+use super::sets::Table;
+use super::{NAME, family, message};
 use crate::kernel::KernelError;
+use crate::kernel::codec::{Message, attribute, attributes, encode, get_text};
 use crate::kernel::socket::Socket;
-use crate::kernel::state::nft::Table;
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{Message, attribute, attributes, encode, get_text};
 
 /// Attributes of one message: a chain, a set or a rule.
 pub(crate) type Attributes = Vec<(u16, Vec<u8>)>;
@@ -83,9 +83,10 @@ pub(crate) fn dump(socket: &mut Socket, family: u8) -> Result<Option<Ruleset>, K
     let mut part = |what, get, keep: &[u16]| {
         let question = message(get, NLM_F_REQUEST | NLM_F_DUMP, family);
         socket.dump(what, &question, |message, rows| {
-            let named = attribute(message.body, FIXED, NFTA_CHAIN_TABLE).map(get_text);
+            let named = attribute(message.body, NFGENMSG_LEN, NFTA_CHAIN_TABLE).map(get_text);
             if named.as_deref() == Some(NAME) && message.body.first() == Some(&family) {
-                let all = attributes(message.body, FIXED).filter(|(kind, _)| keep.contains(kind));
+                let all =
+                    attributes(message.body, NFGENMSG_LEN).filter(|(kind, _)| keep.contains(kind));
                 rows.push(all.map(|(kind, value)| (kind, value.to_vec())).collect());
             }
         })
@@ -107,7 +108,7 @@ pub(crate) fn counters(
 ) -> Result<BTreeMap<String, u64>, KernelError> {
     let question = message(NFT_MSG_GETOBJ, NLM_F_REQUEST | NLM_F_DUMP, family);
     let found = socket.dump("nftables counters", &question, |message, rows| {
-        let get = |kind| attribute(message.body, FIXED, kind);
+        let get = |kind| attribute(message.body, NFGENMSG_LEN, kind);
         let ours = get(NFTA_OBJ_TABLE).map(get_text).as_deref() == Some(NAME)
             && message.body.first() == Some(&family);
         let number = |bytes: &[u8]| Some(u64::from_be_bytes(bytes.try_into().ok()?));
@@ -145,9 +146,11 @@ fn text(attributes: &Attributes, wanted: u16) -> String {
 fn table_flags(socket: &mut Socket, family: u8) -> Result<Option<Vec<u8>>, KernelError> {
     let question = message(NFT_MSG_GETTABLE, NLM_F_REQUEST | NLM_F_DUMP, family);
     let found = socket.dump("nftables tables", &question, |message, rows| {
-        let name = attribute(message.body, FIXED, NFTA_TABLE_NAME).map(get_text);
+        let name = attribute(message.body, NFGENMSG_LEN, NFTA_TABLE_NAME).map(get_text);
         if name.as_deref() == Some(NAME) && message.body.first() == Some(&family) {
-            rows.push(attribute(message.body, FIXED, NFTA_TABLE_FLAGS).unwrap_or(&[]).to_vec());
+            rows.push(
+                attribute(message.body, NFGENMSG_LEN, NFTA_TABLE_FLAGS).unwrap_or(&[]).to_vec(),
+            );
         }
     })?;
     Ok(found.into_iter().next())

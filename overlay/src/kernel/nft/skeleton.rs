@@ -5,9 +5,9 @@
 
 use super::listing;
 use super::ruleset::{self, Ruleset, Skeleton, Skeletons};
+use super::sets::Table;
 use super::{family, missing, transaction};
 use crate::kernel::socket::Socket;
-use crate::kernel::state::nft::Table;
 use crate::kernel::{KernelError, netns, queue};
 
 const RULES: [(Table, &str); 5] = [

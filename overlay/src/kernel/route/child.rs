@@ -9,9 +9,9 @@ use rtnetlink::{LinkIpVlan, LinkMacVlan, LinkVlan, packet_route::link::LinkMessa
 
 use crate::dataplane::{IpvlanMode, MacvlanMode};
 use crate::kernel::KernelError;
+use crate::kernel::codec::{attribute, get_u16, get_u32};
 use crate::kernel::state::{Link, LinkKind};
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{attribute, get_u16, get_u32};
 
 /// Kind of such a device, without its parent.
 #[derive(Clone, Copy, Debug)]

@@ -12,10 +12,10 @@ use rtnetlink::{
 
 use super::{Indexes, child};
 use crate::kernel::KernelError;
+use crate::kernel::codec::{self, Message, attribute, attributes, get_ip, get_text, get_u32};
 use crate::kernel::socket::Socket;
 use crate::kernel::state::{Link, LinkKind, Object, Objects, PortFlags, put};
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{self, Message, attribute, attributes, get_ip, get_text, get_u32};
 use crate::names::{self, ALIAS_PREFIX, LINK_GROUP, Mac};
 pub(crate) use change::{
     configure, create, create_in, create_pair, creation, delete, described, mark, rename,
@@ -359,7 +359,7 @@ pub(crate) fn find(socket: &mut Socket, name: &str) -> Result<u32, KernelError> 
     let mut index = None;
     let asked = socket.ask("link by name", question, |message| {
         if message.kind == RTM_NEWLINK {
-            index = wire::get_u32(message.body, 4);
+            index = codec::get_u32(message.body, 4);
         }
     });
     asked.map_err(|error| match error {

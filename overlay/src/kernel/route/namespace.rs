@@ -6,10 +6,10 @@ use rtnetlink::packet_route::{
 };
 
 use crate::kernel::KernelError;
+use crate::kernel::codec::{Message, attribute, get_u32};
 use crate::kernel::netns::NetnsHandle;
 use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{Message, attribute, get_u32};
 
 /// Length of `struct rtgenmsg`, aligned.
 const FIXED: usize = 4;

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use rtnetlink::{RouteMessageBuilder, packet_route::RouteNetlinkMessage::GetRoute};
 
 use super::link::RawLink;
+use crate::kernel::codec::{Message, attribute, get_u32};
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{Message, attribute, get_u32};
 use crate::kernel::{KernelError, socket::Socket, state::address};
 
 /// Most nodes whose route is looked up; each lookup takes the kernel a few microseconds.

@@ -10,9 +10,9 @@ use rtnetlink::packet_route::{
 
 use super::{Key, Netns, Object, ObjectKind, Observer, Verb, put};
 use crate::kernel::KernelError;
+use crate::kernel::codec::{Message, attribute, get_ip, get_u32};
 use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{Message, attribute, get_ip, get_u32};
 
 /// Length of `struct ifaddrmsg`.
 const FIXED: usize = 8;

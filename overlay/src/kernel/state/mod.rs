@@ -13,7 +13,7 @@ use ipnet::IpNet;
 use netlink_packet_wireguard::WireguardAttribute;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 
-use super::{KernelError, indexes::Indexes, socket::Socket, uapi::NLM_F_CREATE, wire::Message};
+use super::{KernelError, codec::Message, indexes::Indexes, socket::Socket, uapi::NLM_F_CREATE};
 use super::{nft::ruleset::Skeletons, wireguard::Device};
 use crate::names::Mac;
 
@@ -22,7 +22,6 @@ mod flows;
 mod forwarding;
 mod link;
 mod neighbour;
-pub(super) mod nft;
 mod objects;
 pub(super) mod route;
 pub(super) mod rule;
@@ -31,10 +30,11 @@ mod sysctl;
 mod table;
 mod tunnel;
 
+pub use super::family::Family;
+pub use super::nft::sets::{Element, Field, Integrity, Kind, Set, Table};
 pub use flows::Flows;
 pub use link::{Link, LinkKind, LinkOrder, PortFlags};
 pub use neighbour::{Fdb, Neighbour};
-pub use nft::{Element, Field, Integrity, Kind, Set, Table};
 pub use objects::{link, link_names, links, parameters, put, remove_link};
 pub use route::{ProhibitRoute, Route};
 pub use rule::{Rule, RuleAction, RuleMatch};
@@ -345,20 +345,6 @@ pub struct KernelState {
 
 /// The objects of one namespace.
 pub type Objects = BTreeMap<Key, Object>;
-
-/// IPv4 or IPv6.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Family {
-    V4,
-    V6,
-}
-
-impl Family {
-    /// Returns the family of an address.
-    pub fn of(address: IpAddr) -> Self {
-        if address.is_ipv4() { Self::V4 } else { Self::V6 }
-    }
-}
 
 /// One change to a kernel, printed as the command that a person would type.
 #[derive(Clone, Debug, PartialEq, Eq)]

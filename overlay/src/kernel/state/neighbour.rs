@@ -9,8 +9,8 @@ use rtnetlink::packet_route::{
 };
 
 use super::{Key, Netns, Object, ObjectKind, Objects, Observer, Verb};
+use crate::kernel::codec::{Message, attribute, get_ip, get_u16, get_u32};
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{Message, attribute, get_ip, get_u16, get_u32};
 use crate::kernel::{KernelError, indexes::Indexes};
 use crate::names::{Mac, PROTOCOL};
 

@@ -10,8 +10,8 @@ use rtnetlink::packet_route::{
 
 use super::{Key, Netns, Object, ObjectKind, Objects, Observer, Verb};
 use crate::kernel::KernelError;
+use crate::kernel::codec::{Message, attribute, get_ip, get_u32};
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{Message, attribute, get_ip, get_u32};
 use crate::names::{ENTRY_MARK, MAIN_TABLE, OVERLAY_TABLE, PROTOCOL};
 
 /// Length of `struct rtmsg`.

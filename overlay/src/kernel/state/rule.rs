@@ -10,9 +10,9 @@ use rtnetlink::packet_route::{
 
 use super::{Family, Key, Netns, Object, ObjectKind, Objects, Observer, Verb};
 use crate::kernel::KernelError;
+use crate::kernel::codec::{Message, attribute, get_text, get_u32};
 use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{Message, attribute, get_text, get_u32};
 use crate::names::{ENTRY_PRIORITY, PROTOCOL};
 
 /// Length of `struct fib_rule_hdr`.

@@ -7,8 +7,12 @@ use super::{
     Table, Update, Verb, put,
 };
 use crate::kernel::nft::ruleset::{self, Skeletons};
-use crate::kernel::nft::{element, family, foreign};
-use crate::kernel::{KernelError, firewall::Hook, socket::Socket};
+use crate::kernel::nft::{element, family};
+use crate::kernel::{
+    KernelError,
+    firewall::{Hook, foreign},
+    socket::Socket,
+};
 use crate::names::PASSED_MARK;
 
 impl ObjectKind<'_> for (&Table, &Integrity) {
@@ -84,7 +88,9 @@ impl ObjectKind<'_> for &Element {
             let seen = observer.objects.get(&Key::Table(*table));
             if matches!(seen, Some(Object::Table(_, Integrity::Intact))) {
                 for set in table.sets().filter(|set| !observer.known_sets.contains(set)) {
-                    element::dump(observer.socket, set, observer.objects)?;
+                    for element in element::dump(observer.socket, set)? {
+                        put(observer.objects, Object::Element(element));
+                    }
                 }
             }
         }

@@ -11,8 +11,8 @@ use netlink_packet_wireguard::{
 use weft_wireguard::Config;
 
 use super::{Backend, Key, Object, ObjectKind, Objects, Update, Verb, put};
+use crate::kernel::codec::get_u16;
 use crate::kernel::uapi::{WGDEVICE_A_LISTEN_PORT, WGDEVICE_A_PRIVATE_KEY};
-use crate::kernel::wire::get_u16;
 use crate::kernel::wireguard::{self, Device, SeenPeer};
 
 /// [`Object::Namespace`], which has no fields.

@@ -1,10 +1,10 @@
 //! Operations of rtnetlink, sent in batches.
 
 use super::{LinuxKernel, Results, sandbox, sockets};
+use crate::kernel::codec::Message;
 use crate::kernel::route::{child, link};
 use crate::kernel::socket::Socket;
 use crate::kernel::state::{Link, LinkKind, Netns, Object, Op, Setting, Verb};
-use crate::kernel::wire::Message;
 use crate::kernel::{KernelError, sysctl, tap, wireguard};
 use crate::names;
 

@@ -15,7 +15,7 @@ use rtnetlink::{
 
 use crate::kernel::state::{Link, LinkKind, PortFlags};
 use crate::kernel::uapi::{NLM_F_CREATE, NLM_F_EXCL};
-use crate::kernel::{sysctl, wire::Message};
+use crate::kernel::{codec::Message, sysctl};
 use crate::{mtu, names::LINK_GROUP};
 
 /// Returns the request that creates a bridge, VXLAN or WireGuard device, down and unmarked.

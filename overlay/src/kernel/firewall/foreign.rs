@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::{FIXED, NAME, checkpoints, forward_accept, message};
+use super::ending::{Effect, Place, Rules};
+use super::{Chain, Hook, MARKED, Syntax, checkpoints, forward_accept};
 use crate::kernel::KernelError;
-use crate::kernel::firewall::ending::{Effect, Place, Rules};
-use crate::kernel::firewall::{Chain, Hook, MARKED, Syntax};
+use crate::kernel::codec::{Message, attribute, get_text, get_u32};
+use crate::kernel::family::Family;
+use crate::kernel::nft::{NAME, message};
 use crate::kernel::socket::Socket;
-use crate::kernel::state::Family;
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{Message, attribute, get_text, get_u32};
 
 /// Tables of iptables with chains on the input and forward hooks.
 const IPTABLES: [&str; 3] = ["filter", "mangle", "security"];
@@ -61,7 +61,7 @@ pub(crate) fn bases(socket: &mut Socket, hook: Hook) -> Result<Vec<Base>, Kernel
     let question = message(NFT_MSG_GETCHAIN, NLM_F_REQUEST | NLM_F_DUMP, 0);
     socket.dump("nftables chains", &question, |message, bases| {
         let protocol = message.body.first().copied().unwrap_or_default();
-        let get = |kind| attribute(message.body, FIXED, kind);
+        let get = |kind| attribute(message.body, NFGENMSG_LEN, kind);
         let text = |kind| get(kind).map(get_text).unwrap_or_default();
         let of_hook = |kind| number(get(NFTA_CHAIN_HOOK).and_then(|it| attribute(it, 0, kind)));
         let table = text(NFTA_CHAIN_TABLE);
@@ -88,7 +88,7 @@ pub(crate) fn read(socket: &mut Socket, hook: Hook) -> Result<Vec<Foreign>, Kern
     }
     let question = message(NFT_MSG_GETTABLE, NLM_F_REQUEST | NLM_F_DUMP, 0);
     let tables = socket.dump("nftables tables", &question, |message, tables| {
-        let get = |kind| attribute(message.body, FIXED, kind);
+        let get = |kind| attribute(message.body, NFGENMSG_LEN, kind);
         let key = (message.body.first().copied(), get(NFTA_TABLE_NAME).map(get_text));
         tables.push((key, number(get(NFTA_TABLE_FLAGS)).unwrap_or(0)));
     })?;
@@ -113,7 +113,7 @@ impl Foreign {
         let mut question = message(NFT_MSG_GETRULE, NLM_F_REQUEST | NLM_F_DUMP, self.base.protocol);
         question.text(NFTA_RULE_TABLE, &self.base.table).text(NFTA_RULE_CHAIN, chain);
         let rules = socket.dump("nftables rules", &question, |message, rules| {
-            let get = |kind| attribute(message.body, FIXED, kind).map(<[u8]>::to_vec);
+            let get = |kind| attribute(message.body, NFGENMSG_LEN, kind).map(<[u8]>::to_vec);
             if get(NFTA_RULE_CHAIN).is_some_and(|name| get_text(&name) == chain) {
                 let expressions = get(NFTA_RULE_EXPRESSIONS).unwrap_or_default();
                 let handle = get(NFTA_RULE_HANDLE).unwrap_or_default();

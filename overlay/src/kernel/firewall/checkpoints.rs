@@ -2,12 +2,12 @@
 
 use std::net::IpAddr;
 
-use super::expression::{self, list, number};
-use super::{FIXED, message, transaction};
 use crate::kernel::KernelError;
+use crate::kernel::codec::{Message, attribute, encode, get_text};
+use crate::kernel::nft::expression::{self, list, number};
+use crate::kernel::nft::{message, transaction};
 use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{Message, attribute, encode, get_text};
 
 pub(super) const TABLE: &str = "weft-doctor";
 
@@ -49,7 +49,7 @@ impl Checkpoints {
         let mut question = message(NFT_MSG_GETRULE, NLM_F_REQUEST | NLM_F_DUMP, NFPROTO_INET);
         question.text(NFTA_RULE_TABLE, TABLE);
         let counted = self.socket.dump("nftables rules", &question, |message, rows| {
-            let get = |kind| attribute(message.body, FIXED, kind);
+            let get = |kind| attribute(message.body, NFGENMSG_LEN, kind);
             if get(NFTA_RULE_TABLE).map(get_text).as_deref() == Some(TABLE) {
                 let all = list(get(NFTA_RULE_EXPRESSIONS).unwrap_or_default());
                 let counter = all.into_iter().find(|(name, _)| name == "counter");

@@ -6,11 +6,11 @@
 //! restored rulesets may have such expressions nevertheless: later versions write them, and so does
 //! `nft`.
 
-use super::NAME;
-use super::expression::{self, Expression, list, nested, number};
-use crate::kernel::firewall::ending::Effect;
+use super::ending::Effect;
+use crate::kernel::codec::{attribute, get_text, get_u32};
+use crate::kernel::nft::NAME;
+use crate::kernel::nft::expression::{self, Expression, list, nested, number};
 use crate::kernel::uapi::*;
-use crate::kernel::wire::{attribute, get_text, get_u32};
 use crate::names::PASSED_MARK;
 
 /// Length of `struct xt_mark_mtinfo1`, aligned: mark, mask, and whether the match is inverted.

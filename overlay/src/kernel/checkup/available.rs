@@ -2,12 +2,12 @@
 
 use nix::sched::{CloneFlags, unshare};
 
-use super::{family, refusal};
 use crate::kernel::{
     KernelError,
     route::link,
     socket::Socket,
     state::{Link, LinkKind},
+    wireguard::{family, refusal},
 };
 
 /// Checks whether this kernel has WireGuard, by creating a device in a temporary namespace. If
