@@ -14,8 +14,9 @@ use crate::{
     Config, Key, Status,
     lane::{Counters, Handle, Lane, Order, Report, Setup},
     sys::Udp,
+    sys::lock,
     tables::{BadConfig, Tables},
-    verifier::{self, Limiters, RESPONSES, Rules, Shared, lock},
+    verifier::{self, Limiters, RESPONSES, Rules, Shared},
 };
 
 /// Timeout for a lane's report; a lane is never busy for long.
@@ -137,7 +138,7 @@ impl Engine {
     }
 
     fn start(&self, number: usize) -> io::Result<Running> {
-        let (lane, handle) = Lane::new(number, Arc::clone(&self.shared))?;
+        let (lane, handle) = Lane::new(number, Arc::clone(&self.shared.queue))?;
         let thread = thread::Builder::new().name(format!("lane-{number}")).spawn(|| lane.run())?;
         Ok(Running { handle, thread })
     }

@@ -14,8 +14,9 @@ use crate::{
     lane::{Lane, Order, Setup},
     message,
     sys::Udp,
+    sys::lock,
     tables::Tables,
-    verifier::{self, Limiters, RESPONSES, Rules, Shared, lock},
+    verifier::{self, Limiters, RESPONSES, Rules, Shared},
 };
 
 /// One lane and a verifier, which only run when they are called.
@@ -33,7 +34,7 @@ impl Receiver {
     pub fn new(config: Config) -> io::Result<Self> {
         let tables = Arc::new(Tables::new(config).map_err(io::Error::other)?);
         let shared = Arc::new(Shared::default());
-        let (lane, handle) = Lane::new(0, Arc::clone(&shared))?;
+        let (lane, handle) = Lane::new(0, Arc::clone(&shared.queue))?;
         let ports: BTreeSet<u16> = tables.own.iter().flat_map(|own| own.ports.clone()).collect();
         let sockets = ports.into_iter().map(|port| Ok((port, Arc::new(Udp::bind(port)?))));
         let sockets = sockets.collect::<io::Result<BTreeMap<_, _>>>()?;

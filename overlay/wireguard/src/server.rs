@@ -27,7 +27,7 @@ use nix::{
 use crate::{
     engine::Engine,
     message::{self, Call, Request, Response, VERSION},
-    verifier::lock,
+    sys::lock,
 };
 
 /// Name of the socket in the run directory.

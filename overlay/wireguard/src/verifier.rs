@@ -2,8 +2,8 @@
 //! delay the lanes.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
 };
 
 use boringtun::{
@@ -15,10 +15,11 @@ use crate::{
     Key, Reason,
     lane::{
         counters::Counters,
+        initiations::{Origin, Queue},
         link::Pair,
         order::{Handle, Initiation, Order},
     },
-    sys::Sending,
+    sys::{Sending, lock},
     tables::Tables,
 };
 
@@ -28,80 +29,6 @@ const INITIATIONS: u64 = 2_000;
 /// Most handshake messages a second that a lane's sessions accept without a cookie. They come from
 /// known nodes, so in practice only a flood of replays reaches the limit.
 pub const RESPONSES: u64 = 10_000;
-/// Most queued initiations of one origin; further ones are dropped, and their senders repeat them.
-const WAITING: usize = 1_024;
-
-/// Origin of an initiation. A flood from elsewhere does not affect nodes that use their configured
-/// address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
-    /// Configured address of a node.
-    Node,
-    Elsewhere,
-}
-
-/// Queue of initiations; those from nodes' addresses come first.
-#[derive(Debug, Default)]
-pub struct Queue {
-    waiting: Mutex<Waiting>,
-    changed: Condvar,
-}
-
-#[derive(Debug, Default)]
-struct Waiting {
-    nodes: VecDeque<Initiation>,
-    elsewhere: VecDeque<Initiation>,
-    closed: bool,
-}
-
-impl Queue {
-    /// Appends an initiation; returns false if the queue is full.
-    pub fn enqueue(&self, initiation: Initiation, origin: Origin) -> bool {
-        let mut waiting = lock(&self.waiting);
-        let queue = match origin {
-            Origin::Node => &mut waiting.nodes,
-            Origin::Elsewhere => &mut waiting.elsewhere,
-        };
-        if queue.len() >= WAITING {
-            return false;
-        }
-        queue.push_back(initiation);
-        self.changed.notify_one();
-        true
-    }
-
-    /// Stops the verifier.
-    pub fn close(&self) {
-        lock(&self.waiting).closed = true;
-        self.changed.notify_all();
-    }
-
-    /// Returns the next initiation, if there is one.
-    fn try_next(&self) -> Option<(Initiation, Origin)> {
-        lock(&self.waiting).pop()
-    }
-
-    /// Waits for the next initiation; `None` if the queue was closed.
-    fn next(&self) -> Option<(Initiation, Origin)> {
-        let mut waiting = lock(&self.waiting);
-        loop {
-            if waiting.closed {
-                return None;
-            }
-            if let Some(first) = waiting.pop() {
-                return Some(first);
-            }
-            waiting = self.changed.wait(waiting).unwrap_or_else(PoisonError::into_inner);
-        }
-    }
-}
-
-impl Waiting {
-    fn pop(&mut self) -> Option<(Initiation, Origin)> {
-        let node = self.nodes.pop_front().map(|initiation| (initiation, Origin::Node));
-        node.or_else(|| Some((self.elsewhere.pop_front()?, Origin::Elsewhere)))
-    }
-}
 
 /// Rate limiters for initiations to one identity of this node.
 pub struct Limiters {
@@ -128,7 +55,7 @@ pub struct Rules {
 /// State shared by the verifier and the engine.
 #[derive(Default)]
 pub struct Shared {
-    pub queue: Queue,
+    pub queue: Arc<Queue>,
     pub rules: Mutex<Arc<Rules>>,
     pub counters: Mutex<Counters>,
 }
@@ -182,9 +109,4 @@ fn check_initiation(initiation: Initiation, origin: Origin, rules: &Rules) -> Re
     }
     let lane = rules.lanes.get(initiation.lane).ok_or(Reason::Forged)?;
     if lane.enqueue(Order::Initiation(initiation, pair)) { Ok(()) } else { Err(Reason::UnderLoad) }
-}
-
-/// The data is valid after a panic of its holder: under these locks values are only replaced.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

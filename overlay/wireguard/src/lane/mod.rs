@@ -7,6 +7,7 @@
 
 pub mod counters;
 mod handshake;
+pub mod initiations;
 pub mod link;
 mod links;
 pub mod order;
@@ -32,6 +33,7 @@ pub use counters::{Counters, youngest};
 pub use order::{Handle, Order, Report, Setup};
 
 use self::{
+    initiations::Queue,
     link::Link,
     links::{LinkContext, Links},
     outbox::Outbox,
@@ -42,7 +44,6 @@ use crate::{
     packet::{Coalescer, Merging},
     sys::{Poller, Sending, Tap, Wake},
     tables::Tables,
-    verifier::Shared,
 };
 
 /// Interval of session maintenance: handshakes are repeated, keepalives sent, old keys removed.
@@ -65,8 +66,7 @@ struct Port {
 /// A lane, which runs on its own thread.
 pub struct Lane {
     number: usize,
-    /// State shared with the verifier, which checks initiations.
-    shared: Arc<Shared>,
+    initiations: Arc<Queue>,
     orders: mpsc::Receiver<Order>,
     wake: Arc<Wake>,
     waiting: Arc<AtomicUsize>,
@@ -116,7 +116,7 @@ impl Ready {
 
 impl Lane {
     /// Creates a lane, which does nothing until it is configured.
-    pub fn new(number: usize, shared: Arc<Shared>) -> io::Result<(Self, Handle)> {
+    pub fn new(number: usize, initiations: Arc<Queue>) -> io::Result<(Self, Handle)> {
         let (sender, orders) = mpsc::channel();
         let wake = Arc::new(Wake::new()?);
         let poller = Poller::new()?;
@@ -132,7 +132,7 @@ impl Lane {
         };
         let lane = Self {
             number,
-            shared,
+            initiations,
             orders,
             wake,
             waiting,

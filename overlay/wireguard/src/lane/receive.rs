@@ -10,12 +10,12 @@ use std::{
 
 use boringtun::noise::TunnResult;
 
+use super::initiations::Origin;
 use super::{Lane, link::reason, order::Initiation};
 use crate::{
     Mac, Member, Reason,
     packet::{self, Claims, Ecn, claims, leave_tunnel},
     sys::{Received, VNET_HEADER},
-    verifier::Origin,
 };
 
 /// Most receive calls before the frames are delivered: each returns up to 64 KB.
@@ -116,7 +116,7 @@ impl Lane {
         };
         let known = self.setup.tables.nodes_by_address.contains_key(&arrival.source.ip());
         let origin = if known { Origin::Node } else { Origin::Elsewhere };
-        if !self.shared.queue.enqueue(initiation, origin) {
+        if !self.initiations.enqueue(initiation, origin) {
             self.counters.dropped(None, Reason::UnderLoad);
         }
     }
