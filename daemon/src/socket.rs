@@ -7,7 +7,7 @@ use std::{
 
 use nix::sys::socket::{setsockopt, sockopt::Ipv6V6Only};
 use tokio::net::{TcpListener, TcpSocket};
-use weft_identity::connect::limit_segments;
+use weft_identity::limit_segments;
 
 /// Maximum number of pending connections, as in tokio's own listeners.
 const BACKLOG: u32 = 1024;

@@ -25,6 +25,7 @@ mod checked;
 pub mod config;
 pub mod connect;
 pub mod connection;
+mod dial;
 pub mod identity;
 pub mod live;
 mod member;
@@ -58,15 +59,15 @@ pub use address::HostPort;
 pub use bootstrap::bootstrap_client_config;
 pub use config::{anonymous_client_config, client_config, client_config_to_node, server_config};
 pub use connect::{
-    CHECK_CLOCKS, ConnectError, anonymous_channel, bootstrap_channel, channel, channel_to_node,
-    connect_error, session_channel,
+    anonymous_channel, bootstrap_channel, channel, channel_to_node, session_channel,
 };
 pub use connection::{Connection, peer_of};
+pub use dial::{CHECK_CLOCKS, ConnectError, connect_error, limit_segments};
 pub use identity::{Identity, IdentityError};
-pub use live::LiveIdentity;
+pub use live::{LiveIdentity, PrivatePaths};
 pub use member::{member_channel, member_client_config};
 pub use peer::{Peer, PeerError, Role};
-pub use private::{PrivatePaths, answers};
+pub use private::answers;
 pub use registry::{ConnectionInfo, Registry};
 pub use renewal::renew_at;
 pub use request::NodeKey;

@@ -1,6 +1,8 @@
 //! The current identity, which can be replaced while connections are open.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -12,14 +14,17 @@ use rustls::sign::CertifiedKey;
 use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 use thiserror::Error;
 use tokio::sync::watch;
+use weft_model::NodeId;
 
 use super::peer::Peer;
-use super::private::PrivatePaths;
 use super::roots::{FormerRoots, Signer, has_signed, signer_among};
 use super::{
     identity::Identity,
     trust::{IssuedError, Trust},
 };
+
+/// Nodes and their private addresses, by public address.
+pub type PrivatePaths = BTreeMap<SocketAddr, (NodeId, SocketAddr)>;
 
 /// Identity for the next handshake. Clones share it.
 #[derive(Clone)]

@@ -4,7 +4,6 @@
 //! Each connection therefore tries the private address first. That address may belong to any
 //! machine of the caller's own network, so only the certificate of the same node is accepted there.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,15 +16,12 @@ use tokio_rustls::client::TlsStream;
 use weft_model::NodeId;
 
 use super::address::HostPort;
-use super::connect::{ConnectError, dial};
+use super::dial::{ConnectError, dial};
 use super::live::LiveIdentity;
 use super::peer::Peer;
 
 /// Time for which only the private address is tried, as in RFC 8305, section 5.
 const HEAD_START: Duration = Duration::from_millis(250);
-
-/// Nodes and their private addresses, by public address.
-pub type PrivatePaths = BTreeMap<SocketAddr, (NodeId, SocketAddr)>;
 
 /// Connects to `address`, or to the private address that stands behind it.
 pub(super) async fn dial_either(

@@ -13,7 +13,7 @@ use tokio_rustls::TlsConnector;
 
 use super::address::HostPort;
 use super::config::client_config;
-use super::connect::{CONNECT_TIMEOUT, ConnectError, dial};
+use super::dial::{CONNECT_TIMEOUT, ConnectError, dial};
 use super::live::LiveIdentity;
 
 /// Reason why a client cannot use a manager.
