@@ -22,4 +22,5 @@ pub mod registry;
 pub mod rootfs;
 pub mod store;
 pub mod tar;
+mod text;
 pub mod user_namespace;

@@ -15,7 +15,6 @@ mod proxy;
 pub(crate) mod rate_limit;
 mod read;
 mod signature;
-mod text;
 mod tls;
 mod token;
 mod transport;
@@ -35,7 +34,6 @@ use rustls::RootCertStore;
 pub use blob::Blob;
 pub use error::Error;
 pub use read::{MAX_CONFIG, MAX_MANIFEST, RawManifest};
-pub(crate) use text::without_secrets;
 pub use tls::any_certificate;
 pub use upload::{Mount, Upload};
 
@@ -43,6 +41,7 @@ use self::{endpoint::Endpoint, proxy::Proxies, rate_limit::RateLimit};
 use crate::{
     auth::Credentials,
     name::{DOCKER_HUB, ImageName},
+    text::without_secrets,
 };
 
 /// Settings for the access to registries.

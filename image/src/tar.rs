@@ -80,5 +80,3 @@ fn lossy(path: &[u8]) -> String {
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod umoci;

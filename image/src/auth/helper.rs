@@ -11,7 +11,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{AuthError, Credentials};
-use crate::{json, registry::without_secrets};
+use crate::{json, text::without_secrets};
 
 /// User name that marks an identity token.
 const TOKEN_USER: &str = "<token>";

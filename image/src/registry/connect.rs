@@ -28,20 +28,11 @@ use rustls::ClientConfig;
 use tokio::net::TcpStream;
 use tower_service::Service;
 
-use super::{proxy::Proxies, url};
+use super::{error::ProxyFailure, proxy::Proxies, url};
 
 type BoxError = Box<dyn StdError + Send + Sync>;
 
 const SOCKS_PORT: u16 = 1080;
-
-/// A proxy that cannot be reached, or does not connect to the host.
-#[derive(Debug, thiserror::Error)]
-#[error("the proxy {proxy} failed")]
-pub(super) struct ProxyFailure {
-    /// Host and port, without the login.
-    pub(super) proxy: String,
-    source: BoxError,
-}
 
 /// Opens TCP connections to hosts or to their proxies.
 #[derive(Clone)]

@@ -15,12 +15,15 @@ use http::{
     HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header, uri::Scheme,
 };
 use hyper::body::Incoming;
-use tokio::sync::{Mutex, OnceCell};
+use tokio::{
+    sync::{Mutex, OnceCell},
+    time::Instant,
+};
 
 use super::{
-    Error, Shared, challenge,
+    Error, Shared,
+    challenge::{self, Challenge},
     rate_limit::RateLimit,
-    token::{Root, Token},
     transport::{Transport, full},
     url::{self, authority, is_https, origin},
 };
@@ -53,6 +56,21 @@ pub(super) struct Endpoint {
     /// Whether the server has answered before. Only then are connection errors retried.
     reached: AtomicBool,
     dead: AtomicBool,
+}
+
+/// An `Authorization` header, with the challenge that it answers.
+#[derive(Clone)]
+pub(super) struct Token {
+    pub(super) header: HeaderValue,
+    pub(super) challenge: Challenge,
+    pub(super) renewal: Option<Instant>,
+}
+
+/// Response to `/v2/` without credentials.
+pub(super) struct Root {
+    /// URL that gave the response, after redirects.
+    pub(super) uri: Uri,
+    pub(super) challenge: Option<Challenge>,
 }
 
 /// A request that can be sent several times.

@@ -9,8 +9,7 @@ use std::{
 use http::StatusCode;
 use rustls::{AlertDescription as Alert, CertificateError, pki_types::UnixTime};
 
-use super::{connect::ProxyFailure, text::printable, tls::OldVersion};
-use crate::digest::Digest;
+use crate::{digest::Digest, text::printable};
 
 /// Keys whose signatures can be checked.
 const KEYS: &str = "an RSA key of at least 2048 bits, or a key on P-256, P-384, P-521 or Ed25519";
@@ -191,6 +190,20 @@ fn causes<'a>(error: &'a (dyn StdError + 'static)) -> Vec<&'a (dyn StdError + 's
     }
     chain
 }
+
+/// A proxy that cannot be reached, or does not connect to the host.
+#[derive(Debug, thiserror::Error)]
+#[error("the proxy {proxy} failed")]
+pub(super) struct ProxyFailure {
+    /// Host and port, without the login.
+    pub(super) proxy: String,
+    pub(super) source: Box<dyn std::error::Error + Send + Sync>,
+}
+
+/// A certificate before version 3 of X.509, which cannot name its host.
+#[derive(Debug, thiserror::Error)]
+#[error("it has version {0} of X.509, which has no host names")]
+pub(super) struct OldVersion(pub(super) u32);
 
 #[cfg(test)]
 mod tests {

@@ -9,10 +9,9 @@ use super::{
     challenge::{self, Challenge},
     endpoint::{Call, Endpoint},
     rate_limit::retry_after,
-    text::without_secrets,
     url::authority,
 };
-use crate::json;
+use crate::{json, text::without_secrets};
 
 const MAX_BODY: usize = 64 << 10;
 

@@ -19,7 +19,7 @@ use rustls::{
     server::ParsedCertificate,
 };
 
-use super::{Error, signature::ALGORITHMS};
+use super::{Error, error::OldVersion, signature::ALGORITHMS};
 
 /// Returns the certificate authorities that this machine trusts.
 pub(super) fn system_roots() -> RootCertStore {
@@ -142,11 +142,6 @@ enum Trust {
 struct Verifier {
     trust: Trust,
 }
-
-/// A certificate before version 3 of X.509, which cannot name its host.
-#[derive(Debug, thiserror::Error)]
-#[error("it has version {0} of X.509, which has no host names")]
-pub(super) struct OldVersion(u32);
 
 fn check_dates(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), CertificateError> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate)

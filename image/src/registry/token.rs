@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::{
     Error,
     challenge::{self, Challenge},
-    endpoint::{Call, Endpoint},
+    endpoint::{Call, Endpoint, Root, Token},
     url::{self, authority, is_https, origin},
 };
 use crate::{auth::Credentials, json};
@@ -20,14 +20,6 @@ const CLIENT_ID: &str = "weft";
 const LIFETIME: (u64, u64) = (60, 86_400);
 /// Seconds before its end at which a token is renewed.
 const MARGIN: u64 = 10;
-
-/// An `Authorization` header, with the challenge that it answers.
-#[derive(Clone)]
-pub(super) struct Token {
-    header: HeaderValue,
-    challenge: Challenge,
-    renewal: Option<Instant>,
-}
 
 /// Response of a token service.
 #[derive(Deserialize, Default)]
@@ -46,13 +38,6 @@ impl Granted {
         let seconds = self.expires_in.as_u64().unwrap_or(0).clamp(LIFETIME.0, LIFETIME.1);
         Instant::now() + Duration::from_secs(seconds - MARGIN)
     }
-}
-
-/// Response to `/v2/` without credentials.
-pub(super) struct Root {
-    /// URL that gave the response, after redirects.
-    uri: Uri,
-    challenge: Option<Challenge>,
 }
 
 /// Request to a token service.

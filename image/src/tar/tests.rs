@@ -1,5 +1,7 @@
 //! Tests of reading and unpacking layers.
 
+mod umoci;
+
 use std::fs::{self, File, Metadata};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;

@@ -1,4 +1,4 @@
-//! Text in requests to registries and in their responses.
+//! Text from registries and credential helpers, made fit for an error message.
 
 /// Returns a server's text, safe for a terminal and of limited length.
 ///

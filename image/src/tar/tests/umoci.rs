@@ -13,12 +13,12 @@ use nix::mount::{MsFlags, mount, umount};
 use nix::sched::{CloneFlags, unshare};
 use serde_json::{Value, json};
 
-use super::xattr;
 use crate::digest::Digest;
 use crate::manifest::{OCI_CONFIG, OCI_LAYER, OCI_MANIFEST};
 use crate::rootfs::mount_overlay;
 use crate::store::Store;
 use crate::store::testing::{commit, config};
+use crate::tar::xattr;
 
 /// Number of images, unless `WEFT_SEEDS` is set.
 const SEEDS: u64 = 60;
