@@ -5,12 +5,12 @@ use std::net::IpAddr;
 
 use rand::{Rng, RngExt};
 
+use crate::codec::query::{self, Edns, Query};
+use crate::codec::reply::{self, Reply};
+use crate::codec::{Rcode, rtype};
 use crate::dns_client::DnsClient;
 use crate::limits::{LOCAL_TTL, TCP_MAX, UDP_MIN};
 use crate::resolve::{Question, Resolution, resolve};
-use crate::wire::query::{self, Edns, Query};
-use crate::wire::reply::{self, Reply};
-use crate::wire::{Rcode, rtype};
 use crate::zone::Zones;
 
 /// Data of the HINFO record that answers ANY: two strings, the second empty (RFC 8482).

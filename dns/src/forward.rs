@@ -27,9 +27,9 @@ use relay::Relay;
 pub use upstream::UpstreamError;
 
 use crate::answer::ForwardedQuery;
+use crate::codec::Rcode;
 use crate::limits::{FORWARD_IN_FLIGHT, FORWARD_WAITING};
 use crate::upstreams::Upstreams;
-use crate::wire::Rcode;
 
 /// A query in flight, shared by all clients that wait for its answer.
 type InFlightQuery = Shared<BoxFuture<'static, Option<Arc<Relay>>>>;

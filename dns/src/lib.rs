@@ -1,7 +1,7 @@
 //! DNS for containers: resolves the cluster's names as far as each client may see them, and
 //! forwards all others.
 //!
-//! Reading order, the path of a query: [`wire`] parses the bytes, [`resolve`] decides what the
+//! Reading order, the path of a query: [`codec`] parses the bytes, [`resolve`] decides what the
 //! client may see (pure: zones, client, question), [`answer`] writes the reply, [`server`] moves
 //! bytes between sockets and those functions, and [`forward`] relays other names to the upstream
 //! servers. [`files`] writes the three files that a container uses for name resolution.
@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 pub mod answer;
+pub mod codec;
 pub mod dns_client;
 pub mod files;
 pub mod forward;
@@ -20,7 +21,6 @@ pub mod resolve;
 pub mod reverse;
 pub mod server;
 mod upstreams;
-pub mod wire;
 pub mod zone;
 
 pub use dns_client::DnsClient;

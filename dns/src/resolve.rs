@@ -7,9 +7,9 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use crate::codec::{CLASS_IN, rtype};
 use crate::dns_client::{DnsClient, Outside};
 use crate::reverse::{self, Rest, Reverse};
-use crate::wire::{CLASS_IN, rtype};
 use crate::zone::{Addresses, Network, Synced, Zones, in_stack};
 
 /// The first label of the names that list every task of a service.
@@ -17,7 +17,7 @@ const TASKS: &str = "tasks";
 /// Length of a node's short ID, which is the slot of a global service's task.
 const NODE_DIGITS: usize = 12;
 
-/// A question, with its name in the form of [`crate::wire::name::text`].
+/// A question, with its name in the form of [`crate::codec::name::text`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Question<'q> {
     pub name: &'q str,

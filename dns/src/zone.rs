@@ -11,7 +11,7 @@ use ipnet::IpNet;
 use rpds::RedBlackTreeMapSync;
 use siphasher::sip::SipHasher24;
 
-use crate::wire::name;
+use crate::codec::name;
 
 /// Names of one network, as input for [`Zones::new`].
 #[derive(Clone, Debug, Default)]

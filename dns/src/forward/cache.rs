@@ -7,9 +7,9 @@ use std::time::Instant;
 
 use super::relay::Relay;
 use crate::answer::ForwardedQuery;
+use crate::codec::flag;
 use crate::limits::{CACHE_ENTRIES, CACHE_MESSAGE};
 use crate::upstreams::Upstreams;
-use crate::wire::flag;
 
 /// Everything that an answer depends on: servers, question, and options of the query.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -135,7 +135,7 @@ mod tests {
         let at = |cache: &mut Cache, seconds: u64| {
             let (relay, age) = cache.get(&key, start + Duration::from_secs(seconds))?;
             let reply = relay.reply(&external(*b"aBC"), age);
-            Some(crate::wire::u32_at(&reply, 12 + QUESTION + 6).unwrap())
+            Some(crate::codec::u32_at(&reply, 12 + QUESTION + 6).unwrap())
         };
         assert_eq!(at(&mut cache, 0), Some(10));
         assert_eq!(at(&mut cache, 9), Some(1));
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn key_has_everything_that_an_answer_depends_on() {
-        let edns = |dnssec| Some(crate::wire::query::Edns { size: 512, dnssec });
+        let edns = |dnssec| Some(crate::codec::query::Edns { size: 512, dnssec });
         let plain = external(*b"abc");
         let server: SocketAddr = "192.0.2.1:53".parse().unwrap();
         let key = Key::new(&vec![server].into(), &plain);

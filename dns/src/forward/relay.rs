@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use crate::answer::ForwardedQuery;
+use crate::codec::record::{self, Record};
+use crate::codec::{HEADER, Rcode, flag, name, reply, rtype, u16_at, u32_at};
 use crate::limits::{CACHE_NEGATIVE_TTL, CACHE_TTL, REPLY_RECORDS};
-use crate::wire::record::{self, Record};
-use crate::wire::{HEADER, Rcode, flag, name, reply, rtype, u16_at, u32_at};
 
 /// TTLs with the upper bit set mean zero (RFC 2181 section 8).
 const TTL_MAX: u32 = i32::MAX as u32;
@@ -171,7 +171,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::wire::query::Edns;
+    use crate::codec::query::Edns;
 
     const QUESTION: &[u8] = b"\x03www\x07example\x03com\x00\x00\x01\x00\x01";
 

@@ -12,9 +12,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::relay::Relay;
 use crate::answer::ForwardedQuery;
+use crate::codec::query::Edns;
+use crate::codec::{HEADER, Rcode, flag, reply, u16_at};
 use crate::limits::{UPSTREAM_RETRANSMIT, UPSTREAM_WRONG_REPLIES};
-use crate::wire::query::Edns;
-use crate::wire::{HEADER, Rcode, flag, reply, u16_at};
 
 /// Receive buffer: larger than the size that we offer, to detect servers that send more.
 const REPLY_BUFFER: usize = 4096;

@@ -12,10 +12,10 @@ use tokio::sync::watch;
 use super::search::Searches;
 use super::{Origin, Shared};
 use crate::answer::{Answer, ForwardedQuery, Transport, answer};
+use crate::codec::{ANSWER_COUNT, Rcode, query, u16_at};
 use crate::dns_client::DnsClient;
 use crate::forward::Quota;
 use crate::resolve::is_claimed;
-use crate::wire::{ANSWER_COUNT, Rcode, query, u16_at};
 
 /// One sandbox.
 #[derive(Debug)]

@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use crate::codec::query::Query;
 use crate::limits::{SEARCH_QUERIES, SEARCH_TIME};
-use crate::wire::query::Query;
 
 /// The queries that one client's searches will send next, oldest first.
 #[derive(Debug, Default)]

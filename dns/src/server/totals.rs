@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::wire::Rcode;
+use crate::codec::Rcode;
 
 /// Upper bounds of the latency histogram's buckets; one more bucket has all longer waits.
 pub const WAITS: [Duration; 8] = [

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of a test may fail the test")]
 
+mod codec;
 mod fake;
 mod files;
 mod forwarding;
@@ -11,4 +12,3 @@ mod namespace;
 mod resolving;
 mod serving;
 mod support;
-mod wire;

@@ -156,7 +156,7 @@ fn pointer_chains_are_limited() {
             message.extend([0xc0, target as u8]);
         }
         let last = 13 + 2 * (count - 1);
-        weft_dns::wire::name::end(&message, last)
+        weft_dns::codec::name::end(&message, last)
     };
     assert!(hops(10).is_some());
     assert!(hops(11).is_none());

@@ -1,8 +1,8 @@
 //! Rules of name resolution, as tables of client, question and answer.
 
+use weft_dns::codec::{CLASS_IN, name, rtype};
 use weft_dns::dns_client::Outside;
 use weft_dns::resolve::{Question, Resolution, resolve};
-use weft_dns::wire::{CLASS_IN, name, rtype};
 use weft_dns::{DnsClient, Synced, Upstreams, Zones, in_stack};
 
 use crate::support::{dns_client, ip, network, remote_names, zones};

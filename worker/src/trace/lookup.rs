@@ -8,8 +8,8 @@ use std::{
 };
 
 use weft_dns::{
+    codec::{ANSWER_COUNT, CLASS_IN, Rcode, flag, name, record, rtype, u16_at},
     files::upstreams_from_resolv_conf,
-    wire::{ANSWER_COUNT, CLASS_IN, Rcode, flag, name, record, rtype, u16_at},
 };
 
 use super::TIMEOUT;

@@ -6,12 +6,12 @@ use rand::{SeedableRng as _, rngs::StdRng};
 use weft_dns::{
     DnsClient, NetworkNames, RemoteNameFilter, Synced, Zones,
     answer::{Answer, ForwardedQuery, Transport, answer},
+    codec::{HEADER, flag, name, query, query::Edns, record, u16_at},
     dns_client::Outside,
     files::{Ipv6, Overrides, ResolvConf, upstreams_from_resolv_conf},
     forward::fuzzing,
     limits::{CACHE_TTL, QUERY_RECORDS, TCP_MAX, UDP_MAX, UDP_MIN, UPSTREAMS},
     remote_name_hash, reverse,
-    wire::{HEADER, flag, name, query, query::Edns, record, u16_at},
 };
 
 const KEY: [u8; 16] = *b"sixteen bytes !!";

@@ -7,7 +7,7 @@ use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
 use proptest::prelude::*;
 use weft_dns::answer::{Answer, Transport};
-use weft_dns::wire::query;
+use weft_dns::codec::query;
 use weft_dns::{DnsClient, NetworkNames, RemoteNameFilter, Synced, Zones};
 
 use crate::support::{ask, dns_client, message, network, with_edns, zones};
