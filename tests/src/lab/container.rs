@@ -16,8 +16,33 @@ pub struct Container<'a> {
     id: String,
 }
 
+impl Host {
+    /// Returns the running containers of a service on this host.
+    pub fn containers(&self, service: &str) -> Vec<Container<'_>> {
+        let filter = format!("service={service}");
+        let list = self.weft(&["ps", "--filter", &filter, "-q", "--no-trunc"]).ok();
+        list.lines().map(|id| Container::new(self, id)).collect()
+    }
+
+    /// Waits until a service has exactly one container on this host, and returns it.
+    #[track_caller]
+    pub fn container(&self, service: &str) -> Container<'_> {
+        eventually(&format!("{} has a container of {service}", self.name()), TIMEOUT, || {
+            match <[Container<'_>; 1]>::try_from(self.containers(service)) {
+                Ok([only]) => Ok(only),
+                Err(other) => Err(format!("{} containers", other.len())),
+            }
+        })
+    }
+
+    /// Returns the container with this name or ID.
+    pub fn container_named(&self, name: &str) -> Container<'_> {
+        Container::new(self, name)
+    }
+}
+
 impl<'a> Container<'a> {
-    pub(super) fn new(host: &'a Host, id: &str) -> Self {
+    fn new(host: &'a Host, id: &str) -> Self {
         Self { host, id: id.to_owned() }
     }
 

@@ -17,9 +17,7 @@ use super::{
     TIMEOUT,
     cgroup::Cgroups,
     command::{Output, weft_binary},
-    container::Container,
     namespaces::Namespaces,
-    snapshot::Snapshot,
     wait::eventually,
 };
 
@@ -359,34 +357,6 @@ impl Host {
             text.replace('\n', "\\n")
         ))
         .ok();
-    }
-
-    /// Returns the running containers of a service on this host.
-    pub fn containers(&self, service: &str) -> Vec<Container<'_>> {
-        let filter = format!("service={service}");
-        let list = self.weft(&["ps", "--filter", &filter, "-q", "--no-trunc"]).ok();
-        list.lines().map(|id| Container::new(self, id)).collect()
-    }
-
-    /// Waits until a service has exactly one container on this host, and returns it.
-    #[track_caller]
-    pub fn container(&self, service: &str) -> Container<'_> {
-        eventually(&format!("{} has a container of {service}", self.name()), TIMEOUT, || {
-            match <[Container<'_>; 1]>::try_from(self.containers(service)) {
-                Ok([only]) => Ok(only),
-                Err(other) => Err(format!("{} containers", other.len())),
-            }
-        })
-    }
-
-    /// Returns the container with this name or ID.
-    pub fn container_named(&self, name: &str) -> Container<'_> {
-        Container::new(self, name)
-    }
-
-    /// Returns the state of the kernel that a restart must not change.
-    pub fn snapshot(&self) -> Snapshot {
-        Snapshot::take(self)
     }
 
     /// Returns the cgroups of this host's containers.

@@ -34,10 +34,11 @@ pub struct Snapshot {
     parts: BTreeMap<&'static str, Vec<String>>,
 }
 
-impl Snapshot {
-    pub(super) fn take(host: &Host) -> Self {
+impl Host {
+    /// Returns the state of the kernel that a restart must not change.
+    pub fn snapshot(&self) -> Snapshot {
         let part = |(name, script): &(&'static str, &'static str)| {
-            let text = host.sh(script).ok();
+            let text = self.sh(script).ok();
             let mut lines: Vec<String> =
                 text.lines().map(|line| line.trim_end().to_owned()).collect();
             if *name != "nftables" {
@@ -45,9 +46,11 @@ impl Snapshot {
             }
             (*name, lines)
         };
-        Self { parts: PARTS.iter().map(part).collect() }
+        Snapshot { parts: PARTS.iter().map(part).collect() }
     }
+}
 
+impl Snapshot {
     /// Returns the lines that were removed or added since this snapshot.
     pub fn changes(&self, later: &Self) -> Vec<String> {
         let mut found = Vec::new();
