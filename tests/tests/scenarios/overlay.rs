@@ -68,3 +68,24 @@ fn replicas_on_three_hosts_reach_each_other_by_name() {
     assert!(list.lines().any(|line| line == "web replicated 6/6"), "{list}");
     assert!(list.lines().any(|line| line == "clients-shop global 3/3"), "{list}");
 }
+
+#[test]
+fn users_rule_on_the_bridge_sees_all_bytes_of_busy_containers() {
+    const FILE: u64 = 32 << 20;
+    const ROUNDS: u64 = 5;
+    let lab = Lab::cluster("busy", 1, 0);
+    lab.network("shop", "10.20.0.0/24");
+    lab.serve("left", &["--network", "shop"]);
+    lab.serve("right", &["--network", "shop"]);
+    let host = lab.host(1);
+    let (left, right) = (host.container("left"), host.container("right"));
+    right.sh(&format!("truncate -s {FILE} /www/file; httpd -p 8080 -h /www")).ok();
+    left.pings("tasks.right");
+    let chain = "chain c { type filter hook forward priority 0; tcp sport 8080 counter; }";
+    host.sh(&format!("nft 'table bridge own {{ {chain}; }}'")).ok();
+    // The pauses spread the load over several seconds.
+    let download = "wget -qO /dev/null http://tasks.right:8080/file && sleep 1";
+    left.sh(&format!("for _ in $(seq {ROUNDS}); do {download} || exit; done")).ok();
+    let seen = host.sh("nft list table bridge own | sed -n 's/.* bytes //p'").ok();
+    assert!(seen.parse::<u64>().expect("a counter") >= ROUNDS * FILE, "the rule saw {seen} bytes");
+}
