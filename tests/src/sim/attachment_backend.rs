@@ -1,15 +1,12 @@
 //! Backend for attachments of external namespaces on a simulated machine.
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::Path, time::Duration};
 
 use async_trait::async_trait;
 use rand::RngExt as _;
 use tonic::{Code, Status};
 use weft_identity::LiveIdentity;
-use weft_model::{AttachmentId, NodeId};
+use weft_model::NodeId;
 use weft_proto::v1::{GetSecretRequest, SecretSpec};
 use weft_worker::{
     attach::{AttachmentBackend, Held, Identity, LeaderRequest, NetnsError, RouteOwner},
@@ -18,9 +15,10 @@ use weft_worker::{
 
 use super::{
     HOSTS,
+    ids::HostId,
     machine::Machine,
-    net::{Answer, HostId, Message, Net},
-    request::{Call, is_retryable},
+    message::{Answer, Call, Message, is_retryable},
+    net::Net,
 };
 
 /// Timeout for one manager.
@@ -114,21 +112,4 @@ impl AttachmentBackend for SimAttachmentBackend {
     }
 
     fn set_identity(&self, _identity: Option<LiveIdentity>) {}
-}
-
-/// Returns the sandbox key of an attachment in the kernel.
-pub(super) fn key(id: &ContainerId) -> Option<String> {
-    let id: AttachmentId = id.as_str().parse().ok()?;
-    Some(weft_worker::desired::key_of(weft_model::object::Holder::External(id)))
-}
-
-/// Returns the path of a machine's n-th namespace.
-pub(super) fn path(number: u64) -> PathBuf {
-    format!("/netns/{number}").into()
-}
-
-/// Returns the identity of a machine's n-th namespace.
-pub(super) fn identity(number: u64) -> Identity {
-    let text = format!(r#"{{"device":4,"inode":{number},"boot":"simulated"}}"#);
-    serde_json::from_str(&text).expect("the identity is valid")
 }

@@ -9,16 +9,13 @@ use weft_proto::v1::RotateKeyRequest;
 
 use super::{
     HOSTS,
-    daemon::host_name,
     expected::{Entries, ExpectedState},
-    local::{LocalCall, LocalReply},
-    net::{Answer, HostId, Message, Net},
-    request::{Call, Reply, Response, is_retryable},
+    ids::{CLIENTS, HostId, host_name},
+    message::{Answer, Call, LocalCall, LocalReply, Message, Reply, Response, is_retryable},
+    net::Net,
     trace::Trace,
 };
 
-/// Host number of all callers.
-pub(super) const CLIENTS: HostId = 0;
 /// Timeout for one response.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay between two attempts.

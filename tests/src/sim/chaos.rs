@@ -4,11 +4,7 @@ use std::time::Duration;
 
 use rand::{RngExt as _, rngs::StdRng};
 
-use super::{
-    HOSTS, MANAGERS,
-    host::Death,
-    net::{HostId, Impairment},
-};
+use super::{HOSTS, MANAGERS, host::Death, ids::HostId, net::Impairment};
 
 /// A single fault.
 #[derive(Clone, Debug)]

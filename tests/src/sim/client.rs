@@ -28,11 +28,10 @@ use super::{
     HOSTS,
     caller::{Caller, Outcome},
     clock::millis,
-    daemon::host_name,
     expected::{AttachmentEntry, Certainty, Entries, ServiceEntry},
-    local::LocalCall,
+    ids::host_name,
     machine::Machine,
-    request::{Call, Response},
+    message::{Call, LocalCall, Response},
 };
 
 /// Maximum delay between two calls.

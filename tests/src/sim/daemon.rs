@@ -1,7 +1,6 @@
 //! Simulated daemon, which opens the manager's store and starts the worker.
 
 use std::{
-    net::SocketAddr,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -33,14 +32,15 @@ use super::{
     audit::Audit,
     clock::{SimClock, WallClock},
     disk::{Disk, Member},
+    ids::{HostId, address, host_name, node_id},
     kernel::SimHostKernel,
-    keys::AssignmentTracker,
     link::{Dialler, Links},
     machine::Machine,
-    net::{Answer, HostId, Message, Net, RaftTransport},
-    request::{Call, Response},
+    message::{Answer, Call, Message, Response},
+    net::{Net, RaftTransport},
     runtime::FakeRuntime,
     trace::Trace,
+    tracker::AssignmentTracker,
 };
 
 /// Limits of the Raft log. Frequent compaction makes sure that snapshots are sent and read.
@@ -96,27 +96,10 @@ impl Site {
     }
 }
 
-pub(super) fn host_name(host: HostId) -> String {
-    format!("n{host}")
-}
-
-/// Returns the node ID of a host. Generation 0 is the initial member; each replacement of the
-/// machine increases the generation.
-pub(super) fn node_id(host: HostId, generation: u8) -> NodeId {
-    let mut bytes = [host; 32];
-    bytes[31] = generation;
-    NodeId::from_bytes(bytes)
-}
-
 /// Returns the initial membership of a host.
 pub(super) fn first_member(host: HostId) -> Member {
     let managers = (1..=MANAGERS).map(address).collect();
     Member { node: node_id(host, 0), number: host.into(), role: role(host), managers }
-}
-
-/// Returns the address for control connections.
-pub(super) fn address(host: HostId) -> SocketAddr {
-    SocketAddr::from(([192, 0, 2, host], 2377))
 }
 
 fn cluster_id() -> ClusterId {

@@ -12,7 +12,10 @@ use weft_model::{
 };
 use weft_proto::v1::ServiceSpec;
 
-use super::{HOSTS, MANAGERS, daemon, net::HostId};
+use super::{
+    HOSTS, MANAGERS,
+    ids::{HostId, node_id},
+};
 
 /// Expected objects by name. Clones share them.
 #[derive(Clone)]
@@ -74,7 +77,7 @@ impl ExpectedState {
     pub(super) fn new() -> Self {
         let node = |host| {
             let role = if host <= MANAGERS { Role::Manager } else { Role::Worker };
-            let node = daemon::node_id(host, 0);
+            let node = node_id(host, 0);
             (host, NodeEntry { node, role, availability: Availability::Active })
         };
         Self(Arc::new(Mutex::new(Entries {

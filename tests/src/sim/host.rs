@@ -11,8 +11,8 @@ use super::{
     TICK,
     clock::millis,
     daemon::{self, Site, Slots},
+    ids::HostId,
     link::Liveness,
-    net::HostId,
 };
 
 /// Ways in which a daemon ends.

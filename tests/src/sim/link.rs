@@ -18,9 +18,11 @@ use weft_worker::session::{Dial, Ended, Pipe, QUEUE};
 
 use super::{
     clock::{SimClock, millis},
-    keys::AssignmentTracker,
-    net::{Answer, HostId, Message, Net},
+    ids::HostId,
+    message::{Answer, Message},
+    net::Net,
     request,
+    tracker::AssignmentTracker,
 };
 
 /// Time after which a stalled stream breaks, like the keep-alive timeout of connections between
@@ -255,7 +257,7 @@ pub(super) struct Dialler {
 
 impl Dial for Dialler {
     async fn dial(&mut self, manager: SocketAddr) -> Result<Pipe, Ended> {
-        let to = super::host_at(&manager.to_string());
+        let to = super::ids::host_at(&manager.to_string());
         let to = to.ok_or_else(|| "no host has this address".to_owned())?;
         let (to_worker, down) = mpsc::channel(QUEUE);
         let link = self.links.open((self.host, self.tracker.clone()), to, to_worker);

@@ -5,32 +5,14 @@ use std::sync::Arc;
 use arc_swap::ArcSwapOption;
 use weft_worker::{
     Worker,
-    attach::{AttachError, AttachmentManager, AttachmentRequest},
+    attach::{AttachError, AttachmentManager},
 };
 
 use super::{
-    caller::CLIENTS,
-    net::{Answer, HostId, Message, Net},
-    request::is_retryable,
+    ids::{CLIENTS, HostId},
+    message::{Answer, LocalCall, LocalReply, Message, is_retryable},
+    net::Net,
 };
-
-/// Request to a daemon.
-#[derive(Clone, Debug)]
-pub(super) enum LocalCall {
-    Attach(AttachmentRequest),
-    /// Name of the attachment.
-    Detach(String),
-}
-
-/// Response of a daemon.
-#[derive(Clone, Debug)]
-pub(super) enum LocalReply {
-    Done,
-    /// The result is unknown, or the request can succeed later.
-    Retry,
-    /// The request failed permanently.
-    Refused(String),
-}
 
 /// Handles a request at the daemon of a host.
 pub(super) async fn take(

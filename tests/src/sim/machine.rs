@@ -20,7 +20,7 @@ use weft_worker::{
     container::{ContainerConfig, ContainerId, Exit, Found, Phase, Status},
 };
 
-use super::{attachment_backend, clock::SimClock};
+use super::clock::SimClock;
 
 /// Kernel parameters that the data plane reads or sets.
 const PARAMETERS: [(&str, &str); 8] = [
@@ -154,10 +154,8 @@ impl Machine {
     pub(super) fn open_namespace(&self) -> PathBuf {
         let mut inner = self.lock();
         inner.last_namespace += 1;
-        let (path, identity) = (
-            attachment_backend::path(inner.last_namespace),
-            attachment_backend::identity(inner.last_namespace),
-        );
+        let (path, identity) =
+            (namespace_path(inner.last_namespace), namespace_identity(inner.last_namespace));
         inner.namespaces.insert(path.clone(), identity);
         path
     }
@@ -182,7 +180,7 @@ impl Machine {
             return false;
         }
         if inner.held.insert(id.clone(), path.to_owned()).is_none()
-            && let Some(key) = attachment_backend::key(id)
+            && let Some(key) = sandbox_key(id)
         {
             inner.changes += 1;
             inner.kernel.open_sandbox(&key);
@@ -318,7 +316,7 @@ impl Inner {
 
     fn close_held(&mut self, id: &ContainerId) {
         self.held.remove(id);
-        if let Some(key) = attachment_backend::key(id) {
+        if let Some(key) = sandbox_key(id) {
             self.changes += 1;
             self.kernel.close_sandbox(&key);
         }
@@ -355,4 +353,21 @@ fn new_kernel() -> FakeKernel {
     let mut kernel = FakeKernel::new(PARAMETERS);
     kernel.facts.underlay_mtu = Some(MTU);
     kernel
+}
+
+/// Returns the sandbox key of an attachment in the kernel.
+fn sandbox_key(id: &ContainerId) -> Option<String> {
+    let id: weft_model::AttachmentId = id.as_str().parse().ok()?;
+    Some(weft_worker::desired::key_of(weft_model::object::Holder::External(id)))
+}
+
+/// Returns the path of a machine's n-th namespace.
+fn namespace_path(number: u64) -> PathBuf {
+    format!("/netns/{number}").into()
+}
+
+/// Returns the identity of a machine's n-th namespace.
+fn namespace_identity(number: u64) -> Identity {
+    let text = format!(r#"{{"device":4,"inode":{number},"boot":"simulated"}}"#);
+    serde_json::from_str(&text).expect("the identity is valid")
 }

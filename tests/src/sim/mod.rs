@@ -28,20 +28,23 @@ mod daemon;
 mod disk;
 mod expected;
 mod host;
+mod ids;
 mod kernel;
 mod keys;
 mod link;
 mod local;
 mod machine;
+mod message;
 mod net;
 mod operator;
 mod request;
 pub mod rollouts;
 mod runtime;
 mod trace;
+mod tracker;
 pub mod world;
 
-use std::{net::SocketAddr, time::Duration};
+use std::time::Duration;
 
 pub use world::{RunReport, run};
 
@@ -53,9 +56,3 @@ const HOSTS: u8 = 8;
 const TICK: Duration = Duration::from_millis(5);
 /// Time that a manager waits for an election before it rejects a call.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
-
-/// Returns the host with this address.
-fn host_at(address: &str) -> Option<u8> {
-    let address: SocketAddr = address.parse().ok()?;
-    (1..=HOSTS).find(|host| daemon::address(*host) == address)
-}

@@ -14,49 +14,18 @@ use bytes::Bytes;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::sync::oneshot;
 use weft_manager::store::{Peer, Transport, TransportError};
-use weft_model::NodeId;
 
 use super::{
     TICK,
     clock::{SimClock, millis},
-    local::{LocalCall, LocalReply},
-    request::{Call, Reply},
+    ids::{HostId, host_at},
+    message::{Answer, Message},
 };
 
 /// One-way delay between regions, in milliseconds.
 const DISTANT_DELAY: u64 = 75;
 /// Bytes per millisecond between regions: 20 Mbit/s.
 const DISTANT_RATE: u64 = 2_500;
-
-/// Number of a host, from 1. Clients have number 0.
-pub(super) type HostId = u8;
-
-/// Message between hosts.
-#[derive(Clone, Debug)]
-pub(super) enum Message {
-    /// From one manager's store to another's. `sender` is the member number in the certificate.
-    Raft { call: u64, sender: u64, bytes: Bytes },
-    /// From a client to a manager, possibly forwarded by another manager.
-    Api { call: u64, client: HostId, hops: u8, body: Call },
-    /// From an administrator to a daemon.
-    Local { call: u64, body: LocalCall },
-    /// From a worker to a manager, to open a session.
-    Open { call: u64, link: u64, node: NodeId, hops: u8 },
-    /// Response to the sender of a request.
-    Answer { call: u64, answer: Answer },
-}
-
-/// Response to a request.
-#[derive(Clone, Debug)]
-pub(super) enum Answer {
-    Raft(Bytes),
-    Api(Reply),
-    Local(LocalReply),
-    /// The session is open.
-    Taken,
-    /// Connection refused.
-    Refused,
-}
 
 /// Message at its destination.
 #[derive(Debug)]
@@ -284,7 +253,7 @@ impl Transport for RaftTransport {
             address: to.address.clone(),
             reason: reason.to_owned(),
         };
-        let Some(host) = super::host_at(&address) else {
+        let Some(host) = host_at(&address) else {
             return Err(unreachable("no host has this address"));
         };
         let sender = self.number;

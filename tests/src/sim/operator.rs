@@ -19,11 +19,11 @@ use super::{
     caller::{Caller, Outcome, RETRY},
     chaos::Fault,
     clock::millis,
-    daemon::{Slots, host_name},
+    daemon::Slots,
     disk::Disk,
     expected::NodeEntry,
-    net::HostId,
-    request::Call,
+    ids::{HostId, host_name},
+    message::Call,
 };
 
 /// Maximum delay between two operations.

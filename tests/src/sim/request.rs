@@ -1,75 +1,29 @@
 //! Requests of clients to managers, as plain calls of the public services instead of gRPC.
 
-use tonic::{Code, Request, Status};
+use tonic::{Request, Status};
 use weft_manager::{
     Manager, ManagerSlot,
     api::Api,
     gate::{Caller, Credential, Origin},
 };
-use weft_model::{
-    AttachmentId, Command, Named, NodeId, Proposal, RequestId, command::NewNode, spec::Role,
-};
+use weft_model::{Command, Named, NodeId, Proposal, RequestId, command::NewNode, spec::Role};
 use weft_proto::{
     convert::status::refused,
     v1::{
-        AttachForeignRequest, CreateNetworkRequest, CreateServiceRequest, DetachForeignRequest,
-        ForeignReadyRequest, GetServiceRequest, RemoveNetworkRequest, RemoveNodeRequest,
-        RemoveServiceRequest, RollbackServiceRequest, RotateKeyRequest, Service, ServiceSpec,
-        UpdateNodeRequest, UpdateServiceRequest, dispatcher_service_server::DispatcherService,
-        network_service_server::NetworkService, node_service_server::NodeService,
-        service_service_server::ServiceService,
+        DetachForeignRequest, ForeignReadyRequest, Service,
+        dispatcher_service_server::DispatcherService, network_service_server::NetworkService,
+        node_service_server::NodeService, service_service_server::ServiceService,
     },
 };
 
-use super::net::{Answer, HostId, Message, Net};
-
-/// Request to a manager.
-#[derive(Clone, Debug)]
-pub(super) enum Call {
-    CreateNetwork(CreateNetworkRequest),
-    RemoveNetwork(RemoveNetworkRequest),
-    CreateService(CreateServiceRequest),
-    UpdateService(UpdateServiceRequest),
-    RemoveService(RemoveServiceRequest),
-    GetService(GetServiceRequest),
-    RollbackService(RollbackServiceRequest),
-    UpdateNode(UpdateNodeRequest),
-    RemoveNode(RemoveNodeRequest),
-    RotateKey(RotateKeyRequest),
-    Join { request: String, node: NewNode, secret: [u8; 16] },
-    AttachExternal { node: NodeId, request: AttachForeignRequest },
-    ExternalReady { node: NodeId, id: AttachmentId },
-    DetachExternal { node: NodeId, id: AttachmentId },
-}
-
-/// Result of a successful request.
-#[derive(Clone, Debug)]
-pub(super) enum Response {
-    Empty,
-    /// Current spec of the service.
-    Service(Box<ServiceSpec>),
-    /// Member number of a new node.
-    NodeNumber(u64),
-}
-
-/// Response to a request.
-pub(super) type Reply = Result<Response, Status>;
+use super::{
+    ids::{HostId, host_at},
+    message::{Answer, Call, Message, Reply, Response},
+    net::Net,
+};
 
 /// Maximum number of times that a request is forwarded to the leader.
 const HOPS_MAX: u8 = 1;
-
-/// Returns whether the result of a call with this code is unknown, so that it must be repeated.
-pub(super) fn is_retryable(code: Code) -> bool {
-    matches!(
-        code,
-        Code::Unavailable
-            | Code::DeadlineExceeded
-            | Code::Unknown
-            | Code::Internal
-            | Code::Cancelled
-            | Code::Aborted
-    )
-}
 
 /// Handles a request at a manager, or forwards it to the leader.
 pub(super) async fn take(
@@ -105,7 +59,7 @@ pub(super) async fn leader(manager: &Manager, own: HostId) -> Option<HostId> {
     if known.is_leader() {
         return Some(own);
     }
-    super::host_at(&known.leader.as_ref()?.address)
+    host_at(&known.leader.as_ref()?.address)
 }
 
 async fn perform(manager: &Manager, api: &Api, call: Call) -> Reply {

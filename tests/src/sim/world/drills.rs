@@ -24,11 +24,10 @@ use super::{CONVERGENCE_TIMEOUT, World};
 use crate::sim::{
     caller::{Caller, Outcome},
     clock::millis,
-    daemon::host_name,
     expected::ServiceEntry,
     host::Death,
-    net::HostId,
-    request::Call,
+    ids::{HostId, host_name},
+    message::Call,
 };
 
 /// Much longer than a round trip, so that an early acknowledgement overtakes the sync.

@@ -7,12 +7,12 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use super::World;
 use crate::sim::{
     HOSTS,
-    caller::{CLIENTS, Caller},
+    caller::Caller,
     chaos::{self, Fault},
     clock::millis,
-    daemon::host_name,
+    ids::{CLIENTS, HostId, host_name},
     keys,
-    net::{HostId, Impairment},
+    net::Impairment,
 };
 
 /// Duration of fault injection, normally and in a soak.
