@@ -9,7 +9,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use serde::{Deserialize, Serialize};
 
 use crate::mac::Mac;
 
@@ -27,7 +26,7 @@ mod service;
 mod tunnel;
 
 /// Desired networks of one node, and the sandboxes attached to them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Dataplane {
     /// VXLAN underlay to the other nodes. `None` on a node without a cluster: its networks get a
     /// bridge but no VXLAN device.
@@ -49,7 +48,7 @@ pub struct Dataplane {
     pub draining: BTreeMap<IpAddr, Vec<IpAddr>>,
     /// Whether every sandbox gets all of its VIPs at once, however many they are.
     pub preload_vips: bool,
-    /// Sandboxes whose VIPs are loaded on demand. The [`Driver`](crate::Driver) fills this in.
+    /// Sandboxes whose VIPs are loaded on demand. [`crate::KernelReconciler`] fills this in.
     pub on_demand: BTreeMap<String, OnDemand>,
     /// Running tasks on other nodes that have stopped sending heartbeats.
     pub silent: BTreeSet<SilentTask>,
@@ -79,7 +78,7 @@ impl Dataplane {
 }
 
 /// Identifies a network; the names of its devices are derived from it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NetworkKey {
     /// A network of the cluster, by its VXLAN network identifier (24 bits).
     Vni(u32),
@@ -97,7 +96,7 @@ impl fmt::Display for NetworkKey {
 }
 
 /// Address and port of VXLAN traffic (RFC 7348), and the nodes that may send it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Underlay {
     /// This node's tunnel endpoint: an address of one of its own interfaces.
     pub vtep: IpAddr,
@@ -108,7 +107,7 @@ pub struct Underlay {
 }
 
 /// Desired state of one network on this node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Network {
     /// ID of the network, written into the alias of all its links (`weft:<id>`).
     pub id: String,
@@ -119,7 +118,6 @@ pub struct Network {
     /// Upper bound for the containers' MTU, in bytes; the underlay may impose a smaller one. `None`
     /// on a network of this node: 1500, or the MTU of the parent device.
     pub mtu: Option<u32>,
-    /// Driver of the network.
     pub kind: Kind,
 }
 
@@ -135,7 +133,7 @@ impl Network {
 }
 
 /// One address range of a network.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Subnet {
     pub cidr: IpNet,
     /// Gateway address inside the range, the same on every node. On macvlan and ipvlan networks it
@@ -147,7 +145,7 @@ pub struct Subnet {
 pub type Vips = BTreeMap<IpAddr, Vec<IpAddr>>;
 
 /// Network namespace of a container, a pod or an external program.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sandbox {
     pub netns: NetnsRef,
     /// Ports by network. Without ports, VIPs and a resolver, only the loopback device is set up.
@@ -163,11 +161,11 @@ pub struct Sandbox {
 ///
 /// The file is opened once, checked to be a network namespace other than the host's, and kept open
 /// as long as the sandbox is desired: a reused process ID cannot lead to another namespace.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NetnsRef(pub PathBuf);
 
 /// One interface inside a sandbox.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Port {
     /// Interface name inside the namespace, 1 to 15 characters.
     pub ifname: String,

@@ -33,7 +33,7 @@ pub use kernel::state::{KernelState, Netns, Object, Op, Verb};
 pub use kernel::{Kernel, linux::LinuxKernel};
 pub use names::{Mac, mac_for};
 pub use reconcile::{
-    Changes, Completeness, Driver, FOREIGN_DROP_HINT, Failure, Reconciler, ReconcilerError, Report,
-    Scope,
+    Changes, Completeness, FOREIGN_DROP_HINT, Failure, KernelReconciler, Reconciler,
+    ReconcilerError, Report, Scope,
 };
 pub use weft_wireguard as wireguard;

@@ -43,7 +43,7 @@ pub enum Scope {
 /// Reconciles one kernel. It remembers only what was settled, and a new one finds that out by
 /// looking.
 #[derive(Debug)]
-pub struct Driver<K> {
+pub struct KernelReconciler<K> {
     kernel: K,
     settled: BTreeMap<String, SandboxInputs>,
     /// Failed operations that no later plan would contain: flows are not observed.
@@ -56,8 +56,8 @@ pub struct Driver<K> {
     lost: BTreeSet<SilentTask>,
 }
 
-impl<K: Kernel> Driver<K> {
-    /// Creates a driver that has not observed anything yet.
+impl<K: Kernel> KernelReconciler<K> {
+    /// Creates a reconciler that has not observed anything yet.
     pub fn new(kernel: K) -> Self {
         let (settled, unfinished, known_vips, used, touched, lost) = Default::default();
         Self { kernel, settled, unfinished, known_vips, used, touched, lost }

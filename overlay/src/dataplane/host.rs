@@ -4,7 +4,6 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use serde::{Deserialize, Serialize};
 
 use super::{NetworkKey, Protocol};
 
@@ -14,7 +13,7 @@ use super::{NetworkKey, Protocol};
 /// host itself or from another sandbox. The client's address is preserved, except for clients on
 /// the target's own bridge. A proxy serves loopback addresses, and pairs of `host` and `target` of
 /// different families.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Publish {
     pub protocol: Protocol,
     /// Host address; `0.0.0.0` or `::` for all addresses of the family.
@@ -29,14 +28,14 @@ pub struct Publish {
 }
 
 /// Point-to-point link between two sandboxes. It exists while both do.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PointToPointLink {
     /// Both ends; they cannot have the same name in the same sandbox.
     pub ends: [PointToPointEnd; 2],
 }
 
 /// One end of a point-to-point link.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PointToPointEnd {
     pub sandbox: String,
     /// Interface name inside the sandbox, 1 to 15 characters.
@@ -45,7 +44,7 @@ pub struct PointToPointEnd {
 }
 
 /// Limits on changes to the host.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HostPolicy {
     /// Whether to enable IP forwarding. Without it containers reach the host and each other, but
     /// nothing outside.

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use serde::{Deserialize, Serialize};
 pub use weft_model::spec::{IpvlanMode, MacvlanMode, Protocol};
 use weft_wireguard::Member;
 
 use crate::mac::Mac;
 
 /// Driver of a network: how its members are connected.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A bridge on each node, connected by VXLAN.
     Overlay(Overlay),
@@ -49,7 +48,7 @@ impl Kind {
 }
 
 /// Remote part of an overlay network.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Overlay {
     /// VXLAN between the nodes' endpoints, readable by anyone on the path.
     Plain(Plain),
@@ -75,7 +74,7 @@ impl Overlay {
 }
 
 /// Remote part of an unencrypted overlay network.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plain {
     /// Attachments on other nodes.
     pub remotes: BTreeSet<Remote>,
@@ -85,7 +84,7 @@ pub struct Plain {
 }
 
 /// One attachment on another node.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Remote {
     pub addresses: Vec<IpAddr>,
     /// MAC, see [`mac_for`](crate::mac_for).
@@ -95,7 +94,7 @@ pub struct Remote {
 }
 
 /// Linux bridge with the members' veths as ports.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bridge {
     /// Device name, 1 to 15 characters; [`bridge`](crate::names::bridge) derives one.
     pub device: String,
@@ -115,7 +114,7 @@ pub struct Bridge {
 /// Allows one member to connect to a port of another. Stateless: replies are recognised by their
 /// port, and TCP replies also by the ACK flag (RFC 9293, section 3.10.7: all segments but the first
 /// carry it).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Opening {
     /// Address of the client.
     pub from: IpAddr,
@@ -127,7 +126,7 @@ pub struct Opening {
 }
 
 /// Members on a host device, each with its own MAC.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Macvlan {
     /// Parent device. `eth0.10` is created as a sub-interface of `eth0` with the 802.1Q tag 10 if
     /// it is missing. `None`: a device of our own without an uplink.
@@ -136,7 +135,7 @@ pub struct Macvlan {
 }
 
 /// Members on a host device, all with its MAC.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ipvlan {
     /// Parent device, as in [`Macvlan::parent`].
     pub parent: Option<String>,
@@ -144,7 +143,7 @@ pub struct Ipvlan {
 }
 
 /// Members as ports of an Open vSwitch bridge.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ovs {
     pub bridge: String,
     /// Whether we create and remove the bridge. `false`: an administrator owns it, as with

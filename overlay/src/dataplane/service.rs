@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
-use serde::{Deserialize, Serialize};
 
 use super::{NetworkKey, Protocol};
 use crate::mac::Mac;
 
 /// Published ports of services, balanced over tasks on all nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ingress {
     /// Overlays that carry the connections. Their gateway addresses differ on every node.
     pub networks: BTreeMap<NetworkKey, IngressNetwork>,
@@ -26,14 +25,14 @@ pub struct Ingress {
 }
 
 /// An overlay whose members talk to the nodes, and not to each other.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IngressNetwork {
     /// Addresses of each of the other nodes.
     pub gateways: Vec<Vec<IpAddr>>,
 }
 
 /// A published port of a service on this node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BalancedPort {
     /// Host addresses; `0.0.0.0` or `::` for all addresses of the family.
     pub addresses: BTreeSet<IpAddr>,
@@ -46,7 +45,7 @@ pub struct BalancedPort {
 }
 
 /// The addresses for which a sandbox holds back the first packet, because they may be VIPs.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OnDemand {
     /// First address of each block of 256 addresses that has a VIP.
     pub blocks: BTreeSet<IpAddr>,
@@ -55,7 +54,7 @@ pub struct OnDemand {
 }
 
 /// The interface of a task whose node has stopped sending heartbeats.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SilentTask {
     pub network: NetworkKey,
     /// Endpoint of its node.
@@ -65,7 +64,7 @@ pub struct SilentTask {
 }
 
 /// Connections that a policy allows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Allowed {
     /// Address of the client.
     pub from: IpAddr,

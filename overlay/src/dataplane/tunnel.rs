@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use weft_wireguard::{Identity, Node};
 
 /// Encrypted link to the nodes that share an encrypted network with this one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tunnel {
     pub engine: Engine,
     /// Keys of this node; two during a rotation. Packets are sent with the first.
@@ -16,7 +15,7 @@ pub struct Tunnel {
 }
 
 /// WireGuard implementation of this node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Engine {
     /// The kernel's WireGuard. It has a single lane: the first port of each identity is used.
     Kernel,

@@ -13,7 +13,7 @@ use crate::compile::compile;
 use crate::dataplane::*;
 use crate::kernel::state::{Integrity, Route};
 use crate::names::mac_for;
-use crate::reconcile::{Completeness, Driver, Scope};
+use crate::reconcile::{Completeness, KernelReconciler, Scope};
 
 mod params;
 mod parent;
@@ -78,20 +78,20 @@ fn is_foreign(object: &Object) -> bool {
     foreign().iter().any(|other| other.key() == object.key())
 }
 
-fn apply_step(driver: &mut Driver<FakeKernel>, desired: &mut Dataplane, step: Step) {
-    let kernel = driver.kernel();
+fn apply_step(reconciler: &mut KernelReconciler<FakeKernel>, desired: &mut Dataplane, step: Step) {
+    let kernel = reconciler.kernel();
     match step {
         Step::Want(params) => *desired = dataplane(&params),
         Step::Fail(which) => kernel.failures = which.into(),
         Step::Crash(after) => {
             kernel.failures = std::iter::repeat_n(false, after).chain([true; 500]).collect();
-            driver.reconcile(desired, Completeness::Complete, &Scope::Full);
-            driver.kernel().failures.clear();
+            reconciler.reconcile(desired, Completeness::Complete, &Scope::Full);
+            reconciler.kernel().failures.clear();
         }
         Step::Restart => {
             let mut kernel = kernel.clone();
             kernel.held.clear();
-            *driver = Driver::new(kernel);
+            *reconciler = KernelReconciler::new(kernel);
         }
         Step::Hand(index) => {
             let things: Vec<Op> = removable(kernel);
@@ -120,7 +120,7 @@ fn apply_step(driver: &mut Driver<FakeKernel>, desired: &mut Dataplane, step: St
             kernel.engine.config = weft_wireguard::Config::default();
         }
         Step::Reconcile => {
-            driver.reconcile(desired, Completeness::Complete, &Scope::Full);
+            reconciler.reconcile(desired, Completeness::Complete, &Scope::Full);
         }
     }
 }
@@ -150,20 +150,20 @@ proptest! {
         for object in foreign() {
             put(kernel.state.namespaces.get_mut(&Netns::Host).unwrap(), object);
         }
-        let mut driver = Driver::new(kernel);
+        let mut reconciler = KernelReconciler::new(kernel);
         let mut desired = Dataplane::default();
         for step in steps {
-            apply_step(&mut driver, &mut desired, step);
+            apply_step(&mut reconciler, &mut desired, step);
         }
         let desired = dataplane(&last);
-        driver.kernel().failures.clear();
-        driver.kernel().engine.away = false;
-        let report = driver.reconcile(&desired, Completeness::Complete, &Scope::Full);
+        reconciler.kernel().failures.clear();
+        reconciler.kernel().engine.away = false;
+        let report = reconciler.reconcile(&desired, Completeness::Complete, &Scope::Full);
         prop_assert!(report.is_settled(), "{:?}", report.failed);
-        let again = driver.reconcile(&desired, Completeness::Complete, &Scope::Full);
+        let again = reconciler.reconcile(&desired, Completeness::Complete, &Scope::Full);
         let ops: Vec<String> = again.executed.iter().map(ToString::to_string).collect();
         prop_assert!(ops.is_empty(), "a second look still plans {ops:#?}");
-        check(driver.kernel(), &desired)?;
+        check(reconciler.kernel(), &desired)?;
     }
 
     #[test]
@@ -173,21 +173,21 @@ proptest! {
         for object in foreign() {
             put(kernel.state.namespaces.get_mut(&Netns::Host).unwrap(), object);
         }
-        let mut driver = Driver::new(kernel);
+        let mut reconciler = KernelReconciler::new(kernel);
         // The same endpoint and names, because objects of the wrong kind are created anew in any
         // case.
         let (underlay, swapped, moved) = (first.underlay, first.swapped, first.moved);
         let secret = Secret { rotation: second.secret.rotation, ..first.secret.clone() };
         let second = Params { underlay, swapped, moved, secret, ..second };
-        driver.reconcile(&dataplane(&first), Completeness::Complete, &Scope::Full);
+        reconciler.reconcile(&dataplane(&first), Completeness::Complete, &Scope::Full);
         let keys = |kernel: &FakeKernel| -> BTreeSet<_> {
             let all = kernel.state.namespaces.iter();
             all.flat_map(|(netns, objects)| objects.keys().map(move |key| (netns.clone(), key.clone())))
                 .collect()
         };
-        let before = keys(driver.kernel());
-        driver.reconcile(&dataplane(&second), Completeness::Partial, &Scope::Full);
-        let after = keys(driver.kernel());
+        let before = keys(reconciler.kernel());
+        reconciler.reconcile(&dataplane(&second), Completeness::Partial, &Scope::Full);
+        let after = keys(reconciler.kernel());
         let lost: Vec<_> = before.difference(&after).collect();
         prop_assert!(lost.is_empty(), "{lost:?}");
     }
@@ -273,7 +273,7 @@ proptest! {
         }
         let watched =
             CheckedKernel { inner: kernel, encrypted: BTreeSet::new(), left: 0, seen: Vec::new() };
-        let mut driver = Driver::new(watched);
+        let mut reconciler = KernelReconciler::new(watched);
         for (params, killed) in states {
             let desired = dataplane(&params);
             let encrypted = desired.networks.iter().filter_map(|(key, network)| {
@@ -282,10 +282,10 @@ proptest! {
                     _ => None,
                 }
             });
-            driver.kernel().encrypted = encrypted.collect();
-            driver.kernel().left = killed.unwrap_or(usize::MAX);
-            driver.reconcile(&desired, Completeness::Complete, &Scope::Full);
-            let seen = &driver.kernel().seen;
+            reconciler.kernel().encrypted = encrypted.collect();
+            reconciler.kernel().left = killed.unwrap_or(usize::MAX);
+            reconciler.reconcile(&desired, Completeness::Complete, &Scope::Full);
+            let seen = &reconciler.kernel().seen;
             prop_assert!(seen.is_empty(), "{seen:#?}");
         }
     }
@@ -376,11 +376,11 @@ fn attaching_one_of_200_sandboxes_only_changes_its_own_objects() {
         });
     };
     (0..200).for_each(|number| add(&mut kernel, &mut desired, number));
-    let mut driver = Driver::new(kernel);
+    let mut reconciler = KernelReconciler::new(kernel);
     let changed = Scope::Changed(BTreeSet::new());
-    assert!(driver.reconcile(&desired, Completeness::Complete, &changed).is_settled());
-    add(driver.kernel(), &mut desired, 200);
-    let report = driver.reconcile(&desired, Completeness::Complete, &changed);
+    assert!(reconciler.reconcile(&desired, Completeness::Complete, &changed).is_settled());
+    add(reconciler.kernel(), &mut desired, 200);
+    let report = reconciler.reconcile(&desired, Completeness::Complete, &changed);
     let lines: Vec<String> = report.executed.iter().map(ToString::to_string).collect();
     let others: BTreeSet<&Netns> = report.executed.iter().map(|op| &op.netns).collect();
     assert_eq!(others, [&Netns::Host, &Netns::Sandbox("s200".into())].into());

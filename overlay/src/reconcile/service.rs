@@ -14,7 +14,7 @@ use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot, watch};
 use weft_wireguard::Status;
 
-use super::{Completeness, Driver, Report, Scope};
+use super::{Completeness, KernelReconciler, Report, Scope};
 use crate::dataplane::{Dataplane, Tunnel};
 use crate::kernel::KernelError;
 use crate::kernel::engine::{Process, WireEngine};
@@ -108,7 +108,8 @@ impl Reconciler {
         let wake = Arc::new(wake.map_err(|errno| ReconcilerError::Thread(errno.into()))?);
         let woken = Arc::clone(&wake);
         let thread = std::thread::Builder::new().name("weft-dataplane".to_owned());
-        let thread = thread.spawn(move || serve(Driver::new(kernel), receiver, &woken, &dirty));
+        let thread =
+            thread.spawn(move || serve(KernelReconciler::new(kernel), receiver, &woken, &dirty));
         let thread = Some(thread.map_err(ReconcilerError::Thread)?);
         Ok(Self { calls: Some(calls), wake, thread, changes, _watcher: watcher })
     }
@@ -131,7 +132,7 @@ impl Reconciler {
         report.await.map_err(|_| ReconcilerError::Gone)
     }
 
-    /// Removes all objects of this node from the host ([`Driver::clear`]).
+    /// Removes all objects of this node from the host ([`KernelReconciler::clear`]).
     ///
     /// # Errors
     /// Fails only if the thread has exited. Operations that the kernel rejected are in the report.
@@ -187,7 +188,7 @@ impl Drop for Reconciler {
 }
 
 fn serve(
-    mut driver: Driver<LinuxKernel>,
+    mut reconciler: KernelReconciler<LinuxKernel>,
     mut calls: mpsc::Receiver<Call>,
     wake: &EventFd,
     dirty: &Mutex<Dirty>,
@@ -200,22 +201,23 @@ fn serve(
             Err(TryRecvError::Disconnected) => return,
         };
         let timeout = if call.is_some() { PollTimeout::ZERO } else { PollTimeout::NONE };
-        for key in wait_for_packets(driver.kernel(), wake, timeout) {
-            release_packets(&mut driver, &applied, &key);
+        for key in wait_for_packets(reconciler.kernel(), wake, timeout) {
+            release_packets(&mut reconciler, &applied, &key);
         }
         let Some(call) = call else { continue };
         // The caller may be gone; the work was done nevertheless.
         match call {
             Call::Reconcile { desired, completeness, scope, answer } => {
-                let scope = widen(scope, lock(dirty).take(), &mut driver);
-                let report = driver.reconcile(&desired, completeness, &scope);
-                lock(dirty).recognise(driver.kernel().ports(), driver.kernel().namespace_ids());
+                let scope = widen(scope, lock(dirty).take(), &mut reconciler);
+                let report = reconciler.reconcile(&desired, completeness, &scope);
+                lock(dirty)
+                    .recognise(reconciler.kernel().ports(), reconciler.kernel().namespace_ids());
                 applied = desired;
                 drop(answer.send(report));
             }
-            Call::Clear { answer } => drop(answer.send(driver.clear())),
+            Call::Clear { answer } => drop(answer.send(reconciler.clear())),
             Call::Status { tunnel, answer } => {
-                drop(answer.send(driver.kernel().tunnel_status(&tunnel)));
+                drop(answer.send(reconciler.kernel().tunnel_status(&tunnel)));
             }
         }
     }
@@ -232,21 +234,26 @@ fn wait_for_packets(kernel: &LinuxKernel, wake: &EventFd, timeout: PollTimeout) 
     ready.map(|((key, _), _)| key.clone()).collect()
 }
 
-fn release_packets(driver: &mut Driver<LinuxKernel>, applied: &Dataplane, key: &str) {
-    let Some(held) = driver.kernel().queue(key).and_then(Queue::take) else { return };
-    let is_loaded = driver.load(applied, key, &held.destinations);
-    if let Some(Err(error)) = driver.kernel().queue(key).map(|it| it.release(&held, is_loaded)) {
+fn release_packets(reconciler: &mut KernelReconciler<LinuxKernel>, applied: &Dataplane, key: &str) {
+    let Some(held) = reconciler.kernel().queue(key).and_then(Queue::take) else { return };
+    let is_loaded = reconciler.load(applied, key, &held.destinations);
+    if let Some(Err(error)) = reconciler.kernel().queue(key).map(|it| it.release(&held, is_loaded))
+    {
         tracing::warn!(sandbox = key, %error, "failed to release queued packets");
     }
 }
 
 /// Adds the changes that the kernel has reported.
-fn widen(scope: Scope, told: Option<Changed>, driver: &mut Driver<LinuxKernel>) -> Scope {
+fn widen(
+    scope: Scope,
+    told: Option<Changed>,
+    reconciler: &mut KernelReconciler<LinuxKernel>,
+) -> Scope {
     match (scope, told) {
         (Scope::Full, _) | (_, None) => Scope::Full,
         (Scope::Changed(mut named), Some(told)) => {
             named.extend(told.in_nftables);
-            driver.touch(told.otherwise);
+            reconciler.touch(told.otherwise);
             Scope::Changed(named)
         }
     }

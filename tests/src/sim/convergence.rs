@@ -10,7 +10,7 @@ use weft_model::{
     object::Holder,
     spec::{Mode, Role},
 };
-use weft_overlay::{Completeness, Driver, Netns, Object, Scope};
+use weft_overlay::{Completeness, KernelReconciler, Netns, Object, Scope};
 use weft_worker::{
     attach::{Progress, RouteOwner},
     container,
@@ -20,7 +20,7 @@ use weft_worker::{
     tunnel::{Choice, KeyStore, LocalTunnel},
 };
 
-use super::{daemon::host_name, expected::Entries, host::Host};
+use super::{expected::Entries, host::Host, ids::host_name};
 
 /// Returns the addresses that more than one sandbox of a network has.
 pub(super) fn duplicate_addresses(hosts: &[Host]) -> Vec<String> {
@@ -245,7 +245,7 @@ fn differences(host: &Host, state: &State) -> Vec<String> {
         .chain(attached)
         .collect();
     let kernel = host.site.machine.lock().kernel.clone();
-    let mut driver = Driver::new(kernel);
+    let mut driver = KernelReconciler::new(kernel);
     let mut wanted =
         NetworkView { sandboxes: &local, ..NetworkView::of(&assignments) }.dataplane(&services);
     wanted.tunnel = local_tunnel(host, state).and_then(|tunnel| assignments.tunnel(&tunnel));

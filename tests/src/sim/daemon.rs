@@ -18,7 +18,7 @@ use weft_manager::{
     store::{self, Backend, LogLimits},
 };
 use weft_model::{
-    Cluster, ClusterId, Command, NodeId, Proposal,
+    Cluster, ClusterId, Command, Proposal,
     command::NewNode,
     object::{ClusterSpec, Meta, NodeDescription, Tokens},
     schema::{self, LEVEL, Level},

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use rand::RngExt as _;
 use weft_overlay::{
-    Completeness, Dataplane, Driver, Kernel, NetnsRef, Op, Report, Scope,
+    Completeness, Dataplane, Kernel, KernelReconciler, NetnsRef, Op, Report, Scope,
     kernel::{KernelError, Look, Observation},
 };
 use weft_worker::reconciler::{Gone, HostKernel};
@@ -40,12 +40,12 @@ impl Kernel for SharedKernel {
 /// Data plane of one daemon on this kernel.
 pub(super) struct SimHostKernel {
     machine: Machine,
-    driver: Driver<SharedKernel>,
+    reconciler: KernelReconciler<SharedKernel>,
 }
 
 impl SimHostKernel {
     pub(super) fn new(machine: Machine) -> Self {
-        Self { driver: Driver::new(SharedKernel(machine.clone())), machine }
+        Self { reconciler: KernelReconciler::new(SharedKernel(machine.clone())), machine }
     }
 }
 
@@ -63,7 +63,7 @@ impl HostKernel for SimHostKernel {
             Scope::Full => Scope::Full,
             Scope::Changed(named) => Scope::Changed(named.into_iter().chain(changed).collect()),
         };
-        Ok(self.driver.reconcile(&desired, completeness, &scope))
+        Ok(self.reconciler.reconcile(&desired, completeness, &scope))
     }
 
     async fn changed(&mut self) {

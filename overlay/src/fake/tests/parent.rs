@@ -41,36 +41,36 @@ fn parent_devices_of_members() {
     foreign()
         .into_iter()
         .for_each(|o| put(kernel.state.namespaces.get_mut(&Netns::Host).unwrap(), o));
-    let mut driver = Driver::new(kernel);
-    let look = |desired: &Dataplane, driver: &mut Driver<FakeKernel>| {
-        driver.reconcile(desired, Completeness::Complete, &Scope::Full)
+    let mut reconciler = KernelReconciler::new(kernel);
+    let look = |desired: &Dataplane, reconciler: &mut KernelReconciler<FakeKernel>| {
+        reconciler.reconcile(desired, Completeness::Complete, &Scope::Full)
     };
-    let vlan = |driver: &mut Driver<FakeKernel>| {
-        let host = driver.kernel().state.namespaces[&Netns::Host].clone();
+    let vlan = |reconciler: &mut KernelReconciler<FakeKernel>| {
+        let host = reconciler.kernel().state.namespaces[&Netns::Host].clone();
         state::link(&host, "docker0.10").cloned()
     };
-    assert!(look(&wanted, &mut driver).is_settled());
-    let made = vlan(&mut driver).unwrap();
+    assert!(look(&wanted, &mut reconciler).is_settled());
+    let made = vlan(&mut reconciler).unwrap();
     assert_eq!(made.kind, LinkKind::Vlan { parent: "docker0".into(), tag: 10 });
     let without = Dataplane { sandboxes: BTreeMap::new(), ..wanted.clone() };
-    assert!(look(&without, &mut driver).is_settled());
-    assert_eq!(vlan(&mut driver), None, "removed with its last user");
+    assert!(look(&without, &mut reconciler).is_settled());
+    assert_eq!(vlan(&mut reconciler), None, "removed with its last user");
     let theirs = Link { alias: "mine".into(), ..made };
-    let host = driver.kernel().state.namespaces.get_mut(&Netns::Host).unwrap();
+    let host = reconciler.kernel().state.namespaces.get_mut(&Netns::Host).unwrap();
     put(host, Object::Link("docker0.10".into(), theirs.clone()));
-    assert!(look(&wanted, &mut driver).is_settled());
-    assert!(look(&without, &mut driver).is_settled());
-    assert_eq!(vlan(&mut driver), Some(theirs), "its owner's stays as it is");
+    assert!(look(&wanted, &mut reconciler).is_settled());
+    assert!(look(&without, &mut reconciler).is_settled());
+    assert_eq!(vlan(&mut reconciler), Some(theirs), "its owner's stays as it is");
     let mut ipvlan = wanted;
     let mode = IpvlanMode::L3;
     ipvlan.networks.insert(key, lan(Kind::Ipvlan(Ipvlan { parent, mode })));
-    driver.kernel().without = vec!["ipvlan"];
-    let report = look(&ipvlan, &mut driver);
+    reconciler.kernel().without = vec!["ipvlan"];
+    let report = look(&ipvlan, &mut reconciler);
     let why = &report.troubled()["s"];
     assert!(why.ends_with("this kernel has no ipvlan (CONFIG_IPVLAN)"), "{why}");
-    driver.kernel().without.clear();
-    assert!(look(&ipvlan, &mut driver).is_settled());
-    let inside = &driver.kernel().state.namespaces[&Netns::Sandbox("s".into())];
+    reconciler.kernel().without.clear();
+    assert!(look(&ipvlan, &mut reconciler).is_settled());
+    let inside = &reconciler.kernel().state.namespaces[&Netns::Sandbox("s".into())];
     let default = inside.values().find(|object| matches!(object, Object::Route(_)));
     assert!(matches!(default, Some(Object::Route(Route { via: None, .. }))), "{default:?}");
 }

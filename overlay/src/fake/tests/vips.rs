@@ -17,18 +17,22 @@ fn with_vips(params: &Params, vips: Vips) -> Dataplane {
     desired
 }
 
-fn driver() -> Driver<FakeKernel> {
+fn reconciler() -> KernelReconciler<FakeKernel> {
     let mut kernel = FakeKernel::new(PARAMETERS.iter().copied());
     kernel.facts.underlay_mtu = Some(1500);
     (0..3).for_each(|number| kernel.open_sandbox(&format!("s{number}")));
     foreign()
         .into_iter()
         .for_each(|it| put(kernel.state.namespaces.get_mut(&Netns::Host).unwrap(), it));
-    Driver::new(kernel)
+    KernelReconciler::new(kernel)
 }
 
-fn apply(driver: &mut Driver<FakeKernel>, desired: &Dataplane, scope: Scope) -> Vec<Op> {
-    driver.reconcile(desired, Completeness::Complete, &scope).executed
+fn apply(
+    reconciler: &mut KernelReconciler<FakeKernel>,
+    desired: &Dataplane,
+    scope: Scope,
+) -> Vec<Op> {
+    reconciler.reconcile(desired, Completeness::Complete, &scope).executed
 }
 
 proptest! {
@@ -38,7 +42,7 @@ proptest! {
     fn differences_take_the_same_operations_as_full_comparisons(
         steps in prop::collection::vec((params(), vips(), vips()), 1..4),
     ) {
-        let (mut partly, mut fully) = (driver(), driver());
+        let (mut partly, mut fully) = (reconciler(), reconciler());
         let in_tables = |ops: Vec<Op>| -> Vec<Op> {
             let is_kept = |op: &Op| matches!(op.object, Object::Table(..) | Object::Element(_) | Object::Flows(_));
             ops.into_iter().filter(is_kept).collect()
@@ -56,16 +60,16 @@ proptest! {
     #[test]
     fn elements_are_read_again_only_after_a_change_of_their_table(params in params()) {
         let desired = with_vips(&params, [(ip("10.0.0.200".into()), Vec::new())].into());
-        let mut driver = driver();
-        apply(&mut driver, &desired, Scope::Full);
+        let mut reconciler = reconciler();
+        apply(&mut reconciler, &desired, Scope::Full);
         let is_vip = |op: &Op| matches!(&op.object, Object::Element(it) if it.set == Set::Vips4);
-        let removals = Vec::from_iter(removable(driver.kernel()).into_iter().filter(is_vip));
+        let removals = Vec::from_iter(removable(reconciler.kernel()).into_iter().filter(is_vip));
         prop_assert_eq!(removals.len(), desired.sandboxes.len());
-        removals.iter().for_each(|op| driver.kernel().execute_manually(op).unwrap());
+        removals.iter().for_each(|op| reconciler.kernel().execute_manually(op).unwrap());
         let all = BTreeSet::from_iter(desired.sandboxes.keys().cloned());
-        driver.touch(all.clone());
-        prop_assert!(!apply(&mut driver, &desired, Scope::Changed([].into())).iter().any(is_vip));
-        let repairs = apply(&mut driver, &desired, Scope::Changed(all));
+        reconciler.touch(all.clone());
+        prop_assert!(!apply(&mut reconciler, &desired, Scope::Changed([].into())).iter().any(is_vip));
+        let repairs = apply(&mut reconciler, &desired, Scope::Changed(all));
         prop_assert_eq!(repairs.into_iter().filter(is_vip).count(), removals.len());
     }
 }
