@@ -93,6 +93,7 @@ fn children(pid: u32) -> Vec<u32> {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn exit_code_and_output_of_a_script_are_returned() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     fs::write(file.path(), "from outside\n").expect("writable");
@@ -130,6 +131,7 @@ fn invalid_options_are_rejected_with_a_hint() {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn vms_end_after_a_timeout_and_with_a_killed_lab() {
     let mut late = Command::new(tests_dir().join("../deploy/lab/vm"));
     late.args(["run", "--timeout", "1"]).arg(script("harness")).env("WEFT", weft_binary());
@@ -163,6 +165,7 @@ fn vms_end_after_a_timeout_and_with_a_killed_lab() {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn kernel_has_the_features_that_scripts_need() {
     let output = run("facts", &["--ovs"]);
     assert_eq!(output.code, 0, "{output}");
@@ -172,6 +175,7 @@ fn kernel_has_the_features_that_scripts_need() {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn service_names_resolve_on_a_single_node() {
     let output = run("daemon", &[]);
     assert_eq!(output.code, 0, "{output}");
@@ -179,6 +183,7 @@ fn service_names_resolve_on_a_single_node() {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn service_manager_restarts_the_daemon_while_containers_run() {
     let output = run("service", &[]);
     assert_eq!(output.code, 0, "{output}");
@@ -193,6 +198,7 @@ fn service_manager_restarts_the_daemon_while_containers_run() {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn volume_is_mounted_from_an_nfs_server() {
     let output = run("nfs", &[]);
     assert_eq!(output.code, 0, "{output}");
@@ -200,6 +206,7 @@ fn volume_is_mounted_from_an_nfs_server() {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn package_installs_and_purges_on_debian_13() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut deb = Command::new(tests_dir().join("../deploy/deb.sh"));
@@ -210,12 +217,14 @@ fn package_installs_and_purges_on_debian_13() {
 }
 
 #[test]
+#[ignore = "soak: needs a release build"]
 fn release_package_works_on_older_debian() {
     let package = build(Command::new("make").args(["-s", "deb", "DEBIAN=11"]));
     ["11", "12"].iter().for_each(|release| package_on(release, &package));
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn tasks_on_two_vms_ping_each_other_by_name() {
     let output = run("pair", &["--vms", "2"]);
     assert_eq!(output.code, 0, "{output}");
@@ -241,6 +250,7 @@ fn macvlan_members_on_two_vms_reach_only_their_own_vlan() {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn ipvlan_members_share_a_mac_and_reach_another_vm() {
     let output = run("ipvlan", &["--vms", "2"]);
     assert_eq!(output.code, 0, "{output}");
@@ -249,6 +259,7 @@ fn ipvlan_members_share_a_mac_and_reach_another_vm() {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn ingress_and_container_options_work_with_cgroup_v2() {
     let output = run("ingress", &["--vms", "2", "--memory", ROOM]);
     assert_eq!(output.code, 0, "{output}");
@@ -257,6 +268,7 @@ fn ingress_and_container_options_work_with_cgroup_v2() {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn published_port_responds_to_another_vm() {
     let output = run("published", &["--vms", "2"]);
     assert_eq!(output.code, 0, "{output}");
@@ -266,6 +278,7 @@ fn published_port_responds_to_another_vm() {
 }
 
 #[test]
+#[ignore = "soak: needs a build for arm64"]
 fn arm64_node_works_in_a_cluster_of_x86() {
     let built = || build(&mut Command::new(tests_dir().join("../deploy/arm64.sh")));
     let weft = std::env::var_os("WEFT_ARM64").map_or_else(built, PathBuf::from);
@@ -287,6 +300,7 @@ fn arm64_node_works_in_a_cluster_of_x86() {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn apparmor_confines_containers_and_keeps_the_hosts_profiles_away() {
     let output = run("apparmor", &["--apparmor", "--timeout", "900"]);
     assert_eq!(output.code, 0, "{output}");
@@ -311,6 +325,7 @@ fn run_encrypted(name: &str) -> Output {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn encrypted_network_with_wireguard_in_the_kernel() {
     let output = run_encrypted("wireguard-kernel");
     assert_eq!(output.code, 0, "{output}");
@@ -340,6 +355,25 @@ fn encrypted_network_with_kernel_and_userspace_wireguard() {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
+fn overlay_tests_pass_with_wireguard_in_the_kernel() {
+    // The soak has just built the whole workspace, so the newest of these programs is current.
+    let is_test = |path: &PathBuf| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        name.starts_with("kernel-") && path.extension().is_none()
+    };
+    let built = fs::read_dir(weft_binary().with_file_name("deps")).expect("the build directory");
+    let programs = built.flatten().map(|entry| entry.path()).filter(is_test);
+    let newest = programs.max_by_key(|path| path.metadata().and_then(|it| it.modified()).ok());
+    let newest = newest.expect("the test `kernel` of weft-overlay is not built: use --workspace");
+    let add = format!("{}:/lab/kernel", newest.display());
+    let output = run("wireguard-overlay", &["--memory", "1024", "--add", &add]);
+    assert_eq!(output.code, 0, "{output}");
+    has_line(&output, "vm1| test encrypted::kernel::teardown_leaves_nothing ... ok");
+}
+
+#[test]
+#[ignore = "soak: emulates machines"]
 fn containers_on_open_vswitch_reach_each_other() {
     let output = run("ovs", &["--ovs"]);
     assert_eq!(output.code, 0, "{output}");
@@ -356,6 +390,7 @@ fn containers_on_open_vswitch_reach_each_other() {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn cluster_works_behind_the_firewalld_of_debian() {
     let options = ["--timeout", "1100", "--debian", "12", "--firewalld", "--memory", "1024"];
     let output = run("firewalld", &options);

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use weft_tests::{Host, Lab, eventually, inside};
+use weft_tests::{Lab, eventually, inside};
 
 use crate::publish::{weft, words};
 
@@ -65,12 +65,24 @@ fn trace_names_the_hop_at_which_a_connection_stops() {
     stops("db:80", &["STOPS", "ready tasks: 0"]);
 }
 
-/// Returns the page after its script has run. Chromium needs `--no-sandbox` as root.
-fn rendered(lab: &Lab, host: &Host) -> String {
+#[test]
+#[ignore = "soak: needs Debian's Chromium, because the snap of Ubuntu cannot run in the lab"]
+fn web_page_is_rendered_by_a_browser() {
+    let lab = shop("browser");
+    let manager = lab.host(1);
+    manager.run(&["chromium", "--version"]).ok();
+    manager.stop();
+    manager.start_with(&["--web-addr", "127.0.0.1:9324"]);
+    shows(&["are healthy"], || manager.weft(&["top"]).to_string());
+    manager.weft(&["exec", "-d", "web.1", "ping", "-i", "0.1", "-s", "1000", "db"]).ok();
+    let create = "service create -d --name stuck --constraint node.labels.disk==<b>ssd</b>";
+    weft(&lab, &format!("{create} {} true", lab.image())).ok();
     let profile = format!("--user-data-dir={}", lab.dir().join("browser").display());
+    // Chromium needs `--no-sandbox` as root.
     let command = "chromium --headless --no-sandbox --disable-gpu --no-first-run --no-proxy-server \
                    --disable-background-networking --disable-component-update --virtual-time-budget=1000 --dump-dom";
-    host.run(&command.split(' ').chain([profile.as_str(), PAGE]).collect::<Vec<_>>()).ok()
+    let argv: Vec<_> = command.split(' ').chain([profile.as_str(), PAGE]).collect();
+    shows(&["1 problem", "&lt;b&gt;ssd", "<td>n2</td>", "<path"], || manager.run(&argv).ok());
 }
 
 #[test]
@@ -105,10 +117,6 @@ fn top_and_the_web_page_show_traffic_and_problems() {
     assert!(!json.contains("tulip"), "{json}");
     assert!(fetch("--header 'Host: example.org'", "").to_string().contains("403"));
     assert!(fetch("--post-data x", "").to_string().contains("405"));
-    // Ubuntu has Chromium only as a snap, which cannot run in the lab.
-    if manager.sh("test -d /usr/lib/chromium").text().is_ok() {
-        shows(&["1 problem", "&lt;b&gt;ssd", "<td>n2</td>", "<path"], || rendered(&lab, manager));
-    }
     lab.host(2).kill9();
     shows(&["problem: node n2"], top);
     // Only the daemon is away, and the service has no other task.

@@ -104,11 +104,8 @@ fn worker_is_disconnected_for_10_seconds() {
 }
 
 #[test]
+#[ignore = "soak: takes a minute"]
 fn worker_is_disconnected_for_a_minute() {
-    if !weft_tests::soak() {
-        eprintln!("SKIPPED: takes a minute, run it with `make soak`");
-        return;
-    }
     disconnect_for("cut-60", Duration::from_secs(60));
 }
 

@@ -1,6 +1,4 @@
 //! Rolling upgrade of a cluster from each earlier release to this one.
-//!
-//! The soak includes these tests, because `deploy/release.sh` has to build the old releases once.
 
 use std::{
     fs,
@@ -9,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use weft_tests::{Lab, Output, eventually, soak};
+use weft_tests::{Lab, Output, eventually};
 
 use crate::publish::drain::Load;
 
@@ -30,20 +28,19 @@ const WRITER: &str = "cd \"$1\"; i=0; rm -f stop made refused; while [ ! -e stop
     then echo w$i >>made; else echo \"$said\" >>refused; fi; done";
 
 #[test]
+#[ignore = "soak: builds the old release"]
 fn rolling_upgrade_from_0_1_0_interrupts_nothing() {
     upgrade("0.1.0", &["--network", "host"]);
 }
 
 #[test]
+#[ignore = "soak: builds the old release"]
 fn rolling_upgrade_from_0_2_0_interrupts_nothing() {
     upgrade("0.2.0", &["--constraint", "engine.labels.retired!=yes"]);
 }
 
 /// Upgrades a cluster of `release`. `newer` are flags of a service that this release lacks.
 fn upgrade(release: &str, newer: &[&str]) {
-    if !soak() {
-        return;
-    }
     let old = program(release);
     let runs_old = format!("runs {release}");
     let lab = Lab::new("upgrade", 4);

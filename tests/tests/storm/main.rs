@@ -11,7 +11,7 @@ mod storm;
 use std::time::{Duration, Instant};
 
 use rand::{SeedableRng as _, rngs::StdRng};
-use weft_tests::{setting, soak};
+use weft_tests::setting;
 
 use events::{Absence, Event, Fault, Loss, Target};
 use shop::Service;
@@ -40,10 +40,8 @@ fn short_storm() {
 }
 
 #[test]
+#[ignore = "soak: takes ten minutes"]
 fn long_storm() {
-    if !soak() {
-        return;
-    }
     let seed = setting(SEED).unwrap_or_else(|| rand::random::<u32>().into());
     let seconds = setting(SECONDS).unwrap_or(600);
     let title = format!("storm with {SEED}={seed} {SECONDS}={seconds}");

@@ -11,7 +11,7 @@ mod pair;
 use std::time::{Duration, Instant};
 
 use rand::{SeedableRng as _, rngs::StdRng};
-use weft_tests::{Lab, setting, soak};
+use weft_tests::{Lab, setting};
 
 use command::Command;
 use differences::DIFFERENCES;
@@ -27,10 +27,8 @@ fn labs() -> [Lab; 2] {
 }
 
 #[test]
+#[ignore = "soak: takes ten minutes"]
 fn random_commands_have_the_same_outcome() {
-    if !soak() {
-        return;
-    }
     let first = setting(SEED).unwrap_or_else(|| rand::random::<u32>().into());
     let labs = labs();
     let mut pair = Pair::new(&labs);
@@ -59,10 +57,8 @@ fn random_commands_have_the_same_outcome() {
 }
 
 #[test]
+#[ignore = "soak: takes ten minutes"]
 fn each_intended_difference_exists() {
-    if !soak() {
-        return;
-    }
     let labs = labs();
     let mut pair = Pair::new(&labs);
     let mut missing = Vec::new();
