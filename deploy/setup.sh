@@ -86,6 +86,19 @@ if [ "$what" = lab ] && [ ! -d $firewalls ]; then
   "${root[@]}" find "$downloads/firewalls" -name '*.deb' -exec dpkg-deb -x {} $firewalls.new ';'
   "${root[@]}" mv $firewalls.new $firewalls
 fi
+# Without PyPI or br_netfilter, the tests that need them fail and the others still run.
+python=$clients/python
+packages=('grpcio==1.80.*' 'grpcio-reflection==1.80.*' 'grpcio-status==1.80.*' 'prometheus-client==0.23.*')
+if [ "$what" = lab ] && [ "$(cat $python/installed 2>/dev/null)" != "${packages[*]}" ]; then
+  "${root[@]}" python3 -m venv --clear $python
+  if "${root[@]}" $python/bin/pip install -q --disable-pip-version-check "${packages[@]}"; then
+    echo "${packages[*]}" | "${root[@]}" tee $python/installed >/dev/null
+  else
+    echo "warning: cannot install ${packages[*]} from PyPI" >&2
+  fi
+fi
+[ "$what" != lab ] || [ -d /proc/sys/net/bridge ] || "${root[@]}" modprobe br_netfilter ||
+  echo "warning: cannot load the kernel module br_netfilter" >&2
 command -v cargo >/dev/null || {
   echo "error: cargo is missing: install Rust 1.90 or newer" >&2
   echo "hint: curl https://sh.rustup.rs -sSf | sh" >&2

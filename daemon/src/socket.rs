@@ -49,12 +49,13 @@ mod tests {
 
     #[tokio::test]
     async fn listens_on_both_address_families() {
+        nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("the test needs root");
+        let up = std::process::Command::new("ip").args(["link", "set", "lo", "up"]).status();
+        assert!(up.expect("ip is installed").success());
         let listener = listen("[::]:0".parse().unwrap()).unwrap();
         let port = listener.local_addr().unwrap().port();
         TcpStream::connect(("127.0.0.1", port)).await.unwrap();
-        if std::fs::read_to_string("/proc/net/if_inet6").is_ok_and(|text| !text.is_empty()) {
-            TcpStream::connect(("::1", port)).await.unwrap();
-        }
+        TcpStream::connect(("::1", port)).await.unwrap();
         assert!(listen(SocketAddr::new([127, 0, 0, 1].into(), port)).is_err(), "the port is taken");
     }
 }

@@ -12,7 +12,7 @@ pub use lab::{
     Lab, TIMEOUT,
     cgroup::Cgroups,
     cloud::Site,
-    command::{Output, weft_binary},
+    command::{Output, python, weft_binary},
     container::Container,
     docker::Docker,
     host::Host,
@@ -23,7 +23,7 @@ pub use lab::{
     wait::{eventually, stays},
 };
 
-/// Returns whether the long tests are enabled (`make soak`).
+/// Returns whether tests use more seeds, rounds and time (`make soak`).
 pub fn soak() -> bool {
     std::env::var_os("WEFT_SOAK").is_some_and(|value| value == "1")
 }

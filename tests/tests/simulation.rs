@@ -99,7 +99,7 @@ fn command(seed: u64) -> String {
 }
 
 #[test]
-#[ignore = "the other tests run it with a seed in WEFT_SEED"]
+#[ignore = "child: the other tests run it with a seed in WEFT_SEED"]
 fn one_seed() {
     let seed = std::env::var(SEED).ok().and_then(|text| text.parse().ok()).unwrap_or(1);
     // Keeps a call that bypasses the simulated network off the real one. Only root may do this.

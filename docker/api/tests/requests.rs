@@ -33,7 +33,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "make interop REQUESTS=FILE"]
+    #[ignore = "interop: make interop REQUESTS=FILE"]
     fn requests_of_a_file_are_accepted() {
         let path = std::env::var("REQUESTS").expect("REQUESTS names a recording");
         let count = replay(&std::fs::read_to_string(path).unwrap());

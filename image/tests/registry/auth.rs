@@ -145,7 +145,7 @@ fn credential_helper_is_used() {
 }
 
 #[test]
-#[ignore = "run by credential_helper_is_used"]
+#[ignore = "child: run by credential_helper_is_used"]
 fn helper_stores_and_erases_credentials() {
     let file = ConfigFile::of_user().unwrap();
     assert_eq!(file.credentials("own.example").unwrap(), None);

@@ -28,7 +28,7 @@ fn measure(what: &str, count: u32, work: impl FnOnce()) {
 }
 
 #[test]
-#[ignore = "a measurement"]
+#[ignore = "manual: a measurement"]
 fn thirty_containers() {
     let mut lab = Lab::new(1, false);
     lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")], false);

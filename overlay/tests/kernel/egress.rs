@@ -167,11 +167,8 @@ fn bridged_frames_pass_with_br_netfilter_on_and_off() {
     lab.settle();
     let host = &lab.nodes[0].space;
     let path = "/proc/sys/net/bridge/bridge-nf-call-iptables";
-    if host.try_sh(&format!("test -e {path}")).is_err() {
-        return eprintln!("no br_netfilter here");
-    }
     assert_eq!(host.sh(&format!("cat {path}")).trim(), "0", "no other firewall needs it");
-    host.sh(&format!("echo 1 > {path}; echo 1 > /proc/sys/net/bridge/bridge-nf-call-ip6tables"));
+    host.set_br_netfilter(1);
     for target in ["10.1.0.3", "fd01::3", "10.1.0.4", "fd01::4"] {
         assert!(a.reaches(target), "{target} with br_netfilter on");
     }
@@ -193,9 +190,9 @@ fn docker_forward_drop_accepts_our_packets_and_keeps_its_rules() {
     // The rules that Docker creates.
     host.sh(
         "iptables -N DOCKER-USER; iptables -A DOCKER-USER -j RETURN; iptables -P FORWARD DROP; \
-         iptables -I FORWARD -j DOCKER-USER; \
-         test ! -e /proc/sys/net/bridge || echo 1 > /proc/sys/net/bridge/bridge-nf-call-iptables",
+         iptables -I FORWARD -j DOCKER-USER",
     );
+    host.set_br_netfilter(1);
     let before = host.sh("iptables-save | grep -v '^#'");
     let report = lab.nodes[0].settle();
     assert!(!report.foreign_drop, "Docker offers a place");

@@ -1,8 +1,5 @@
 //! Encrypted networks: they work with both engines and any mixture of them, and send nothing in the
 //! clear.
-//!
-//! The kernel's WireGuard is tested if the kernel has it, and is required if
-//! `WEFT_WIREGUARD=required` is set.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -21,17 +18,36 @@ const SUBNETS: &[(&str, &str)] = &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "f
 /// Time limit for engines and handshakes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Returns all mixtures of engines that two nodes can have on this machine.
-fn mixtures() -> Vec<[Engine; 2]> {
-    use Engine::{Kernel, Userspace};
-    match wireguard_available() {
-        Ok(()) => vec![[Userspace, Userspace], [Kernel, Kernel], [Kernel, Userspace]],
-        Err(why) => {
-            let required = std::env::var("WEFT_WIREGUARD").is_ok_and(|word| word == "required");
-            assert!(!required, "{why}");
-            vec![[Userspace, Userspace]]
+/// Makes two tests of each function that takes the engines of two nodes.
+macro_rules! with_each_engine {
+    ($($test:ident,)*) => {
+        mod userspace {
+            $(#[test]
+            fn $test() {
+                super::$test([super::Engine::Userspace; 2]);
+            })*
         }
-    }
+
+        mod kernel {
+            use super::Engine::{Kernel, Userspace};
+
+            $(#[test]
+            #[ignore = "kernel: needs WireGuard; the soak runs it in a virtual machine"]
+            fn $test() {
+                super::wireguard_available().unwrap();
+                super::$test([Kernel, Kernel]);
+                super::$test([Kernel, Userspace]);
+            })*
+        }
+    };
+}
+
+with_each_engine! {
+    members_reach_each_other_without_plain_text_on_the_underlay,
+    teardown_leaves_nothing,
+    connection_survives_key_rotation,
+    tunnel_is_adopted_after_restart,
+    traffic_survives_an_unreported_smaller_path_mtu,
 }
 
 /// Lists the UDP sockets: `sl: LOCAL-ADDRESS:PORT ...`, in hexadecimal (proc(5)).
@@ -119,11 +135,10 @@ struct Process(Child);
 const ENGINE_DIR: &str = "WEFT_ENGINE_DIR";
 
 #[test]
-#[ignore = "the engine of other tests, which is a process of its own"]
-fn engine() {
-    if let Some(run) = std::env::var_os(ENGINE_DIR) {
-        weft_overlay::wireguard::run(Path::new(&run)).unwrap();
-    }
+#[ignore = "child: other tests run it as their engine"]
+fn engine_process() {
+    let run = std::env::var_os(ENGINE_DIR).expect("another test starts this one");
+    weft_overlay::wireguard::run(Path::new(&run)).unwrap();
 }
 
 impl Process {
@@ -132,7 +147,7 @@ impl Process {
         let at = run.clone();
         let child = node.space.run(move || {
             let mut command = Command::new(std::env::current_exe().unwrap());
-            command.args(["--exact", "encrypted::engine", "--ignored"]).env(ENGINE_DIR, at);
+            command.args(["--exact", "encrypted::engine_process", "--ignored"]).env(ENGINE_DIR, at);
             command.stdout(Stdio::null()).spawn().unwrap()
         });
         until("the engine answers", || Client::connect(&run).is_ok());
@@ -207,101 +222,92 @@ fn send(from: &Space, to: &Space, address: &str, bytes: usize) -> std::io::Resul
     receiver.join().unwrap()
 }
 
-#[test]
-fn members_reach_each_other_without_plain_text_on_the_underlay() {
+fn members_reach_each_other_without_plain_text_on_the_underlay(engines: [Engine; 2]) {
     for v6 in [false, true] {
-        for engines in mixtures() {
-            let (lab, a, b) = pair(engines, v6);
-            let _processes = processes(&lab, &engines);
-            count(&lab);
-            lab.settle();
-            println!("{engines:?}, IPv6 outside: {v6}");
-            until("the first answer", || a.pings("10.1.0.3"));
-            for target in ["10.1.0.3", "fd01::3", "10.1.0.1"] {
-                assert!(a.reaches(target), "{target}");
-            }
-            assert!(b.reaches("fd01::2"));
-            assert_eq!(send(&a, &b, "10.1.0.3:80", 1 << 20).unwrap(), 1 << 20);
-            let mtu = if v6 { "mtu 1370 " } else { "mtu 1390 " };
-            for link in ["wx010000", "wb010000"] {
-                assert!(lab.nodes[0].space.sh(&format!("ip link show {link}")).contains(mtu));
-            }
-            assert!(a.sh("ip link show eth0").contains(mtu));
-            let (wireguard, clear) = counted(&lab);
-            assert!(wireguard > 0);
-            assert_eq!(clear, 0, "in the clear");
-            assert!(lab.nodes.iter().all(|node| !listens(&node.space.sh(LISTENING), 4789)));
-            let tunnel = lab.nodes[0].desired.tunnel.clone().unwrap();
-            let node = &lab.nodes[0];
-            let status = node.runtime.block_on(node.reconciler.tunnel_status(tunnel));
-            let status = status.unwrap().unwrap();
-            let peer = &status.peers[&2];
-            assert!(peer.sent > 1 << 20 && peer.received > 0, "{peer:?}");
-            assert!(peer.handshake_age.is_some_and(|age| age < PATIENCE), "{peer:?}");
-            assert_eq!(
-                peer.endpoint.map(|at| at.ip()),
-                Some(ip(if v6 { "2001:db8::2" } else { "192.0.2.2" }))
-            );
+        let (lab, a, b) = pair(engines, v6);
+        let _processes = processes(&lab, &engines);
+        count(&lab);
+        lab.settle();
+        println!("{engines:?}, IPv6 outside: {v6}");
+        until("the first answer", || a.pings("10.1.0.3"));
+        for target in ["10.1.0.3", "fd01::3", "10.1.0.1"] {
+            assert!(a.reaches(target), "{target}");
         }
+        assert!(b.reaches("fd01::2"));
+        assert_eq!(send(&a, &b, "10.1.0.3:80", 1 << 20).unwrap(), 1 << 20);
+        let mtu = if v6 { "mtu 1370 " } else { "mtu 1390 " };
+        for link in ["wx010000", "wb010000"] {
+            assert!(lab.nodes[0].space.sh(&format!("ip link show {link}")).contains(mtu));
+        }
+        assert!(a.sh("ip link show eth0").contains(mtu));
+        let (wireguard, clear) = counted(&lab);
+        assert!(wireguard > 0);
+        assert_eq!(clear, 0, "in the clear");
+        assert!(lab.nodes.iter().all(|node| !listens(&node.space.sh(LISTENING), 4789)));
+        let tunnel = lab.nodes[0].desired.tunnel.clone().unwrap();
+        let node = &lab.nodes[0];
+        let status = node.runtime.block_on(node.reconciler.tunnel_status(tunnel));
+        let status = status.unwrap().unwrap();
+        let peer = &status.peers[&2];
+        assert!(peer.sent > 1 << 20 && peer.received > 0, "{peer:?}");
+        assert!(peer.handshake_age.is_some_and(|age| age < PATIENCE), "{peer:?}");
+        assert_eq!(
+            peer.endpoint.map(|at| at.ip()),
+            Some(ip(if v6 { "2001:db8::2" } else { "192.0.2.2" }))
+        );
     }
 }
 
-#[test]
-fn teardown_leaves_nothing() {
+fn teardown_leaves_nothing(engines: [Engine; 2]) {
     const STATE: &str = "ip -o link | sed 's/@.*//' | cut -d' ' -f2; ip rule; ip -6 rule; \
         ip -4 route show table all; nft list ruleset; bridge fdb | grep -v -e 33:33 -e 01:00:5e || true";
-    for engines in mixtures() {
-        let (mut lab, a, _b) = pair(engines, false);
-        let before = lab.nodes[0].space.sh(STATE);
-        let ports = [4789, port_of(0), port_of(1)];
-        let _processes = processes(&lab, &engines);
-        lab.settle();
-        until("the first answer", || a.pings("10.1.0.3"));
-        let node = &mut lab.nodes[0];
-        node.desired.networks.clear();
-        node.desired.sandboxes.clear();
-        node.desired.tunnel = None;
-        node.settle();
-        until("the kernel has finished", || {
-            let listening = node.space.sh(LISTENING);
-            node.space.sh(STATE) == before && !ports.iter().any(|port| listens(&listening, *port))
-        });
-        assert!(!node.run.path().join("tunnel").exists());
-    }
+    let (mut lab, a, _b) = pair(engines, false);
+    let before = lab.nodes[0].space.sh(STATE);
+    let ports = [4789, port_of(0), port_of(1)];
+    let _processes = processes(&lab, &engines);
+    lab.settle();
+    until("the first answer", || a.pings("10.1.0.3"));
+    let node = &mut lab.nodes[0];
+    node.desired.networks.clear();
+    node.desired.sandboxes.clear();
+    node.desired.tunnel = None;
+    node.settle();
+    until("the kernel has finished", || {
+        let listening = node.space.sh(LISTENING);
+        node.space.sh(STATE) == before && !ports.iter().any(|port| listens(&listening, *port))
+    });
+    assert!(!node.run.path().join("tunnel").exists());
 }
 
 /// Two devices or two sets of sessions exist while keys are rotated; a connection survives all
 /// phases.
-#[test]
-fn connection_survives_key_rotation() {
-    for engines in mixtures() {
-        let (mut lab, a, b) = pair(engines, false);
-        let _processes = processes(&lab, &engines);
+fn connection_survives_key_rotation(engines: [Engine; 2]) {
+    let (mut lab, a, b) = pair(engines, false);
+    let _processes = processes(&lab, &engines);
+    lab.settle();
+    println!("{engines:?}");
+    until("the first answer", || a.pings("10.1.0.3"));
+    let address: SocketAddr = "10.1.0.3:80".parse().unwrap();
+    let listener = b.run(move || TcpListener::bind(address).unwrap());
+    let mut near = a.run(move || TcpStream::connect_timeout(&address, PATIENCE)).unwrap();
+    let (mut far, _) = listener.accept().unwrap();
+    far.set_read_timeout(Some(PATIENCE)).unwrap();
+    // First the first node's key is rotated, then the second one's: old, both, switched, new.
+    let phases: &[[&[u8]; 2]] = &[
+        [&[0, 1], &[0]],
+        [&[1, 0], &[0]],
+        [&[1], &[0]],
+        [&[1], &[0, 1]],
+        [&[1], &[1, 0]],
+        [&[1], &[1]],
+    ];
+    for phase in phases {
+        tunnels(&mut lab, &engines, phase);
         lab.settle();
-        println!("{engines:?}");
-        until("the first answer", || a.pings("10.1.0.3"));
-        let address: SocketAddr = "10.1.0.3:80".parse().unwrap();
-        let listener = b.run(move || TcpListener::bind(address).unwrap());
-        let mut near = a.run(move || TcpStream::connect_timeout(&address, PATIENCE)).unwrap();
-        let (mut far, _) = listener.accept().unwrap();
-        far.set_read_timeout(Some(PATIENCE)).unwrap();
-        // First the first node's key is rotated, then the second one's: old, both, switched, new.
-        let phases: &[[&[u8]; 2]] = &[
-            [&[0, 1], &[0]],
-            [&[1, 0], &[0]],
-            [&[1], &[0]],
-            [&[1], &[0, 1]],
-            [&[1], &[1, 0]],
-            [&[1], &[1]],
-        ];
-        for phase in phases {
-            tunnels(&mut lab, &engines, phase);
-            lab.settle();
-            let mut word = [0; 4];
-            near.write_all(b"word").unwrap();
-            far.read_exact(&mut word).unwrap_or_else(|error| panic!("{phase:?}: {error}"));
-            assert!(a.reaches("10.1.0.3") && b.reaches("10.1.0.2"), "{phase:?}");
-        }
+        let mut word = [0; 4];
+        near.write_all(b"word").unwrap();
+        far.read_exact(&mut word).unwrap_or_else(|error| panic!("{phase:?}: {error}"));
+        assert!(a.reaches("10.1.0.3") && b.reaches("10.1.0.2"), "{phase:?}");
     }
 }
 
@@ -342,25 +348,22 @@ fn nothing_leaves_without_a_running_engine() {
 }
 
 /// A restarted daemon adopts everything without changes, and the containers are not affected.
-#[test]
-fn tunnel_is_adopted_after_restart() {
-    for engines in mixtures() {
-        let (lab, a, _b) = pair(engines, false);
-        let _processes = processes(&lab, &engines);
-        lab.settle();
-        until("the first answer", || a.pings("10.1.0.3"));
-        let Lab { mut nodes, switch: _switch } = lab;
-        let Node { run, space, reconciler, desired, runtime } = nodes.remove(0);
-        drop((reconciler, runtime));
-        let mut node = Node::in_dir(space, run);
-        node.desired = desired;
-        for completeness in [Completeness::Partial, Completeness::Complete] {
-            let report = node.look(completeness, Scope::Changed([].into()));
-            let ops: Vec<String> = report.executed.iter().map(ToString::to_string).collect();
-            assert!(report.is_settled() && ops.is_empty(), "{engines:?} {ops:#?}");
-        }
-        assert!(a.reaches("10.1.0.3"));
+fn tunnel_is_adopted_after_restart(engines: [Engine; 2]) {
+    let (lab, a, _b) = pair(engines, false);
+    let _processes = processes(&lab, &engines);
+    lab.settle();
+    until("the first answer", || a.pings("10.1.0.3"));
+    let Lab { mut nodes, switch: _switch } = lab;
+    let Node { run, space, reconciler, desired, runtime } = nodes.remove(0);
+    drop((reconciler, runtime));
+    let mut node = Node::in_dir(space, run);
+    node.desired = desired;
+    for completeness in [Completeness::Partial, Completeness::Complete] {
+        let report = node.look(completeness, Scope::Changed([].into()));
+        let ops: Vec<String> = report.executed.iter().map(ToString::to_string).collect();
+        assert!(report.is_settled() && ops.is_empty(), "{engines:?} {ops:#?}");
     }
+    assert!(a.reaches("10.1.0.3"));
 }
 
 /// Manual changes to a TAP device, or a different device with its name.
@@ -438,32 +441,12 @@ fn encrypted_vxlan_device_sends_only_through_the_tunnel() {
         let inside = node.inside("cat /proc/sys/net/ipv4/ip_forward; ip -4 route; ip -6 route");
         assert!(inside.starts_with("0\n") && !inside.contains("default"), "{inside}");
     }
-    if !without {
-        return;
+    if without {
+        assert!(!a.pings("10.1.0.3"));
+        assert_eq!(counted(&lab), (0, 0));
     }
-    assert!(!a.pings("10.1.0.3"));
-    assert_eq!(counted(&lab), (0, 0));
-    // A veth between the two tunnel namespaces replaces WireGuard, to test that FDB entries, routes
-    // and filters match.
-    let held: Vec<String> =
-        lab.nodes.iter().map(|node| node.run.path().join("tunnel").display().to_string()).collect();
-    let middle = Space::new();
-    for (index, node) in lab.nodes.iter().enumerate() {
-        let (own, far) = (number(index) * 2, number(1 - index) * 2);
-        let (own, far) = (format!("100.64.0.{own}"), format!("100.64.0.{far}"));
-        middle
-            .sh("ip link show br0 2>/dev/null || ip link add br0 type bridge; ip link set br0 up");
-        node.space.sh(&format!(
-            "ip link add stand{index} netns {} type veth peer name weft-wg0 netns {}",
-            middle.path, held[index]
-        ));
-        middle.sh(&format!("ip link set stand{index} master br0 up"));
-        node.inside(&format!(
-            "ip link set weft-wg0 up; ip addr add {own}/32 dev weft-wg0; \
-             ip route add {far} dev weft-wg0 src {own}"
-        ));
-    }
-    until("through the stand-in", || a.pings("10.1.0.3"));
+    let _stand_in = without.then(|| replace_wireguard(&lab));
+    until("through the tunnel", || a.pings("10.1.0.3"));
     assert!(b.reaches("fd01::2"));
     assert_eq!(send(&a, &b, "10.1.0.3:80", 1 << 20).unwrap(), 1 << 20);
     // Frames are dropped if their MAC or network is not known to belong to the node, and counted by
@@ -492,33 +475,55 @@ fn encrypted_vxlan_device_sends_only_through_the_tunnel() {
     lab.nodes[1].inside("nft flush chain inet weft input");
     lab.nodes.iter().for_each(|node| drop(node.look(Completeness::Complete, Scope::Full)));
     assert_eq!(drops().get(&Reason::ForeignInside), Some(&1));
-    until("through the stand-in again", || a.pings("10.1.0.3"));
-    assert_eq!(counted(&lab), (0, 0));
+    until("through the tunnel again", || a.pings("10.1.0.3"));
+    let (encrypted, plain) = counted(&lab);
+    assert_eq!((encrypted == 0, plain), (without, 0));
+}
+
+/// Joins the tunnel namespaces with veths in place of WireGuard, to test that FDB entries, routes
+/// and filters match. Returns the namespace between them.
+fn replace_wireguard(lab: &Lab) -> Space {
+    let held: Vec<String> =
+        lab.nodes.iter().map(|node| node.run.path().join("tunnel").display().to_string()).collect();
+    let middle = Space::new();
+    for (index, node) in lab.nodes.iter().enumerate() {
+        let (own, far) = (number(index) * 2, number(1 - index) * 2);
+        let (own, far) = (format!("100.64.0.{own}"), format!("100.64.0.{far}"));
+        middle
+            .sh("ip link show br0 2>/dev/null || ip link add br0 type bridge; ip link set br0 up");
+        node.space.sh(&format!(
+            "ip link add stand{index} netns {} type veth peer name weft-wg0 netns {}",
+            middle.path, held[index]
+        ));
+        middle.sh(&format!("ip link set stand{index} master br0 up"));
+        node.inside(&format!(
+            "ip link set weft-wg0 up; ip addr add {own}/32 dev weft-wg0; \
+             ip route add {far} dev weft-wg0 src {own}"
+        ));
+    }
+    middle
 }
 
 /// The path MTU shrinks without notice: outer packets may be fragmented on the way.
-#[test]
-fn traffic_survives_an_unreported_smaller_path_mtu() {
+fn traffic_survives_an_unreported_smaller_path_mtu(engines: [Engine; 2]) {
     let all = [false, true].map(|v6| [false, true].map(|encrypted| (v6, encrypted)));
     for (v6, encrypted) in all.into_iter().flatten() {
-        for engines in mixtures().into_iter().take(if encrypted { 3 } else { 1 }) {
-            let (mut lab, a, b) = pair(engines, v6);
-            let router = route_between(&mut lab, v6);
-            if !encrypted {
-                lab.nodes.iter_mut().for_each(|node| clear(node, |n| beyond(n, v6)));
-            }
-            let _processes = processes(&lab, &engines);
-            lab.settle();
-            until("the first answer", || a.pings("10.1.0.3"));
-            for mtu in [1368, 1296] {
-                // Towards the receiver only: a veth does not even accept packets that are too large
-                // for itself.
-                router.sh(&format!("ip link set r2 mtu {mtu}"));
-                let before = too_large(&router, v6);
-                let sent = send(&a, &b, "10.1.0.3:80", 1 << 20);
-                assert_eq!(sent.ok(), Some(1 << 20), "{v6} {encrypted} {mtu} {engines:?}");
-                assert!(too_large(&router, v6) > before, "{v6} {encrypted} {mtu}: wide enough");
-            }
+        let (mut lab, a, b) = pair(engines, v6);
+        let router = route_between(&mut lab, v6);
+        if !encrypted {
+            lab.nodes.iter_mut().for_each(|node| clear(node, |n| beyond(n, v6)));
+        }
+        let _processes = processes(&lab, &engines);
+        lab.settle();
+        until("the first answer", || a.pings("10.1.0.3"));
+        for mtu in [1368, 1296] {
+            // Towards the receiver only: a veth does not even accept packets that are too large
+            // for itself.
+            router.sh(&format!("ip link set r2 mtu {mtu}"));
+            let before = too_large(&router, v6);
+            let sent = send(&a, &b, "10.1.0.3:80", 1 << 20);
+            assert_eq!(sent.ok(), Some(1 << 20), "{v6} {encrypted} {mtu} {engines:?}");
+            assert!(too_large(&router, v6) > before, "{v6} {encrypted} {mtu}: wide enough");
         }
     }
 }

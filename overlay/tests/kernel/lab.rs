@@ -139,6 +139,13 @@ impl Space {
         socket.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
         socket
     }
+
+    /// Sets whether bridged frames pass the hooks of IPv4 and IPv6.
+    pub fn set_br_netfilter(&self, value: u8) {
+        let dir = "/proc/sys/net/bridge";
+        assert!(self.try_sh(&format!("test -d {dir}")).is_ok(), "br_netfilter is not loaded");
+        self.sh(&format!("cd {dir}; echo {value} | tee bridge-nf-call-ip*tables"));
+    }
 }
 
 impl Drop for Space {

@@ -1,4 +1,6 @@
 //! Sandboxes with so many VIPs that they get only those that they use.
+//!
+//! On a kernel without packet queues they get all, and the tests expect that.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -47,13 +49,15 @@ fn grow(lab: &mut Lab) {
     lab.settle();
 }
 
-/// Returns whether this kernel lacks packet queues, after checking that VIPs work without them.
-fn is_preloaded(client: &Space) -> bool {
-    let lacks_queues = client.try_sh(include_str!("../../../tests/packet-queues.sh")).is_err();
-    if lacks_queues {
-        assert_eq!(server(client, "10.1.1.1:80"), "c");
-    }
-    lacks_queues
+fn has_queues(client: &Space) -> bool {
+    client.try_sh(include_str!("../../../tests/packet-queues.sh")).is_ok()
+}
+
+/// Checks that the sandbox has loaded the IPv4 VIPs `used`, or all without packet queues.
+#[track_caller]
+fn assert_loaded(client: &Space, used: &[&str]) {
+    let loaded = listed(client, "vips4");
+    if has_queues(client) { assert_eq!(loaded, used) } else { assert_eq!(loaded.len(), 3003) }
 }
 
 /// Returns the addresses in an IPv4 set of the sandbox.
@@ -71,10 +75,7 @@ fn server(client: &Space, address: &str) -> String {
 fn only_used_vips_are_loaded_and_no_first_packet_is_lost() {
     let (mut lab, [a, b, _c]) = client_and_servers();
     grow(&mut lab);
-    if is_preloaded(&a) {
-        return;
-    }
-    assert_eq!(listed(&a, "vips4"), [""; 0]);
+    assert_loaded(&a, &[]);
     assert!(a.reaches("fd01::1"), "the interface is ready");
     // UDP is not sent again.
     for (address, name) in [("10.1.0.200:81", "b"), ("10.1.9.9:81", "c"), ("10.1.0.4:81", "c")] {
@@ -89,8 +90,9 @@ fn only_used_vips_are_loaded_and_no_first_packet_is_lost() {
     assert_eq!(a.ask_tcp("10.1.0.202:80").unwrap_err().kind(), ErrorKind::ConnectionRefused);
     assert_eq!(server(&b, "10.1.0.2:80"), "a");
     assert_eq!(lab.nodes[0].settle().executed, []);
-    assert_eq!(listed(&a, "vips4"), ["10.1.0.200", "10.1.0.201", "10.1.0.202", "10.1.9.9"]);
-    assert_eq!(listed(&a, "direct4"), ["10.1.0.1", "10.1.0.2", "10.1.0.4"]);
+    assert_loaded(&a, &["10.1.0.200", "10.1.0.201", "10.1.0.202", "10.1.9.9"]);
+    let direct: &[&str] = if has_queues(&a) { &["10.1.0.1", "10.1.0.2", "10.1.0.4"] } else { &[] };
+    assert_eq!(listed(&a, "direct4"), direct);
 }
 
 #[test]
@@ -124,12 +126,10 @@ fn datagrams_that_wait_together_reach_one_backend_from_their_own_port() {
 fn changes_touch_a_sandbox_only_if_it_has_used_the_address() {
     let (mut lab, [a, _b, _c]) = client_and_servers();
     grow(&mut lab);
-    if is_preloaded(&a) {
-        return;
-    }
     let apply = |lab: &Lab| lab.nodes[0].look(Completeness::Complete, Scope::Changed([].into()));
     set_vip(&mut lab, "10.1.1.1", &["10.1.0.3"]);
-    assert_eq!(apply(&lab).executed, []);
+    let executed = apply(&lab).executed;
+    assert_eq!(executed.is_empty(), has_queues(&a), "{executed:?}");
     let socket = a.udp("0.0.0.0:0");
     assert_eq!(ask_udp(&socket, "10.1.1.1:81").unwrap(), "b");
     assert!(!a.tcp_passes("10.1.0.99:80"));
@@ -146,16 +146,14 @@ fn changes_touch_a_sandbox_only_if_it_has_used_the_address() {
 fn used_vips_work_without_a_daemon_and_others_wait_for_it() {
     let (mut lab, [a, b, _c]) = client_and_servers();
     grow(&mut lab);
-    if is_preloaded(&a) {
-        return;
-    }
     assert_eq!(server(&a, "10.1.0.200:80"), "b");
     let Node { run, space, reconciler, desired, .. } = lab.nodes.remove(0);
     drop(reconciler);
     assert_eq!(server(&a, "10.1.0.200:80"), "b");
     assert_eq!(server(&b, "10.1.0.2:80"), "a");
     let socket = a.udp("0.0.0.0:0");
-    assert_eq!(ask_udp(&socket, "10.1.1.1:81").unwrap_err().kind(), ErrorKind::WouldBlock);
+    let unused = if has_queues(&a) { Err(ErrorKind::WouldBlock) } else { Ok("c".to_owned()) };
+    assert_eq!(ask_udp(&socket, "10.1.1.1:81").map_err(|error| error.kind()), unused);
     let node = Node { desired, ..Node::in_dir(space, run) };
     assert_eq!(node.look(Completeness::Partial, Scope::Full).executed, []);
     assert_eq!(ask_udp(&socket, "10.1.1.1:81").unwrap(), "c", "the same flow");
@@ -168,10 +166,7 @@ fn growing_keeps_the_loaded_vips_and_preloading_loads_all() {
     lab.settle();
     assert_eq!(listed(&a, "blocks4"), [""; 0]);
     grow(&mut lab);
-    if is_preloaded(&a) {
-        return;
-    }
-    assert_eq!(listed(&a, "vips4"), ["10.1.0.200", "10.1.0.201", "10.1.0.202"]);
+    assert_loaded(&a, &["10.1.0.200", "10.1.0.201", "10.1.0.202"]);
     lab.nodes[0].desired.preload_vips = true;
     assert!(lab.nodes[0].look(Completeness::Partial, Scope::Full).is_settled());
     assert_eq!((listed(&a, "vips4").len(), listed(&a, "blocks4").len()), (3003, 0));
@@ -181,12 +176,10 @@ fn growing_keeps_the_loaded_vips_and_preloading_loads_all() {
 fn packets_that_other_rules_queue_are_dropped() {
     let (mut lab, [a, _b, _c]) = client_and_servers();
     grow(&mut lab);
-    if is_preloaded(&a) {
-        return;
-    }
     a.sh("nft insert rule inet weft balance_out udp dport 9 counter goto hold");
     assert!(ask_udp(&a.udp("0.0.0.0:0"), "10.1.0.3:9").is_err());
     assert_eq!(server(&a, "10.1.0.200:80"), "b");
     let rules = a.sh("nft list chain inet weft balance_out");
-    assert!(rules.contains("counter packets 3 "), "{rules}");
+    let passes = if has_queues(&a) { 3 } else { 1 };
+    assert!(rules.contains(&format!("counter packets {passes} ")), "{rules}");
 }

@@ -29,9 +29,11 @@ fn apart(name: &str, test: impl FnOnce(Lab, Daemons)) {
     std::fs::create_dir_all(&rundir).unwrap();
     let mut test = Command::new(std::env::current_exe().unwrap());
     test.args(["--exact", &format!("ovs::{name}"), "--nocapture"]).env("OVS_RUNDIR", &rundir);
-    let status = test.status();
+    let output = test.stderr(Stdio::inherit()).output();
     std::fs::remove_dir_all(&rundir).unwrap();
-    assert!(status.unwrap().success());
+    // A name that matches no test is a success too.
+    let text = String::from_utf8_lossy(&output.unwrap().stdout).into_owned();
+    assert!(text.contains("test result: ok. 1 passed"), "{text}");
 }
 
 struct Daemons {

@@ -98,8 +98,9 @@ fn missing_or_invalid_parent_is_named_in_the_error() {
         true => assert!(!troubled.contains_key("c"), "{}", troubled["c"]),
         false => assert!(troubled["c"].contains("CONFIG_VLAN_8021Q"), "{}", troubled["c"]),
     }
-    if !troubled["b"].contains("in use") && !has("ipvlan") {
-        assert!(troubled["b"].contains("this kernel has no ipvlan (CONFIG_IPVLAN)"));
+    match has("ipvlan") {
+        true => assert!(!troubled.contains_key("b"), "{}", troubled["b"]),
+        false => assert!(troubled["b"].contains("this kernel has no ipvlan (CONFIG_IPVLAN)")),
     }
 }
 

@@ -136,10 +136,7 @@ fn published_ports_work_with_docker_and_br_netfilter() {
     world.lab.settle();
     world.check("beside Docker");
     for value in [1, 0] {
-        world.host().sh(&format!(
-            "test ! -e /proc/sys/net/bridge || for f in iptables ip6tables; do \
-             echo {value} > /proc/sys/net/bridge/bridge-nf-call-$f; done"
-        ));
+        world.host().set_br_netfilter(value);
         world.check(&format!("beside Docker, bridge-nf-call {value}"));
     }
 }

@@ -84,6 +84,17 @@ pub fn weft_binary() -> PathBuf {
     path
 }
 
+/// Returns the Python that has the packages from PyPI, and panics unless it can import `modules`.
+pub fn python(modules: &str) -> &'static str {
+    const PYTHON: &str = "/usr/local/lib/weft-tests/python/bin/python";
+    let said = Command::new(PYTHON).args(["-c", &format!("import {modules}")]).output();
+    assert!(
+        said.as_ref().is_ok_and(|said| said.status.success()),
+        "{PYTHON} cannot import {modules}: {said:?}\nhint: deploy/setup.sh lab"
+    );
+    PYTHON
+}
+
 /// Returns the path of a program of this workspace, which is built with the tests.
 pub fn built(name: &str) -> PathBuf {
     let own = std::env::current_exe().expect("the program has a path");

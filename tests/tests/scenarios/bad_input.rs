@@ -170,19 +170,21 @@ fn invalid_cluster_settings_are_rejected() {
 }
 
 #[test]
-fn missing_wireguard_in_the_kernel_is_reported() {
+fn wireguard_of_the_kernel_is_used_or_reported_as_missing() {
     let lab = Lab::new("bad-engine", 1);
     let host = lab.host(1);
-    if host.sh("ip link add wg0 type wireguard").code == 0 {
-        eprintln!("SKIPPED: this kernel has WireGuard");
-        return;
-    }
-    let dirs = [host.state_dir(), host.run_dir()].map(|dir| dir.display().to_string());
-    let [state, run] = &dirs;
-    let daemon = ["daemon", "--state-dir", state, "--run-dir", run, "--wireguard", "kernel"];
-    host.weft(&daemon).refused(1, &["wireguard", "hint: ", "--wireguard userspace"]);
+    let expected = if host.sh("ip link add wg0 type wireguard && ip link del wg0").code == 0 {
+        "WireGuard: kernel"
+    } else {
+        let dirs = [host.state_dir(), host.run_dir()].map(|dir| dir.display().to_string());
+        let [state, run] = &dirs;
+        let daemon = ["daemon", "--state-dir", state, "--run-dir", run, "--wireguard", "kernel"];
+        host.weft(&daemon).refused(1, &["wireguard", "hint: ", "--wireguard userspace"]);
+        "WireGuard: userspace"
+    };
     host.start();
-    assert!(host.weft(&["info"]).ok().contains("WireGuard: userspace"));
+    let info = host.weft(&["info"]).ok();
+    assert!(info.contains(expected), "{info}");
 }
 
 #[test]

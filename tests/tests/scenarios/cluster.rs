@@ -445,31 +445,9 @@ fn api_over_tcp_requires_a_client_certificate() {
     let state = lab.host(2).state_dir();
     let find = format!("grep -rlE 'BEGIN (EC )?(PRIVATE KEY|CERTIFICATE)' {}", state.display());
     let files = lab.host(2).sh(&find).ok();
-    let pick = |word: &str| {
-        let hit = files
-            .lines()
-            .find(|file| std::fs::read_to_string(file).unwrap_or_default().contains(word));
-        hit.map(str::to_owned)
-    };
-    if let (Some(key), Some(cert)) = (
-        pick("PRIVATE KEY"),
-        files.lines().find(|f| f.contains("node") && f.ends_with(".crt") || f.contains("cert")),
-    ) {
-        let worker = [
-            "--host",
-            "tcp://10.99.0.1:2377",
-            "--tls-ca",
-            &ca,
-            "--tls-cert",
-            cert,
-            "--tls-key",
-            &key,
-            "node",
-            "ls",
-        ];
-        let said = lab.host(2).weft(&worker);
-        assert_ne!(said.code, 0, "{said}");
-    }
+    let own = files.lines().find(|file| file.ends_with("/identity.pem")).expect("an identity");
+    let worker = [&tcp[..4], &["--tls-cert", own, "--tls-key", own, "node", "ls"]].concat();
+    lab.host(2).weft(&worker).refused(1, &["a worker may not call"]);
     // Only root can read private keys.
     for file in files
         .lines()

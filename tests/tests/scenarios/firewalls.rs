@@ -171,9 +171,8 @@ fn cluster_works_behind_firewalld_with_default_settings() {
     assert!(init.stderr.contains("opened 2377/tcp, 4789/udp, 51820-"), "{init}");
     lab.join(2, "manager");
     let works = service_on_both_hosts(&lab);
-    if std::path::Path::new("/proc/sys/net/bridge").exists() {
-        second.sh(&doctor_says(second, "firewalld may drop IPv6 clients")).ok();
-    }
+    assert!(std::path::Path::new("/proc/sys/net/bridge").exists(), "br_netfilter is not loaded");
+    second.sh(&doctor_says(second, "firewalld may drop IPv6 clients")).ok();
     works();
     doctor_says(first, "ok firewall: test packets");
     doctor_says(second, "input rules of firewalld say: 8080/tcp");

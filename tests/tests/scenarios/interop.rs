@@ -5,31 +5,31 @@ mod rclone;
 use crate::docker_api::{ScriptLab, run_script, start_daemon};
 
 #[test]
-#[ignore = "make interop"]
+#[ignore = "interop: needs other programs"]
 fn traefik_routes_to_services_and_containers() {
     run_script("interop/traefik", 2);
 }
 
 #[test]
-#[ignore = "make interop"]
+#[ignore = "interop: needs other programs"]
 fn podman_joins_a_network_and_exchanges_images() {
     run_script("interop/podman", 2);
 }
 
 #[test]
-#[ignore = "make interop"]
+#[ignore = "interop: needs other programs"]
 fn cnitool_and_nomad_join_a_network() {
     run_script("interop/cni", 2);
 }
 
 #[test]
-#[ignore = "make interop"]
+#[ignore = "interop: needs other programs"]
 fn machines_of_qemu_and_libvirt_join_a_network() {
     run_script("interop/machines", 2);
 }
 
 #[test]
-#[ignore = "make interop"]
+#[ignore = "interop: needs other programs"]
 fn running_swarm_is_moved_node_by_node() {
     // Beside a Swarm, the usual port is taken.
     let listen = "--listen-addr=[::]:2477";
@@ -43,7 +43,7 @@ fn running_swarm_is_moved_node_by_node() {
 }
 
 #[test]
-#[ignore = "make interop"]
+#[ignore = "interop: needs other programs"]
 fn stack_files_are_deployed() {
     run_script("interop/stacks", 2);
 }
@@ -53,13 +53,13 @@ fn run_docker_py(name: &str) {
 }
 
 #[test]
-#[ignore = "make interop"]
+#[ignore = "interop: needs other programs"]
 fn suite_of_docker_py_on_one_host() {
     run_docker_py("interop/docker_py_host");
 }
 
 #[test]
-#[ignore = "make interop"]
+#[ignore = "interop: needs other programs"]
 fn suite_of_docker_py_in_a_swarm() {
     run_docker_py("interop/docker_py_swarm");
 }

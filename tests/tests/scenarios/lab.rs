@@ -78,7 +78,7 @@ fn dropping_a_lab_ends_all_its_processes() {
 
 /// Child process of the next test: creates a lab and waits to be killed.
 #[test]
-#[ignore = "run by lab_ends_when_its_test_is_killed"]
+#[ignore = "child: run by lab_ends_when_its_test_is_killed"]
 fn killed_child() {
     let lab = Lab::new("lab-killed", 1);
     println!("dir={}", lab.dir().display());

@@ -29,6 +29,7 @@ fn tasks_with_large_specs_start_and_do_not_stay_in_the_assignments() {
     };
     all_run();
     let before = weft(&lab, "ps -q").ok();
+    assert_eq!(before.lines().count(), 12);
     host.restart();
     eventually("the saved assignments are small", TIMEOUT, || {
         let size = fs::metadata(host.state_dir().join("assignments")).map_or(0, |it| it.len());

@@ -4,47 +4,17 @@ use std::{
     collections::BTreeMap,
     fs,
     io::Write as _,
-    path::{Path, PathBuf},
+    path::Path,
     process::{Command, Stdio},
     time::Duration,
 };
 
-use weft_tests::{Host, Lab, eventually};
+use weft_tests::{Host, Lab, eventually, python};
 
 /// Timeout on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Address of the metrics of each daemon, in its own namespace.
 pub const ADDRESS: &str = "127.0.0.1:9323";
-/// Package from PyPI. The version is fixed so that runs are reproducible.
-const PACKAGE: &str = "prometheus-client==0.23.*";
-
-/// Returns a Python interpreter with the parser from a virtual environment in the build directory,
-/// or nothing if PyPI is unreachable.
-fn python() -> Option<PathBuf> {
-    let own = std::env::current_exe().expect("this program has a path");
-    let target = own.ancestors().nth(3).expect("target/PROFILE/deps/TEST");
-    let (venv, lock) = (target.join("metrics-venv"), target.join("metrics-venv.lock"));
-    // The lock prevents two tests from creating the environment at the same time.
-    let lock = fs::File::create(lock).expect("the build directory can be written");
-    lock.lock().expect("the file can be locked");
-    let python = venv.join("bin/python");
-    let works = || {
-        let said = Command::new(&python).args(["-c", "import prometheus_client"]).output();
-        said.is_ok_and(|said| said.status.success())
-    };
-    if !works() {
-        let _ = fs::remove_dir_all(&venv);
-        run(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
-        let install = ["-m", "pip", "install", "-q", "--disable-pip-version-check", PACKAGE];
-        run(Command::new(&python).args(install))?;
-    }
-    works().then_some(python)
-}
-
-fn run(command: &mut Command) -> Option<()> {
-    let said = command.output().ok()?;
-    said.status.success().then_some(())
-}
 
 /// Sends a plain HTTP/1.1 request and returns the response with its headers.
 pub fn get(host: &Host, path: &str) -> Result<String, String> {
@@ -68,7 +38,7 @@ fn scrape(host: &Host) -> Result<String, String> {
 /// Samples by name and labels.
 type Samples = BTreeMap<(String, BTreeMap<String, String>), f64>;
 
-fn parse(python: &Path, text: &str) -> Samples {
+fn parse(python: &str, text: &str) -> Samples {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenarios/metrics/parse.py");
     let mut child = Command::new(python)
         .arg(script)
@@ -106,10 +76,7 @@ fn sum(samples: &Samples, name: &str, labels: &[(&str, &str)]) -> f64 {
 
 #[test]
 fn metrics_of_a_cluster_follow_its_state() {
-    let Some(python) = python() else {
-        eprintln!("SKIPPED: prometheus-client could not be installed from PyPI");
-        return;
-    };
+    let python = python("prometheus_client");
     let lab = Lab::new("metrics", 3);
     for host in lab.hosts() {
         host.start_with(&["--metrics-addr", ADDRESS]);
@@ -119,7 +86,7 @@ fn metrics_of_a_cluster_follow_its_state() {
     lab.join(2, "worker");
     lab.join(3, "manager");
     lab.nodes_ready(3);
-    let read = |n: usize| parse(&python, &scrape(lab.host(n)).expect("the daemon serves metrics"));
+    let read = |n: usize| parse(python, &scrape(lab.host(n)).expect("the daemon serves metrics"));
 
     // Starting tasks changes the metrics of the manager.
     let before = read(1);
@@ -177,7 +144,9 @@ fn metrics_of_a_cluster_follow_its_state() {
     // The dashboard uses only metrics that exist.
     let dashboard = include_str!("../../../deploy/grafana.json");
     let words = dashboard.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    for name in words.filter(|word| word.starts_with("weft_")) {
+    let names: Vec<_> = words.filter(|word| word.starts_with("weft_")).collect();
+    assert!(!names.is_empty(), "the dashboard names no metric");
+    for name in names {
         let family = name.trim_end_matches("_total").trim_end_matches("_bucket");
         assert!(text.contains(&format!("# TYPE {family} ")), "{name} is not in {text}");
     }

@@ -56,6 +56,7 @@ fn names_of_services_tasks_and_containers_resolve() {
         resolves_to(c, &format!("{slot}.web"), &found);
     }
     // Container names and short IDs resolve.
+    assert_eq!(lab.hosts().flat_map(|host| host.containers("web")).count(), 3);
     for host in lab.hosts() {
         for task in host.containers("web") {
             let own = task.address("shop").expect("address");

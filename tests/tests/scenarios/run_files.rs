@@ -174,21 +174,19 @@ fn symlinks_in_an_image_do_not_reach_files_of_the_host() {
             );
         }
     };
-    let said = lab.try_run(&["-d", "--name", "a", "--privileged"], SLEEP);
+    lab.try_run(&["-d", "--name", "a", "--privileged"], SLEEP).ok();
     unharmed("the start");
-    if said.code == 0 {
-        let a = host.container_named("a");
-        // A privileged container can even replace the mounts.
-        a.sh(&format!(
-            "umount /etc/hosts; rm -f /etc/hosts; ln -s {} /etc/hosts; echo mine >/etc/hosts",
-            victims[0].display()
-        ));
-        host.weft(&["network", "connect", "shop", "a"]).ok();
-        host.restart();
-        host.weft(&["network", "disconnect", "shop", "a"]).ok();
-        host.weft(&["restart", "-t", "0", "a"]);
-        unharmed("changes");
-    }
+    let a = host.container_named("a");
+    // A privileged container can even replace the mounts.
+    a.sh(&format!(
+        "umount /etc/hosts; rm -f /etc/hosts; ln -s {} /etc/hosts; echo mine >/etc/hosts",
+        victims[0].display()
+    ));
+    host.weft(&["network", "connect", "shop", "a"]).ok();
+    host.restart();
+    host.weft(&["network", "disconnect", "shop", "a"]).ok();
+    host.weft(&["restart", "-t", "0", "a"]);
+    unharmed("changes");
     let source = lab.dir().join("source");
     fs::create_dir(&source).expect("the directory can be created");
     let inside = format!("{}:/out{}/planted", source.display(), lab.dir().display());

@@ -198,8 +198,15 @@ pub(super) fn receive(socket: &OwnedFd) -> io::Result<(IpAddr, Vec<u8>)> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
+
+    /// Moves this thread to a network namespace with only a loopback device.
+    pub fn enter_new_namespace() {
+        nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("the test needs root");
+        let up = std::process::Command::new("ip").args(["link", "set", "lo", "up"]).status();
+        assert!(up.expect("ip is installed").success());
+    }
 
     #[test]
     fn request_has_the_requested_size_and_a_valid_checksum() {
@@ -228,10 +235,8 @@ mod tests {
 
     #[test]
     fn localhost_responds() {
-        // Without permission to open a socket, nothing responds.
-        if open(false).is_ok() {
-            let own: IpAddr = [127, 0, 0, 1].into();
-            assert_eq!(answers(&[own], SMALL), [(own, true)].into());
-        }
+        enter_new_namespace();
+        let own: IpAddr = [127, 0, 0, 1].into();
+        assert_eq!(answers(&[own], SMALL), [(own, true)].into());
     }
 }

@@ -240,18 +240,13 @@ mod tests {
 
     #[test]
     fn packets_are_received_on_a_port_in_use() {
+        ping::tests::enter_new_namespace();
         for own in [V4, V6] {
-            // The host may have no IPv6.
-            let Ok(holder) = UdpSocket::bind((own, 0)) else { continue };
+            let holder = UdpSocket::bind((own, 0)).unwrap();
             let port = holder.local_addr().unwrap().port();
             for size in [Some(1500), None] {
                 let probe = probe(own, &[port], size);
-                let found = match probe.run() {
-                    // Without permission to open raw sockets there is no probe.
-                    Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return,
-                    found => found.unwrap(),
-                };
-                assert_eq!(found, probe.awaits, "{own} {size:?}");
+                assert_eq!(probe.run().unwrap(), probe.awaits, "{own} {size:?}");
             }
         }
     }

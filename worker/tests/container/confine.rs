@@ -161,11 +161,9 @@ fn programs_of_i386_run() {
     let program = lab.rootfs().join("bin/small");
     fs::write(&program, program_of_i386()).expect("write");
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("chmod");
-    // The kernel may not support i386 programs.
-    let Ok(status) = std::process::Command::new(&program).status() else { return };
-    assert_eq!(status.code(), Some(42));
     block_on(async {
-        assert_eq!(lab.run(lab.config("a", &["small"])).await.0.code, 42);
+        let code = lab.run(lab.config("a", &["small"])).await.0.code;
+        assert_eq!(code, 42, "the kernel needs CONFIG_IA32_EMULATION for this test");
     });
 }
 

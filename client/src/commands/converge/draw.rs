@@ -222,9 +222,10 @@ mod tests {
         let long = view(0, &[("preparing", 5, ""), ("pending", 2, &"no node ".repeat(20))]);
         let mut out = Vec::new();
         printer.update(&long, &mut out).unwrap();
-        for line in text(out).lines().filter_map(|line| line.split("\u{1b}[2K").nth(1)) {
-            assert!(line.chars().count() < 40, "{line}");
-        }
+        let text = text(out);
+        let drawn = text.lines().filter_map(|line| line.split("\u{1b}[2K").nth(1));
+        let widest = drawn.map(|line| line.chars().count()).max();
+        assert!(widest.is_some_and(|width| width < 40), "{text}");
     }
 
     #[test]

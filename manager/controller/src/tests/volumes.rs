@@ -70,11 +70,11 @@ fn only_volumes_with_one_place_for_their_data_are_bound() {
     type Change = fn(&mut Mount);
     let keep: Change = |_| {};
     let cache: Change = |mount| {
-        let Mount::Volume { scope, .. } = mount else { return };
+        let Mount::Volume { scope, .. } = mount else { unreachable!() };
         *scope = VolumeScope::Node;
     };
     let nfs: Change = |mount| {
-        let Mount::Volume { options, .. } = mount else { return };
+        let Mount::Volume { options, .. } = mount else { unreachable!() };
         options.insert("type".into(), "nfs".into());
     };
     let replicas = |replicas| Mode::Replicated { replicas };

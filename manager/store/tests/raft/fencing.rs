@@ -116,10 +116,7 @@ async fn a_rolled_back_manager_does_not_help_a_stale_one_to_lead() {
     // Two of three managers are running, but there must be no leader, because one has lost a
     // committed entry.
     let leads = async {
-        loop {
-            if told.leadership().borrow().is_leader() {
-                return;
-            }
+        while !told.leadership().borrow().is_leader() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };

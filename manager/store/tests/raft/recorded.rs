@@ -86,6 +86,7 @@ async fn follower_of_0_1_0_answers_alike_and_has_the_same_states() {
 async fn workers_get_the_same_assignments_from_both_releases() {
     let states = follow().await;
     let mut workers = BTreeMap::<NodeId, Assignments>::new();
+    let mut compared = 0;
     for (node, message) in records("assignments") {
         let node = str::from_utf8(&node).expect("text").parse().expect("an ID");
         let wire = session_response::Assignments::decode(message).expect("a message");
@@ -99,8 +100,9 @@ async fn workers_get_the_same_assignments_from_both_releases() {
         // The recording may end before the follower has the leader's last entries.
         if let Some(state) = states.get(&held.revision) {
             assert_eq!(*held, without_later_additions(state.assignments(node)));
+            compared += 1;
         }
     }
-    assert_eq!(workers.len(), 3);
+    assert!(workers.len() == 3 && compared >= 3, "{} workers, {compared} states", workers.len());
     assert!(states.values().any(|state| state.tasks().count() > 4), "the services are missing");
 }

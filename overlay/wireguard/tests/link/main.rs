@@ -11,11 +11,10 @@ mod lab;
 mod life;
 mod marks;
 
-/// Process of an engine, started by the other tests.
 #[test]
-#[ignore = "it is no test: it runs until it is stopped"]
+#[ignore = "child: other tests run it as their engine"]
 fn engine_process() {
-    let Some(dir) = std::env::var_os(lab::RUN_DIR) else { return };
+    let dir = std::env::var_os(lab::RUN_DIR).expect("another test starts this one");
     // The process must not outlive a killed test.
     nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL).unwrap();
     weft_wireguard::run(std::path::Path::new(&dir)).unwrap();

@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[test]
-#[ignore = "make interop"]
+#[ignore = "interop: needs other programs"]
 fn rclone_serves_volumes() {
     let rclone = format!("{}/rclone", std::env::var(OTHER_CLIENTS).expect("set by make interop"));
     let lab = Lab::new("rclone", 1);

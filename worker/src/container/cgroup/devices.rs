@@ -227,20 +227,18 @@ mod tests {
         }
     }
 
-    fn group() -> Option<Group> {
+    fn group() -> Group {
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").expect("mountinfo");
-        let point = mounts.lines().find(|l| l.contains(" - cgroup2 "))?.split(' ').nth(4)?;
+        let mount = mounts.lines().find(|l| l.contains(" - cgroup2 ")).expect("cgroup2 is mounted");
+        let point = mount.split(' ').nth(4).expect("a mount point");
         let dir = Path::new(point).join(format!("weft-test-devices-{}", std::process::id()));
         std::fs::create_dir(&dir).expect("mkdir");
-        Some(Group(dir))
+        Group(dir)
     }
 
     #[test]
     fn cgroup_v2_allows_only_listed_devices() {
-        let Some(group) = group() else {
-            println!("no cgroup2 is mounted here: nothing to test");
-            return;
-        };
+        let group = group();
         let opens = |what: &str| {
             let join = format!("echo 0 >{}/cgroup.procs; : <{what}", group.0.display());
             Command::new("sh").args(["-c", &join]).output().expect("sh").status.success()

@@ -138,6 +138,7 @@ fn container_moves_out_of_the_service_with_its_limits() {
     let id = ContainerId::new("c1").expect("id");
     let (main, shim) = (Sleeper::new(), Sleeper::new());
     let old = scratch.parents(false).create(&id, &limited(), &Devices::Only(Vec::new()));
+    assert!(!old.dirs.is_empty(), "no cgroup was created");
     for dir in &old.dirs {
         fs::write(dir.join("cgroup.procs"), main.pid().to_string()).expect("it joins");
     }
