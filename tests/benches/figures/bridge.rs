@@ -5,7 +5,7 @@ use crate::{
     cluster::Cluster,
     figure::Bench,
     local::{self, ClientLocation, PUBLISHED, start},
-    report::{Goal, Row},
+    report::Row,
     stream::{self, Stream},
 };
 
@@ -13,8 +13,6 @@ const NETWORK: &str = "flow";
 const SUBNET: &str = "10.41.0.0/24";
 const SERVER: &str = "10.41.0.2";
 const PORT: u16 = 5201;
-/// Throughput of the peer.
-const GOAL: Goal = Goal::AtLeast(1.0);
 
 /// A measured path: the location of the client, and the address and port that it connects to.
 struct Path {
@@ -72,9 +70,9 @@ fn measure(
         let streams = engines.iter().zip(&paths).map(|(engine, paths)| open(&**engine, &paths[at]));
         let mut found = stream::compare(&Vec::from_iter(&Vec::from_iter(streams)));
         found.resize_with(2, Default::default);
-        Row::ratio(paths[0][at].what, "Gbit/s", &found[0], &found[1], GOAL)
+        Row::ratio(paths[0][at].what, "Gbit/s", &found[0], &found[1])
     });
-    bench.page.put(figure, &Vec::from_iter(rows), &[format!("{}.", stream::method())]);
+    bench.page.put(figure, "Docker", &Vec::from_iter(rows), &[format!("{}.", stream::method())]);
 }
 
 fn open(engine: &dyn Cluster, path: &Path) -> Stream {

@@ -5,7 +5,7 @@ use crate::{
     figure::Bench,
     image,
     local::{self, ClientLocation, PUBLISHED, run_client, start},
-    report::{Goal, Row},
+    report::Row,
     stats::Sample,
 };
 
@@ -48,10 +48,9 @@ pub fn run(bench: &Bench) {
                 sample.add(rate / 1e3);
             }
         }
-        Row::ratio(what, "thousand/s", &found[0], &found[1], Goal::AtLeast(1.0))
+        Row::ratio(what, "thousand/s", &found[0], &found[1])
     });
-    bench.page.put(
-        "connections",
+    bench.page.put("connections", "Docker",
         &rows,
         &[format!(
             "{RUNS} runs of {SECONDS} s, in turns: {CLIENTS} clients, each of which connects, reads what the server \

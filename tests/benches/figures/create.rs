@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::{
     cluster::{Cluster, now},
     figure::Bench,
-    report::{Goal, Row},
+    report::Row,
     stats::Sample,
 };
 
@@ -39,9 +39,8 @@ pub fn run(bench: &Bench) {
             peer.remove(SERVICE);
         }
     }
-    bench.page.put(
-        "create",
-        &[Row::ratio("30 tasks run and resolve everywhere", "s", &own, &others, Goal::AtMost(0.2))],
+    bench.page.put("create", "Swarm",
+        &[Row::ratio("30 tasks run and resolve everywhere", "s", &own, &others)],
         &[format!(
             "{ROUNDS} rounds, in turns: `service create -d --replicas {REPLICAS} --endpoint-mode dnsrr`. A \
              round ends when queries in a container on each of the {NODES} nodes return all {REPLICAS} \

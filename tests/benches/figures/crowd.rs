@@ -5,7 +5,7 @@ use crate::{
     figure::Bench,
     local::{self, detached, timed},
     memory::{megabytes, settle},
-    report::{Goal, Row},
+    report::Row,
     stats::Sample,
 };
 
@@ -43,13 +43,12 @@ pub fn run(bench: &Bench) {
     let [ours, peer] = &found;
     let all = |found: &Results| [found.batches.sum()].into_iter().collect::<Sample>();
     let count = BATCH * BATCHES;
-    bench.page.put(
-        "crowd",
+    bench.page.put("crowd", "Docker",
         &[
-            Row::ratio(&format!("start of all {count}"), "s", &all(ours), &all(peer), Goal::None),
-            Row::ratio(&format!("start of {BATCH} of them"), "s", &ours.batches, &peer.batches, Goal::None),
-            Row::ratio("daemon, RSS", "MB", &ours.daemon, &peer.daemon, Goal::None),
-            Row::ratio(&format!("all {count} shims, PSS"), "MB", &ours.shims, &peer.shims, Goal::None),
+            Row::ratio(&format!("start of all {count}"), "s", &all(ours), &all(peer)),
+            Row::ratio(&format!("start of {BATCH} of them"), "s", &ours.batches, &peer.batches),
+            Row::ratio("daemon, RSS", "MB", &ours.daemon, &peer.daemon),
+            Row::ratio(&format!("all {count} shims, PSS"), "MB", &ours.shims, &peer.shims),
         ],
         &[format!(
             "`run -d --network {NETWORK} IMAGE sleep 1000000`, {PARALLEL} at a time, in {BATCHES} batches of {BATCH} \

@@ -11,7 +11,6 @@ use weft_tests::Lab;
 use crate::{
     cluster::{Cluster, PATIENCE},
     figure::Bench,
-    report::{Goal, Row},
     stats::Sample,
 };
 
@@ -22,17 +21,15 @@ use wire::Offloads;
 const SERVICE: &str = "idle";
 /// Runs of one TCP flow per path; the paths take turns.
 const RUNS: usize = 5;
-/// Runs of the other measurements, which vary little or have no goal.
+/// Runs of the other measurements, which vary little.
 const FEW: usize = 3;
 /// Concurrent flows, as an argument of iperf3.
 const FLOWS: &str = "8";
 /// Size of UDP packets in bytes, and their bit rate; 0 is unlimited.
 const SMALL: (&str, &str) = ("64", "0");
 const LARGE: (&str, &str) = ("1300", "3G");
-/// Name of the path that the figures are compared with.
-const PLAIN: &str = "plain VXLAN";
-/// Maximum time that encryption may add to a round trip, in milliseconds.
-const ADDED: f64 = 0.2;
+/// Name of the path without encryption.
+const PLAIN: &str = "Weft, plain";
 
 /// Results of one path.
 #[derive(Default)]
@@ -73,7 +70,7 @@ pub fn run(bench: &Bench) {
     let tunnels: Vec<(Peer, Result<Tunnel<'_>, String>)> =
         labs.iter().flat_map(|lab| Peer::ALL.map(|peer| (peer, Tunnel::new(lab, peer)))).collect();
     let mut paths =
-        vec![NamedPath::new("ours, encrypted", Ok(encrypted)), NamedPath::new(PLAIN, Ok(plain))];
+        vec![NamedPath::new("Weft, encrypted", Ok(encrypted)), NamedPath::new(PLAIN, Ok(plain))];
     for (peer, tunnel) in &tunnels {
         let path = tunnel.as_ref().map_err(Clone::clone).and_then(Tunnel::path);
         paths.push(NamedPath::new(peer.name(), path));
@@ -156,24 +153,6 @@ fn measure_in_turns(
 }
 
 fn report(bench: &Bench, paths: &[NamedPath<'_>], load: f64) {
-    let none = Results::default();
-    let find = |name: &str| {
-        paths.iter().find(|named| named.name == name).map_or(&none, |named| &named.found)
-    };
-    let ours = &paths[0].found;
-    let [plain, boringtun, go, nebula] = [
-        find(PLAIN),
-        find(Peer::Boringtun.name()),
-        find(Peer::WireguardGo.name()),
-        find(Peer::Nebula.name()),
-    ];
-    let rate = |what: &str, ours: &Sample, peer: &Sample, goal: f64| {
-        Row::ratio(what, "Gbit/s", ours, peer, Goal::AtLeast(goal))
-    };
-    let packets = |what: &str, ours: &Sample, peer: &Sample| {
-        Row::ratio(what, "thousand/s", ours, peer, Goal::None)
-    };
-    let added = |found: &Results| found.round_trip.minus(&plain.round_trip);
     let mut notes = vec![format!(
         "{RUNS} runs of one flow and {FEW} of the other measurements, in turns; load {load:.1} at the start and {:.1} at the end.",
         self::load()
@@ -181,38 +160,6 @@ fn report(bench: &Bench, paths: &[NamedPath<'_>], load: f64) {
     notes.extend(paths.iter().filter_map(|named| {
         named.path.as_ref().err().map(|said| format!("{} is left out: {said}.", named.name))
     }));
-    bench.page.put(
-        "encrypted",
-        &[
-            rate("one TCP flow, against plain VXLAN", &ours.flow, &plain.flow, 0.33),
-            rate("against boringtun-cli", &ours.flow, &boringtun.flow, 5.0),
-            rate("against wireguard-go", &ours.flow, &go.flow, 2.0),
-            rate("against nebula", &ours.flow, &nebula.flow, 3.0),
-            rate(
-                "one TCP flow without offloads, against plain VXLAN",
-                &ours.no_offloads,
-                &plain.no_offloads,
-                0.35,
-            ),
-            Row::bound(
-                "added to the round trip of plain VXLAN, compared with boringtun-cli",
-                "ms",
-                &added(ours),
-                &added(boringtun),
-                Goal::AtMost(ADDED),
-            ),
-            Row::ratio(
-                "8 TCP flows, against plain VXLAN",
-                "Gbit/s",
-                &ours.flows,
-                &plain.flows,
-                Goal::None,
-            ),
-            packets("UDP packets of 64 bytes, against plain VXLAN", &ours.small, &plain.small),
-            packets("UDP packets of 1,300 bytes, against plain VXLAN", &ours.large, &plain.large),
-        ],
-        &notes,
-    );
     let head = [
         "",
         "one flow",
@@ -223,7 +170,7 @@ fn report(bench: &Bench, paths: &[NamedPath<'_>], load: f64) {
         "round trip",
     ];
     let rows: Vec<Vec<String>> = paths.iter().map(row).collect();
-    bench.page.put_table("encrypted-all", &head, &rows, &[]);
+    bench.page.put_table("encrypted", &head, &rows, &notes);
 }
 
 /// Formats all results of a path as a table row.

@@ -20,7 +20,6 @@ use crate::{
     },
     figure::Bench,
     memory::megabytes,
-    report::Goal,
     stats::Sample,
 };
 
@@ -37,8 +36,7 @@ const MANY: u16 = 199;
 /// Other nodes in the cluster for the second memory measurement.
 const SOME: u16 = 99;
 const ROUNDS: usize = 5;
-/// Goal for a round in seconds, and its timeout.
-const GOAL: f64 = 5.0;
+/// Timeout of a round.
 const LIMIT: Duration = Duration::from_secs(30);
 /// Duration of the measurement without traffic.
 const IDLE: Duration = Duration::from_secs(10);
@@ -155,31 +153,22 @@ fn crowd(bench: &Bench) {
         killed.add((reached - clock).as_secs_f64());
     }
     memory[2].add(megabytes(node.pid(), "status", "VmRSS:").expect("the WireGuard process runs"));
-    let goal = |sample: &Sample| Goal::AtMost(GOAL).show(sample.median());
-    let row = |what: &str, sample: &Sample, unit: &str, goal: String| {
-        vec![what.to_owned(), sample.show(unit), goal]
-    };
+    let row = |what: &str, sample: &Sample, unit: &str| [what.to_owned(), sample.show(unit)];
     bench.page.put_table(
         "engine",
-        &["", "ours", "goal"],
+        &["", "Weft"],
         &[
-            row(
-                "199 simultaneous handshakes, until all nodes have a session",
-                &called,
-                "s",
-                goal(&called),
-            ),
+            row("199 simultaneous handshakes, until all nodes have a session", &called, "s"),
             row(
                 "restart after a crash, until a packet has reached each of 199 nodes",
                 &killed,
                 "s",
-                goal(&killed),
             ),
-            row("memory with 1 other node, RSS", &memory[0], "MB", String::new()),
-            row("memory with 99 other nodes, RSS", &memory[1], "MB", String::new()),
-            row("memory with 199 other nodes, RSS", &memory[2], "MB", String::new()),
-            row("idle processor time with 1 other node", &idle[0], "% of a core", String::new()),
-            row("idle processor time with 99 other nodes", &idle[1], "% of a core", String::new()),
+            row("memory with 1 other node, RSS", &memory[0], "MB"),
+            row("memory with 99 other nodes, RSS", &memory[1], "MB"),
+            row("memory with 199 other nodes, RSS", &memory[2], "MB"),
+            row("idle processor time with 1 other node", &idle[0], "% of a core"),
+            row("idle processor time with 99 other nodes", &idle[1], "% of a core"),
         ],
         &[format!("{ROUNDS} rounds; idle time was measured for {} s.", IDLE.as_secs())],
     );

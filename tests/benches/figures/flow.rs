@@ -6,7 +6,7 @@ use crate::{
     cluster::Cluster,
     figure::Bench,
     manual_overlay::ManualOverlay,
-    report::{Goal, Row},
+    report::Row,
     stream::{self, Stream},
 };
 
@@ -28,22 +28,11 @@ pub fn run(bench: &Bench) {
     let [manual, ours, with_vip, peer] = &found[..] else { unreachable!("there are four paths") };
     bench.page.put(
         "flow",
+        "other path",
         &[
-            Row::ratio(
-                "against the same path, created manually",
-                "Gbit/s",
-                ours,
-                manual,
-                Goal::AtLeast(0.97),
-            ),
-            Row::ratio(
-                "the same on a network with a VIP",
-                "Gbit/s",
-                with_vip,
-                manual,
-                Goal::AtLeast(0.97),
-            ),
-            Row::ratio("against Docker Swarm's overlay", "Gbit/s", ours, peer, Goal::AtLeast(1.0)),
+            Row::ratio("against the same path, created manually", "Gbit/s", ours, manual),
+            Row::ratio("the same on a network with a VIP", "Gbit/s", with_vip, manual),
+            Row::ratio("against Docker Swarm's overlay", "Gbit/s", ours, peer),
         ],
         &[format!("{}; load {load} at the start.", stream::method())],
     );

@@ -5,13 +5,7 @@ use std::{fs, path::Path, thread, time::Duration, time::Instant};
 
 use weft_tests::{ARCHITECTURE, Docker, Host, Lab, Output, eventually};
 
-use crate::{
-    cluster::PATIENCE,
-    figure::Bench,
-    image,
-    report::{Goal, Row},
-    stats::Sample,
-};
+use crate::{cluster::PATIENCE, figure::Bench, image, report::Row, stats::Sample};
 
 const ROUNDS: usize = 3;
 const STARTS: usize = 15;
@@ -76,20 +70,19 @@ pub fn run(bench: &Bench) {
     let [all, once] =
         [registry.bytes_sent() - before, once].map(|bytes| Sample::from_iter([bytes as f64 / 1e6]));
 
-    let row = |what, unit, ours, peer, most| Row::ratio(what, unit, ours, peer, Goal::AtMost(most));
     let rows = [
-        row("`pull`", "s", &ours.pull, &peer.pull, 0.3),
-        row("`pull`, processor time of the daemon", "s", &ours.cpu, &peer.cpu, 0.3),
-        row("`load`", "s", &ours.load, &peer.load, 0.2),
-        row("sent by the registry to four nodes, against one pull", "MB", &all, &once, 1.1),
-        row("`run --rm IMAGE true`, against `rootfs:`", "ms", &named, &directory, 1.0),
-        Row::ratio("the same right after a pull, against later", "ms", &first, &later, Goal::None),
+        Row::ratio("`pull`", "s", &ours.pull, &peer.pull),
+        Row::ratio("`pull`, processor time of the daemon", "s", &ours.cpu, &peer.cpu),
+        Row::ratio("`load`", "s", &ours.load, &peer.load),
+        Row::ratio("sent by the registry to four nodes, against one pull", "MB", &all, &once),
+        Row::ratio("`run --rm IMAGE true`, against `rootfs:`", "ms", &named, &directory),
+        Row::ratio("the same right after a pull, against later", "ms", &first, &later),
     ];
     let note = format!(
         "{ROUNDS} pulls and loads and {STARTS} starts, in turns. The image has 30 layers with {size} of this machine's \
          files. Both engines return before the image is synced to the disk; the processor time includes Weft's sync."
     );
-    bench.page.put("images", &rows, &[note]);
+    bench.page.put("images", "Docker, or as named", &rows, &[note]);
 }
 
 /// Returns the times of Weft and of Docker.

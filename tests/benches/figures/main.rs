@@ -1,7 +1,6 @@
-//! Benchmarks of the project. Each figure is a ratio to a peer or has a limit, measured in the same
-//! run. Run them with `make bench`, or some with `cargo bench --profile dev -p weft-tests --bench
-//! figures -- NAME...`. The results are written to `docs/reference/benchmarks.md`. `PEER=0` excludes Docker
-//! Swarm.
+//! Benchmarks of Weft beside its peers, measured in the same run. Run them with `make bench`, or
+//! some with `cargo bench --profile dev -p weft-tests --bench figures -- NAME...`. The results are
+//! written to `docs/reference/benchmarks.md`. `PEER=0` excludes the peers.
 //!
 //! Root is required, as well as `target/release/weft` and the programs that `deploy/bench.sh`
 //! installs.
@@ -35,7 +34,7 @@ mod swarm;
 
 use std::process::ExitCode;
 
-/// All figures by name, in the order of the page.
+/// All figures by name.
 const FIGURES: [(&str, fn(&figure::Bench)); 17] = [
     ("flow", flow::run),
     ("balancing", services::balancing),

@@ -9,12 +9,7 @@ use std::{
 use weft_tests::{Host, Lab, eventually};
 
 use crate::{
-    cluster::PATIENCE,
-    figure::Bench,
-    image,
-    memory::megabytes,
-    report::{Goal, Row},
-    stats::Sample,
+    cluster::PATIENCE, figure::Bench, image, memory::megabytes, report::Row, stats::Sample,
 };
 
 const RUNS: usize = 3;
@@ -32,9 +27,9 @@ pub fn writes(bench: &Bench) {
                 peer.add(load(Etcd::leader(lab), &["etcd", ETCD, clients])["writes"]);
             }
         }
-        Row::ratio(&format!("clients: {clients}"), "writes/s", &ours, &peer, Goal::AtLeast(1.5))
+        Row::ratio(&format!("clients: {clients}"), "writes/s", &ours, &peer)
     });
-    bench.page.put("writes", &rows, &[format!("{RUNS} runs of 2 s, in turns.")]);
+    bench.page.put("writes", "etcd", &rows, &[format!("{RUNS} runs of 2 s, in turns.")]);
 }
 
 pub fn workers(bench: &Bench) {
@@ -46,28 +41,17 @@ pub fn workers(bench: &Bench) {
     let values = load(host, &["workers", &socket(host), &token, &pid.to_string()]);
     let memory = megabytes(pid, "status", "VmHWM:").expect("the manager runs");
     let rows = [
-        ("1,000 workers join", "s", values["join"], Goal::None),
-        (
-            "200 services are created and their 20,000 tasks assigned",
-            "s",
-            values["fill"],
-            Goal::None,
-        ),
-        (
-            "one more task runs and all nodes of its network know it, p99",
-            "s",
-            values["change"],
-            Goal::AtMost(0.5),
-        ),
-        ("1,000 more tasks are assigned", "s", values["assign"], Goal::AtMost(2.5)),
-        ("processor use 5 s later", "% of a core", values["idle"], Goal::None),
-        ("processor time for all of this", "s", values["cpu"], Goal::None),
-        ("peak memory", "MB", memory, Goal::None),
+        ("1,000 workers join", "s", values["join"]),
+        ("200 services are created and their 20,000 tasks assigned", "s", values["fill"]),
+        ("one more task runs and all nodes of its network know it, p99", "s", values["change"]),
+        ("1,000 more tasks are assigned", "s", values["assign"]),
+        ("processor use 5 s later", "% of a core", values["idle"]),
+        ("processor time for all of this", "s", values["cpu"]),
+        ("peak memory", "MB", memory),
     ];
-    let rows = rows.map(|(what, unit, value, goal)| {
-        [what.to_owned(), Sample::from_iter([value]).show(unit), goal.show(value)]
-    });
-    bench.page.put_table("workers", &["", "ours", "goal"], &rows, &[]);
+    let rows =
+        rows.map(|(what, unit, value)| [what.to_owned(), Sample::from_iter([value]).show(unit)]);
+    bench.page.put_table("workers", &["", "Weft"], &rows, &[]);
 }
 
 pub fn socket(host: &Host) -> String {

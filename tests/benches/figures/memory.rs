@@ -7,7 +7,7 @@ use weft_tests::eventually;
 use crate::{
     cluster::{Cluster, PATIENCE},
     figure::Bench,
-    report::{Goal, Row},
+    report::Row,
     stats::Sample,
 };
 
@@ -15,7 +15,7 @@ const NETWORK: &str = "memory";
 const SUBNET: &str = "10.34.0.0/24";
 const SERVICE: &str = "idle";
 const CONTAINERS: &str = "20";
-/// Unit of /proc, in MB of 1024 kB, which the goals use.
+/// Unit of /proc, in MB of 1024 kB.
 const KB_OF_MB: f64 = 1024.0;
 
 /// Memory of some processes according to /proc, in MB.
@@ -34,18 +34,16 @@ pub fn run(bench: &Bench) {
     let ours = measure(&*bench.ours("bench-memory", 1, 0));
     let peer = bench.peer("bench-memory-peer", 1, 0);
     let peer = peer.map(|peer| measure(&*peer)).unwrap_or_default();
-    bench.page.put(
-        "memory",
+    bench.page.put("memory", "Swarm",
         &[
-            Row::bound("daemon, RSS", "MB", &ours.resident, &peer.resident, Goal::AtMost(30.0)),
-            Row::bound("daemon, PSS", "MB", &ours.proportional, &peer.proportional, Goal::None),
-            Row::bound("daemon, anonymous", "MB", &ours.anonymous, &peer.anonymous, Goal::None),
-            Row::bound("one shim, PSS", "MB", &ours.shim, &peer.shim, Goal::AtMost(1.5)),
+            Row::ratio("daemon, RSS", "MB", &ours.resident, &peer.resident),
+            Row::ratio("daemon, PSS", "MB", &ours.proportional, &peer.proportional),
+            Row::ratio("daemon, anonymous", "MB", &ours.anonymous, &peer.anonymous),
+            Row::ratio("one shim, PSS", "MB", &ours.shim, &peer.shim),
         ],
         &[format!(
             "One node, manager and worker, {CONTAINERS} containers on an overlay: `VmRSS` and `RssAnon` of \
-             /proc/PID/status, `Pss` of /proc/PID/smaps_rollup. The peer's daemon is dockerd and containerd. \
-             The goals bind ours, not the ratio."
+             /proc/PID/status, `Pss` of /proc/PID/smaps_rollup. The peer's daemon is dockerd and containerd."
         )],
     );
 }

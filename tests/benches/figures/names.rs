@@ -7,7 +7,7 @@ use weft_tests::{Output, eventually};
 use crate::{
     cluster::{Cluster, PATIENCE},
     figure::Bench,
-    report::{Goal, Row},
+    report::Row,
     stats::Sample,
 };
 
@@ -23,8 +23,6 @@ const WINDOW: &str = "200";
 const PACE: &str = "5000";
 /// Lines in the query file of dnsperf; all have the same existing name.
 const LINES: usize = 100;
-/// Latency goal: a third of the peer's.
-const THIRD: f64 = 0.33;
 
 pub fn run(bench: &Bench) {
     let ours = bench.ours("bench-names", 1, 0);
@@ -44,15 +42,12 @@ pub fn run(bench: &Bench) {
         }
     }
     let [ours, peer] = &found[..] else { unreachable!("there are two clusters") };
-    let row = |what: &str, unit: &str, at: usize, goal| {
-        Row::ratio(what, unit, &ours[at], &peer[at], goal)
-    };
-    bench.page.put(
-        "names",
+    let row = |what: &str, unit: &str, at: usize| Row::ratio(what, unit, &ours[at], &peer[at]);
+    bench.page.put("names", "Swarm",
         &[
-            row("queries per second", "thousand/s", 0, Goal::AtLeast(3.0)),
-            row("median latency", "µs", 1, Goal::None),
-            row("99th percentile latency", "µs", 2, Goal::AtMost(THIRD)),
+            row("queries per second", "thousand/s", 0),
+            row("median latency", "µs", 1),
+            row("99th percentile latency", "µs", 2),
         ],
         &[format!(
             "{RUNS} runs, in turns, in a container: `dnsperf -s 127.0.0.11 -c {CLIENTS} -q {WINDOW} -l {SECONDS}` \

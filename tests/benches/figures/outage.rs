@@ -10,7 +10,7 @@ use std::{
 use crate::{
     cluster::{Cluster, PATIENCE, now},
     figure::Bench,
-    report::{Goal, Row},
+    report::Row,
     stats::Sample,
     stream::Stream,
 };
@@ -45,14 +45,13 @@ pub fn run(bench: &Bench) {
     drop(ours);
     let peer = bench.peer("bench-lost-peer", 1, NODES - 1).map(|peer| disconnect_node(&*peer));
     let [hidden, ended, replaced] = peer.unwrap_or_default();
-    bench.page.put(
-        "outage",
+    bench.page.put("outage", "Swarm",
         &[
-            Row::ratio("leader killed, until the next successful write", "s", &own, &others, Goal::None),
-            Row::bound("no quorum, until a command names the missing managers", "s", &refused, &Sample::default(), Goal::AtMost(2.0)),
-            Row::ratio("node disconnected, until its addresses are removed", "s", &own_hidden, &hidden, Goal::None),
-            Row::bound("node disconnected, until an idle connection to it ends", "s", &own_ended, &ended, Goal::AtMost(3.0)),
-            Row::ratio("node disconnected, until its tasks are replaced", "s", &own_replaced, &replaced, Goal::None),
+            Row::ratio("leader killed, until the next successful write", "s", &own, &others),
+            Row::ratio("no quorum, until a command names the missing managers", "s", &refused, &Sample::default()),
+            Row::ratio("node disconnected, until its addresses are removed", "s", &own_hidden, &hidden),
+            Row::ratio("node disconnected, until an idle connection to it ends", "s", &own_ended, &ended),
+            Row::ratio("node disconnected, until its tasks are replaced", "s", &own_replaced, &replaced),
         ],
         &[format!(
             "Leader: `kill -9` of one of {NODES} managers, then `network create` on another until it succeeds; \

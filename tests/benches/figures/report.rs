@@ -1,5 +1,5 @@
-//! Tables of `docs/reference/benchmarks.md`. Each is between two markers, so that the manually written text
-//! around it remains when a figure is measured again.
+//! Tables of `docs/reference/benchmarks.md`. Each is between two markers, so that the text around it
+//! remains when a figure is measured again.
 
 use std::{
     fs,
@@ -8,59 +8,13 @@ use std::{
 
 use crate::stats::Sample;
 
-/// Goal of a figure.
-#[derive(Debug, Clone, Copy)]
-pub enum Goal {
-    AtLeast(f64),
-    AtMost(f64),
-    /// No goal: the figure is for information.
-    None,
-}
-
-impl Goal {
-    pub fn show(self, value: f64) -> String {
-        let (words, met) = match self {
-            Self::AtLeast(bound) => (format!("at least {bound}"), value >= bound),
-            Self::AtMost(bound) => (format!("at most {bound}"), value <= bound),
-            Self::None => return String::new(),
-        };
-        // Without a peer there is no ratio.
-        let judged = if value.is_nan() {
-            ""
-        } else if met {
-            ": met"
-        } else {
-            ": **short**"
-        };
-        format!("{words}{judged}")
-    }
-}
-
-/// A table row: a value of Weft and the value that it is compared with.
-pub struct Row {
-    cells: [String; 5],
-}
+/// A table row: a value of Weft, the value that it is compared with, and their ratio.
+pub struct Row([String; 4]);
 
 impl Row {
-    /// Compares Weft with a peer run by run. The goal applies to the median of the ratios.
-    pub fn ratio(what: &str, unit: &str, ours: &Sample, peer: &Sample, goal: Goal) -> Self {
-        let ratio = ours.ratio_to(peer);
-        Self {
-            cells: [
-                what.to_owned(),
-                ours.show(unit),
-                peer.show(unit),
-                ratio.show(""),
-                goal.show(ratio.median()),
-            ],
-        }
-    }
-
-    /// Compares Weft with a limit in the same unit. The peer's value is shown if it is known.
-    pub fn bound(what: &str, unit: &str, ours: &Sample, peer: &Sample, goal: Goal) -> Self {
-        let ratio = ours.ratio_to(peer).show("");
-        let goal = goal.show(ours.median());
-        Self { cells: [what.to_owned(), ours.show(unit), peer.show(unit), ratio, goal] }
+    /// Compares Weft with a peer run by run.
+    pub fn ratio(what: &str, unit: &str, ours: &Sample, peer: &Sample) -> Self {
+        Self([what.to_owned(), ours.show(unit), peer.show(unit), ours.ratio_to(peer).show("")])
     }
 }
 
@@ -85,9 +39,9 @@ impl Page {
 
     /// Prints a table that compares Weft with a peer, and writes it between its markers or to the
     /// end of the page.
-    pub fn put(&self, name: &str, rows: &[Row], notes: &[String]) {
-        let rows: Vec<&[String]> = rows.iter().map(|row| &row.cells[..]).collect();
-        self.put_table(name, &["", "ours", "peer", "ratio", "goal"], &rows, notes);
+    pub fn put(&self, name: &str, peer: &str, rows: &[Row], notes: &[String]) {
+        let rows: Vec<&[String]> = rows.iter().map(|row| &row.0[..]).collect();
+        self.put_table(name, &["", "Weft", peer, "ratio"], &rows, notes);
     }
 
     /// Prints and writes a table with other columns.

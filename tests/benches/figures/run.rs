@@ -8,7 +8,7 @@ use crate::{
     cluster::{Cluster, PATIENCE, now},
     figure::Bench,
     local::{detached, remove, timed},
-    report::{Goal, Row},
+    report::Row,
     stats::Sample,
 };
 
@@ -17,8 +17,6 @@ const RUNS: usize = 15;
 const ROUNDS: usize = 5;
 /// Containers that start at once.
 const MANY: usize = 20;
-/// Goal as a ratio to the peer's time.
-const GOAL: Goal = Goal::AtMost(0.3);
 
 /// Times in milliseconds.
 #[derive(Default)]
@@ -50,10 +48,8 @@ pub fn run(bench: &Bench) {
         }
     }
     let [ours, peer] = &found;
-    let row =
-        |what: &str, of: fn(&Times) -> &Sample| Row::ratio(what, "ms", of(ours), of(peer), GOAL);
-    bench.page.put(
-        "run",
+    let row = |what: &str, of: fn(&Times) -> &Sample| Row::ratio(what, "ms", of(ours), of(peer));
+    bench.page.put("run", "Docker",
         &[
             row("`run --rm IMAGE true`, until it returns", |times| &times.end),
             row("`run -d`, until the first instruction", |times| &times.first),
@@ -62,8 +58,7 @@ pub fn run(bench: &Bench) {
         ],
         &[format!(
             "{RUNS} runs of one container and {ROUNDS} of {MANY}, in turns, on the default bridge. The clock starts \
-             before the command line does. The container's first act is to write the time since 1970, which is read \
-             from its log afterwards."
+             before the command line does. The container's first instruction writes the time to its log."
         )],
     );
 }

@@ -10,7 +10,7 @@ use crate::{
     figure::Bench,
     managers::{load, socket},
     memory::megabytes,
-    report::{Goal, Row},
+    report::Row,
     stats::Sample,
     stream::{self, Stream},
 };
@@ -64,7 +64,7 @@ pub fn balancing(bench: &Bench) {
     };
     let [ours, peer] = against_direct(open(lab.outside_pid(), &lab.host(2).ip()));
     let what = "one flow through a published port of another node";
-    let mut rows = vec![Row::ratio(what, "Gbit/s", &ours, &peer, Goal::AtLeast(0.8))];
+    let mut rows = vec![Row::ratio(what, "Gbit/s", &ours, &peer)];
     let (mut costs, mut present) = (Vec::new(), 2);
     for count in [10, 1_000, 10_000] {
         let more = format!("services {} {NETWORK} {present} {count}", socket(lab.host(1)));
@@ -74,13 +74,14 @@ pub fn balancing(bench: &Bench) {
         costs.push(container_cost(cluster, count));
         let [ours, peer] = against_direct(open(client, vip));
         let what = format!("one flow through a VIP, {count} services");
-        rows.push(Row::ratio(&what, "Gbit/s", &ours, &peer, Goal::AtLeast(0.97)));
+        rows.push(Row::ratio(&what, "Gbit/s", &ours, &peer));
         let (ours, peer) = in_turns(RUNS, || dial(vip), || dial(task));
         let what = format!("new connections through a VIP, {count} services");
-        rows.push(Row::ratio(&what, "thousand/s", &ours, &peer, Goal::AtLeast(0.9)));
+        rows.push(Row::ratio(&what, "thousand/s", &ours, &peer));
     }
     bench.page.put(
         "balancing",
+        "direct path",
         &rows,
         &[format!("{}; {RUNS} runs of connections for 1 s, in turns.", stream::method())],
     );
@@ -132,12 +133,7 @@ pub fn propagation(bench: &Bench) {
         }
         delays.sort();
         let [median, p99] = [50, 99].map(|it| delays[delays.len() * it / 100].as_secs_f64() * 1e3);
-        [
-            what.to_owned(),
-            format!("{median:.0} ms"),
-            format!("{p99:.0} ms"),
-            Goal::AtMost(500.0).show(p99),
-        ]
+        [what.to_owned(), format!("{median:.0} ms"), format!("{p99:.0} ms")]
     };
     let rows = [
         scale("a task is added, including its start", (2..=CHANGES + 1).collect()),
@@ -146,7 +142,7 @@ pub fn propagation(bench: &Bench) {
     let note = format!(
         "{CHANGES} changes of each kind, from `service scale` to the DNS answer on each of {NODES} nodes."
     );
-    bench.page.put_table("propagation", &["", "median", "p99", "goal"], &rows, &[note]);
+    bench.page.put_table("propagation", &["", "median", "p99"], &rows, &[note]);
 }
 
 fn in_turns(runs: usize, first: impl Fn() -> f64, second: impl Fn() -> f64) -> (Sample, Sample) {

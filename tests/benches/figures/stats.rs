@@ -30,11 +30,6 @@ impl Sample {
         Self(self.0.iter().zip(&other.0).map(|(own, other)| own / other).collect())
     }
 
-    /// Subtracts the values of `other`, run by run.
-    pub fn minus(&self, other: &Self) -> Self {
-        Self(self.0.iter().zip(&other.0).map(|(own, other)| own - other).collect())
-    }
-
     /// Formats the values as "median (minimum–maximum) unit".
     pub fn show(&self, unit: &str) -> String {
         let least = self.0.iter().copied().fold(f64::INFINITY, f64::min);

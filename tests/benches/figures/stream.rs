@@ -22,7 +22,7 @@ const BLOCK: usize = 128 * 1024;
 const BLOCKS: usize = 120;
 const TURNS: usize = 100;
 const RUNS: usize = 9;
-/// Time in which windows grow and busy ports get the fast path.
+/// Time in which the windows of TCP grow.
 const WARM_UP: Duration = Duration::from_secs(3);
 
 /// The sending end of a connection.
