@@ -119,7 +119,7 @@ pub struct Rules {
     pub tls: Option<Arc<rustls::ServerConfig>>,
 }
 
-/// The registries below are imitations, after the sources that docs/guides/registries.md names.
+/// The registries below are imitations, after the sources that docs/development/testing.md names.
 impl Rules {
     pub fn with(login: Login, quirks: &[Quirk]) -> Rules {
         Rules { login, quirks: quirks.to_vec(), ..Rules::default() }

@@ -16,7 +16,7 @@ IMAGE = os.environ["IMAGE"]
 # Values of variables, by their names. Others get their own name.
 VALUES = {"PORT|REPLICAS|_NUM|COUNT": "1", "DIR|PATH|FILE|STOREBASE|VOL": "./{}", "CONSTRAINT": "node.id!={}", "": "{}"}
 
-# The lines of `weft stack deploy --plan` after `docker stack deploy` that docs/guides/stacks.md explains.
+# The lines of `weft stack deploy --plan` after `docker stack deploy` that docs/reference/stack-file.md lists.
 MEANT = re.compile(
     r"""No[ ]changes | ~[ ]service[ ].*
     | [ ]+\+[ ]labels\.weft\.depends-on:.*
