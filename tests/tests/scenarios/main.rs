@@ -68,6 +68,7 @@ mod start_errors;
 mod status;
 mod stopped_daemon;
 mod stored;
+mod tutorial;
 mod updates;
 mod upgrade;
 mod user_namespace;
