@@ -26,11 +26,6 @@ use weft_proto::{
         UpdateClusterRequest, UpdateClusterResponse, cluster_service_server::ClusterService,
     },
 };
-use weft_worker::{
-    api::RetryCache,
-    container::{AppArmor, Phase},
-    facts,
-};
 
 use super::{
     autolock, firewall, lifecycle,
@@ -39,6 +34,8 @@ use super::{
     refusal::{failed, not_a_member},
 };
 use weft_client::{docker::cluster::ONLY_NODE, protobuf::BACKUP_PART_BYTES};
+use weft_worker::runtime::{AppArmor, Phase};
+use weft_worker::{api::RetryCache, facts};
 
 /// Maximum size of a backup, the same as for a snapshot.
 const BACKUP_MAX: usize = 1024 * 1024 * 1024;

@@ -57,14 +57,13 @@ pub use hint::hint;
 pub use settings::Settings;
 
 use tokio_util::task::AbortOnDropHandle;
-use weft_worker::{
-    container::remount_sockets, doctor::platform::Platform, local::Pending, worker::StartError,
-};
 
 use listen::PendingAddresses;
 use node::Node;
 use pages::Server;
 use weft_client::{args::DaemonArgs, client::Client};
+use weft_worker::runtime::remount_sockets;
+use weft_worker::{doctor::platform::Platform, local::Pending, worker::StartError};
 
 /// Why the daemon could not start or continue.
 #[derive(Debug)]

@@ -31,6 +31,6 @@ fn reload(mut args: DaemonArgs, node: &Node) -> anyhow::Result<()> {
     }
     let name = node.hostname(&weft_worker::facts::read()?);
     node.reloaded.store(Arc::new(settings));
-    weft_worker::events::publish("daemon", "reload", &name, &[("name", &name)]);
+    weft_worker::runtime::events::publish("daemon", "reload", &name, &[("name", &name)]);
     Ok(())
 }

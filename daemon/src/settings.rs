@@ -58,7 +58,7 @@ pub struct Settings {
     pub docker: DockerApi,
     /// Defaults for new networks and containers of this node.
     pub network: NetworkDefaults,
-    pub containers: weft_worker::container::Defaults,
+    pub containers: weft_worker::runtime::Defaults,
     /// WireGuard implementation for encrypted overlay networks.
     pub wireguard: WireguardConfig,
     /// How image registries are reached.

@@ -6,7 +6,7 @@
 mod hosts;
 mod resolv_conf;
 
-pub use hosts::{HostEntry, hostname, hosts};
+pub use hosts::{HostEntry, hosts};
 pub use resolv_conf::{
     Overrides, PUBLIC_V4, RESOLVER, ResolvConf, is_stub, resolv_conf, upstreams_from_resolv_conf,
 };

@@ -32,7 +32,7 @@ use weft_image::auth::ConfigFile;
 fn main() -> ExitCode {
     let argv: Vec<_> = std::env::args_os().collect();
     if argv.get(1).is_some_and(|word| word.to_string_lossy().starts_with("__container")) {
-        return weft_worker::container::helper::main(argv.into_iter().skip(1));
+        return weft_worker::runtime::helper::main(argv.into_iter().skip(1));
     }
     if argv.get(1).is_some_and(|word| word == "wire") {
         return weft_overlay::wireguard::main(argv.into_iter().skip(2));

@@ -35,6 +35,7 @@ use tokio::sync::watch;
 use tonic::{Code, Status};
 use weft_model::{Container, Rejected};
 use weft_proto::convert::status::{hinted, refused};
+use weft_worker_runtime::{ContainerConfig, Embedded, Found, Runtime};
 
 pub use agent::{Agent, Gather, doctor_finding};
 pub use attachments::Attachments;
@@ -49,15 +50,8 @@ pub use retries::RetryCache;
 pub use runtime::RuntimeApi;
 pub use volumes::Volumes;
 
-use crate::{
-    container::{ContainerConfig, Embedded, Found, Runtime},
-    health::HealthRegistry,
-    local::Local,
-    reconciler::{Assigned, ReconcileStatus},
-    tunnel::Links,
-    usage::Usage,
-    worker::Worker,
-};
+use crate::reconciler::{Assigned, ReconcileStatus};
+use crate::{health::HealthRegistry, local::Local, tunnel::Links, usage::Usage, worker::Worker};
 
 /// Sources of the services' data.
 #[derive(Clone)]

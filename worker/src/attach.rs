@@ -20,6 +20,7 @@ mod store;
 use std::path::PathBuf;
 
 use weft_model::AttachmentId;
+use weft_worker_runtime::ContainerId;
 
 pub use backend::{AttachmentBackend, Held, LiveBackend};
 pub use leader::{Leader, LeaderRequest};
@@ -30,8 +31,6 @@ pub use router::Routers;
 pub use sandbox::adopted;
 pub use store::{AttachmentStore, AttachmentStoreError, INTENTS_MAX, Intent, Progress};
 pub use weft_overlay::kernel::router::{Device, DeviceKind};
-
-use crate::container::ContainerId;
 
 /// A request to attach a namespace or a guest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

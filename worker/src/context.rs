@@ -3,17 +3,12 @@
 use std::sync::Arc;
 
 use tokio::sync::watch;
+use weft_worker_runtime::{Runtime, volumes::Volumes};
 
+use crate::reconciler::{Assigned, DataplaneReconciler};
 use crate::{
-    container::Runtime,
-    health::HealthRegistry,
-    images::Images,
-    network_drivers::NetworkDrivers,
-    plugins::Plugins,
-    reconciler::{Assigned, DataplaneReconciler},
-    report::ReportQueue,
-    resolv_conf::HostResolver,
-    volumes::{VolumeDrivers, Volumes},
+    health::HealthRegistry, images::Images, network_drivers::NetworkDrivers, plugins::Plugins,
+    plugins::volumes::VolumeDrivers, report::ReportQueue, resolv_conf::HostResolver,
 };
 
 pub struct Context {

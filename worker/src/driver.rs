@@ -12,16 +12,13 @@ use weft_model::{
     secret::SecretData,
     spec::ContainerSpec,
 };
+use weft_worker_runtime::{
+    ContainerConfig, ContainerId, Created, DnsSockets, EXIT_NOT_STARTED, Error, Exit, Found,
+};
 
+use crate::health::{self, Health};
 use crate::{
-    container::{
-        ContainerConfig, ContainerId, Created, DnsSockets, EXIT_NOT_STARTED, Error, Exit, Found,
-    },
-    context::Context,
-    desired::key_of,
-    health::{self, Health},
-    network_drivers::PluginEndpoint,
-    reconciler::SandboxConfig,
+    context::Context, desired::key_of, network_drivers::PluginEndpoint, reconciler::SandboxConfig,
     usage,
 };
 
@@ -285,7 +282,7 @@ impl Driver {
 /// Waits for volume drivers, unless the start is cancelled meanwhile.
 async fn while_wanted(
     owner: &mut impl Owner,
-    calls: impl Future<Output = Result<(), crate::volumes::Error>>,
+    calls: impl Future<Output = Result<(), crate::plugins::volumes::Error>>,
 ) -> Result<(), Abort> {
     let mut calls = pin!(calls);
     loop {

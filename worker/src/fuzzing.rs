@@ -3,10 +3,11 @@
 
 use std::net::IpAddr;
 
-use crate::attach::RouteOwner;
-use crate::container::LogRecord;
+use weft_worker_runtime::LogRecord;
 
-pub use crate::container::fuzzing::*;
+use crate::attach::RouteOwner;
+
+pub use weft_worker_runtime::fuzzing::*;
 
 /// Parses the kernel's route tables for IPv4 and IPv6, and its memory information. Returns the
 /// number of used prefixes, the owner of the default routes, and the memory in bytes.

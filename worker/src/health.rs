@@ -17,8 +17,7 @@ use weft_model::{
     object::HealthState,
     spec::{Health as Spec, HealthTest},
 };
-
-use crate::container::{ContainerId, Error, ExecConfig, ExecIo, Runtime, Terminal};
+use weft_worker_runtime::{ContainerId, Error, ExecConfig, ExecIo, Runtime, Terminal};
 
 /// Number of probes that are kept (Docker's).
 pub const PROBES_KEPT: usize = 5;

@@ -18,7 +18,6 @@
 pub mod api;
 pub mod attach;
 pub mod cache;
-pub mod container;
 pub mod context;
 pub mod desired;
 pub mod doctor;
@@ -26,14 +25,12 @@ mod driver;
 mod durations;
 pub mod events;
 pub mod facts;
-pub mod failpoint;
 pub mod firewall;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod health;
 mod host_network;
 pub mod images;
-pub mod labels;
 pub mod local;
 pub mod memory;
 pub mod metrics;
@@ -50,7 +47,7 @@ pub mod tasks;
 mod trace;
 pub mod tunnel;
 pub mod usage;
-pub mod volumes;
 pub mod worker;
 
+pub use weft_worker_runtime as runtime;
 pub use worker::{Config, Worker};

@@ -15,19 +15,14 @@ use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 use weft_dns::server::{Origin, Outcome, Totals, WAITS};
 use weft_model::{Assignments, Engine, State};
 use weft_proto::v1::NodeLinksResponse;
+use weft_worker_runtime::{Found, Phase};
 
 pub use crate::durations::{DurationCounts, Histogram};
 pub use family::{Family, Labels, SERIES_MAX, Series, Unit, text};
 pub use of_local::address_use;
 
-use crate::{
-    container::{Found, Phase},
-    desired::AssignmentIndex,
-    reconciler::{Assigned, ReconcileStatus},
-    session::SessionStatus,
-    tunnel::Choice,
-    worker::Worker,
-};
+use crate::reconciler::{Assigned, ReconcileStatus};
+use crate::{desired::AssignmentIndex, session::SessionStatus, tunnel::Choice, worker::Worker};
 use family::{counter, counters, gauge, gauges, histogram};
 
 /// Timeout for the runtime and the encrypted links. Missing parts are left out of the response.

@@ -6,14 +6,12 @@ use futures::future::join_all;
 use weft_overlay::{
     Reconciler, ReconcilerError, Report, kernel::forwarding, kernel::links::own_devices,
 };
-
-use crate::{
-    attach::Routers,
-    container::{self, Embedded, EmbeddedConfig, Error, Found, Holders, Runtime as _},
-    firewall,
-    stand_in::{self, Ending},
-    tunnel::{Process, process::Program},
+use weft_worker_runtime::{
+    self as runtime, Embedded, EmbeddedConfig, Error, Found, Holders, Runtime as _,
 };
+
+use crate::stand_in::{self, Ending};
+use crate::{attach::Routers, firewall, tunnel::Process, tunnel::process::Program};
 
 /// Time between the stop signal and SIGKILL, for a container whose own is unknown.
 const GRACE: Duration = Duration::from_secs(10);
@@ -32,7 +30,7 @@ pub enum Containers {
 pub enum ResetError {
     /// The containers cannot be listed.
     #[error("failed to list the containers")]
-    Containers(#[from] container::Error),
+    Containers(#[from] runtime::Error),
     /// The kernel objects cannot be read.
     #[error("failed to read the kernel's network objects")]
     Kernel(#[from] ReconcilerError),

@@ -29,9 +29,9 @@ use weft_proto::{
     convert::{session::Reports, value},
     v1::{StoppedRequest, dispatcher_service_client::DispatcherServiceClient},
 };
+use weft_worker_runtime::CgroupParents;
 
 pub use self::watch::main;
-use crate::container::CgroupParents;
 
 /// First argument of the process.
 pub const VERB: &str = "stand-in";

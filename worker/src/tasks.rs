@@ -20,13 +20,11 @@ use tokio::{
 };
 use weft_dns::files::Overrides;
 use weft_model::{Assignments, Task, TaskId, object::Holder};
+use weft_worker_runtime::{Found, NetNamespace, Phase};
 
-use crate::{
-    container::{Found, NetNamespace, Phase},
-    context::Context,
-    desired::{AssignmentIndex, LocalSandbox},
-    reconciler::{Assigned, SandboxConfig, Source},
-};
+use crate::context::Context;
+use crate::desired::{AssignmentIndex, LocalSandbox};
+use crate::reconciler::{Assigned, SandboxConfig, Source};
 
 pub use make::attachments_label;
 

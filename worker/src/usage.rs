@@ -4,11 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weft_image::digest::Digest;
 use weft_model::{State, spec::Mount};
+use weft_worker_runtime::{Error, Image, Runtime};
 
-use crate::{
-    container::{Error, Image, Runtime},
-    context::Context,
-};
+use crate::context::Context;
 
 /// Use by one container.
 #[derive(Clone, Debug, Default)]
@@ -102,7 +100,7 @@ pub(crate) async fn remove_volumes(
         };
         let removed = match volume {
             Ok(Some(volume)) => context.volume_drivers.remove(volume, false).await.map(drop),
-            missing => missing.map(drop),
+            missing => missing.map(drop).map_err(Into::into),
         };
         if let Err(error) = removed {
             tracing::warn!(volume = name, %error, "failed to remove the anonymous volume");

@@ -12,31 +12,25 @@ use tokio::{sync::watch, task::JoinSet};
 use weft_dns::{RemoteNameFilter, Server, Synced, Zones};
 use weft_model::{Assignments, spec::PublishMode};
 use weft_overlay::Reconciler;
+use weft_worker_runtime::{
+    self as runtime, Embedded, EmbeddedConfig, Holders, Phase, Runtime, volumes::Volumes,
+};
 
 pub use self::membership::Membership;
+use crate::attach::{
+    self, AttachmentBackend, AttachmentManager, AttachmentStore, AttachmentStoreError, LiveBackend,
+};
+use crate::images::{self, Images};
+use crate::local::{self, Defaults, Local};
+use crate::reconciler::{
+    Assigned, DataplaneReconciler, HostKernel, LiveKernel, ReconcileStatus, Source,
+};
+use crate::tunnel::{Choice, KeyError, KeyStore, Links, NoWireguard, WireguardConfig};
 use crate::{
-    attach::{
-        self, AttachmentBackend, AttachmentManager, AttachmentStore, AttachmentStoreError,
-        LiveBackend,
-    },
-    cache::Cache,
-    container::{self, Embedded, EmbeddedConfig, Holders, Phase, Runtime},
-    context::Context,
-    desired::AssignmentIndex,
-    firewall::Firewalls,
-    health::HealthRegistry,
-    images::{self, Images},
-    local::{self, Defaults, Local},
-    network_drivers::NetworkDrivers,
-    plugins::Plugins,
-    reconciler::{Assigned, DataplaneReconciler, HostKernel, LiveKernel, ReconcileStatus, Source},
-    report::ReportQueue,
-    resolv_conf::HostResolver,
-    run_key::RunKey,
-    session::SessionStatus,
-    tasks,
-    tunnel::{Choice, KeyError, KeyStore, Links, NoWireguard, WireguardConfig},
-    volumes::{VolumeDrivers, Volumes},
+    cache::Cache, context::Context, desired::AssignmentIndex, firewall::Firewalls,
+    health::HealthRegistry, network_drivers::NetworkDrivers, plugins::Plugins,
+    plugins::volumes::VolumeDrivers, report::ReportQueue, resolv_conf::HostResolver,
+    run_key::RunKey, session::SessionStatus, tasks,
 };
 
 /// Configuration of a worker.
@@ -48,7 +42,7 @@ pub struct Config {
     pub run_dir: PathBuf,
     /// Defaults for new networks and containers of this node.
     pub defaults: Defaults,
-    pub containers: container::Defaults,
+    pub containers: runtime::Defaults,
     /// Settings for encrypted links.
     pub wireguard: WireguardConfig,
     /// How image registries are reached.
@@ -63,7 +57,7 @@ pub struct Config {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("failed to start the container runtime")]
-    Runtime(#[from] container::Error),
+    Runtime(#[from] runtime::Error),
     #[error("failed to read the attachments")]
     AttachmentStore(#[from] AttachmentStoreError),
     #[error("failed to start the DNS server")]
@@ -184,7 +178,7 @@ impl Worker {
         };
         // A container is in the log before the runtime creates it and until its files are removed.
         // One that is missing from the log was therefore lost with a part of it.
-        let containers = container::containers(state_dir);
+        let containers = runtime::containers(state_dir);
         let lost: Vec<_> =
             unknown_own.iter().map(|found| containers.join(found.id.as_str())).collect();
         for files in &lost {

@@ -3,7 +3,7 @@
 use weft_client::args::{daemon::ContainerDefaults, values};
 use weft_model::spec::LogConfig;
 use weft_proto::convert::container::ulimit_of;
-use weft_worker::container::Defaults;
+use weft_worker::runtime::Defaults;
 
 use super::{file::File, given, network::parsed};
 

@@ -1,4 +1,4 @@
-//! /etc/hosts and /etc/hostname.
+//! /etc/hosts.
 
 use std::fmt::Write;
 use std::net::IpAddr;
@@ -45,9 +45,4 @@ pub fn hosts(extra: &[HostEntry], own: &[HostEntry], ipv6: Ipv6) -> String {
         let _ = writeln!(text, "{}\t{}", entry.address, names.join(" "));
     }
     text
-}
-
-/// Returns the contents of /etc/hostname.
-pub fn hostname(name: &str) -> String {
-    format!("{name}\n")
 }

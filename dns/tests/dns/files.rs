@@ -3,8 +3,7 @@
 use std::net::SocketAddr;
 
 use weft_dns::files::{
-    HostEntry, Ipv6, Overrides, ResolvConf, hostname, hosts, is_stub, resolv_conf,
-    upstreams_from_resolv_conf,
+    HostEntry, Ipv6, Overrides, ResolvConf, hosts, is_stub, resolv_conf, upstreams_from_resolv_conf,
 };
 
 use crate::support::ip;
@@ -195,5 +194,4 @@ fn hosts_of_a_container() {
     assert!(hosts(&full, &full, Ipv6::Disabled).ends_with("\ta.example\n10.0.1.5\ta.example a\n"));
     let evil = [entry("10.0.0.1", &["a\n6.6.6.6 bank"]), entry("10.0.0.2", &["b c", "d"])];
     assert_eq!(hosts(&evil, &[], Ipv6::Disabled), "127.0.0.1\tlocalhost\n10.0.0.2\td\n");
-    assert_eq!(hostname("c1"), "c1\n");
 }

@@ -191,7 +191,7 @@ impl Host {
         });
     }
 
-    /// Starts a daemon that is killed at a failpoint (see `weft_worker::failpoint`). Later starts
+    /// Starts a daemon that is killed at a failpoint (see `failpoint` of the runtime). Later starts
     /// are not affected. Returns when the daemon responds or has ended.
     pub fn start_dying_at(&self, point: &str) {
         self.environment.replace(vec![format!("WEFT_FAILPOINT={point}")]);

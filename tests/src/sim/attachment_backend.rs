@@ -8,10 +8,10 @@ use tonic::{Code, Status};
 use weft_identity::LiveIdentity;
 use weft_model::NodeId;
 use weft_proto::v1::{GetSecretRequest, SecretSpec};
-use weft_worker::{
-    attach::{AttachmentBackend, Held, Identity, LeaderRequest, NetnsError, RouteOwner},
-    container::{ContainerId, Error},
+use weft_worker::attach::{
+    AttachmentBackend, Held, Identity, LeaderRequest, NetnsError, RouteOwner,
 };
+use weft_worker::runtime::{ContainerId, Error};
 
 use super::{
     HOSTS,

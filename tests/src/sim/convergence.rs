@@ -11,14 +11,13 @@ use weft_model::{
     spec::{Mode, Role},
 };
 use weft_overlay::{Completeness, KernelReconciler, Netns, Object, Scope};
-use weft_worker::{
-    attach::{Progress, RouteOwner},
-    container,
-    desired::{AssignmentIndex, LocalSandbox, LocalSandboxes, NetworkView, ServiceTables},
-    reconciler::Source,
-    tasks,
-    tunnel::{Choice, KeyStore, LocalTunnel},
+use weft_worker::attach::{Progress, RouteOwner};
+use weft_worker::desired::{
+    AssignmentIndex, LocalSandbox, LocalSandboxes, NetworkView, ServiceTables,
 };
+use weft_worker::runtime;
+use weft_worker::tunnel::{Choice, KeyStore, LocalTunnel};
+use weft_worker::{reconciler::Source, tasks};
 
 use super::{expected::Entries, host::Host, ids::host_name};
 
@@ -69,7 +68,7 @@ pub(super) fn duplicate_tasks(hosts: &[Host]) -> Vec<String> {
     let (mut places, mut found) = (BTreeMap::new(), Vec::new());
     for host in hosts {
         for (id, container) in &host.site.machine.lock().containers {
-            if container.phase == container::Phase::Running
+            if container.phase == runtime::Phase::Running
                 && let Some(other) = places.insert(id.clone(), host.id())
             {
                 found.push(format!("task {id} runs on n{other} and n{}", host.id()));
@@ -197,7 +196,7 @@ fn differences(host: &Host, state: &State) -> Vec<String> {
     let containers = host.site.machine.lock().found();
     let running: BTreeMap<_, _> = containers
         .iter()
-        .filter(|container| container.status.phase == container::Phase::Running)
+        .filter(|container| container.status.phase == runtime::Phase::Running)
         .map(|container| (container.id.to_string(), container))
         .collect();
     let live: BTreeSet<_> = assignments

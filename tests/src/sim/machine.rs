@@ -15,10 +15,8 @@ use weft_overlay::{
     fake::FakeKernel,
     kernel::state::{LinkKind, Object},
 };
-use weft_worker::{
-    attach::Identity,
-    container::{ContainerConfig, ContainerId, Exit, Found, Phase, Status},
-};
+use weft_worker::attach::Identity;
+use weft_worker::runtime::{ContainerConfig, ContainerId, Exit, Found, Phase, Status};
 
 use super::clock::SimClock;
 

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use rand::RngExt as _;
 use tokio::sync::{broadcast, watch};
 use weft_model::spec::Protocol;
-use weft_worker::container::{
+use weft_worker::runtime::{
     AttachConfig, AttachSession, ContainerConfig, ContainerId, Created, DnsSockets, Ended, Error,
     EtcFile, ExecConfig, ExecSession, Exit, Found, HostPort, LogQuery, LogStream, Phase, Runtime,
     Status,

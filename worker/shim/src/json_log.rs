@@ -15,7 +15,7 @@ impl JsonLog {
         let path = args.state_dir.join("json.log");
         // Fails before the first run.
         let _ = cut_torn_end(&path);
-        Self(Rotating::open(path, &args.log))
+        Self(Rotating::open(path, args.log.limit, args.log.files))
     }
 
     pub fn append(&mut self, stream: usize, line: &[u8]) {

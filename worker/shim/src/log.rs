@@ -85,7 +85,7 @@ impl Log {
         if args.log.off {
             return None;
         }
-        let files = Rotating::open(args.state_dir.join("log"), &args.log);
+        let files = Rotating::open(args.state_dir.join("log"), args.log.limit, args.log.files);
         let mut log = Self { files, number: 1, within_line: [false; 2], gap: Gap::None, lost: 0 };
         if !log.files.is_empty() {
             log.write(header(sys::now_ns(), 1, &[]), 0, &[]);

@@ -5,8 +5,6 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, Write};
 use std::path::{Path, PathBuf};
 
-use crate::log::Options;
-
 pub struct Rotating {
     path: PathBuf,
     limit: u64,
@@ -16,10 +14,10 @@ pub struct Rotating {
 }
 
 impl Rotating {
-    pub fn open(path: PathBuf, options: &Options) -> Self {
+    pub fn open(path: PathBuf, limit: u64, files: usize) -> Self {
         let file = append(&path).ok();
         let size = file.as_ref().and_then(|f| f.metadata().ok()).map_or(0, |m| m.len());
-        Self { path, limit: options.limit, files: options.files, file, size }
+        Self { path, limit, files, file, size }
     }
 
     pub fn is_empty(&self) -> bool {

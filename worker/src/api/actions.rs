@@ -16,16 +16,11 @@ use weft_proto::{
     convert::status::hinted,
     v1::{self, ExecRequest, exec_request::Start},
 };
+use weft_worker_runtime::{ContainerId, Error, ExecConfig, Found, Phase};
 
-use super::{
-    Sources, describe,
-    exec::{self, Answers, signal},
-    own, refusal,
-};
-use crate::{
-    container::{ContainerId, Error, ExecConfig, Found, Phase},
-    desired::AssignmentIndex,
-};
+use super::exec::{self, Answers, signal};
+use super::{Sources, describe, own, refusal};
+use crate::desired::AssignmentIndex;
 
 /// Maximum number of concurrent `exec` commands.
 const EXEC_SESSIONS_MAX: usize = 256;

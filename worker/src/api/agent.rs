@@ -14,20 +14,14 @@ use weft_proto::{
         agent_service_server::AgentService,
     },
 };
+use weft_worker_runtime::{ContainerId, Found};
 
-use super::{
-    RetryCache, Sources,
-    actions::{self, Actions},
-    exec::{self, Answers},
-    logs::{self, Records},
-    refusal,
-};
-use crate::{
-    container::{ContainerId, Found},
-    desired::AssignmentIndex,
-    doctor::{Facts, Finding, Severity, examine, ports},
-    worker::Worker,
-};
+use super::actions::{self, Actions};
+use super::exec::{self, Answers};
+use super::logs::{self, Records};
+use super::{RetryCache, Sources, refusal};
+use crate::doctor::{Facts, Finding, Severity, examine, ports};
+use crate::{desired::AssignmentIndex, worker::Worker};
 
 /// Collects the facts of this node, including those of the cluster.
 pub type Gather = Box<dyn Fn() -> BoxFuture<'static, Result<Facts, Status>> + Send + Sync>;
@@ -104,7 +98,8 @@ impl AgentService for Agent {
         request: Request<AgentLogsRequest>,
     ) -> Result<Response<Self::LogsStream>, Status> {
         let AgentLogsRequest { task_id, follow, tail, since } = request.into_inner();
-        let id = ContainerId::new(self::task_id(&task_id)?.to_string()).map_err(refusal::status)?;
+        let id = ContainerId::new(self::task_id(&task_id)?.to_string())
+            .map_err(|error| refusal::status(error.into()))?;
         let query = ContainerLogsRequest { container: task_id, follow, tail, since };
         let query = logs::query(&query)?;
         // The manager hides what its own caller may not see.

@@ -11,15 +11,13 @@ use weft_proto::v1::{
     attach_container_request::{Request, Start},
     attach_container_response::Response,
 };
+use weft_worker_runtime::{
+    AttachConfig, AttachInput, AttachOutput, AttachRecord, AttachSession, AttachTerminal,
+    OutputStream,
+};
 
 use super::{exec::window, refusal};
-use crate::{
-    container::{
-        AttachConfig, AttachInput, AttachOutput, AttachRecord, AttachSession, AttachTerminal,
-        OutputStream,
-    },
-    local::{Attachment, Local},
-};
+use crate::local::{Attachment, Local};
 
 /// Queued responses for a slow caller. Beyond them, the container waits.
 const ANSWER_QUEUE: usize = 16;

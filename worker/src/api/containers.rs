@@ -13,21 +13,14 @@ use weft_proto::{
         StopContainerRequest, StopContainerResponse, container_service_server::ContainerService,
     },
 };
+use weft_worker_runtime::Found;
 
-use super::{
-    RetryCache, Sources,
-    actions::{self, Actions, has_ended},
-    attach,
-    exec::{self, Answers},
-    logs::{self, Records},
-    own::{self, Resolver, named},
-};
-use crate::{
-    container::Found,
-    desired::AssignmentIndex,
-    local::{CallError, live::StopOptions},
-    worker::Worker,
-};
+use super::actions::{self, Actions, has_ended};
+use super::exec::{self, Answers};
+use super::logs::{self, Records};
+use super::own::{self, Resolver, named};
+use super::{RetryCache, Sources, attach};
+use crate::{desired::AssignmentIndex, local::CallError, local::live::StopOptions, worker::Worker};
 
 /// Statuses of this node's containers that `ps` shows without `-a`.
 const IS_UP: [&str; 4] = ["running", "paused", "restarting", "removing"];
@@ -260,7 +253,13 @@ impl ContainerService for Containers {
         let (local, own) = self.sources.require_own(&container).await?;
         let restarted = local.restart(named(&request_id)?, own.id, grace).await;
         restarted.map_err(own::not_started)?;
-        crate::events::container("restart", own.id, &own.spec.name, &own.spec.container, &[]);
+        weft_worker_runtime::events::container(
+            "restart",
+            own.id,
+            &own.spec.name,
+            &own.spec.container,
+            &[],
+        );
         Ok(Response::new(v1::RestartContainerResponse { container_id: own.id.to_string() }))
     }
 

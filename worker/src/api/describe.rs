@@ -9,13 +9,10 @@ use weft_proto::{
     convert::{self, container::mount, run},
     v1,
 };
+use weft_worker_runtime::{ContainerConfig, Found, Image, Phase, labels};
 
-use crate::{
-    container::{ContainerConfig, Found, Image, Phase},
-    desired::{AssignmentIndex, with_prefixes},
-    labels,
-    tasks::attachments_label,
-};
+use crate::desired::{AssignmentIndex, with_prefixes};
+use crate::tasks::attachments_label;
 
 /// Describes a container for the API. `state_dir` is the absolute path of the runtime's state, and
 /// `default_ip` the daemon's address for published ports.

@@ -1,5 +1,7 @@
 //! Service for the events of this daemon.
 
+mod filter;
+
 use std::{
     future,
     sync::Arc,
@@ -17,8 +19,9 @@ use weft_proto::{
     v1::{Event, EventsRequest, event_service_server::EventService},
     well_known::Timestamp,
 };
+use weft_worker_runtime::events;
 
-use crate::events::{self, Filter};
+use filter::Filter;
 
 /// The service.
 pub struct Events;

@@ -26,15 +26,15 @@ use weft_proto::{
         exec_response::Response,
     },
 };
+use weft_worker_runtime::{
+    EXIT_NOT_STARTED, Error, ExecConfig, ExecIo, ExecSession, Terminal, WindowSize, without_value,
+};
 
 use self::{
     input::{Input, Sink},
     output::Source,
 };
 use super::{RetryCache, refusal};
-use crate::container::{
-    EXIT_NOT_STARTED, Error, ExecConfig, ExecIo, ExecSession, Terminal, WindowSize, without_value,
-};
 
 /// Queued responses for one caller.
 const ANSWER_QUEUE: usize = 8;
@@ -249,7 +249,7 @@ impl SessionIo {
         Ok(Self(std::mem::replace(&mut session.io, none)))
     }
 
-    fn pty(&self) -> Option<crate::container::Pty> {
+    fn pty(&self) -> Option<weft_worker_runtime::Pty> {
         match &self.0 {
             ExecIo::Terminal(pty) => Some(pty.clone()),
             ExecIo::Pipes { .. } => None,

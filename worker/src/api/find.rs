@@ -5,11 +5,7 @@ use std::time::SystemTime;
 use tonic::{Code, Status};
 use weft_model::id::swarm_task_id;
 use weft_proto::convert::status::hinted;
-
-use crate::{
-    container::{Found, Phase},
-    labels,
-};
+use weft_worker_runtime::{Found, Phase, labels};
 
 /// Maximum number of names in the error for an ambiguous name.
 const NAMES_SHOWN: usize = 8;

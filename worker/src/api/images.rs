@@ -316,7 +316,7 @@ fn removed(removed: Removed) -> (Vec<String>, Vec<String>, u64) {
 /// Publishes an event of the image with this name or ID.
 fn announce(action: &str, image: &str) {
     let name = ImageName::parse(image).map_or_else(|_| image.to_owned(), |name| name.familiar());
-    crate::events::publish("image", action, &name, &[("name", &name)]);
+    weft_worker_runtime::events::publish("image", action, &name, &[("name", &name)]);
 }
 
 fn short(digest: &Digest) -> String {

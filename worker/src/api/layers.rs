@@ -13,18 +13,12 @@ use weft_proto::{
     v1::{self, container_layer_service_server::ContainerLayerService},
     well_known::Timestamp,
 };
+use weft_worker_runtime::{self as runtime, ContainerConfig, Image};
 
-use super::{
-    RetryCache, Sources,
-    images::parse_tag,
-    parts::{self, Answers},
-    refusal::{image_status, status},
-};
-use crate::{
-    container::{self, ContainerConfig, Image},
-    images::Error,
-    worker::Worker,
-};
+use super::parts::{self, Answers};
+use super::refusal::{image_status, status};
+use super::{RetryCache, Sources, images::parse_tag};
+use crate::{images::Error, worker::Worker};
 
 /// The service.
 #[derive(Clone)]
@@ -81,7 +75,7 @@ impl Layers {
         let paused = pause
             && match runtime.set_paused(&container.id, true).await {
                 Ok(()) => true,
-                Err(container::Error::NotRunning { .. } | container::Error::Paused { .. }) => false,
+                Err(runtime::Error::NotRunning { .. } | runtime::Error::Paused { .. }) => false,
                 Err(error) => return Err(status(error)),
             };
         let id = images.adding(move |store| Ok(store.commit_changes(&trees, commit)?)).await;

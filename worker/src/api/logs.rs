@@ -8,11 +8,11 @@ use weft_proto::{
     convert::{environment::shown_to, status::hinted},
     v1::{self, ContainerLogsRequest},
 };
-
-use super::{Sources, refusal};
-use crate::container::{
+use weft_worker_runtime::{
     ContainerId, LogDetails, LogError, LogQuery, LogRecord, LogStream, OutputStream,
 };
+
+use super::{Sources, refusal};
 
 /// Ordered log records. A slow reader blocks the reading of the files; a disconnect ends it.
 pub(super) type Records = Pin<Box<dyn Stream<Item = Result<v1::LogRecord, Status>> + Send>>;

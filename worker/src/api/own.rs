@@ -21,18 +21,13 @@ use weft_proto::{
     },
     v1,
 };
+use weft_worker_runtime::{EXIT_NOT_STARTED, Found};
 
 use super::{describe, refusal};
-use crate::{
-    container::{EXIT_NOT_STARTED, Found},
-    desired::AssignmentIndex,
-    health::{Health, Probe},
-    local::{
-        CallError, Local, ProposeError,
-        live::{Activity, Live},
-        unpublished,
-    },
-};
+use crate::desired::AssignmentIndex;
+use crate::health::{Health, Probe};
+use crate::local::live::{Activity, Live};
+use crate::local::{CallError, Local, ProposeError, unpublished};
 
 /// Metadata key of the exit code for the command line.
 const EXIT_CODE: &str = "weft-exit-code";

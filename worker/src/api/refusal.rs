@@ -3,11 +3,9 @@
 use tonic::{Code, Status};
 use weft_image::{archive, pull, push, registry, store};
 use weft_proto::convert::status::hinted;
+use weft_worker_runtime::{Error, chain};
 
-use crate::{
-    container::{Error, chain},
-    images::Error as ImageError,
-};
+use crate::images::Error as ImageError;
 
 /// Converts an error with all its causes, including that of the kernel.
 pub(super) fn status(error: Error) -> Status {

@@ -14,13 +14,10 @@ use weft_proto::{
     convert::status::refused,
     v1::{self, runtime_service_server::RuntimeService},
 };
+use weft_worker_runtime::{CopyAction, Copying};
 
 use super::{RetryCache, Sources, containers::run_detached, refusal::status};
-use crate::{
-    container::{CopyAction, Copying},
-    volumes::VolumeDrivers,
-    worker::Worker,
-};
+use crate::{plugins::volumes::VolumeDrivers, worker::Worker};
 
 /// Maximum size of a part of an archive: the capacity of a pipe.
 const PART: usize = 64 << 10;

@@ -8,9 +8,10 @@ use weft_proto::{
     convert::status::{hinted, invalid},
     v1::{TraceRequest, TraceResponse, trace_service_server::TraceService},
 };
+use weft_worker_runtime::Phase;
 
 use super::Sources;
-use crate::{container::Phase, desired::AssignmentIndex, trace::Trace};
+use crate::{desired::AssignmentIndex, trace::Trace};
 
 #[tonic::async_trait]
 impl TraceService for Sources {

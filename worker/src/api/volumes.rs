@@ -12,14 +12,13 @@ use weft_proto::{
         self, binding_service_client::BindingServiceClient, volume_service_server::VolumeService,
     },
 };
+use weft_worker_runtime::chain;
+use weft_worker_runtime::volumes::{self, Error, Volume};
 
 use super::{RetryCache, Sources};
-use crate::{
-    container::chain,
-    usage::{Usage, Use},
-    volumes::{self, Details, Error, Listed, Volume, VolumeDrivers},
-    worker::Worker,
-};
+use crate::plugins::volumes::{Details, Error as DriverError, Listed, VolumeDrivers};
+use crate::usage::{Usage, Use};
+use crate::worker::Worker;
 
 /// The service.
 pub struct Volumes {
@@ -74,7 +73,7 @@ impl Volumes {
     /// Removes a volume unless a container uses it. Returns the bytes of its files, or `None` if there
     /// is no such volume.
     async fn remove_one(&self, name: &str, force: bool) -> Result<Option<u64>, Status> {
-        self.drivers.adopt(name).await.map_err(status)?;
+        self.drivers.adopt(name).await.map_err(driver_status)?;
         let locked = name.to_owned();
         let Some(volume) = self.blocking(move |volumes| volumes.lock(&locked)).await? else {
             return Ok(self.release(name).await?.then_some(0));
@@ -88,12 +87,12 @@ impl Volumes {
         }
         self.release(name).await?;
         self.drivers.remove(volume, force).await.map(Some).map_err(|error| match error {
-            Error::Plugin(error) => {
+            DriverError::Plugin(error) => {
                 let hint =
                     format!("{}; to forget the volume: weft volume rm -f {name}", error.hint());
                 hinted(Code::FailedPrecondition, error.to_string(), Some(&hint))
             }
-            other => status(other),
+            other => driver_status(other),
         })
     }
 
@@ -141,7 +140,7 @@ impl VolumeService for Volumes {
         }
         let create = async {
             let driver = if driver == "local" { "" } else { driver.as_str() };
-            self.drivers.provide(&name, driver, &labels, &options).await.map_err(status)?;
+            self.drivers.provide(&name, driver, &labels, &options).await.map_err(driver_status)?;
             let is_local = driver.is_empty();
             let create = move |volumes: &volumes::Volumes| match is_local {
                 true => volumes.create(&name, &labels, &options),
@@ -271,11 +270,17 @@ fn shown(
     }
 }
 
+fn driver_status(error: DriverError) -> Status {
+    match error {
+        DriverError::Volume(error) => status(error),
+        other => refused(&other.into()),
+    }
+}
+
 fn status(error: Error) -> Status {
     match &error {
         Error::Invalid(error) => invalid(error),
         Error::NotFound { .. } => Status::not_found(error.to_string()),
-        Error::Plugin(_) | Error::OtherDriver { .. } => refused(&error.into()),
         Error::Mounted { .. }
         | Error::Lost { .. }
         | Error::Outdated { .. }

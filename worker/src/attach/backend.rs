@@ -8,15 +8,11 @@ use tokio::sync::watch;
 use tonic::Status;
 use weft_identity::LiveIdentity;
 use weft_proto::v1::{GetSecretRequest, Network, SecretSpec};
+use weft_worker_runtime::{ContainerId, DnsSockets, Error, Holders};
 
-use super::{
-    Identity, Leader, LeaderRequest, NetnsError, RouteOwner, Routers,
-    netns::{inspect, is_there},
-};
-use crate::{
-    container::{ContainerId, DnsSockets, Error, Holders},
-    session::SessionStatus,
-};
+use super::netns::{inspect, is_there};
+use super::{Identity, Leader, LeaderRequest, NetnsError, RouteOwner, Routers};
+use crate::session::SessionStatus;
 
 /// Sockets of a holder; `None` if simulated.
 pub type Held = Option<DnsSockets>;

@@ -18,16 +18,11 @@ use weft_overlay::{
     },
     names,
 };
+use weft_worker_runtime::{self as runtime, DnsSockets, Holders};
 
-use super::{
-    DeviceKind, Intent,
-    guest::{self, Lease},
-    hold_id, resolved,
-};
-use crate::{
-    container::{self, DnsSockets, Holders},
-    desired::{AssignmentIndex, with_prefixes},
-};
+use super::guest::{self, Lease};
+use super::{DeviceKind, Intent, hold_id, resolved};
+use crate::desired::{AssignmentIndex, with_prefixes};
 
 /// Directory with the routers' namespaces, below the run directory.
 const DIRECTORY: &str = "routers";
@@ -40,7 +35,7 @@ pub(super) enum RouterError {
     #[error(transparent)]
     Kernel(#[from] KernelError),
     #[error(transparent)]
-    Holder(#[from] container::Error),
+    Holder(#[from] runtime::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("network {0} is not an overlay network")]

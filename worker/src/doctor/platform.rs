@@ -6,9 +6,9 @@ use nix::{
     errno::Errno,
     mount::{MsFlags, mount},
 };
+use weft_worker_runtime::AppArmor;
 
 use super::{Finding, Severity};
-use crate::container::AppArmor;
 
 /// Oldest supported version of Linux.
 const OLDEST: (u32, u32) = (5, 10);

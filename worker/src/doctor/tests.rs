@@ -48,7 +48,7 @@ fn healthy() -> Facts {
             release: "5.10.0-28-amd64".to_owned(),
             overlayfs: true,
             seccomp: true,
-            apparmor: crate::container::AppArmor::Off,
+            apparmor: weft_worker_runtime::AppArmor::Off,
             in_user_namespace: false,
             missing_controllers: vec![],
         },
@@ -184,7 +184,7 @@ const TABLE: &[Row] = {
         (Problem, "kernel", "overlayfs is not available", |f| f.host.platform.overlayfs = false),
         (Problem, "kernel", "unprivileged LXC guest", |f| f.host.platform.in_user_namespace = true),
         (Warning, "apparmor", "apparmor_parser is missing", |f| {
-            f.host.platform.apparmor = crate::container::AppArmor::NoParser
+            f.host.platform.apparmor = weft_worker_runtime::AppArmor::NoParser
         }),
         (Problem, "kernel", "seccomp is not available", |f| f.host.platform.seccomp = false),
         (Warning, "kernel", "controllers are missing: memory", |f| {

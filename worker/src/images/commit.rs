@@ -2,9 +2,9 @@
 
 use weft_image::config::{Empty, ImageConfig};
 use weft_model::spec::{ContainerSpec, Protocol};
+use weft_worker_runtime::Image;
 
 use super::{Error, Images, merge::healthcheck};
-use crate::container::Image;
 
 /// Prefix of the labels that say whom a container belongs to.
 const OWN_LABELS: &str = "weft.";

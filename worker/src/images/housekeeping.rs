@@ -3,8 +3,9 @@
 use std::{error::Error, sync::Arc, time::Duration};
 
 use tokio::time::{sleep, timeout};
+use weft_worker_runtime::chain;
 
-use crate::{container::chain, context::Context, local::Local, reconciler::Source, usage::Usage};
+use crate::{context::Context, local::Local, reconciler::Source, usage::Usage};
 
 /// Default use of the disk, in percent, above which images are removed.
 pub const GC_THRESHOLD: u8 = 85;

@@ -31,6 +31,7 @@ use weft_image::platform::Platform;
 use weft_image::registry::Client;
 use weft_image::store::Store;
 use weft_model::spec::{ContainerSpec, OCI_LAYOUT, Protocol, ROOTFS};
+use weft_worker_runtime::{Image, volumes};
 
 pub(crate) use cluster::{Cluster, blob_key};
 pub(crate) use credentials::credentials_of;
@@ -41,7 +42,6 @@ pub use pull::{Progress, PullHandle};
 pub use push::{PushHandle, PushUpdate};
 pub use weft_image::registry::Settings;
 
-use crate::{container::Image, volumes};
 use background::Background;
 
 const DIRECTORY: &str = "images";

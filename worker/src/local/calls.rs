@@ -13,20 +13,14 @@ use weft_model::{
     spec::EndpointSpec,
 };
 use weft_proto::v1;
+use weft_worker_runtime::{AttachConfig, AttachSession, Error};
 
+use super::live::{Activity, Attaching, ContainerHandle, Live, RunOutcome, StopOptions};
 use super::{
-    Local, ProposeError, choose,
-    engine::Done,
-    error::CallError,
-    live::{Activity, Attaching, ContainerHandle, Live, RunOutcome, StopOptions},
-    make::runtime_id,
-    networks,
+    Local, ProposeError, choose, engine::Done, error::CallError, make::runtime_id, networks,
     owners::removal,
 };
-use crate::{
-    attach::LeaderRequest,
-    container::{AttachConfig, AttachSession, Error},
-};
+use crate::attach::LeaderRequest;
 
 /// How long the kernel and, for cluster networks, the managers may take.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(20);

@@ -6,9 +6,9 @@ use weft_model::{
     spec::{Invalid, RunSpec},
 };
 use weft_proto::v1;
+use weft_worker_runtime::ContainerConfig;
 
 use super::{CallError, Local, calls::known, make::runtime_id};
-use crate::container::ContainerConfig;
 
 impl Local {
     /// Renames a container, also in DNS.

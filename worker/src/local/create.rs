@@ -12,9 +12,10 @@ use weft_proto::{
     convert::container::{HOST_GATEWAY, VOLUME_DRIVER_LABEL, spec_of},
     v1,
 };
+use weft_worker_runtime::{Image, volumes};
 
 use super::{Local, choose, engine::Done, error::CallError, shared};
-use crate::{container::Image, images::Prepared, volumes};
+use crate::images::Prepared;
 
 /// A created container.
 pub struct CreatedContainer {

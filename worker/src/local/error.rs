@@ -2,9 +2,10 @@
 
 use tonic::Status;
 use weft_model::Rejected;
+use weft_worker_runtime::Error;
 
 use super::{ProposeError, live::Failure};
-use crate::{container::Error, images};
+use crate::images;
 
 /// Error of an operation.
 #[derive(Debug, thiserror::Error)]

@@ -8,11 +8,9 @@ use std::{
 
 use tokio::sync::{oneshot, watch};
 use weft_model::ContainerId;
+use weft_worker_runtime::{AttachConfig, AttachSession, Error};
 
-use crate::{
-    container::{AttachConfig, AttachSession, Error},
-    health::Health,
-};
+use crate::health::Health;
 
 /// Activity of a container, as its owner sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -20,8 +20,7 @@ use weft_model::{State, command::Proposal};
 
 use self::copy::Copy;
 use weft_proto::file;
-
-use crate::failpoint;
+use weft_worker_runtime::failpoint;
 
 /// Name of the file. A new version is written to a second file and renamed.
 const FILE: &str = "log";

@@ -7,23 +7,16 @@ use weft_model::{
     object::{Holder, PortBinding},
     spec::NetworkMode,
 };
+use weft_worker_runtime::{
+    ContainerConfig, ContainerId as RuntimeId, EtcFile, Found, HostPort, NetNamespace, Phase,
+    chain, labels,
+};
 
-use super::{
-    Defaults, Local, devices,
-    files::{Texts, View, Written, hostname, overrides},
-    live::Activity,
-};
-use crate::{
-    attach::LeaderRequest,
-    container::{
-        ContainerConfig, ContainerId as RuntimeId, EtcFile, Found, HostPort, NetNamespace, Phase,
-        chain,
-    },
-    desired::{AssignmentIndex, LocalSandbox, NetworkView},
-    driver::{Abort, Driver},
-    labels,
-    reconciler::SandboxConfig,
-};
+use super::files::{Texts, View, Written, hostname, overrides};
+use super::{Defaults, Local, devices, live::Activity};
+use crate::desired::{AssignmentIndex, LocalSandbox, NetworkView};
+use crate::driver::{Abort, Driver};
+use crate::{attach::LeaderRequest, reconciler::SandboxConfig};
 
 /// Returns the runtime's ID of a container.
 pub(super) fn runtime_id(id: ContainerId) -> RuntimeId {

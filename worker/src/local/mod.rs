@@ -40,6 +40,7 @@ use std::{
 
 use tokio::sync::watch;
 use weft_model::{ContainerId, State, object::Holder};
+use weft_worker_runtime::{Found, Phase};
 
 pub use calls::Attachment;
 pub(crate) use choose::unpublished;
@@ -54,13 +55,8 @@ pub(crate) use named::of_container;
 pub use predefined::Pending;
 pub use weft_ipam::AddressPool;
 
-use crate::{
-    attach::AttachmentBackend,
-    container::{Found, Phase},
-    context::Context,
-    network_drivers::PerPlugin,
-    reconciler::{Own, SandboxConfig},
-};
+use crate::reconciler::{Own, SandboxConfig};
+use crate::{attach::AttachmentBackend, context::Context, network_drivers::PerPlugin};
 
 /// Directory of the engine, below the state directory.
 const DIRECTORY: &str = "local";

@@ -13,18 +13,12 @@ use weft_model::{
     Backoff, Command, Container, ContainerId, Time,
     object::{HealthState, LastRun, Wanted},
 };
+use weft_worker_runtime::{Exit, Found, Phase, failpoint, volumes};
 
-use super::{
-    Local,
-    files::Written,
-    live::{Activity, ContainerHandle, Failure, RunOutcome},
-    run::{Known, Run},
-};
-use crate::{
-    container::{Exit, Found, Phase},
-    driver::{Abort, Driver, RETRY},
-    failpoint, volumes,
-};
+use super::live::{Activity, ContainerHandle, Failure, RunOutcome};
+use super::run::{Known, Run};
+use super::{Local, files::Written};
+use crate::driver::{Abort, Driver, RETRY};
 
 /// Delays between restarts (Docker's).
 const RESTARTS: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));

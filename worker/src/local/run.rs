@@ -8,21 +8,15 @@ use weft_model::{
     object::{Endpoint, Wanted},
     spec::NetworkMode,
 };
+use weft_worker_runtime::{Error, failpoint};
 
-use super::{
-    Local,
-    files::{Texts, Written},
-    live::{ContainerHandle, StopOptions},
-    make::{self, runtime_id},
-};
+use super::Local;
+use super::files::{Texts, Written};
+use super::live::{ContainerHandle, StopOptions};
+use super::make::{self, runtime_id};
+use crate::driver::{Abort, Launch, Owner, Verdict};
 use crate::{
-    attach::LeaderRequest,
-    container::Error,
-    driver::{Abort, Launch, Owner, Verdict},
-    failpoint,
-    health::Health,
-    reconciler::SandboxConfig,
-    resolv_conf::HostConf,
+    attach::LeaderRequest, health::Health, reconciler::SandboxConfig, resolv_conf::HostConf,
 };
 
 pub(super) struct Run {

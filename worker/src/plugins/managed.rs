@@ -29,16 +29,14 @@ use tokio_util::sync::CancellationToken;
 use weft_image::{name::ImageName, registry::Client, store::Store};
 use weft_model::Rejected;
 use weft_proto::v1;
+use weft_worker_runtime::{Embedded, EmbeddedConfig, Runtime as _, chain};
 
 pub use install::{InstallError, Source};
 pub(super) use installed::Installed;
 use installed::{Record, START_DEADLINE, State};
 
 use super::{Available, Plugins, lock};
-use crate::{
-    container::{Embedded, EmbeddedConfig, Runtime as _, chain},
-    images,
-};
+use crate::images;
 
 /// Name in the state directory and in the run directory.
 pub const DIRECTORY: &str = "plugins";
@@ -227,7 +225,7 @@ fn ensure_disabled(record: &Record) -> Result<(), Rejected> {
 }
 
 fn announce(action: &str, plugin: &Installed) {
-    crate::events::publish(KIND, action, &plugin.id, &[("name", &plugin.name)]);
+    weft_worker_runtime::events::publish(KIND, action, &plugin.id, &[("name", &plugin.name)]);
 }
 
 /// Commands for managed plugins. A caller must not drop their futures.

@@ -12,6 +12,7 @@ mod external;
 mod managed;
 mod tls;
 mod transport;
+pub mod volumes;
 
 use std::{
     collections::BTreeSet,

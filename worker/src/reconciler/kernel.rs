@@ -8,17 +8,11 @@ use weft_overlay::{
     Changes, Completeness, Dataplane, Engine, Ingress, Reconciler, ReconcilerError, Report, Scope,
     kernel::probe::PathMtus,
 };
+use weft_worker_runtime::Holders;
 
-use super::{
-    paths::PathMonitor,
-    ports::{PortHolder, UnavailablePorts},
-    silent::SilenceMonitor,
-};
-use crate::{
-    container::Holders,
-    firewall::Firewalls,
-    tunnel::{Process, process::Program},
-};
+use super::ports::{PortHolder, UnavailablePorts};
+use super::{paths::PathMonitor, silent::SilenceMonitor};
+use crate::{firewall::Firewalls, tunnel::Process, tunnel::process::Program};
 
 /// Duration after which a reconciliation may be waiting for a userspace WireGuard process that
 /// hangs.

@@ -7,8 +7,7 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use weft_overlay::{Ingress, Protocol, Scope};
-
-use crate::container::{ContainerId, Holders, HostPort, chain};
+use weft_worker_runtime::{ContainerId, Holders, HostPort, chain};
 
 /// Ports that are not published on this node, with the reason.
 pub type UnavailablePorts = BTreeMap<(Protocol, u16), String>;

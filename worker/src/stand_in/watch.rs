@@ -20,9 +20,9 @@ use tonic::{Code, Status};
 use weft_identity::{Identity, LiveIdentity};
 use weft_model::{TaskId, TaskState, command::TaskReport, object::DAEMON_GRACE};
 use weft_proto::convert::status::is_not_member;
+use weft_worker_runtime::{ContainerId, Phase, saved_phase};
 
 use super::{ANSWER_WITHIN, Ending, Orders, Reporter, SOCKET, WITHDRAW_WITHIN};
-use crate::container::{ContainerId, Phase, saved_phase};
 
 /// Longest interval between two reports.
 const BEAT: Duration = Duration::from_secs(1);

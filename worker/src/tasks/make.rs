@@ -4,13 +4,10 @@ use std::collections::BTreeMap;
 
 use weft_dns::files::{HostEntry, Ipv6, Overrides, hosts};
 use weft_model::{Assignments, AttachmentId, Task, TaskId, assignments::EndpointItem};
+use weft_worker_runtime::{ContainerConfig, ContainerId, Image, NetNamespace, labels};
 
 use crate::{
-    container::{ContainerConfig, ContainerId, Image, NetNamespace},
-    desired::AssignmentIndex,
-    host_network, labels,
-    network_drivers::PluginEndpoint,
-    resolv_conf::HostConf,
+    desired::AssignmentIndex, host_network, network_drivers::PluginEndpoint, resolv_conf::HostConf,
 };
 
 /// Returns the attachments in a container's labels.

@@ -1,8 +1,7 @@
 //! The end of a task, as the managers learn it. See [`weft_model::object::Cause`].
 
 use weft_model::TaskState;
-
-use crate::container::Exit;
+use weft_worker_runtime::Exit;
 
 /// Result of a task.
 pub(super) struct TaskOutcome {

@@ -9,18 +9,13 @@ use weft_model::{
     object::{HealthState, Holder},
     spec::ContainerSpec,
 };
+use weft_worker_runtime::{Exit, Found, Image, Phase, chain, volumes};
 
 use super::{make, outcome::TaskOutcome, secrets, traffic, unhealthy};
-use crate::{
-    container::{Exit, Found, Image, Phase, chain},
-    context::Context,
-    desired::{AssignmentIndex, LocalSandbox},
-    driver::{Abort, Driver, Launch, Owner, RETRY, Verdict},
-    health::Health,
-    images::{self, Prepared},
-    reconciler::SandboxConfig,
-    volumes,
-};
+use crate::desired::{AssignmentIndex, LocalSandbox};
+use crate::driver::{Abort, Driver, Launch, Owner, RETRY, Verdict};
+use crate::images::{self, Prepared};
+use crate::{context::Context, health::Health, reconciler::SandboxConfig};
 
 type Wanted = watch::Receiver<Option<Arc<Task>>>;
 

@@ -3,8 +3,7 @@
 use std::{collections::BTreeSet, net::IpAddr};
 
 use weft_model::spec::Protocol;
-
-use crate::container::Runtime;
+use weft_worker_runtime::Runtime;
 
 const LISTEN: &str = "0A";
 /// State of a UDP socket that takes packets from any address.

@@ -11,9 +11,10 @@ use weft_model::{
     Task, TaskState,
     spec::{Protocol, PublishMode},
 };
+use weft_worker_runtime::Runtime;
 
 use super::sockets::{self, Sockets};
-use crate::{container::Runtime, health, reconciler::DataplaneReconciler};
+use crate::{health, reconciler::DataplaneReconciler};
 
 /// Interval between two looks at a task's sockets.
 const POLL: Duration = Duration::from_millis(100);

@@ -23,8 +23,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use weft_overlay::wireguard::{Client, ClientError, SOCKET};
-
-use crate::container::CgroupParents;
+use weft_worker_runtime::CgroupParents;
 
 /// How long the process may take to open its socket.
 const START_WITHIN: Duration = Duration::from_secs(5);

@@ -10,14 +10,12 @@ use weft_model::{
     object::NodeDescription,
 };
 use weft_proto::convert::status::COPY_HINT;
+use weft_worker_runtime as runtime;
 
 use super::Worker;
-use crate::{
-    container, images, local,
-    reconciler::Source,
-    session::{Dial, Session, SessionStatus, grpc::GrpcDial},
-    stand_in::{self, Orders, Reporter},
-};
+use crate::session::{Dial, Session, SessionStatus};
+use crate::stand_in::{self, Orders, Reporter};
+use crate::{images, local, reconciler::Source, session::grpc::GrpcDial};
 
 /// How long the removal of all cluster objects may take when the node leaves its cluster.
 const LEAVE_DEADLINE: Duration = Duration::from_secs(60);
@@ -235,10 +233,10 @@ impl Worker {
     }
 
     /// Returns the number of task containers in the runtime.
-    async fn tasks_left(&self) -> Result<usize, container::Error> {
+    async fn tasks_left(&self) -> Result<usize, runtime::Error> {
         let found = self.context.runtime.list().await?;
         let state = self.local.as_ref().map(|local| local.state());
-        let own = |found: &&container::Found| {
+        let own = |found: &&runtime::Found| {
             let id = found.id.as_str().parse().ok();
             local::is_ours(found)
                 || id.zip(state.as_ref()).is_some_and(|(id, state)| state.container(id).is_some())

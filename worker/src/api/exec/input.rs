@@ -5,9 +5,9 @@ use std::{future::pending, io};
 use tokio::{io::AsyncWriteExt as _, net::unix::pipe, sync::mpsc};
 use tonic::{Status, Streaming};
 use weft_proto::v1::{ExecRequest, exec_request::Request};
+use weft_worker_runtime::Pty;
 
 use super::{signal, window};
-use crate::container::Pty;
 
 /// Queued chunks of input for a slow command. If the queue is full, signals and window sizes wait,
 /// too.

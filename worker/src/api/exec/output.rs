@@ -5,9 +5,9 @@ use std::{io, os::fd::AsFd, time::Duration};
 use tokio::{io::AsyncReadExt as _, net::unix::pipe, sync::mpsc};
 use tokio_util::sync::CancellationToken;
 use weft_proto::v1::exec_response::Response;
+use weft_worker_runtime::Pty;
 
 use super::{Answer, answer};
-use crate::container::Pty;
 
 /// Maximum bytes of output in one response.
 const CHUNK: usize = 32 << 10;

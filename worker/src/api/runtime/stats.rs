@@ -5,14 +5,10 @@ use std::{collections::BTreeMap, fs, time::SystemTime};
 use nix::unistd::{SysconfVar, sysconf};
 use tonic::Status;
 use weft_proto::v1::{ContainerStats, InterfaceStats};
+use weft_worker_runtime::{Embedded, Found, NetNamespace};
 
-use crate::{
-    api::{
-        Sources,
-        find::{Candidate, find},
-    },
-    container::{Embedded, Found, NetNamespace},
-};
+use crate::api::Sources;
+use crate::api::find::{Candidate, find};
 
 /// ID and name of a container, and the container itself unless it has never run.
 type Chosen = (String, String, Option<Found>);

@@ -14,13 +14,12 @@ use nix::{
 use weft_model::spec::{
     APPARMOR_UNCONFINED, Access, ContainerSpec, Missing, Mount, Namespace, Propagation,
 };
+use weft_worker_runtime::{
+    ContainerConfig, ContainerId, HostMount, Image, NetNamespace, PluginAccess,
+};
 
 use super::config::{self, Config, Settled};
-use crate::{
-    container::{ContainerConfig, ContainerId, HostMount, Image, NetNamespace, PluginAccess},
-    host_network,
-    plugins::external::SOCKETS,
-};
+use crate::{host_network, plugins::external::SOCKETS};
 
 /// Directories that Docker creates, and in which plugins keep their state.
 const OF_DOCKER: [&str; 3] = ["/var/lib/docker", "/run/docker", "/var/run/docker"];

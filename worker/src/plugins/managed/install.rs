@@ -11,20 +11,13 @@ use weft_image::{
 };
 use weft_model::{Rejected, spec::Invalid};
 use weft_proto::v1;
+use weft_worker_runtime::{ContainerId, volumes::random_name};
 
-use super::{
-    KIND, announce,
-    config::{self, Config},
-    ensure_disabled,
-    installed::{Installed, Record},
-    not_saved, refused,
-};
-use crate::{
-    container::ContainerId,
-    images,
-    plugins::{Plugins, lock},
-    volumes::random_name,
-};
+use super::config::{self, Config};
+use super::installed::{Installed, Record};
+use super::{KIND, announce, ensure_disabled, not_saved, refused};
+use crate::images;
+use crate::plugins::{Plugins, lock};
 
 #[derive(Debug, thiserror::Error)]
 pub enum InstallError {

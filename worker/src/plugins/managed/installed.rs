@@ -16,16 +16,15 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use weft_image::digest::Digest;
 use weft_model::spec::escape;
+use weft_worker_runtime::{
+    ContainerId, Error as RuntimeError, Image, LogQuery, Phase, Runtime as _, chain,
+};
 
-use super::{
-    Home,
-    config::{Config, Settled},
-    container::{self, Paths},
-};
-use crate::{
-    container::{ContainerId, Error as RuntimeError, Image, LogQuery, Phase, Runtime as _, chain},
-    plugins::{Available, Error, Kind, lock, transport::Address},
-};
+use super::Home;
+use super::config::{Config, Settled};
+use super::container::{self, Paths};
+use crate::plugins::transport::Address;
+use crate::plugins::{Available, Error, Kind, lock};
 
 const RECORD: &str = "plugin.json";
 /// Default time for a new process to listen.

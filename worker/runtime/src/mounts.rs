@@ -1,0 +1,191 @@
+//! Mounts that the runtime library cannot make.
+//!
+//! The library sets mount attributes with mount_setattr(2), which kernels before 5.12 lack, so there
+//! it gets no mounts. The helper creates them with mount(2) before it calls the library. Those that
+//! show the container's namespaces are created by a hook that runs in them.
+//!
+//! On all kernels, the hook also makes the mounts that cover devices. The library creates devices
+//! after its mounts, so it would fail on the host's files or replace them.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::path::{Path, PathBuf};
+
+use libcontainer::oci_spec::runtime::Mount;
+use libcontainer::rootfs::utils::{is_bind, parse_mount};
+use nix::errno::Errno;
+use nix::mount::{MsFlags, mount};
+use serde_json::{Value, json};
+
+use crate::mount_points::{open, open_or_create, resolve};
+use crate::{Error, chain, layout::Layout, verbs::MOUNT};
+
+/// File systems that show the namespaces of the process that mounts them.
+const NAMESPACED: [&str; 2] = ["proc", "mqueue"];
+/// Cgroup file systems show a namespace, too. The library would also mistake mounted ones for the
+/// host's.
+const CGROUPS: &str = "/sys/fs/cgroup";
+/// Files that the library creates in /dev of every container.
+const IN_DEV: &str = "fd full kcore null ptmx random stderr stdin stdout tty urandom zero";
+
+/// Whether the kernel lacks mount_setattr(2), which the library needs for every mount.
+pub(crate) fn library_cannot_mount() -> bool {
+    // SAFETY: with an invalid descriptor, the kernel checks nothing else and changes nothing.
+    let done = unsafe {
+        let none = std::ptr::null::<libc::mount_attr>();
+        libc::syscall(libc::SYS_mount_setattr, -1, c"".as_ptr(), 0, none, 0)
+    };
+    Errno::result(done) == Err(Errno::ENOSYS)
+}
+
+/// Removes these mounts from a bundle's `config.json`: those for [`make_early`] are written to a
+/// separate file, the others are passed to a hook.
+pub(crate) fn take_over(spec: &mut Value, layout: &Layout) -> Result<(), Error> {
+    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    let path = |entry: &Value, key: &str| PathBuf::from(entry[key].as_str().unwrap_or_default());
+    let mut devices =
+        Vec::from_iter(list(&spec["linux"]["devices"]).iter().map(|it| path(it, "path")));
+    devices.extend(IN_DEV.split(' ').map(|name| Path::new("/dev").join(name)));
+    let is_old_kernel = library_cannot_mount();
+    let mut covered: Vec<PathBuf> = Vec::new();
+    let (late, early): (Vec<_>, Vec<_>) = list(&spec["mounts"]).into_iter().partition(|mount| {
+        let target = path(mount, "destination");
+        if mount["type"] == "bind" && devices.iter().any(|device| device.starts_with(&target)) {
+            covered.push(target.clone());
+        }
+        let is_namespaced =
+            NAMESPACED.iter().any(|kind| mount["type"] == *kind) || target.starts_with(CGROUPS);
+        covered.iter().any(|dir| target.starts_with(dir)) || (is_old_kernel && is_namespaced)
+    });
+    if !late.is_empty() {
+        spec["hooks"] = json!({ "createContainer": [{
+            "path": "/proc/self/exe",
+            "args": ["weft", MOUNT, layout.root(), Value::from(late).to_string()],
+        }] });
+    }
+    if !is_old_kernel {
+        spec["mounts"] = early.into();
+        return Ok(());
+    }
+    spec["mounts"] = json!([]);
+    let file = layout.mounts();
+    std::fs::write(&file, Value::from(early).to_string()).map_err(Error::io("cannot write", file))
+}
+
+/// Creates the mounts listed in the file, if it exists. The root file system is already mounted, in
+/// this process's own mount namespace.
+pub(crate) fn make_early(layout: &Layout) -> Result<(), Error> {
+    let path = layout.mounts();
+    match std::fs::read_to_string(&path) {
+        Ok(text) => make_all(&layout.root(), &text),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(Error::io("cannot read", path)(error)),
+    }
+}
+
+/// Entry point of the hook: `__container-mount ROOT MOUNTS`.
+pub(crate) fn hook(root: &Path, mounts: &str) -> Result<(), String> {
+    make_all(root, mounts).map_err(|error| chain(&error))
+}
+
+/// Creates the missing targets of the image's links on the way to the mount points, which the
+/// library does not do.
+pub(crate) fn complete_links(root: &Path, mounts: &str) -> Result<(), Error> {
+    let mounts = parse(root, mounts)?;
+    let targets = BTreeSet::from_iter(mounts.iter().map(|mount| mount.destination().as_path()));
+    for mount in &mounts {
+        let target = mount.destination();
+        let failed = |source| Error::io("cannot mount", target)(source);
+        // Below another mount, the links of the image are covered.
+        if !target.ancestors().skip(1).any(|outer| targets.contains(outer))
+            && resolve(root, target).map_err(failed)? != *target
+        {
+            let bound = mount.source().as_deref().filter(|_| is_bind(mount));
+            open_or_create(root, target, bound).map_err(failed)?;
+        }
+    }
+    Ok(())
+}
+
+fn parse(root: &Path, mounts: &str) -> Result<Vec<Mount>, Error> {
+    serde_json::from_str(mounts)
+        .map_err(|error| Error::io("cannot read the mounts of", root)(error.into()))
+}
+
+pub(super) fn make_all(root: &Path, mounts: &str) -> Result<(), Error> {
+    for mount in &parse(root, mounts)? {
+        let target = mount.destination();
+        make(root, mount).map_err(|source| Error::io("cannot mount", target)(source))?;
+    }
+    Ok(())
+}
+
+/// Creates one mount, whose destination is a path in `root`.
+pub(super) fn make(root: &Path, wanted: &Mount) -> io::Result<()> {
+    let options = parse_mount(wanted).map_err(io::Error::other)?;
+    // The library uses another version of this type.
+    let mut flags = MsFlags::from_bits_truncate(options.flags.bits());
+    let has = |name: &str| wanted.options().iter().flatten().any(|option| option == name);
+    if has("rro") {
+        flags |= MsFlags::MS_RDONLY;
+    }
+    // The library's parser loses this flag after `rprivate`. Without mount_setattr(2), the mounts
+    // below a read-only one would stay writable, so they are left out.
+    let is_tree = has("rbind") && !(has("rro") && library_cannot_mount());
+    flags.set(MsFlags::MS_REC, is_tree);
+    let source = wanted.source().as_deref();
+    let kind = wanted.typ().as_deref();
+    let target = open_or_create(root, wanted.destination(), source.filter(|_| is_bind(wanted)))?;
+    let nothing = None::<&str>;
+    if is_bind(wanted) {
+        let how = flags & (MsFlags::MS_BIND | MsFlags::MS_REC);
+        mount(source, &by_descriptor(&target), nothing, how, nothing)?;
+    } else {
+        // The file system may be mounted elsewhere, too: only this mount becomes read-only.
+        let (flags, data) = (flags - MsFlags::MS_RDONLY, options.data.join(","));
+        mount(source, &by_descriptor(&target), kind, flags, Some(data.as_str()))?;
+    }
+    // The old descriptor refers to the directory below the new mount.
+    let target = open(root, wanted.destination())?;
+    let attributes =
+        (flags - MsFlags::MS_REC - PROPAGATION) | MsFlags::MS_BIND | MsFlags::MS_REMOUNT;
+    mount(nothing, &by_descriptor(&target), nothing, attributes, nothing)?;
+    if is_tree && has("rro") {
+        make_tree_read_only(&target)?;
+    }
+    let propagation =
+        MsFlags::MS_REC | if has("rslave") { MsFlags::MS_SLAVE } else { MsFlags::MS_PRIVATE };
+    Ok(mount(nothing, &by_descriptor(&target), nothing, propagation, nothing)?)
+}
+
+fn make_tree_read_only(tree: &OwnedFd) -> io::Result<()> {
+    let attributes = libc::mount_attr {
+        attr_set: libc::MOUNT_ATTR_RDONLY,
+        attr_clr: 0,
+        propagation: 0,
+        userns_fd: 0,
+    };
+    let (flags, size) = (libc::AT_EMPTY_PATH | libc::AT_RECURSIVE, size_of_val(&attributes));
+    // SAFETY: the path and the attributes outlive the call, which only reads them.
+    let done = unsafe {
+        libc::syscall(
+            libc::SYS_mount_setattr,
+            tree.as_raw_fd(),
+            c"".as_ptr(),
+            flags,
+            &raw const attributes,
+            size,
+        )
+    };
+    Ok(Errno::result(done).map(drop)?)
+}
+
+const PROPAGATION: MsFlags = MsFlags::MS_PRIVATE
+    .union(MsFlags::MS_SHARED)
+    .union(MsFlags::MS_SLAVE)
+    .union(MsFlags::MS_UNBINDABLE);
+
+fn by_descriptor(target: &OwnedFd) -> PathBuf {
+    format!("/proc/self/fd/{}", target.as_raw_fd()).into()
+}

@@ -1,4 +1,0 @@
-//! Tests of the local engine.
-
-mod engine;
-mod log;
