@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 use tonic::Status;
 use weft_identity::HostPort;
-use weft_worker::facts;
+use weft_worker::host::facts;
 
 use super::{
     membership::AddressSource,

@@ -35,7 +35,7 @@ use super::{
 };
 use weft_client::{docker::cluster::ONLY_NODE, protobuf::BACKUP_PART_BYTES};
 use weft_worker::runtime::{AppArmor, Phase};
-use weft_worker::{api::RetryCache, facts};
+use weft_worker::{api::RetryCache, host::facts};
 
 /// Maximum size of a backup, the same as for a snapshot.
 const BACKUP_MAX: usize = 1024 * 1024 * 1024;

@@ -20,18 +20,11 @@ use weft_proto::v1::{
     GetNodeRequest, ProbeNodesRequest, ProbeNodesResponse, ProbeTarget,
     dispatcher_service_client::DispatcherServiceClient, node_service_client::NodeServiceClient,
 };
-use weft_worker::{
-    doctor::{
-        Facts,
-        facts::{Called, Member, Names, Policy, Port, Quorum},
-        firewall, fragments,
-        gather::{self, Query},
-        ports::{self, Plan},
-        probe::TOKEN,
-        resolvers,
-    },
-    local::Pending,
-};
+use weft_worker::diagnostics::doctor::facts::{Called, Member, Names, Policy, Port, Quorum};
+use weft_worker::diagnostics::doctor::gather::{self, Query};
+use weft_worker::diagnostics::doctor::ports::{self, Plan};
+use weft_worker::diagnostics::doctor::{Facts, firewall, fragments, resolvers};
+use weft_worker::{diagnostics::doctor::probe::TOKEN, local::Pending};
 
 use super::{
     Settings,
@@ -119,7 +112,7 @@ async fn member(node: &Arc<Node>, joined: &Joined) -> Result<Member, Status> {
         member.quorum = Some(quorum(&manager, &state, &called, excluded));
     }
     member.managers = called;
-    let present = weft_worker::facts::addresses().unwrap_or_default();
+    let present = weft_worker::host::facts::addresses().unwrap_or_default();
     let local: BTreeSet<IpAddr> = [own.address.ip(), own.data_path].into();
     let has = |ip: &IpAddr| ip.is_loopback() || present.iter().any(|(_, address)| address == ip);
     member.gone = local.into_iter().filter(|ip| !has(ip)).collect();

@@ -9,7 +9,7 @@ use weft_model::{
     tunnel::LANES_MAX,
 };
 use weft_proto::convert::status::{hint_of, with_hint};
-use weft_worker::firewall::{ClusterPorts, Ports, commands, published};
+use weft_worker::network::firewall::{ClusterPorts, Ports, commands, published};
 
 use super::{addresses, node::Node};
 

@@ -62,8 +62,10 @@ use listen::PendingAddresses;
 use node::Node;
 use pages::Server;
 use weft_client::{args::DaemonArgs, client::Client};
-use weft_worker::runtime::remount_sockets;
-use weft_worker::{doctor::platform::Platform, local::Pending, worker::StartError};
+use weft_worker::{
+    diagnostics::doctor::platform::Platform, local::Pending, runtime::remount_sockets,
+    worker::StartError,
+};
 
 /// Why the daemon could not start or continue.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use std::{
 };
 
 use tokio::net::TcpListener;
-use weft_worker::{facts, local::Pending};
+use weft_worker::{host::facts, local::Pending};
 
 use super::socket;
 

@@ -8,7 +8,7 @@ use std::sync::Weak;
 
 use http::{StatusCode, request::Parts};
 use tokio::sync::Mutex;
-use weft_worker::metrics::{self, Family, Series};
+use weft_worker::diagnostics::metrics::{self, Family, Series};
 
 use crate::{
     node::Node,

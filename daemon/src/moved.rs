@@ -9,7 +9,7 @@ use std::{
 
 use tonic::Code;
 use weft_identity::{HostPort, member_channel};
-use weft_worker::facts::{self, FactError};
+use weft_worker::host::facts::{self, FactError};
 
 use super::{
     addresses,

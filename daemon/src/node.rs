@@ -26,7 +26,7 @@ use weft_model::{
     object::{NodeAddresses, NodeDescription, NodePlugin},
 };
 use weft_proto::v1::LeaveClusterRequest;
-use weft_worker::{Worker, facts};
+use weft_worker::{Worker, host::facts};
 
 use super::{
     Settings, addresses,
@@ -217,7 +217,7 @@ impl Node {
     fn passed_firewall(&self) -> Option<&'static str> {
         let defaults = self.settings.defaults();
         let is_public = !defaults.ip.is_some_and(|ip| ip.is_loopback());
-        weft_worker::firewall::published::passed_firewall(&defaults).filter(|_| is_public)
+        weft_worker::network::firewall::published::passed_firewall(&defaults).filter(|_| is_public)
     }
 
     /// Updates the node's description, and notifies the managers if it has changed.

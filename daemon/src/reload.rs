@@ -29,7 +29,7 @@ fn reload(mut args: DaemonArgs, node: &Node) -> anyhow::Result<()> {
     if let Some(runtime) = node.worker().runtime().embedded() {
         runtime.set_defaults(settings.containers.clone());
     }
-    let name = node.hostname(&weft_worker::facts::read()?);
+    let name = node.hostname(&weft_worker::host::facts::read()?);
     node.reloaded.store(Arc::new(settings));
     weft_worker::runtime::events::publish("daemon", "reload", &name, &[("name", &name)]);
     Ok(())

@@ -66,7 +66,7 @@ const IN_RUN_DIR: [&str; 14] = [
     "routers",
     "state.key",
     "state.key.new",
-    weft_worker::stand_in::SOCKET,
+    weft_worker::agent::stand_in::SOCKET,
     "tunnel",
     "weft.sock",
     "wire.lock",

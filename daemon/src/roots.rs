@@ -13,7 +13,7 @@ use weft_model::{
     assignments::{Item, Key},
     root::RootsItem,
 };
-use weft_worker::reconciler::{Assigned, Source};
+use weft_worker::cluster::{Assigned, Source};
 
 use super::{
     node::{Joined, Node},

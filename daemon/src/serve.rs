@@ -35,13 +35,11 @@ use weft_proto::v1::{
     runtime_service_server::RuntimeServiceServer, trace_service_server::TraceServiceServer,
     volume_service_server::VolumeServiceServer,
 };
-use weft_worker::{
-    api::{
-        Agent, Attachments, Containers, Events, ImagePeer, Images, Layers, Networks, RuntimeApi,
-        Sources, Volumes,
-    },
-    reconciler::{Assigned, Source},
+use weft_worker::api::{
+    Agent, Attachments, Containers, Events, ImagePeer, Images, Layers, Networks, RuntimeApi,
+    Sources, Volumes,
 };
+use weft_worker::cluster::{Assigned, Source};
 
 use super::{
     cluster_port::ClusterListener, cluster_service::ClusterApi, crowd::CrowdLayer, doctor, health,

@@ -16,11 +16,6 @@ use std::{
 use anyhow::Context as _;
 use tracing_subscriber::EnvFilter;
 use weft_model::Engine;
-use weft_worker::{
-    images,
-    local::{AddressPool, Defaults, defaults::DEFAULT_BRIDGE},
-    tunnel::WireguardConfig,
-};
 
 use weft_client::args::{
     DaemonArgs,
@@ -30,6 +25,8 @@ use weft_client::args::{
 
 use file::{File, load, parse, place, read};
 use network::{network, parsed};
+use weft_worker::network::defaults::{DEFAULT_BRIDGE, Defaults};
+use weft_worker::{images, local::AddressPool, network::tunnel::WireguardConfig};
 
 /// Default directories.
 pub const STATE_DIR: &str = "/var/lib/weft";

@@ -8,14 +8,9 @@ use weft_client::{
     error::CliError,
 };
 use weft_daemon::settings;
-use weft_worker::{
-    api::doctor_finding,
-    doctor::{
-        Facts, examine,
-        facts::Policy,
-        gather::{self, Query},
-    },
-};
+use weft_worker::diagnostics::doctor::gather::{self, Query};
+use weft_worker::diagnostics::doctor::{Facts, examine};
+use weft_worker::{api::doctor_finding, diagnostics::doctor::facts::Policy};
 
 /// Checks this host without a daemon. The connection error has already been printed.
 pub fn offline(

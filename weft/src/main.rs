@@ -38,9 +38,9 @@ fn main() -> ExitCode {
         return weft_overlay::wireguard::main(argv.into_iter().skip(2));
     }
     if let [_, verb, run_dir] = &argv[..]
-        && verb == weft_worker::stand_in::VERB
+        && verb == weft_worker::agent::stand_in::VERB
     {
-        return weft_worker::stand_in::main(run_dir.as_ref());
+        return weft_worker::agent::stand_in::main(run_dir.as_ref());
     }
     let cli = match read(&argv) {
         Ok(cli) => cli,
@@ -65,7 +65,7 @@ fn execute(mut cli: Cli, typed: Option<String>) -> Result<(), CliError> {
     };
     let command = match cli.command {
         Command::Daemon(args) => {
-            weft_worker::memory::bound_heaps();
+            weft_worker::host::memory::bound_heaps();
             let ended = runtime(None)?.block_on(weft_daemon::run(*args));
             return ended.map_err(|failure| daemon::error(&failure));
         }

@@ -50,8 +50,10 @@ pub use retries::RetryCache;
 pub use runtime::RuntimeApi;
 pub use volumes::Volumes;
 
-use crate::reconciler::{Assigned, ReconcileStatus};
-use crate::{health::HealthRegistry, local::Local, tunnel::Links, usage::Usage, worker::Worker};
+use crate::{
+    cluster::Assigned, containers::health::HealthRegistry, local::Local, network::links::Links,
+    network::reconciler::ReconcileStatus, usage::Usage, worker::Worker,
+};
 
 /// Sources of the services' data.
 #[derive(Clone)]
@@ -71,7 +73,7 @@ pub struct Sources {
     /// Encrypted links; `None` in simulations.
     pub links: Option<Links>,
     /// Other firewalls of the host; `None` in simulations.
-    pub firewalls: Option<Arc<crate::firewall::Firewalls>>,
+    pub firewalls: Option<Arc<crate::network::firewall::Firewalls>>,
 }
 
 impl From<&Worker> for Sources {

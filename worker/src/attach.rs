@@ -1,6 +1,6 @@
 //! External network namespaces, virtual machines and the host on networks of the cluster.
 //!
-//! An attachment is saved here ([`store`]) before the managers are asked for it ([`leader`]). It
+//! An attachment is saved here ([`store`]) before the managers are asked for it. It
 //! returns with the assignments like any other and is served by one [`driver`]; [`manager`] handles
 //! the calls. After a crash at any step, both sides are reconciled: an attachment that is saved but
 //! not assigned is dropped, and one that is assigned but not saved is released.
@@ -8,10 +8,8 @@
 mod backend;
 mod driver;
 mod guest;
-mod leader;
 mod manager;
 mod member;
-mod netns;
 mod resolved;
 mod router;
 mod sandbox;
@@ -22,11 +20,10 @@ use std::path::PathBuf;
 use weft_model::AttachmentId;
 use weft_worker_runtime::ContainerId;
 
+use crate::host::netns::NetnsError;
+
 pub use backend::{AttachmentBackend, Held, LiveBackend};
-pub use leader::{Leader, LeaderRequest};
 pub use manager::AttachmentManager;
-pub use netns::{Identity, NetnsError, RouteOwner};
-pub(crate) use netns::{check_ifname, inspect, is_there, way_out};
 pub use router::Routers;
 pub use sandbox::adopted;
 pub use store::{AttachmentStore, AttachmentStoreError, INTENTS_MAX, Intent, Progress};

@@ -5,31 +5,32 @@ use std::net::IpAddr;
 
 use weft_worker_runtime::LogRecord;
 
-use crate::attach::RouteOwner;
+use crate::host::netns::RouteOwner;
 
 pub use weft_worker_runtime::fuzzing::*;
 
 /// Parses the kernel's route tables for IPv4 and IPv6, and its memory information. Returns the
 /// number of used prefixes, the owner of the default routes, and the memory in bytes.
 pub fn kernel_tables(four: &str, six: &str, memory: &str) -> (usize, RouteOwner, u64) {
-    let used = crate::facts::routes(four).into_iter().chain(crate::facts::routes_v6(six));
+    let used =
+        crate::host::facts::routes(four).into_iter().chain(crate::host::facts::routes_v6(six));
     let mut count = 0;
     for (net, by) in used {
         assert_eq!(net, net.trunc(), "{by}");
         assert!(net.prefix_len() > 0, "default route: {by}");
         count += 1;
     }
-    (count, crate::attach::way_out(four, six), crate::facts::memory(memory))
+    (count, crate::host::netns::way_out(four, six), crate::host::facts::memory(memory))
 }
 
 /// Whether a name is valid for an interface in an external namespace.
 pub fn is_interface_name(name: &str) -> bool {
-    crate::attach::check_ifname(name).is_ok()
+    crate::host::netns::check_ifname(name).is_ok()
 }
 
 /// Parses a key file.
 pub fn key(bytes: &[u8]) -> Option<[u8; 32]> {
-    crate::tunnel::parse_key(bytes).map(|key| key.0)
+    crate::agent::keys::parse_key(bytes).map(|key| key.0)
 }
 
 /// Checks that the records of a log are not longer than its bytes.

@@ -1,51 +1,37 @@
 //! The worker part of the daemon, which brings the kernel and the containers into the desired
 //! state.
 //!
-//! [`session`] receives the node's assignments, [`cache`] saves them across restarts, [`desired`]
-//! derives kernel objects and DNS names from them, and [`reconciler`] applies these. [`tasks`] runs
-//! the containers of services and [`local`] those of this node alone, and [`health`] checks them.
-//! [`images`] and [`volumes`] are what they are made of, and [`usage`] tells which are in use.
-//! [`plugins`] finds, runs and calls Docker's plugins.
-//! [`attach`] connects external namespaces, [`tunnel`] has the node's keys for encrypted links,
-//! [`report`] collects results for the managers, [`resolv_conf`] follows the host's DNS servers,
-//! [`stand_in`] answers for a stopped daemon, and [`reset`] removes everything from the host.
-//! [`firewall`] keeps other firewalls open for containers and the cluster.
-//! [`metrics`] and [`doctor`] report the status, and [`worker`] connects the parts.
+//! From the top; a module uses only those below its line:
+//! 1. [`api`]: the gRPC services of a node.
+//! 2. [`diagnostics`]: `weft doctor`, `weft trace` and the metrics.
+//! 3. [`worker`] starts and connects the parts, and [`reset`] removes their work from the host.
+//! 4. [`agent`] runs the tasks of the cluster, and [`local`] the containers of this node alone.
+//! 5. [`attach`] connects the namespaces of other programs, and virtual machines.
+//! 6. [`containers`] drives a container for any owner.
+//! 7. [`network`] keeps links, rules and DNS names as they are wanted.
+//! 8. [`plugins`] finds, runs and calls Docker's plugins.
+//! 9. [`images`] pulls and removes images.
+//! 10. [`cluster`], [`host`], [`usage`] and [`events`] describe the cluster, the host, the images and
+//!     volumes in use, and changes of the state. [`runtime`] is the crate that runs containers.
 //!
 //! **Architecture invariant:** the worker never uses Raft and does not depend on the manager. They
 //! communicate only through the session protocol.
 
+pub mod agent;
 pub mod api;
 pub mod attach;
-pub mod cache;
-pub mod context;
-pub mod desired;
-pub mod doctor;
-mod driver;
-mod durations;
+pub mod cluster;
+pub mod containers;
+pub mod diagnostics;
 pub mod events;
-pub mod facts;
-pub mod firewall;
 #[doc(hidden)]
 pub mod fuzzing;
-pub mod health;
-mod host_network;
+pub mod host;
 pub mod images;
 pub mod local;
-pub mod memory;
-pub mod metrics;
-pub mod network_drivers;
+pub mod network;
 pub mod plugins;
-pub mod reconciler;
-pub mod report;
 pub mod reset;
-pub mod resolv_conf;
-pub mod run_key;
-pub mod session;
-pub mod stand_in;
-pub mod tasks;
-mod trace;
-pub mod tunnel;
 pub mod usage;
 pub mod worker;
 

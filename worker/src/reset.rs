@@ -10,8 +10,10 @@ use weft_worker_runtime::{
     self as runtime, Embedded, EmbeddedConfig, Error, Found, Holders, Runtime as _,
 };
 
-use crate::stand_in::{self, Ending};
-use crate::{attach::Routers, firewall, tunnel::Process, tunnel::process::Program};
+use crate::agent::stand_in::{self, Ending};
+use crate::{
+    attach::Routers, network::firewall, network::tunnel::Process, network::tunnel::process::Program,
+};
 
 /// Time between the stop signal and SIGKILL, for a container whose own is unknown.
 const GRACE: Duration = Duration::from_secs(10);

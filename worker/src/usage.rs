@@ -6,8 +6,6 @@ use weft_image::digest::Digest;
 use weft_model::{State, spec::Mount};
 use weft_worker_runtime::{Error, Image, Runtime};
 
-use crate::context::Context;
-
 /// Use by one container.
 #[derive(Clone, Debug, Default)]
 pub struct Use {
@@ -71,39 +69,4 @@ fn volumes(mounts: &[Mount]) -> BTreeSet<String> {
         Mount::Bind { .. } | Mount::Tmpfs { .. } => None,
     };
     mounts.iter().filter_map(name).collect()
-}
-
-/// Removes the anonymous volumes of a container that is gone, or is about to be. Others may use them,
-/// too; then they are kept.
-pub(crate) async fn remove_volumes(
-    context: &Context,
-    state: Option<&State>,
-    container: &str,
-    names: Vec<String>,
-) {
-    if names.is_empty() {
-        return;
-    }
-    let usage = match Usage::collect(&*context.runtime, state).await {
-        Ok(usage) => usage,
-        Err(error) => {
-            return tracing::warn!(container, %error, "failed to remove the container's anonymous volumes");
-        }
-    };
-    let unused = |name: &String| usage.of_volume(name).all(|one| one.container == container);
-    let names: Vec<String> = names.into_iter().filter(unused).collect();
-    for name in names {
-        let (volumes, locked) = (context.volumes.clone(), name.clone());
-        // The task can only fail by a panic, which was logged.
-        let Ok(volume) = tokio::task::spawn_blocking(move || volumes.lock(&locked)).await else {
-            continue;
-        };
-        let removed = match volume {
-            Ok(Some(volume)) => context.volume_drivers.remove(volume, false).await.map(drop),
-            missing => missing.map(drop).map_err(Into::into),
-        };
-        if let Err(error) = removed {
-            tracing::warn!(volume = name, %error, "failed to remove the anonymous volume");
-        }
-    }
 }

@@ -17,20 +17,22 @@ use weft_worker_runtime::{
 };
 
 pub use self::membership::Membership;
+use crate::agent::keys::{KeyError, KeyStore};
 use crate::attach::{
     self, AttachmentBackend, AttachmentManager, AttachmentStore, AttachmentStoreError, LiveBackend,
 };
+use crate::cluster::{Assigned, SessionStatus, Source};
 use crate::images::{self, Images};
-use crate::local::{self, Defaults, Local};
-use crate::reconciler::{
-    Assigned, DataplaneReconciler, HostKernel, LiveKernel, ReconcileStatus, Source,
-};
-use crate::tunnel::{Choice, KeyError, KeyStore, Links, NoWireguard, WireguardConfig};
+use crate::local::{self, Local};
+use crate::network::reconciler::{DataplaneReconciler, HostKernel, LiveKernel, ReconcileStatus};
+use crate::network::tunnel::{Choice, NoWireguard, WireguardConfig};
 use crate::{
-    cache::Cache, context::Context, desired::AssignmentIndex, firewall::Firewalls,
-    health::HealthRegistry, network_drivers::NetworkDrivers, plugins::Plugins,
-    plugins::volumes::VolumeDrivers, report::ReportQueue, resolv_conf::HostResolver,
-    run_key::RunKey, session::SessionStatus, tasks,
+    agent::cache::Cache, agent::report::ReportQueue, agent::run_key::RunKey, agent::tasks,
+    containers::context::Context, containers::health::HealthRegistry,
+    host::resolv_conf::HostResolver, network::defaults::Defaults,
+    network::desired::AssignmentIndex, network::drivers::NetworkDrivers,
+    network::firewall::Firewalls, network::links::Links, plugins::Plugins,
+    plugins::volumes::VolumeDrivers,
 };
 
 /// Configuration of a worker.
@@ -82,6 +84,7 @@ pub struct Worker {
     state_dir: PathBuf,
     run_key: RunKey,
     cache: Cache,
+    reports: Arc<ReportQueue>,
     assigned: watch::Sender<Assigned>,
     session_status: watch::Sender<SessionStatus>,
     attachments: Arc<AttachmentManager>,
@@ -125,8 +128,10 @@ impl Worker {
                 .await?;
         worker.firewalls = Some(firewalls);
         let housekeeping = images::Housekeeping {
-            context: Arc::clone(&worker.context),
-            local: worker.local(),
+            images: worker.images(),
+            runtime: worker.runtime(),
+            assigned: worker.assigned(),
+            own: worker.local.as_ref().map(|local| local.engine.watch()),
             gc_threshold: config.image_gc_threshold,
         };
         worker.running.get_mut().spawn(housekeeping.run());
@@ -134,7 +139,7 @@ impl Worker {
         worker.running.get_mut().spawn(plugins.run());
         let volume_drivers = worker.volume_drivers();
         worker.running.get_mut().spawn(volume_drivers.run());
-        worker.running.get_mut().spawn(crate::memory::trim_heaps());
+        worker.running.get_mut().spawn(crate::host::memory::trim_heaps());
         Ok(worker)
     }
 
@@ -228,12 +233,13 @@ impl Worker {
             volume_drivers,
             plugins,
             drivers,
-            reports,
             health,
             assigned: told.clone(),
         });
         let local = own.map(|own| own.into_local(Arc::clone(&context), Arc::clone(&backend)));
-        let attachments = AttachmentManager::new(store, backend, &context, local.clone());
+        let holder = local.clone();
+        let is_local = move |id| holder.as_ref().is_some_and(|local| local.holds(id));
+        let attachments = AttachmentManager::new(store, backend, &context, is_local);
         let mut running = JoinSet::new();
         let host = Arc::clone(&context.host);
         running.spawn(async move { host.follow().await });
@@ -247,13 +253,14 @@ impl Worker {
         running.spawn(Arc::clone(&keys).follow_nat(session_status.subscribe()));
         let links = |kernel| Links { kernel, end: keys.end(), assigned: told.clone() };
         let links = engine.map(links);
-        running.spawn(tasks::run(Arc::clone(&context), told, leftovers));
+        running.spawn(tasks::run(Arc::clone(&context), Arc::clone(&reports), leftovers));
         running.spawn(Arc::clone(&attachments).run());
         Ok(Self {
             context,
             state_dir: state_dir.to_owned(),
             run_key,
             cache,
+            reports,
             assigned,
             session_status,
             attachments,

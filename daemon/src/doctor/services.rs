@@ -11,7 +11,7 @@ use weft_proto::{
     convert::{service::service, task::task},
     v1::{self, task_service_client::TaskServiceClient},
 };
-use weft_worker::doctor::{facts::AilingService, gather};
+use weft_worker::diagnostics::doctor::{facts::AilingService, gather};
 
 use super::CALL;
 use crate::node::Node;

@@ -21,7 +21,7 @@ use weft_proto::{
         dispatcher_service_client::DispatcherServiceClient, join_service_client::JoinServiceClient,
     },
 };
-use weft_worker::reconciler::Source;
+use weft_worker::cluster::Source;
 
 use super::{
     Prepared, check_free, describe, disk_error, greeting::Contact, keep_keys, prepare,

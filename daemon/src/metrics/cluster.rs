@@ -10,10 +10,8 @@ use weft_manager::{
 };
 use weft_model::{State, Time, object::Node as Member};
 use weft_proto::convert::seen;
-use weft_worker::metrics::{
-    Family, Labels, Unit, address_use,
-    family::{counter, gauge, gauges},
-};
+use weft_worker::diagnostics::metrics::family::{counter, gauge, gauges};
+use weft_worker::diagnostics::metrics::{Family, Labels, Unit, address_use};
 
 use crate::node::{self, Node};
 

@@ -17,7 +17,7 @@ use weft_identity::{Identity, LiveIdentity};
 use weft_manager::manager::Manager;
 use weft_model::spec::Role;
 use weft_proto::convert::status::LOCKED;
-use weft_worker::{Config, Worker, facts, network_drivers, worker::Membership};
+use weft_worker::{Config, Worker, host::facts, network::drivers, worker::Membership};
 
 use super::{Joined, Node, chain};
 use crate::{
@@ -74,7 +74,7 @@ impl Node {
         let slot = Arc::downgrade(&node.slot);
         node.worker.plugins().add_users(move || {
             let manager = slot.upgrade().and_then(|slot| slot.load_full());
-            manager.map(|it| network_drivers::users_in(&it.view())).unwrap_or_default()
+            manager.map(|it| drivers::users_in(&it.view())).unwrap_or_default()
         });
         match found {
             Some(StoredMember::Open(member, identity)) => node.resume(member, identity).await?,

@@ -8,9 +8,9 @@ use tonic::{Code, Status};
 use weft_identity::LiveIdentity;
 use weft_model::NodeId;
 use weft_proto::v1::{GetSecretRequest, SecretSpec};
-use weft_worker::attach::{
-    AttachmentBackend, Held, Identity, LeaderRequest, NetnsError, RouteOwner,
-};
+use weft_worker::attach::{AttachmentBackend, Held};
+use weft_worker::cluster::LeaderRequest;
+use weft_worker::host::netns::{Identity, NetnsError, RouteOwner};
 use weft_worker::runtime::{ContainerId, Error};
 
 use super::{

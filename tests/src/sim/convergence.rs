@@ -11,13 +11,14 @@ use weft_model::{
     spec::{Mode, Role},
 };
 use weft_overlay::{Completeness, KernelReconciler, Netns, Object, Scope};
-use weft_worker::attach::{Progress, RouteOwner};
-use weft_worker::desired::{
+use weft_worker::network::desired::{
     AssignmentIndex, LocalSandbox, LocalSandboxes, NetworkView, ServiceTables,
 };
-use weft_worker::runtime;
-use weft_worker::tunnel::{Choice, KeyStore, LocalTunnel};
-use weft_worker::{reconciler::Source, tasks};
+use weft_worker::network::tunnel::{Choice, LocalTunnel};
+use weft_worker::{
+    agent::keys::KeyStore, agent::tasks, attach::Progress, cluster::Source,
+    host::netns::RouteOwner, runtime,
+};
 
 use super::{expected::Entries, host::Host, ids::host_name};
 

@@ -7,7 +7,7 @@ use weft_overlay::{
     Completeness, Dataplane, Kernel, KernelReconciler, NetnsRef, Op, Report, Scope,
     kernel::{KernelError, Look, Observation},
 };
-use weft_worker::reconciler::{Gone, HostKernel};
+use weft_worker::network::reconciler::{Gone, HostKernel};
 
 use super::machine::Machine;
 

@@ -14,7 +14,7 @@ use weft_manager::{
     dispatcher::{FromWorker, ToWorker},
 };
 use weft_model::{Assignments, NodeId};
-use weft_worker::session::{Dial, Ended, Pipe, QUEUE};
+use weft_worker::agent::session::{Dial, Ended, Pipe, QUEUE};
 
 use super::{
     clock::{SimClock, millis},

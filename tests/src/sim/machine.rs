@@ -15,7 +15,7 @@ use weft_overlay::{
     fake::FakeKernel,
     kernel::state::{LinkKind, Object},
 };
-use weft_worker::attach::Identity;
+use weft_worker::host::netns::Identity;
 use weft_worker::runtime::{ContainerConfig, ContainerId, Exit, Found, Phase, Status};
 
 use super::clock::SimClock;
@@ -356,7 +356,7 @@ fn new_kernel() -> FakeKernel {
 /// Returns the sandbox key of an attachment in the kernel.
 fn sandbox_key(id: &ContainerId) -> Option<String> {
     let id: weft_model::AttachmentId = id.as_str().parse().ok()?;
-    Some(weft_worker::desired::key_of(weft_model::object::Holder::External(id)))
+    Some(weft_worker::network::desired::key_of(weft_model::object::Holder::External(id)))
 }
 
 /// Returns the path of a machine's n-th namespace.

@@ -16,7 +16,8 @@ use weft_proto::{
     session::{FromWorker, Hello, ToWorker},
     v1::{self, join_service_client::JoinServiceClient},
 };
-use weft_worker::session::{Dial as _, Pipe, grpc::GrpcDial};
+use weft_worker::agent::session::grpc::GrpcDial;
+use weft_worker::agent::session::{Dial as _, Pipe};
 
 /// An update that a worker has received.
 pub struct Received {

@@ -20,7 +20,7 @@ use weft_worker_runtime::{ContainerId, Error, ExecConfig, Found, Phase};
 
 use super::exec::{self, Answers, signal};
 use super::{Sources, describe, own, refusal};
-use crate::desired::AssignmentIndex;
+use crate::network::desired::AssignmentIndex;
 
 /// Maximum number of concurrent `exec` commands.
 const EXEC_SESSIONS_MAX: usize = 256;

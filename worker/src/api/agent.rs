@@ -20,8 +20,8 @@ use super::actions::{self, Actions};
 use super::exec::{self, Answers};
 use super::logs::{self, Records};
 use super::{RetryCache, Sources, refusal};
-use crate::doctor::{Facts, Finding, Severity, examine, ports};
-use crate::{desired::AssignmentIndex, worker::Worker};
+use crate::diagnostics::doctor::{Facts, Finding, Severity, examine, ports};
+use crate::{network::desired::AssignmentIndex, worker::Worker};
 
 /// Collects the facts of this node, including those of the cluster.
 pub type Gather = Box<dyn Fn() -> BoxFuture<'static, Result<Facts, Status>> + Send + Sync>;

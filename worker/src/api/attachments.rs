@@ -14,14 +14,11 @@ use weft_proto::{
 };
 
 use super::{RetryCache, describe};
-use crate::{
-    attach::{
-        AttachError, AttachmentManager, AttachmentRequest, Device, DeviceKind, Intent, NetnsError,
-        Progress, check_ifname,
-    },
-    desired::AssignmentIndex,
-    worker::Worker,
+use crate::attach::{
+    AttachError, AttachmentManager, AttachmentRequest, Device, DeviceKind, Intent, Progress,
 };
+use crate::host::netns::{NetnsError, check_ifname};
+use crate::{network::desired::AssignmentIndex, worker::Worker};
 
 /// Maximum length of an owner.
 const OWNER_MAX: usize = 1024;

@@ -20,7 +20,9 @@ use super::exec::{self, Answers};
 use super::logs::{self, Records};
 use super::own::{self, Resolver, named};
 use super::{RetryCache, Sources, attach};
-use crate::{desired::AssignmentIndex, local::CallError, local::live::StopOptions, worker::Worker};
+use crate::{
+    local::CallError, local::live::StopOptions, network::desired::AssignmentIndex, worker::Worker,
+};
 
 /// Statuses of this node's containers that `ps` shows without `-a`.
 const IS_UP: [&str; 4] = ["running", "paused", "restarting", "removing"];
@@ -229,7 +231,7 @@ impl ContainerService for Containers {
         warnings.extend(platform.iter().filter_map(platform_warning));
         let state = self.sources.local()?.state();
         warnings.extend(state.container(made.id).and_then(|it| mac_warning(it)));
-        warnings.extend(crate::firewall::published::warning(self.sources.local()?, made.id).await);
+        warnings.extend(self.sources.local()?.firewall_warning(made.id).await);
         Ok(Response::new(v1::CreateContainerResponse { container_id, name, warnings }))
     }
 

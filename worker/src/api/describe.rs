@@ -11,8 +11,8 @@ use weft_proto::{
 };
 use weft_worker_runtime::{ContainerConfig, Found, Image, Phase, labels};
 
-use crate::desired::{AssignmentIndex, with_prefixes};
-use crate::tasks::attachments_label;
+use crate::agent::tasks::attachments_label;
+use crate::network::desired::{AssignmentIndex, with_prefixes};
 
 /// Describes a container for the API. `state_dir` is the absolute path of the runtime's state, and
 /// `default_ip` the daemon's address for published ports.

@@ -21,15 +21,10 @@ use weft_proto::{
     },
 };
 
-use super::{
-    RetryCache, Sources,
-    own::{self, Namer, Resolver, named},
-};
-use crate::{
-    desired::AssignmentIndex,
-    local::{CallError, Local, of_container},
-    worker::Worker,
-};
+use super::own::{self, Namer, Resolver, named};
+use super::{RetryCache, Sources};
+use crate::local::{CallError, Local, of_container};
+use crate::{network::desired::AssignmentIndex, worker::Worker};
 
 /// The service.
 pub struct Networks {

@@ -24,10 +24,10 @@ use weft_proto::{
 use weft_worker_runtime::{EXIT_NOT_STARTED, Found};
 
 use super::{describe, refusal};
-use crate::desired::AssignmentIndex;
-use crate::health::{Health, Probe};
+use crate::containers::health::{Health, Probe};
 use crate::local::live::{Activity, Live};
 use crate::local::{CallError, Local, ProposeError, unpublished};
+use crate::network::desired::AssignmentIndex;
 
 /// Metadata key of the exit code for the command line.
 const EXIT_CODE: &str = "weft-exit-code";
@@ -283,7 +283,7 @@ pub(super) fn network(
     let network = state.network(endpoint.spec.network)?;
     let attachment = state.attachment(endpoint.attachment)?;
     let names = [container.spec.name.clone(), container.id.short()];
-    let addresses = crate::desired::local::prefixed(&attachment.addresses, network);
+    let addresses = crate::network::desired::own::prefixed(&attachment.addresses, network);
     Some(v1::ContainerNetwork {
         network_id: network.id.to_string(),
         network_name: network.spec.name.clone(),

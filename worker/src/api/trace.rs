@@ -11,7 +11,7 @@ use weft_proto::{
 use weft_worker_runtime::Phase;
 
 use super::Sources;
-use crate::{desired::AssignmentIndex, trace::Trace};
+use crate::{diagnostics::trace::Trace, network::desired::AssignmentIndex};
 
 #[tonic::async_trait]
 impl TraceService for Sources {

@@ -10,9 +10,9 @@ use weft_identity::LiveIdentity;
 use weft_proto::v1::{GetSecretRequest, Network, SecretSpec};
 use weft_worker_runtime::{ContainerId, DnsSockets, Error, Holders};
 
-use super::netns::{inspect, is_there};
-use super::{Identity, Leader, LeaderRequest, NetnsError, RouteOwner, Routers};
-use crate::session::SessionStatus;
+use super::Routers;
+use crate::cluster::{Leader, LeaderRequest, SessionStatus};
+use crate::host::netns::{Identity, NetnsError, RouteOwner, inspect, is_there};
 
 /// Sockets of a holder; `None` if simulated.
 pub type Held = Option<DnsSockets>;

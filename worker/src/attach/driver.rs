@@ -5,15 +5,10 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 use weft_model::{AttachmentId, object::Holder};
 
-use super::{
-    AttachmentManager, Intent, LeaderRequest, Progress, hold_id,
-    router::{self, Connection, RouterError},
-    sandbox::dns_key,
-};
-use crate::{
-    desired::AssignmentIndex,
-    reconciler::{Assigned, ReconcileStatus, Source},
-};
+use super::router::{self, Connection, RouterError};
+use super::{AttachmentManager, Intent, Progress, hold_id, sandbox::dns_key};
+use crate::cluster::{Assigned, LeaderRequest, Source};
+use crate::network::{desired::AssignmentIndex, reconciler::ReconcileStatus};
 
 /// Interval at which namespaces are checked and failed steps repeated.
 const TICK: Duration = Duration::from_secs(1);

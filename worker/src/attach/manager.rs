@@ -13,12 +13,14 @@ use weft_model::{AttachmentId, assignments::Segment};
 use weft_overlay::kernel::router::UPLINK;
 use weft_proto::v1::AttachForeignRequest;
 
+use super::store::{INTENTS_MAX, Intents};
 use super::{
-    AttachError, AttachmentBackend, AttachmentRequest, AttachmentStore, DeviceKind, Identity,
-    Intent, LeaderRequest, Progress, RouteOwner,
-    store::{INTENTS_MAX, Intents},
+    AttachError, AttachmentBackend, AttachmentRequest, AttachmentStore, DeviceKind, Intent,
+    Progress,
 };
-use crate::{context::Context, desired::AssignmentIndex, local::Local, reconciler::Assigned};
+use crate::cluster::{Assigned, LeaderRequest};
+use crate::host::netns::{Identity, RouteOwner};
+use crate::{containers::context::Context, network::desired::AssignmentIndex};
 
 /// How long the managers and the kernel may take until an attachment is ready.
 const READY_DEADLINE: Duration = Duration::from_secs(20);
@@ -36,8 +38,8 @@ pub struct AttachmentManager {
     pub(super) errors: watch::Sender<BTreeMap<AttachmentId, String>>,
     /// Attachments with a pending call, which decides alone what becomes of them.
     calls: Mutex<BTreeSet<AttachmentId>>,
-    /// The local engine, which also requests attachments.
-    own: Option<Arc<Local>>,
+    /// Whether the local engine, which also requests attachments, holds one.
+    is_local: Box<dyn Fn(AttachmentId) -> bool + Send + Sync>,
 }
 
 /// A pending call.
@@ -70,16 +72,24 @@ impl AttachmentManager {
         store: AttachmentStore,
         backend: Arc<dyn AttachmentBackend>,
         context: &Arc<Context>,
-        own: Option<Arc<Local>>,
+        is_local: impl Fn(AttachmentId) -> bool + Send + Sync + 'static,
     ) -> Arc<Self> {
         let (context, calls) = (Arc::clone(context), Mutex::default());
         let (opening, errors) = Default::default();
-        Arc::new(Self { store, backend, context, opening, errors, calls, own })
+        Arc::new(Self {
+            store,
+            backend,
+            context,
+            opening,
+            errors,
+            calls,
+            is_local: Box::new(is_local),
+        })
     }
 
     /// Whether an attachment belongs to this node.
     pub(super) fn is_wanted(&self, id: AttachmentId) -> bool {
-        self.store.get(id).is_some() || self.own.as_ref().is_some_and(|own| own.holds(id))
+        self.store.get(id).is_some() || (self.is_local)(id)
     }
 
     /// Sets the certificate for the managers; `None` outside of a cluster.

@@ -4,8 +4,10 @@ use std::net::Ipv4Addr;
 
 use weft_model::{AttachmentId, object::Holder};
 
-use super::{AttachError, DeviceKind, Intent, Progress, RouteOwner, store::Intents};
-use crate::{desired::AssignmentIndex, resolv_conf::HOST_ROUTERS};
+use super::{AttachError, DeviceKind, Intent, Progress, store::Intents};
+use crate::{
+    host::netns::RouteOwner, host::resolv_conf::HOST_ROUTERS, network::desired::AssignmentIndex,
+};
 
 /// Maximum number of networks of one member.
 pub(super) const NETWORKS_MAX: u8 = 64;

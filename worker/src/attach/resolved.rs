@@ -5,7 +5,7 @@ use std::{io, net::Ipv4Addr, path::Path, time::Duration};
 
 use tokio::{process::Command, time::timeout};
 
-use crate::resolv_conf::BEHIND_STUB;
+use crate::host::resolv_conf::BEHIND_STUB;
 
 const DEADLINE: Duration = Duration::from_secs(3);
 

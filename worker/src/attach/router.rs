@@ -22,7 +22,7 @@ use weft_worker_runtime::{self as runtime, DnsSockets, Holders};
 
 use super::guest::{self, Lease};
 use super::{DeviceKind, Intent, hold_id, resolved};
-use crate::desired::{AssignmentIndex, with_prefixes};
+use crate::network::desired::{AssignmentIndex, with_prefixes};
 
 /// Directory with the routers' namespaces, below the run directory.
 const DIRECTORY: &str = "routers";

@@ -6,13 +6,11 @@ use weft_dns::{DnsClient, dns_client::Outside, files::Overrides};
 use weft_model::object::Holder;
 
 use super::{
-    AttachmentBackend, AttachmentManager, AttachmentStore, DeviceKind, Intent, Progress,
-    RouteOwner, hold_id, router::RouterError,
+    AttachmentBackend, AttachmentManager, AttachmentStore, DeviceKind, Intent, Progress, hold_id,
+    router::RouterError,
 };
-use crate::{
-    desired::{AssignmentIndex, LocalSandbox, NetworkView, key_of},
-    reconciler::SandboxConfig,
-};
+use crate::network::desired::{AssignmentIndex, LocalSandbox, NetworkView, key_of};
+use crate::{host::netns::RouteOwner, network::reconciler::SandboxConfig};
 
 /// Returns the sandboxes of an earlier run, for the first reconciliation.
 pub async fn adopted(

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use weft_model::AttachmentId;
 
-use super::{Device, Identity, RouteOwner};
+use super::Device;
+use crate::host::netns::{Identity, RouteOwner};
 use weft_proto::file;
 
 /// File with all attachments. A new version is written to a second file and renamed.

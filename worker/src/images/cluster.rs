@@ -15,7 +15,7 @@ use weft_proto::v1::{
 };
 
 use super::Error;
-use crate::{attach::Leader, session::SessionStatus};
+use crate::cluster::{Leader, SessionStatus};
 
 /// Maximum time for a peer to get a layer itself. A peer that is down is noticed within seconds,
 /// by the keep-alive of the connection.

@@ -2,10 +2,14 @@
 
 use std::{error::Error, sync::Arc, time::Duration};
 
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use weft_worker_runtime::chain;
+use weft_model::State;
+use weft_worker_runtime::{Runtime, chain};
 
-use crate::{context::Context, local::Local, reconciler::Source, usage::Usage};
+use super::Images;
+use crate::cluster::{Assigned, Source};
+use crate::usage::Usage;
 
 /// Default use of the disk, in percent, above which images are removed.
 pub const GC_THRESHOLD: u8 = 85;
@@ -17,14 +21,17 @@ const INTERVAL: Duration = Duration::from_secs(60);
 const SYNC_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) struct Housekeeping {
-    pub context: Arc<Context>,
-    pub local: Option<Arc<Local>>,
+    pub images: Arc<Images>,
+    pub runtime: Arc<dyn Runtime>,
+    pub assigned: watch::Receiver<Assigned>,
+    /// The node's own state.
+    pub own: Option<watch::Receiver<Arc<State>>>,
     pub gc_threshold: u8,
 }
 
 impl Housekeeping {
     pub(crate) async fn run(self) {
-        let images = &self.context.images;
+        let images = &self.images;
         loop {
             sleep(SYNC_DELAY).await;
             images.sync().await;
@@ -37,13 +44,13 @@ impl Housekeeping {
     }
 
     async fn collect(&self) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let images = &self.context.images;
+        let images = &self.images;
         let store = &images.store;
         if store.disk_used()? <= self.gc_threshold.into() || store.layers()?.is_empty() {
             return Ok(());
         }
         let ids = store.images().iter().map(|image| image.id.to_string()).collect();
-        let alone = self.context.assigned.borrow().0 == Source::Alone;
+        let alone = self.assigned.borrow().0 == Source::Alone;
         let pinned = match images.cluster() {
             Some(cluster) => cluster.pinned(ids).await?,
             None if alone => Vec::new(),
@@ -51,8 +58,8 @@ impl Housekeeping {
             None => return Ok(()),
         };
         let removal = images.remove().await;
-        let state = self.local.as_ref().map(|local| local.state());
-        let mut needed = Usage::collect(&*self.context.runtime, state.as_deref()).await?.images();
+        let state = self.own.as_ref().map(|own| Arc::clone(&own.borrow()));
+        let mut needed = Usage::collect(&*self.runtime, state.as_deref()).await?.images();
         needed.extend(pinned);
         let target = self.gc_threshold.saturating_sub(GC_MARGIN).into();
         for id in removal.run(needed, move |store, needed| Ok(store.evict(target, needed)?)).await?
@@ -63,7 +70,7 @@ impl Housekeeping {
     }
 }
 
-impl super::Images {
+impl Images {
     /// Syncs new images to the disk.
     pub(crate) async fn sync(&self) {
         if !self.store.unsynced().is_empty()

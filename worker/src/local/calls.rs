@@ -20,7 +20,7 @@ use super::{
     Local, ProposeError, choose, engine::Done, error::CallError, make::runtime_id, networks,
     owners::removal,
 };
-use crate::attach::LeaderRequest;
+use crate::cluster::LeaderRequest;
 
 /// How long the kernel and, for cluster networks, the managers may take.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(20);

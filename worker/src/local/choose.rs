@@ -15,8 +15,8 @@ use weft_model::{
 };
 use weft_overlay::mac_for;
 
-use super::{Defaults, plugins::Granted};
-use crate::desired::local;
+use super::plugins::Granted;
+use crate::network::{defaults::Defaults, desired::own};
 
 /// Chooses the endpoints of a new container. `names` returns the ID of each attachment.
 pub(super) fn endpoints(
@@ -160,5 +160,5 @@ impl Ports<'_> {
 /// Returns the exposed ports that a container does not publish.
 pub(crate) fn unpublished(container: &Container) -> Vec<(u16, Protocol)> {
     let published: BTreeSet<_> = container.ports.iter().map(|it| (it.port, it.protocol)).collect();
-    local::ports(container).into_iter().filter(|port| !published.contains(port)).collect()
+    own::ports(container).into_iter().filter(|port| !published.contains(port)).collect()
 }

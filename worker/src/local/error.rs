@@ -32,7 +32,7 @@ pub enum CallError {
     GlobalDriver(String),
     /// The host's network configuration cannot be read.
     #[error(transparent)]
-    Facts(#[from] crate::facts::FactError),
+    Facts(#[from] crate::host::facts::FactError),
 }
 
 impl From<Rejected> for CallError {

@@ -10,14 +10,11 @@ use serde::{Deserialize, Serialize};
 use weft_dns::files::{HostEntry, Ipv6, Overrides, hosts};
 use weft_model::{Container, ContainerId, object::Endpoint, spec::NetworkMode};
 
-use super::Defaults;
-use weft_proto::file;
-
 use crate::{
-    desired::{NetworkView, local::has_names},
-    host_network,
-    resolv_conf::HostConf,
+    host::etc_files, host::resolv_conf::HostConf, network::defaults::Defaults,
+    network::desired::NetworkView, network::desired::own::has_names,
 };
+use weft_proto::file;
 
 /// Contents of two of the files. The third, hostname, never changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,8 +47,8 @@ impl View<'_> {
                 hosts: self.hosts(container),
             },
             NetworkMode::Host => Texts {
-                resolv_conf: host_network::resolv_conf(self.host, &overrides),
-                hosts: host_network::hosts(&extra(container)),
+                resolv_conf: etc_files::resolv_conf(self.host, &overrides),
+                hosts: etc_files::hosts(&extra(container)),
             },
             // Shares the names of the other container along with its addresses.
             NetworkMode::Container(owner) => {
@@ -132,7 +129,7 @@ pub(super) fn overrides(container: &Container, defaults: &Defaults) -> Overrides
 /// Returns the container's hostname.
 pub(super) fn hostname(container: &Container) -> String {
     match container.spec.container.hostname.as_str() {
-        "" if container.spec.network == NetworkMode::Host => host_network::hostname(),
+        "" if container.spec.network == NetworkMode::Host => etc_files::hostname(),
         "" => container.id.short(),
         name => name.to_owned(),
     }

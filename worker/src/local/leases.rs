@@ -13,12 +13,9 @@ use std::{
 use weft_model::{AttachmentId, Container, Network, NetworkId, Rejected};
 use weft_proto::v1::{AttachForeignRequest, EndpointSpec};
 
-use super::{
-    Local,
-    error::CallError,
-    named::{ambiguous, is_exact_match, prefers_local},
-};
-use crate::{attach::LeaderRequest, desired::AssignmentIndex};
+use super::named::{ambiguous, is_exact_match, prefers_local};
+use super::{Local, error::CallError};
+use crate::{cluster::LeaderRequest, network::desired::AssignmentIndex};
 
 /// How long the managers may take to assign addresses.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -139,7 +136,7 @@ impl Local {
     }
 
     pub(super) fn is_member(&self) -> bool {
-        !matches!(self.context.assigned.borrow().0, crate::reconciler::Source::Alone)
+        !matches!(self.context.assigned.borrow().0, crate::cluster::Source::Alone)
     }
 
     async fn lease_one(

@@ -10,7 +10,7 @@ use tokio::sync::{oneshot, watch};
 use weft_model::ContainerId;
 use weft_worker_runtime::{AttachConfig, AttachSession, Error};
 
-use crate::health::Health;
+use crate::containers::health::Health;
 
 /// Activity of a container, as its owner sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

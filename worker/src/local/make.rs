@@ -13,10 +13,12 @@ use weft_worker_runtime::{
 };
 
 use super::files::{Texts, View, Written, hostname, overrides};
-use super::{Defaults, Local, devices, live::Activity};
-use crate::desired::{AssignmentIndex, LocalSandbox, NetworkView};
-use crate::driver::{Abort, Driver};
-use crate::{attach::LeaderRequest, reconciler::SandboxConfig};
+use super::{Local, devices, live::Activity};
+use crate::containers::driver::{Abort, Driver};
+use crate::network::desired::{AssignmentIndex, LocalSandbox, NetworkView};
+use crate::{
+    cluster::LeaderRequest, network::defaults::Defaults, network::reconciler::SandboxConfig,
+};
 
 /// Returns the runtime's ID of a container.
 pub(super) fn runtime_id(id: ContainerId) -> RuntimeId {

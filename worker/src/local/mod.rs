@@ -11,7 +11,6 @@ mod calls;
 mod change;
 mod choose;
 mod create;
-pub mod defaults;
 mod devices;
 pub mod engine;
 mod error;
@@ -28,6 +27,7 @@ mod owners;
 mod pair;
 mod plugins;
 mod predefined;
+mod published;
 mod run;
 mod secrets;
 mod shared;
@@ -45,7 +45,6 @@ use weft_worker_runtime::{Found, Phase};
 pub use calls::Attachment;
 pub(crate) use choose::unpublished;
 pub use create::CreatedContainer;
-pub use defaults::Defaults;
 pub use engine::{Engine, ProposeError};
 pub use error::CallError;
 pub use live::Live;
@@ -55,8 +54,11 @@ pub(crate) use named::of_container;
 pub use predefined::Pending;
 pub use weft_ipam::AddressPool;
 
-use crate::reconciler::{Own, SandboxConfig};
-use crate::{attach::AttachmentBackend, context::Context, network_drivers::PerPlugin};
+use crate::network::reconciler::{Own, SandboxConfig};
+use crate::{
+    attach::AttachmentBackend, containers::context::Context, network::defaults::Defaults,
+    network::drivers::PerPlugin,
+};
 
 /// Directory of the engine, below the state directory.
 const DIRECTORY: &str = "local";
@@ -69,7 +71,7 @@ pub enum StartError {
     #[error("failed to create the default networks")]
     Networks(#[from] ProposeError),
     #[error("failed to read the routes of this host")]
-    Facts(#[from] crate::facts::FactError),
+    Facts(#[from] crate::host::facts::FactError),
 }
 
 /// The engine after its state was read, before anything runs.

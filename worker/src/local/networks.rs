@@ -14,12 +14,9 @@ use weft_model::{
 };
 use weft_proto::allocator::Allocator as _;
 
-use super::{Defaults, Local, ProposeError, devices, error::CallError};
-use crate::{
-    desired::AssignmentIndex,
-    facts::{self, FactError, Used},
-    network_drivers::PluginNetwork,
-};
+use super::{Local, ProposeError, devices, error::CallError};
+use crate::host::facts::{self, FactError, Used};
+use crate::network::{defaults::Defaults, desired::AssignmentIndex, drivers::PluginNetwork};
 
 /// File with the machine ID, from which unique local IPv6 prefixes are derived.
 const MACHINE_ID: &str = "/etc/machine-id";

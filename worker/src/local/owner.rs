@@ -18,7 +18,7 @@ use weft_worker_runtime::{Exit, Found, Phase, failpoint, volumes};
 use super::live::{Activity, ContainerHandle, Failure, RunOutcome};
 use super::run::{Known, Run};
 use super::{Local, files::Written};
-use crate::driver::{Abort, Driver, RETRY};
+use crate::containers::driver::{Abort, Driver, RETRY};
 
 /// Delays between restarts (Docker's).
 const RESTARTS: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));

@@ -9,7 +9,7 @@ use weft_model::{
 };
 
 use super::{Local, choose, engine::Done, error::CallError};
-use crate::facts;
+use crate::host::facts;
 
 /// Start of the subnets for point-to-point links, the /24s of 10.1.0.0/16 from this one on.
 const FIRST: Ipv4Addr = Ipv4Addr::new(10, 1, 1, 0);

@@ -14,7 +14,7 @@ use weft_overlay::Mac;
 use weft_proto::{allocator::Allocator as _, v1};
 
 use super::{CallError, Local, ProposeError, leases::Leased};
-use crate::{desired::AssignmentIndex, network_drivers::PluginEndpoint};
+use crate::network::{desired::AssignmentIndex, drivers::PluginEndpoint};
 
 /// Delay before a failed release is repeated.
 const RETRY: Duration = Duration::from_secs(2);

@@ -16,15 +16,10 @@ use weft_model::{
 use weft_overlay::mac_for;
 use weft_proto::v1;
 
-use super::{
-    Defaults, Engine, Local, ProposeError, StartError,
-    defaults::DEFAULT_BRIDGE,
-    devices,
-    error::CallError,
-    live::Activity,
-    networks::{UsedPrefixes, choose},
-};
-use crate::facts;
+use super::networks::{UsedPrefixes, choose};
+use super::{Engine, Local, ProposeError, StartError, devices, error::CallError, live::Activity};
+use crate::host::facts;
+use crate::network::defaults::{DEFAULT_BRIDGE, Defaults};
 
 /// Delay between attempts to apply a setting.
 const RETRY: Duration = Duration::from_secs(3);

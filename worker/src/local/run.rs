@@ -14,9 +14,10 @@ use super::Local;
 use super::files::{Texts, Written};
 use super::live::{ContainerHandle, StopOptions};
 use super::make::{self, runtime_id};
-use crate::driver::{Abort, Launch, Owner, Verdict};
+use crate::containers::driver::{Abort, Launch, Owner, Verdict};
 use crate::{
-    attach::LeaderRequest, health::Health, reconciler::SandboxConfig, resolv_conf::HostConf,
+    cluster::LeaderRequest, containers::health::Health, host::resolv_conf::HostConf,
+    network::reconciler::SandboxConfig,
 };
 
 pub(super) struct Run {

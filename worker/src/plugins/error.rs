@@ -2,7 +2,7 @@
 
 use weft_model::{Rejected, spec::Invalid};
 
-use super::{Kind, external::SOCKETS, transport::Failure};
+use super::{Kind, SOCKETS, transport::Failure};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {

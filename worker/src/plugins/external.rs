@@ -15,13 +15,13 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::timeout;
 
+use super::SOCKETS;
 use super::{
     Error, Kind, lock,
     tls::Tls,
     transport::{Address, Failure},
 };
 
-pub(super) const SOCKETS: &str = "/run/docker/plugins";
 /// Directories of files that contain the address of a plugin.
 const SPECS: [&str; 2] = ["/etc/docker/plugins", "/usr/lib/docker/plugins"];
 const ACTIVATION_DEADLINE: Duration = Duration::from_secs(15);

@@ -37,6 +37,7 @@ use transport::{Address, Failure};
 
 use crate::images;
 
+const SOCKETS: &str = "/run/docker/plugins";
 /// Time between two searches for external plugins.
 const SCAN_EVERY: Duration = Duration::from_secs(2);
 /// Attempts to reach a managed plugin whose end the supervisor has yet to see, and their distance.

@@ -13,9 +13,10 @@ use weft_proto::convert::status::COPY_HINT;
 use weft_worker_runtime as runtime;
 
 use super::Worker;
-use crate::session::{Dial, Session, SessionStatus};
-use crate::stand_in::{self, Orders, Reporter};
-use crate::{images, local, reconciler::Source, session::grpc::GrpcDial};
+use crate::agent::session::{Dial, Session};
+use crate::agent::stand_in::{self, Orders, Reporter};
+use crate::cluster::{SessionStatus, Source};
+use crate::{agent::session::grpc::GrpcDial, images, local};
 
 /// How long the removal of all cluster objects may take when the node leaves its cluster.
 const LEAVE_DEADLINE: Duration = Duration::from_secs(60);
@@ -59,7 +60,7 @@ impl Worker {
             description: membership.description,
             raft_incarnation: membership.raft_incarnation,
             boot: membership.boot,
-            reports: Arc::clone(&self.context.reports),
+            reports: Arc::clone(&self.reports),
             end: self.keys.end(),
             reconcile_status: self.context.reconciler.status(),
             assigned: self.assigned.clone(),

@@ -10,10 +10,8 @@ use nix::{
 use tokio::time::timeout;
 use weft_model::Engine;
 use weft_overlay::wireguard::{Client, Config, Identity, Key, SOCKET};
-use weft_worker::tunnel::{
-    Choice, WireguardConfig,
-    process::{Process, ProcessError, Program},
-};
+use weft_worker::network::tunnel::process::{Process, ProcessError, Program};
+use weft_worker::network::tunnel::{Choice, WireguardConfig};
 
 /// Maximum time until a killed process is replaced.
 const BACK: Duration = Duration::from_secs(1);

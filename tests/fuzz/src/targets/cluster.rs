@@ -24,7 +24,7 @@ use weft_proto::{
     },
     v1,
 };
-use weft_worker::desired::{
+use weft_worker::network::desired::{
     AssignmentIndex, LocalSandbox, NetworkView, ServiceTables, holder_of, key_of,
 };
 

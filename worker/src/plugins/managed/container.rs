@@ -19,7 +19,7 @@ use weft_worker_runtime::{
 };
 
 use super::config::{self, Config, Settled};
-use crate::{host_network, plugins::external::SOCKETS};
+use crate::{host::etc_files, plugins::SOCKETS};
 
 /// Directories that Docker creates, and in which plugins keep their state.
 const OF_DOCKER: [&str; 3] = ["/var/lib/docker", "/run/docker", "/var/run/docker"];
@@ -121,7 +121,7 @@ pub(super) fn of(
         args,
         env,
         workdir: config.work_dir.clone(),
-        hostname: host_network::hostname(),
+        hostname: etc_files::hostname(),
         cap_add: config.linux.capabilities.clone(),
         devices: devices.filter(|path| !path.is_empty()).collect(),
         mounts,

@@ -15,7 +15,7 @@ use weft_model::{
     spec::EndpointMode,
 };
 use weft_proto::v1::{Container, GetContainerRequest, ListContainersRequest};
-use weft_worker::reconciler::Source;
+use weft_worker::cluster::Source;
 use weft_worker_runtime::{ContainerConfig, Limits, Runtime, labels};
 
 use crate::{api::node::TestNode, lab::block_on};

@@ -20,8 +20,9 @@ use weft_proto::v1::{
     exec_response::Response,
 };
 use weft_worker::api::{Agent, Containers, Sources};
+use weft_worker::cluster::{Assigned, Source};
 use weft_worker::images::{Images, Settings};
-use weft_worker::reconciler::{Assigned, ReconcileStatus, Source};
+use weft_worker::network::reconciler::ReconcileStatus;
 use weft_worker_runtime::{ContainerConfig, ContainerId, Image, Runtime, labels};
 
 use crate::lab::Lab;

@@ -1,0 +1,328 @@
+//! A task as the owner of its container: it runs once, and reports each step to the managers.
+
+use std::{path::PathBuf, pin::pin, sync::Arc};
+
+use tokio::sync::watch;
+use weft_model::{
+    Desired, Task, TaskId, TaskState,
+    command::TaskReport,
+    object::{HealthState, Holder},
+    spec::ContainerSpec,
+};
+use weft_worker_runtime::{Exit, Found, Image, Phase, chain, volumes};
+
+use super::{make, outcome::TaskOutcome, secrets, traffic, unhealthy};
+use crate::containers::driver::{Abort, Driver, Launch, Owner, RETRY, Verdict};
+use crate::images::{self, Prepared};
+use crate::network::desired::{AssignmentIndex, LocalSandbox};
+use crate::{
+    agent::report::ReportQueue, containers::context::Context, containers::health::Health,
+    network::reconciler::SandboxConfig,
+};
+
+type Wanted = watch::Receiver<Option<Arc<Task>>>;
+
+/// Runs a task, and returns when nothing of it is left and it is no longer assigned.
+pub(super) async fn run(
+    context: Arc<Context>,
+    reports: Arc<ReportQueue>,
+    id: TaskId,
+    mut wanted: Wanted,
+    found: Option<Found>,
+) {
+    let config = found.as_ref().and_then(|found| found.config.as_ref());
+    let mut volumes =
+        config.map_or_else(Vec::new, |config| volumes::anonymous(&config.spec.mounts));
+    let driver = Driver { context, holder: Holder::Task(id), id: make::container_id(id) };
+    let first = wanted.borrow_and_update().clone();
+    match first {
+        Some(task) if task.status.state.is_final() && task.released => {}
+        Some(task) => {
+            let mut owner = TaskOwner {
+                driver: &driver,
+                reports: &reports,
+                task: Task::clone(&task),
+                wanted: wanted.clone(),
+                volumes: &mut volumes,
+                prepared: None,
+                running: task_report(id, TaskState::Running, "started"),
+                is_reported: false,
+                stopped: None,
+            };
+            let end = owner.run(found).await;
+            owner.end(end).await;
+        }
+        None => driver.disconnect().await,
+    }
+    // The container and its output are kept until the managers remove the task.
+    if wanted.wait_for(Option::is_none).await.is_ok() {
+        driver.remove().await;
+        driver.remove_volumes(None, volumes).await;
+        reports.forget(id);
+    }
+}
+
+struct TaskOwner<'a> {
+    driver: &'a Driver,
+    reports: &'a ReportQueue,
+    /// Its spec is merged with the image once that is known.
+    task: Task,
+    wanted: Wanted,
+    /// Anonymous volumes, which are removed with the container.
+    volumes: &'a mut Vec<String>,
+    /// Keeps the image from being removed until the container uses it.
+    prepared: Option<Prepared>,
+    /// Sent after the first successful health check.
+    running: TaskReport,
+    is_reported: bool,
+    /// Result of a task that did not end by itself.
+    stopped: Option<TaskOutcome>,
+}
+
+impl TaskOwner<'_> {
+    async fn run(&mut self, found: Option<Found>) -> TaskOutcome {
+        let (driver, runtime) = (self.driver, &self.driver.context.runtime);
+        match found {
+            Some(found) if found.rebooted => {
+                return TaskOutcome::interrupted(self.is_wanted());
+            }
+            Some(found) => match &found.status.phase {
+                Phase::Running => {
+                    self.merge_image_of(&found).await;
+                    driver.adopt(self, &found).await;
+                    return self.supervise(found.status.pid.unwrap_or(0)).await;
+                }
+                Phase::Exited(exit) => return self.outcome(exit),
+                Phase::Failed { reason } => return TaskOutcome::failed(reason),
+                // Partly created: start over with the same addresses.
+                Phase::Created | Phase::Starting => {
+                    if let Err(error) = runtime.remove(&driver.id).await {
+                        return TaskOutcome::failed(chain(&error));
+                    }
+                }
+            },
+            None if self.task.status.state > TaskState::Preparing => {
+                return TaskOutcome::failed("the container no longer exists");
+            }
+            None => {}
+        }
+        match driver.start(self).await {
+            Ok(pid) => self.supervise(pid).await,
+            Err(Abort::Cancelled) => TaskOutcome::shutdown(),
+            Err(Abort::Failed { message, .. }) => {
+                let exit_code = match runtime.status(&driver.id).await.map(|status| status.phase) {
+                    Ok(Phase::Exited(exit)) => Some(exit.code),
+                    _ => None,
+                };
+                TaskOutcome { exit_code, ..TaskOutcome::failed(message) }
+            }
+        }
+    }
+
+    /// Merges the spec with its image, which is pulled if it is missing.
+    async fn merge_image(&mut self) -> Result<Prepared, Abort> {
+        let (context, reports, task) = (&self.driver.context, self.reports, self.task.clone());
+        let failed = |error: images::Error| Abort::failed(chain(&error));
+        let progress =
+            |text: &str| report(reports, task_report(task.id, TaskState::Preparing, text));
+        let prepared = context.images.prepare(&task.container).await;
+        if !matches!(prepared, Err(images::Error::NotFound(_))) {
+            progress("preparing");
+            return prepared.map_err(failed);
+        }
+        let mut pulling = pin!(context.images.pull_for_task(&task, progress));
+        while self.is_wanted() {
+            tokio::select! {
+                pulled = &mut pulling => {
+                    let image_id = pulled.map_err(failed)?.id.to_string();
+                    let spec = ContainerSpec { image_id, ..(*task.container).clone() };
+                    return context.images.prepare(&spec).await.map_err(failed);
+                }
+                () = self.changed() => {}
+            }
+        }
+        Err(Abort::Cancelled)
+    }
+
+    /// Merges the spec with the image of a container that an earlier daemon created.
+    async fn merge_image_of(&mut self, found: &Found) {
+        let image = found.config.as_ref().map(|config| &config.image);
+        let Some(Image::Layers { id, .. }) = image else { return };
+        let spec = ContainerSpec { image_id: id.clone(), ..(*self.task.container).clone() };
+        match self.driver.context.images.prepare(&spec).await {
+            Ok(prepared) => self.task.container = Arc::new(prepared.spec),
+            Err(error) => {
+                tracing::warn!(task = %self.task.id, %error, "failed to read the image's health check and stop settings");
+            }
+        }
+    }
+
+    async fn supervise(&mut self, pid: i32) -> TaskOutcome {
+        self.running.pid = u32::try_from(pid).unwrap_or(0);
+        let runtime = &*self.driver.context.runtime;
+        tokio::select! {
+            () = traffic::wait_listening(runtime, &self.task, pid) => {}
+            exit = runtime.wait(&self.driver.id) => {
+                return exit.map_or_else(|error| TaskOutcome::failed(chain(&error)), |exit| self.outcome(&exit));
+            }
+        }
+        // A container that was healthy under an earlier daemon stays healthy until a check fails.
+        let was_healthy = self.task.status.state == TaskState::Running;
+        let initial = if was_healthy { HealthState::Healthy } else { HealthState::Starting };
+        let spec = Arc::clone(&self.task.container);
+        match (self.driver.supervise(self, &spec, initial).await, self.stopped.take()) {
+            (Some(Ok(exit)), Some(end)) => TaskOutcome { exit_code: Some(exit.code), ..end },
+            (Some(Ok(exit)), None) => self.outcome(&exit),
+            (Some(Err(error)), _) => TaskOutcome::failed(chain(&error)),
+            (None, _) => TaskOutcome::shutdown(),
+        }
+    }
+
+    fn outcome(&mut self, exit: &Exit) -> TaskOutcome {
+        let memory = Some(self.task.container.limits.memory).filter(|bytes| *bytes > 0);
+        TaskOutcome::of(exit, self.is_wanted(), memory)
+    }
+
+    /// Returns whether the newest assignment of the task has a property.
+    fn is(&self, has: fn(&Task) -> bool) -> bool {
+        self.wanted.borrow().as_deref().is_some_and(has)
+    }
+
+    /// Reports the container's end, releases its networks, and reports the release.
+    async fn end(self, end: TaskOutcome) {
+        let context = &self.driver.context;
+        context.health.forget(self.task.id);
+        let mut ended = task_report(self.task.id, end.state, end.message);
+        ended.error = end.error;
+        ended.unhealthy = end.unhealthy;
+        ended.exit_code = end.exit_code;
+        report(self.reports, ended.clone());
+        self.driver.disconnect().await;
+        while !self.driver.release().await {
+            tokio::time::sleep(RETRY).await;
+        }
+        report(self.reports, TaskReport { released: true, ..ended });
+    }
+}
+
+impl Owner for TaskOwner<'_> {
+    async fn prepare(&mut self) -> Result<Launch, Abort> {
+        if !self.is_wanted() {
+            return Err(Abort::Cancelled);
+        }
+        let prepared = self.merge_image().await?;
+        self.volumes.extend(volumes::anonymous(&prepared.spec.mounts));
+        self.task.container = Arc::new(prepared.spec.clone());
+        let image = self.prepared.insert(prepared).image.clone();
+        let (context, task) = (&self.driver.context, &self.task);
+        let secrets = secrets::wait_for(task, context.assigned.clone()).await;
+        let secrets = secrets.map_err(Abort::failed)?.ok_or(Abort::Cancelled)?;
+        let assigned = context.assigned.borrow().1.clone();
+        let known = AssignmentIndex::new(&assigned).endpoints;
+        let endpoints: Option<Vec<_>> =
+            task.attachments.iter().map(|id| known.get(id).copied()).collect();
+        let endpoints = endpoints.ok_or_else(|| {
+            Abort::failed("the addresses of the task are missing from the assignments of this node")
+        })?;
+        let claimed = context.volumes.claim_all(&task.container.mounts, &assigned).await;
+        claimed.map_err(|error| Abort::failed(chain(&error)))?;
+        let config = make::config(task, image, &endpoints, &assigned, &context.host.now());
+        Ok(Launch { config: Some(config), secrets })
+    }
+
+    async fn created(&mut self) -> Result<(), Abort> {
+        self.prepared = None;
+        if self.is(|task| task.held) {
+            let waiting = "waits for the previous task to end";
+            let waiting = task_report(self.task.id, TaskState::Preparing, waiting);
+            report(self.reports, TaskReport { prepared: true, ..waiting });
+        }
+        while self.is_wanted() {
+            if !self.is(|task| task.held) {
+                return Ok(());
+            }
+            self.changed().await;
+        }
+        Err(Abort::Cancelled)
+    }
+
+    fn sandbox(&self, netns: PathBuf, dns_port: Option<u16>) -> Option<SandboxConfig> {
+        let local = LocalSandbox::new(netns, dns_port, self.task.attachments.clone());
+        let dns = make::overrides(&self.task);
+        (!self.task.container.host_network).then_some(SandboxConfig { local, dns })
+    }
+
+    fn is_wanted(&mut self) -> bool {
+        self.wanted
+            .borrow_and_update()
+            .as_ref()
+            .is_some_and(|task| task.desired == Desired::Running)
+    }
+
+    async fn changed(&mut self) {
+        if self.wanted.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    async fn starting(&mut self) -> Result<(), Abort> {
+        if let Some(why) = traffic::unavailable_port(&self.driver.context.reconciler, &self.task) {
+            return Err(Abort::failed(why));
+        }
+        let endpoints =
+            make::plugin_endpoints(&self.task, &self.driver.context.assigned.borrow().1);
+        self.driver.join_plugins(&endpoints, 0).await.map_err(Abort::failed)?;
+        report(self.reports, task_report(self.task.id, TaskState::Starting, "starting"));
+        Ok(())
+    }
+
+    async fn review(&mut self, health: Option<Health>) -> Verdict {
+        let context = &self.driver.context;
+        if let Some(health) = &health {
+            context.health.note(self.task.id, health.clone());
+        }
+        let is_wanted = self.is_wanted();
+        self.stopped = Some(match health {
+            _ if !is_wanted => {
+                let pid = self.running.pid.cast_signed();
+                traffic::drain(&*context.runtime, &mut self.wanted, pid).await;
+                TaskOutcome::shutdown()
+            }
+            Some(Health { state: HealthState::Unhealthy, probes, .. }) => {
+                if self.is_reported {
+                    // Removes the task from DNS and load balancing.
+                    report(self.reports, TaskReport { unhealthy: true, ..self.running.clone() });
+                }
+                TaskOutcome::unhealthy(unhealthy::reason(probes.back()))
+            }
+            Some(Health { state: HealthState::Starting, .. }) => return Verdict::Continue,
+            Some(Health { state: HealthState::Healthy, .. }) | None => {
+                let was_reported = std::mem::replace(&mut self.is_reported, true);
+                if !was_reported || self.is(|task| task.unconfirmed) {
+                    report(self.reports, self.running.clone());
+                }
+                return Verdict::Continue;
+            }
+        });
+        Verdict::Stop { grace: self.task.container.stop_grace, kill: false }
+    }
+}
+
+fn report(reports: &ReportQueue, report: TaskReport) {
+    tracing::info!(task = %report.task.short(), state = %report.state, error = report.error, "task changed state");
+    reports.note(report);
+}
+
+fn task_report(task: TaskId, state: TaskState, message: &str) -> TaskReport {
+    TaskReport {
+        task,
+        state,
+        message: message.to_owned(),
+        error: String::new(),
+        exit_code: None,
+        pid: 0,
+        released: false,
+        unhealthy: false,
+        prepared: false,
+    }
+}

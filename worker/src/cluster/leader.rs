@@ -1,0 +1,163 @@
+//! Requests to the managers about attachments, with the node's own certificate.
+
+use std::{net::SocketAddr, time::Duration};
+
+use tokio::{sync::watch, time::timeout};
+use tonic::{Code, Status, transport::Channel};
+use weft_identity::{HostPort, LiveIdentity, channel};
+use weft_model::AttachmentId;
+use weft_proto::{
+    convert::status::{hinted, locked},
+    v1::{
+        AttachForeignRequest, DetachForeignRequest, ForeignReadyRequest, GetNetworkRequest,
+        GetSecretRequest, Network, SecretSpec, dispatcher_service_client::DispatcherServiceClient,
+    },
+};
+
+use super::SessionStatus;
+
+/// Timeout for one manager, which itself waits for a leader.
+const CALL_DEADLINE: Duration = Duration::from_secs(8);
+/// Timeout for all managers together.
+const DEADLINE: Duration = Duration::from_secs(15);
+/// Delay between rounds.
+const PAUSE: Duration = Duration::from_millis(200);
+
+type Client = DispatcherServiceClient<Channel>;
+
+/// A request to the managers.
+#[derive(Clone, Debug)]
+pub enum LeaderRequest {
+    /// Attach to a network.
+    Attach(AttachForeignRequest),
+    /// Confirm that the kernel has applied the attachment.
+    Ready(AttachmentId),
+    /// Release the attachment.
+    Detach(AttachmentId),
+}
+
+/// Client of the managers while the node is in a cluster.
+#[derive(Debug)]
+pub struct Leader {
+    identity: watch::Sender<Option<LiveIdentity>>,
+    session_status: watch::Receiver<SessionStatus>,
+}
+
+impl Leader {
+    /// Creates a client for the managers that the session knows.
+    pub fn new(session_status: watch::Receiver<SessionStatus>) -> Self {
+        Self { identity: watch::Sender::default(), session_status }
+    }
+
+    /// Sets the certificate; `None` outside of a cluster.
+    pub fn set_identity(&self, identity: Option<LiveIdentity>) {
+        self.identity.send_replace(identity);
+    }
+
+    /// Sends a request to one manager after the other until one responds. Requests may be repeated.
+    ///
+    /// # Errors
+    /// The manager's error, or UNAVAILABLE if none responded; the request may then have taken
+    /// effect.
+    pub async fn ask(&self, ask: &LeaderRequest) -> Result<(), Status> {
+        self.call(|client| send(client, ask)).await
+    }
+
+    /// Reads a secret with its content.
+    ///
+    /// # Errors
+    /// As for [`Self::ask`]; PERMISSION_DENIED on a worker.
+    pub async fn read_secret(&self, request: &GetSecretRequest) -> Result<SecretSpec, Status> {
+        let read = |mut client: Client| async move { client.read_secret(request.clone()).await };
+        Ok(self.call(read).await?.into_inner())
+    }
+
+    /// Looks up a network of the cluster.
+    ///
+    /// # Errors
+    /// As for [`Self::ask`].
+    pub async fn network(&self, name: &str) -> Result<Option<Network>, Status> {
+        let request = || GetNetworkRequest { network: name.to_owned() };
+        let get = |mut client: Client| async move { client.get_network(request()).await };
+        Ok(self.call(get).await?.into_inner().network)
+    }
+
+    async fn call<T, F>(&self, send: impl Fn(Client) -> F) -> Result<T, Status>
+    where
+        F: Future<Output = Result<T, Status>>,
+    {
+        self.call_any(|channel| send(Client::new(channel))).await
+    }
+
+    /// Like [`Self::ask`], for a call of any service.
+    pub(crate) async fn call_any<T, F>(&self, send: impl Fn(Channel) -> F) -> Result<T, Status>
+    where
+        F: Future<Output = Result<T, Status>>,
+    {
+        let identity = self.identity.borrow().clone();
+        let Some(identity) = identity else {
+            if self.session_status.borrow().locked {
+                return Err(locked());
+            }
+            let hint = "weft cluster init, or weft cluster join";
+            let message = "this node is not part of a cluster";
+            return Err(hinted(Code::FailedPrecondition, message, Some(hint)));
+        };
+        let mut last = "no manager's address is known".to_owned();
+        let rounds = async {
+            loop {
+                for manager in self.managers() {
+                    let answer = async { send(connect(&identity, manager)?).await };
+                    match timeout(CALL_DEADLINE, answer).await {
+                        Ok(Err(status)) if is_transient(&status) => {
+                            last = format!("manager {manager}: {}", status.message());
+                        }
+                        Ok(answer) => return answer,
+                        Err(_) => last = format!("manager {manager} does not respond"),
+                    }
+                }
+                tokio::time::sleep(PAUSE).await;
+            }
+        };
+        match timeout(DEADLINE, rounds).await {
+            Ok(answer) => answer,
+            Err(_) => Err(Status::unavailable(last)),
+        }
+    }
+
+    /// Returns the managers, starting with that of the session.
+    fn managers(&self) -> Vec<SocketAddr> {
+        let session_status = self.session_status.borrow();
+        let others =
+            session_status.managers.iter().filter(|other| Some(**other) != session_status.manager);
+        session_status.manager.into_iter().chain(others.copied()).collect()
+    }
+}
+
+fn connect(identity: &LiveIdentity, manager: SocketAddr) -> Result<Channel, Status> {
+    let address: HostPort = manager
+        .to_string()
+        .parse()
+        .map_err(|error| Status::unavailable(format!("address {manager}: {error}")))?;
+    Ok(channel(identity, &address))
+}
+
+async fn send(mut client: Client, ask: &LeaderRequest) -> Result<(), Status> {
+    match ask {
+        LeaderRequest::Attach(request) => client.attach_foreign(request.clone()).await.map(drop),
+        LeaderRequest::Ready(id) => {
+            client.foreign_ready(ForeignReadyRequest { id: id.to_string() }).await.map(drop)
+        }
+        LeaderRequest::Detach(id) => {
+            client.detach_foreign(DetachForeignRequest { id: id.to_string() }).await.map(drop)
+        }
+    }
+}
+
+/// Whether a retry, at this or another manager, may succeed.
+fn is_transient(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown
+    )
+}

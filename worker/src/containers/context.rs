@@ -1,0 +1,33 @@
+//! Services that the drivers of containers and attachments share.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+use weft_worker_runtime::{Runtime, volumes::Volumes};
+
+use super::health::HealthRegistry;
+use crate::{
+    cluster::Assigned, host::resolv_conf::HostResolver, images::Images,
+    network::drivers::NetworkDrivers, network::reconciler::DataplaneReconciler, plugins::Plugins,
+    plugins::volumes::VolumeDrivers,
+};
+
+pub struct Context {
+    pub runtime: Arc<dyn Runtime>,
+    /// Configures the containers' networks.
+    pub reconciler: DataplaneReconciler,
+    /// Serves the containers' DNS queries.
+    pub names: Arc<weft_dns::Server>,
+    /// Resolver configuration of the host.
+    pub host: Arc<HostResolver>,
+    /// Images of the containers.
+    pub images: Arc<Images>,
+    pub volumes: Volumes,
+    pub volume_drivers: VolumeDrivers,
+    pub plugins: Plugins,
+    pub drivers: Arc<NetworkDrivers>,
+    /// Health of the tasks' containers.
+    pub health: Arc<HealthRegistry>,
+    /// Assignments of this node.
+    pub assigned: watch::Receiver<Assigned>,
+}

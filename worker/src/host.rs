@@ -1,0 +1,8 @@
+//! The host as the worker finds it: its [`facts`], DNS servers ([`resolv_conf`]), files in /etc
+//! and network namespaces ([`netns`]), and the [`memory`] of this process.
+
+pub(crate) mod etc_files;
+pub mod facts;
+pub mod memory;
+pub mod netns;
+pub mod resolv_conf;

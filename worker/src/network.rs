@@ -1,0 +1,14 @@
+//! Networks of the cluster and of this node alone.
+//!
+//! [`desired`] derives kernel objects and DNS names from the assignments, the node's own state and
+//! its [`defaults`], and [`reconciler`] applies them. [`tunnel`] is this node's end of the encrypted
+//! [`links`], [`firewall`] keeps other firewalls open, and [`drivers`] calls network plugins.
+
+pub mod defaults;
+pub mod desired;
+pub mod drivers;
+pub(crate) mod durations;
+pub mod firewall;
+pub mod links;
+pub mod reconciler;
+pub mod tunnel;

@@ -1,0 +1,304 @@
+//! The desired state of this node's kernel and DNS. [`NetworkView`] derives it from the assignments
+//! and the node's own state. Pure.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr},
+    path::PathBuf,
+    sync::Arc,
+};
+
+use ipnet::IpNet;
+use weft_model::{
+    Assignments, AttachmentId, NetworkId, NodeId, ServiceId, Task, TaskId,
+    assignments::{
+        ClusterItem, EndpointItem, Item, Key, NetworkItem, NodeItem, PeerItem, Segment,
+        ServiceItem, ServiceItems, Visibility,
+    },
+    object::{ExternalAttachment, Holder},
+};
+use weft_overlay::{
+    Dataplane, Ipvlan, Kind, Macvlan, Network, NetworkKey, Overlay, Plain, Remote, Subnet, Underlay,
+};
+
+mod ingress;
+mod local;
+mod names;
+pub mod own;
+mod policy;
+mod services;
+mod silent;
+mod tunnel;
+mod view;
+pub(crate) mod way_out;
+
+pub use services::ServiceTables;
+pub use silent::without_unreachable;
+pub use view::NetworkView;
+
+/// Local properties of a sandbox, which the managers do not know.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalSandbox {
+    /// Path of the network namespace.
+    pub netns: PathBuf,
+    /// Port of its DNS server on 127.0.0.11.
+    pub dns_port: Option<u16>,
+    /// Attachments, in the order of its interfaces.
+    pub attachments: Vec<AttachmentId>,
+    /// Names of its interfaces, if chosen by the user.
+    pub ifnames: Vec<String>,
+    /// Whether Weft sets its default routes.
+    pub default_gateway: bool,
+    /// Address on the bridge for networks whose drivers offer no gateway.
+    pub way_out: Option<Ipv4Addr>,
+}
+
+impl LocalSandbox {
+    /// Returns the sandbox of a container.
+    pub fn new(netns: PathBuf, dns_port: Option<u16>, attachments: Vec<AttachmentId>) -> Self {
+        Self {
+            netns,
+            dns_port,
+            attachments,
+            ifnames: Vec::new(),
+            default_gateway: true,
+            way_out: None,
+        }
+    }
+}
+
+/// Sandboxes of this node.
+pub type LocalSandboxes = BTreeMap<Holder, LocalSandbox>;
+
+/// Prefix in [`key_of`] for external namespaces.
+const EXTERNAL: &str = "foreign-";
+/// Prefix in [`key_of`] for containers of `weft run`.
+const CONTAINER: &str = "container-";
+
+/// Returns the key of a sandbox in the data plane and the DNS server.
+pub fn key_of(holder: Holder) -> String {
+    match holder {
+        Holder::Task(task) => task.to_string(),
+        Holder::External(id) => format!("{EXTERNAL}{id}"),
+        Holder::Container(id) => format!("{CONTAINER}{id}"),
+    }
+}
+
+/// Parses the key of a sandbox.
+pub fn holder_of(key: &str) -> Option<Holder> {
+    if let Some(id) = key.strip_prefix(EXTERNAL) {
+        return id.parse().ok().map(Holder::External);
+    }
+    match key.strip_prefix(CONTAINER) {
+        Some(id) => id.parse().ok().map(Holder::Container),
+        None => key.parse().ok().map(Holder::Task),
+    }
+}
+
+/// The assignments, indexed by type.
+#[derive(Default)]
+pub struct AssignmentIndex<'a> {
+    /// Settings for all nodes.
+    pub cluster: Option<&'a ClusterItem>,
+    /// This node.
+    pub node: Option<&'a NodeItem>,
+    /// Networks of this node.
+    pub networks: BTreeMap<NetworkId, &'a NetworkItem>,
+    /// Members of these networks.
+    pub endpoints: BTreeMap<AttachmentId, &'a EndpointItem>,
+    /// Nodes that share an encrypted network with this one.
+    pub peers: BTreeMap<NodeId, &'a PeerItem>,
+    /// Tasks of this node.
+    pub tasks: BTreeMap<TaskId, &'a Task>,
+    /// External namespaces on this node.
+    pub externals: BTreeMap<AttachmentId, &'a ExternalAttachment>,
+    /// Items of the services; there may be too many to index them each time.
+    services: Option<&'a ServiceItems>,
+    /// Addresses of the tasks that take part in DNS and VIPs.
+    visible: BTreeMap<(ServiceId, NetworkId), Vec<IpAddr>>,
+}
+
+impl<'a> AssignmentIndex<'a> {
+    /// Indexes the assignments. Items whose type does not match their key are ignored.
+    pub fn new(assignments: &'a Assignments) -> Self {
+        let items = &assignments.items;
+        let mut indexed = Self { services: Some(items.services()), ..Self::default() };
+        for (key, item) in items.others() {
+            match (key, item) {
+                (Key::Cluster, Item::Cluster(item)) => indexed.cluster = Some(item),
+                (Key::Node, Item::Node(item)) => indexed.node = Some(item),
+                (Key::Network(id), Item::Network(item)) => {
+                    indexed.networks.insert(*id, item);
+                }
+                (Key::Peer(id), Item::Peer(item)) => {
+                    indexed.peers.insert(*id, item);
+                }
+                (Key::Endpoint(id), Item::Endpoint(item)) => {
+                    indexed.endpoints.insert(*id, item);
+                    if let (Some(service), Visibility::Shown) = (item.service, item.visible) {
+                        indexed
+                            .visible
+                            .entry((service, item.network))
+                            .or_default()
+                            .extend(&item.addresses);
+                    }
+                }
+                (Key::Task(id), Item::Task(item)) => {
+                    indexed.tasks.insert(*id, item);
+                }
+                (Key::External(id), Item::External(item)) => {
+                    indexed.externals.insert(*id, item);
+                }
+                (
+                    Key::Cluster
+                    | Key::Node
+                    | Key::Network(_)
+                    | Key::Service(_)
+                    | Key::Peer(_)
+                    | Key::Endpoint(_)
+                    | Key::Task(_)
+                    | Key::Secret(_)
+                    | Key::TaskSecret(..)
+                    | Key::External(_),
+                    _,
+                ) => {}
+            }
+        }
+        indexed
+    }
+
+    /// Returns a service with a name on one of the node's networks.
+    pub fn service(&self, id: ServiceId) -> Option<&'a ServiceItem> {
+        match self.services?.get(id)? {
+            Item::Service(service) => Some(service),
+            _ => None,
+        }
+    }
+
+    /// Returns all services with a name on one of the node's networks.
+    pub fn services(&self) -> impl Iterator<Item = (ServiceId, &'a Arc<ServiceItem>)> + use<'a> {
+        self.services.into_iter().flat_map(services_in)
+    }
+
+    /// Returns a member of a network, and that network.
+    pub(crate) fn member(&self, id: AttachmentId) -> Option<(&'a EndpointItem, &'a NetworkItem)> {
+        let member = *self.endpoints.get(&id)?;
+        Some((member, *self.networks.get(&member.network)?))
+    }
+
+    /// Returns the networks of the cluster, without sandboxes.
+    fn dataplane(&self) -> Dataplane {
+        let (Some(cluster), Some(node)) = (self.cluster, self.node) else {
+            return Dataplane::default();
+        };
+        let underlay = Underlay {
+            vtep: node.data_path,
+            port: cluster.data_path_port,
+            members: cluster.members.clone(),
+        };
+        let networks = self
+            .networks
+            .iter()
+            .filter_map(|(id, it)| Some((network_key(*id, it), self.network(node, *id, it)?)))
+            .collect();
+        let mut plane = Dataplane {
+            underlay: Some(underlay),
+            networks,
+            draining: self.draining(),
+            silent: self.silent(node.id),
+            protected: self.protected(node.id),
+            protected_elsewhere: self.protected_elsewhere(node.id),
+            ..Dataplane::default()
+        };
+        self.add_ingress(node.id, &mut plane);
+        plane
+    }
+
+    /// Returns `None` for the network of a plugin, which provides the interfaces itself.
+    fn network(&self, node: &NodeItem, id: NetworkId, item: &NetworkItem) -> Option<Network> {
+        Some(Network {
+            id: id.to_string(),
+            subnets: item
+                .subnets
+                .iter()
+                .map(|(cidr, gateway)| Subnet { cidr: *cidr, gateway: *gateway })
+                .collect(),
+            internal: item.internal,
+            mtu: item.mtu,
+            kind: match &item.segment {
+                None if item.encrypted => Kind::Overlay(self.encrypted(node, id)),
+                None => Kind::Overlay(self.overlay(node, id)),
+                // The network segment itself delivers packets to its members.
+                Some(Segment::Macvlan { parent, mode }) => {
+                    Kind::Macvlan(Macvlan { parent: Some(parent.clone()), mode: *mode })
+                }
+                Some(Segment::Ipvlan { parent, mode }) => {
+                    Kind::Ipvlan(Ipvlan { parent: Some(parent.clone()), mode: *mode })
+                }
+                Some(Segment::Plugin(_)) => return None,
+            },
+        })
+    }
+
+    /// Returns the members of a network on other nodes.
+    fn remote_members(
+        &self,
+        node: &NodeItem,
+        id: NetworkId,
+    ) -> impl Iterator<Item = &'a EndpointItem> {
+        let here = node.id;
+        let members = self.endpoints.values().copied();
+        members.filter(move |member| member.network == id && member.node != here)
+    }
+
+    fn overlay(&self, node: &NodeItem, id: NetworkId) -> Overlay {
+        let others = || self.remote_members(node, id);
+        Overlay::Plain(Plain {
+            remotes: others()
+                .map(|member| Remote {
+                    addresses: member.addresses.clone(),
+                    mac: weft_overlay::Mac(member.mac),
+                    vtep: member.vtep,
+                })
+                .collect(),
+            peers: others().map(|member| member.vtep).collect(),
+        })
+    }
+
+    /// Returns the VTEPs that this node accepts packets from.
+    pub fn members(&self) -> BTreeSet<IpAddr> {
+        self.cluster.map(|cluster| cluster.members.clone()).unwrap_or_default()
+    }
+}
+
+fn services_in(items: &ServiceItems) -> impl Iterator<Item = (ServiceId, &Arc<ServiceItem>)> {
+    items.iter().filter_map(|entry| match entry {
+        (Key::Service(id), Item::Service(service)) => Some((*id, service)),
+        _ => None,
+    })
+}
+
+/// Returns the data plane's key of a cluster network.
+pub(crate) fn network_key(id: NetworkId, item: &NetworkItem) -> NetworkKey {
+    item.vni.map_or_else(|| key_without_vni(id), NetworkKey::Vni)
+}
+
+/// Returns the data plane's key of a network without VNI, of this node or the cluster.
+pub(crate) fn key_without_vni(id: NetworkId) -> NetworkKey {
+    let (digits, mut first) = (id.short(), [0; 6]);
+    for (byte, at) in first.iter_mut().zip((0..).step_by(2)) {
+        *byte = u8::from_str_radix(&digits[at..at + 2], 16).expect("an ID is hex digits");
+    }
+    NetworkKey::Local(first)
+}
+
+/// Returns each address with the prefix length of its subnet.
+pub(crate) fn with_prefixes(addresses: &[IpAddr], network: &NetworkItem) -> Vec<IpNet> {
+    addresses
+        .iter()
+        .filter_map(|address| {
+            let (cidr, _) = network.subnets.iter().find(|(cidr, _)| cidr.contains(address))?;
+            IpNet::new(*address, cidr.prefix_len()).ok()
+        })
+        .collect()
+}

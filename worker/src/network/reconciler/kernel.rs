@@ -1,0 +1,150 @@
+//! The interface to the kernel: that of the host, or one in memory.
+
+use std::{
+    collections::BTreeSet, future::Future, net::IpAddr, path::Path, sync::Arc, time::Duration,
+};
+
+use weft_overlay::{
+    Changes, Completeness, Dataplane, Engine, Ingress, Reconciler, ReconcilerError, Report, Scope,
+    kernel::probe::PathMtus,
+};
+use weft_worker_runtime::Holders;
+
+use super::ports::{PortHolder, UnavailablePorts};
+use super::{paths::PathMonitor, silent::SilenceMonitor};
+use crate::network::{firewall::Firewalls, tunnel::Process, tunnel::process::Program};
+
+/// Duration after which a reconciliation may be waiting for a userspace WireGuard process that
+/// hangs.
+const SLOW: Duration = Duration::from_secs(2);
+
+/// The data plane's thread has ended, so the kernel cannot be changed any more.
+#[derive(Debug, thiserror::Error)]
+#[error("the data plane has stopped")]
+pub struct Gone(#[source] ReconcilerError);
+
+/// A host's kernel that can be brought into the desired state.
+pub trait HostKernel: Send + 'static {
+    /// Compares the kernel with the desired state and applies the changes. Rejected ones are in the
+    /// report.
+    ///
+    /// # Errors
+    /// [`Gone`].
+    fn reconcile(
+        &mut self,
+        desired: Arc<Dataplane>,
+        completeness: Completeness,
+        scope: Scope,
+    ) -> impl Future<Output = Result<Report, Gone>> + Send;
+
+    /// Binds the published ports of services, and returns those that are not available. A kernel in
+    /// memory has no other programs that could use them.
+    fn reserve(&mut self, _: &Ingress, _: &Scope) -> impl Future<Output = UnavailablePorts> + Send {
+        std::future::ready(UnavailablePorts::new())
+    }
+
+    /// Returns the measured MTU of the path from each of the other nodes.
+    fn path_mtus(&self) -> PathMtus {
+        PathMtus::new()
+    }
+
+    /// Returns the endpoints of the silent nodes whose tasks do not answer.
+    fn unreachable(&self) -> BTreeSet<IpAddr> {
+        BTreeSet::new()
+    }
+
+    /// Waits until one of Weft's objects may have changed since the last call.
+    fn changed(&mut self) -> impl Future<Output = ()> + Send;
+}
+
+/// The kernel of the network namespace in which it was opened, and the userspace WireGuard process
+/// if the kernel has no WireGuard.
+pub struct LiveKernel {
+    reconciler: Arc<Reconciler>,
+    changes: Changes,
+    process: Process,
+    ports: PortHolder,
+    paths: PathMonitor,
+    silent: SilenceMonitor,
+    firewalls: Arc<Firewalls>,
+}
+
+impl LiveKernel {
+    /// Opens the kernel of the calling thread's network namespace. Files for encrypted links are in
+    /// `run_dir`.
+    ///
+    /// # Errors
+    /// If the kernel cannot be opened.
+    pub fn open(run_dir: &Path, holders: Holders) -> Result<Self, ReconcilerError> {
+        let reconciler = Arc::new(Reconciler::new(run_dir)?);
+        let changes = reconciler.changed();
+        let process = Process::new(Program::default(), run_dir);
+        let paths = PathMonitor::open(run_dir).map_err(ReconcilerError::Open)?;
+        let (ports, silent) = (PortHolder::new(holders), SilenceMonitor::new());
+        let firewalls = Arc::new(Firewalls::start());
+        Ok(Self { reconciler, changes, process, ports, paths, silent, firewalls })
+    }
+
+    pub fn firewalls(&self) -> Arc<Firewalls> {
+        Arc::clone(&self.firewalls)
+    }
+
+    /// Returns the reconciler, which can report the status of the encrypted links.
+    pub fn reconciler(&self) -> Arc<Reconciler> {
+        Arc::clone(&self.reconciler)
+    }
+}
+
+impl HostKernel for LiveKernel {
+    async fn reconcile(
+        &mut self,
+        desired: Arc<Dataplane>,
+        completeness: Completeness,
+        scope: Scope,
+    ) -> Result<Report, Gone> {
+        let tunnel = desired.tunnel.as_ref();
+        let needed = tunnel.is_some_and(|tunnel| tunnel.engine == Engine::Userspace);
+        if needed && let Err(error) = self.process.ensure().await {
+            tracing::error!(%error, source = ?std::error::Error::source(&error), "failed to run the userspace WireGuard process");
+        }
+        let looking = self.reconciler.reconcile(Arc::clone(&desired), completeness, scope);
+        tokio::pin!(looking);
+        let report = tokio::select! {
+            report = &mut looking => report,
+            () = tokio::time::sleep(SLOW), if needed => {
+                self.process.end_if_hung().await;
+                looking.await
+            }
+        };
+        let report = report.map_err(Gone)?;
+        self.firewalls.follow(&desired, completeness).await;
+        self.paths.follow(&desired, report.underlay_mtu);
+        self.silent.nodes.follow(&desired);
+        if !needed && completeness == Completeness::Complete {
+            self.process.stop().await;
+        }
+        Ok(report)
+    }
+
+    async fn reserve(&mut self, ingress: &Ingress, scope: &Scope) -> UnavailablePorts {
+        self.ports.reserve(ingress, scope).await
+    }
+
+    fn path_mtus(&self) -> PathMtus {
+        self.paths.known()
+    }
+
+    fn unreachable(&self) -> BTreeSet<IpAddr> {
+        self.silent.nodes.unreachable()
+    }
+
+    async fn changed(&mut self) {
+        tokio::select! {
+            // If the thread has ended, the next reconciliation reports it.
+            _ = self.changes.next() => {}
+            () = self.process.ended() => {}
+            () = self.paths.changed() => {}
+            () = self.silent.changed() => {}
+        }
+    }
+}

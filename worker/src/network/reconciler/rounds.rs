@@ -1,0 +1,331 @@
+//! The loop behind [`super::DataplaneReconciler`]: waits for a cause, derives the desired state,
+//! applies it and publishes the result.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use tokio::{sync::watch, time::Instant};
+use weft_dns::{Server, Synced, files::Overrides};
+use weft_model::{Assignments, Backoff, State, object::Holder};
+use weft_overlay::{Dataplane, FOREIGN_DROP_HINT, HostPolicy, Op, Report, Scope};
+
+use super::{
+    HostKernel, Own, ReconcileStatus, SandboxConfig, errors::SandboxErrors, repairs::Repairs,
+};
+use crate::cluster::{Assigned, Source};
+use crate::network::desired::{
+    AssignmentIndex, LocalSandboxes, NetworkView, ServiceTables, holder_of, key_of,
+    without_unreachable,
+};
+use crate::{
+    host::resolv_conf::HostConf, network::defaults::Defaults, network::tunnel::LocalTunnel,
+};
+
+/// Delay in which changes are collected, so that a burst of tasks costs one reconciliation.
+const DEBOUNCE: Duration = Duration::from_millis(2);
+/// Interval of full reconciliations.
+pub(super) const RESYNC: Duration = Duration::from_secs(30);
+/// Delays after the kernel has rejected a change.
+const RETRY: Backoff = Backoff::new(Duration::from_millis(200), RETRY_MAX);
+/// Maximum delay between retries.
+const RETRY_MAX: Duration = Duration::from_secs(5);
+/// Minimum time between reconciliations caused by kernel events, so that frequent changes do not
+/// keep the loop busy.
+pub(super) const EVENT_PAUSE: Duration = Duration::from_millis(20);
+
+pub(super) struct Loop<K> {
+    pub(super) kernel: K,
+    pub(super) assigned: watch::Receiver<Assigned>,
+    pub(super) own: Option<Own>,
+    pub(super) end: watch::Receiver<Arc<LocalTunnel>>,
+    pub(super) wanted: watch::Receiver<BTreeMap<Holder, SandboxConfig>>,
+    pub(super) names: Arc<Server>,
+    pub(super) host: watch::Receiver<Arc<HostConf>>,
+    pub(super) status_sender: watch::Sender<ReconcileStatus>,
+    pub(super) repairs: Repairs,
+}
+
+impl<K: HostKernel> Loop<K> {
+    pub(super) async fn run(mut self) {
+        let (mut cause, mut due) = (Cause::Timer, Instant::now());
+        let mut retry = RETRY;
+        let mut settled: Option<Settled> = None;
+        let mut services = ServiceTables::default();
+        let mut dropped = false;
+        loop {
+            let scope = cause.scope();
+            let seen = self.read_inputs();
+            let local: LocalSandboxes = seen
+                .sandboxes
+                .iter()
+                .map(|(holder, sandbox_config)| (*holder, sandbox_config.local.clone()))
+                .collect();
+            let unreachable = self.kernel.unreachable();
+            let assignments = without_unreachable(&seen.assignments, &unreachable);
+            let indexed = AssignmentIndex::new(&assignments);
+            let mut view = NetworkView { sandboxes: &local, ..NetworkView::of(&indexed) };
+            view.own = seen.own.as_ref().map_or(view.own, |(state, _)| state);
+            services.update(&indexed);
+            let mut desired = view.dataplane(&services);
+            desired.path_mtus = self.kernel.path_mtus();
+            desired.unreachable = unreachable;
+            desired.tunnel = indexed.tunnel(&seen.end);
+            if let Some((_, defaults)) = &seen.own {
+                desired.host = HostPolicy {
+                    ip_forward: defaults.ip_forward,
+                    forward_all: defaults.forward_all,
+                    overlay_routes: defaults.overlay_routes,
+                    nftables: defaults.nftables,
+                    respects_firewall: defaults.respects_firewall,
+                };
+                indexed.use_default_address(defaults.ip, &mut desired.ingress);
+                desired.preload_vips = defaults.preload_vips;
+            }
+            if seen.source != Source::None {
+                self.reserve_ports(&mut desired, &scope).await;
+            }
+            let desired = Arc::new(desired);
+            let unchanged = settled.take().filter(|settled| settled.desired == desired);
+            let same = unchanged.is_some();
+            let known =
+                unchanged.filter(|it| cause == Cause::Assignments && it.source == seen.source);
+            let began = Instant::now();
+            // Without assignments, only the node's own networks and containers are applied.
+            let reconciled = if seen.source == Source::None && seen.own.is_none() {
+                Ok(Report::default())
+            } else if let Some(known) = known {
+                Ok(known.report)
+            } else {
+                let completeness = seen.source.completeness();
+                self.kernel.reconcile(Arc::clone(&desired), completeness, scope).await
+            };
+            let report = match reconciled {
+                Ok(report) => report,
+                Err(error) => return tracing::error!(%error, "the data plane has stopped"),
+            };
+            for failure in &report.failed {
+                tracing::warn!(op = %failure.op, error = %failure.error, "the kernel rejected a change");
+            }
+            if report.foreign_drop && !dropped {
+                tracing::warn!(
+                    hint = FOREIGN_DROP_HINT,
+                    "another firewall drops forwarded packets"
+                );
+            }
+            dropped = report.foreign_drop;
+            let repaired = if same { report.executed.len() } else { 0 };
+            if repaired > 0 {
+                let first = report.executed.first().map(ToString::to_string).unwrap_or_default();
+                tracing::info!(objects = repaired, first, "restored changed kernel objects");
+            }
+            self.publish_names(&seen, view, &services);
+            let sandbox_errors = SandboxErrors::new(&desired, &report, |id| {
+                view.network_name(id.parse().ok()?).cloned()
+            });
+            self.note_repairs(if same { &report.executed } else { &[] });
+            self.publish_status(&seen, &report, &sandbox_errors, repaired, began.elapsed());
+            let wait = if report.is_settled() {
+                let report = Report { executed: Vec::new(), ..report };
+                settled = Some(Settled { desired, source: seen.source, report });
+                retry.reset();
+                if self.status_sender.borrow().unavailable_ports.is_empty() {
+                    RESYNC
+                } else {
+                    RETRY_MAX
+                }
+            } else {
+                retry.next_delay()
+            };
+            // Frequent changes must not postpone the full reconciliation.
+            let next = Instant::now() + wait;
+            due = if cause == Cause::Timer { next } else { due.min(next) };
+            cause = self.next_cause(due).await;
+        }
+    }
+
+    /// Binds the ports of services, and leaves those of other programs alone.
+    async fn reserve_ports(&mut self, desired: &mut Dataplane, scope: &Scope) {
+        let unavailable = self.kernel.reserve(&desired.ingress, scope).await;
+        desired.ingress.ports.retain(|port, _| !unavailable.contains_key(port));
+        // Subscribers are woken at the end of the round.
+        self.status_sender.send_if_modified(|status| {
+            status.unavailable_ports = unavailable;
+            false
+        });
+    }
+
+    /// Records restored objects, and warns when another program keeps changing the same one.
+    fn note_repairs(&mut self, repaired: &[Op]) {
+        let before = self.repairs.contested().is_some();
+        let repaired = repaired.iter().map(ToString::to_string).collect();
+        self.repairs.record(repaired, Instant::now().into_std());
+        if let Some(change) = self.repairs.contested().filter(|_| !before) {
+            tracing::warn!(change, "another program keeps undoing a change; repairing less often");
+        }
+    }
+
+    /// Reads the current inputs.
+    fn read_inputs(&mut self) -> Inputs {
+        let (source, assignments) = self.assigned.borrow_and_update().clone();
+        let own = self.own.as_mut().map(|own| {
+            let state = own.state.borrow_and_update().clone();
+            (state, Arc::clone(&own.defaults))
+        });
+        let sandboxes = self.wanted.borrow_and_update().clone();
+        // Read after the assignments, since requested keys exist before they are assigned.
+        let end = Arc::clone(&self.end.borrow_and_update());
+        let host = Arc::clone(&self.host.borrow_and_update());
+        Inputs { source, assignments, own, end, sandboxes, host }
+    }
+
+    /// Waits for a reason to reconcile.
+    async fn next_cause(&mut self, due: Instant) -> Cause {
+        let sandboxes = self.wanted.clone();
+        let input_changed = input_changed(
+            &mut self.assigned,
+            self.own.as_mut(),
+            &mut self.end,
+            &mut self.wanted,
+            &mut self.host,
+        );
+        tokio::pin!(input_changed);
+        let cause = tokio::select! {
+            () = &mut input_changed => Cause::Assignments,
+            () = self.kernel.changed() => {
+                let pause = tokio::time::sleep(EVENT_PAUSE.max(self.repairs.pause()));
+                tokio::select! {
+                    // The pause applies only to kernel events.
+                    () = &mut input_changed => Cause::Kernel,
+                    () = pause => return Cause::Kernel,
+                }
+            }
+            () = tokio::time::sleep_until(due) => return Cause::Timer,
+        };
+        tokio::time::sleep(DEBOUNCE).await;
+        // A sandbox may have been replaced by one with the same configuration.
+        if sandboxes.has_changed().unwrap_or(true) { Cause::Kernel } else { cause }
+    }
+
+    fn publish_names(&self, seen: &Inputs, view: NetworkView<'_>, services: &ServiceTables) {
+        if seen.source == Source::None && seen.own.is_none() {
+            return;
+        }
+        let synced = if seen.source == Source::Alone { Synced::Complete } else { Synced::NotYet };
+        self.names.publish(view.zones(services, synced));
+        // Most containers have no settings of their own.
+        let (nothing_set, common) =
+            (Overrides::default(), seen.host.resolving(&Overrides::default()));
+        for (holder, sandbox_config) in &seen.sandboxes {
+            let resolving = match sandbox_config.dns == nothing_set {
+                true => common.clone(),
+                false => seen.host.resolving(&sandbox_config.dns),
+            };
+            let dns_client = view.dns_client(*holder, &sandbox_config.local, resolving);
+            // Fails for a sandbox that is not served; it gets the settings when it is added.
+            let _ = self.names.update(&key_of(*holder), dns_client);
+        }
+    }
+
+    fn publish_status(
+        &self,
+        seen: &Inputs,
+        report: &Report,
+        errors: &SandboxErrors,
+        repaired: usize,
+        took: Duration,
+    ) {
+        let revision = seen.assignments.revision;
+        self.status_sender.send_modify(|status| {
+            status.rounds += 1;
+            status.seen = revision;
+            status.own = seen.own.as_ref().map_or(0, |(state, _)| state.revision());
+            if report.is_settled() {
+                status.revision = revision;
+            }
+            status.sandboxes = seen.sandboxes.keys().copied().collect();
+            status.without_device =
+                errors.without_device.iter().filter_map(|key| holder_of(key)).collect();
+            status.troubled = errors
+                .reasons
+                .iter()
+                .filter_map(|(key, why)| Some((holder_of(key)?, why.clone())))
+                .collect();
+            status.errors = report.failed.iter().map(ToString::to_string).collect();
+            status.repairs += repaired as u64;
+            for failure in &report.failed {
+                *status.failures.entry(failure.op.object.kind_name()).or_default() += 1;
+            }
+            status.applying.record(took);
+            status.foreign_drop = report.foreign_drop;
+            status.underlay_mtu = report.underlay_mtu;
+            status.contested = self.repairs.contested().map(ToOwned::to_owned);
+        });
+    }
+}
+
+/// Waits until an input has changed since the last reconciliation.
+async fn input_changed(
+    assigned: &mut watch::Receiver<Assigned>,
+    own: Option<&mut Own>,
+    end: &mut watch::Receiver<Arc<LocalTunnel>>,
+    sandboxes: &mut watch::Receiver<BTreeMap<Holder, SandboxConfig>>,
+    host: &mut watch::Receiver<Arc<HostConf>>,
+) {
+    let own = async {
+        let changed = match own {
+            Some(own) => own.state.changed().await.is_ok(),
+            None => false,
+        };
+        if !changed {
+            // There is no local engine, or it ends with the worker.
+            std::future::pending::<()>().await;
+        }
+    };
+    tokio::select! {
+        () = own => {}
+        _ = assigned.changed() => {}
+        _ = end.changed() => {}
+        _ = sandboxes.changed() => {}
+        _ = host.changed() => {}
+    }
+}
+
+/// Reason for a reconciliation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    /// The assignments or the node's own state have changed, perhaps in nothing that concerns the
+    /// kernel.
+    Assignments,
+    /// Kernel objects or namespaces have changed.
+    Kernel,
+    Timer,
+}
+
+impl Cause {
+    fn scope(self) -> Scope {
+        match self {
+            Self::Assignments | Self::Kernel => Scope::Changed(BTreeSet::new()),
+            Self::Timer => Scope::Full,
+        }
+    }
+}
+
+/// A reconciliation that left the kernel in the desired state.
+struct Settled {
+    desired: Arc<Dataplane>,
+    source: Source,
+    report: Report,
+}
+
+/// Inputs of a reconciliation.
+struct Inputs {
+    source: Source,
+    assignments: Arc<Assignments>,
+    own: Option<(Arc<State>, Arc<Defaults>)>,
+    end: Arc<LocalTunnel>,
+    sandboxes: BTreeMap<Holder, SandboxConfig>,
+    host: Arc<HostConf>,
+}

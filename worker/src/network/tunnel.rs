@@ -1,0 +1,38 @@
+//! This node's end of the encrypted links between nodes. [`choice`] selects the WireGuard
+//! implementation, and [`process`] runs the one in user space.
+
+pub mod choice;
+pub mod process;
+
+use std::collections::BTreeMap;
+
+use weft_model::{TunnelReport, tunnel::PublicKey};
+use weft_overlay::wireguard::Key;
+
+pub use choice::{Choice, NoWireguard, WireguardConfig};
+pub use process::Process;
+
+/// This node's end of the tunnel: implementation, keys and NAT.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalTunnel {
+    /// WireGuard implementation.
+    pub choice: Choice,
+    /// Private keys by generation.
+    pub keys: BTreeMap<u64, Key>,
+    /// Whether other nodes see a different address, because of NAT. A NAT device drops the mapping
+    /// of a silent node, which then becomes unreachable.
+    pub translated: bool,
+}
+
+impl LocalTunnel {
+    /// Returns the report for the managers.
+    pub fn report(&self) -> TunnelReport {
+        let public = |(generation, key): (&u64, &Key)| (*generation, PublicKey(key.public().0));
+        TunnelReport {
+            engine: self.choice.engine,
+            reason: self.choice.reason.clone(),
+            lanes: self.choice.lanes,
+            keys: self.keys.iter().map(public).collect(),
+        }
+    }
+}
