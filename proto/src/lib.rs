@@ -21,4 +21,5 @@ pub use prost::Message;
 pub mod allocator;
 pub mod convert;
 pub mod file;
+pub mod msgpack;
 pub mod session;

@@ -6,6 +6,7 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use weft_proto::msgpack;
 
 /// Bytes that cannot be encoded or decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,8 +59,7 @@ pub(crate) fn decode<T: DeserializeOwned>(
     what: &'static str,
     bytes: &[u8],
 ) -> Result<T, CodecError> {
-    rmp_serde::from_slice(bytes)
-        .map_err(|error| CodecError::Decode { what, reason: error.to_string() })
+    msgpack::decode(bytes).map_err(|error| CodecError::Decode { what, reason: error.to_string() })
 }
 
 /// Field of a node in which unknown parts may be skipped: the node sends it again in each session.
@@ -75,11 +75,9 @@ pub fn decode_whole<T: DeserializeOwned>(
     bytes: &[u8],
 ) -> Result<T, CodecError> {
     let mut unknown = None;
-    let mut decoder = rmp_serde::Deserializer::from_read_ref(bytes);
-    let value = serde_ignored::deserialize(&mut decoder, |path| {
-        let path = path.to_string();
-        if !path.split('.').any(|part| part == REPEATED) {
-            unknown.get_or_insert(path);
+    let value = msgpack::decode_reporting(bytes, &mut |path| {
+        if !path.contains(&REPEATED) {
+            unknown.get_or_insert_with(|| path.join("."));
         }
     })
     .map_err(|error| CodecError::Decode { what, reason: error.to_string() })?;

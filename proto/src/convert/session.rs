@@ -1,13 +1,10 @@
 //! Messages between a worker and its manager that contain types of the model, encoded as bytes:
 //! assignments in one direction, reports in the other.
 
-use serde::{
-    Deserialize, Serialize,
-    de::{DeserializeOwned, IgnoredAny},
-};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use weft_model::{Change, TunnelReport, command::TaskReport};
 
-use crate::v1::session_response;
+use crate::{msgpack, v1::session_response};
 
 /// Error for bytes that cannot be decoded.
 #[derive(Debug, thiserror::Error)]
@@ -16,7 +13,7 @@ pub struct Unreadable {
     /// Name of the message.
     pub what: &'static str,
     /// Error of the decoder.
-    pub source: rmp_serde::decode::Error,
+    pub source: msgpack::Error,
 }
 
 /// All assignments, or the changes since an earlier revision.
@@ -37,7 +34,7 @@ pub struct DecodedUpdate {
     /// Update without the changes that could not be decoded.
     pub update: AssignmentsUpdate,
     /// Errors of the changes that could not be decoded.
-    pub unreadable: Vec<rmp_serde::decode::Error>,
+    pub unreadable: Vec<msgpack::Error>,
 }
 
 impl AssignmentsUpdate {
@@ -114,24 +111,18 @@ fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 }
 
 fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, Unreadable> {
-    rmp_serde::from_slice(bytes).map_err(|source| Unreadable { what, source })
+    msgpack::decode(bytes).map_err(|source| Unreadable { what, source })
 }
 
 /// Decodes the elements of a list one by one. Returns the decoded ones, and the errors of the
 /// others.
 fn decode_each<T: DeserializeOwned>(
     bytes: &[u8],
-) -> Result<(Vec<T>, Vec<rmp_serde::decode::Error>), Unreadable> {
+) -> Result<(Vec<T>, Vec<msgpack::Error>), Unreadable> {
     let unreadable = |source| Unreadable { what: "assignments", source };
-    let mut rest = bytes;
-    let count = rmp::decode::read_array_len(&mut rest).map_err(|error| unreadable(error.into()))?;
     let (mut values, mut errors) = (Vec::new(), Vec::new());
-    for _ in 0..count {
-        let start = rest;
-        IgnoredAny::deserialize(&mut rmp_serde::Deserializer::new(&mut rest))
-            .map_err(unreadable)?;
-        let element = &start[..start.len() - rest.len()];
-        match rmp_serde::from_slice(element) {
+    for element in msgpack::elements(bytes).map_err(unreadable)? {
+        match msgpack::decode(element) {
             Ok(value) => values.push(value),
             Err(error) => errors.push(error),
         }

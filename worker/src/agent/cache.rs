@@ -89,10 +89,10 @@ impl Cache {
     /// again.
     pub fn load(&self) -> Option<Assignments> {
         let body = self.read(FILE, &[SMALL, LARGE])?;
-        let mut assignments: Assignments = rmp_serde::from_slice(&body).ok()?;
+        let mut assignments: Assignments = weft_proto::msgpack::decode(&body).ok()?;
         if self.directory.join(CHANGES_FILE).exists() {
             let saved: SavedChanges =
-                rmp_serde::from_slice(&self.read(CHANGES_FILE, &[CHANGES])?).ok()?;
+                weft_proto::msgpack::decode(&self.read(CHANGES_FILE, &[CHANGES])?).ok()?;
             if saved.base == (assignments.revision, crc32fast::hash(&body)) {
                 assignments.take(saved.changes, saved.revision);
             }

@@ -293,7 +293,7 @@ fn recover(bytes: &[u8], path: &Path) -> Result<Recovered, LogError> {
     while let Some(body) = body_at(bytes, at) {
         at += HEAD + body.len();
         // A record with a valid checksum that does not parse comes from another version.
-        match rmp_serde::from_slice(body).map_err(|_| unknown())? {
+        match weft_proto::msgpack::decode(body).map_err(|_| unknown())? {
             Record::Snapshot(state) => {
                 (found.state, found.snapshot) = (*state, at as u64);
             }

@@ -107,7 +107,7 @@ pub fn session(input: &[u8]) {
             apply_assignments(&assignments);
         }
         1 => {
-            if let Ok(assignments) = rmp_serde::from_slice::<Assignments>(bytes) {
+            if let Ok(assignments) = weft_proto::msgpack::decode::<Assignments>(bytes) {
                 apply_assignments(&assignments);
             }
         }

@@ -66,8 +66,8 @@ pub fn files(input: &[u8]) {
             assert!(fuzzing::key(bytes).is_none() || bytes.len() == 8 + 4 + 32);
         }
         _ => {
-            let _ = rmp_serde::from_slice::<State>(bytes);
-            let _ = rmp_serde::from_slice::<Vec<Proposal>>(bytes);
+            let _ = weft_proto::msgpack::decode::<State>(bytes);
+            let _ = weft_proto::msgpack::decode::<Vec<Proposal>>(bytes);
         }
     }
 }

@@ -35,12 +35,14 @@ pub fn log(input: &[u8]) {
 /// Checks that the state and the assignments of its nodes can be encoded and decoded.
 fn check_encoding(state: &State) {
     let bytes = rmp_serde::to_vec_named(state).expect("the state can be encoded");
-    let again: State = rmp_serde::from_slice(&bytes).expect("the encoded state can be decoded");
+    let again: State =
+        weft_proto::msgpack::decode(&bytes).expect("the encoded state can be decoded");
     assert!(again == *state, "the decoded state differs");
     for node in state.nodes() {
         let assignments = state.assignments(node.id);
         let bytes = rmp_serde::to_vec_named(&assignments).expect("assignments can be encoded");
-        let again = rmp_serde::from_slice(&bytes).expect("encoded assignments can be decoded");
+        let again =
+            weft_proto::msgpack::decode(&bytes).expect("encoded assignments can be decoded");
         assert_eq!(assignments, again);
     }
 }

@@ -33,7 +33,7 @@ pub(super) struct Environments {
 impl Environments {
     pub(super) fn open(run_dir: &Path) -> Self {
         let path = run_dir.join(FILE);
-        let saved = fs::read(&path).ok().and_then(|bytes| rmp_serde::from_slice(&bytes).ok());
+        let saved = fs::read(&path).ok().and_then(|bytes| weft_proto::msgpack::decode(&bytes).ok());
         Self { path, saved: saved.unwrap_or_default() }
     }
 

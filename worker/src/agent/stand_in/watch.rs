@@ -44,7 +44,9 @@ fn run(run_dir: &Path) -> Result<(), Box<dyn Error>> {
     let listener = io::stdout().as_fd().try_clone_to_owned()?;
     let listener = std::os::unix::net::UnixListener::from(listener);
     listener.local_addr()?;
-    let orders: Orders = rmp_serde::from_read(io::stdin())?;
+    let mut input = Vec::new();
+    io::Read::read_to_end(&mut io::stdin(), &mut input)?;
+    let orders: Orders = weft_proto::msgpack::decode(&input)?;
     let [chain, key, roots] = &orders.identity;
     let identity = LiveIdentity::new(Identity::from_pem(chain, key, roots)?);
     identity.update_private_paths(|paths| paths.clone_from(&orders.private_paths));
