@@ -20,11 +20,6 @@ impl SeededIds {
     pub fn new(seed: [u8; 32]) -> Self {
         Self(StdRng::from_seed(seed))
     }
-
-    /// Creates a source with a random seed.
-    pub fn random() -> Self {
-        Self::new(rand::random())
-    }
 }
 
 impl IdSource for SeededIds {

@@ -23,7 +23,7 @@ pub(super) fn of(
 ) -> Result<v1::PlanUpdateResponse, Status> {
     let next = applied(state, update)?;
     let after = resolve::service(&next, &before.id.to_string())?;
-    let cost = forecast::of(&next, &after, &mut SeededIds::random());
+    let cost = forecast::of(&next, &after, &mut SeededIds::new(rand::random()));
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     Ok(v1::PlanUpdateResponse {
         changes: changes(state, &before.spec, &after.spec),
@@ -47,7 +47,9 @@ pub(super) fn applied(state: &State, command: Command) -> Result<State, Status> 
 /// Refuses an update that leads to `next` if it cannot replace a single task.
 pub(super) fn refuse_if_stuck(next: &State, before: &Service) -> Result<(), Status> {
     let after = next.service(before.id).filter(|it| it.spec_version != before.spec_version);
-    match after.and_then(|after| forecast::obstacle(next, after, &mut SeededIds::random())) {
+    match after
+        .and_then(|after| forecast::obstacle(next, after, &mut SeededIds::new(rand::random())))
+    {
         Some(stuck) => {
             let message = format!("the update cannot begin: {}", stuck.reason);
             let hint = format!("{}; with --detach, the update waits for that", stuck.hint);

@@ -255,7 +255,7 @@ fn prepare_ports(
     present: &[ServicePort],
 ) -> Result<(), Status> {
     state.choose_ports(spec, present).map_err(|error| refused(&error))?;
-    ingress::missing_network(state, spec, &mut SeededIds::random())
+    ingress::missing_network(state, spec, &mut SeededIds::new(rand::random()))
         .map(drop)
         .map_err(|error| refused(&error))
 }

@@ -15,7 +15,8 @@ pub(super) fn add(mut state: State, changes: &mut [v1::StackChange]) {
     let unordered = state.services().filter_map(|service| without_start_order(service)).collect();
     state = after(&state, unordered).unwrap_or(state);
     for _ in 0..RUNS {
-        let commands = controller::step(&state, state.now(), &mut SeededIds::random()).commands;
+        let commands =
+            controller::step(&state, state.now(), &mut SeededIds::new(rand::random())).commands;
         let Some(next) = after(&state, commands) else { break };
         state = next;
     }
