@@ -8,7 +8,7 @@ PREFIX ?= /usr/local
 UNIT_DIR ?= /etc/systemd/system
 DEMO := deploy/demo/demo.sh
 
-.PHONY: help setup setup-lab setup-deb build release demo demo-shell demo-down lab-vms lab-shell test check fix bench soak interop mutants fuzz deb install uninstall
+.PHONY: help root setup setup-lab setup-deb build release demo demo-shell demo-down lab-vms lab-shell test check fix bench soak interop mutants fuzz deb install uninstall
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -22,8 +22,9 @@ setup-lab:
 setup-deb:
 	@deploy/setup.sh deb
 
+# With the workspace and a test selected, cargo gives the libraries the features that they have in `make test`.
 build: ## Build the binary, target/debug/weft
-	$(CARGO) build -p weft
+	$(CARGO) build --workspace --bin weft --test program
 
 release: ## Build the release binary, target/release/weft
 	$(CARGO) build --release -p weft
@@ -43,16 +44,19 @@ lab-vms: setup-lab build ## Start a cluster of virtual machines (VMS=3)
 lab-shell: setup-lab build ## The same, then open a shell on the first machine
 	@deploy/lab/vm shell --vms $(or $(VMS),3) deploy/lab/cluster.sh
 
-test: setup-lab setup-deb ## Run all tests (as root)
-	@deploy/test.sh
+test: root setup-lab ## Run the tests (as root; T=FILTER for some of them)
+	$(CARGO) nextest run --workspace $(T) </dev/null
 
-soak: setup-lab setup-deb ## Run all tests, including the long ones
-	@WEFT_SOAK=1 deploy/test.sh
+soak: root setup-lab setup-deb ## Run the long tests as well
+	WEFT_SOAK=1 $(CARGO) nextest run --workspace --profile soak --run-ignored all $(T) </dev/null
+
+root:
+	@[ "$$(id -u)" = 0 ] || { echo "error: the tests create network namespaces and need root" >&2; exit 1; }
 
 interop: setup-lab ## Test with docker-py, Traefik, Podman, Nomad, libvirt and a real Swarm (needs micromamba)
 	@deploy/interop.sh
 
-check: setup ## Check scripts (shellcheck, ruff, mypy), formatting, lints and dependencies between the crates
+check: setup ## Check scripts (shellcheck, ruff, mypy), formatting, lints and the architecture
 	@deploy/lint.sh
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings

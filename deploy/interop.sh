@@ -20,7 +20,7 @@ deploy/docker-py.sh
 
 skipped=()
 [ -n "${STACKS:-}" ] || skipped=(--skip stack_files)
-cargo build --workspace
+make build
 [ -z "${REQUESTS:-}" ] || REQUESTS=$(realpath "$REQUESTS") cargo test --workspace --test requests -- --ignored
 STACKS=$(realpath "${STACKS:-.}") WEFT_TEST_CLIENTS=$clients/bin cargo test --workspace --test scenarios -- \
   --include-ignored --test-threads 2 "${skipped[@]}" interop:: docker_api:: </dev/null

@@ -97,12 +97,22 @@ if [ "$what" = lab ] && [ "$(cat $python/installed 2>/dev/null)" != "${packages[
     echo "warning: cannot install ${packages[*]} from PyPI" >&2
   fi
 fi
-[ "$what" != lab ] || [ -d /proc/sys/net/bridge ] || "${root[@]}" modprobe br_netfilter ||
-  echo "warning: cannot load the kernel module br_netfilter" >&2
+# The tests need br_netfilter in their namespaces. The bridges of this machine must go on without it.
+if [ "$what" = lab ] && [ ! -d /proc/sys/net/bridge ]; then
+  if "${root[@]}" modprobe br_netfilter; then
+    echo 0 | "${root[@]}" tee /proc/sys/net/bridge/bridge-nf-call-{arp,ip,ip6}tables >/dev/null
+  else
+    echo "warning: cannot load the kernel module br_netfilter" >&2
+  fi
+fi
 command -v cargo >/dev/null || {
   echo "error: cargo is missing: install Rust 1.90 or newer" >&2
   echo "hint: curl https://sh.rustup.rs -sSf | sh" >&2
   exit 1
 }
-# cargo-deb only packs files, so a fast debug build is enough.
+# Debug builds of these tools are fast enough, and ready sooner. This release of nextest builds with Rust 1.90.
+if [ "$what" = lab ] && ! cargo nextest --version >/dev/null 2>&1; then
+  echo "installing: cargo-nextest"
+  CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --locked --debug cargo-nextest@0.9.124
+fi
 [ "$what" != deb ] || command -v cargo-deb >/dev/null || cargo install --quiet --locked --debug cargo-deb

@@ -76,11 +76,7 @@ impl std::fmt::Display for Output {
 /// Returns the path of the program under test: `target/PROFILE/weft`.
 pub fn weft_binary() -> PathBuf {
     let path = built("weft");
-    assert!(
-        path.exists(),
-        "program {} is missing: build it with `cargo build -p weft`",
-        path.display()
-    );
+    assert!(path.exists(), "program {} is missing: build it with `make build`", path.display());
     path
 }
 
