@@ -9,7 +9,6 @@ pub mod assignments;
 mod backoff;
 pub mod check;
 pub mod command;
-pub mod constraint;
 pub mod error;
 #[doc(hidden)]
 pub mod fixtures;

@@ -1,10 +1,10 @@
 //! Objects of the cluster. Specs come from users and statuses from observers; everything else is
 //! decided by the leader and set by commands.
 
-mod bound;
 mod client;
 mod cluster;
 mod container;
+mod fit;
 mod network;
 mod node;
 mod plugin;
@@ -13,10 +13,9 @@ mod volume;
 
 use serde::{Deserialize, Serialize};
 
-pub use bound::BoundPorts;
 pub use client::{ClientCertificate, ClientRole, SERIALS_BETWEEN};
-pub use cluster::{Cluster, ClusterSpec, DAEMON_GRACE, ExtraToken, Secret, SecretKey, Tokens};
-pub use container::{Container, Endpoint, HealthState, LastRun, PortBinding, Wanted};
+pub use cluster::{Cluster, ClusterSpec, DAEMON_GRACE, ExtraToken, SecretKey, Tokens};
+pub use container::{Container, Endpoint, HealthState, LastRun, Wanted};
 pub use network::{Attachment, ExternalAttachment, Holder, Network, Subnet};
 pub use node::{Node, NodeAddresses, NodeDescription, NodeState, PUBLIC_ADDRESSES, RemovedNode};
 pub use plugin::{Allocation, DriverState, NodePlugin, PluginPool, PluginResource, Release};
@@ -24,6 +23,10 @@ pub use service::{Cause, Drain, Service, Slot, Task, TaskStatus, UpdateState, Up
 pub use volume::{NodeVolumes, VolumeBinding, VolumeMark, VolumeStage};
 
 use crate::time::Time;
+pub use crate::{
+    root::Secret,
+    spec::bound::{BoundPorts, PortBinding},
+};
 
 /// Metadata of every object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

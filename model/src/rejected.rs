@@ -116,6 +116,16 @@ pub enum Rejected {
 }
 
 impl Rejected {
+    /// Returns the error for a network with IPv6 on nodes whose kernel lacks it.
+    pub fn no_ipv6(network: &str, why: &str) -> Self {
+        Self::Forbidden {
+            what: format!("network {network} cannot have IPv6"),
+            why: why.to_owned(),
+            hint: "boot without the kernel parameter ipv6.disable=1, or create it without IPv6"
+                .to_owned(),
+        }
+    }
+
     /// Returns a suggestion for the user.
     pub fn hint(&self) -> Option<String> {
         match self {

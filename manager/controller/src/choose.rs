@@ -35,7 +35,7 @@ pub fn subnets(
     spec: &NetworkSpec,
 ) -> Result<Vec<Subnet>, Rejected> {
     if spec.wants_ipv6() && state.nodes().all(|node| node.description.no_ipv6) {
-        return Err(spec.refuse_ipv6("no node has IPv6 in its kernel"));
+        return Err(Rejected::no_ipv6(&spec.name, "no node has IPv6 in its kernel"));
     }
     let mut chosen: Vec<Subnet> = Vec::new();
     let given = |pool: &&PoolSpec| pool.subnet.is_some();

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Meta;
 use crate::{
     id::ClusterId,
-    root::{FormerRoot, RootRotation},
+    root::{FormerRoot, RootRotation, Secret},
     schema::is_default,
     spec::Role,
     time::Time,
@@ -94,9 +94,6 @@ impl fmt::Debug for SecretKey {
         f.write_str("SecretKey(..)")
     }
 }
-
-/// Secret part of a join token.
-pub type Secret = [u8; 16];
 
 /// A join token in addition to the permanent ones.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,13 +1,13 @@
 //! Containers created by `weft run`. They are part of the node's own state, never of the cluster's.
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::Meta;
 use crate::{
     id::{AttachmentId, ContainerId, NetworkId},
-    spec::{EndpointSpec, Protocol, RunSpec, Scope},
+    spec::{EndpointSpec, RunSpec, Scope, bound::PortBinding},
     time::Time,
 };
 
@@ -37,18 +37,6 @@ impl Endpoint {
     pub fn is_on_cluster_network(&self) -> bool {
         self.spec.scope == Scope::Cluster
     }
-}
-
-/// A published port with its host port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct PortBinding {
-    /// Host address. `0.0.0.0` stands for all IPv4 addresses, `::` for all IPv6 addresses: two
-    /// bindings.
-    pub host_ip: IpAddr,
-    pub host_port: u16,
-    /// Port in the container.
-    pub port: u16,
-    pub protocol: Protocol,
 }
 
 /// Health of a container.

@@ -1,15 +1,26 @@
-//! Settings of a container's cgroups other than its limits.
+//! Limits and other settings of a container's cgroups.
 
 use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Invalid, Limits};
+use super::Invalid;
 
 /// Values that the kernel accepts.
 const SHARES: RangeInclusive<u64> = 2..=262_144;
 const PERIOD: RangeInclusive<u64> = 1_000..=1_000_000;
 const QUOTA: RangeInclusive<u64> = 1_000..=(1 << 44) - 1;
+
+/// Resource limits of a container; 0: unlimited.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Limits {
+    /// Bytes.
+    pub memory: u64,
+    /// Billionths of a CPU.
+    pub nano_cpus: u64,
+    /// Processes and threads.
+    pub pids: u64,
+}
 
 /// Settings of a container's cgroups; 0 or empty: the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,11 +9,12 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    CgroupOptions, Health, Invalid, LogConfig, Mount, Namespace, Ulimit, check_label_count,
+    CgroupOptions, Health, Invalid, Limits, LogConfig, Mount, Namespace, Ulimit, check_label_count,
     image::{ROOTFS, check_image},
     mount::check_host_device,
+    secret::{SecretUse, SecretVersion, check_uses},
 };
-use crate::{schema::is_default, secret::SecretUse};
+use crate::schema::is_default;
 
 /// Maximum total size of arguments and environment variables in bytes. The kernel's limit for
 /// `execve` is higher, but messages should not be larger.
@@ -28,17 +29,6 @@ const STOP_GRACE_MAX: Duration = Duration::from_secs(24 * 3600);
 pub const HOSTNAME_MAX: usize = 64;
 /// Minimum memory limit, as in Docker: no process starts with less.
 const MEMORY_MIN: u64 = 6 * 1024 * 1024;
-
-/// Resource limits of a container; 0: unlimited.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Limits {
-    /// Bytes.
-    pub memory: u64,
-    /// Billionths of a CPU.
-    pub nano_cpus: u64,
-    /// Processes and threads.
-    pub pids: u64,
-}
 
 /// Configuration of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -189,6 +179,11 @@ impl ContainerSpec {
         entrypoint.chain(&self.args).cloned().collect()
     }
 
+    /// Returns the versions of the container's secrets and configs.
+    pub fn secret_versions(&self) -> impl Iterator<Item = SecretVersion> {
+        self.secrets.iter().filter_map(|usage| usage.version)
+    }
+
     /// Validates every field.
     ///
     /// # Errors
@@ -199,7 +194,7 @@ impl ContainerSpec {
         self.check_arguments()?;
         self.check_names()?;
         self.check_mounts()?;
-        self.check_secrets()?;
+        check_uses(&self.secrets, &self.mounts)?;
         check_label_count(&self.labels)?;
         if self.stop_grace > STOP_GRACE_MAX {
             let value = format!("{} s", self.stop_grace.as_secs());

@@ -1,6 +1,8 @@
 //! Specs: configuration given by users, validated on input and never changed by the system.
 
+pub(crate) mod bound;
 mod cgroup;
+pub(crate) mod constraint;
 mod container;
 mod health;
 mod image;
@@ -20,13 +22,15 @@ mod protocol;
 mod publish;
 mod restart;
 mod run;
+pub(crate) mod secret;
 mod security;
 mod service;
 mod unused_log;
 mod update;
 
-pub use cgroup::{CgroupOptions, cpu_list};
-pub use container::{ContainerSpec, HOSTNAME_MAX, Limits, STOP_GRACE};
+pub use cgroup::{CgroupOptions, Limits, cpu_list};
+pub use constraint::Constraint;
+pub use container::{ContainerSpec, HOSTNAME_MAX, STOP_GRACE};
 pub use health::{Health, HealthTest};
 pub use image::{OCI_LAYOUT, ROOTFS};
 pub use log::{LogConfig, LogDriver, Rotation};

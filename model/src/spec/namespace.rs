@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ContainerSpec, Invalid};
+use super::Invalid;
 use crate::id::ContainerId;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +42,14 @@ impl Namespace {
     pub fn is_shared(self) -> bool {
         matches!(self, Self::Host | Self::Container(_))
     }
+
+    /// Rejects the namespace of another container, which exists on one node only.
+    pub(super) fn check_for_any_node(self, flag: &str) -> Result<(), Invalid> {
+        match self {
+            Self::Container(_) => Err(not_for_services(flag, self)),
+            Self::Own | Self::None | Self::Host => Ok(()),
+        }
+    }
 }
 
 impl fmt::Display for Namespace {
@@ -51,17 +59,6 @@ impl fmt::Display for Namespace {
             Self::None => f.write_str("none"),
             Self::Host => f.write_str("host"),
             Self::Container(id) => write!(f, "container:{id}"),
-        }
-    }
-}
-
-impl ContainerSpec {
-    /// Rejects namespaces of other containers, which exist on one node only.
-    pub(super) fn check_for_any_node(&self) -> Result<(), Invalid> {
-        match (self.pid, self.ipc) {
-            (Namespace::Container(_), _) => Err(not_for_services("--pid", self.pid)),
-            (_, Namespace::Container(_)) => Err(not_for_services("--ipc", self.ipc)),
-            _ => Ok(()),
         }
     }
 }

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use weft_ipam::overlaps;
 
 use super::{Invalid, PoolSpec, check_label_count, check_name};
-use crate::rejected::Rejected;
 
 /// Minimum MTU of a network with IPv4 (RFC 791 requires every link to carry 68 bytes; hosts expect
 /// 576).
@@ -276,16 +275,6 @@ impl NetworkSpec {
     /// Returns whether the members get IPv6 addresses.
     pub fn wants_ipv6(&self) -> bool {
         self.ipv6 || self.pools.iter().any(|p| matches!(p.subnet, Some(IpNet::V6(_))))
-    }
-
-    /// Returns the error for a network with IPv6 on nodes whose kernel lacks it.
-    pub fn refuse_ipv6(&self, why: &str) -> Rejected {
-        Rejected::Forbidden {
-            what: format!("network {} cannot have IPv6", self.name),
-            why: why.to_owned(),
-            hint: "boot without the kernel parameter ipv6.disable=1, or create it without IPv6"
-                .to_owned(),
-        }
     }
 
     pub(super) fn check_mtu(&self, value: &str) -> Result<(), Invalid> {

@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Serialize};
 
 use super::Invalid;
-use crate::object::NodeDescription;
 
 /// Maximum number of platforms of a pin, and maximum length of each.
 const PLATFORMS_MAX: usize = 32;
@@ -22,17 +21,6 @@ pub struct ImagePin {
 }
 
 impl ImagePin {
-    /// Returns whether there is an image for the operating system and architecture of a node.
-    pub fn runs_on(&self, node: &NodeDescription) -> bool {
-        let architecture = match node.architecture.as_str() {
-            "x86_64" => "amd64",
-            "aarch64" => "arm64",
-            other => other,
-        };
-        let wanted = [node.os.as_str(), architecture];
-        self.platforms.keys().any(|platform| platform.split('/').take(2).eq(wanted))
-    }
-
     pub(super) fn check(&self) -> Result<(), Invalid> {
         let count = self.platforms.len();
         if !(1..=PLATFORMS_MAX).contains(&count) {

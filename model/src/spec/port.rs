@@ -1,19 +1,15 @@
 //! Published ports of a service.
 
-use std::{fmt, net::IpAddr, time::Duration};
+use std::{fmt, net::IpAddr};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Invalid, Protocol, ServiceSpec};
+use super::{Invalid, Protocol};
 
 /// Maximum number of published ports of a service. Each takes up to 128 map elements on every node.
 pub const SERVICE_PORTS_MAX: usize = 1_024;
 /// Maximum length of a port's name.
 const NAME_MAX: usize = 64;
-/// Default drain timeout of a service with published ports or a VIP.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum drain timeout.
-const DRAIN_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// The nodes that answer on a published port.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,39 +96,20 @@ impl fmt::Display for ServicePort {
     }
 }
 
-impl ServiceSpec {
-    /// Returns whether the tasks are on an ingress network.
-    pub fn needs_ingress(&self) -> bool {
-        !self.ports.is_empty() && !self.container.host_network
+pub(super) fn check_ports(ports: &[ServicePort], host_network: bool) -> Result<(), Invalid> {
+    if ports.len() > SERVICE_PORTS_MAX {
+        let reason = format!("at most {SERVICE_PORTS_MAX}");
+        let invalid = Invalid::new("number of published ports", ports.len(), reason);
+        return Err(invalid.hint("use --network host for large ranges"));
     }
-
-    /// Returns the time for the connections of a stopping task to end; `None` if it stops at once.
-    /// `for_vips` says whether the default also applies without published ports.
-    pub fn drains_for(&self, for_vips: bool) -> Option<Duration> {
-        let default = (for_vips || self.needs_ingress()).then_some(DRAIN_TIMEOUT);
-        let timeout = self.drain_timeout.or(default);
-        timeout.filter(|timeout| !timeout.is_zero() && !self.container.host_network)
+    for (index, port) in ports.iter().enumerate() {
+        port.check(host_network)?;
+        let collides =
+            |other: &ServicePort| other.key() == port.key() && !port.is_other_address_of(other);
+        if port.published != 0 && ports[..index].iter().any(collides) {
+            let hint = "repeat a port only with another address and the same target";
+            return Err(Invalid::new("published port", port, "is given twice").hint(hint));
+        }
     }
-
-    pub(super) fn check_ports(&self) -> Result<(), Invalid> {
-        if let Some(timeout) = self.drain_timeout.filter(|timeout| *timeout > DRAIN_MAX) {
-            let shown = format!("{} s", timeout.as_secs());
-            return Err(Invalid::new("--drain-timeout", shown, "at most 24h"));
-        }
-        if self.ports.len() > SERVICE_PORTS_MAX {
-            let reason = format!("at most {SERVICE_PORTS_MAX}");
-            let invalid = Invalid::new("number of published ports", self.ports.len(), reason);
-            return Err(invalid.hint("use --network host for large ranges"));
-        }
-        for (index, port) in self.ports.iter().enumerate() {
-            port.check(self.container.host_network)?;
-            let collides =
-                |other: &ServicePort| other.key() == port.key() && !port.is_other_address_of(other);
-            if port.published != 0 && self.ports[..index].iter().any(collides) {
-                let hint = "repeat a port only with another address and the same target";
-                return Err(Invalid::new("published port", port, "is given twice").hint(hint));
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }

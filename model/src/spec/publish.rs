@@ -6,8 +6,10 @@ use std::{
     net::IpAddr,
 };
 
-use super::{Invalid, Protocol, RunSpec};
-use crate::object::{BoundPorts, PortBinding};
+use super::{
+    Invalid, Protocol, RunSpec,
+    bound::{BoundPorts, PortBinding},
+};
 
 /// Maximum number of published, and of exposed, ports of a container: all ports of each protocol,
 /// with room to spare.

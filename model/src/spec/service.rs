@@ -5,9 +5,10 @@ use std::{collections::BTreeMap, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ContainerSpec, FailureAction, Invalid, ServicePort, UpdateConfig, check_label_count, check_name,
+    Constraint, ContainerSpec, FailureAction, Invalid, ServicePort, UpdateConfig,
+    check_label_count, check_name, port::check_ports, update::check_delay,
 };
-use crate::{constraint::Constraint, id::NetworkId, schema::is_default};
+use crate::{id::NetworkId, schema::is_default};
 
 /// Maximum number of replicas of a service: a mistyped number must not fill the log.
 const REPLICAS_MAX: u32 = 10_000;
@@ -17,10 +18,10 @@ const NETWORKS_MAX: usize = 64;
 const ALIASES_MAX: usize = 64;
 /// Default delay before a task is restarted, as in Docker.
 pub const RESTART_DELAY: Duration = Duration::from_secs(5);
+/// Default drain timeout of a service with published ports or a VIP.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of restarts within a window: their tasks stay in the history to be counted.
 const WINDOW_ATTEMPTS_MAX: u32 = 1_000;
-/// Maximum of any delay.
-const DELAY_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Number and distribution of tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,13 +114,6 @@ impl RestartPolicy {
         }
         check_delay("--restart-delay", self.delay)
     }
-}
-
-pub(super) fn check_delay(field: &str, delay: Duration) -> Result<(), Invalid> {
-    if delay > DELAY_MAX {
-        return Err(Invalid::new(field, format!("{} s", delay.as_secs()), "at most 24h"));
-    }
-    Ok(())
 }
 
 impl Default for RestartPolicy {
@@ -231,6 +225,19 @@ impl ServiceSpec {
             && self.force_update == other.force_update
     }
 
+    /// Returns whether the tasks are on an ingress network.
+    pub fn needs_ingress(&self) -> bool {
+        !self.ports.is_empty() && !self.container.host_network
+    }
+
+    /// Returns the time for the connections of a stopping task to end; `None` if it stops at once.
+    /// `for_vips` says whether the default also applies without published ports.
+    pub fn drains_for(&self, for_vips: bool) -> Option<Duration> {
+        let default = (for_vips || self.needs_ingress()).then_some(DRAIN_TIMEOUT);
+        let timeout = self.drain_timeout.or(default);
+        timeout.filter(|timeout| !timeout.is_zero() && !self.container.host_network)
+    }
+
     /// Validates every field that can be checked without the cluster's state.
     ///
     /// # Errors
@@ -243,7 +250,8 @@ impl ServiceSpec {
         }
         check_label_count(&self.labels)?;
         self.container.check()?;
-        self.container.check_for_any_node()?;
+        self.container.pid.check_for_any_node("--pid")?;
+        self.container.ipc.check_for_any_node("--ipc")?;
         self.registry_auth.iter().try_for_each(|auth| auth.check())?;
         if self.container.host_network {
             self.container.check_on_host()?;
@@ -254,7 +262,8 @@ impl ServiceSpec {
         self.unused_log.check()?;
         self.restart.check()?;
         self.check_updates()?;
-        self.check_ports()?;
+        check_delay("--drain-timeout", self.drain_timeout.unwrap_or_default())?;
+        check_ports(&self.ports, self.container.host_network)?;
         self.check_networks()
     }
 

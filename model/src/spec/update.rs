@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Invalid, service::check_delay};
+use super::Invalid;
 use crate::schema::is_default;
+
+/// Maximum of any delay.
+const DELAY_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Order of stopping and starting when a task is replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,4 +95,11 @@ impl UpdateConfig {
         check_delay(&format!("{flags}-delay"), self.delay)?;
         check_delay(&format!("{flags}-monitor"), self.monitor.unwrap_or_default())
     }
+}
+
+pub(super) fn check_delay(field: &str, delay: Duration) -> Result<(), Invalid> {
+    if delay > DELAY_MAX {
+        return Err(Invalid::new(field, format!("{} s", delay.as_secs()), "at most 24h"));
+    }
+    Ok(())
 }

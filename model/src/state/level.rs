@@ -4,10 +4,10 @@
 use super::State;
 use crate::{
     command::{Applied, Command, Proposal},
-    constraint::Constraint,
     object::{Node, NodeDescription, PUBLIC_ADDRESSES, Service},
     rejected::Rejected,
     schema::{self, Level, level_of, release},
+    spec::Constraint,
 };
 
 /// Level that allows addresses outside of a network's range.

@@ -5,15 +5,14 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 use weft_model::{Rejected, spec::Invalid};
 
-use super::{
-    field,
-    status::{DETAIL_MAX, shortened},
-};
+use super::field;
 
 /// Header or trailer with the details.
 pub const HEADER: &str = "grpc-status-details-bin";
 /// Domain of all reasons.
 const DOMAIN: &str = "weft";
+/// Maximum length of a hint or detail in bytes.
+pub(super) const DETAIL_MAX: usize = 1_000;
 
 /// Adds a reason to a status without details.
 pub fn with_reason(status: Status, reason: &str) -> Status {
@@ -48,6 +47,18 @@ fn with_details(status: Status, details: ErrorDetails) -> Status {
     }
     let (code, metadata) = (status.code(), status.metadata().clone());
     Status::with_error_details_and_metadata(code, status.message(), details, metadata)
+}
+
+/// Leaves out the middle of a text of more than `most` bytes. A message names its subject first
+/// and its cause last.
+pub(super) fn shortened(text: &str, most: usize) -> String {
+    if text.len() <= most {
+        return text.to_owned();
+    }
+    let end = (0..=most / 2).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
+    let mut starts = text.len() - most / 2..text.len();
+    let start = starts.find(|at| text.is_char_boundary(*at)).unwrap_or(text.len());
+    format!("{}...{}", &text[..end], &text[start..])
 }
 
 /// Adds the invalid field.

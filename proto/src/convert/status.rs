@@ -3,7 +3,7 @@
 use tonic::{Code, Status, metadata::MetadataValue};
 use weft_model::{Rejected, spec::Invalid};
 
-use super::details::{with_field, with_reason, with_rejection};
+use super::details::{DETAIL_MAX, shortened, with_field, with_reason, with_rejection};
 
 /// Metadata entry with the hint, in UTF-8.
 pub const HINT: &str = "weft-hint-bin";
@@ -21,10 +21,9 @@ pub const RETRY: &str = "retry with the same request id";
 const COPY: &str = "copy";
 const NO_QUORUM: &str = "no-quorum";
 
-/// Maximum length of a message, and of a hint or detail, in bytes. A status travels in HTTP/2
+/// Maximum length of a message in bytes. A status travels in HTTP/2
 /// headers, with its message encoded twice, and clients end a call whose headers pass 16 KiB.
 const MESSAGE_MAX: usize = 2_400;
-pub(super) const DETAIL_MAX: usize = 1_000;
 
 /// Returns a status with an optional hint.
 pub fn hinted(code: Code, message: impl Into<String>, hint: Option<&str>) -> Status {
@@ -39,18 +38,6 @@ pub fn with_hint(mut status: Status, hint: &str) -> Status {
         status.metadata_mut().insert_bin(HINT, MetadataValue::from_bytes(hint.as_bytes()));
     }
     status
-}
-
-/// Leaves out the middle of a text of more than `most` bytes. A message names its subject first
-/// and its cause last.
-pub(super) fn shortened(text: &str, most: usize) -> String {
-    if text.len() <= most {
-        return text.to_owned();
-    }
-    let end = (0..=most / 2).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
-    let mut starts = text.len() - most / 2..text.len();
-    let start = starts.find(|at| text.is_char_boundary(*at)).unwrap_or(text.len());
-    format!("{}...{}", &text[..end], &text[start..])
 }
 
 /// Returns the error for a write that failed, but may have been applied.

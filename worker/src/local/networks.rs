@@ -89,7 +89,9 @@ impl Local {
                 return Err(CallError::GlobalDriver(name.clone()));
             }
             if spec.wants_ipv6() && !facts::has_ipv6() {
-                return Err(spec.refuse_ipv6("the kernel of this host has none").into());
+                return Err(
+                    Rejected::no_ipv6(&spec.name, "the kernel of this host has none").into()
+                );
             }
         }
         let used = self.used(&spec)?;

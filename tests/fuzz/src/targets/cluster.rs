@@ -11,8 +11,7 @@ use weft_manager::{
 };
 use weft_model::{
     Assignments, AttachmentId, ContainerId, NetworkId, NodeId, RequestId, TaskId,
-    constraint::Constraint,
-    spec::{Invalid, Protocol, Restart, Scope},
+    spec::{Constraint, Invalid, Protocol, Restart, Scope},
 };
 use weft_overlay::compile::{Facts, compile};
 use weft_proto::{

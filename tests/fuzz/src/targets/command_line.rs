@@ -35,7 +35,7 @@ pub fn values(input: &[u8]) {
     let _ = (run::link(text), run::restart(text), run::container_network(text));
     // The cluster accepts every value that the command line accepts.
     if let Ok(constraint) = values::constraint(text) {
-        assert!(constraint.parse::<weft_model::constraint::Constraint>().is_ok(), "{constraint}");
+        assert!(constraint.parse::<weft_model::spec::Constraint>().is_ok(), "{constraint}");
     }
     if let Ok(restart) = run::restart(text) {
         assert!(restart.parse::<weft_model::spec::Restart>().is_ok(), "{restart}");

@@ -1,22 +1,21 @@
 //! Placement constraints, as in Docker: `node.labels.zone==a`, `node.role!=manager`.
 
-use std::{collections::BTreeMap, fmt, net::IpAddr, str::FromStr};
+use std::{fmt, str::FromStr};
 
-use ipnet::IpNet;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
-use crate::{object::Node, spec::Invalid};
+use super::Invalid;
 
 /// A condition on the node of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Constraint {
-    key: Key,
-    equal: Comparison,
-    value: String,
+    pub(crate) key: Key,
+    pub(crate) equal: Comparison,
+    pub(crate) value: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Key {
+pub(crate) enum Key {
     Id,
     Hostname,
     Ip,
@@ -28,43 +27,15 @@ enum Key {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Comparison {
+pub(crate) enum Comparison {
     Equal,
     NotEqual,
 }
 
 impl Constraint {
-    /// Returns whether the node satisfies the condition. Values are compared case-insensitively, as
-    /// in Docker.
-    pub fn allows(&self, node: &Node) -> bool {
-        let matches = match &self.key {
-            Key::Id => self.value.eq_ignore_ascii_case(&node.id.to_string()),
-            Key::Hostname => self.value.eq_ignore_ascii_case(&node.description.hostname),
-            Key::Ip => node.description.addresses().any(|it| self.matches_ip(it.address.ip())),
-            Key::Role => self.value.eq_ignore_ascii_case(node.spec.role.word()),
-            Key::Os => self.value.eq_ignore_ascii_case(&node.description.os),
-            Key::Arch => self.value.eq_ignore_ascii_case(&node.description.architecture),
-            Key::Label(label) => self.matches_label(&node.spec.labels, label),
-            Key::EngineLabel(label) => self.matches_label(&node.description.labels, label),
-        };
-        match self.equal {
-            Comparison::Equal => matches,
-            Comparison::NotEqual => !matches,
-        }
-    }
-
     /// Returns whether the condition concerns a label of the daemon.
     pub(crate) fn is_on_engine_label(&self) -> bool {
         matches!(self.key, Key::EngineLabel(_))
-    }
-
-    fn matches_label(&self, labels: &BTreeMap<String, String>, label: &str) -> bool {
-        labels.get(label).is_some_and(|value| self.value.eq_ignore_ascii_case(value))
-    }
-
-    fn matches_ip(&self, address: IpAddr) -> bool {
-        let as_net = self.value.parse::<IpNet>().is_ok_and(|net| net.contains(&address));
-        as_net || self.value.parse::<IpAddr>().is_ok_and(|ip| ip == address)
     }
 }
 

@@ -1,9 +1,22 @@
-//! An index of published host ports, for containers that publish tens of thousands.
+//! Published host ports, and an index of them for containers that publish tens of thousands.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use super::PortBinding;
-use crate::spec::Protocol;
+use serde::{Deserialize, Serialize};
+
+use super::Protocol;
+
+/// A published port with its host port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PortBinding {
+    /// Host address. `0.0.0.0` stands for all IPv4 addresses, `::` for all IPv6 addresses: two
+    /// bindings.
+    pub host_ip: IpAddr,
+    pub host_port: u16,
+    /// Port in the container.
+    pub port: u16,
+    pub protocol: Protocol,
+}
 
 /// Host ports in use, each with its user.
 #[derive(Debug)]
