@@ -150,8 +150,8 @@ fn duration(text: &str) -> Parsed<ProtoDuration> {
 
 /// Reports an error of the model at a key of the file instead of a flag.
 fn invalid(node: &Node, error: Invalid) -> Diagnostic {
-    let message = error.to_string().replacen("invalid --", "invalid ", 1);
-    Diagnostic { hint: error.hint, ..node.diagnostic(message) }
+    let Invalid { field, value, reason, hint } = error;
+    Diagnostic { hint, ..node.diagnostic(format!("invalid {} {value}: {reason}", field.key())) }
 }
 
 impl From<Diagnostic> for CliError {

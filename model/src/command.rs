@@ -28,8 +28,8 @@ use crate::{
     schema::{Level, is_default},
     secret::{SecretData, SecretSpec},
     spec::{
-        CgroupOptions, EndpointSpec, Invalid, Limits, NetworkSpec, NodeSpec, Policy, Restart, Role,
-        RunSpec, ServiceSpec, check_name,
+        CgroupOptions, EndpointSpec, Field, Invalid, Limits, NetworkSpec, NodeSpec, Policy,
+        Restart, Role, RunSpec, ServiceSpec, check_name,
     },
     task_state::{Desired, TaskState},
     time::Time,
@@ -538,7 +538,7 @@ impl Command {
             Self::CreateService { spec, .. } | Self::UpdateService { spec, .. } => spec.check(),
             Self::CreateContainer { spec, .. } => spec.check(),
             Self::Connect { spec, .. } => spec.check(),
-            Self::RenameContainer { name, .. } => check_name("container name", name),
+            Self::RenameContainer { name, .. } => check_name(Field::ContainerName, name),
             _ => Ok(()),
         }
     }

@@ -9,7 +9,7 @@ pub use crate::spec::secret::{DEFAULT_MODE, SecretKind, SecretUse, SecretVersion
 use crate::{
     id::SecretId,
     object::Meta,
-    spec::{Invalid, check_label_count},
+    spec::{Field, Invalid, check_label_count},
 };
 
 /// Maximum size of all secrets and configs of one container.
@@ -65,13 +65,19 @@ impl SecretSpec {
                 "must be 1 to {NAME_MAX} letters, digits, \"_\", \".\" and \"-\", and begin and end \
                  with a letter or digit"
             );
-            return Err(Invalid::new(&format!("{word} name"), &self.name, reason));
+            let field = match self.kind {
+                SecretKind::Secret => Field::SecretName,
+                SecretKind::Config => Field::ConfigName,
+            };
+            return Err(Invalid::new(field, &self.name, reason));
         }
         check_label_count(&self.labels)?;
         match data.map(|data| data.bytes().len()) {
-            Some(size) if !(1..=most).contains(&size) => {
-                Err(Invalid::new("content size", size, format!("a {word} has 1 to {most} bytes")))
-            }
+            Some(size) if !(1..=most).contains(&size) => Err(Invalid::new(
+                Field::ContentSize,
+                size,
+                format!("a {word} has 1 to {most} bytes"),
+            )),
             Some(_) | None => Ok(()),
         }
     }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, env, fs, io, path::PathBuf};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use weft_model::spec::check_name;
+use weft_model::spec::{Field, check_name};
 
 use super::{Context, details};
 use crate::{
@@ -159,7 +159,8 @@ impl Saved {
     }
 
     fn add(&mut self, name: &str, endpoint: Endpoint) -> Result<(), CliError> {
-        check_name("context name", name).map_err(|why| CliError::usage("context create", why))?;
+        check_name(Field::ContextName, name)
+            .map_err(|why| CliError::usage("context create", why))?;
         if self.get(name).is_ok() {
             return Err(CliError::refused(what("context", name), "already exists"));
         }

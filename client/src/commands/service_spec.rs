@@ -357,7 +357,7 @@ fn change_secrets(
             let before = list.len();
             list.retain(|known| !known.source.eq_ignore_ascii_case(name) && known.id != *name);
             if list.len() == before {
-                let flag = what(&format!("{}-rm", kind.flag()), name);
+                let flag = what(&format!("{}-rm", kind.field()), name);
                 return Err(CliError::refused(flag, "the service does not use it")
                     .or_hint("weft service inspect --pretty SERVICE"));
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use weft_compose::{Node, Result};
+use weft_model::spec::Field;
 use weft_proto::{convert, v1};
 
 use super::{Converter, Purpose, invalid, pairs};
@@ -108,7 +109,7 @@ impl Converter<'_> {
         spec.ipam = pools.iter().map(pool).collect::<Result<_>>()?;
         let checked = convert::network::spec_of(&spec).and_then(|spec| spec.check());
         checked.map(|()| spec).map_err(|error| {
-            let ipam = node.get("ipam").filter(|_| error.field == "--ipam-driver");
+            let ipam = node.get("ipam").filter(|_| error.field == Field::IpamDriver);
             invalid(ipam.unwrap_or(node), error)
         })
     }

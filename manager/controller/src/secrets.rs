@@ -7,7 +7,7 @@ use weft_model::{
     State, Task,
     assignments::{Assignments, Item, Key},
     secret::{CONTAINER_BYTES_MAX, SecretData, SecretKind, SecretSpec},
-    spec::Invalid,
+    spec::{Field, Invalid},
 };
 use weft_template::{Template, TemplateError};
 
@@ -70,7 +70,7 @@ fn contents(task: &Task, state: &State) -> Result<Vec<(Key, SecretData)>, String
 
 /// Checks the syntax of a template.
 pub fn check_template(spec: &SecretSpec, data: &SecretData) -> Result<(), Invalid> {
-    parse(spec.kind, data).map(drop).map_err(|why| Invalid::new("template", &spec.name, why))
+    parse(spec.kind, data).map(drop).map_err(|why| Invalid::new(Field::Template, &spec.name, why))
 }
 
 fn parse(kind: SecretKind, data: &SecretData) -> Result<Template, String> {

@@ -9,7 +9,7 @@ use serde_json::Value;
 use weft_model::{
     Service, State, Task,
     object::Slot,
-    spec::{ContainerSpec, HOSTNAME_MAX, Invalid, Mount, ServiceSpec, check_volume_name},
+    spec::{ContainerSpec, Field, HOSTNAME_MAX, Invalid, Mount, ServiceSpec, check_volume_name},
 };
 use weft_template::{Spent, Template, TemplateError};
 
@@ -143,8 +143,8 @@ pub fn check(spec: &ServiceSpec) -> Result<(), Invalid> {
         return Ok(());
     }
     // A host name cannot contain braces of its own.
-    let is_ours = |field: &str, text: &str| {
-        field == "--hostname" || SUBJECTS.iter().any(|subject| text.contains(subject))
+    let is_ours = |field: &Field, text: &str| {
+        *field == Field::Hostname || SUBJECTS.iter().any(|subject| text.contains(subject))
     };
     expand_texts(&mut spec.container.clone(), &Scope::example(spec).value(), is_ours)
 }
@@ -191,12 +191,12 @@ fn expand_container(container: &mut ContainerSpec, scope: &Value) -> Result<(), 
     Ok(())
 }
 
-/// Expands all templates. One that fails stays as it is, unless `must_expand` holds for its flag and
+/// Expands all templates. One that fails stays as it is, unless `must_expand` holds for its field and
 /// text: braces may belong to the program in the container.
 fn expand_texts(
     container: &mut ContainerSpec,
     scope: &Value,
-    must_expand: impl Fn(&str, &str) -> bool,
+    must_expand: impl Fn(&Field, &str) -> bool,
 ) -> Result<(), Invalid> {
     let mut bytes: usize =
         container.entrypoint.iter().chain(&container.args).map(String::len).sum();
@@ -204,7 +204,7 @@ fn expand_texts(
     each_text(container, |field, text| {
         match expand(text, scope, &mut spent) {
             Ok(expanded) => *text = expanded,
-            Err(error) if must_expand(field, text) => {
+            Err(error) if must_expand(&field, text) => {
                 // The value of a variable or of a mount option may contain a password.
                 let name = text.split('=').next().unwrap_or_default();
                 return Err(Invalid::new(field, name, error.to_string()).hint(HINT));
@@ -214,32 +214,32 @@ fn expand_texts(
         bytes += text.len();
         if bytes > EXPANDED_MAX {
             let reason = format!("at most {EXPANDED_MAX} bytes after templates are expanded");
-            return Err(Invalid::new("arguments, environment and mounts", bytes, reason)
+            return Err(Invalid::new(Field::ExpandedBytes, bytes, reason)
                 .hint("put large texts into a config: weft config create"));
         }
         Ok(())
     })
 }
 
-/// Calls `look` with the flag and value of every field that may hold a template.
+/// Calls `look` with every field, and its value, that may hold a template.
 fn each_text<E>(
     container: &mut ContainerSpec,
-    mut look: impl FnMut(&str, &mut String) -> Result<(), E>,
+    mut look: impl FnMut(Field, &mut String) -> Result<(), E>,
 ) -> Result<(), E> {
     for pair in &mut container.env {
-        look("--env", pair)?;
+        look(Field::Env, pair)?;
     }
-    look("--hostname", &mut container.hostname_template)?;
+    look(Field::Hostname, &mut container.hostname_template)?;
     for mount in &mut container.mounts {
         match mount {
             Mount::Bind { source, target, .. } => {
-                look("--mount", source)?;
-                look("--mount", target)?;
+                look(Field::Mount, source)?;
+                look(Field::Mount, target)?;
             }
-            Mount::Tmpfs { target, .. } => look("--mount", target)?,
+            Mount::Tmpfs { target, .. } => look(Field::Mount, target)?,
             Mount::Volume { name, target, options, labels, .. } => {
                 for text in options.values_mut().chain(labels.values_mut()).chain([name, target]) {
-                    look("--mount", text)?;
+                    look(Field::Mount, text)?;
                 }
             }
         }
@@ -309,10 +309,10 @@ mod tests {
     #[test]
     fn a_template_that_no_task_can_expand_is_refused() {
         for (env, hostname, field) in [
-            ("A={{.Node.Name}}", "", "--env"),
-            ("A={{.Task.Slot", "", "--env"),
-            ("A=1", "{{.Service.Foo}}", "--hostname"),
-            ("A=1", "{{.Hostname}}", "--hostname"),
+            ("A={{.Node.Name}}", "", Field::Env),
+            ("A={{.Task.Slot", "", Field::Env),
+            ("A=1", "{{.Service.Foo}}", Field::Hostname),
+            ("A=1", "{{.Hostname}}", Field::Hostname),
         ] {
             assert_eq!(check(&spec(&[env], hostname)).unwrap_err().field, field, "{env}");
         }

@@ -1,7 +1,7 @@
 //! Specs after an update: with a field mask, the current spec with the named fields replaced;
 //! without one, the semantics of release 0.1.0.
 
-use weft_model::spec::{Invalid, NodeSpec, ServiceSpec};
+use weft_model::spec::{Field, Invalid, NodeSpec, ServiceSpec};
 use weft_proto::{
     convert::{
         mask::{given, merge, unset_newer_fields},
@@ -65,7 +65,11 @@ pub(super) fn node(present: &NodeSpec, request: &UpdateNodeRequest) -> Result<No
             (Some(merged.availability), Some(merged.role))
         }
         (None, Some(_)) => {
-            return Err(Invalid::new("update_mask", "", "must name the fields of spec to change"));
+            return Err(Invalid::new(
+                Field::UpdateMask,
+                "",
+                "must name the fields of spec to change",
+            ));
         }
         (None, None) => (request.availability, request.role),
     };
@@ -138,7 +142,7 @@ mod tests {
         assert_eq!(next.labels, labels.clone().into());
         assert_eq!(next.role, Role::Manager);
         let unmasked = UpdateNodeRequest { update_mask: None, ..request };
-        assert_eq!(node(&present, &unmasked).unwrap_err().field, "update_mask");
+        assert_eq!(node(&present, &unmasked).unwrap_err().field, Field::UpdateMask);
         let added = UpdateNodeRequest { label_add: labels.into(), ..Default::default() };
         assert_eq!(node(&present, &added).unwrap().labels.len(), 2);
     }

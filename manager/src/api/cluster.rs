@@ -11,7 +11,7 @@ use weft_manager_controller::{ids::IdSource, ingress};
 use weft_model::{
     Command, Rejected, State, Time,
     object::{ClientCertificate, ClientRole, ClusterSpec, ExtraToken, SERIALS_BETWEEN, Secret},
-    spec::{Invalid, Role, escape},
+    spec::{Field, Invalid, Role, escape},
 };
 use weft_proto::{
     convert::{
@@ -108,13 +108,13 @@ pub async fn token(
     manager: &Manager,
     request: JoinTokenRequest,
 ) -> Result<JoinTokenResponse, Status> {
-    let needed = || invalid(&Invalid::new("role", "", "must be worker or manager"));
+    let needed = || invalid(&Invalid::new(Field::Role, "", "must be worker or manager"));
     let role = role_of(request.role).map_err(|error| invalid(&error))?.ok_or_else(needed)?;
-    let ttl = span("--ttl", request.ttl.as_ref()).map_err(|error| invalid(&error))?;
+    let ttl = span(Field::Ttl, request.ttl.as_ref()).map_err(|error| invalid(&error))?;
     let extra = ttl.is_some() || request.uses > 0;
     if extra && request.rotate {
         let reason = "rotates the permanent token and cannot be combined with --ttl or --uses";
-        return Err(invalid(&Invalid::new("--rotate", "true", reason)));
+        return Err(invalid(&Invalid::new(Field::Rotate, "true", reason)));
     }
     let state = manager.current().await?;
     if extra {
@@ -194,11 +194,11 @@ pub async fn client_certificate(
     request: ClientCertificateRequest,
 ) -> Result<ClientCertificateResponse, Status> {
     let (write, role) = (named(&request)?, client_role(request.role)?);
-    let ttl = span("--ttl", request.ttl.as_ref()).map_err(|error| invalid(&error))?;
+    let ttl = span(Field::Ttl, request.ttl.as_ref()).map_err(|error| invalid(&error))?;
     let ttl = ttl.unwrap_or(CLIENT_TTL);
     if ttl > CLIENT_TTL_MAX {
         let value = format!("{} s", ttl.as_secs());
-        return Err(invalid(&Invalid::new("--ttl", value, "at most 400 days")));
+        return Err(invalid(&Invalid::new(Field::Ttl, value, "at most 400 days")));
     }
     let state = manager.current().await?;
     let holder = match role {
@@ -241,7 +241,7 @@ fn client_role(wire: i32) -> Result<ClientRole, Status> {
     match v1::ClientRole::try_from(wire) {
         Ok(v1::ClientRole::Unspecified | v1::ClientRole::Admin) => Ok(ClientRole::Admin),
         Ok(v1::ClientRole::Read) => Ok(ClientRole::Read),
-        Err(_) => Err(invalid(&Invalid::new("role", wire, "must be admin or read"))),
+        Err(_) => Err(invalid(&Invalid::new(Field::Role, wire, "must be admin or read"))),
     }
 }
 

@@ -6,7 +6,7 @@ use tonic::{Code, Status};
 use weft_model::{
     AttachmentId, Command, Named, Network, NodeId, Rejected, State,
     command::NewExternalAttachment,
-    spec::{Invalid, Role, check_name},
+    spec::{Field, Invalid, Role, check_name},
 };
 use weft_proto::{
     convert::status::{hinted, invalid, refused},
@@ -40,7 +40,7 @@ pub(crate) async fn attach(
             Some("attach it on a manager, or without --service"),
         ));
     }
-    check_name("--name", &request.name).map_err(|error| invalid(&error))?;
+    check_name(Field::Name, &request.name).map_err(|error| invalid(&error))?;
     let given = addresses(&request.addresses)?;
     let choice = |state: &State, granted: &Granted| -> Result<Command, Status> {
         let network = resolve::network(state, &request.network)?;
@@ -108,7 +108,7 @@ pub(crate) fn id_of(text: &str) -> Result<AttachmentId, Status> {
 
 fn addresses(texts: &[String]) -> Result<Vec<IpAddr>, Status> {
     let parsed = texts.iter().map(|text| {
-        text.parse().map_err(|_| invalid(&Invalid::new("--ip", text, "is not an IP address")))
+        text.parse().map_err(|_| invalid(&Invalid::new(Field::Ip, text, "is not an IP address")))
     });
     parsed.collect()
 }

@@ -10,7 +10,7 @@ use weft_model::{
     Cluster, Command, Node, NodeId, Rejected, RequestId, State,
     command::NewNode,
     object::NodeDescription,
-    spec::{Invalid, NodeSpec, Role},
+    spec::{Field, Invalid, NodeSpec, Role},
 };
 use weft_proto::{
     convert::{
@@ -328,11 +328,12 @@ fn check_addresses(node: &NodeDescription, own: Option<IpAddr>) -> Result<(), In
     let one_machine = own.is_some_and(|own| own.is_loopback());
     if one_machine && !node.address.ip().is_loopback() {
         let reason = "cannot join a cluster whose manager advertises a loopback address";
-        return Err(Invalid::new("--advertise-addr", node.address.ip(), reason).hint(
+        return Err(Invalid::new(Field::AdvertiseAddr, node.address.ip(), reason).hint(
             "create the cluster again, with an --advertise-addr that other nodes can reach",
         ));
     }
-    let checked = [("--advertise-addr", node.address.ip()), ("--data-path-addr", node.data_path)];
+    let checked =
+        [(Field::AdvertiseAddr, node.address.ip()), (Field::DataPathAddr, node.data_path)];
     for (field, address) in checked {
         let reason = match address {
             _ if address.is_unspecified() => "is the unspecified address",

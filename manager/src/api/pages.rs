@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use tonic::Status;
-use weft_model::spec::Invalid;
+use weft_model::spec::{Field, Invalid};
 use weft_proto::{Message, convert::status::invalid};
 
 /// Maximum size of the objects in one page.
@@ -31,7 +31,7 @@ pub(super) fn page<'a, T: 'a, W: Message>(
 ) -> Result<(Vec<W>, String), Status> {
     if !token.chars().all(|c| c.is_ascii_hexdigit()) {
         let reason = "must be the next_page_token of the previous page";
-        return Err(invalid(&Invalid::new("page_token", token, reason)));
+        return Err(invalid(&Invalid::new(Field::PageToken, token, reason)));
     }
     let mut objects = objects.skip_while(|object| id(object).as_str() <= token).peekable();
     if size == 0 {

@@ -6,7 +6,7 @@ use tonic::{Request, Response, Status};
 use weft_manager_controller::ids::IdSource;
 use weft_model::{
     Command, Network, Proposal, Service, State,
-    spec::{Invalid, Policy, Protocol},
+    spec::{Field, Invalid, Policy, Protocol},
 };
 use weft_proto::{
     convert::status::{invalid, refused},
@@ -68,8 +68,8 @@ impl PolicyService for Api {
 
 fn creation(state: &State, wire: &v1::Policy) -> Result<Command, Status> {
     let network = resolve::network(state, &wire.network)?;
-    let from = member(state, &network, "--from", &wire.from_service)?;
-    let to = member(state, &network, "--to", &wire.to_service)?;
+    let from = member(state, &network, Field::PolicyFrom, &wire.from_service)?;
+    let to = member(state, &network, Field::PolicyTo, &wire.to_service)?;
     let ports = wire.ports.iter().map(|text| port_of(text)).collect::<Result<_, _>>()?;
     let name = if wire.name.is_empty() { free_name(state, &from, &to) } else { wire.name.clone() };
     let policy = Arc::new(Policy { name, from, to, ports });
@@ -77,11 +77,11 @@ fn creation(state: &State, wire: &v1::Policy) -> Result<Command, Status> {
 }
 
 /// Returns the name of a service that must be on the network.
-fn member(state: &State, network: &Network, flag: &str, text: &str) -> Result<String, Status> {
+fn member(state: &State, network: &Network, field: Field, text: &str) -> Result<String, Status> {
     let service = resolve::service(state, text)?;
     let (name, on) = (&service.spec.name, &network.spec.name);
     if !is_on(&service, network) {
-        let error = Invalid::new(flag, name, format!("the service is not on network {on}"));
+        let error = Invalid::new(field, name, format!("the service is not on network {on}"));
         return Err(invalid(&error.hint(format!("weft service update --network-add {on} {name}"))));
     }
     Ok(name.clone())
@@ -95,7 +95,7 @@ fn port_of(text: &str) -> Result<(Protocol, u16), Status> {
     let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     match (protocol.parse(), number.parse::<NonZeroU16>()) {
         (Ok(protocol), Ok(number)) => Ok((protocol, number.get())),
-        _ => Err(invalid(&Invalid::new("--port", text, "must be like 5432/tcp"))),
+        _ => Err(invalid(&Invalid::new(Field::PolicyPort, text, "must be like 5432/tcp"))),
     }
 }
 

@@ -4,7 +4,10 @@ use tonic::Status;
 use tracing::info;
 use weft_identity::root_id;
 use weft_manager_controller::ids::IdSource;
-use weft_model::{Command, Node, State, spec::Invalid};
+use weft_model::{
+    Command, Node, State,
+    spec::{Field, Invalid},
+};
 use weft_proto::{
     convert::{node::state as node_state, status::invalid, value::span},
     v1::{RootRotation, RootRotationNode, RotateRootRequest, RotateRootResponse},
@@ -25,7 +28,7 @@ pub async fn rotate(
 ) -> Result<RotateRootResponse, Status> {
     let given = given(&request).map_err(|error| invalid(&error))?;
     let expiry =
-        span("--cert-expiry", request.cert_expiry.as_ref()).map_err(|error| invalid(&error))?;
+        span(Field::CertExpiry, request.cert_expiry.as_ref()).map_err(|error| invalid(&error))?;
     let choice = |state: &State, _: &mut dyn IdSource| {
         let now = system_time(manager.core.clock.now());
         let mut rotation =
@@ -45,11 +48,11 @@ fn given(request: &RotateRootRequest) -> Result<Option<ExternalRoot<'_>>, Invali
         (false, false) => Ok(Some(ExternalRoot { certificate, key })),
         (false, true) => {
             let reason = "requires its private key, with which the managers sign certificates";
-            Err(Invalid::new("--ca-cert", "", reason).hint("add --ca-key FILE"))
+            Err(Invalid::new(Field::CaCert, "", reason).hint("add --ca-key FILE"))
         }
         (true, false) => {
             let reason = "requires the root certificate that it belongs to";
-            Err(Invalid::new("--ca-key", "", reason).hint("add --ca-cert FILE"))
+            Err(Invalid::new(Field::CaKey, "", reason).hint("add --ca-cert FILE"))
         }
     }
 }
@@ -57,21 +60,23 @@ fn given(request: &RotateRootRequest) -> Result<Option<ExternalRoot<'_>>, Invali
 fn refused(error: &RotationError) -> Status {
     let (field, hint) = match error {
         RotationError::Key(_) => (
-            "--ca-key",
+            Field::CaKey,
             "if it is encrypted, convert it: openssl pkcs8 -topk8 -nocrypt -in KEY -out NEW-KEY",
         ),
         RotationError::Certificate
         | RotationError::NotAuthority
         | RotationError::Validity
         | RotationError::Name => {
-            ("--ca-cert", "omit --ca-cert and --ca-key to generate a new root")
+            (Field::CaCert, "omit --ca-cert and --ca-key to generate a new root")
         }
-        RotationError::Present | RotationError::Former => {
-            ("--ca-cert", "use another one, or omit --ca-cert and --ca-key to generate a new root")
-        }
-        RotationError::Issue(_) | RotationError::Identity(_) => {
-            ("--ca-cert", "use an ECDSA P-256 or P-384 key, Ed25519, or RSA with 2048 bits or more")
-        }
+        RotationError::Present | RotationError::Former => (
+            Field::CaCert,
+            "use another one, or omit --ca-cert and --ca-key to generate a new root",
+        ),
+        RotationError::Issue(_) | RotationError::Identity(_) => (
+            Field::CaCert,
+            "use an ECDSA P-256 or P-384 key, Ed25519, or RSA with 2048 bits or more",
+        ),
         RotationError::Authority(_) | RotationError::Root(_) | RotationError::Sign(_) => {
             return Status::internal(format!("failed to create a root certificate: {error}"));
         }

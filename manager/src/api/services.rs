@@ -14,7 +14,7 @@ use weft_manager_controller::{
 use weft_model::{
     Command, Service, ServiceId, State, Task,
     command::UpdateKind,
-    spec::{Invalid, ServicePort, ServiceSpec},
+    spec::{Field, Invalid, ServicePort, ServiceSpec},
 };
 use weft_proto::{
     convert::{
@@ -267,7 +267,7 @@ fn refuse_duplicate_networks(state: &State, spec: &ServiceSpec) -> Result<(), In
         if !seen.insert(id) {
             let name =
                 state.network(id).map_or_else(|| id.short(), |found| found.spec.name.clone());
-            return Err(Invalid::new("--network", name, "is given twice"));
+            return Err(Invalid::new(Field::Network, name, "is given twice"));
         }
     }
     Ok(())

@@ -5,7 +5,10 @@ use std::{collections::VecDeque, pin::Pin, sync::Arc};
 use futures::{Stream, StreamExt as _, stream};
 use tokio::{sync::watch, time::Instant};
 use tonic::{Code, Request, Response, Status};
-use weft_model::{ServiceId, State, spec::Invalid};
+use weft_model::{
+    ServiceId, State,
+    spec::{Field, Invalid},
+};
 use weft_proto::{
     convert::{
         details::with_reason,
@@ -83,7 +86,7 @@ impl Filter {
     fn new(state: &State, request: &WatchRequest) -> Result<Self, Status> {
         if let Some(bad) = request.objects.iter().find(|word| !WORDS.contains(&word.as_str())) {
             let reason = format!("must be one of {}", WORDS.join(", "));
-            return Err(invalid(&Invalid::new("objects", bad, reason)));
+            return Err(invalid(&Invalid::new(Field::WatchedObjects, bad, reason)));
         }
         let service = match request.service.as_str() {
             "" => None,

@@ -11,7 +11,7 @@ use weft_model::{
     Assignments, Desired, ServiceId, State, Task, TaskId, TaskState,
     assignments::{Item, Key},
     command::TaskReport,
-    spec::{ContainerSpec, Invalid, ServiceSpec},
+    spec::{ContainerSpec, Field, Invalid, ServiceSpec},
 };
 
 /// Size from which a spec is large.
@@ -30,7 +30,7 @@ pub(crate) fn check_total(spec: &ServiceSpec) -> Result<(), Invalid> {
         return Ok(());
     }
     let reason = format!("at most {most} for a container whose settings have {bytes} bytes");
-    Err(Invalid::new("--replicas", replicas, reason)
+    Err(Invalid::new(Field::Replicas, replicas, reason)
         .hint("put large texts into a config: weft config create"))
 }
 

@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use tonic::{Code, Status};
 use weft_manager_controller::ids::IdSource;
-use weft_model::{Command, Named, Outcome, Proposal, Rejected, RequestId, State, spec::Invalid};
+use weft_model::{
+    Command, Named, Outcome, Proposal, Rejected, RequestId, State,
+    spec::{Field, Invalid},
+};
 use weft_proto::convert::status::{RETRY, hinted, invalid, refused};
 
 use super::{Core, read_failed, write_failed};
@@ -152,6 +155,6 @@ pub(crate) fn parse_request_id(text: &str) -> Result<Option<RequestId>, Status> 
     RequestId::new(text).map(Some).ok_or_else(|| {
         let reason =
             format!("must have {} to {} printable characters", RequestId::MIN, RequestId::MAX);
-        invalid(&Invalid::new("request id", text, reason))
+        invalid(&Invalid::new(Field::RequestId, text, reason))
     })
 }

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use super::Invalid;
+use super::{Field, Invalid};
 
 /// Values that the kernel accepts.
 const SHARES: RangeInclusive<u64> = 2..=262_144;
@@ -39,23 +39,24 @@ pub struct CgroupOptions {
 
 impl CgroupOptions {
     pub(super) fn check(&self, limits: Limits) -> Result<(), Invalid> {
-        for (flag, value, range) in [
-            ("--cpu-shares", self.cpu_shares, SHARES),
-            ("--cpu-period", self.cpu_period, PERIOD),
-            ("--cpu-quota", self.cpu_quota, QUOTA),
+        for (field, value, range) in [
+            (Field::CpuShares, self.cpu_shares, SHARES),
+            (Field::CpuPeriod, self.cpu_period, PERIOD),
+            (Field::CpuQuota, self.cpu_quota, QUOTA),
         ] {
             if value != 0 && !range.contains(&value) {
                 let reason = format!("must be from {} to {}", range.start(), range.end());
-                return Err(Invalid::new(flag, value, reason));
+                return Err(Invalid::new(field, value, reason));
             }
         }
         if limits.nano_cpus > 0 && self.cpu_quota + self.cpu_period > 0 {
-            let reason = "cannot be combined with --cpu-quota or --cpu-period";
-            return Err(Invalid::new("--cpus", limits.nano_cpus as f64 / 1e9, reason));
+            let reason =
+                format!("cannot be combined with {} or {}", Field::CpuQuota, Field::CpuPeriod);
+            return Err(Invalid::new(Field::Cpus, limits.nano_cpus as f64 / 1e9, reason));
         }
         if !self.cpuset_cpus.is_empty() && cpu_list(&self.cpuset_cpus).is_none() {
             let reason = "must be a list of CPUs such as 0-3,8";
-            return Err(Invalid::new("--cpuset-cpus", &self.cpuset_cpus, reason));
+            return Err(Invalid::new(Field::CpusetCpus, &self.cpuset_cpus, reason));
         }
         self.check_memory(limits.memory)
     }
@@ -63,17 +64,16 @@ impl CgroupOptions {
     fn check_memory(&self, memory: u64) -> Result<(), Invalid> {
         let swap = self.memory_swap;
         if swap > 0 && memory == 0 {
-            return Err(Invalid::new("--memory-swap", swap, "requires a memory limit"));
+            return Err(Invalid::new(Field::MemorySwap, swap, "requires a memory limit"));
         }
         if swap < -1 || (swap > 0 && swap.unsigned_abs() < memory) {
             let reason = format!("must be -1, or at least the memory limit of {memory} bytes");
-            return Err(
-                Invalid::new("--memory-swap", swap, reason).hint("give the sum of memory and swap")
-            );
+            return Err(Invalid::new(Field::MemorySwap, swap, reason)
+                .hint("give the sum of memory and swap"));
         }
         if memory > 0 && self.memory_reservation > memory {
             let reason = format!("must not exceed the memory limit of {memory} bytes");
-            return Err(Invalid::new("--memory-reservation", self.memory_reservation, reason));
+            return Err(Invalid::new(Field::MemoryReservation, self.memory_reservation, reason));
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
-use super::Invalid;
+use super::{Field, Invalid};
 
 /// A condition on the node of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl FromStr for Constraint {
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
         let invalid = |reason: &str| {
-            Invalid::new("constraint", text, reason)
+            Invalid::new(Field::Constraint, text, reason)
                 .hint("write it as node.labels.KEY==VALUE or node.role!=manager")
         };
         let (key, equal, value) = match (text.split_once("=="), text.split_once("!=")) {

@@ -9,7 +9,8 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    CgroupOptions, Health, Invalid, Limits, LogConfig, Mount, Namespace, Ulimit, check_label_count,
+    CgroupOptions, Field, Health, Invalid, Limits, LogConfig, Mount, Namespace, Ulimit,
+    check_label_count,
     image::{ROOTFS, check_image},
     mount::check_host_device,
     secret::{SecretUse, SecretVersion, check_uses},
@@ -198,21 +199,21 @@ impl ContainerSpec {
         check_label_count(&self.labels)?;
         if self.stop_grace > STOP_GRACE_MAX {
             let value = format!("{} s", self.stop_grace.as_secs());
-            return Err(Invalid::new("--stop-grace-period", value, "at most 24h"));
+            return Err(Invalid::new(Field::StopGracePeriod, value, "at most 24h"));
         }
         if (1..MEMORY_MIN).contains(&self.limits.memory) {
             let reason = format!("at least {MEMORY_MIN} bytes (6m)");
-            return Err(Invalid::new("--limit-memory", self.limits.memory, reason));
+            return Err(Invalid::new(Field::LimitMemory, self.limits.memory, reason));
         }
         if !self.workdir.is_empty() && !self.workdir.starts_with('/') {
-            return Err(Invalid::new("--workdir", &self.workdir, "must be an absolute path"));
+            return Err(Invalid::new(Field::Workdir, &self.workdir, "must be an absolute path"));
         }
         self.check_security()?;
         self.cgroup.check(self.limits)?;
         self.log.check()?;
         if !(-1000..=1000).contains(&self.oom_score_adj) {
             let reason = "must be from -1000 to 1000";
-            return Err(Invalid::new("--oom-score-adj", self.oom_score_adj, reason));
+            return Err(Invalid::new(Field::OomScoreAdj, self.oom_score_adj, reason));
         }
         self.health.as_ref().map_or(Ok(()), Health::check)?;
         self.ulimits.iter().try_for_each(Ulimit::check)?;
@@ -222,13 +223,13 @@ impl ContainerSpec {
     fn check_mounts(&self) -> Result<(), Invalid> {
         if self.mounts.len() > MOUNTS_MAX {
             let reason = format!("at most {MOUNTS_MAX}");
-            let invalid = Invalid::new("number of mounts", self.mounts.len(), reason);
+            let invalid = Invalid::new(Field::MountCount, self.mounts.len(), reason);
             return Err(invalid.hint("mount a directory that contains the files"));
         }
         self.mounts.iter().try_for_each(Mount::check)?;
         let mut seen = BTreeSet::new();
         match self.mounts.iter().map(Mount::target).find(|target| !seen.insert(*target)) {
-            Some(target) => Err(Invalid::new("--mount target", target, "is mounted twice")),
+            Some(target) => Err(Invalid::new(Field::MountTarget, target, "is mounted twice")),
             None => Ok(()),
         }
     }
@@ -236,27 +237,27 @@ impl ContainerSpec {
     fn check_arguments(&self) -> Result<(), Invalid> {
         let cleared = self.entrypoint.iter().all(String::is_empty);
         if self.args.is_empty() && cleared && self.image.starts_with(ROOTFS) {
-            return Err(Invalid::new("command", "", "a rootfs image has no default command")
+            return Err(Invalid::new(Field::Command, "", "a rootfs image has no default command")
                 .hint("put the command after the image: IMAGE COMMAND [ARG...]"));
         }
         // Errors show no value of a variable, which may be a password.
         if let Some(pair) = self.env.iter().find(|pair| pair.contains('\0')) {
             let name = pair.split(['=', '\0']).next().unwrap_or_default();
-            return Err(Invalid::new("--env", name, "may not contain a NUL byte"));
+            return Err(Invalid::new(Field::Env, name, "may not contain a NUL byte"));
         }
         let words = || self.entrypoint.iter().chain(&self.args);
         if let Some(word) = words().find(|word| word.contains('\0')) {
-            return Err(Invalid::new("argument", word, "may not contain a NUL byte"));
+            return Err(Invalid::new(Field::Argument, word, "may not contain a NUL byte"));
         }
         let bytes: usize = words().chain(&self.env).map(String::len).sum();
         if bytes > ARGUMENT_BYTES_MAX {
             let reason = format!("at most {ARGUMENT_BYTES_MAX} bytes");
-            return Err(Invalid::new("arguments and environment", bytes, reason));
+            return Err(Invalid::new(Field::ArgumentBytes, bytes, reason));
         }
         match self.env.iter().position(|pair| pair.is_empty() || pair.starts_with('=')) {
             Some(index) => {
                 let reason = format!("must be KEY=VALUE, but variable {} has no name", index + 1);
-                Err(Invalid::new("--env", "", reason))
+                Err(Invalid::new(Field::Env, "", reason))
             }
             None => Ok(()),
         }
@@ -264,13 +265,13 @@ impl ContainerSpec {
 
     fn check_names(&self) -> Result<(), Invalid> {
         if !self.hostname.is_empty() {
-            check_hostname("--hostname", &self.hostname)?;
+            check_hostname(Field::Hostname, &self.hostname)?;
         }
         let mut hosts = self.hosts.iter().map(|(name, _)| name).chain(&self.host_gateway);
-        hosts.try_for_each(|name| check_hostname("--host", name))?;
+        hosts.try_for_each(|name| check_hostname(Field::Host, name))?;
         for domain in &self.dns_search {
             if domain != "." {
-                check_hostname("--dns-search", domain)?;
+                check_hostname(Field::DnsSearch, domain)?;
             }
         }
         match self
@@ -278,16 +279,16 @@ impl ContainerSpec {
             .iter()
             .find(|option| option.is_empty() || !option.bytes().all(|byte| byte.is_ascii_graphic()))
         {
-            Some(option) => Err(Invalid::new("--dns-opt", option, "must be one printable word")),
+            Some(option) => Err(Invalid::new(Field::DnsOpt, option, "must be one printable word")),
             None => Ok(()),
         }
     }
 }
 
 /// Rejects white space, because host names are written to files that others parse line by line.
-fn check_hostname(field: &str, name: &str) -> Result<(), Invalid> {
+fn check_hostname(field: Field, name: &str) -> Result<(), Invalid> {
     let fits = !name.is_empty() && name.len() <= HOSTNAME_MAX.max(253);
-    let limit = if field == "--hostname" { HOSTNAME_MAX } else { 253 };
+    let limit = if field == Field::Hostname { HOSTNAME_MAX } else { 253 };
     let clean = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte));
     if fits && clean && name.len() <= limit && !name.starts_with(['-', '.']) {
         Ok(())
@@ -327,39 +328,39 @@ mod tests {
     fn bad_values_are_named() {
         let good = || ContainerSpec::new("rootfs:/srv", &["sh"]);
         assert_eq!(good().check(), Ok(()));
-        let cases: &[(&str, fn(&mut ContainerSpec))] = &[
-            ("image", |s| s.image = String::new()),
-            ("image", |s| s.image = "Alpine".into()),
-            ("image", |s| s.image = "rootfs:srv".into()),
-            ("image", |s| s.image = "rootfs:/srv/../etc".into()),
-            ("command", |s| s.args.clear()),
-            ("argument", |s| s.args.push("a\0b".into())),
-            ("--env", |s| s.env.push("=x".into())),
-            ("--hostname", |s| s.hostname = "a b".into()),
-            ("--hostname", |s| s.hostname = "a".repeat(65)),
-            ("--host", |s| s.hosts.push(("a\nb".into(), "::1".parse().unwrap()))),
-            ("--dns-search", |s| s.dns_search.push("a b".into())),
-            ("--dns-opt", |s| s.dns_options.push("a b".into())),
-            ("--stop-grace-period", |s| s.stop_grace = Duration::from_secs(86_401)),
-            ("--limit-memory", |s| s.limits.memory = 1),
-            ("--workdir", |s| s.workdir = "tmp".into()),
-            ("--user", |s| s.user = "a b".into()),
-            ("--stop-signal", |s| s.stop_signal = Some(65)),
-            ("--stop-signal", |s| s.stop_signal = Some(0)),
-            ("--cap-add", |s| s.cap_add.push("NET".into())),
-            ("--cap-drop", |s| s.cap_drop.push("NET".into())),
-            ("--sysctl", |s| drop(s.sysctls.insert("vm.swappiness".into(), "1".into()))),
-            ("--health-cmd", |s| s.health = Some(probe(HealthTest::Exec(vec![])))),
-            ("--health-cmd", |s| s.health = Some(probe(HealthTest::Shell(String::new())))),
-            ("--health-interval", |s| {
+        let cases: &[(Field, fn(&mut ContainerSpec))] = &[
+            (Field::Image, |s| s.image = String::new()),
+            (Field::Image, |s| s.image = "Alpine".into()),
+            (Field::Image, |s| s.image = "rootfs:srv".into()),
+            (Field::Image, |s| s.image = "rootfs:/srv/../etc".into()),
+            (Field::Command, |s| s.args.clear()),
+            (Field::Argument, |s| s.args.push("a\0b".into())),
+            (Field::Env, |s| s.env.push("=x".into())),
+            (Field::Hostname, |s| s.hostname = "a b".into()),
+            (Field::Hostname, |s| s.hostname = "a".repeat(65)),
+            (Field::Host, |s| s.hosts.push(("a\nb".into(), "::1".parse().unwrap()))),
+            (Field::DnsSearch, |s| s.dns_search.push("a b".into())),
+            (Field::DnsOpt, |s| s.dns_options.push("a b".into())),
+            (Field::StopGracePeriod, |s| s.stop_grace = Duration::from_secs(86_401)),
+            (Field::LimitMemory, |s| s.limits.memory = 1),
+            (Field::Workdir, |s| s.workdir = "tmp".into()),
+            (Field::User, |s| s.user = "a b".into()),
+            (Field::StopSignal, |s| s.stop_signal = Some(65)),
+            (Field::StopSignal, |s| s.stop_signal = Some(0)),
+            (Field::CapAdd, |s| s.cap_add.push("NET".into())),
+            (Field::CapDrop, |s| s.cap_drop.push("NET".into())),
+            (Field::Sysctl, |s| drop(s.sysctls.insert("vm.swappiness".into(), "1".into()))),
+            (Field::HealthCmd, |s| s.health = Some(probe(HealthTest::Exec(vec![])))),
+            (Field::HealthCmd, |s| s.health = Some(probe(HealthTest::Shell(String::new())))),
+            (Field::HealthInterval, |s| {
                 let interval = Duration::from_micros(999);
                 s.health = Some(Health { interval, ..probe(HealthTest::Off) });
             }),
-            ("--health-timeout", |s| {
+            (Field::HealthTimeout, |s| {
                 let timeout = Duration::from_secs(86_401);
                 s.health = Some(Health { timeout, ..probe(HealthTest::Off) });
             }),
-            ("--mount target", |s| {
+            (Field::MountTarget, |s| {
                 let twice = Mount::Tmpfs {
                     target: "/t".into(),
                     size: None,
@@ -368,7 +369,7 @@ mod tests {
                 };
                 s.mounts = vec![twice.clone(), twice];
             }),
-            ("--mount tmpfs-size", |s| {
+            (Field::TmpfsSize, |s| {
                 s.mounts.push(Mount::Tmpfs {
                     target: "/t".into(),
                     size: Some(0),
@@ -376,7 +377,7 @@ mod tests {
                     options: Vec::new(),
                 });
             }),
-            ("--mount tmpfs-mode", |s| {
+            (Field::TmpfsMode, |s| {
                 s.mounts.push(Mount::Tmpfs {
                     target: "/t".into(),
                     size: None,
@@ -384,7 +385,7 @@ mod tests {
                     options: Vec::new(),
                 });
             }),
-            ("--mount target", |s| {
+            (Field::MountTarget, |s| {
                 s.mounts.push(Mount::Tmpfs {
                     target: "/".into(),
                     size: None,
@@ -392,10 +393,10 @@ mod tests {
                     options: Vec::new(),
                 })
             }),
-            ("--ulimit", |s| s.ulimits.push(Ulimit { name: "files".into(), soft: 1, hard: 1 })),
-            ("--ulimit", |s| s.ulimits.push(Ulimit { name: "nofile".into(), soft: 2, hard: 1 })),
-            ("--device", |s| s.devices.push("dev/null".into())),
-            ("--device", |s| s.devices.push("/dev/null:/dev/x:rx".into())),
+            (Field::Ulimit, |s| s.ulimits.push(Ulimit { name: "files".into(), soft: 1, hard: 1 })),
+            (Field::Ulimit, |s| s.ulimits.push(Ulimit { name: "nofile".into(), soft: 2, hard: 1 })),
+            (Field::Device, |s| s.devices.push("dev/null".into())),
+            (Field::Device, |s| s.devices.push("/dev/null:/dev/x:rx".into())),
         ];
         for (field, spoil) in cases {
             let mut spec = good();
@@ -431,6 +432,6 @@ mod tests {
         spec.mounts.extend((0..MOUNTS_MAX).map(tmpfs));
         assert_eq!(spec.check(), Ok(()));
         spec.mounts.push(tmpfs(MOUNTS_MAX));
-        assert_eq!(spec.check().unwrap_err().field, "number of mounts");
+        assert_eq!(spec.check().unwrap_err().field, Field::MountCount);
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Invalid;
+use super::{Field, Invalid};
 use crate::schema::is_default;
 
 /// Minimum and maximum duration in a health check, as in Docker.
@@ -72,10 +72,10 @@ impl HealthTest {
 impl Health {
     pub(super) fn check(&self) -> Result<(), Invalid> {
         let spans = [
-            ("--health-interval", self.interval),
-            ("--health-timeout", self.timeout),
-            ("--health-start-period", self.start_period),
-            ("--health-start-interval", self.start_interval),
+            (Field::HealthInterval, self.interval),
+            (Field::HealthTimeout, self.timeout),
+            (Field::HealthStartPeriod, self.start_period),
+            (Field::HealthStartInterval, self.start_interval),
         ];
         for (field, span) in spans {
             if (!span.is_zero() && span < HEALTH_SPAN_MIN) || span > HEALTH_SPAN_MAX {
@@ -89,7 +89,7 @@ impl Health {
             HealthTest::Exec(args) => args.first().is_none_or(String::is_empty),
         };
         if empty {
-            return Err(Invalid::new("--health-cmd", "", "a command is required"));
+            return Err(Invalid::new(Field::HealthCmd, "", "a command is required"));
         }
         Ok(())
     }

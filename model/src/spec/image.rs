@@ -1,6 +1,6 @@
 //! Checks of a container's image.
 
-use super::Invalid;
+use super::{Field, Invalid};
 
 /// Prefix of a directory of the node that contains a root file system.
 pub const ROOTFS: &str = "rootfs:";
@@ -12,11 +12,10 @@ const NAME_MAX: usize = 1_024;
 /// Accepts image names, `oci:DIR[:TAG]` and `rootfs:DIR`. The node reads names by all of Docker's
 /// rules; the mistakes that people make are reported here.
 pub(super) fn check_image(image: &str) -> Result<(), Invalid> {
-    let invalid = |reason: &str| Err(Invalid::new("image", image, reason));
+    let invalid = |reason: &str| Err(Invalid::new(Field::Image, image, reason));
     if image.is_empty() {
-        return Err(
-            Invalid::new("image", image, "an image is required").hint("for example nginx:1.27")
-        );
+        return Err(Invalid::new(Field::Image, image, "an image is required")
+            .hint("for example nginx:1.27"));
     }
     if let Some(directory) = image.strip_prefix(ROOTFS) {
         if !directory.starts_with('/') || directory.contains(['\0', '\n']) {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-use super::Invalid;
+use super::{Field, Invalid};
 
 const DEFAULT_ROTATION: Rotation = Rotation { size: 8 << 20, files: 3 };
 const FILES_MAX: usize = 1_000;
@@ -42,7 +42,7 @@ impl FromStr for LogDriver {
     fn from_str(text: &str) -> Result<Self, Invalid> {
         Self::ALL.into_iter().find(|driver| driver.word().eq_ignore_ascii_case(text)).ok_or_else(
             || {
-                Invalid::new("--log-driver", text, "must be json-file, local, journald or none")
+                Invalid::new(Field::LogDriver, text, "must be json-file, local, journald or none")
                     .hint("to send logs to a server, use journald and forward the journal")
             },
         )
@@ -81,13 +81,13 @@ impl LogConfig {
                 // The value may be a token for another log driver.
                 _ => {
                     return Err(Invalid::new(
-                        "--log-opt",
+                        Field::LogOpt,
                         key,
                         "must be max-size, max-file or tag",
                     ));
                 }
             };
-            return Err(Invalid::new("--log-opt", format!("{key}={value}"), reason));
+            return Err(Invalid::new(Field::LogOpt, format!("{key}={value}"), reason));
         }
         Ok(())
     }

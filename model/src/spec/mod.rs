@@ -4,6 +4,7 @@ pub(crate) mod bound;
 mod cgroup;
 pub(crate) mod constraint;
 mod container;
+mod field;
 mod health;
 mod image;
 mod log;
@@ -31,6 +32,7 @@ mod update;
 pub use cgroup::{CgroupOptions, Limits, cpu_list};
 pub use constraint::Constraint;
 pub use container::{ContainerSpec, HOSTNAME_MAX, STOP_GRACE};
+pub use field::Field;
 pub use health::{Health, HealthTest};
 pub use image::{OCI_LAYOUT, ROOTFS};
 pub use log::{LogConfig, LogDriver, Rotation};
@@ -65,8 +67,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("invalid {field} {value}: {reason}")]
 pub struct Invalid {
-    /// Name of the field for users: "network name", "--subnet".
-    pub field: String,
+    pub field: Field,
     /// The value in quotes, escaped and cut to [`Invalid::SHOWN`] characters.
     pub value: String,
     /// What is wrong, and what is allowed.
@@ -80,9 +81,9 @@ impl Invalid {
     pub const SHOWN: usize = 64;
 
     /// Returns an error about the value of `field`.
-    pub fn new(field: &str, value: impl ToString, reason: impl Into<String>) -> Self {
+    pub fn new(field: Field, value: impl ToString, reason: impl Into<String>) -> Self {
         Self {
-            field: field.to_owned(),
+            field,
             value: escape(&value.to_string(), Self::SHOWN),
             reason: reason.into(),
             hint: None,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Invalid;
+use super::{Field, Invalid};
 use crate::schema::is_default;
 
 /// All permission bits of a directory.
@@ -152,19 +152,23 @@ impl Mount {
         let bad = |path: &str| !path.starts_with('/') || path.contains(['\0', '\n']);
         let target = self.target();
         if bad(target) || target == "/" {
-            return Err(Invalid::new("--mount target", target, "must be an absolute path below /"));
+            return Err(Invalid::new(
+                Field::MountTarget,
+                target,
+                "must be an absolute path below /",
+            ));
         }
         self.volume_driver().map_or(Ok(()), check_volume_driver)?;
         match self {
             Self::Bind { source, .. } if bad(source) => {
-                Err(Invalid::new("--mount source", source, "must be an absolute path"))
+                Err(Invalid::new(Field::MountSource, source, "must be an absolute path"))
             }
             Self::Tmpfs { size: Some(0), .. } => {
-                Err(Invalid::new("--mount tmpfs-size", 0, "must be more than 0"))
+                Err(Invalid::new(Field::TmpfsSize, 0, "must be more than 0"))
             }
             Self::Tmpfs { mode: Some(mode), .. } if *mode == 0 || *mode > MODE_MAX => {
                 let reason = format!("must be from 1 to {MODE_MAX:o}, octal");
-                Err(Invalid::new("--mount tmpfs-mode", format!("{mode:o}"), reason))
+                Err(Invalid::new(Field::TmpfsMode, format!("{mode:o}"), reason))
             }
             // Templates are expanded for each task; the node checks the result.
             Self::Volume { name, .. } if !name.is_empty() && !name.contains("{{") => {
@@ -187,7 +191,8 @@ pub fn check_volume_name(name: &str) -> Result<(), Invalid> {
         return Ok(());
     }
     let reason = "must be 2 to 255 letters, digits, \"_\", \".\" and \"-\", and begin with a letter or digit";
-    Err(Invalid::new("volume name", name, reason).hint("use an absolute path to mount a directory"))
+    Err(Invalid::new(Field::VolumeName, name, reason)
+        .hint("use an absolute path to mount a directory"))
 }
 
 /// # Errors
@@ -196,7 +201,11 @@ pub fn check_volume_driver(name: &str) -> Result<(), Invalid> {
     if name.len() <= VOLUME_NAME_MAX && name.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(());
     }
-    Err(Invalid::new("volume driver", name, "must be at most 255 ASCII characters, without spaces"))
+    Err(Invalid::new(
+        Field::VolumeDriver,
+        name,
+        "must be at most 255 ASCII characters, without spaces",
+    ))
 }
 
 impl Ulimit {
@@ -206,12 +215,12 @@ impl Ulimit {
         let shown = format!("{}={}:{}", self.name, self.soft, self.hard);
         if !ULIMITS.contains(&self.name.as_str()) {
             let reason = format!("must be one of {}", ULIMITS.join(", "));
-            return Err(Invalid::new("--ulimit", shown, reason));
+            return Err(Invalid::new(Field::Ulimit, shown, reason));
         }
         let unlimited = |value: i64| if value == -1 { i64::MAX } else { value };
         if self.soft < -1 || self.hard < -1 || unlimited(self.soft) > unlimited(self.hard) {
             let reason = "the soft limit must be from 0 to the hard limit, or -1";
-            return Err(Invalid::new("--ulimit", shown, reason));
+            return Err(Invalid::new(Field::Ulimit, shown, reason));
         }
         Ok(())
     }
@@ -231,7 +240,7 @@ pub(super) fn check_host_device(text: &str) -> Result<(), Invalid> {
     if good || cdi_name(text).is_some() {
         return Ok(());
     }
-    Err(Invalid::new("--device", text, "must be HOST[:CONTAINER[:rwm]] with absolute paths"))
+    Err(Invalid::new(Field::Device, text, "must be HOST[:CONTAINER[:rwm]] with absolute paths"))
 }
 
 /// Splits `vendor.com/class=name` of the Container Device Interface into kind and name.
@@ -250,7 +259,7 @@ fn check_tmpfs(option: &str) -> Result<(), Invalid> {
         None if matches!(option, "ro" | "exec" | "suid" | "dev" | "noatime") => Ok(()),
         _ => {
             let reason = "must be ro, exec, suid, dev, noatime, uid=N, gid=N or nr_inodes=N";
-            Err(Invalid::new("tmpfs option", option, reason))
+            Err(Invalid::new(Field::TmpfsOption, option, reason))
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Invalid;
+use super::{Field, Invalid};
 
 /// Maximum length of a name: that of a DNS label (RFC 1035 section 2.3.4).
 const NAME_MAX: usize = 63;
@@ -17,7 +17,7 @@ const LABEL_BYTES_MAX: usize = 64 * 1024;
 ///
 /// # Errors
 /// [`Invalid`] with the expected format.
-pub fn check_name(field: &str, name: &str) -> Result<(), Invalid> {
+pub fn check_name(field: Field, name: &str) -> Result<(), Invalid> {
     let mut bytes = name.bytes();
     let first = bytes.next().is_some_and(|byte| byte.is_ascii_alphanumeric());
     let rest = bytes.all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte));
@@ -32,7 +32,7 @@ pub fn check_name(field: &str, name: &str) -> Result<(), Invalid> {
 ///
 /// # Errors
 /// [`Invalid`] with the expected format.
-pub fn check_device(field: &str, name: &str) -> Result<(), Invalid> {
+pub fn check_device(field: Field, name: &str) -> Result<(), Invalid> {
     let clean = name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/' && byte != b':');
     if (1..=DEVICE_MAX).contains(&name.len()) && clean && name != "." && name != ".." {
         return Ok(());
@@ -47,8 +47,8 @@ pub fn check_device(field: &str, name: &str) -> Result<(), Invalid> {
 ///
 /// # Errors
 /// [`Invalid`] for a name that the kernel would change or refuse.
-pub fn check_new_device(field: &str, name: &str) -> Result<(), Invalid> {
-    check_device(field, name)?;
+pub fn check_new_device(field: Field, name: &str) -> Result<(), Invalid> {
+    check_device(field.clone(), name)?;
     if name.contains('%') {
         return Err(Invalid::new(field, name, "may not contain %, which the kernel replaces"));
     }
@@ -65,15 +65,15 @@ pub fn check_new_device(field: &str, name: &str) -> Result<(), Invalid> {
 pub fn check_label_count(labels: &BTreeMap<String, String>) -> Result<(), Invalid> {
     if labels.len() > LABELS_MAX {
         let reason = format!("at most {LABELS_MAX} labels are allowed");
-        return Err(Invalid::new("labels", labels.len(), reason));
+        return Err(Invalid::new(Field::LabelCount, labels.len(), reason));
     }
     for (key, value) in labels {
         if key.is_empty() {
-            return Err(Invalid::new("label", format!("={value}"), "the key is empty"));
+            return Err(Invalid::new(Field::Label, format!("={value}"), "the key is empty"));
         }
         if key.len() + value.len() > LABEL_BYTES_MAX {
             let reason = format!("key and value may have {LABEL_BYTES_MAX} bytes together");
-            return Err(Invalid::new("label", key, reason));
+            return Err(Invalid::new(Field::Label, key, reason));
         }
     }
     Ok(())
@@ -98,23 +98,23 @@ mod tests {
     #[test]
     fn names() {
         for good in ["a", "web", "Web-1.x_y", &"a".repeat(63)] {
-            assert_eq!(check_name("name", good), Ok(()), "{good}");
+            assert_eq!(check_name(Field::Name, good), Ok(()), "{good}");
         }
         for bad in ["", "-a", ".", "../x", "a/b", "a b", "a\n", "ü", "a\0", "a ", &"a".repeat(64)]
         {
-            assert!(check_name("name", bad).is_err(), "{bad:?}");
+            assert!(check_name(Field::Name, bad).is_err(), "{bad:?}");
         }
         assert_eq!(
-            check_name("network name", "x\"; flush\u{1b}").unwrap_err().to_string(),
+            check_name(Field::NetworkName, "x\"; flush\u{1b}").unwrap_err().to_string(),
             "invalid network name \"x\\\"; flush\\u{1b}\": must match [a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}"
         );
     }
 
     #[test]
     fn new_devices() {
-        assert_eq!(check_new_device("name", "br0.5"), Ok(()));
+        assert_eq!(check_new_device(Field::Name, "br0.5"), Ok(()));
         for bad in ["x%d", "%", "all", "default", "a/b"] {
-            assert!(check_new_device("name", bad).is_err(), "{bad}");
+            assert!(check_new_device(Field::Name, bad).is_err(), "{bad}");
         }
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::Invalid;
+use super::{Field, Invalid};
 use crate::id::ContainerId;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,24 +18,24 @@ pub enum Namespace {
 }
 
 impl Namespace {
-    /// Parses the value of `--pid` or `--ipc`, in which the node has replaced a name by the ID.
+    /// Parses [`Field::Pid`] or [`Field::Ipc`], in which the node has replaced a name by the ID.
     ///
     /// # Errors
-    /// If the flag has no such mode.
-    pub fn parse(flag: &str, text: &str) -> Result<Self, Invalid> {
+    /// If the field has no such mode.
+    pub fn parse(field: Field, text: &str) -> Result<Self, Invalid> {
         if let Some(id) = text.strip_prefix("container:") {
-            return id.parse().map(Self::Container).map_err(|_| not_for_services(flag, text));
+            return id.parse().map(Self::Container).map_err(|_| not_for_services(field, text));
         }
-        match (flag, text.to_ascii_lowercase().as_str()) {
-            (_, "" | "private") | ("--ipc", "shareable") => Ok(Self::Own),
+        match (&field, text.to_ascii_lowercase().as_str()) {
+            (_, "" | "private") | (Field::Ipc, "shareable") => Ok(Self::Own),
             (_, "host") => Ok(Self::Host),
-            ("--ipc", "none") => Ok(Self::None),
-            ("--ipc", _) => Err(Invalid::new(
-                flag,
+            (Field::Ipc, "none") => Ok(Self::None),
+            (Field::Ipc, _) => Err(Invalid::new(
+                field,
                 text,
                 "must be private, shareable, none, host or container:NAME",
             )),
-            _ => Err(Invalid::new(flag, text, "must be host or container:NAME")),
+            _ => Err(Invalid::new(field, text, "must be host or container:NAME")),
         }
     }
 
@@ -44,9 +44,9 @@ impl Namespace {
     }
 
     /// Rejects the namespace of another container, which exists on one node only.
-    pub(super) fn check_for_any_node(self, flag: &str) -> Result<(), Invalid> {
+    pub(super) fn check_for_any_node(self, field: Field) -> Result<(), Invalid> {
         match self {
-            Self::Container(_) => Err(not_for_services(flag, self)),
+            Self::Container(_) => Err(not_for_services(field, self)),
             Self::Own | Self::None | Self::Host => Ok(()),
         }
     }
@@ -63,6 +63,6 @@ impl fmt::Display for Namespace {
     }
 }
 
-fn not_for_services(flag: &str, value: impl ToString) -> Invalid {
-    Invalid::new(flag, value, "a service cannot share a namespace of a container")
+fn not_for_services(field: Field, value: impl ToString) -> Invalid {
+    Invalid::new(field, value, "a service cannot share a namespace of a container")
 }

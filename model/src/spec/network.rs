@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use weft_ipam::overlaps;
 
-use super::{Invalid, PoolSpec, check_label_count, check_name};
+use super::{Field, Invalid, PoolSpec, check_label_count, check_name};
 
 /// Minimum MTU of a network with IPv4 (RFC 791 requires every link to carry 68 bytes; hosts expect
 /// 576).
@@ -112,7 +112,7 @@ impl Driver {
             Scope::Local => "use -d bridge, macvlan, ipvlan or ovs",
             Scope::Cluster => "use -d overlay, macvlan or ipvlan",
         };
-        Err(Invalid::new("--scope", scope, reason).hint(hint))
+        Err(Invalid::new(Field::Scope, scope, reason).hint(hint))
     }
 }
 
@@ -196,25 +196,25 @@ impl NetworkSpec {
     /// # Errors
     /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
-        check_name("network name", &self.name)?;
+        check_name(Field::NetworkName, &self.name)?;
         if self.ingress && (self.driver != Driver::Overlay || self.internal || self.attachable) {
             let reason = "needs an overlay that is neither internal nor attachable";
-            return Err(Invalid::new("--ingress", "true", reason));
+            return Err(Invalid::new(Field::Ingress, "true", reason));
         }
         let allowed = self.ingress && self.name == "ingress";
         if !allowed && PREDEFINED.iter().any(|name| name.eq_ignore_ascii_case(&self.name)) {
-            return Err(Invalid::new("network name", &self.name, "the name is predefined"));
+            return Err(Invalid::new(Field::NetworkName, &self.name, "the name is predefined"));
         }
         if matches!(self.driver, Driver::Host | Driver::Null) {
             let reason = "there is only the predefined one";
-            return Err(Invalid::new("--driver", self.driver.word(), reason));
+            return Err(Invalid::new(Field::Driver, self.driver.word(), reason));
         }
         if self.pools.len() > SUBNETS_MAX {
             let reason = format!("at most {SUBNETS_MAX} subnets");
-            return Err(Invalid::new("--subnet", self.pools.len(), reason));
+            return Err(Invalid::new(Field::Subnet, self.pools.len(), reason));
         }
         self.check_body()?;
-        self.bridge_name().map_or(Ok(()), |name| super::check_new_device("bridge name", name))
+        self.bridge_name().map_or(Ok(()), |name| super::check_new_device(Field::BridgeName, name))
     }
 
     /// Validates every field of a predefined network.
@@ -223,11 +223,11 @@ impl NetworkSpec {
     /// The first invalid field.
     pub fn check_predefined(&self) -> Result<(), Invalid> {
         if !self.is_predefined() {
-            return Err(Invalid::new("network name", &self.name, "the name is not predefined"));
+            return Err(Invalid::new(Field::NetworkName, &self.name, "the name is not predefined"));
         }
         if self.driver != Driver::Bridge && !self.pools.is_empty() {
             let reason = "it has no subnets";
-            return Err(Invalid::new("network", &self.name, reason));
+            return Err(Invalid::new(Field::PredefinedNetwork, &self.name, reason));
         }
         self.check_body()
     }
@@ -235,7 +235,7 @@ impl NetworkSpec {
     fn check_body(&self) -> Result<(), Invalid> {
         check_label_count(&self.labels)?;
         check_label_count(&self.ipam_options)
-            .map_err(|invalid| Invalid { field: "--ipam-opt".to_owned(), ..invalid })?;
+            .map_err(|invalid| Invalid { field: Field::IpamOpt, ..invalid })?;
         self.driver.check_scope(self.scope())?;
         self.check_plugins()?;
         // A plugin checks its options itself.
@@ -248,7 +248,7 @@ impl NetworkSpec {
             let earlier = self.pools[..index].iter().filter_map(|pool| pool.subnet);
             if let Some(other) = earlier.into_iter().find(|other| overlaps(*other, subnet)) {
                 let reason = format!("overlaps {other} of the same network");
-                return Err(Invalid::new("--subnet", subnet, reason));
+                return Err(Invalid::new(Field::Subnet, subnet, reason));
             }
         }
         if self.on_segment() { self.check_segment() } else { Ok(()) }
@@ -261,15 +261,15 @@ impl NetworkSpec {
             subnets.any(|subnet| subnet.addr().is_ipv6() == v6)
         };
         let why = if self.pools.iter().any(|pool| pool.subnet.is_none()) || self.pools.is_empty() {
-            "a network on devices of the nodes has the prefix of their segment"
+            "a network on devices of the nodes has the prefix of their segment".to_owned()
         } else if self.ipv6 && !given(true) {
-            "--ipv6 needs the IPv6 prefix of the segment"
+            format!("{} needs the IPv6 prefix of the segment", Field::Ipv6)
         } else {
             return Ok(());
         };
         let hint = "give the prefix of the segment, and a range that nothing else assigns: \
                     --subnet CIDR --gateway IP --ip-range CIDR";
-        Err(Invalid::new("--subnet", "", why).hint(hint))
+        Err(Invalid::new(Field::Subnet, "", why).hint(hint))
     }
 
     /// Returns whether the members get IPv6 addresses.
@@ -283,7 +283,7 @@ impl NetworkSpec {
             Ok(mtu) if (least..=MTU_MAX).contains(&mtu) => Ok(()),
             Ok(_) | Err(_) => {
                 let reason = format!("must be a number from {least} to {MTU_MAX}");
-                Err(Invalid::new("option mtu", value, reason))
+                Err(Invalid::new(Field::option("mtu"), value, reason))
             }
         }
     }
@@ -385,8 +385,8 @@ mod tests {
         let reason = "invalid --scope \"cluster\": driver bridge only supports scope local";
         assert_eq!(error.to_string(), reason);
         assert_eq!(error.hint.unwrap(), "use -d overlay, macvlan or ipvlan");
-        assert_eq!(check(Driver::Ovs, Scope::Cluster).field, "--scope");
-        assert_eq!(check(Driver::Overlay, Scope::Local).field, "--scope");
+        assert_eq!(check(Driver::Ovs, Scope::Cluster).field, Field::Scope);
+        assert_eq!(check(Driver::Overlay, Scope::Local).field, Field::Scope);
     }
 
     #[test]

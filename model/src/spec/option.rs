@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Driver, Invalid, NetworkSpec, Scope, check_device};
+use super::{Driver, Field, Invalid, NetworkSpec, Scope, check_device};
 
 /// Largest VLAN number (IEEE 802.1Q; 0 and 4095 are reserved).
 const VLAN_MAX: u16 = 4094;
@@ -180,7 +180,7 @@ impl NetworkSpec {
             let given: Vec<_> = names.iter().filter_map(|name| self.options.get(*name)).collect();
             if given.windows(2).any(|pair| pair[0] != pair[1]) {
                 let reason = format!("differs from that of {}", names[1]);
-                return Err(Invalid::new(&format!("option {}", names[0]), given[0], reason));
+                return Err(Invalid::new(Field::option(names[0]), given[0], reason));
             }
         }
         self.check_needed()
@@ -189,25 +189,25 @@ impl NetworkSpec {
     fn check_needed(&self) -> Result<(), Invalid> {
         if self.on_segment() && self.parent().is_none() {
             let reason = "required for scope cluster: the network joins a physical segment";
-            return Err(Invalid::new("option parent", "", reason)
+            return Err(Invalid::new(Field::option("parent"), "", reason)
                 .hint("name a device that the nodes have: -o parent=eth0"));
         }
         if self.macvlan_mode() == MacvlanMode::Passthru && self.parent().is_none() {
-            return Err(Invalid::new("option mode", "passthru", "needs a parent")
+            return Err(Invalid::new(Field::option("mode"), "passthru", "needs a parent")
                 .hint("name a device of the host: -o parent=eth0"));
         }
         Ok(())
     }
 
     fn check_option(&self, option: &str, value: &str, kind: Kind) -> Result<(), Invalid> {
-        let field = format!("option {option}");
+        let field = || Field::option(option);
         let right = |right: bool, reason: &str| {
-            if right { Ok(()) } else { Err(Invalid::new(&field, value, reason)) }
+            if right { Ok(()) } else { Err(Invalid::new(field(), value, reason)) }
         };
         match kind {
             Kind::Mtu => self.check_mtu(value),
-            Kind::Device => check_free_device(&field, value),
-            Kind::Parent => check_parent(&field, value),
+            Kind::Device => check_free_device(field(), value),
+            Kind::Parent => check_parent(field(), value),
             Kind::Presence if value.is_empty() => Ok(()),
             Kind::Flag | Kind::Presence => right(flag(value).is_some(), "must be true or false"),
             Kind::Address if option.ends_with("ipv4") => {
@@ -228,7 +228,7 @@ impl NetworkSpec {
         let reason = match option {
             // Docker accepts a list of VNIs here; Weft's leader chooses the VNI.
             "com.docker.network.driver.overlay.vxlanid_list" => {
-                return Invalid::new("option", option, "the VNI is chosen by the cluster");
+                return Invalid::new(Field::OptionName, option, "the VNI is chosen by the cluster");
             }
             _ => format!("unknown for driver {}: ", self.driver.word()),
         };
@@ -236,7 +236,7 @@ impl NetworkSpec {
         let list = names.iter().map(|name| **name).collect::<Vec<_>>().join(", ");
         let list =
             if list.is_empty() { "it has none".to_owned() } else { format!("must be {list}") };
-        let invalid = Invalid::new("option", option, reason + &list);
+        let invalid = Invalid::new(Field::OptionName, option, reason + &list);
         let nearest = names.into_iter().min_by_key(|name| distance(name, option));
         match nearest.filter(|name| distance(name, option) <= TYPOS_MAX) {
             Some(name) => invalid.hint(format!("did you mean {name}?")),
@@ -259,8 +259,8 @@ fn find<T: Copy>(words: &[(&str, T)], word: &str) -> Option<T> {
 }
 
 /// Rejects names of devices that Weft creates.
-fn check_free_device(field: &str, name: &str) -> Result<(), Invalid> {
-    check_device(field, name)?;
+fn check_free_device(field: Field, name: &str) -> Result<(), Invalid> {
+    check_device(field.clone(), name)?;
     if is_ours(name) {
         return Err(Invalid::new(field, name, "is reserved for a device of Weft"));
     }
@@ -278,8 +278,8 @@ fn is_ours(name: &str) -> bool {
 }
 
 /// Accepts `eth0`, or `eth0.10` for VLAN 10 on it.
-fn check_parent(field: &str, name: &str) -> Result<(), Invalid> {
-    check_free_device(field, name)?;
+fn check_parent(field: Field, name: &str) -> Result<(), Invalid> {
+    check_free_device(field.clone(), name)?;
     let Some((device, vlan)) = name.rsplit_once('.') else { return Ok(()) };
     if vlan.is_empty() || !vlan.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(());

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 
-use super::Invalid;
+use super::{Field, Invalid};
 
 /// Maximum number of platforms of a pin, and maximum length of each.
 const PLATFORMS_MAX: usize = 32;
@@ -25,14 +25,14 @@ impl ImagePin {
         let count = self.platforms.len();
         if !(1..=PLATFORMS_MAX).contains(&count) {
             let reason = format!("must have 1 to {PLATFORMS_MAX} platforms");
-            return Err(Invalid::new("image pin", count, reason));
+            return Err(Invalid::new(Field::ImagePin, count, reason));
         }
         if let Some(platform) = self.platforms.keys().find(|platform| !is_platform(platform)) {
-            return Err(Invalid::new("image pin", platform, "must be a platform: linux/amd64"));
+            return Err(Invalid::new(Field::ImagePin, platform, "must be a platform: linux/amd64"));
         }
         let digest = Some(&self.digest).filter(|digest| !digest.is_empty());
         match self.platforms.values().chain(digest).find(|digest| !is_digest(digest)) {
-            Some(wrong) => Err(Invalid::new("image pin", wrong, "must be a SHA-256 digest")),
+            Some(wrong) => Err(Invalid::new(Field::ImagePin, wrong, "must be a SHA-256 digest")),
             None => Ok(()),
         }
     }
@@ -66,7 +66,7 @@ impl RegistryAuth {
         let size: usize = fields.into_iter().map(String::len).sum();
         if size > CREDENTIALS_MAX {
             let reason = format!("credentials may have at most {CREDENTIALS_MAX} bytes");
-            return Err(Invalid::new("--with-registry-auth", format!("{size} bytes"), reason));
+            return Err(Invalid::new(Field::RegistryAuth, format!("{size} bytes"), reason));
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Invalid, Protocol, check_name};
+use super::{Field, Invalid, Protocol, check_name};
 
 /// Maximum number of ports of a policy. Each takes a set element for every pair of tasks.
 pub const POLICY_PORTS_MAX: usize = 64;
@@ -29,10 +29,10 @@ impl Policy {
     /// # Errors
     /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
-        check_name("policy name", &self.name)?;
+        check_name(Field::PolicyName, &self.name)?;
         if self.ports.len() > POLICY_PORTS_MAX {
             let reason = format!("at most {POLICY_PORTS_MAX}");
-            let invalid = Invalid::new("number of ports", self.ports.len(), reason);
+            let invalid = Invalid::new(Field::PolicyPortCount, self.ports.len(), reason);
             return Err(invalid.hint("omit --port to allow all ports"));
         }
         Ok(())

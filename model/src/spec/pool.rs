@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use weft_ipam::overlaps;
 
-use super::Invalid;
+use super::{Field, Invalid};
 
 /// Prefixes with a special meaning on every host.
 const SPECIAL: [(&str, &str); 9] = [
@@ -47,13 +47,13 @@ impl PoolSpec {
         let Some(subnet) = self.subnet else { return self.check_without_subnet() };
         check_subnet(subnet)?;
         if let Some(range) = self.range.filter(|range| !subnet.contains(range)) {
-            return Err(Invalid::new("--ip-range", range, format!("is not inside {subnet}")));
+            return Err(Invalid::new(Field::IpRange, range, format!("is not inside {subnet}")));
         }
         let mut seen = BTreeSet::new();
-        let gateway = self.gateway.map(|address| ("--gateway", address));
-        let auxiliary = self.auxiliary.values().map(|address| ("--aux-address", *address));
+        let gateway = self.gateway.map(|address| (Field::Gateway, address));
+        let auxiliary = self.auxiliary.values().map(|address| (Field::AuxAddress, *address));
         for (field, address) in gateway.into_iter().chain(auxiliary) {
-            check_host_address(field, address, subnet)?;
+            check_host_address(field.clone(), address, subnet)?;
             if !seen.insert(address) {
                 return Err(Invalid::new(field, address, "is given twice"));
             }
@@ -63,23 +63,23 @@ impl PoolSpec {
 
     fn check_without_subnet(&self) -> Result<(), Invalid> {
         let without = |field, value: String| {
-            Err(Invalid::new(field, value, "needs a --subnet that contains it"))
+            Err(Invalid::new(field, value, format!("needs a {} that contains it", Field::Subnet)))
         };
         match (self.gateway, self.range, self.auxiliary.values().next()) {
-            (Some(gateway), _, _) => without("--gateway", gateway.to_string()),
-            (None, Some(range), _) => without("--ip-range", range.to_string()),
-            (None, None, Some(address)) => without("--aux-address", address.to_string()),
+            (Some(gateway), _, _) => without(Field::Gateway, gateway.to_string()),
+            (None, Some(range), _) => without(Field::IpRange, range.to_string()),
+            (None, None, Some(address)) => without(Field::AuxAddress, address.to_string()),
             (None, None, None) => Ok(()),
         }
     }
 }
 
 fn check_subnet(subnet: IpNet) -> Result<(), Invalid> {
-    let invalid = |reason: String| Invalid::new("--subnet", subnet, reason);
+    let invalid = |reason: String| Invalid::new(Field::Subnet, subnet, reason);
     if subnet.trunc() != subnet {
         let corrected = subnet.trunc();
         return Err(invalid("has host bits set".to_owned())
-            .hint(format!("did you mean --subnet {corrected}?")));
+            .hint(format!("did you mean {} {corrected}?", Field::Subnet)));
     }
     if subnet.prefix_len() == 0 {
         return Err(invalid("is the whole address space".to_owned()));
@@ -97,7 +97,7 @@ fn check_subnet(subnet: IpNet) -> Result<(), Invalid> {
     Ok(())
 }
 
-fn check_host_address(field: &str, address: IpAddr, subnet: IpNet) -> Result<(), Invalid> {
+fn check_host_address(field: Field, address: IpAddr, subnet: IpNet) -> Result<(), Invalid> {
     if !subnet.contains(&address) {
         return Err(Invalid::new(field, address, format!("is not inside {subnet}")));
     }

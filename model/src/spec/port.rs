@@ -4,7 +4,7 @@ use std::{fmt, net::IpAddr};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Invalid, Protocol};
+use super::{Field, Invalid, Protocol};
 
 /// Maximum number of published ports of a service. Each takes up to 128 map elements on every node.
 pub const SERVICE_PORTS_MAX: usize = 1_024;
@@ -61,7 +61,7 @@ impl ServicePort {
     }
 
     fn check(&self, host_network: bool) -> Result<(), Invalid> {
-        let invalid = |reason: &str| Invalid::new("published port", self, reason);
+        let invalid = |reason: &str| Invalid::new(Field::PublishedPort, self, reason);
         if self.target == 0 {
             return Err(invalid("the target port must be from 1 to 65535"));
         }
@@ -99,7 +99,7 @@ impl fmt::Display for ServicePort {
 pub(super) fn check_ports(ports: &[ServicePort], host_network: bool) -> Result<(), Invalid> {
     if ports.len() > SERVICE_PORTS_MAX {
         let reason = format!("at most {SERVICE_PORTS_MAX}");
-        let invalid = Invalid::new("number of published ports", ports.len(), reason);
+        let invalid = Invalid::new(Field::PublishedPortCount, ports.len(), reason);
         return Err(invalid.hint("use --network host for large ranges"));
     }
     for (index, port) in ports.iter().enumerate() {
@@ -108,7 +108,7 @@ pub(super) fn check_ports(ports: &[ServicePort], host_network: bool) -> Result<(
             |other: &ServicePort| other.key() == port.key() && !port.is_other_address_of(other);
         if port.published != 0 && ports[..index].iter().any(collides) {
             let hint = "repeat a port only with another address and the same target";
-            return Err(Invalid::new("published port", port, "is given twice").hint(hint));
+            return Err(Invalid::new(Field::PublishedPort, port, "is given twice").hint(hint));
         }
     }
     Ok(())

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    Invalid, Protocol, RunSpec,
+    Field, Invalid, Protocol, RunSpec,
     bound::{BoundPorts, PortBinding},
 };
 
@@ -20,7 +20,7 @@ const ANY_PORT: (u16, u16) = (1, u16::MAX);
 ///
 /// # Errors
 /// [`Invalid`] with the limit.
-pub fn check_port_count(field: &str, count: usize) -> Result<(), Invalid> {
+pub fn check_port_count(field: Field, count: usize) -> Result<(), Invalid> {
     if count > PORTS_MAX {
         return Err(Invalid::new(field, count, format!("at most {PORTS_MAX} ports")));
     }
@@ -54,7 +54,11 @@ impl RunSpec {
             let (first, last) = publish.host_ports.unwrap_or(ANY_PORT);
             let (port, protocol) = (publish.port, publish.protocol);
             let invalid = |reason| {
-                Err(Invalid::new("--publish", format!("{first}-{last}:{port}/{protocol}"), reason))
+                Err(Invalid::new(
+                    Field::Publish,
+                    format!("{first}-{last}:{port}/{protocol}"),
+                    reason,
+                ))
             };
             if port == 0 || first == 0 || first > last {
                 return invalid("ports must be from 1 to 65535, and ranges ascending");

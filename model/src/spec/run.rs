@@ -4,7 +4,9 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ContainerSpec, Invalid, Scope, check_name, protocol::Protocol, restart::Restart};
+use super::{
+    ContainerSpec, Field, Invalid, Scope, check_name, protocol::Protocol, restart::Restart,
+};
 use crate::{
     id::{ContainerId, NetworkId},
     schema::is_default,
@@ -134,13 +136,14 @@ const NAMES_MAX: usize = 64;
 /// Group bit in the first byte of a MAC address (IEEE 802).
 const GROUP: u8 = 1;
 
-/// Replaces flag names of `weft service create` by those of `weft run`.
-fn with_flags_of_run(mut invalid: Invalid) -> Invalid {
-    let flags = [("--limit-memory", "--memory"), ("--stop-grace-period", "--stop-timeout")];
-    if let Some((_, own)) = flags.iter().find(|(flag, _)| invalid.field == *flag) {
-        (*own).clone_into(&mut invalid.field);
-    }
-    invalid
+/// Replaces the fields that have another name in a service.
+fn outside_of_service(invalid: Invalid) -> Invalid {
+    let field = match invalid.field {
+        Field::LimitMemory => Field::Memory,
+        Field::StopGracePeriod => Field::StopTimeout,
+        same => same,
+    };
+    Invalid { field, ..invalid }
 }
 
 /// Validation.
@@ -150,19 +153,24 @@ impl RunSpec {
     /// # Errors
     /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
-        check_name("container name", &self.name)?;
-        self.container.check().map_err(with_flags_of_run)?;
+        check_name(Field::ContainerName, &self.name)?;
+        self.container.check().map_err(outside_of_service)?;
         if self.auto_remove && self.restart != Restart::No {
-            return Err(Invalid::new("--restart", self.restart, "cannot be combined with --rm"));
+            let reason = format!("cannot be combined with {}", Field::AutoRemove);
+            return Err(Invalid::new(Field::Restart, self.restart, reason));
         }
         if let Some(name) = self.container.host_gateway.first() {
-            return Err(Invalid::new("--add-host", name, "host-gateway needs the default bridge"));
+            return Err(Invalid::new(
+                Field::AddHost,
+                name,
+                "host-gateway needs the default bridge",
+            ));
         }
         self.check_mode()?;
         self.check_publish()?;
         if let Some((port, protocol)) = self.expose.iter().find(|(port, _)| *port == 0) {
             let value = format!("{port}/{protocol}");
-            return Err(Invalid::new("--expose", value, "the port must be from 1 to 65535"));
+            return Err(Invalid::new(Field::Expose, value, "the port must be from 1 to 65535"));
         }
         self.check_endpoints()
     }
@@ -179,17 +187,20 @@ impl RunSpec {
     fn check_shared_namespace(&self) -> Result<(), Invalid> {
         let container = &self.container;
         let theirs = [
-            ("--publish", !self.publish.is_empty() || self.publish_all),
-            ("--expose", !self.expose.is_empty()),
-            ("--hostname", !container.hostname.is_empty()),
-            ("--add-host", !container.hosts.is_empty()),
-            ("--dns", !container.dns.is_empty()),
-            ("--dns-search", !container.dns_search.is_empty()),
-            ("--dns-opt", !container.dns_options.is_empty()),
+            (Field::Publish, !self.publish.is_empty() || self.publish_all),
+            (Field::Expose, !self.expose.is_empty()),
+            (Field::Hostname, !container.hostname.is_empty()),
+            (Field::AddHost, !container.hosts.is_empty()),
+            (Field::Dns, !container.dns.is_empty()),
+            (Field::DnsSearch, !container.dns_search.is_empty()),
+            (Field::DnsOpt, !container.dns_options.is_empty()),
         ];
         match theirs.into_iter().find(|(_, given)| *given) {
             Some((field, _)) => {
-                let reason = "belongs to the other container with --network container:NAME";
+                let reason = format!(
+                    "belongs to the other container with {} container:NAME",
+                    Field::Network
+                );
                 Err(Invalid::new(field, "", reason))
             }
             None => Ok(()),
@@ -199,17 +210,17 @@ impl RunSpec {
     fn check_endpoints(&self) -> Result<(), Invalid> {
         if self.endpoints.is_empty() == (self.network == NetworkMode::Networks) {
             let reason = "must be networks, or one of host, none and container:NAME";
-            return Err(Invalid::new("--network", "", reason));
+            return Err(Invalid::new(Field::Network, "", reason));
         }
         if self.endpoints.len() > ENDPOINTS_MAX {
             let reason = format!("at most {ENDPOINTS_MAX} networks");
-            return Err(Invalid::new("--network", self.endpoints.len(), reason));
+            return Err(Invalid::new(Field::Network, self.endpoints.len(), reason));
         }
         for (index, endpoint) in self.endpoints.iter().enumerate() {
             endpoint.check()?;
             if self.endpoints[..index].iter().any(|other| other.network == endpoint.network) {
                 let id = endpoint.network.short();
-                return Err(Invalid::new("--network", id, "is given twice"));
+                return Err(Invalid::new(Field::Network, id, "is given twice"));
             }
         }
         Ok(())
@@ -223,19 +234,19 @@ impl EndpointSpec {
     /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
         for (field, count) in
-            [("--network-alias", self.aliases.len()), ("--link", self.links.len())]
+            [(Field::NetworkAlias, self.aliases.len()), (Field::Link, self.links.len())]
         {
             if count > NAMES_MAX {
                 return Err(Invalid::new(field, count, format!("at most {NAMES_MAX}")));
             }
         }
-        self.aliases.iter().try_for_each(|alias| check_name("--network-alias", alias))?;
-        self.links.iter().try_for_each(|link| check_name("--link alias", &link.alias))?;
+        self.aliases.iter().try_for_each(|alias| check_name(Field::NetworkAlias, alias))?;
+        self.links.iter().try_for_each(|link| check_name(Field::LinkAlias, &link.alias))?;
         self.check_addresses()?;
         match self.mac.filter(|mac| *mac == [0; 6] || mac[0] & GROUP != 0) {
             Some(mac) => {
                 let text = mac.map(|byte| format!("{byte:02x}")).join(":");
-                Err(Invalid::new("--mac-address", text, "must be a non-zero unicast address"))
+                Err(Invalid::new(Field::MacAddress, text, "must be a non-zero unicast address"))
             }
             None => Ok(()),
         }
@@ -243,7 +254,7 @@ impl EndpointSpec {
 
     fn check_addresses(&self) -> Result<(), Invalid> {
         for (index, address) in self.addresses.iter().enumerate() {
-            let field = if address.is_ipv4() { "--ip" } else { "--ip6" };
+            let field = if address.is_ipv4() { Field::Ip } else { Field::Ip6 };
             if address.is_unspecified() || address.is_multicast() || address.is_loopback() {
                 return Err(Invalid::new(field, address, "must be the address of one host"));
             }
@@ -276,46 +287,46 @@ mod tests {
     fn bad_values_are_named() {
         assert_eq!(good().check(), Ok(()));
         type Spoil = fn(&mut RunSpec);
-        let cases: &[(&str, Spoil)] = &[
-            ("container name", |s| s.name = "-x".into()),
-            ("container name", |s| s.name = String::new()),
-            ("command", |s| s.container.args.clear()),
-            ("--restart", |s| (s.auto_remove, s.restart) = (true, Restart::Always)),
-            ("--sysctl", |s| {
+        let cases: &[(Field, Spoil)] = &[
+            (Field::ContainerName, |s| s.name = "-x".into()),
+            (Field::ContainerName, |s| s.name = String::new()),
+            (Field::Command, |s| s.container.args.clear()),
+            (Field::Restart, |s| (s.auto_remove, s.restart) = (true, Restart::Always)),
+            (Field::Sysctl, |s| {
                 (s.network, s.endpoints) = (NetworkMode::Host, Vec::new());
                 s.container.sysctls.insert("net.ipv4.ip_forward".into(), "1".into());
             }),
-            ("--publish", |s| {
+            (Field::Publish, |s| {
                 (s.network, s.endpoints) = (NetworkMode::Container(OTHER), Vec::new());
                 s.publish_all = true;
             }),
-            ("--dns", |s| {
+            (Field::Dns, |s| {
                 (s.network, s.endpoints) = (NetworkMode::Container(OTHER), Vec::new());
                 s.container.dns.push("1.1.1.1".parse().unwrap());
             }),
-            ("--publish", |s| s.publish.push(publish(None, 0))),
-            ("--publish", |s| s.publish.push(publish(Some((0, 1)), 80))),
-            ("--publish", |s| s.publish.push(publish(Some((9, 8)), 80))),
-            ("--publish", |s| {
+            (Field::Publish, |s| s.publish.push(publish(None, 0))),
+            (Field::Publish, |s| s.publish.push(publish(Some((0, 1)), 80))),
+            (Field::Publish, |s| s.publish.push(publish(Some((9, 8)), 80))),
+            (Field::Publish, |s| {
                 s.publish = vec![publish(Some((80, 80)), 80), publish(Some((80, 80)), 81)];
             }),
-            ("--expose", |s| s.expose.push((0, Protocol::Udp))),
-            ("--network", |s| s.endpoints.clear()),
-            ("--network", |s| s.network = NetworkMode::None),
-            ("--network", |s| s.endpoints.push(s.endpoints[0].clone())),
-            ("--network-alias", |s| s.endpoints[0].aliases.push("a b".into())),
-            ("--link alias", |s| {
+            (Field::Expose, |s| s.expose.push((0, Protocol::Udp))),
+            (Field::Network, |s| s.endpoints.clear()),
+            (Field::Network, |s| s.network = NetworkMode::None),
+            (Field::Network, |s| s.endpoints.push(s.endpoints[0].clone())),
+            (Field::NetworkAlias, |s| s.endpoints[0].aliases.push("a b".into())),
+            (Field::LinkAlias, |s| {
                 let link = Link { target: OTHER, name: "db".into(), alias: "/".into() };
                 s.endpoints[0].links = vec![link];
             }),
-            ("--ip", |s| s.endpoints[0].addresses = vec!["224.0.0.1".parse().unwrap()]),
-            ("--ip6", |s| s.endpoints[0].addresses = vec!["::".parse().unwrap()]),
-            ("--ip", |s| {
+            (Field::Ip, |s| s.endpoints[0].addresses = vec!["224.0.0.1".parse().unwrap()]),
+            (Field::Ip6, |s| s.endpoints[0].addresses = vec!["::".parse().unwrap()]),
+            (Field::Ip, |s| {
                 let two = ["10.0.0.2", "10.0.0.3"].map(|text| text.parse().unwrap());
                 s.endpoints[0].addresses = two.to_vec();
             }),
-            ("--mac-address", |s| s.endpoints[0].mac = Some([0; 6])),
-            ("--mac-address", |s| s.endpoints[0].mac = Some([1, 0, 0, 0, 0, 1])),
+            (Field::MacAddress, |s| s.endpoints[0].mac = Some([0; 6])),
+            (Field::MacAddress, |s| s.endpoints[0].mac = Some([1, 0, 0, 0, 0, 1])),
         ];
         for (index, (field, spoil)) in cases.iter().enumerate() {
             let mut spec = good();

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Invalid, Mount};
+use super::{Field, Invalid, Mount};
 use crate::id::SecretId;
 
 /// Default permission bits of the file, as in Docker.
@@ -30,11 +30,11 @@ impl SecretKind {
         }
     }
 
-    /// Returns the flag that gives one to a container.
-    pub fn flag(self) -> &'static str {
+    /// Returns the field that gives one to a container.
+    pub fn field(self) -> Field {
         match self {
-            Self::Secret => "--secret",
-            Self::Config => "--config",
+            Self::Secret => Field::Secret,
+            Self::Config => Field::Config,
         }
     }
 
@@ -107,7 +107,7 @@ impl SecretUse {
 
     fn check(&self) -> Result<(), Invalid> {
         let invalid =
-            |value: String, reason: &str| Err(Invalid::new(self.kind.flag(), value, reason));
+            |value: String, reason: &str| Err(Invalid::new(self.kind.field(), value, reason));
         let target = &self.target;
         let unnamed = matches!(target.rsplit('/').next(), None | Some("" | "."));
         let leaves = target.split('/').any(|part| part == "..");
@@ -130,7 +130,7 @@ impl SecretUse {
 pub(super) fn check_uses(uses: &[SecretUse], mounts: &[Mount]) -> Result<(), Invalid> {
     if uses.len() > USES_MAX {
         let reason = format!("at most {USES_MAX} secrets and configs");
-        return Err(Invalid::new("--secret", uses.len(), reason));
+        return Err(Invalid::new(Field::Secret, uses.len(), reason));
     }
     uses.iter().try_for_each(SecretUse::check)?;
     let mounts = mounts.iter().map(|mount| mount.target().to_owned());
@@ -138,7 +138,7 @@ pub(super) fn check_uses(uses: &[SecretUse], mounts: &[Mount]) -> Result<(), Inv
     for (usage, path) in uses.iter().zip(&paths) {
         if paths.iter().filter(|other| Path::new(other).starts_with(path)).count() > 1 {
             let reason = "another secret, config or mount is at or below this path";
-            return Err(Invalid::new(usage.kind.flag(), format!("target={path}"), reason)
+            return Err(Invalid::new(usage.kind.field(), format!("target={path}"), reason)
                 .hint("choose another one: source=NAME,target=FILE"));
         }
     }

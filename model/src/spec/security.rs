@@ -1,6 +1,6 @@
 //! Validation of users, signals, capabilities and kernel settings of a container.
 
-use super::{ContainerSpec, Invalid};
+use super::{ContainerSpec, Field, Invalid};
 
 /// All Linux capabilities (`include/uapi/linux/capability.h`), by number, without `CAP_`.
 const CAPABILITIES: [&str; 41] = [
@@ -92,8 +92,11 @@ impl ContainerSpec {
     pub(super) fn check_on_host(&self) -> Result<(), Invalid> {
         match self.sysctls.keys().find(|name| name.starts_with(NET)) {
             Some(name) => {
-                let reason = "cannot be combined with --network host: it would change the host";
-                Err(Invalid::new("--sysctl", name, reason))
+                let reason = format!(
+                    "cannot be combined with {} host: it would change the host",
+                    Field::Network
+                );
+                Err(Invalid::new(Field::Sysctl, name, reason))
             }
             None => Ok(()),
         }
@@ -103,30 +106,34 @@ impl ContainerSpec {
         check_user(&self.user)?;
         if self.seccomp_profile.len() > PROFILE_MAX {
             let reason = format!("at most {PROFILE_MAX} bytes");
-            return Err(Invalid::new("seccomp profile size", self.seccomp_profile.len(), reason));
+            return Err(Invalid::new(
+                Field::SeccompProfileSize,
+                self.seccomp_profile.len(),
+                reason,
+            ));
         }
         let apparmor = &self.apparmor_profile;
         if apparmor.len() > APPARMOR_MAX || apparmor.contains(char::is_control) {
             let reason = format!("at most {APPARMOR_MAX} bytes, without control characters");
-            return Err(Invalid::new("AppArmor profile", apparmor, reason));
+            return Err(Invalid::new(Field::ApparmorProfile, apparmor, reason));
         }
         if self.ipc.is_shared()
             && let Some(name) = self.sysctls.keys().find(|name| !name.starts_with(NET))
         {
-            return Err(Invalid::new("--sysctl", name, "would change a shared IPC namespace"));
+            return Err(Invalid::new(Field::Sysctl, name, "would change a shared IPC namespace"));
         }
         if let Some(signal) = self.stop_signal.filter(|n| !(1..=SIGNAL_MAX).contains(n)) {
             let reason = format!("must be a signal number from 1 to {SIGNAL_MAX}");
-            return Err(Invalid::new("--stop-signal", signal, reason));
+            return Err(Invalid::new(Field::StopSignal, signal, reason));
         }
-        self.cap_add.iter().try_for_each(|name| check_capability("--cap-add", name))?;
-        self.cap_drop.iter().try_for_each(|name| check_capability("--cap-drop", name))?;
+        self.cap_add.iter().try_for_each(|name| check_capability(Field::CapAdd, name))?;
+        self.cap_drop.iter().try_for_each(|name| check_capability(Field::CapDrop, name))?;
         self.sysctls.iter().try_for_each(|(name, value)| check_sysctl(name, value))
     }
 }
 
 /// Accepts a capability in any case, with or without `CAP_`, or `ALL`.
-fn check_capability(field: &str, name: &str) -> Result<(), Invalid> {
+fn check_capability(field: Field, name: &str) -> Result<(), Invalid> {
     let upper = name.to_ascii_uppercase();
     let bare = upper.strip_prefix("CAP_").unwrap_or(&upper);
     if upper == "ALL" || CAPABILITIES.contains(&bare) {
@@ -145,11 +152,11 @@ fn check_sysctl(name: &str, value: &str) -> Result<(), Invalid> {
     if !clean || !own {
         let reason = "must be net.*, fs.mqueue.* or one of kernel's msg*, sem and shm*: other \
                       settings are not separate for each container";
-        return Err(Invalid::new("--sysctl", name, reason));
+        return Err(Invalid::new(Field::Sysctl, name, reason));
     }
     if value.is_empty() || value.contains(['\0', '\n']) {
         return Err(Invalid::new(
-            "--sysctl",
+            Field::Sysctl,
             format!("{name}={value}"),
             "the value must be a single line",
         ));
@@ -159,7 +166,7 @@ fn check_sysctl(name: &str, value: &str) -> Result<(), Invalid> {
 
 /// Accepts `USER[:GROUP]`, each a name or a number.
 fn check_user(text: &str) -> Result<(), Invalid> {
-    let invalid = |reason: String| Err(Invalid::new("--user", text, reason));
+    let invalid = |reason: String| Err(Invalid::new(Field::User, text, reason));
     if text.is_empty() {
         return Ok(());
     }
@@ -186,7 +193,7 @@ mod tests {
             assert_eq!(check_user(user), Ok(()), "{user}");
         }
         for name in ["NET_ADMIN", "cap_net_admin", "CAP_SYS_PTRACE", "all", "ALL", "bpf"] {
-            assert_eq!(check_capability("--cap-add", name), Ok(()), "{name}");
+            assert_eq!(check_capability(Field::CapAdd, name), Ok(()), "{name}");
         }
         for name in ["net.ipv4.ip_forward", "net.ipv4.conf.eth0/1.rp_filter", "fs.mqueue.msg_max"] {
             assert_eq!(check_sysctl(name, "1"), Ok(()), "{name}");
@@ -200,7 +207,7 @@ mod tests {
             assert!(check_user(user).is_err(), "{user}");
         }
         for name in ["", "CAP_", "NETADMIN", "CAP_ALL", "NET ADMIN"] {
-            assert!(check_capability("--cap-add", name).is_err(), "{name}");
+            assert!(check_capability(Field::CapAdd, name).is_err(), "{name}");
         }
         for name in ["", "net.", "net..x", "kernel.hostname", "vm.swappiness", "network", "net.a b"]
         {

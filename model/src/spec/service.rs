@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Constraint, ContainerSpec, FailureAction, Invalid, ServicePort, UpdateConfig,
+    Constraint, ContainerSpec, FailureAction, Field, Invalid, ServicePort, UpdateConfig,
     check_label_count, check_name, port::check_ports, update::check_delay,
 };
 use crate::{id::NetworkId, schema::is_default};
@@ -108,11 +108,11 @@ impl RestartPolicy {
 
     fn check(&self) -> Result<(), Invalid> {
         if self.has_window() && self.max_attempts > WINDOW_ATTEMPTS_MAX {
-            let reason = format!("at most {WINDOW_ATTEMPTS_MAX} with --restart-window");
-            return Err(Invalid::new("--restart-max-attempts", self.max_attempts, reason)
+            let reason = format!("at most {WINDOW_ATTEMPTS_MAX} with {}", Field::RestartWindow);
+            return Err(Invalid::new(Field::RestartMaxAttempts, self.max_attempts, reason)
                 .hint("0 is unlimited"));
         }
-        check_delay("--restart-delay", self.delay)
+        check_delay(Field::RestartDelay, self.delay)
     }
 }
 
@@ -243,59 +243,59 @@ impl ServiceSpec {
     /// # Errors
     /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
-        check_name("service name", &self.name)?;
+        check_name(Field::ServiceName, &self.name)?;
         // `web.1` is the name of a task, and `web.net` that of the service on a network.
         if self.name.contains('.') {
-            return Err(Invalid::new("service name", &self.name, "may not contain a dot"));
+            return Err(Invalid::new(Field::ServiceName, &self.name, "may not contain a dot"));
         }
         check_label_count(&self.labels)?;
         self.container.check()?;
-        self.container.pid.check_for_any_node("--pid")?;
-        self.container.ipc.check_for_any_node("--ipc")?;
+        self.container.pid.check_for_any_node(Field::Pid)?;
+        self.container.ipc.check_for_any_node(Field::Ipc)?;
         self.registry_auth.iter().try_for_each(|auth| auth.check())?;
         if self.container.host_network {
             self.container.check_on_host()?;
         }
         if let Some(replicas) = self.mode.replicas().filter(|replicas| *replicas > REPLICAS_MAX) {
-            return Err(Invalid::new("--replicas", replicas, format!("at most {REPLICAS_MAX}")));
+            return Err(Invalid::new(Field::Replicas, replicas, format!("at most {REPLICAS_MAX}")));
         }
         self.unused_log.check()?;
         self.restart.check()?;
         self.check_updates()?;
-        check_delay("--drain-timeout", self.drain_timeout.unwrap_or_default())?;
+        check_delay(Field::DrainTimeout, self.drain_timeout.unwrap_or_default())?;
         check_ports(&self.ports, self.container.host_network)?;
         self.check_networks()
     }
 
     fn check_updates(&self) -> Result<(), Invalid> {
-        self.update.check("--update")?;
+        self.update.check(Field::UpdateDelay, Field::UpdateMonitor)?;
         let Some(rollback) = self.rollback else { return Ok(()) };
         if rollback.failure_action == FailureAction::Rollback {
             return Err(Invalid::new(
-                "--rollback-failure-action",
+                Field::RollbackFailureAction,
                 "rollback",
                 "must be pause or continue",
             ));
         }
-        rollback.check("--rollback")
+        rollback.check(Field::RollbackDelay, Field::RollbackMonitor)
     }
 
     fn check_networks(&self) -> Result<(), Invalid> {
         if self.networks.len() > NETWORKS_MAX {
             let reason = format!("at most {NETWORKS_MAX} networks");
-            return Err(Invalid::new("--network", self.networks.len(), reason));
+            return Err(Invalid::new(Field::Network, self.networks.len(), reason));
         }
         for (index, usage) in self.networks.iter().enumerate() {
             if self.networks[..index].iter().any(|other| other.network == usage.network) {
                 let id = usage.network.short();
-                return Err(Invalid::new("--network", id, "is given twice"));
+                return Err(Invalid::new(Field::Network, id, "is given twice"));
             }
             if usage.aliases.len() > ALIASES_MAX {
                 let reason = format!("at most {ALIASES_MAX} aliases");
-                return Err(Invalid::new("--network alias", usage.aliases.len(), reason));
+                return Err(Invalid::new(Field::ServiceAlias, usage.aliases.len(), reason));
             }
             for alias in &usage.aliases {
-                check_name("--network alias", alias)?;
+                check_name(Field::ServiceAlias, alias)?;
             }
         }
         Ok(())
@@ -313,21 +313,21 @@ mod tests {
         let network = NetworkId::from_bytes([1; 32]);
         let usage = NetworkUse { network, aliases: vec!["a b".into()] };
         type Spoil = Box<dyn Fn(&mut ServiceSpec)>;
-        let cases: Vec<(&str, Spoil)> = vec![
-            ("service name", Box::new(|s| s.name = "a.b".into())),
-            ("service name", Box::new(|s| s.name = String::new())),
-            ("--replicas", Box::new(|s| s.mode = Mode::Replicated { replicas: 10_001 })),
+        let cases: Vec<(Field, Spoil)> = vec![
+            (Field::ServiceName, Box::new(|s| s.name = "a.b".into())),
+            (Field::ServiceName, Box::new(|s| s.name = String::new())),
+            (Field::Replicas, Box::new(|s| s.mode = Mode::Replicated { replicas: 10_001 })),
             (
-                "--sysctl",
+                Field::Sysctl,
                 Box::new(|s| {
                     s.container.host_network = true;
                     s.container.sysctls.insert("net.core.somaxconn".into(), "9".into());
                 }),
             ),
-            ("--restart-delay", Box::new(|s| s.restart.delay = Duration::from_secs(86_401))),
-            ("--network alias", Box::new(move |s| s.networks.push(usage.clone()))),
+            (Field::RestartDelay, Box::new(|s| s.restart.delay = Duration::from_secs(86_401))),
+            (Field::ServiceAlias, Box::new(move |s| s.networks.push(usage.clone()))),
             (
-                "--network",
+                Field::Network,
                 Box::new(move |s| {
                     s.networks = vec![NetworkUse { network, aliases: vec![] }; 2];
                 }),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Invalid, LogConfig, LogDriver, check_label_count};
+use super::{Field, Invalid, LogConfig, LogDriver, check_label_count};
 use crate::schema::Level;
 
 const DRIVER_MAX: usize = 256;
@@ -63,10 +63,14 @@ impl UnusedLog {
     pub(super) fn check(&self) -> Result<(), Invalid> {
         if self.driver.len() > DRIVER_MAX || !self.driver.chars().all(|c| c.is_ascii_graphic()) {
             let reason = "is not the name of a driver";
-            return Err(Invalid::new("--log-driver", &self.driver, reason));
+            return Err(Invalid::new(Field::LogDriver, &self.driver, reason));
         }
         check_label_count(&self.options).map_err(|error| {
-            Invalid::new("--log-opt", self.options.len(), error.reason.replace("labels", "options"))
+            Invalid::new(
+                Field::LogOpt,
+                self.options.len(),
+                error.reason.replace("labels", "options"),
+            )
         })
     }
 }

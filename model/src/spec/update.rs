@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Invalid;
+use super::{Field, Invalid};
 use crate::schema::is_default;
 
 /// Maximum of any delay.
@@ -90,14 +90,13 @@ impl UpdateConfig {
         self.monitor.unwrap_or(if rolls_back { Self::MONITOR } else { Duration::ZERO })
     }
 
-    /// `flags` is the common start of the flags in errors.
-    pub(super) fn check(&self, flags: &str) -> Result<(), Invalid> {
-        check_delay(&format!("{flags}-delay"), self.delay)?;
-        check_delay(&format!("{flags}-monitor"), self.monitor.unwrap_or_default())
+    pub(super) fn check(&self, delay: Field, monitor: Field) -> Result<(), Invalid> {
+        check_delay(delay, self.delay)?;
+        check_delay(monitor, self.monitor.unwrap_or_default())
     }
 }
 
-pub(super) fn check_delay(field: &str, delay: Duration) -> Result<(), Invalid> {
+pub(super) fn check_delay(field: Field, delay: Duration) -> Result<(), Invalid> {
     if delay > DELAY_MAX {
         return Err(Invalid::new(field, format!("{} s", delay.as_secs()), "at most 24h"));
     }

@@ -7,7 +7,7 @@ use crate::{
     command::{Applied, NewNode},
     object::{Cluster, ClusterSpec, ExtraToken, Secret},
     rejected::Rejected,
-    spec::{Invalid, Role},
+    spec::{Field, Invalid, Role},
     tunnel::LANES_MAX,
 };
 
@@ -144,7 +144,7 @@ impl ClusterSpec {
         check_spec(self)?;
         if self.certificate_expiry > CERTIFICATE_EXPIRY_MAX {
             let value = format!("{} s", self.certificate_expiry.as_secs());
-            return Err(Invalid::new("--cert-expiry", value, "at most 87600h, ten years"));
+            return Err(Invalid::new(Field::CertExpiry, value, "at most 87600h, ten years"));
         }
         Ok(())
     }
@@ -152,38 +152,38 @@ impl ClusterSpec {
 
 fn check_spec(spec: &ClusterSpec) -> Result<(), Invalid> {
     if spec.pools.is_empty() {
-        return Err(Invalid::new("--default-addr-pool", "", "at least one pool is required"));
+        return Err(Invalid::new(Field::DefaultAddrPool, "", "at least one pool is required"));
     }
     for (index, pool) in spec.pools.iter().enumerate() {
         if pool.trunc() != *pool {
-            return Err(Invalid::new("--default-addr-pool", pool, "has host bits set")
+            return Err(Invalid::new(Field::DefaultAddrPool, pool, "has host bits set")
                 .hint(format!("did you mean {}?", pool.trunc())));
         }
         if let Some(other) = spec.pools[..index].iter().find(|p| weft_ipam::overlaps(**p, *pool)) {
             let reason = format!("overlaps the pool {other}");
-            return Err(Invalid::new("--default-addr-pool", pool, reason));
+            return Err(Invalid::new(Field::DefaultAddrPool, pool, reason));
         }
         let longest = pool.max_prefix_len() - 3;
         if spec.subnet_size < pool.prefix_len() || spec.subnet_size > longest {
             let reason = format!("must be from {} to {longest} for {pool}", pool.prefix_len());
-            return Err(Invalid::new("--default-addr-pool-mask-length", spec.subnet_size, reason));
+            return Err(Invalid::new(Field::DefaultAddrPoolMaskLength, spec.subnet_size, reason));
         }
     }
     if !(1024..=49_151).contains(&spec.data_path_port) {
         let reason = "must be from 1024 to 49151";
-        return Err(Invalid::new("--data-path-port", spec.data_path_port, reason));
+        return Err(Invalid::new(Field::DataPathPort, spec.data_path_port, reason));
     }
     if !(1024..=WIREGUARD_PORT_MAX).contains(&spec.wireguard_port) {
         let reason = format!("must be from 1024 to {WIREGUARD_PORT_MAX}");
-        return Err(Invalid::new("--wireguard-port", spec.wireguard_port, reason));
+        return Err(Invalid::new(Field::WireguardPort, spec.wireguard_port, reason));
     }
     if let Some(period) = spec.key_rotation.filter(|period| *period < KEY_ROTATION_MIN) {
         let value = format!("{} s", period.as_secs());
-        return Err(Invalid::new("--key-rotation", value, "at least 1m, or 0 for never"));
+        return Err(Invalid::new(Field::KeyRotation, value, "at least 1m, or 0 for never"));
     }
     if spec.certificate_expiry.as_secs() < 3600 {
         let value = format!("{} s", spec.certificate_expiry.as_secs());
-        return Err(Invalid::new("--cert-expiry", value, "at least 1h"));
+        return Err(Invalid::new(Field::CertExpiry, value, "at least 1h"));
     }
     Ok(())
 }

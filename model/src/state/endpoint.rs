@@ -9,7 +9,7 @@ use crate::{
     id::{ContainerId, NetworkId},
     object::{Attachment, Container, Endpoint, Holder, Network},
     rejected::Rejected,
-    spec::{Driver, EndpointSpec, Invalid, Scope},
+    spec::{Driver, EndpointSpec, Field, Invalid, Scope},
 };
 
 impl State {
@@ -51,9 +51,9 @@ impl State {
             let why = format!("it is on network {name} already");
             return Err(forbidden(container, "be connected", &why));
         }
-        crate::spec::check_device("interface", &new.ifname)?;
+        crate::spec::check_device(Field::Interface, &new.ifname)?;
         if self.has_interface(container, &new.ifname) {
-            return Err(Invalid::new("interface", &new.ifname, "is given twice").into());
+            return Err(Invalid::new(Field::Interface, &new.ifname, "is given twice").into());
         }
         let known = self.attachments.contains_key(&new.attachment)
             || self.containers().any(|other| {
@@ -104,7 +104,7 @@ impl State {
         self.take_addresses(network.id, &new.addresses)?;
         if self.attachments_to(network.id).any(|other| other.mac == new.mac) {
             let reason = format!("is in use on network {}", network.spec.name);
-            return Err(Invalid::new("--mac-address", mac_text(new.mac), reason).into());
+            return Err(Invalid::new(Field::MacAddress, mac_text(new.mac), reason).into());
         }
         let attachment = Attachment {
             id: new.attachment,

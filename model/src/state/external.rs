@@ -13,7 +13,7 @@ use crate::{
     mac,
     object::{Attachment, ExternalAttachment, Holder, Meta},
     rejected::Rejected,
-    spec::{Invalid, check_name},
+    spec::{Field, Invalid, check_name},
 };
 
 /// Maximum number of aliases of an attachment.
@@ -46,13 +46,13 @@ impl State {
                 ),
             });
         }
-        check_label("--name", &new.name)?;
+        check_label(Field::Name, &new.name)?;
         if new.aliases.len() > ALIASES_MAX {
             let reason = format!("at most {ALIASES_MAX} are allowed");
-            return Err(Invalid::new("--alias", new.aliases.len(), reason).into());
+            return Err(Invalid::new(Field::Alias, new.aliases.len(), reason).into());
         }
         for alias in &new.aliases {
-            check_label("--alias", alias)?;
+            check_label(Field::Alias, alias)?;
         }
         self.check_external_names(new)?;
         if let Some(service) = new.service {
@@ -219,8 +219,8 @@ fn attachment_not_found(id: AttachmentId) -> Rejected {
 }
 
 /// Validates a name that is a single label: `web.1` and `tasks.web` belong to services.
-fn check_label(field: &str, name: &str) -> Result<(), Invalid> {
-    check_name(field, name)?;
+fn check_label(field: Field, name: &str) -> Result<(), Invalid> {
+    check_name(field.clone(), name)?;
     if name.contains('.') {
         return Err(Invalid::new(field, name, "may not contain a dot"));
     }

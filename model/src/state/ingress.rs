@@ -13,7 +13,7 @@ use crate::{
     id::{NetworkId, NodeId, ServiceId},
     object::Network,
     rejected::Rejected,
-    spec::{Invalid, NetworkUse, Protocol, PublishMode, ServicePort, ServiceSpec},
+    spec::{Field, Invalid, NetworkUse, Protocol, PublishMode, ServicePort, ServiceSpec},
 };
 
 /// Range of automatic ports, as in Docker.
@@ -84,7 +84,7 @@ impl State {
 
     /// Rejects a second ingress network of a kind, and one without IPv4.
     pub(super) fn check_ingress(&self, new: &Network) -> Result<(), Rejected> {
-        let invalid = |reason: String| Invalid::new("--ingress", "true", reason);
+        let invalid = |reason: String| Invalid::new(Field::Ingress, "true", reason);
         if let Some(other) = self.ingress_networks().find(|n| n.encrypted == new.encrypted) {
             let name = &other.spec.name;
             let exists = invalid(format!("{name} is already the ingress network"));
@@ -161,7 +161,7 @@ impl State {
     ) -> Result<(), Rejected> {
         let mut networks = spec.networks.iter().filter_map(|usage| self.network(usage.network));
         if let Some(network) = networks.find(|network| network.spec.ingress) {
-            let invalid = Invalid::new("--network", &network.spec.name, "is an ingress network");
+            let invalid = Invalid::new(Field::Network, &network.spec.name, "is an ingress network");
             return Err(invalid.hint("a service joins it with --publish").into());
         }
         let wanted: BTreeSet<_> = spec.ports.iter().map(ServicePort::key).collect();

@@ -7,7 +7,7 @@ use crate::{
     object::{Node, NodeDescription, PUBLIC_ADDRESSES, Service},
     rejected::Rejected,
     schema::{self, Level, level_of, release},
-    spec::Constraint,
+    spec::{Constraint, Field},
 };
 
 /// Level that allows addresses outside of a network's range.
@@ -112,7 +112,9 @@ impl State {
         }
         let outside = || {
             let used = proposal.commands.iter().any(|command| self.leaves_range(command));
-            used.then(|| (ADDRESSES_OUTSIDE_RANGE, "an address outside of --ip-range".to_owned()))
+            used.then(|| {
+                (ADDRESSES_OUTSIDE_RANGE, format!("an address outside of {}", Field::IpRange))
+            })
         };
         named.or_else(outside)
     }

@@ -10,7 +10,7 @@ use crate::{
     id::NetworkId,
     object::{Holder, Meta, Network, Subnet},
     rejected::Rejected,
-    spec::{Driver, Invalid, NetworkSpec, Scope, ServiceSpec},
+    spec::{Driver, Field, Invalid, NetworkSpec, Scope, ServiceSpec},
 };
 
 impl State {
@@ -129,7 +129,7 @@ impl State {
         match self.networks().find(twin) {
             Some(other) => {
                 let reason = format!("is the device of network {}", other.spec.name);
-                Err(Invalid::new("bridge name", device, reason).into())
+                Err(Invalid::new(Field::BridgeName, device, reason).into())
             }
             None => Ok(()),
         }
@@ -151,7 +151,7 @@ impl State {
             Some(other) => {
                 let reason = format!("network {} uses it in another ipvlan mode", other.spec.name);
                 let hint = "use the same -o mode, or another -o parent";
-                Err(Invalid::new("option parent", parent, reason).hint(hint).into())
+                Err(Invalid::new(Field::option("parent"), parent, reason).hint(hint).into())
             }
             None => Ok(()),
         }

@@ -11,7 +11,7 @@ use crate::{
     object::{Container, Wanted},
     point_to_point::{PointToPointEnd, PointToPointLink, overlap},
     rejected::Rejected,
-    spec::{Invalid, NetworkMode},
+    spec::{Field, Invalid, NetworkMode},
 };
 
 /// Longest IPv4 prefix with two host addresses (RFC 3021).
@@ -56,7 +56,7 @@ impl State {
         }
         if ends[0].container == ends[1].container {
             let text = ends[0].container.short();
-            return Err(Invalid::new("containers", text, "is named twice").into());
+            return Err(Invalid::new(Field::LinkedContainers, text, "is named twice").into());
         }
         check_addresses(&link)?;
         self.check_subnet_of(&link)?;
@@ -92,9 +92,9 @@ impl State {
                 hint: String::new(),
             });
         }
-        crate::spec::check_device("interface", &end.ifname)?;
+        crate::spec::check_device(Field::Interface, &end.ifname)?;
         match self.has_interface(container, &end.ifname) {
-            true => Err(Invalid::new("interface", &end.ifname, "is given twice").into()),
+            true => Err(Invalid::new(Field::Interface, &end.ifname, "is given twice").into()),
             false => Ok(()),
         }
     }
@@ -105,7 +105,7 @@ impl State {
         let subnet = link.subnet();
         let taken = |other: IpNet, by: String| {
             let reason = format!("overlaps {other} of {by}");
-            Rejected::from(Invalid::new("--subnet", subnet, reason))
+            Rejected::from(Invalid::new(Field::Subnet, subnet, reason))
         };
         for network in self.networks() {
             let mut own = network.subnets.iter().map(|own| own.cidr);
@@ -137,7 +137,7 @@ fn check_addresses(link: &PointToPointLink) -> Result<(), Rejected> {
     } else {
         return Ok(());
     };
-    Err(Invalid::new("--subnet", link.subnet(), reason).into())
+    Err(Invalid::new(Field::Subnet, link.subnet(), reason).into())
 }
 
 /// Returns whether this is the network or broadcast address.

@@ -8,7 +8,7 @@ use crate::{
     id::NetworkId,
     object::Network,
     rejected::Rejected,
-    spec::{Driver, Invalid, Policy},
+    spec::{Driver, Field, Invalid, Policy},
 };
 
 impl State {
@@ -30,10 +30,10 @@ impl State {
         let network = self.network(id).ok_or_else(|| not_found("network", id))?;
         if network.spec.driver != Driver::Overlay {
             let reason = "policies need an overlay network";
-            return Err(Invalid::new("--network", &network.spec.name, reason).into());
+            return Err(Invalid::new(Field::Network, &network.spec.name, reason).into());
         }
         if self.policy(&policy.name).is_some() {
-            let invalid = Invalid::new("policy name", &policy.name, "already exists");
+            let invalid = Invalid::new(Field::PolicyName, &policy.name, "already exists");
             return Err(invalid.hint("choose another name").into());
         }
         let mut next = Network::clone(network);

@@ -13,7 +13,7 @@ use crate::{
     id::NetworkId,
     object::{Attachment, Meta, Network, Subnet},
     rejected::Rejected,
-    spec::{Driver, Invalid, NetworkSpec},
+    spec::{Driver, Field, Invalid, NetworkSpec},
 };
 
 impl State {
@@ -134,7 +134,7 @@ impl State {
     ) -> Result<(), Rejected> {
         self.take_addresses(old.network, addresses)?;
         if self.attachments_to(old.network).any(|other| other.mac == mac) {
-            return Err(Invalid::new("--mac-address", format!("{mac:02x?}"), "is in use").into());
+            return Err(Invalid::new(Field::MacAddress, format!("{mac:02x?}"), "is in use").into());
         }
         let new = Attachment { addresses: addresses.to_vec(), mac, ..old.clone() };
         self.attachments.insert_mut(old.id, Arc::new(new));

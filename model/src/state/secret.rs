@@ -14,7 +14,7 @@ use crate::{
     secret::{
         CONTAINER_BYTES_MAX, Secret, SecretData, SecretKind, SecretSpec, SecretUse, SecretVersion,
     },
-    spec::{Invalid, ServiceSpec},
+    spec::{Field, Invalid, ServiceSpec},
 };
 
 /// Maximum size of all versions of all secrets and configs. Managers keep them in memory and in
@@ -134,7 +134,7 @@ impl State {
                 "the secrets and configs of service {} may have {CONTAINER_BYTES_MAX} bytes together",
                 spec.name
             );
-            return Err(Invalid::new("content size", bytes, reason).into());
+            return Err(Invalid::new(Field::ContentSize, bytes, reason).into());
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use crate::{
     id::{NetworkId, ServiceId},
     object::{Meta, Service, Task, UpdateState, UpdateStatus},
     rejected::Rejected,
-    spec::{EndpointMode, Invalid, ServiceSpec},
+    spec::{EndpointMode, Field, Invalid, ServiceSpec},
     task_state::Desired,
 };
 
@@ -126,13 +126,13 @@ impl State {
         if let Some(present) = present {
             if present.spec.name != spec.name {
                 let reason = "a service cannot be renamed";
-                return Err(Invalid::new("--name", &spec.name, reason).into());
+                return Err(Invalid::new(Field::Name, &spec.name, reason).into());
             }
             let same =
                 std::mem::discriminant(&present.spec.mode) == std::mem::discriminant(&spec.mode);
             if !same {
                 let reason = "the mode of a service cannot be changed";
-                return Err(Invalid::new("--mode", "", reason).into());
+                return Err(Invalid::new(Field::Mode, "", reason).into());
             }
         }
         self.check_published(own, spec)?;

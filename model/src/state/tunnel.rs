@@ -8,7 +8,7 @@ use crate::{
     id::{NetworkId, NodeId},
     object::{Attachment, Node},
     rejected::Rejected,
-    spec::Invalid,
+    spec::{Field, Invalid},
     time::Time,
     tunnel::{
         GENERATION_MAX, KEYS_MAX, LANES_MAX, NodeKey, PublicKey, Rotation, Tunnel, TunnelReport,
@@ -129,25 +129,25 @@ fn check(report: &TunnelReport) -> Result<(), Rejected> {
     let keys = &report.keys;
     if keys.is_empty() || keys.len() > KEYS_MAX {
         let reason = format!("must be from 1 to {KEYS_MAX}");
-        return Err(Invalid::new("WireGuard keys", keys.len(), reason).into());
+        return Err(Invalid::new(Field::WireguardKeys, keys.len(), reason).into());
     }
     if let Some(wrong) = keys.keys().find(|generation| !(1..=GENERATION_MAX).contains(*generation))
     {
         let reason = format!("must be from 1 to {GENERATION_MAX}");
-        return Err(Invalid::new("generation of a WireGuard key", wrong, reason).into());
+        return Err(Invalid::new(Field::WireguardGeneration, wrong, reason).into());
     }
     let distinct: BTreeSet<_> = keys.values().collect();
     if distinct.len() != keys.len() {
         let reason = "the keys of different generations must differ";
-        return Err(Invalid::new("WireGuard keys", keys.len(), reason).into());
+        return Err(Invalid::new(Field::WireguardKeys, keys.len(), reason).into());
     }
     if report.lanes == 0 || report.lanes > LANES_MAX {
         let reason = format!("must be from 1 to {LANES_MAX}");
-        return Err(Invalid::new("WireGuard lanes", report.lanes, reason).into());
+        return Err(Invalid::new(Field::WireguardLanes, report.lanes, reason).into());
     }
     if report.reason.len() > REASON_MAX {
         let reason = format!("at most {REASON_MAX} bytes");
-        return Err(Invalid::new("reason of the engine", report.reason.len(), reason).into());
+        return Err(Invalid::new(Field::WireguardReason, report.reason.len(), reason).into());
     }
     Ok(())
 }

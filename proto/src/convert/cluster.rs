@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use weft_model::{Cluster, object::ClusterSpec, spec::Invalid};
+use weft_model::{
+    Cluster,
+    object::ClusterSpec,
+    spec::{Field, Invalid},
+};
 
 use super::value;
 use crate::v1;
@@ -48,27 +52,27 @@ pub fn spec_of_init(request: &v1::InitRequest) -> Result<ClusterSpec, Invalid> {
     if request.wireguard_port != 0 {
         spec.wireguard_port = wireguard_port(request.wireguard_port)?;
     }
-    if let Some(period) = value::span("--key-rotation", request.key_rotation.as_ref())? {
+    if let Some(period) = value::span(Field::KeyRotation, request.key_rotation.as_ref())? {
         spec.key_rotation = key_rotation(period);
     }
     if !request.default_addr_pools.is_empty() {
         let pools = request.default_addr_pools.iter();
         spec.pools = pools
-            .map(|text| value::prefix("--default-addr-pool", text))
+            .map(|text| value::prefix(Field::DefaultAddrPool, text))
             .collect::<Result<_, _>>()?;
     }
     if request.default_addr_pool_mask_length != 0 {
         let length = request.default_addr_pool_mask_length;
         spec.subnet_size = u8::try_from(length).map_err(|_| {
-            Invalid::new("--default-addr-pool-mask-length", length, "must be a prefix length")
+            Invalid::new(Field::DefaultAddrPoolMaskLength, length, "must be a prefix length")
         })?;
     }
     if request.data_path_port != 0 {
         let port = request.data_path_port;
         spec.data_path_port = u16::try_from(port)
-            .map_err(|_| Invalid::new("--data-path-port", port, "must be from 1024 to 49151"))?;
+            .map_err(|_| Invalid::new(Field::DataPathPort, port, "must be from 1024 to 49151"))?;
     }
-    if let Some(expiry) = value::span("--cert-expiry", request.cert_expiry.as_ref())? {
+    if let Some(expiry) = value::span(Field::CertExpiry, request.cert_expiry.as_ref())? {
         spec.certificate_expiry = expiry;
     }
     if let Some(limit) = request.task_history_limit {
@@ -91,7 +95,7 @@ pub fn spec_of_update(
 ) -> Result<ClusterSpec, Invalid> {
     let mut next = present.clone();
     next.task_history_limit = request.task_history_limit.unwrap_or(next.task_history_limit);
-    if let Some(expiry) = value::span("--cert-expiry", request.cert_expiry.as_ref())? {
+    if let Some(expiry) = value::span(Field::CertExpiry, request.cert_expiry.as_ref())? {
         next.certificate_expiry = expiry;
     }
     next.manual_ingress = request.manual_ingress.unwrap_or(next.manual_ingress);
@@ -99,13 +103,13 @@ pub fn spec_of_update(
     if let Some(port) = request.wireguard_port {
         next.wireguard_port = wireguard_port(port)?;
     }
-    if let Some(period) = value::span("--key-rotation", request.key_rotation.as_ref())? {
+    if let Some(period) = value::span(Field::KeyRotation, request.key_rotation.as_ref())? {
         next.key_rotation = key_rotation(period);
     }
     if let Some(tuning) = &request.swarm_tuning {
         next.swarm_tuning = tuning_of(tuning)?;
     }
-    let grace = value::span("--daemon-grace-period", request.daemon_grace_period.as_ref())?;
+    let grace = value::span(Field::DaemonGracePeriod, request.daemon_grace_period.as_ref())?;
     next.daemon_grace_period = grace.or(next.daemon_grace_period);
     Ok(next)
 }
@@ -113,14 +117,14 @@ pub fn spec_of_update(
 fn tuning_of(wire: &v1::SwarmTuning) -> Result<BTreeMap<String, String>, Invalid> {
     let size: usize = wire.values.iter().map(|(path, value)| path.len() + value.len()).sum();
     if size > TUNING_MAX {
-        return Err(Invalid::new("swarm tuning", size, format!("at most {TUNING_MAX} bytes")));
+        return Err(Invalid::new(Field::SwarmTuning, size, format!("at most {TUNING_MAX} bytes")));
     }
     Ok(wire.values.clone())
 }
 
 fn wireguard_port(port: u32) -> Result<u16, Invalid> {
     u16::try_from(port)
-        .map_err(|_| Invalid::new("--wireguard-port", port, "must be from 1024 to 65503"))
+        .map_err(|_| Invalid::new(Field::WireguardPort, port, "must be from 1024 to 65503"))
 }
 
 /// Returns the rotation period; 0 disables the rotation.
@@ -166,6 +170,6 @@ mod tests {
         assert_eq!((given.subnet_size, given.data_path_port), (26, 5000));
         assert_eq!(given.task_history_limit, 0);
         let bad = v1::InitRequest { data_path_port: 70_000, ..Default::default() };
-        assert_eq!(spec_of_init(&bad).unwrap_err().field, "--data-path-port");
+        assert_eq!(spec_of_init(&bad).unwrap_err().field, Field::DataPathPort);
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use weft_model::secret::SecretKind;
 use weft_model::spec::{
-    Access, CgroupOptions, ContainerSpec, Health, HealthTest, Invalid, Limits, LogConfig,
+    Access, CgroupOptions, ContainerSpec, Field, Health, HealthTest, Invalid, Limits, LogConfig,
     LogDriver, Missing, Mount, Namespace, Propagation, SCOPE_LABEL, Ulimit, VolumeScope,
 };
 
@@ -76,7 +76,7 @@ pub fn spec(spec: &ContainerSpec) -> v1::ContainerSpec {
 /// The first field that cannot be parsed. The model checks the allowed values.
 pub fn spec_of(wire: &v1::ContainerSpec) -> Result<ContainerSpec, Invalid> {
     let mut spec = ContainerSpec::new(&wire.image, &[]);
-    if let Some(grace) = value::span("--stop-grace-period", wire.stop_grace_period.as_ref())? {
+    if let Some(grace) = value::span(Field::StopGracePeriod, wire.stop_grace_period.as_ref())? {
         spec.stop_grace = grace;
     }
     if let Some(limits) = &wire.limits {
@@ -96,7 +96,7 @@ pub fn spec_of(wire: &v1::ContainerSpec) -> Result<ContainerSpec, Invalid> {
         }
     }
     let servers = wire.dns.iter();
-    spec.dns = servers.map(|text| value::address("--dns", text)).collect::<Result<_, _>>()?;
+    spec.dns = servers.map(|text| value::address(Field::Dns, text)).collect::<Result<_, _>>()?;
     spec.dns_search.clone_from(&wire.dns_search);
     spec.dns_options.clone_from(&wire.dns_options);
     spec.workdir.clone_from(&wire.workdir);
@@ -115,8 +115,8 @@ pub fn spec_of(wire: &v1::ContainerSpec) -> Result<ContainerSpec, Invalid> {
     spec.shm_size = wire.shm_size;
     spec.cgroup = wire.cgroup.as_ref().map(cgroup_of).unwrap_or_default();
     spec.log = wire.log.as_ref().map(log_of).transpose()?.unwrap_or_default();
-    spec.pid = Namespace::parse("--pid", &wire.pid_mode)?;
-    spec.ipc = Namespace::parse("--ipc", &wire.ipc_mode)?;
+    spec.pid = Namespace::parse(Field::Pid, &wire.pid_mode)?;
+    spec.ipc = Namespace::parse(Field::Ipc, &wire.ipc_mode)?;
     spec.gpus.clone_from(&wire.gpus);
     spec.oom_score_adj = wire.oom_score_adj;
     spec.system_paths_unconfined = wire.system_paths_unconfined;
@@ -164,7 +164,7 @@ fn propagation_of(text: &str) -> Result<Propagation, Invalid> {
     match text {
         "" | "private" | "rprivate" => Ok(Propagation::Private),
         "slave" | "rslave" => Ok(Propagation::Slave),
-        _ => Err(Invalid::new("--mount bind-propagation", text, "must be rprivate or rslave")),
+        _ => Err(Invalid::new(Field::MountPropagation, text, "must be rprivate or rslave")),
     }
 }
 
@@ -172,7 +172,7 @@ fn signal_of(number: u32) -> Result<Option<i32>, Invalid> {
     match i32::try_from(number) {
         Ok(0) => Ok(None),
         Ok(number) => Ok(Some(number)),
-        Err(_) => Err(Invalid::new("--stop-signal", number, "must be the number of a signal")),
+        Err(_) => Err(Invalid::new(Field::StopSignal, number, "must be the number of a signal")),
     }
 }
 
@@ -191,17 +191,17 @@ fn health(health: &Health) -> v1::Health {
 fn health_of(wire: &v1::Health) -> Result<Health, Invalid> {
     let Some(test) = HealthTest::from_words(&wire.test) else {
         let reason = "must be NONE, CMD and a command, or CMD-SHELL and one line";
-        return Err(Invalid::new("--health-cmd", wire.test.join(" "), reason));
+        return Err(Invalid::new(Field::HealthCmd, wire.test.join(" "), reason));
     };
-    let span = |field: &str, wire: Option<&prost_types::Duration>| {
+    let span = |field: Field, wire: Option<&prost_types::Duration>| {
         Ok::<Duration, Invalid>(value::span(field, wire)?.unwrap_or_default())
     };
     Ok(Health {
         test,
-        interval: span("--health-interval", wire.interval.as_ref())?,
-        timeout: span("--health-timeout", wire.timeout.as_ref())?,
-        start_period: span("--health-start-period", wire.start_period.as_ref())?,
-        start_interval: span("--health-start-interval", wire.start_interval.as_ref())?,
+        interval: span(Field::HealthInterval, wire.interval.as_ref())?,
+        timeout: span(Field::HealthTimeout, wire.timeout.as_ref())?,
+        start_period: span(Field::HealthStartPeriod, wire.start_period.as_ref())?,
+        start_interval: span(Field::HealthStartInterval, wire.start_interval.as_ref())?,
         retries: wire.retries,
     })
 }
@@ -276,7 +276,7 @@ fn mount_of(wire: &v1::Mount) -> Result<Mount, Invalid> {
                 .chain(wire.read_only.then(|| "ro".to_owned()))
                 .collect(),
         }),
-        "tmpfs" => Err(Invalid::new("--mount source", &wire.source, "must be empty for a tmpfs")),
+        "tmpfs" => Err(Invalid::new(Field::MountSource, &wire.source, "must be empty for a tmpfs")),
         "volume" => Ok(Mount::Volume {
             name: wire.source.clone(),
             target,
@@ -298,11 +298,11 @@ fn mount_of(wire: &v1::Mount) -> Result<Mount, Invalid> {
                 "" | "cluster" => VolumeScope::Cluster,
                 "node" => VolumeScope::Node,
                 other => {
-                    return Err(Invalid::new("--mount scope", other, "must be cluster or node"));
+                    return Err(Invalid::new(Field::MountScope, other, "must be cluster or node"));
                 }
             },
         }),
-        other => Err(Invalid::new("--mount type", other, "must be bind, tmpfs or volume")),
+        other => Err(Invalid::new(Field::MountType, other, "must be bind, tmpfs or volume")),
     }
 }
 
@@ -319,9 +319,10 @@ fn hosts(spec: &ContainerSpec) -> Vec<String> {
 }
 
 fn host_of(line: &str) -> Result<(String, std::net::IpAddr), Invalid> {
-    let (name, address) =
-        line.split_once(':').ok_or_else(|| Invalid::new("--host", line, "must be NAME:ADDRESS"))?;
-    Ok((name.to_owned(), value::address("--host", address)?))
+    let (name, address) = line
+        .split_once(':')
+        .ok_or_else(|| Invalid::new(Field::Host, line, "must be NAME:ADDRESS"))?;
+    Ok((name.to_owned(), value::address(Field::Host, address)?))
 }
 
 #[cfg(test)]
@@ -431,21 +432,21 @@ pub(super) mod tests {
 
     #[test]
     fn parse_error_names_the_field() {
-        let cases: [(&str, fn(&mut v1::ContainerSpec)); 6] = [
-            ("--health-cmd", |s| {
+        let cases: [(Field, fn(&mut v1::ContainerSpec)); 6] = [
+            (Field::HealthCmd, |s| {
                 s.health = Some(v1::Health { test: vec!["CMD".into()], ..Default::default() });
             }),
-            ("--mount type", |s| s.mounts = vec![v1::Mount::default()]),
-            ("--mount source", |s| {
+            (Field::MountType, |s| s.mounts = vec![v1::Mount::default()]),
+            (Field::MountSource, |s| {
                 s.mounts = vec![v1::Mount {
                     r#type: "tmpfs".into(),
                     source: "/x".into(),
                     ..Default::default()
                 }];
             }),
-            ("--host", |s| s.hosts = vec!["name".into()]),
-            ("--dns", |s| s.dns = vec!["one.one".into()]),
-            ("--stop-grace-period", |s| {
+            (Field::Host, |s| s.hosts = vec!["name".into()]),
+            (Field::Dns, |s| s.dns = vec!["one.one".into()]),
+            (Field::StopGracePeriod, |s| {
                 s.stop_grace_period = Some(prost_types::Duration { seconds: -1, nanos: 0 });
             }),
         ];

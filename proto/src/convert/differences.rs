@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost_reflect::{DynamicMessage, Kind, ReflectMessage as _, Value};
 
-use super::{mask::POOL, value};
+use super::mask::POOL;
 use crate::v1::{self, plan_update_response::Change};
 
 /// Lists that are shown as a whole, because their order matters.
@@ -109,6 +109,7 @@ fn duration(message: &DynamicMessage) -> Option<String> {
     if message.descriptor().full_name() != "google.protobuf.Duration" {
         return None;
     }
-    let span = value::span("", Some(&message.transcode_to().ok()?)).ok()??;
+    let span: prost_types::Duration = message.transcode_to().ok()?;
+    let span = std::time::Duration::try_from(span).ok()?;
     Some(format!("{}s", span.as_secs_f64()))
 }

@@ -1,118 +1,177 @@
-//! Request fields behind the names that the command line uses for them.
+//! Paths of the fields that errors are about, for `google.rpc.BadRequest`.
 
-/// Flags and names of the command line, with their request fields. All others have the same name.
-const FIELDS: &[(&str, &str)] = &[
-    ("service name", "spec.name"),
-    ("network name", "spec.name"),
-    ("container name", "spec.name"),
-    ("--name", "spec.name"),
-    ("label", "spec.labels"),
-    ("labels", "spec.labels"),
-    // Containers
-    ("image", "spec.container.image"),
-    ("command", "spec.container.args"),
-    ("argument", "spec.container.args"),
-    ("arguments and environment", "spec.container.args"),
-    ("--env", "spec.container.env"),
-    ("--hostname", "spec.container.hostname"),
-    ("--mount", "spec.container.mounts"),
-    ("--mount type", "spec.container.mounts.type"),
-    ("--mount source", "spec.container.mounts.source"),
-    ("--mount target", "spec.container.mounts.target"),
-    ("--mount tmpfs-size", "spec.container.mounts.tmpfs_size"),
-    ("--mount tmpfs-mode", "spec.container.mounts.tmpfs_mode"),
-    ("--host", "spec.container.hosts"),
-    ("--add-host", "spec.container.hosts"),
-    ("--dns", "spec.container.dns"),
-    ("--dns-search", "spec.container.dns_search"),
-    ("--dns-opt", "spec.container.dns_options"),
-    ("--stop-grace-period", "spec.container.stop_grace_period"),
-    ("--stop-timeout", "spec.container.stop_grace_period"),
-    ("--stop-signal", "spec.container.stop_signal"),
-    ("--limit-memory", "spec.container.limits.memory_bytes"),
-    ("--memory", "spec.container.limits.memory_bytes"),
-    ("--cpu-shares", "spec.container.cgroup.cpu_shares"),
-    ("--cpu-quota", "spec.container.cgroup.cpu_quota"),
-    ("--cpu-period", "spec.container.cgroup.cpu_period"),
-    ("--cpuset-cpus", "spec.container.cgroup.cpuset_cpus"),
-    ("--memory-swap", "spec.container.cgroup.memory_swap"),
-    ("--memory-reservation", "spec.container.cgroup.memory_reservation"),
-    ("--log-driver", "spec.container.log.driver"),
-    ("--log-opt", "spec.container.log.options"),
-    ("--pid", "spec.container.pid_mode"),
-    ("--ipc", "spec.container.ipc_mode"),
-    ("--workdir", "spec.container.workdir"),
-    ("--user", "spec.container.user"),
-    ("--cap-add", "spec.container.cap_add"),
-    ("--cap-drop", "spec.container.cap_drop"),
-    ("--sysctl", "spec.container.sysctls"),
-    ("--health-cmd", "spec.container.health.test"),
-    ("--health-interval", "spec.container.health.interval"),
-    ("--health-timeout", "spec.container.health.timeout"),
-    ("--health-start-period", "spec.container.health.start_period"),
-    ("--health-start-interval", "spec.container.health.start_interval"),
-    // Services
-    ("--mode", "spec.mode"),
-    ("--replicas", "spec.mode.replicated.replicas"),
-    ("--network", "spec.networks"),
-    ("--network alias", "spec.networks.aliases"),
-    ("published port", "spec.ports"),
-    ("number of published ports", "spec.ports"),
-    ("--drain-timeout", "spec.drain_timeout"),
-    ("--endpoint-mode", "spec.endpoint_mode"),
-    ("--restart-condition", "spec.restart.condition"),
-    ("--restart-delay", "spec.restart.delay"),
-    ("--restart-window", "spec.restart.window"),
-    ("constraint", "spec.placement.constraints"),
-    ("--placement-pref", "spec.placement.preferences"),
-    ("--update-delay", "spec.update.delay"),
-    ("--update-order", "spec.update.order"),
-    ("--update-failure-action", "spec.update.failure_action"),
-    ("--update-monitor", "spec.update.monitor"),
-    ("--update-max-failure-ratio", "spec.update.max_failure_ratio"),
-    ("--rollback-delay", "spec.rollback.delay"),
-    ("--rollback-order", "spec.rollback.order"),
-    ("--rollback-failure-action", "spec.rollback.failure_action"),
-    ("--rollback-monitor", "spec.rollback.monitor"),
-    ("--rollback-max-failure-ratio", "spec.rollback.max_failure_ratio"),
-    ("--restart-max-attempts", "spec.restart.max_attempts"),
-    // Secrets and configs
-    ("secret name", "spec.name"),
-    ("config name", "spec.name"),
-    ("content size", "spec.data"),
-    ("template", "spec.data"),
-    ("--secret", "spec.container.secrets"),
-    ("--config", "spec.container.configs"),
-    // Networks
-    ("--driver", "spec.driver"),
-    ("--scope", "spec.scope"),
-    ("--ingress", "spec.ingress"),
-    ("--subnet", "spec.ipam.subnet"),
-    ("--ip-range", "spec.ipam.ip_range"),
-    ("--gateway", "spec.ipam.gateway"),
-    ("--aux-address", "spec.ipam.aux_addresses"),
-    // Containers of one node
-    ("--network-alias", "spec.networks.aliases"),
-    ("--ip", "spec.networks.addresses"),
-    ("--ip6", "spec.networks.addresses"),
-    ("--mac-address", "spec.networks.mac_address"),
-    ("--link", "spec.links"),
-    ("--link alias", "spec.links"),
-    ("--publish", "spec.publish"),
-    ("--expose", "spec.expose"),
-    ("--restart", "spec.restart"),
-    // The cluster
-    ("--default-addr-pool", "default_addr_pools"),
-];
+use weft_model::spec::Field;
 
 /// Returns the path of a field in its request.
-pub(super) fn path(word: &str) -> String {
-    let known = FIELDS.iter().find(|(known, _)| *known == word);
-    match known {
-        Some((_, path)) => (*path).to_owned(),
-        None if word.starts_with("option") => "spec.options".to_owned(),
-        None => word.trim_start_matches('-').replace(['-', ' '], "_"),
-    }
+pub(super) fn path(field: &Field) -> String {
+    use Field as F;
+    let path = match field {
+        F::Name
+        | F::ContainerName
+        | F::ServiceName
+        | F::NetworkName
+        | F::SecretName
+        | F::ConfigName => "spec.name",
+        F::Label | F::LabelCount => "spec.labels",
+        F::Image => "spec.container.image",
+        F::Command | F::Argument | F::ArgumentBytes => "spec.container.args",
+        F::Env => "spec.container.env",
+        F::Hostname => "spec.container.hostname",
+        F::Workdir => "spec.container.workdir",
+        F::User => "spec.container.user",
+        F::Host | F::AddHost => "spec.container.hosts",
+        F::Dns => "spec.container.dns",
+        F::DnsSearch => "spec.container.dns_search",
+        F::DnsOpt => "spec.container.dns_options",
+        F::StopGracePeriod | F::StopTimeout => "spec.container.stop_grace_period",
+        F::StopSignal => "spec.container.stop_signal",
+        F::LimitMemory | F::Memory => "spec.container.limits.memory_bytes",
+        F::MemorySwap => "spec.container.cgroup.memory_swap",
+        F::MemoryReservation => "spec.container.cgroup.memory_reservation",
+        F::CpuShares => "spec.container.cgroup.cpu_shares",
+        F::CpuQuota => "spec.container.cgroup.cpu_quota",
+        F::CpuPeriod => "spec.container.cgroup.cpu_period",
+        F::CpusetCpus => "spec.container.cgroup.cpuset_cpus",
+        F::Pid => "spec.container.pid_mode",
+        F::Ipc => "spec.container.ipc_mode",
+        F::CapAdd => "spec.container.cap_add",
+        F::CapDrop => "spec.container.cap_drop",
+        F::Sysctl => "spec.container.sysctls",
+        F::LogDriver => "spec.container.log.driver",
+        F::LogOpt => "spec.container.log.options",
+        F::HealthCmd => "spec.container.health.test",
+        F::HealthInterval => "spec.container.health.interval",
+        F::HealthTimeout => "spec.container.health.timeout",
+        F::HealthStartPeriod => "spec.container.health.start_period",
+        F::HealthStartInterval => "spec.container.health.start_interval",
+        F::Mount => "spec.container.mounts",
+        F::MountType => "spec.container.mounts.type",
+        F::MountSource => "spec.container.mounts.source",
+        F::MountTarget => "spec.container.mounts.target",
+        F::TmpfsSize => "spec.container.mounts.tmpfs_size",
+        F::TmpfsMode => "spec.container.mounts.tmpfs_mode",
+        F::Secret => "spec.container.secrets",
+        F::Config => "spec.container.configs",
+        F::ContentSize | F::Template => "spec.data",
+        F::Network => "spec.networks",
+        F::NetworkAlias | F::ServiceAlias => "spec.networks.aliases",
+        F::Ip | F::Ip6 => "spec.networks.addresses",
+        F::MacAddress => "spec.networks.mac_address",
+        F::Link | F::LinkAlias => "spec.links",
+        F::Publish => "spec.publish",
+        F::Expose => "spec.expose",
+        F::Restart => "spec.restart",
+        F::Mode => "spec.mode",
+        F::Replicas => "spec.mode.replicated.replicas",
+        F::PublishedPort | F::PublishedPortCount => "spec.ports",
+        F::DrainTimeout => "spec.drain_timeout",
+        F::EndpointMode => "spec.endpoint_mode",
+        F::RestartCondition => "spec.restart.condition",
+        F::RestartDelay => "spec.restart.delay",
+        F::RestartWindow => "spec.restart.window",
+        F::RestartMaxAttempts => "spec.restart.max_attempts",
+        F::Constraint => "spec.placement.constraints",
+        F::PlacementPref => "spec.placement.preferences",
+        F::UpdateOrder => "spec.update.order",
+        F::UpdateFailureAction => "spec.update.failure_action",
+        F::UpdateDelay => "spec.update.delay",
+        F::UpdateMonitor => "spec.update.monitor",
+        F::UpdateMaxFailureRatio => "spec.update.max_failure_ratio",
+        F::RollbackOrder => "spec.rollback.order",
+        F::RollbackFailureAction => "spec.rollback.failure_action",
+        F::RollbackDelay => "spec.rollback.delay",
+        F::RollbackMonitor => "spec.rollback.monitor",
+        F::RollbackMaxFailureRatio => "spec.rollback.max_failure_ratio",
+        F::Driver => "spec.driver",
+        F::Scope => "spec.scope",
+        F::Ingress => "spec.ingress",
+        F::Subnet => "spec.ipam.subnet",
+        F::IpRange => "spec.ipam.ip_range",
+        F::Gateway => "spec.ipam.gateway",
+        F::AuxAddress => "spec.ipam.aux_addresses",
+        F::OptionName | F::DriverOption(_) => "spec.options",
+        F::DefaultAddrPool => "default_addr_pools",
+        // Programs know these by their keys.
+        F::PolicyName
+        | F::ContextName
+        | F::VolumeName
+        | F::NodeName
+        | F::ImagePin
+        | F::ExpandedBytes
+        | F::Cpus
+        | F::OomScoreAdj
+        | F::Ulimit
+        | F::Device
+        | F::Gpus
+        | F::SecurityOpt
+        | F::SeccompProfileSize
+        | F::ApparmorProfile
+        | F::MountScope
+        | F::MountPropagation
+        | F::TmpfsOption
+        | F::MountCount
+        | F::VolumeDriver
+        | F::VolumeOption
+        | F::VolumesFrom
+        | F::SecretKind
+        | F::AutoRemove
+        | F::Alias
+        | F::Interface
+        | F::LinkedContainers
+        | F::RegistryAuth
+        | F::PredefinedNetwork
+        | F::Ipv6
+        | F::IpamDriver
+        | F::IpamOpt
+        | F::BridgeName
+        | F::PolicyFrom
+        | F::PolicyTo
+        | F::PolicyPort
+        | F::PolicyPortCount
+        | F::DefaultAddrPoolMaskLength
+        | F::DataPathPort
+        | F::WireguardPort
+        | F::KeyRotation
+        | F::CertExpiry
+        | F::DaemonGracePeriod
+        | F::SwarmTuning
+        | F::CaCert
+        | F::CaKey
+        | F::Rotate
+        | F::Ttl
+        | F::Role
+        | F::Availability
+        | F::AdvertiseAddr
+        | F::DataPathAddr
+        | F::PrivateAddress
+        | F::PrivateDataPathAddress
+        | F::Os
+        | F::Architecture
+        | F::EngineVersion
+        | F::Machine
+        | F::UsedPrefix
+        | F::UsedPrefixCount
+        | F::WideRoute
+        | F::CertificateRoot
+        | F::TrustedRoot
+        | F::Firewall
+        | F::UnavailablePort
+        | F::WireguardKeys
+        | F::WireguardGeneration
+        | F::WireguardLanes
+        | F::WireguardReason
+        | F::RequestId
+        | F::UpdateMask
+        | F::PageToken
+        | F::WatchedObjects
+        | F::Filter
+        | F::Grace
+        | F::Remaining
+        | F::TracedPort
+        | F::PluginSetting
+        | F::Stored(_) => return field.key().replace(['-', ' '], "_"),
+    };
+    path.to_owned()
 }
 
 #[cfg(test)]
@@ -130,11 +189,19 @@ mod tests {
     #[test]
     fn every_path_is_a_field_of_a_request() {
         let requests = || POOL.all_messages().filter(|message| message.name().ends_with("Request"));
-        let same = ["--cert-expiry", "--ttl", "--availability", "role", "page_token", "request id"];
-        let words = FIELDS.iter().map(|(word, _)| *word).chain(same).chain(["option mtu"]);
-        for word in words {
-            let path = path(word);
-            assert!(requests().any(|request| leads(&request, &path)), "{word}: {path}");
+        let is_nested = |field: &&Field| path(field).contains('.');
+        let top = [
+            Field::DefaultAddrPool,
+            Field::CertExpiry,
+            Field::Ttl,
+            Field::Availability,
+            Field::Role,
+            Field::PageToken,
+            Field::RequestId,
+        ];
+        for field in Field::ALL.iter().filter(is_nested).chain(&top) {
+            let path = path(field);
+            assert!(requests().any(|request| leads(&request, &path)), "{field}: {path}");
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MapKey, ReflectMessage as _, Value};
 use prost_types::FieldMask;
-use weft_model::spec::Invalid;
+use weft_model::spec::{Field, Invalid};
 
 use crate::v1;
 
@@ -37,7 +37,7 @@ pub fn merge<M: Message + Default>(
     mask: &FieldMask,
 ) -> Result<M, Invalid> {
     let unreadable =
-        |error: &dyn std::fmt::Display| Invalid::new("update_mask", "", error.to_string());
+        |error: &dyn std::fmt::Display| Invalid::new(Field::UpdateMask, "", error.to_string());
     let kind = POOL.get_message_by_name(&format!("weft.v1.{name}"));
     let kind = kind.ok_or_else(|| unreadable(&format!("there is no message {name}")))?;
     let dynamic = |message: &M| {
@@ -52,7 +52,7 @@ pub fn merge<M: Message + Default>(
             let names: Vec<_> = kind.fields().map(|field| field.name().to_owned()).collect();
             let reason = format!("is not a field of {name}");
             let hint = format!("known fields: {}", names.join(", "));
-            return Err(Invalid::new("update_mask", path, reason).hint(hint));
+            return Err(Invalid::new(Field::UpdateMask, path, reason).hint(hint));
         }
     }
     merged.transcode_to().map_err(|error| unreadable(&error))
@@ -159,7 +159,7 @@ mod tests {
         for path in ["replicas", "container.image.tag", "networks.network", "", "mode..replicated"]
         {
             let error = merged(&["name", path]).unwrap_err();
-            assert_eq!(error.field, "update_mask");
+            assert_eq!(error.field, Field::UpdateMask);
             assert!(error.hint.unwrap().contains("container, mode"), "{path}");
         }
     }

@@ -7,7 +7,7 @@ use tonic::{Code, Status};
 use weft_model::{
     Attachment, Container, Network, State, Subnet,
     object::{Holder, Wanted},
-    spec::{Driver, Invalid, NetworkMode, NetworkSpec, PoolSpec, Scope},
+    spec::{Driver, Field, Invalid, NetworkMode, NetworkSpec, PoolSpec, Scope},
 };
 
 use super::{details, status::hinted, value};
@@ -58,7 +58,7 @@ pub fn spec_of(wire: &v1::NetworkSpec) -> Result<NetworkSpec, Invalid> {
         "ipvlan" => Driver::Ipvlan,
         other @ ("bridge" | "host" | "null" | "none" | "ovs") => {
             let reason = "a cluster network needs driver overlay, macvlan or ipvlan, or a plugin";
-            return Err(Invalid::new("--driver", other, reason).hint("use -d overlay"));
+            return Err(Invalid::new(Field::Driver, other, reason).hint("use -d overlay"));
         }
         _ => Driver::Plugin,
     };
@@ -80,7 +80,7 @@ pub fn local_spec_of(wire: &v1::NetworkSpec) -> Result<NetworkSpec, Invalid> {
         "overlay" => {
             let reason = "a node-local network cannot be an overlay";
             let hint = "create or join a cluster first: weft cluster init, or weft cluster join";
-            return Err(Invalid::new("--driver", "overlay", reason).hint(hint));
+            return Err(Invalid::new(Field::Driver, "overlay", reason).hint(hint));
         }
         _ => Driver::Plugin,
     };
@@ -95,13 +95,13 @@ fn spec_with(wire: &v1::NetworkSpec, driver: Driver, place: Scope) -> Result<Net
         "local" => Scope::Local,
         // Docker's name for this scope.
         "cluster" | "swarm" => Scope::Cluster,
-        other => return Err(Invalid::new("--scope", other, "must be local or cluster")),
+        other => return Err(Invalid::new(Field::Scope, other, "must be local or cluster")),
     };
     driver.check_scope(scope)?;
     if scope != place {
         let reason = format!("this API only manages networks of scope {place}");
         let hint = format!("give --scope {place}");
-        return Err(Invalid::new("--scope", scope, reason).hint(hint));
+        return Err(Invalid::new(Field::Scope, scope, reason).hint(hint));
     }
     Ok(NetworkSpec {
         name: wire.name.clone(),
@@ -133,11 +133,11 @@ fn pool(pool: &PoolSpec) -> v1::IpamConfig {
 fn pool_of(wire: &v1::IpamConfig) -> Result<PoolSpec, Invalid> {
     let auxiliary = wire.aux_addresses.iter();
     Ok(PoolSpec {
-        subnet: value::optional(&wire.subnet, |text| value::prefix("--subnet", text))?,
-        gateway: value::optional(&wire.gateway, |text| value::address("--gateway", text))?,
-        range: value::optional(&wire.ip_range, |text| value::prefix("--ip-range", text))?,
+        subnet: value::optional(&wire.subnet, |text| value::prefix(Field::Subnet, text))?,
+        gateway: value::optional(&wire.gateway, |text| value::address(Field::Gateway, text))?,
+        range: value::optional(&wire.ip_range, |text| value::prefix(Field::IpRange, text))?,
         auxiliary: auxiliary
-            .map(|(name, text)| Ok((name.clone(), value::address("--aux-address", text)?)))
+            .map(|(name, text)| Ok((name.clone(), value::address(Field::AuxAddress, text)?)))
             .collect::<Result<_, _>>()?,
     })
 }
@@ -342,19 +342,19 @@ mod tests {
                 Scope::Local => (local_spec_of(&spec(&given)), spec_of(&spec(&given))),
             };
             prop_assert_eq!(here, Ok(given));
-            let field = if overlay { "--driver" } else { "--scope" };
+            let field = if overlay { Field::Driver } else { Field::Scope };
             prop_assert_eq!(other.unwrap_err().field, field);
         }
     }
 
     #[test]
     fn parse_error_names_the_field() {
-        let cases: [(&str, fn(&mut v1::NetworkSpec)); 5] = [
-            ("--driver", |s| s.driver = "bridge".into()),
-            ("--scope", |s| s.scope = "local".into()),
-            ("--subnet", |s| s.ipam[0].subnet = "10.0.0.0/33".into()),
-            ("--gateway", |s| s.ipam[0].gateway = "x".into()),
-            ("--ip-range", |s| s.ipam[0].ip_range = "010.0.0.0/8".into()),
+        let cases: [(Field, fn(&mut v1::NetworkSpec)); 5] = [
+            (Field::Driver, |s| s.driver = "bridge".into()),
+            (Field::Scope, |s| s.scope = "local".into()),
+            (Field::Subnet, |s| s.ipam[0].subnet = "10.0.0.0/33".into()),
+            (Field::Gateway, |s| s.ipam[0].gateway = "x".into()),
+            (Field::IpRange, |s| s.ipam[0].ip_range = "010.0.0.0/8".into()),
         ];
         for (field, spoil) in cases {
             let mut wire = spec(&NetworkSpec::overlay("n"));

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::SocketAddr};
 use weft_model::{
     Engine, Node, Rotation, Tunnel,
     object::{NodeAddresses, NodeDescription, NodePlugin, NodeState, NodeVolumes},
-    spec::{Availability, Invalid, NodeSpec, Role, check_volume_name},
+    spec::{Availability, Field, Invalid, NodeSpec, Role, check_volume_name},
     tunnel::tunnel_address,
 };
 
@@ -42,7 +42,7 @@ pub fn role_of(wire: i32) -> Result<Option<Role>, Invalid> {
         Ok(v1::Role::Unspecified) => Ok(None),
         Ok(v1::Role::Worker) => Ok(Some(Role::Worker)),
         Ok(v1::Role::Manager) => Ok(Some(Role::Manager)),
-        Err(_) => Err(Invalid::new("role", wire, "must be worker or manager")),
+        Err(_) => Err(Invalid::new(Field::Role, wire, "must be worker or manager")),
     }
 }
 
@@ -65,7 +65,7 @@ pub fn availability_of(wire: i32) -> Result<Option<Availability>, Invalid> {
         Ok(v1::Availability::Active) => Ok(Some(Availability::Active)),
         Ok(v1::Availability::Pause) => Ok(Some(Availability::Pause)),
         Ok(v1::Availability::Drain) => Ok(Some(Availability::Drain)),
-        Err(_) => Err(Invalid::new("--availability", wire, "must be active, pause or drain")),
+        Err(_) => Err(Invalid::new(Field::Availability, wire, "must be active, pause or drain")),
     }
 }
 
@@ -199,11 +199,11 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
     let clean = hostname.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
     if hostname.is_empty() || hostname.len() > HOSTNAME_MAX || !clean {
         let reason = format!("must be a host name of 1 to {HOSTNAME_MAX} characters");
-        return Err(Invalid::new("node name", hostname, reason));
+        return Err(Invalid::new(Field::NodeName, hostname, reason));
     }
     if wire.used_prefixes.len() > USED_PREFIXES_MAX {
         let reason = format!("at most {USED_PREFIXES_MAX}");
-        return Err(Invalid::new("used prefixes", wire.used_prefixes.len(), reason));
+        return Err(Invalid::new(Field::UsedPrefixCount, wire.used_prefixes.len(), reason));
     }
     let prefixes = wire.used_prefixes.iter();
     let plugins = wire.plugins.iter().filter(|it| it.kind.len() + it.name.len() <= LABEL_MAX);
@@ -211,32 +211,32 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
     let ports = wire.unavailable_ports.iter().take(UNAVAILABLE_PORTS_MAX);
     // A daemon with more or larger labels is still admitted.
     let labels = wire.labels.iter().filter(|(key, value)| key.len() + value.len() <= LABEL_MAX);
-    let address: SocketAddr = value::parse("--advertise-addr", &wire.addr, "ADDRESS:PORT")?;
+    let address: SocketAddr = value::parse(Field::AdvertiseAddr, &wire.addr, "ADDRESS:PORT")?;
     if address.port() == 0 {
-        return Err(Invalid::new("--advertise-addr", address, "the port may not be 0"));
+        return Err(Invalid::new(Field::AdvertiseAddr, address, "the port may not be 0"));
     }
     let private = match wire.private_addr.as_str() {
         "" => None,
         text => Some(NodeAddresses {
-            address: value::parse("private address", text, "ADDRESS:PORT")?,
-            data_path: value::address("private data path address", &wire.private_data_path_addr)?,
+            address: value::parse(Field::PrivateAddress, text, "ADDRESS:PORT")?,
+            data_path: value::address(Field::PrivateDataPathAddress, &wire.private_data_path_addr)?,
         }),
     };
     Ok(NodeDescription {
         private,
         hostname: hostname.clone(),
         address,
-        data_path: value::address("--data-path-addr", &wire.data_path_addr)?,
-        os: word("os", &wire.os)?,
-        architecture: word("architecture", &wire.architecture)?,
-        engine_version: word("engine version", &wire.engine_version)?,
+        data_path: value::address(Field::DataPathAddr, &wire.data_path_addr)?,
+        os: word(Field::Os, &wire.os)?,
+        architecture: word(Field::Architecture, &wire.architecture)?,
+        engine_version: word(Field::EngineVersion, &wire.engine_version)?,
         nano_cpus: wire.nano_cpus,
         memory: wire.memory_bytes,
         used_prefixes: prefixes
-            .map(|text| value::prefix("used prefix", text))
+            .map(|text| value::prefix(Field::UsedPrefix, text))
             .collect::<Result<_, _>>()?,
         wide_routes: (wire.wide_routes.iter().take(USED_PREFIXES_MAX))
-            .map(|text| value::prefix("wide route", text))
+            .map(|text| value::prefix(Field::WideRoute, text))
             .collect::<Result<_, _>>()?,
         volumes: NodeVolumes {
             filled: volumes(&wire.filled_volumes)?,
@@ -245,13 +245,13 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         certificate_expires: wire.certificate_expires_at.as_ref().map(value::time),
         plugins: plugins.map(|v1::NodePlugin { kind, name }| NodePlugin { kind, name }).collect(),
         no_ipv6: wire.no_ipv6,
-        machine: word("machine", &wire.machine)?,
+        machine: word(Field::Machine, &wire.machine)?,
         labels: labels.take(LABELS_MAX).map(|(key, value)| (key.clone(), value.clone())).collect(),
-        certificate_root: word("root of the certificate", &wire.certificate_root)?,
-        trusted_root: word("trusted root", &wire.trusted_root)?,
-        input_firewall: word("firewall", &wire.input_firewall)?,
+        certificate_root: word(Field::CertificateRoot, &wire.certificate_root)?,
+        trusted_root: word(Field::TrustedRoot, &wire.trusted_root)?,
+        input_firewall: word(Field::Firewall, &wire.input_firewall)?,
         unavailable_ports: ports
-            .map(|port| word("unavailable port", port))
+            .map(|port| word(Field::UnavailablePort, port))
             .collect::<Result<_, _>>()?,
         stopped: false,
     })
@@ -263,7 +263,7 @@ fn volumes(wire: &BTreeMap<String, u64>) -> Result<BTreeMap<String, u64>, Invali
 }
 
 /// Accepts a short text that can be shown in tables.
-fn word(field: &str, text: &str) -> Result<String, Invalid> {
+fn word(field: Field, text: &str) -> Result<String, Invalid> {
     let clean = text.len() <= HOSTNAME_MAX && text.chars().all(|c| !c.is_control());
     if clean {
         return Ok(text.to_owned());
@@ -312,13 +312,13 @@ mod tests {
     #[test]
     fn description_is_preserved_and_errors_name_the_field() {
         assert_eq!(description_of(&description(&valid())), Ok(valid()));
-        let cases: [(&str, fn(&mut v1::NodeDescription)); 6] = [
-            ("node name", |d| d.hostname = "a b".into()),
-            ("node name", |d| d.hostname = String::new()),
-            ("--advertise-addr", |d| d.addr = "10.0.0.1".into()),
-            ("--advertise-addr", |d| d.addr = "10.0.0.1:0".into()),
-            ("--data-path-addr", |d| d.data_path_addr = "eth0".into()),
-            ("used prefixes", |d| d.used_prefixes = vec!["10.0.0.0/8".into(); 1_025]),
+        let cases: [(Field, fn(&mut v1::NodeDescription)); 6] = [
+            (Field::NodeName, |d| d.hostname = "a b".into()),
+            (Field::NodeName, |d| d.hostname = String::new()),
+            (Field::AdvertiseAddr, |d| d.addr = "10.0.0.1".into()),
+            (Field::AdvertiseAddr, |d| d.addr = "10.0.0.1:0".into()),
+            (Field::DataPathAddr, |d| d.data_path_addr = "eth0".into()),
+            (Field::UsedPrefixCount, |d| d.used_prefixes = vec!["10.0.0.0/8".into(); 1_025]),
         ];
         for (field, spoil) in cases {
             let mut wire = description(&valid());

@@ -7,12 +7,12 @@ use std::{
 
 use weft_model::{
     Node, State, Task, TaskState,
-    spec::{Invalid, InvalidWord, Protocol, PublishMode, ServicePort},
+    spec::{Field, Invalid, InvalidWord, Protocol, PublishMode, ServicePort},
 };
 
 use crate::v1;
 
-const FIELD: &str = "published port";
+const FIELD: Field = Field::PublishedPort;
 /// Maximum number of ports, and of nodes for each, that are named as unavailable.
 const NAMED_MAX: usize = 5;
 

@@ -9,7 +9,8 @@ use weft_model::{
     ContainerId, NetworkId,
     object::{HealthState, PortBinding},
     spec::{
-        EndpointSpec, Invalid, Link, NetworkMode, Protocol, PublishSpec, Restart, RunSpec, Scope,
+        EndpointSpec, Field, Invalid, Link, NetworkMode, Protocol, PublishSpec, Restart, RunSpec,
+        Scope,
     },
 };
 
@@ -62,17 +63,17 @@ pub fn spec_of<R: Resolve>(wire: &v1::RunSpec, resolve: &R) -> Result<RunSpec, R
     let mut publish = Vec::new();
     for port in &wire.publish {
         publish.extend(publish_of(port)?);
-        weft_model::spec::check_port_count("--publish", publish.len())?;
+        weft_model::spec::check_port_count(Field::Publish, publish.len())?;
     }
     let restart = match wire.restart.as_str() {
         "" => Restart::No,
-        text => text.parse().map_err(|error| invalid_word("--restart", text, error))?,
+        text => text.parse().map_err(|error| invalid_word(Field::Restart, text, error))?,
     };
     let container = wire.container.clone().unwrap_or_default();
     let mut expose = Vec::new();
     for text in &wire.expose {
         expose.extend(exposed_of(text)?);
-        weft_model::spec::check_port_count("--expose", expose.len())?;
+        weft_model::spec::check_port_count(Field::Expose, expose.len())?;
     }
     Ok(RunSpec {
         name: wire.name.clone(),
@@ -98,7 +99,7 @@ fn mode_of<R: Resolve>(text: &str, resolve: &R) -> Result<NetworkMode, R::Error>
             Some(name) => resolve.container(name).map(NetworkMode::Container),
             None => {
                 let reason = "must be host, none or container:NAME";
-                Err(Invalid::new("--network", text, reason).into())
+                Err(Invalid::new(Field::Network, text, reason).into())
             }
         },
     }
@@ -113,11 +114,11 @@ fn endpoints_of<R: Resolve>(
         let word = &wire.network_mode;
         if let Some(other) = wire.networks.first() {
             let reason = format!("cannot be combined with --network {word}");
-            return Err(Invalid::new("--network", &other.network, reason).into());
+            return Err(Invalid::new(Field::Network, &other.network, reason).into());
         }
         if let Some(link) = wire.links.first() {
             let reason = format!("cannot be combined with --network {word}");
-            return Err(Invalid::new("--link", link, reason).into());
+            return Err(Invalid::new(Field::Link, link, reason).into());
         }
         return Ok(Vec::new());
     }
@@ -146,13 +147,13 @@ pub fn endpoint_of<R: Resolve>(
 ) -> Result<EndpointSpec, R::Error> {
     let (network, scope) = resolve.network(&wire.network)?;
     let addresses: Result<Vec<IpAddr>, Invalid> =
-        wire.addresses.iter().map(|text| value::address("--ip", text)).collect();
+        wire.addresses.iter().map(|text| value::address(Field::Ip, text)).collect();
     Ok(EndpointSpec {
         network,
         scope,
         aliases: wire.aliases.clone(),
         addresses: addresses?,
-        mac: value::optional(&wire.mac_address, |text| mac_of("--mac-address", text))?,
+        mac: value::optional(&wire.mac_address, mac_of)?,
         links: links_of(&wire.links, resolve)?,
     })
 }
@@ -162,7 +163,7 @@ fn links_of<R: Resolve>(texts: &[String], resolve: &R) -> Result<Vec<Link>, R::E
     let link = |text: &String| {
         let (name, alias) = text.split_once(':').unwrap_or((text, text));
         if name.is_empty() || alias.is_empty() {
-            return Err(Invalid::new("--link", text, "must be NAME or NAME:ALIAS").into());
+            return Err(Invalid::new(Field::Link, text, "must be NAME or NAME:ALIAS").into());
         }
         // Container names in Docker have a leading slash.
         let alias = alias.trim_start_matches('/').to_owned();
@@ -172,8 +173,8 @@ fn links_of<R: Resolve>(texts: &[String], resolve: &R) -> Result<Vec<Link>, R::E
 }
 
 /// Parses six hexadecimal bytes, separated by `:` or `-`.
-fn mac_of(field: &str, text: &str) -> Result<[u8; 6], Invalid> {
-    let invalid = || Invalid::new(field, text, "must be like 02:42:0a:00:00:02");
+fn mac_of(text: &str) -> Result<[u8; 6], Invalid> {
+    let invalid = || Invalid::new(Field::MacAddress, text, "must be like 02:42:0a:00:00:02");
     let mut bytes = [0; 6];
     let mut parts = text.split([':', '-']);
     for byte in &mut bytes {
@@ -188,8 +189,8 @@ fn mac_of(field: &str, text: &str) -> Result<[u8; 6], Invalid> {
 /// Returns one entry per container port. Two ranges are paired; a single container port gets any
 /// port of a host range.
 fn publish_of(wire: &v1::PortSpec) -> Result<Vec<PublishSpec>, Invalid> {
-    let protocol = protocol_of("--publish", &wire.protocol)?;
-    let host_ip = value::optional(&wire.host_ip, |text| value::address("--publish", text))?;
+    let protocol = protocol_of(Field::Publish, &wire.protocol)?;
+    let host_ip = value::optional(&wire.host_ip, |text| value::address(Field::Publish, text))?;
     let (first, last) = range_of(wire.container_port, wire.container_port_end)?;
     let host = match wire.host_port {
         0 if wire.host_port_end == 0 => None,
@@ -204,7 +205,7 @@ fn publish_of(wire: &v1::PortSpec) -> Result<Vec<PublishSpec>, Invalid> {
     }
     if last - first != host_last - host_first {
         let value = format!("{host_first}-{host_last}:{first}-{last}");
-        return Err(Invalid::new("--publish", value, "the ranges must be of equal length"));
+        return Err(Invalid::new(Field::Publish, value, "the ranges must be of equal length"));
     }
     let pairs = (first..=last).zip(host_first..=host_last);
     Ok(pairs.map(|(port, host)| one(port, Some((host, host)))).collect())
@@ -219,11 +220,11 @@ fn range_of(first: u32, last: u32) -> Result<(u16, u16), Invalid> {
         (None, _) | (_, None) => {
             let bad = if port(first).is_none() { first } else { last };
             let reason = format!("the port must be from 1 to {PORT_MAX}");
-            Err(Invalid::new("--publish", bad, reason))
+            Err(Invalid::new(Field::Publish, bad, reason))
         }
         (Some(_), Some(_)) => {
             let value = format!("{first}-{last}");
-            Err(Invalid::new("--publish", value, "the range must be ascending"))
+            Err(Invalid::new(Field::Publish, value, "the range must be ascending"))
         }
     }
 }
@@ -231,7 +232,7 @@ fn range_of(first: u32, last: u32) -> Result<(u16, u16), Invalid> {
 /// Parses `PORT[-PORT][/PROTOCOL]`.
 fn exposed_of(text: &str) -> Result<impl Iterator<Item = (u16, Protocol)> + use<>, Invalid> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, ""));
-    let protocol = protocol_of("--expose", protocol)?;
+    let protocol = protocol_of(Field::Expose, protocol)?;
     let number = |port: &str| {
         let plain = port.bytes().all(|byte| byte.is_ascii_digit());
         port.parse().ok().filter(|port: &u16| plain && *port > 0)
@@ -243,19 +244,19 @@ fn exposed_of(text: &str) -> Result<impl Iterator<Item = (u16, Protocol)> + use<
         }
         _ => {
             let reason = "must be PORT[-PORT][/PROTOCOL], PORT from 1 to 65535";
-            Err(Invalid::new("--expose", text, reason))
+            Err(Invalid::new(Field::Expose, text, reason))
         }
     }
 }
 
-fn protocol_of(field: &str, text: &str) -> Result<Protocol, Invalid> {
+fn protocol_of(field: Field, text: &str) -> Result<Protocol, Invalid> {
     match text {
         "" => Ok(Protocol::Tcp),
         _ => text.parse().map_err(|error| invalid_word(field, text, error)),
     }
 }
 
-fn invalid_word(field: &str, text: &str, error: weft_model::spec::InvalidWord) -> Invalid {
+fn invalid_word(field: Field, text: &str, error: weft_model::spec::InvalidWord) -> Invalid {
     Invalid::new(field, text, error.to_string())
 }
 

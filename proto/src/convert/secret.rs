@@ -5,7 +5,7 @@ use std::fmt;
 use weft_model::{
     State,
     secret::{DEFAULT_MODE, Secret, SecretKind, SecretSpec, SecretUse},
-    spec::Invalid,
+    spec::{Field, Invalid},
 };
 
 use super::value;
@@ -27,7 +27,7 @@ pub fn kind_of(wire: i32) -> Result<SecretKind, Invalid> {
     match v1::SecretKind::try_from(wire) {
         Ok(v1::SecretKind::Unspecified | v1::SecretKind::Secret) => Ok(SecretKind::Secret),
         Ok(v1::SecretKind::Config) => Ok(SecretKind::Config),
-        Err(_) => Err(Invalid::new("kind", wire, "must be secret or config")),
+        Err(_) => Err(Invalid::new(Field::SecretKind, wire, "must be secret or config")),
     }
 }
 

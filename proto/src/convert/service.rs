@@ -6,13 +6,13 @@ use prost_types::FieldMask;
 use weft_model::{
     NetworkId, Service, State,
     spec::{
-        EndpointMode, Invalid, Limits, Mode, NetworkUse, Placement, Reservations, RestartCondition,
-        RestartPolicy, STOP_GRACE, ServiceSpec, UpdateConfig,
+        EndpointMode, Field, Invalid, Limits, Mode, NetworkUse, Placement, Reservations,
+        RestartCondition, RestartPolicy, STOP_GRACE, ServiceSpec, UpdateConfig,
     },
 };
 
 pub use super::update::parallelism;
-use super::update::{update, update_of, update_status};
+use super::update::{ROLLBACK, UPDATE, update, update_of, update_status};
 use super::{container, network, port, seen, unused_log, value};
 use crate::v1;
 
@@ -69,7 +69,8 @@ pub fn spec_of<E: From<Invalid>>(
     mut resolve: impl FnMut(&str) -> Result<NetworkId, E>,
 ) -> Result<ServiceSpec, E> {
     let container = wire.container.as_ref();
-    let container = container.ok_or_else(|| Invalid::new("image", "", "an image is required"))?;
+    let container =
+        container.ok_or_else(|| Invalid::new(Field::Image, "", "an image is required"))?;
     let mut container = container::spec_of(&unused_log::without(container))?;
     container.image_pin = super::pin::pin_of(wire).filter(|_| container.by_name);
     if container.hostname.contains("{{") {
@@ -90,12 +91,12 @@ pub fn spec_of<E: From<Invalid>>(
         networks,
         endpoint_mode: endpoint_mode_of(wire.endpoint_mode)?,
         ports: wire.ports.iter().map(port::spec_of).collect::<Result<_, _>>()?,
-        drain_timeout: value::span("--drain-timeout", wire.drain_timeout.as_ref())?,
+        drain_timeout: value::span(Field::DrainTimeout, wire.drain_timeout.as_ref())?,
         restart: restart_of(wire.restart.as_ref())?,
         placement: placement_of(wire.placement.as_ref())?,
         reservations: reservations_of(wire.reservations.unwrap_or_default()),
-        rollback: wire.rollback.map(|wire| update_of("--rollback", Some(&wire))).transpose()?,
-        update: update_of("--update", wire.update.as_ref())?,
+        rollback: wire.rollback.map(|wire| update_of(ROLLBACK, Some(&wire))).transpose()?,
+        update: update_of(UPDATE, wire.update.as_ref())?,
         force_update: 0,
         unused_log: unused_log::of(wire),
         deployed: Default::default(),
@@ -107,10 +108,10 @@ fn is_on_host(networks: &[v1::NetworkAttachmentSpec]) -> Result<bool, Invalid> {
     let Some(host) = networks.iter().find(|usage| usage.network == HOST) else { return Ok(false) };
     if networks.len() > 1 {
         let reason = "cannot be combined with another network";
-        return Err(Invalid::new("--network", HOST, reason));
+        return Err(Invalid::new(Field::Network, HOST, reason));
     }
     if let Some(alias) = host.aliases.first() {
-        return Err(Invalid::new("--network alias", alias, "the host's network has no names"));
+        return Err(Invalid::new(Field::ServiceAlias, alias, "the host's network has no names"));
     }
     Ok(true)
 }
@@ -158,7 +159,7 @@ fn endpoint_mode_of(wire: i32) -> Result<EndpointMode, Invalid> {
     match v1::EndpointMode::try_from(wire) {
         Ok(v1::EndpointMode::Unspecified | v1::EndpointMode::Vip) => Ok(EndpointMode::Vip),
         Ok(v1::EndpointMode::Dnsrr) => Ok(EndpointMode::Dnsrr),
-        Err(_) => Err(Invalid::new("--endpoint-mode", wire, "must be vip or dnsrr")),
+        Err(_) => Err(Invalid::new(Field::EndpointMode, wire, "must be vip or dnsrr")),
     }
 }
 
@@ -179,7 +180,7 @@ fn restart(policy: &RestartPolicy) -> v1::RestartPolicy {
 fn restart_of(wire: Option<&v1::RestartPolicy>) -> Result<RestartPolicy, Invalid> {
     let default = RestartPolicy::default();
     let Some(wire) = wire else { return Ok(default) };
-    let window = value::span("--restart-window", wire.window.as_ref())?.unwrap_or_default();
+    let window = value::span(Field::RestartWindow, wire.window.as_ref())?.unwrap_or_default();
     let condition = match v1::RestartCondition::try_from(wire.condition) {
         Ok(v1::RestartCondition::Unspecified) => default.condition,
         Ok(v1::RestartCondition::Any) => RestartCondition::Any,
@@ -187,10 +188,10 @@ fn restart_of(wire: Option<&v1::RestartPolicy>) -> Result<RestartPolicy, Invalid
         Ok(v1::RestartCondition::None) => RestartCondition::None,
         Err(_) => {
             let reason = "must be any, on-failure or none";
-            return Err(Invalid::new("--restart-condition", wire.condition, reason));
+            return Err(Invalid::new(Field::RestartCondition, wire.condition, reason));
         }
     };
-    let delay = value::span("--restart-delay", wire.delay.as_ref())?.unwrap_or(default.delay);
+    let delay = value::span(Field::RestartDelay, wire.delay.as_ref())?.unwrap_or(default.delay);
     Ok(RestartPolicy { condition, delay, max_attempts: wire.max_attempts, window })
 }
 
@@ -216,9 +217,9 @@ fn placement_of(wire: Option<&v1::Placement>) -> Result<Placement, Invalid> {
     let constraints = wire.constraints.iter().map(|text| text.parse());
     let spread = wire.preferences.iter().map(|text| {
         let label = text.strip_prefix(SPREAD).filter(|label| !label.is_empty());
-        label
-            .map(str::to_owned)
-            .ok_or_else(|| Invalid::new("--placement-pref", text, "must be spread=node.labels.KEY"))
+        label.map(str::to_owned).ok_or_else(|| {
+            Invalid::new(Field::PlacementPref, text, "must be spread=node.labels.KEY")
+        })
     });
     Ok(Placement {
         constraints: constraints.collect::<Result<_, _>>()?,
@@ -348,7 +349,7 @@ mod tests {
                 ..ServiceSpec::replicated("web", 1, container)
             };
             let parse = |text: &str| {
-                text.parse().map_err(|_| Invalid::new("network", text, "not an ID"))
+                text.parse().map_err(|_| Invalid::new(Field::Network, text, "not an ID"))
             };
             prop_assert_eq!(spec_of(&spec(&given), parse), Ok(given));
         }
@@ -358,7 +359,7 @@ mod tests {
     fn clearing_the_defaults_restores_the_given_spec() {
         let container = Some(v1::ContainerSpec { image: "i".into(), ..Default::default() });
         let mut given = v1::ServiceSpec { name: "w".into(), container, ..Default::default() };
-        let none = |text: &str| Err(Invalid::new("network", text, "not an ID"));
+        let none = |text: &str| Err(Invalid::new(Field::Network, text, "not an ID"));
         let read = spec_of(&given, none).unwrap();
         let shown = spec(&read);
         assert_eq!(shown.update.unwrap().parallelism, Some(1));
@@ -383,7 +384,7 @@ mod tests {
         wire.networks =
             vec![v1::NetworkAttachmentSpec { network: "host".into(), ..Default::default() }];
         wire.container.as_mut().unwrap().hostname = "{{.Node.Hostname}}".into();
-        let none = |text: &str| Err(Invalid::new("network", text, "not an ID"));
+        let none = |text: &str| Err(Invalid::new(Field::Network, text, "not an ID"));
         let read = spec_of(&wire, none).unwrap();
         assert!(read.container.host_network && read.networks.is_empty());
         assert_eq!(read.container.hostname, "");
@@ -397,28 +398,30 @@ mod tests {
             aliases: (!alias.is_empty()).then(|| alias.to_owned()).into_iter().collect(),
         };
         for (networks, field) in [
-            (vec![network("host", ""), network("shop", "")], "--network"),
-            (vec![network("host", "www")], "--network alias"),
+            (vec![network("host", ""), network("shop", "")], Field::Network),
+            (vec![network("host", "www")], Field::ServiceAlias),
         ] {
             let mut wire = spec(&ServiceSpec::replicated("w", 1, ContainerSpec::new("i", &[])));
             wire.networks = networks;
-            let none = |_: &str| Err(Invalid::new("network", "", ""));
+            let none = |_: &str| Err(Invalid::new(Field::Network, "", ""));
             assert_eq!(spec_of(&wire, none).unwrap_err().field, field);
         }
-        let cases: [(&str, fn(&mut v1::ServiceSpec)); 6] = [
-            ("image", |s| s.container = None),
-            ("--endpoint-mode", |s| s.endpoint_mode = 7),
-            ("--restart-condition", |s| s.restart.get_or_insert_default().condition = 9),
-            ("--update-order", |s| s.update.get_or_insert_default().order = 9),
-            ("--placement-pref", |s| {
+        let cases: [(Field, fn(&mut v1::ServiceSpec)); 6] = [
+            (Field::Image, |s| s.container = None),
+            (Field::EndpointMode, |s| s.endpoint_mode = 7),
+            (Field::RestartCondition, |s| s.restart.get_or_insert_default().condition = 9),
+            (Field::UpdateOrder, |s| s.update.get_or_insert_default().order = 9),
+            (Field::PlacementPref, |s| {
                 s.placement.get_or_insert_default().preferences = vec!["spread=node.id".into()];
             }),
-            ("constraint", |s| s.placement.get_or_insert_default().constraints = vec!["x".into()]),
+            (Field::Constraint, |s| {
+                s.placement.get_or_insert_default().constraints = vec!["x".into()]
+            }),
         ];
         for (field, spoil) in cases {
             let mut wire = spec(&ServiceSpec::replicated("w", 1, ContainerSpec::new("i", &[])));
             spoil(&mut wire);
-            let none = |_: &str| Err(Invalid::new("network", "", ""));
+            let none = |_: &str| Err(Invalid::new(Field::Network, "", ""));
             assert_eq!(spec_of(&wire, none).unwrap_err().field, field);
         }
     }

@@ -188,7 +188,9 @@ mod tests {
 
     #[test]
     fn invalid_field_is_named_by_its_path() {
-        let status = refused(&Invalid::new("--update-delay", "25h", "at most 24h").into());
+        let status = refused(
+            &Invalid::new(weft_model::spec::Field::UpdateDelay, "25h", "at most 24h").into(),
+        );
         let violations = status.get_details_bad_request().unwrap().field_violations;
         assert_eq!(violations[0].field, "spec.update.delay");
         assert_eq!(violations[0].description, "at most 24h");

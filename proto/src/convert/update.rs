@@ -2,11 +2,35 @@
 
 use weft_model::{
     object::{UpdateState, UpdateStatus},
-    spec::{FailureAction, Invalid, UpdateConfig, UpdateOrder},
+    spec::{FailureAction, Field, Invalid, UpdateConfig, UpdateOrder},
 };
 
 use super::value;
 use crate::v1;
+
+/// The fields in errors about one of the two configurations of a service.
+pub(super) struct Fields {
+    order: Field,
+    failure_action: Field,
+    delay: Field,
+    monitor: Field,
+    max_failure_ratio: Field,
+}
+
+pub(super) const UPDATE: Fields = Fields {
+    order: Field::UpdateOrder,
+    failure_action: Field::UpdateFailureAction,
+    delay: Field::UpdateDelay,
+    monitor: Field::UpdateMonitor,
+    max_failure_ratio: Field::UpdateMaxFailureRatio,
+};
+pub(super) const ROLLBACK: Fields = Fields {
+    order: Field::RollbackOrder,
+    failure_action: Field::RollbackFailureAction,
+    delay: Field::RollbackDelay,
+    monitor: Field::RollbackMonitor,
+    max_failure_ratio: Field::RollbackMaxFailureRatio,
+};
 
 pub(super) fn update(config: &UpdateConfig) -> v1::UpdateConfig {
     let order = match config.order {
@@ -28,20 +52,18 @@ pub(super) fn update(config: &UpdateConfig) -> v1::UpdateConfig {
     }
 }
 
-/// `flags` is the common start of the flags in errors.
 pub(super) fn update_of(
-    flags: &str,
+    fields: Fields,
     wire: Option<&v1::UpdateConfig>,
 ) -> Result<UpdateConfig, Invalid> {
     let default = UpdateConfig::default();
     let Some(wire) = wire else { return Ok(default) };
-    let flag = |name: &str| format!("{flags}-{name}");
     let order = match v1::UpdateOrder::try_from(wire.order) {
         Ok(v1::UpdateOrder::Unspecified | v1::UpdateOrder::StopFirst) => UpdateOrder::StopFirst,
         Ok(v1::UpdateOrder::StartFirst) => UpdateOrder::StartFirst,
         Err(_) => {
             let reason = "must be stop-first or start-first";
-            return Err(Invalid::new(&flag("order"), wire.order, reason));
+            return Err(Invalid::new(fields.order, wire.order, reason));
         }
     };
     let failure_action = match v1::FailureAction::try_from(wire.failure_action) {
@@ -50,14 +72,14 @@ pub(super) fn update_of(
         Ok(v1::FailureAction::Rollback) => FailureAction::Rollback,
         Err(_) => {
             let reason = "must be pause, continue or rollback";
-            return Err(Invalid::new(&flag("failure-action"), wire.failure_action, reason));
+            return Err(Invalid::new(fields.failure_action, wire.failure_action, reason));
         }
     };
-    let delay = value::span(&flag("delay"), wire.delay.as_ref())?.unwrap_or(default.delay);
-    let monitor = value::span(&flag("monitor"), wire.monitor.as_ref())?;
+    let delay = value::span(fields.delay, wire.delay.as_ref())?.unwrap_or(default.delay);
+    let monitor = value::span(fields.monitor, wire.monitor.as_ref())?;
     let ratio = wire.max_failure_ratio;
     if !(0.0..=1.0).contains(&ratio) {
-        return Err(Invalid::new(&flag("max-failure-ratio"), ratio, "must be from 0 to 1"));
+        return Err(Invalid::new(fields.max_failure_ratio, ratio, "must be from 0 to 1"));
     }
     Ok(UpdateConfig {
         parallelism: parallelism(wire),

@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use weft_model::{
     Time,
     object::{Meta, PendingReason},
-    spec::Invalid,
+    spec::{Field, Invalid},
 };
 
 use crate::v1;
@@ -46,7 +46,7 @@ pub fn duration(span: Duration) -> prost_types::Duration {
 /// # Errors
 /// When the duration is negative; the error names `field`.
 pub fn span(
-    field: &str,
+    field: Field,
     wire: Option<&prost_types::Duration>,
 ) -> Result<Option<Duration>, Invalid> {
     let Some(wire) = wire else { return Ok(None) };
@@ -62,19 +62,19 @@ pub fn span(
 }
 
 /// Parses text; `what` describes the expected format in the error.
-pub(super) fn parse<T: FromStr>(field: &str, text: &str, what: &str) -> Result<T, Invalid> {
+pub(super) fn parse<T: FromStr>(field: Field, text: &str, what: &str) -> Result<T, Invalid> {
     text.parse().map_err(|_| Invalid::new(field, text, format!("must be {what}")))
 }
 
 /// Parses an IP address.
-pub(super) fn address(field: &str, text: &str) -> Result<IpAddr, Invalid> {
+pub(super) fn address(field: Field, text: &str) -> Result<IpAddr, Invalid> {
     parse(field, text, "an IPv4 or IPv6 address")
 }
 
 /// Parses a prefix. Stricter than the parser of the prefix type, which accepts `010.0.0.0/8`: some
 /// programs read such a number as octal.
-pub(super) fn prefix(field: &str, text: &str) -> Result<IpNet, Invalid> {
-    let invalid = || Invalid::new(field, text, "must be a prefix such as 10.1.0.0/24");
+pub(super) fn prefix(field: Field, text: &str) -> Result<IpNet, Invalid> {
+    let invalid = || Invalid::new(field.clone(), text, "must be a prefix such as 10.1.0.0/24");
     let (address, length) = text.split_once('/').ok_or_else(invalid)?;
     let address: IpAddr = address.parse().map_err(|_| invalid())?;
     let plain = length == "0" || !length.starts_with(['0', '+']);
@@ -127,9 +127,12 @@ mod tests {
     fn negative_duration_is_an_error() {
         for (seconds, nanos) in [(-1, 0), (0, -1), (0, 1_000_000_000)] {
             let wire = prost_types::Duration { seconds, nanos };
-            assert_eq!(span("--delay", Some(&wire)).unwrap_err().field, "--delay");
+            assert_eq!(
+                span(Field::UpdateDelay, Some(&wire)).unwrap_err().field,
+                Field::UpdateDelay
+            );
         }
-        assert_eq!(span("--delay", None), Ok(None));
+        assert_eq!(span(Field::UpdateDelay, None), Ok(None));
     }
 
     proptest! {
@@ -137,7 +140,7 @@ mod tests {
         fn times_and_spans_are_kept(millis in 0..4_000_000_000_000_u64, nanos in 0..10_u64.pow(15)) {
             prop_assert_eq!(time(&timestamp(Time(millis))), Time(millis));
             let wanted = Duration::from_nanos(nanos);
-            prop_assert_eq!(span("x", Some(&duration(wanted))), Ok(Some(wanted)));
+            prop_assert_eq!(span(Field::UpdateDelay, Some(&duration(wanted))), Ok(Some(wanted)));
         }
     }
 }

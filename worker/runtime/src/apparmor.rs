@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError};
 
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
-use weft_model::spec::{APPARMOR_OF_DOCKER, APPARMOR_UNCONFINED, ContainerSpec, Invalid};
+use weft_model::spec::{APPARMOR_OF_DOCKER, APPARMOR_UNCONFINED, ContainerSpec, Field, Invalid};
 
 use super::capabilities::{self, DeviceGuard};
 use super::namespaces::on_own_thread;
@@ -122,7 +122,7 @@ pub(super) fn choose(config: &ContainerConfig) -> Result<String, Error> {
     let name = wanted(config)?;
     let given = &config.spec.apparmor_profile;
     let refuse = |reason: String, hint: &str| {
-        Err(Invalid::new("AppArmor profile", given, reason).hint(hint).into())
+        Err(Invalid::new(Field::ApparmorProfile, given, reason).hint(hint).into())
     };
     match name {
         APPARMOR_UNCONFINED => Ok(name.to_owned()),

@@ -8,7 +8,9 @@ use saphyr::{LoadableYamlNode, Yaml};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_image::json;
-use weft_model::spec::{Access, ContainerSpec, Invalid, Missing, Mount, Propagation, cdi_name};
+use weft_model::spec::{
+    Access, ContainerSpec, Field, Invalid, Missing, Mount, Propagation, cdi_name,
+};
 
 const ALL: &str = "all";
 const HINT: &str = "for NVIDIA GPUs: nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml";
@@ -39,20 +41,20 @@ pub(super) fn edits(spec: &ContainerSpec, dirs: &[PathBuf]) -> Result<Edits, Inv
         return Ok(edits);
     }
     let (known, problems) = load(dirs);
-    let unknown = |flag: &str, name: &str| {
-        Invalid::new(flag, name, format!("no CDI file in {dirs:?} has such a device{problems}"))
+    let unknown = |field: Field, name: &str| {
+        Invalid::new(field, name, format!("no CDI file in {dirs:?} has such a device{problems}"))
     };
     for name in &spec.gpus {
         let found = gpus(&known, name);
         if found.is_empty() {
-            return Err(unknown("--gpus", name).hint(HINT));
+            return Err(unknown(Field::Gpus, name).hint(HINT));
         }
         wanted.extend(found);
     }
     let mut applied = Vec::new();
     for (kind, name) in wanted {
         let found = known.get(&(kind.to_owned(), name.to_owned()));
-        for part in found.ok_or_else(|| unknown("--device", &format!("{kind}={name}")))? {
+        for part in found.ok_or_else(|| unknown(Field::Device, &format!("{kind}={name}")))? {
             if !applied.contains(&part) {
                 applied.push(part);
                 edits.add(part);

@@ -11,7 +11,7 @@ use nix::errno::Errno;
 use nix::sched::{CloneFlags, setns, unshare};
 use serde_json::{Value, json};
 use weft_model::ContainerId;
-use weft_model::spec::{ContainerSpec, Invalid, Namespace};
+use weft_model::spec::{ContainerSpec, Field, Invalid, Namespace};
 
 use super::Error;
 use super::{layout::Layout, pid};
@@ -19,12 +19,12 @@ use super::{layout::Layout, pid};
 /// Returns the namespaces of a bundle. The network namespace is that of the shim.
 pub(super) fn entries(spec: &ContainerSpec, layout: &Layout) -> Result<Value, Error> {
     let mut all = Vec::from(["mount", "uts", "cgroup"].map(|kind| json!({ "type": kind })));
-    for (kind, namespace) in [("pid", spec.pid), ("ipc", spec.ipc)] {
+    for (kind, field, namespace) in [("pid", Field::Pid, spec.pid), ("ipc", Field::Ipc, spec.ipc)] {
         match namespace {
             Namespace::Own | Namespace::None => all.push(json!({ "type": kind })),
             Namespace::Host => {}
             Namespace::Container(id) => {
-                let path = format!("/proc/{}/ns/{kind}", owner(kind, id, layout)?);
+                let path = format!("/proc/{}/ns/{kind}", owner(field, id, layout)?);
                 all.push(json!({ "type": kind, "path": path }));
             }
         }
@@ -32,10 +32,10 @@ pub(super) fn entries(spec: &ContainerSpec, layout: &Layout) -> Result<Value, Er
     Ok(all.into())
 }
 
-fn owner(kind: &str, id: ContainerId, layout: &Layout) -> Result<i32, Invalid> {
+fn owner(field: Field, id: ContainerId, layout: &Layout) -> Result<i32, Invalid> {
     pid::running_pid(&layout.sibling(&id.to_string())).ok_or_else(|| {
         let value = format!("container:{}", id.short());
-        Invalid::new(&format!("--{kind}"), value, "that container is not running")
+        Invalid::new(field, value, "that container is not running")
     })
 }
 
@@ -43,7 +43,7 @@ fn owner(kind: &str, id: ContainerId, layout: &Layout) -> Result<i32, Invalid> {
 /// its own mount namespace.
 pub(super) fn share_shm(spec: &ContainerSpec, layout: &Layout) -> Result<(), Error> {
     let Namespace::Container(id) = spec.ipc else { return Ok(()) };
-    let pid = owner("ipc", id, layout)?;
+    let pid = owner(Field::Ipc, id, layout)?;
     clone_mount(pid, Path::new("/dev/shm"))
         .and_then(|tree| attach(&tree, &layout.shm()))
         .map_err(Error::os("cannot share /dev/shm of the other container"))

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use nix::errno::Errno;
-use weft_model::spec::Invalid;
+use weft_model::spec::{Field, Invalid};
 
 use program::{Action, Program};
 
@@ -28,7 +28,7 @@ pub(crate) fn check(profile: &str) -> Result<(), Invalid> {
         return Ok(());
     }
     let compiled = custom::compile(profile, &BTreeSet::new());
-    compiled.map(drop).map_err(|why| Invalid::new("--security-opt", "seccomp", why))
+    compiled.map(drop).map_err(|why| Invalid::new(Field::SecurityOpt, "seccomp", why))
 }
 
 fn compile_for(abis: &[abi::Abi], capabilities: &BTreeSet<String>) -> Program {

@@ -1,6 +1,6 @@
 //! Limits of each process: setrlimit(2).
 
-use weft_model::spec::{Invalid, Ulimit};
+use weft_model::spec::{Field, Invalid, Ulimit};
 
 const RESOURCES: [(&str, u32); 15] = [
     ("core", libc::RLIMIT_CORE),
@@ -53,7 +53,7 @@ pub(super) fn make_room(ulimit: &Ulimit) -> Result<(), Invalid> {
          ask for less, or start the daemon with a higher limit",
         own.rlim_max
     );
-    Err(Invalid::new("--ulimit", format!("{name}={soft}:{hard}"), reason))
+    Err(Invalid::new(Field::Ulimit, format!("{name}={soft}:{hard}"), reason))
 }
 
 #[cfg(test)]

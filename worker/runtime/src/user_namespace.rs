@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use weft_image::user_namespace::{has_group, is_inside};
-use weft_model::spec::Invalid;
+use weft_model::spec::{Field, Invalid};
 
 use super::{Error, chain};
 
@@ -30,7 +30,7 @@ pub(super) fn set_oom_score(score: i32) -> Result<(), Error> {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
             let reason = "only a daemon with CAP_SYS_RESOURCE can lower the score, and none in a \
                           user namespace (an unprivileged LXC guest); ask for a higher one";
-            Err(Invalid::new("--oom-score-adj", score, reason).into())
+            Err(Invalid::new(Field::OomScoreAdj, score, reason).into())
         }
         written => written.map_err(Error::io("cannot write", FILE)),
     }

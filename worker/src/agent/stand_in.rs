@@ -24,7 +24,7 @@ use tokio::{
 };
 use tonic::{Status, transport::Channel};
 use weft_identity::{LiveIdentity, bind_unix};
-use weft_model::{TaskId, command::TaskReport};
+use weft_model::{TaskId, command::TaskReport, spec::Field};
 use weft_proto::{
     convert::{session::Reports, value},
     v1::{StoppedRequest, dispatcher_service_client::DispatcherServiceClient},
@@ -89,7 +89,7 @@ impl Reporter {
         let request = StoppedRequest { boot_id: self.boot.clone(), reports, withdraw };
         let answer = timeout(ANSWER_WITHIN, self.client.stopped(request)).await;
         let answer = answer.map_err(|_| Status::deadline_exceeded("the manager does not respond"));
-        Ok(value::span("remaining", answer??.get_ref().remaining.as_ref()).ok().flatten())
+        Ok(value::span(Field::Remaining, answer??.get_ref().remaining.as_ref()).ok().flatten())
     }
 }
 

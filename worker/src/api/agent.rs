@@ -3,7 +3,7 @@
 
 use futures::future::BoxFuture;
 use tonic::{Request, Response, Status, Streaming};
-use weft_model::TaskId;
+use weft_model::{TaskId, spec::Field};
 use weft_proto::{
     convert::{status::invalid, value},
     v1::{
@@ -126,7 +126,8 @@ impl AgentService for Agent {
         let request = request.into_inner();
         let stop = async {
             let StopContainerRequest { container, grace, .. } = request.clone();
-            let grace = value::span("grace", grace.as_ref()).map_err(|error| invalid(&error))?;
+            let grace =
+                value::span(Field::Grace, grace.as_ref()).map_err(|error| invalid(&error))?;
             let found = self.of_task(&container).await?;
             self.actions.stop(&found, grace).await?;
             Ok(StopContainerResponse { container_id: container })

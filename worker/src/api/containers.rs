@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use tonic::{Request, Response, Status, Streaming};
 use weft_image::platform::Platform;
-use weft_model::{PointToPointEnd, State, command::Force};
+use weft_model::{PointToPointEnd, State, command::Force, spec::Field};
 use weft_proto::{
     convert::{environment::shown_to, run, status::invalid, value},
     v1::{
@@ -51,7 +51,7 @@ impl Containers {
         request: StopContainerRequest,
     ) -> Result<StopContainerResponse, Status> {
         let asked =
-            value::span("grace", request.grace.as_ref()).map_err(|error| invalid(&error))?;
+            value::span(Field::Grace, request.grace.as_ref()).map_err(|error| invalid(&error))?;
         if let (Some(local), Some(own)) =
             (self.sources.local.clone(), self.sources.own(&request.container)?)
         {
@@ -251,7 +251,7 @@ impl ContainerService for Containers {
         request: Request<v1::RestartContainerRequest>,
     ) -> Result<Response<v1::RestartContainerResponse>, Status> {
         let v1::RestartContainerRequest { container, grace, request_id } = request.into_inner();
-        let grace = value::span("grace", grace.as_ref()).map_err(|error| invalid(&error))?;
+        let grace = value::span(Field::Grace, grace.as_ref()).map_err(|error| invalid(&error))?;
         let (local, own) = self.sources.require_own(&container).await?;
         let restarted = local.restart(named(&request_id)?, own.id, grace).await;
         restarted.map_err(own::not_started)?;

@@ -3,7 +3,7 @@
 use std::fs;
 
 use tonic::{Code, Request, Response, Status};
-use weft_model::spec::Invalid;
+use weft_model::spec::{Field, Invalid};
 use weft_proto::{
     convert::status::{hinted, invalid},
     v1::{TraceRequest, TraceResponse, trace_service_server::TraceService},
@@ -21,7 +21,7 @@ impl TraceService for Sources {
     ) -> Result<Response<TraceResponse>, Status> {
         let TraceRequest { container, destination, port, ipv6 } = request.into_inner();
         let port = u16::try_from(port)
-            .map_err(|_| invalid(&Invalid::new("port", port, "at most 65535")))?;
+            .map_err(|_| invalid(&Invalid::new(Field::TracedPort, port, "at most 65535")))?;
         let found = self.find_container(&container).await?;
         let Some(pid) = found.status.pid.filter(|_| found.status.phase == Phase::Running) else {
             let text = format!("container {container} is not running");

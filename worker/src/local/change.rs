@@ -3,7 +3,7 @@
 use weft_model::{
     Command, Container, ContainerId, Rejected,
     object::Wanted,
-    spec::{Invalid, RunSpec},
+    spec::{Field, Invalid, RunSpec},
 };
 use weft_proto::v1;
 use weft_worker_runtime::ContainerConfig;
@@ -121,7 +121,7 @@ fn updated(mut spec: RunSpec, request: v1::UpdateContainerRequest) -> Result<Run
         spec.restart = request
             .restart
             .parse()
-            .map_err(|error| Invalid::new("--restart", &request.restart, format!("{error}")))?;
+            .map_err(|error| Invalid::new(Field::Restart, &request.restart, format!("{error}")))?;
     }
     spec.check()?;
     Ok(spec)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ipnet::IpNet;
 use weft_model::{
     Rejected,
-    spec::{Driver, Invalid, NetworkSpec},
+    spec::{Driver, Field, Invalid, NetworkSpec},
 };
 use weft_overlay::kernel::{
     links::{HostLink, host_links},
@@ -36,7 +36,7 @@ pub(super) fn check_new(spec: &NetworkSpec) -> Result<(), Rejected> {
         Some(link) if !link.ours => {
             let hint = "choose an unused name, or start the daemon with --bridge NAME to use an existing bridge";
             let why = "this host already has a device of this name";
-            Err(Invalid::new("bridge name", name, why).hint(hint).into())
+            Err(Invalid::new(Field::BridgeName, name, why).hint(hint).into())
         }
         Some(_) | None => Ok(()),
     }
@@ -92,21 +92,21 @@ fn missing_among(bridge: &str, links: &BTreeMap<String, HostLink>) -> Option<Mis
 }
 
 fn check(spec: &NetworkSpec, links: &BTreeMap<String, HostLink>) -> Result<(), Invalid> {
-    let no_device = |option: &str, name: &str| {
+    let no_device = |field: Field, name: &str| {
         let why = "this host has no such device";
-        Invalid::new(option, name, why).hint(format!("available devices: {}", listed(links)))
+        Invalid::new(field, name, why).hint(format!("available devices: {}", listed(links)))
     };
     match spec.driver {
         Driver::Macvlan | Driver::Ipvlan => match spec.parent() {
             Some(parent) if !links.contains_key(below_vlan(parent, links)) => {
-                Err(no_device("option parent", parent))
+                Err(no_device(Field::option("parent"), parent))
             }
             Some(_) | None => Ok(()),
         },
         Driver::Ovs => match spec.ovs_bridge() {
             Some(bridge) if !links.contains_key(bridge) => {
                 let why = "Open vSwitch has no such bridge here";
-                Err(Invalid::new("option bridge", bridge, why)
+                Err(Invalid::new(Field::option("bridge"), bridge, why)
                     .hint(format!("ovs-vsctl add-br {bridge}")))
             }
             Some(_) | None => Ok(()),

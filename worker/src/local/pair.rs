@@ -5,7 +5,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::{IpNet, Ipv4Net};
 use weft_model::{
     Command, Container, ContainerId, PointToPointEnd, PointToPointId, PointToPointLink, Rejected,
-    State, command::Named, point_to_point::overlap, spec::Invalid,
+    State,
+    command::Named,
+    point_to_point::overlap,
+    spec::{Field, Invalid},
 };
 
 use super::{Local, choose, engine::Done, error::CallError};
@@ -100,7 +103,7 @@ fn addresses(subnet: IpNet) -> Result<[IpNet; 2], Rejected> {
     let mut hosts = subnet.hosts().skip(routers).filter_map(with);
     let pair = hosts.next().zip(hosts.next());
     pair.map(|(one, other)| [one, other])
-        .ok_or_else(|| Invalid::new("--subnet", subnet, "has no two addresses").into())
+        .ok_or_else(|| Invalid::new(Field::Subnet, subnet, "has no two addresses").into())
 }
 
 #[cfg(test)]

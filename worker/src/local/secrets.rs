@@ -27,18 +27,18 @@ impl Local {
     }
 
     async fn secret(&self, usage: &SecretUse) -> Result<SecretData, Status> {
-        let flag = usage.kind.flag();
+        let field = usage.kind.field();
         let request =
             GetSecretRequest { kind: kind(usage.kind).into(), secret: usage.source.clone() };
         match self.backend.read_secret(&request).await {
             Ok(found) if found.template => {
                 let reason = "is a template, which only services can use";
-                Err(invalid(&Invalid::new(flag, &usage.source, reason)))
+                Err(invalid(&Invalid::new(field, &usage.source, reason)))
             }
             Ok(found) => Ok(found.data.into()),
             Err(status) if status.code() == Code::PermissionDenied => {
                 let message =
-                    format!("{flag} needs a manager: a worker gets only what its tasks use");
+                    format!("{field} needs a manager: a worker gets only what its tasks use");
                 let hint =
                     "run it on a manager, or as a job: weft service create --mode replicated-job";
                 Err(hinted(Code::PermissionDenied, message, Some(hint)))

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, path::PathBuf};
 
 use weft_model::{
     Rejected, State,
-    spec::{Invalid, Mount},
+    spec::{Field, Invalid, Mount},
 };
 use weft_proto::{convert::container::mount, v1};
 
@@ -35,7 +35,7 @@ fn mounts_of(text: &str, state: &State) -> Result<Vec<v1::Mount>, Rejected> {
         Some((name, "rw")) => (name, false),
         Some((name, "ro")) => (name, true),
         Some(_) => {
-            return Err(Invalid::new("--volumes-from", text, "must be CONTAINER[:ro|rw]").into());
+            return Err(Invalid::new(Field::VolumesFrom, text, "must be CONTAINER[:ro|rw]").into());
         }
     };
     let all = state.container_named(name)?.spec.container.mounts.iter();

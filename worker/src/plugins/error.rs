@@ -1,6 +1,9 @@
 //! Errors of finding and calling a plugin.
 
-use weft_model::{Rejected, spec::Invalid};
+use weft_model::{
+    Rejected,
+    spec::{Field, Invalid},
+};
 
 use super::{Kind, SOCKETS, transport::Failure};
 
@@ -65,11 +68,11 @@ impl From<Error> for Rejected {
             Error::NotFound { kind, name } => {
                 let (field, reason) = match kind {
                     Kind::Network => (
-                        "--driver",
+                        Field::Driver,
                         "must be bridge, macvlan, ipvlan, ovs, overlay or a running plugin",
                     ),
-                    Kind::Ipam => ("--ipam-driver", "must be default or a running plugin"),
-                    Kind::Volume => ("volume driver", "plugin not found"),
+                    Kind::Ipam => (Field::IpamDriver, "must be default or a running plugin"),
+                    Kind::Volume => (Field::VolumeDriver, "plugin not found"),
                 };
                 return Invalid::new(field, name, reason).hint(hint).into();
             }

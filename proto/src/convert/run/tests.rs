@@ -11,11 +11,11 @@ impl Resolve for Digits {
 
     fn network(&self, text: &str) -> Result<(NetworkId, Scope), Invalid> {
         let id = text.repeat(32).parse();
-        id.map(|id| (id, Scope::Local)).map_err(|_| Invalid::new("--network", text, "none"))
+        id.map(|id| (id, Scope::Local)).map_err(|_| Invalid::new(Field::Network, text, "none"))
     }
 
     fn container(&self, text: &str) -> Result<ContainerId, Invalid> {
-        text.repeat(32).parse().map_err(|_| Invalid::new("container", text, "none"))
+        text.repeat(32).parse().map_err(|_| Invalid::new(Field::ContainerName, text, "none"))
     }
 }
 
@@ -167,11 +167,11 @@ fn parse_error_names_the_field() {
         spoil(&mut endpoint);
         vec![endpoint]
     };
-    let cases: [(&str, v1::RunSpec); 12] = [
-        ("--network", v1::RunSpec { network_mode: "bridge".into(), ..Default::default() }),
-        ("--network", v1::RunSpec { network_mode: "container:".into(), ..Default::default() }),
+    let cases: [(Field, v1::RunSpec); 12] = [
+        (Field::Network, v1::RunSpec { network_mode: "bridge".into(), ..Default::default() }),
+        (Field::Network, v1::RunSpec { network_mode: "container:".into(), ..Default::default() }),
         (
-            "--network",
+            Field::Network,
             v1::RunSpec {
                 network_mode: "host".into(),
                 networks: endpoint(|_| {}),
@@ -179,7 +179,7 @@ fn parse_error_names_the_field() {
             },
         ),
         (
-            "--link",
+            Field::Link,
             v1::RunSpec {
                 network_mode: "none".into(),
                 links: vec!["aa".into()],
@@ -187,37 +187,37 @@ fn parse_error_names_the_field() {
             },
         ),
         (
-            "--ip",
+            Field::Ip,
             v1::RunSpec {
                 networks: endpoint(|e| e.addresses = vec!["x".into()]),
                 ..Default::default()
             },
         ),
         (
-            "--mac-address",
+            Field::MacAddress,
             v1::RunSpec {
                 networks: endpoint(|e| e.mac_address = "02:42:0a:00:00".into()),
                 ..Default::default()
             },
         ),
         (
-            "--mac-address",
+            Field::MacAddress,
             v1::RunSpec {
                 networks: endpoint(|e| e.mac_address = "02:42:0a:00:00:+2".into()),
                 ..Default::default()
             },
         ),
         (
-            "--link",
+            Field::Link,
             v1::RunSpec {
                 networks: endpoint(|e| e.links = vec!["aa:".into()]),
                 ..Default::default()
             },
         ),
-        ("--expose", v1::RunSpec { expose: vec!["0/tcp".into()], ..Default::default() }),
-        ("--expose", v1::RunSpec { expose: vec!["80/icmp".into()], ..Default::default() }),
-        ("--restart", v1::RunSpec { restart: "on-failure:-1".into(), ..Default::default() }),
-        ("--publish", v1::RunSpec { publish: vec![port((0, 0), (0, 0))], ..Default::default() }),
+        (Field::Expose, v1::RunSpec { expose: vec!["0/tcp".into()], ..Default::default() }),
+        (Field::Expose, v1::RunSpec { expose: vec!["80/icmp".into()], ..Default::default() }),
+        (Field::Restart, v1::RunSpec { restart: "on-failure:-1".into(), ..Default::default() }),
+        (Field::Publish, v1::RunSpec { publish: vec![port((0, 0), (0, 0))], ..Default::default() }),
     ];
     for (field, mut wire) in cases {
         if wire.network_mode.is_empty() && wire.networks.is_empty() {

@@ -11,7 +11,7 @@ use weft_manager::{
 };
 use weft_model::{
     Assignments, AttachmentId, ContainerId, NetworkId, NodeId, RequestId, TaskId,
-    spec::{Constraint, Invalid, Protocol, Restart, Scope},
+    spec::{Constraint, Field, Invalid, Protocol, Restart, Scope},
 };
 use weft_overlay::compile::{Facts, compile};
 use weft_proto::{
@@ -165,7 +165,7 @@ fn apply_assignments(assignments: &Assignments) {
 struct NumericNames;
 
 fn id(text: &str) -> Result<[u8; 32], Invalid> {
-    let number = text.parse().map_err(|_| Invalid::new("name", text, "does not exist"))?;
+    let number = text.parse().map_err(|_| Invalid::new(Field::Name, text, "does not exist"))?;
     Ok([number; 32])
 }
 
@@ -211,7 +211,7 @@ pub fn specs(input: &[u8]) {
             let Ok(spec) = service::spec_of(&wire, resolve) else { return };
             if spec.check().is_ok() {
                 let resolve = |text: &str| {
-                    text.parse().map_err(|_| Invalid::new("network", text, "is not an ID"))
+                    text.parse().map_err(|_| Invalid::new(Field::Network, text, "is not an ID"))
                 };
                 assert_eq!(service::spec_of(&service::spec(&spec), resolve), Ok(spec));
             }

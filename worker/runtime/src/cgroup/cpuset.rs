@@ -2,7 +2,7 @@
 
 use std::{fs, io, path::Path};
 
-use weft_model::spec::{Invalid, cpu_list};
+use weft_model::spec::{Field, Invalid, cpu_list};
 
 /// Checks that the node has all CPUs of a list.
 pub(crate) fn check_cpus(list: &str) -> Result<(), Invalid> {
@@ -12,7 +12,7 @@ pub(crate) fn check_cpus(list: &str) -> Result<(), Invalid> {
     if wanted.into_iter().flatten().all(|cpu| online.iter().any(|range| range.contains(&cpu))) {
         return Ok(());
     }
-    Err(Invalid::new("--cpuset-cpus", list, format!("this node has the CPUs {}", text.trim())))
+    Err(Invalid::new(Field::CpusetCpus, list, format!("this node has the CPUs {}", text.trim())))
 }
 
 /// Gives a new cpuset of version 1 the CPUs and memory of its parent; without them it accepts no

@@ -27,7 +27,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use weft_model::Rejected;
-use weft_model::spec::{Invalid, Mount, check_volume_name};
+use weft_model::spec::{Field, Invalid, Mount, check_volume_name};
 
 pub(crate) use copy::attributes as copy_attributes;
 pub use mark::bound;
@@ -351,7 +351,7 @@ fn sync(directory: &Path) -> io::Result<()> {
 
 /// Accepts the options of Docker's local driver.
 fn check_options(options: &BTreeMap<String, String>) -> Result<(), Invalid> {
-    let invalid = |name: &str, reason: &str| Err(Invalid::new("volume option", name, reason));
+    let invalid = |name: &str, reason: &str| Err(Invalid::new(Field::VolumeOption, name, reason));
     for name in options.keys() {
         match name.as_str() {
             "type" | "device" | "o" => {}

@@ -1,6 +1,6 @@
 //! Docker's filters for events.
 
-use weft_model::spec::Invalid;
+use weft_model::spec::{Field, Invalid};
 use weft_proto::v1::Event;
 
 const TYPES: [&str; 10] = [
@@ -27,13 +27,13 @@ impl Filter {
             let (key, types) = (key.to_ascii_lowercase(), TYPES.join(", "));
             if !TYPES.iter().chain(&OTHER_KEYS).any(|known| *known == key) {
                 return Err(Invalid::new(
-                    "--filter",
+                    Field::Filter,
                     text,
                     format!("the key must be one of {}, {types}", OTHER_KEYS.join(", ")),
                 ));
             }
             if key == "type" && !TYPES.iter().any(|known| known.eq_ignore_ascii_case(value)) {
-                return Err(Invalid::new("--filter", text, format!("must be one of {types}")));
+                return Err(Invalid::new(Field::Filter, text, format!("must be one of {types}")));
             }
             Ok((key, value.to_owned()))
         };

@@ -6,7 +6,7 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-use weft_model::spec::{Invalid, escape};
+use weft_model::spec::{Field, Invalid, escape};
 use weft_proto::v1::PluginPrivilege;
 
 use crate::plugins::Kind;
@@ -258,11 +258,11 @@ impl Config {
 
     fn set(&mut self, setting: &str) -> Result<(), Invalid> {
         let Some((key, value)) = setting.split_once('=') else {
-            return Err(Invalid::new("setting", "...", "must be NAME[.FIELD]=VALUE"));
+            return Err(Invalid::new(Field::PluginSetting, "...", "must be NAME[.FIELD]=VALUE"));
         };
         let (name, field) = split_key(key);
         let hint = "weft plugin inspect lists the names, and their fields under Settable";
-        let invalid = |reason: &str| Invalid::new("setting", key, reason).hint(hint);
+        let invalid = |reason: &str| Invalid::new(Field::PluginSetting, key, reason).hint(hint);
         let check = |own: &str, settable: &[String]| match (field.is_empty() || field == own)
             && settable.iter().any(|it| it == own)
         {
@@ -271,10 +271,10 @@ impl Config {
         };
         let path = || match value.is_empty() || value.starts_with('/') {
             true => Ok(Some(value.to_owned())),
-            false => Err(Invalid::new("setting", key, "must be an absolute path")),
+            false => Err(Invalid::new(Field::PluginSetting, key, "must be an absolute path")),
         };
         if value.contains('\0') {
-            return Err(Invalid::new("setting", key, "must not contain NUL"));
+            return Err(Invalid::new(Field::PluginSetting, key, "must not contain NUL"));
         } else if name.is_empty() {
             return Err(invalid("has no name"));
         } else if let Some(variable) = self.env.iter_mut().find(|it| it.name == name) {

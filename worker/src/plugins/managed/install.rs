@@ -9,7 +9,10 @@ use weft_image::{
     auth::Credentials, digest::Digest, name::ImageName, plugin::Remote, pull::LayerEvent,
     store::Store,
 };
-use weft_model::{Rejected, spec::Invalid};
+use weft_model::{
+    Rejected,
+    spec::{Field, Invalid},
+};
 use weft_proto::v1;
 use weft_worker_runtime::{ContainerId, volumes::random_name};
 
@@ -114,7 +117,9 @@ impl Plugins {
         let managed = &self.0.managed;
         let name = parse(if alias.is_empty() { &source.remote } else { alias })?;
         if !alias.is_empty() && name.digest.is_some() {
-            return Err(Rejected::from(Invalid::new("--alias", alias, "must be NAME[:TAG]")).into());
+            return Err(
+                Rejected::from(Invalid::new(Field::Alias, alias, "must be NAME[:TAG]")).into()
+            );
         }
         let name = name.familiar();
         if let Some(plugin) = managed.named(&name) {
