@@ -217,12 +217,32 @@ impl ServiceSpec {
 
     /// Returns whether both specs lead to the same tasks.
     pub fn makes_same_tasks(&self, other: &Self) -> bool {
-        self.container == other.container
-            && self.networks == other.networks
-            && self.ports == other.ports
-            && self.placement == other.placement
-            && self.reservations == other.reservations
-            && self.force_update == other.force_update
+        let Self {
+            container,
+            networks,
+            ports,
+            placement,
+            reservations,
+            force_update,
+            // A change of the rest replaces no task.
+            name: _,
+            labels: _,
+            registry_auth: _,
+            mode: _,
+            endpoint_mode: _,
+            drain_timeout: _,
+            restart: _,
+            rollback: _,
+            update: _,
+            unused_log: _,
+            deployed: _,
+        } = self;
+        *container == other.container
+            && *networks == other.networks
+            && *ports == other.ports
+            && *placement == other.placement
+            && *reservations == other.reservations
+            && *force_update == other.force_update
     }
 
     /// Returns whether the tasks are on an ingress network.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use weft_model::{
     Cluster,
-    object::ClusterSpec,
+    object::{ClusterSpec, DAEMON_GRACE},
     spec::{Field, Invalid},
 };
 
@@ -26,18 +26,33 @@ pub fn cluster(cluster: &Cluster) -> v1::Cluster {
 
 /// Converts the settings to their message.
 pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
+    let ClusterSpec {
+        pools,
+        subnet_size,
+        data_path_port,
+        certificate_expiry,
+        task_history_limit,
+        encrypt_overlays,
+        wireguard_port,
+        key_rotation,
+        autolock,
+        swarm_tuning,
+        daemon_grace_period,
+        // The API shows the ingress network itself.
+        manual_ingress: _,
+    } = spec.clone();
     v1::ClusterSpec {
-        default_address_pools: spec.pools.iter().map(ToString::to_string).collect(),
-        subnet_size: u32::from(spec.subnet_size),
-        data_path_port: u32::from(spec.data_path_port),
-        node_certificate_expiry: Some(value::duration(spec.certificate_expiry)),
-        task_history_limit: spec.task_history_limit,
-        encrypt_overlays: spec.encrypt_overlays,
-        wireguard_port: u32::from(spec.wireguard_port),
-        key_rotation: spec.key_rotation.map(value::duration),
-        autolock: spec.autolock.is_some(),
-        swarm_tuning: Some(v1::SwarmTuning { values: spec.swarm_tuning.clone() }),
-        daemon_grace_period: Some(value::duration(spec.daemon_grace())),
+        default_address_pools: pools.iter().map(ToString::to_string).collect(),
+        subnet_size: u32::from(subnet_size),
+        data_path_port: u32::from(data_path_port),
+        node_certificate_expiry: Some(value::duration(certificate_expiry)),
+        task_history_limit,
+        encrypt_overlays,
+        wireguard_port: u32::from(wireguard_port),
+        key_rotation: key_rotation.map(value::duration),
+        autolock: autolock.is_some(),
+        swarm_tuning: Some(v1::SwarmTuning { values: swarm_tuning }),
+        daemon_grace_period: Some(value::duration(daemon_grace_period.unwrap_or(DAEMON_GRACE))),
     }
 }
 
@@ -93,23 +108,37 @@ pub fn spec_of_update(
     present: &ClusterSpec,
     request: &v1::UpdateClusterRequest,
 ) -> Result<ClusterSpec, Invalid> {
+    let v1::UpdateClusterRequest {
+        task_history_limit,
+        cert_expiry,
+        manual_ingress,
+        encrypt_overlays,
+        wireguard_port,
+        key_rotation,
+        swarm_tuning,
+        daemon_grace_period,
+        // The caller reads the rest.
+        autolock: _,
+        version: _,
+        request_id: _,
+    } = request.clone();
     let mut next = present.clone();
-    next.task_history_limit = request.task_history_limit.unwrap_or(next.task_history_limit);
-    if let Some(expiry) = value::span(Field::CertExpiry, request.cert_expiry.as_ref())? {
+    next.task_history_limit = task_history_limit.unwrap_or(next.task_history_limit);
+    if let Some(expiry) = value::span(Field::CertExpiry, cert_expiry.as_ref())? {
         next.certificate_expiry = expiry;
     }
-    next.manual_ingress = request.manual_ingress.unwrap_or(next.manual_ingress);
-    next.encrypt_overlays = request.encrypt_overlays.unwrap_or(next.encrypt_overlays);
-    if let Some(port) = request.wireguard_port {
-        next.wireguard_port = wireguard_port(port)?;
+    next.manual_ingress = manual_ingress.unwrap_or(next.manual_ingress);
+    next.encrypt_overlays = encrypt_overlays.unwrap_or(next.encrypt_overlays);
+    if let Some(port) = wireguard_port {
+        next.wireguard_port = self::wireguard_port(port)?;
     }
-    if let Some(period) = value::span(Field::KeyRotation, request.key_rotation.as_ref())? {
-        next.key_rotation = key_rotation(period);
+    if let Some(period) = value::span(Field::KeyRotation, key_rotation.as_ref())? {
+        next.key_rotation = self::key_rotation(period);
     }
-    if let Some(tuning) = &request.swarm_tuning {
+    if let Some(tuning) = &swarm_tuning {
         next.swarm_tuning = tuning_of(tuning)?;
     }
-    let grace = value::span(Field::DaemonGracePeriod, request.daemon_grace_period.as_ref())?;
+    let grace = value::span(Field::DaemonGracePeriod, daemon_grace_period.as_ref())?;
     next.daemon_grace_period = grace.or(next.daemon_grace_period);
     Ok(next)
 }

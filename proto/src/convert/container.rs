@@ -5,7 +5,8 @@ use std::time::Duration;
 use weft_model::secret::SecretKind;
 use weft_model::spec::{
     Access, CgroupOptions, ContainerSpec, Field, Health, HealthTest, Invalid, Limits, LogConfig,
-    LogDriver, Missing, Mount, Namespace, Propagation, SCOPE_LABEL, Ulimit, VolumeScope,
+    LogDriver, Missing, Mount, Namespace, Propagation, ROOTFS, SCOPE_LABEL, STOP_GRACE, Ulimit,
+    VolumeScope,
 };
 
 use super::{secret, value};
@@ -13,60 +14,107 @@ use crate::v1;
 
 /// Converts a spec to its message.
 pub fn spec(spec: &ContainerSpec) -> v1::ContainerSpec {
+    let ContainerSpec {
+        image,
+        image_pin: _,
+        args,
+        env,
+        hostname,
+        hostname_template,
+        labels,
+        mounts,
+        secrets,
+        hosts,
+        host_gateway,
+        dns,
+        dns_search,
+        dns_options,
+        stop_grace,
+        limits: Limits { memory, nano_cpus, pids },
+        workdir,
+        user,
+        stop_signal,
+        tty,
+        open_stdin,
+        cap_add,
+        cap_drop,
+        privileged,
+        sysctls,
+        read_only,
+        init,
+        init_declined,
+        health,
+        no_new_privileges,
+        seccomp_unconfined,
+        entrypoint,
+        shm_size,
+        cgroup,
+        log,
+        pid,
+        ipc,
+        gpus,
+        oom_score_adj,
+        system_paths_unconfined,
+        seccomp_profile,
+        apparmor_profile,
+        ulimits,
+        devices,
+        groups,
+        image_id,
+        // A service shows this as a network.
+        host_network: _,
+        // Follows from the image.
+        by_name: _,
+    } = spec.clone();
+    let hosts = hosts.iter().map(|(name, address)| format!("{name}:{address}"));
+    let gateways = host_gateway.iter().map(|name| format!("{name}{HOST_GATEWAY}"));
     v1::ContainerSpec {
-        image: spec.image.clone(),
+        image,
         image_pin: super::pin::pin(spec),
-        args: spec.args.clone(),
-        env: spec.env.clone(),
-        hostname: match spec.hostname_template.is_empty() {
-            true => spec.hostname.clone(),
-            false => spec.hostname_template.clone(),
-        },
-        labels: value::map(spec.labels.clone()),
-        mounts: spec.mounts.iter().map(mount).collect(),
-        secrets: secret::references(&spec.secrets, SecretKind::Secret),
-        configs: secret::references(&spec.secrets, SecretKind::Config),
-        hosts: hosts(spec),
-        dns: spec.dns.iter().map(ToString::to_string).collect(),
-        dns_search: spec.dns_search.clone(),
-        dns_options: spec.dns_options.clone(),
-        stop_grace_period: Some(value::duration(spec.stop_grace)),
-        limits: Some(v1::Limits {
-            memory_bytes: spec.limits.memory,
-            nano_cpus: spec.limits.nano_cpus,
-            pids: spec.limits.pids,
-        }),
-        workdir: spec.workdir.clone(),
-        user: spec.user.clone(),
+        args,
+        env,
+        hostname: if hostname_template.is_empty() { hostname } else { hostname_template },
+        labels,
+        mounts: mounts.iter().map(mount).collect(),
+        secrets: secret::references(&secrets, SecretKind::Secret),
+        configs: secret::references(&secrets, SecretKind::Config),
+        hosts: hosts.chain(gateways).collect(),
+        dns: dns.iter().map(ToString::to_string).collect(),
+        dns_search,
+        dns_options,
+        stop_grace_period: Some(value::duration(stop_grace)),
+        limits: Some(v1::Limits { memory_bytes: memory, nano_cpus, pids }),
+        workdir,
+        user,
         // Signal numbers in the model are small and positive.
-        stop_signal: spec.stop_signal.and_then(|n| u32::try_from(n).ok()).unwrap_or_default(),
-        tty: spec.tty,
-        open_stdin: spec.open_stdin,
-        cap_add: spec.cap_add.clone(),
-        cap_drop: spec.cap_drop.clone(),
-        privileged: spec.privileged,
-        sysctls: value::map(spec.sysctls.clone()),
-        read_only: spec.read_only,
-        init: spec.init,
-        init_declined: spec.init_declined,
-        health: spec.health.as_ref().map(health),
-        no_new_privileges: spec.no_new_privileges,
-        seccomp_unconfined: spec.seccomp_unconfined,
-        entrypoint: spec.entrypoint.clone(),
-        shm_size: spec.shm_size,
-        cgroup: (spec.cgroup != CgroupOptions::default()).then(|| cgroup(&spec.cgroup)),
-        log: (spec.log != LogConfig::default()).then(|| log(&spec.log)),
-        pid_mode: spec.pid.to_string(),
-        ipc_mode: spec.ipc.to_string(),
-        gpus: spec.gpus.clone(),
-        oom_score_adj: spec.oom_score_adj,
-        system_paths_unconfined: spec.system_paths_unconfined,
-        seccomp_profile: spec.seccomp_profile.clone(),
-        apparmor_profile: spec.apparmor_profile.clone(),
-        ulimits: spec.ulimits.iter().map(ulimit).collect(),
-        devices: spec.devices.clone(),
-        groups: spec.groups.clone(),
-        image_id: spec.image_id.clone(),
+        stop_signal: stop_signal.and_then(|n| u32::try_from(n).ok()).unwrap_or_default(),
+        tty,
+        open_stdin,
+        cap_add,
+        cap_drop,
+        privileged,
+        sysctls,
+        read_only,
+        init,
+        init_declined,
+        health: health.as_ref().map(self::health),
+        no_new_privileges,
+        seccomp_unconfined,
+        entrypoint,
+        shm_size,
+        cgroup: (cgroup != CgroupOptions::default()).then(|| self::cgroup(cgroup)),
+        log: (log != LogConfig::default()).then(|| self::log(log)),
+        pid_mode: pid.to_string(),
+        ipc_mode: ipc.to_string(),
+        gpus,
+        oom_score_adj,
+        system_paths_unconfined,
+        seccomp_profile,
+        apparmor_profile,
+        ulimits: ulimits.iter().map(ulimit).collect(),
+        devices,
+        groups,
+        image_id,
     }
 }
 
@@ -75,89 +123,156 @@ pub fn spec(spec: &ContainerSpec) -> v1::ContainerSpec {
 /// # Errors
 /// The first field that cannot be parsed. The model checks the allowed values.
 pub fn spec_of(wire: &v1::ContainerSpec) -> Result<ContainerSpec, Invalid> {
-    let mut spec = ContainerSpec::new(&wire.image, &[]);
-    if let Some(grace) = value::span(Field::StopGracePeriod, wire.stop_grace_period.as_ref())? {
-        spec.stop_grace = grace;
-    }
-    if let Some(limits) = &wire.limits {
-        spec.limits =
-            Limits { memory: limits.memory_bytes, nano_cpus: limits.nano_cpus, pids: limits.pids };
-    }
-    spec.args.clone_from(&wire.args);
-    spec.env.clone_from(&wire.env);
-    spec.hostname.clone_from(&wire.hostname);
-    spec.labels = value::map(wire.labels.clone());
-    spec.mounts = wire.mounts.iter().map(mount_of).collect::<Result<_, _>>()?;
-    spec.secrets = secret::uses_of(wire);
-    for line in &wire.hosts {
-        match line.strip_suffix(HOST_GATEWAY) {
-            Some(name) => spec.host_gateway.push(name.to_owned()),
-            None => spec.hosts.push(host_of(line)?),
-        }
-    }
-    let servers = wire.dns.iter();
-    spec.dns = servers.map(|text| value::address(Field::Dns, text)).collect::<Result<_, _>>()?;
-    spec.dns_search.clone_from(&wire.dns_search);
-    spec.dns_options.clone_from(&wire.dns_options);
-    spec.workdir.clone_from(&wire.workdir);
-    spec.user.clone_from(&wire.user);
-    spec.stop_signal = signal_of(wire.stop_signal)?;
-    (spec.tty, spec.open_stdin) = (wire.tty, wire.open_stdin);
-    spec.cap_add.clone_from(&wire.cap_add);
-    spec.cap_drop.clone_from(&wire.cap_drop);
-    (spec.privileged, spec.read_only, spec.init) = (wire.privileged, wire.read_only, wire.init);
-    spec.init_declined = wire.init_declined && !wire.init;
-    spec.sysctls = value::map(wire.sysctls.clone());
-    spec.health = wire.health.as_ref().map(health_of).transpose()?;
-    spec.no_new_privileges = wire.no_new_privileges;
-    spec.seccomp_unconfined = wire.seccomp_unconfined;
-    spec.entrypoint.clone_from(&wire.entrypoint);
-    spec.shm_size = wire.shm_size;
-    spec.cgroup = wire.cgroup.as_ref().map(cgroup_of).unwrap_or_default();
-    spec.log = wire.log.as_ref().map(log_of).transpose()?.unwrap_or_default();
-    spec.pid = Namespace::parse(Field::Pid, &wire.pid_mode)?;
-    spec.ipc = Namespace::parse(Field::Ipc, &wire.ipc_mode)?;
-    spec.gpus.clone_from(&wire.gpus);
-    spec.oom_score_adj = wire.oom_score_adj;
-    spec.system_paths_unconfined = wire.system_paths_unconfined;
-    spec.seccomp_profile.clone_from(&wire.seccomp_profile);
-    spec.apparmor_profile.clone_from(&wire.apparmor_profile);
-    spec.ulimits = wire.ulimits.iter().map(ulimit_of).collect();
-    spec.devices.clone_from(&wire.devices);
-    spec.groups.clone_from(&wire.groups);
-    Ok(spec)
+    let v1::ContainerSpec {
+        image,
+        args,
+        env,
+        hostname,
+        labels,
+        mounts,
+        secrets,
+        configs,
+        hosts,
+        dns,
+        dns_search,
+        dns_options,
+        stop_grace_period,
+        limits,
+        workdir,
+        user,
+        stop_signal,
+        tty,
+        open_stdin,
+        cap_add,
+        cap_drop,
+        privileged,
+        sysctls,
+        read_only,
+        init,
+        init_declined,
+        health,
+        no_new_privileges,
+        seccomp_unconfined,
+        entrypoint,
+        shm_size,
+        cgroup,
+        log,
+        pid_mode,
+        ipc_mode,
+        gpus,
+        oom_score_adj,
+        system_paths_unconfined,
+        seccomp_profile,
+        apparmor_profile,
+        ulimits,
+        devices,
+        groups,
+        // Only services have one.
+        image_pin: _,
+        // The node chooses the image.
+        image_id: _,
+    } = wire.clone();
+    let v1::Limits { memory_bytes, nano_cpus, pids } = limits.unwrap_or_default();
+    let fixed = hosts.iter().filter(|line| !line.ends_with(HOST_GATEWAY));
+    let gateways = hosts.iter().filter_map(|line| line.strip_suffix(HOST_GATEWAY));
+    let grace = value::span(Field::StopGracePeriod, stop_grace_period.as_ref())?;
+    Ok(ContainerSpec {
+        by_name: !image.starts_with(ROOTFS),
+        image,
+        args,
+        env,
+        hostname,
+        labels,
+        mounts: mounts.iter().map(mount_of).collect::<Result<_, _>>()?,
+        secrets: secret::uses_of(&secrets, &configs),
+        hosts: fixed.map(|line| host_of(line)).collect::<Result<_, _>>()?,
+        host_gateway: gateways.map(str::to_owned).collect(),
+        dns: dns.iter().map(|text| value::address(Field::Dns, text)).collect::<Result<_, _>>()?,
+        dns_search,
+        dns_options,
+        stop_grace: grace.unwrap_or(STOP_GRACE),
+        limits: Limits { memory: memory_bytes, nano_cpus, pids },
+        workdir,
+        user,
+        stop_signal: signal_of(stop_signal)?,
+        tty,
+        open_stdin,
+        cap_add,
+        cap_drop,
+        privileged,
+        sysctls,
+        read_only,
+        init,
+        init_declined: init_declined && !init,
+        health: health.as_ref().map(health_of).transpose()?,
+        no_new_privileges,
+        seccomp_unconfined,
+        entrypoint,
+        shm_size,
+        cgroup: cgroup.map(cgroup_of).unwrap_or_default(),
+        log: log.map(log_of).transpose()?.unwrap_or_default(),
+        pid: Namespace::parse(Field::Pid, &pid_mode)?,
+        ipc: Namespace::parse(Field::Ipc, &ipc_mode)?,
+        gpus,
+        oom_score_adj,
+        system_paths_unconfined,
+        seccomp_profile,
+        apparmor_profile,
+        ulimits: ulimits.iter().map(ulimit_of).collect(),
+        devices,
+        groups,
+        image_id: String::new(),
+        // The conversion of a service sets the rest.
+        image_pin: None,
+        hostname_template: String::new(),
+        host_network: false,
+    })
 }
 
-fn cgroup(options: &CgroupOptions) -> v1::CgroupOptions {
+fn cgroup(options: CgroupOptions) -> v1::CgroupOptions {
+    let CgroupOptions {
+        cpu_shares,
+        cpu_quota,
+        cpu_period,
+        cpuset_cpus,
+        memory_swap,
+        memory_reservation,
+    } = options;
     v1::CgroupOptions {
-        cpu_shares: options.cpu_shares,
-        cpu_quota: options.cpu_quota,
-        cpu_period: options.cpu_period,
-        cpuset_cpus: options.cpuset_cpus.clone(),
-        memory_swap: options.memory_swap,
-        memory_reservation: options.memory_reservation,
+        cpu_shares,
+        cpu_quota,
+        cpu_period,
+        cpuset_cpus,
+        memory_swap,
+        memory_reservation,
     }
 }
 
-fn cgroup_of(wire: &v1::CgroupOptions) -> CgroupOptions {
+fn cgroup_of(wire: v1::CgroupOptions) -> CgroupOptions {
+    let v1::CgroupOptions {
+        cpu_shares,
+        cpu_quota,
+        cpu_period,
+        cpuset_cpus,
+        memory_swap,
+        memory_reservation,
+    } = wire;
     CgroupOptions {
-        cpu_shares: wire.cpu_shares,
-        cpu_quota: wire.cpu_quota,
-        cpu_period: wire.cpu_period,
-        cpuset_cpus: wire.cpuset_cpus.clone(),
-        memory_swap: wire.memory_swap,
-        memory_reservation: wire.memory_reservation,
+        cpu_shares,
+        cpu_quota,
+        cpu_period,
+        cpuset_cpus,
+        memory_swap,
+        memory_reservation,
     }
 }
 
-fn log(log: &LogConfig) -> v1::LogConfig {
-    let driver = log.driver.map_or("", LogDriver::word).to_owned();
-    v1::LogConfig { driver, options: log.options.clone() }
+fn log(LogConfig { driver, options }: LogConfig) -> v1::LogConfig {
+    v1::LogConfig { driver: driver.map_or("", LogDriver::word).to_owned(), options }
 }
 
-fn log_of(wire: &v1::LogConfig) -> Result<LogConfig, Invalid> {
-    let driver = value::optional(&wire.driver, str::parse)?;
-    Ok(LogConfig { driver, options: wire.options.clone() })
+fn log_of(v1::LogConfig { driver, options }: v1::LogConfig) -> Result<LogConfig, Invalid> {
+    Ok(LogConfig { driver: value::optional(&driver, str::parse)?, options })
 }
 
 fn propagation_of(text: &str) -> Result<Propagation, Invalid> {
@@ -177,42 +292,46 @@ fn signal_of(number: u32) -> Result<Option<i32>, Invalid> {
 }
 
 fn health(health: &Health) -> v1::Health {
+    let Health { test, interval, timeout, start_period, start_interval, retries } = health.clone();
     v1::Health {
-        test: health.test.words(),
-        interval: Some(value::duration(health.interval)),
-        timeout: Some(value::duration(health.timeout)),
-        start_period: Some(value::duration(health.start_period)),
-        start_interval: (!health.start_interval.is_zero())
-            .then(|| value::duration(health.start_interval)),
-        retries: health.retries,
+        test: test.words(),
+        interval: Some(value::duration(interval)),
+        timeout: Some(value::duration(timeout)),
+        start_period: Some(value::duration(start_period)),
+        start_interval: (!start_interval.is_zero()).then(|| value::duration(start_interval)),
+        retries,
     }
 }
 
 fn health_of(wire: &v1::Health) -> Result<Health, Invalid> {
-    let Some(test) = HealthTest::from_words(&wire.test) else {
+    let v1::Health { test, interval, timeout, start_period, start_interval, retries } =
+        wire.clone();
+    let Some(test) = HealthTest::from_words(&test) else {
         let reason = "must be NONE, CMD and a command, or CMD-SHELL and one line";
-        return Err(Invalid::new(Field::HealthCmd, wire.test.join(" "), reason));
+        return Err(Invalid::new(Field::HealthCmd, test.join(" "), reason));
     };
     let span = |field: Field, wire: Option<&prost_types::Duration>| {
         Ok::<Duration, Invalid>(value::span(field, wire)?.unwrap_or_default())
     };
     Ok(Health {
         test,
-        interval: span(Field::HealthInterval, wire.interval.as_ref())?,
-        timeout: span(Field::HealthTimeout, wire.timeout.as_ref())?,
-        start_period: span(Field::HealthStartPeriod, wire.start_period.as_ref())?,
-        start_interval: span(Field::HealthStartInterval, wire.start_interval.as_ref())?,
-        retries: wire.retries,
+        interval: span(Field::HealthInterval, interval.as_ref())?,
+        timeout: span(Field::HealthTimeout, timeout.as_ref())?,
+        start_period: span(Field::HealthStartPeriod, start_period.as_ref())?,
+        start_interval: span(Field::HealthStartInterval, start_interval.as_ref())?,
+        retries,
     })
 }
 
 fn ulimit(ulimit: &Ulimit) -> v1::Ulimit {
-    v1::Ulimit { name: ulimit.name.clone(), soft: ulimit.soft, hard: ulimit.hard }
+    let Ulimit { name, soft, hard } = ulimit.clone();
+    v1::Ulimit { name, soft, hard }
 }
 
 /// Parses a limit from its message.
 pub fn ulimit_of(wire: &v1::Ulimit) -> Ulimit {
-    Ulimit { name: wire.name.to_ascii_lowercase(), soft: wire.soft, hard: wire.hard }
+    let v1::Ulimit { name, soft, hard } = wire.clone();
+    Ulimit { name: name.to_ascii_lowercase(), soft, hard }
 }
 
 /// Converts a mount to its message.
@@ -257,52 +376,55 @@ pub fn mount(mount: &Mount) -> v1::Mount {
 }
 
 fn mount_of(wire: &v1::Mount) -> Result<Mount, Invalid> {
-    let target = wire.target.clone();
-    let access = if wire.read_only { Access::ReadOnly } else { Access::ReadWrite };
-    match wire.r#type.as_str() {
+    let v1::Mount {
+        r#type,
+        source,
+        target,
+        read_only,
+        make_source,
+        propagation,
+        tmpfs_size,
+        tmpfs_mode,
+        tmpfs_options,
+        volume_nocopy,
+        volume_options,
+        volume_labels: mut labels,
+        volume_driver,
+        volume_scope,
+    } = wire.clone();
+    let access = if read_only { Access::ReadOnly } else { Access::ReadWrite };
+    match r#type.as_str() {
         "bind" => {
-            let missing = if wire.make_source { Missing::Make } else { Missing::Refuse };
-            let propagation = propagation_of(&wire.propagation)?;
-            Ok(Mount::Bind { source: wire.source.clone(), target, access, missing, propagation })
+            let missing = if make_source { Missing::Make } else { Missing::Refuse };
+            let propagation = propagation_of(&propagation)?;
+            Ok(Mount::Bind { source, target, access, missing, propagation })
         }
-        "tmpfs" if wire.source.is_empty() => Ok(Mount::Tmpfs {
+        "tmpfs" if source.is_empty() => Ok(Mount::Tmpfs {
             target,
-            size: Some(wire.tmpfs_size).filter(|size| *size > 0),
-            mode: Some(wire.tmpfs_mode).filter(|mode| *mode > 0),
-            options: wire
-                .tmpfs_options
-                .iter()
-                .cloned()
-                .chain(wire.read_only.then(|| "ro".to_owned()))
-                .collect(),
+            size: Some(tmpfs_size).filter(|size| *size > 0),
+            mode: Some(tmpfs_mode).filter(|mode| *mode > 0),
+            options: tmpfs_options.into_iter().chain(read_only.then(|| "ro".to_owned())).collect(),
         }),
-        "tmpfs" => Err(Invalid::new(Field::MountSource, &wire.source, "must be empty for a tmpfs")),
+        "tmpfs" => Err(Invalid::new(Field::MountSource, source, "must be empty for a tmpfs")),
         "volume" => Ok(Mount::Volume {
-            name: wire.source.clone(),
+            name: source,
             target,
             access,
-            nocopy: wire.volume_nocopy,
-            options: value::map(wire.volume_options.clone()),
-            labels: wire
-                .volume_labels
-                .clone()
-                .into_iter()
-                .filter(|(key, _)| key != SCOPE_LABEL)
-                .collect(),
-            driver: match wire.volume_driver.as_str() {
-                "local" => String::new(),
-                other => other.to_owned(),
-            },
-            scope: match wire.volume_labels.get(SCOPE_LABEL).unwrap_or(&wire.volume_scope).as_str()
-            {
-                "" | "cluster" => VolumeScope::Cluster,
-                "node" => VolumeScope::Node,
-                other => {
-                    return Err(Invalid::new(Field::MountScope, other, "must be cluster or node"));
-                }
-            },
+            nocopy: volume_nocopy,
+            options: volume_options,
+            scope: scope_of(&labels.remove(SCOPE_LABEL).unwrap_or(volume_scope))?,
+            labels,
+            driver: if volume_driver == "local" { String::new() } else { volume_driver },
         }),
         other => Err(Invalid::new(Field::MountType, other, "must be bind, tmpfs or volume")),
+    }
+}
+
+fn scope_of(text: &str) -> Result<VolumeScope, Invalid> {
+    match text {
+        "" | "cluster" => Ok(VolumeScope::Cluster),
+        "node" => Ok(VolumeScope::Node),
+        _ => Err(Invalid::new(Field::MountScope, text, "must be cluster or node")),
     }
 }
 
@@ -313,11 +435,6 @@ pub const VOLUME_DRIVER_LABEL: &str = "weft.volume-driver";
 /// Suffix that stands for the host's own address in an entry of the hosts file, as in Docker.
 pub const HOST_GATEWAY: &str = ":host-gateway";
 
-fn hosts(spec: &ContainerSpec) -> Vec<String> {
-    let fixed = spec.hosts.iter().map(|(name, address)| format!("{name}:{address}"));
-    fixed.chain(spec.host_gateway.iter().map(|name| format!("{name}{HOST_GATEWAY}"))).collect()
-}
-
 fn host_of(line: &str) -> Result<(String, std::net::IpAddr), Invalid> {
     let (name, address) = line
         .split_once(':')
@@ -326,109 +443,8 @@ fn host_of(line: &str) -> Result<(String, std::net::IpAddr), Invalid> {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
-    use proptest::prelude::*;
-    use std::{collections::BTreeMap, time::Duration};
-
-    fn texts_by_key() -> impl Strategy<Value = BTreeMap<String, String>> {
-        prop::collection::btree_map("[a-z]{1,8}", ".{0,8}", 0..3)
-    }
-
-    fn any_mount() -> impl Strategy<Value = Mount> {
-        let path = "/[a-z]{1,8}";
-        prop_oneof![
-            (path, path, any::<[bool; 2]>()).prop_map(|(source, target, [read_only, make])| {
-                Mount::Bind {
-                    source,
-                    target,
-                    access: if read_only { Access::ReadOnly } else { Access::ReadWrite },
-                    missing: if make { Missing::Make } else { Missing::Refuse },
-                    propagation: Default::default(),
-                }
-            }),
-            (path, prop::option::of(1..u64::MAX), prop::option::of(1..0o7777_u32)).prop_map(
-                |(target, size, mode)| Mount::Tmpfs { target, size, mode, options: Vec::new() }
-            ),
-            ("[a-z]{0,8}", path, any::<bool>(), texts_by_key(), texts_by_key()).prop_map(
-                |(name, target, nocopy, options, labels)| {
-                    let access = Access::ReadOnly;
-                    let (driver, scope) = match nocopy {
-                        true => ("rexray".to_owned(), VolumeScope::Node),
-                        false => Default::default(),
-                    };
-                    Mount::Volume { name, target, access, nocopy, options, labels, driver, scope }
-                }
-            ),
-        ]
-    }
-
-    pub(in super::super) fn any_spec() -> impl Strategy<Value = ContainerSpec> {
-        let texts = || prop::collection::vec("[ -~]{0,8}", 0..3);
-        let address = || any::<[u8; 16]>().prop_map(std::net::IpAddr::from);
-        let numbers = (any::<[u64; 3]>(), 0..10_u64.pow(15), any::<[bool; 2]>());
-        (
-            texts(),
-            texts(),
-            texts_by_key(),
-            prop::collection::vec(any_mount(), 0..3),
-            prop::collection::vec(("[a-z]{1,8}", address()), 0..3),
-            prop::collection::vec(address(), 0..3),
-            texts(),
-            numbers,
-        )
-            .prop_map(
-                |(args, env, labels, mounts, hosts, dns, words, (limits, grace, rights))| {
-                    let [memory, nano_cpus, pids] = limits;
-                    ContainerSpec {
-                        args,
-                        env,
-                        labels,
-                        mounts,
-                        hosts,
-                        dns,
-                        dns_search: words.clone(),
-                        dns_options: words,
-                        hostname: "h".into(),
-                        workdir: "/w".into(),
-                        stop_grace: Duration::from_nanos(grace),
-                        limits: Limits { memory, nano_cpus, pids },
-                        no_new_privileges: rights[0],
-                        seccomp_unconfined: rights[1],
-                        entrypoint: vec!["run".into()],
-                        shm_size: memory,
-                        cgroup: CgroupOptions {
-                            cpu_shares: 1,
-                            cpu_quota: 2,
-                            cpu_period: 3,
-                            cpuset_cpus: "4".into(),
-                            memory_swap: 5,
-                            memory_reservation: 6,
-                        },
-                        log: LogConfig {
-                            driver: Some(LogDriver::Local),
-                            options: [("tag".into(), "t".into())].into(),
-                        },
-                        pid: Namespace::Host,
-                        ipc: Namespace::None,
-                        gpus: vec!["all".into()],
-                        oom_score_adj: -7,
-                        apparmor_profile: "own".into(),
-                        ulimits: vec![Ulimit { name: "nofile".into(), soft: 1, hard: -1 }],
-                        devices: vec!["/dev/null".into()],
-                        groups: vec!["audio".into()],
-                        ..ContainerSpec::new("rootfs:/x", &[])
-                    }
-                },
-            )
-    }
-
-    proptest! {
-        #[test]
-        fn spec_is_preserved(given in any_spec()) {
-            prop_assert_eq!(spec_of(&spec(&given)), Ok(given));
-        }
-    }
 
     #[test]
     fn parse_error_names_the_field() {

@@ -31,19 +31,34 @@ pub fn is_for_managers(spec: &v1::NetworkSpec, status: &Status) -> bool {
 
 /// Converts a spec to its message.
 pub fn spec(spec: &NetworkSpec) -> v1::NetworkSpec {
+    let NetworkSpec {
+        name,
+        driver,
+        plugin,
+        labels,
+        options,
+        internal,
+        attachable,
+        ingress,
+        ipv6,
+        pools,
+        ipam_driver,
+        ipam_options,
+        scope,
+    } = spec.clone();
     v1::NetworkSpec {
-        name: spec.name.clone(),
-        driver: spec.plugin.as_deref().unwrap_or(spec.driver.word()).to_owned(),
-        labels: value::map(spec.labels.clone()),
-        options: value::map(spec.options.clone()),
-        internal: spec.internal,
-        attachable: spec.attachable,
-        ipv6: spec.ipv6,
-        ipam: spec.pools.iter().map(pool).collect(),
-        ipam_driver: spec.ipam_driver.clone().unwrap_or_default(),
-        ipam_options: spec.ipam_options.clone(),
-        scope: spec.scope().word().to_owned(),
-        ingress: spec.ingress,
+        name,
+        driver: plugin.as_deref().unwrap_or(driver.word()).to_owned(),
+        labels,
+        options,
+        internal,
+        attachable,
+        ipv6,
+        ipam: pools.iter().map(pool).collect(),
+        ipam_driver: ipam_driver.unwrap_or_default(),
+        ipam_options,
+        scope: scope.unwrap_or(driver.scope()).word().to_owned(),
+        ingress,
     }
 }
 
@@ -89,7 +104,21 @@ pub fn local_spec_of(wire: &v1::NetworkSpec) -> Result<NetworkSpec, Invalid> {
 
 /// Parses a spec. `place` is the scope of the networks that the receiver manages.
 fn spec_with(wire: &v1::NetworkSpec, driver: Driver, place: Scope) -> Result<NetworkSpec, Invalid> {
-    let scope = match wire.scope.as_str() {
+    let v1::NetworkSpec {
+        name,
+        driver: word,
+        labels,
+        options,
+        internal,
+        attachable,
+        ingress,
+        ipv6,
+        ipam,
+        ipam_driver,
+        ipam_options,
+        scope,
+    } = wire.clone();
+    let scope = match scope.as_str() {
         "" if driver == Driver::Plugin => place,
         "" => driver.scope(),
         "local" => Scope::Local,
@@ -104,38 +133,40 @@ fn spec_with(wire: &v1::NetworkSpec, driver: Driver, place: Scope) -> Result<Net
         return Err(Invalid::new(Field::Scope, scope, reason).hint(hint));
     }
     Ok(NetworkSpec {
-        name: wire.name.clone(),
+        name,
         driver,
-        plugin: (driver == Driver::Plugin).then(|| wire.driver.clone()),
-        labels: value::map(wire.labels.clone()),
-        options: value::map(wire.options.clone()),
-        internal: wire.internal,
-        attachable: wire.attachable,
-        ingress: wire.ingress,
-        ipv6: wire.ipv6,
-        pools: wire.ipam.iter().map(pool_of).collect::<Result<_, _>>()?,
-        ipam_driver: Some(wire.ipam_driver.clone()).filter(|it| !it.is_empty() && it != "default"),
-        ipam_options: wire.ipam_options.clone(),
+        plugin: (driver == Driver::Plugin).then_some(word),
+        labels,
+        options,
+        internal,
+        attachable,
+        ingress,
+        ipv6,
+        pools: ipam.iter().map(pool_of).collect::<Result<_, _>>()?,
+        ipam_driver: Some(ipam_driver).filter(|it| !it.is_empty() && it != "default"),
+        ipam_options,
         scope: Some(scope).filter(|scope| *scope != driver.scope()),
     })
 }
 
 fn pool(pool: &PoolSpec) -> v1::IpamConfig {
+    let PoolSpec { subnet, gateway, range, auxiliary } = pool;
     let text = |value: Option<String>| value.unwrap_or_default();
     v1::IpamConfig {
-        subnet: text(pool.subnet.map(|subnet| subnet.to_string())),
-        ip_range: text(pool.range.map(|range| range.to_string())),
-        gateway: text(pool.gateway.map(|gateway| gateway.to_string())),
-        aux_addresses: pool.auxiliary.iter().map(|(n, a)| (n.clone(), a.to_string())).collect(),
+        subnet: text(subnet.map(|subnet| subnet.to_string())),
+        ip_range: text(range.map(|range| range.to_string())),
+        gateway: text(gateway.map(|gateway| gateway.to_string())),
+        aux_addresses: auxiliary.iter().map(|(n, a)| (n.clone(), a.to_string())).collect(),
     }
 }
 
 fn pool_of(wire: &v1::IpamConfig) -> Result<PoolSpec, Invalid> {
-    let auxiliary = wire.aux_addresses.iter();
+    let v1::IpamConfig { subnet, gateway, ip_range, aux_addresses } = wire.clone();
+    let auxiliary = aux_addresses.iter();
     Ok(PoolSpec {
-        subnet: value::optional(&wire.subnet, |text| value::prefix(Field::Subnet, text))?,
-        gateway: value::optional(&wire.gateway, |text| value::address(Field::Gateway, text))?,
-        range: value::optional(&wire.ip_range, |text| value::prefix(Field::IpRange, text))?,
+        subnet: value::optional(&subnet, |text| value::prefix(Field::Subnet, text))?,
+        gateway: value::optional(&gateway, |text| value::address(Field::Gateway, text))?,
+        range: value::optional(&ip_range, |text| value::prefix(Field::IpRange, text))?,
         auxiliary: auxiliary
             .map(|(name, text)| Ok((name.clone(), value::address(Field::AuxAddress, text)?)))
             .collect::<Result<_, _>>()?,

@@ -1,6 +1,9 @@
 //! Conversion of nodes and their descriptions.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
 use weft_model::{
     Engine, Node, Rotation, Tunnel,
@@ -81,10 +84,11 @@ pub fn state(state: NodeState) -> v1::NodeState {
 
 /// Converts a node spec to its message.
 pub fn spec(spec: &NodeSpec) -> v1::NodeSpec {
+    let NodeSpec { role, availability, labels } = spec.clone();
     v1::NodeSpec {
-        role: role(spec.role).into(),
-        availability: availability(spec.availability).into(),
-        labels: value::map(spec.labels.clone()),
+        role: self::role(role).into(),
+        availability: self::availability(availability).into(),
+        labels,
     }
 }
 
@@ -108,7 +112,7 @@ pub fn node(node: &Node, manager: Option<v1::ManagerStatus>) -> v1::Node {
         architecture: description.architecture.clone(),
         engine_version: description.engine_version.clone(),
         engine_labels: description.labels.clone(),
-        plugins: plugins(description),
+        plugins: plugins(&description.plugins),
         nano_cpus: description.nano_cpus,
         memory_bytes: description.memory,
         manager,
@@ -147,40 +151,62 @@ fn tunnel(number: u64, tunnel: &Tunnel) -> v1::NodeTunnel {
     }
 }
 
-fn plugins(description: &NodeDescription) -> Vec<v1::NodePlugin> {
-    let plugins = description.plugins.iter().cloned();
+fn plugins(plugins: &BTreeSet<NodePlugin>) -> Vec<v1::NodePlugin> {
+    let plugins = plugins.iter().cloned();
     plugins.map(|NodePlugin { kind, name }| v1::NodePlugin { kind, name }).collect()
 }
 
 /// Converts a node description to its message.
 pub fn description(description: &NodeDescription) -> v1::NodeDescription {
+    let NodeDescription {
+        hostname,
+        address,
+        data_path,
+        private,
+        os,
+        architecture,
+        engine_version,
+        nano_cpus,
+        memory,
+        used_prefixes,
+        wide_routes,
+        volumes: NodeVolumes { filled, mounted },
+        certificate_expires,
+        plugins,
+        no_ipv6,
+        machine,
+        labels,
+        certificate_root,
+        trusted_root,
+        unavailable_ports,
+        input_firewall,
+        // Only the leader sets this.
+        stopped: _,
+    } = description.clone();
     v1::NodeDescription {
-        hostname: description.hostname.clone(),
-        addr: description.address.to_string(),
-        data_path_addr: description.data_path.to_string(),
-        private_addr: description.private.map(|it| it.address.to_string()).unwrap_or_default(),
-        private_data_path_addr: description
-            .private
-            .map(|it| it.data_path.to_string())
-            .unwrap_or_default(),
-        os: description.os.clone(),
-        architecture: description.architecture.clone(),
-        engine_version: description.engine_version.clone(),
-        nano_cpus: description.nano_cpus,
-        memory_bytes: description.memory,
-        used_prefixes: description.used_prefixes.iter().map(ToString::to_string).collect(),
-        wide_routes: description.wide_routes.iter().map(ToString::to_string).collect(),
-        filled_volumes: description.volumes.filled.clone(),
-        mounted_volumes: description.volumes.mounted.clone(),
-        certificate_expires_at: description.certificate_expires.map(value::timestamp),
-        plugins: plugins(description),
-        no_ipv6: description.no_ipv6,
-        machine: description.machine.clone(),
-        labels: description.labels.clone(),
-        certificate_root: description.certificate_root.clone(),
-        trusted_root: description.trusted_root.clone(),
-        unavailable_ports: description.unavailable_ports.iter().cloned().collect(),
-        input_firewall: description.input_firewall.clone(),
+        hostname,
+        addr: address.to_string(),
+        data_path_addr: data_path.to_string(),
+        private_addr: private.map(|it| it.address.to_string()).unwrap_or_default(),
+        private_data_path_addr: private.map(|it| it.data_path.to_string()).unwrap_or_default(),
+        os,
+        architecture,
+        engine_version,
+        nano_cpus,
+        memory_bytes: memory,
+        used_prefixes: used_prefixes.iter().map(ToString::to_string).collect(),
+        wide_routes: wide_routes.iter().map(ToString::to_string).collect(),
+        filled_volumes: filled,
+        mounted_volumes: mounted,
+        certificate_expires_at: certificate_expires.map(value::timestamp),
+        plugins: self::plugins(&plugins),
+        no_ipv6,
+        machine,
+        labels,
+        certificate_root,
+        trusted_root,
+        unavailable_ports: unavailable_ports.into_iter().collect(),
+        input_firewall,
     }
 }
 
@@ -195,61 +221,85 @@ pub fn private_addr(description: &NodeDescription) -> String {
 /// # Errors
 /// The first field that cannot be parsed or is too long.
 pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Invalid> {
-    let hostname = &wire.hostname;
+    let v1::NodeDescription {
+        hostname,
+        addr,
+        data_path_addr,
+        private_addr,
+        private_data_path_addr,
+        os,
+        architecture,
+        engine_version,
+        nano_cpus,
+        memory_bytes,
+        used_prefixes,
+        wide_routes,
+        filled_volumes,
+        mounted_volumes,
+        certificate_expires_at,
+        plugins,
+        no_ipv6,
+        machine,
+        labels,
+        certificate_root,
+        trusted_root,
+        unavailable_ports,
+        input_firewall,
+    } = wire.clone();
     let clean = hostname.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
     if hostname.is_empty() || hostname.len() > HOSTNAME_MAX || !clean {
         let reason = format!("must be a host name of 1 to {HOSTNAME_MAX} characters");
         return Err(Invalid::new(Field::NodeName, hostname, reason));
     }
-    if wire.used_prefixes.len() > USED_PREFIXES_MAX {
+    if used_prefixes.len() > USED_PREFIXES_MAX {
         let reason = format!("at most {USED_PREFIXES_MAX}");
-        return Err(Invalid::new(Field::UsedPrefixCount, wire.used_prefixes.len(), reason));
+        return Err(Invalid::new(Field::UsedPrefixCount, used_prefixes.len(), reason));
     }
-    let prefixes = wire.used_prefixes.iter();
-    let plugins = wire.plugins.iter().filter(|it| it.kind.len() + it.name.len() <= LABEL_MAX);
+    let prefixes = used_prefixes.iter();
+    let plugins = plugins.iter().filter(|it| it.kind.len() + it.name.len() <= LABEL_MAX);
     let plugins = plugins.take(PLUGINS_MAX).cloned();
-    let ports = wire.unavailable_ports.iter().take(UNAVAILABLE_PORTS_MAX);
+    let ports = unavailable_ports.iter().take(UNAVAILABLE_PORTS_MAX);
     // A daemon with more or larger labels is still admitted.
-    let labels = wire.labels.iter().filter(|(key, value)| key.len() + value.len() <= LABEL_MAX);
-    let address: SocketAddr = value::parse(Field::AdvertiseAddr, &wire.addr, "ADDRESS:PORT")?;
+    let labels = labels.iter().filter(|(key, value)| key.len() + value.len() <= LABEL_MAX);
+    let address: SocketAddr = value::parse(Field::AdvertiseAddr, &addr, "ADDRESS:PORT")?;
     if address.port() == 0 {
         return Err(Invalid::new(Field::AdvertiseAddr, address, "the port may not be 0"));
     }
-    let private = match wire.private_addr.as_str() {
+    let private = match private_addr.as_str() {
         "" => None,
         text => Some(NodeAddresses {
             address: value::parse(Field::PrivateAddress, text, "ADDRESS:PORT")?,
-            data_path: value::address(Field::PrivateDataPathAddress, &wire.private_data_path_addr)?,
+            data_path: value::address(Field::PrivateDataPathAddress, &private_data_path_addr)?,
         }),
     };
     Ok(NodeDescription {
         private,
-        hostname: hostname.clone(),
+        hostname,
         address,
-        data_path: value::address(Field::DataPathAddr, &wire.data_path_addr)?,
-        os: word(Field::Os, &wire.os)?,
-        architecture: word(Field::Architecture, &wire.architecture)?,
-        engine_version: word(Field::EngineVersion, &wire.engine_version)?,
-        nano_cpus: wire.nano_cpus,
-        memory: wire.memory_bytes,
+        data_path: value::address(Field::DataPathAddr, &data_path_addr)?,
+        os: word(Field::Os, &os)?,
+        architecture: word(Field::Architecture, &architecture)?,
+        engine_version: word(Field::EngineVersion, &engine_version)?,
+        nano_cpus,
+        memory: memory_bytes,
         used_prefixes: prefixes
             .map(|text| value::prefix(Field::UsedPrefix, text))
             .collect::<Result<_, _>>()?,
-        wide_routes: (wire.wide_routes.iter().take(USED_PREFIXES_MAX))
+        wide_routes: (wide_routes.iter().take(USED_PREFIXES_MAX))
             .map(|text| value::prefix(Field::WideRoute, text))
             .collect::<Result<_, _>>()?,
         volumes: NodeVolumes {
-            filled: volumes(&wire.filled_volumes)?,
-            mounted: volumes(&wire.mounted_volumes)?,
+            filled: volumes(&filled_volumes)?,
+            mounted: volumes(&mounted_volumes)?,
         },
-        certificate_expires: wire.certificate_expires_at.as_ref().map(value::time),
+        certificate_expires: certificate_expires_at.as_ref().map(value::time),
         plugins: plugins.map(|v1::NodePlugin { kind, name }| NodePlugin { kind, name }).collect(),
-        no_ipv6: wire.no_ipv6,
-        machine: word(Field::Machine, &wire.machine)?,
+        no_ipv6,
+        machine: word(Field::Machine, &machine)?,
         labels: labels.take(LABELS_MAX).map(|(key, value)| (key.clone(), value.clone())).collect(),
-        certificate_root: word(Field::CertificateRoot, &wire.certificate_root)?,
-        trusted_root: word(Field::TrustedRoot, &wire.trusted_root)?,
-        input_firewall: word(Field::Firewall, &wire.input_firewall)?,
+        certificate_root: word(Field::CertificateRoot, &certificate_root)?,
+        trusted_root: word(Field::TrustedRoot, &trusted_root)?,
+        input_firewall: word(Field::Firewall, &input_firewall)?,
         unavailable_ports: ports
             .map(|port| word(Field::UnavailablePort, port))
             .collect::<Result<_, _>>()?,

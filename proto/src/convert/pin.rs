@@ -19,7 +19,7 @@ pub(super) fn pin_of(wire: &v1::ServiceSpec) -> Option<ImagePin> {
 
 /// Converts credentials to their message.
 pub fn credentials(auth: RegistryAuth) -> v1::RegistryCredentials {
-    let RegistryAuth { username, password, identity_token, registry_token, .. } = auth;
+    let RegistryAuth { username, password, identity_token, registry_token, image: _ } = auth;
     v1::RegistryCredentials { username, password, identity_token, registry_token }
 }
 

@@ -18,20 +18,32 @@ const NAMED_MAX: usize = 5;
 
 /// Converts a port to its message, with the number that was chosen.
 pub fn port(port: &ServicePort) -> v1::ServicePort {
-    let mode = match port.mode {
+    let ServicePort {
+        protocol,
+        target,
+        published,
+        automatic: _,
+        mode,
+        address,
+        local,
+        affinity,
+        proxy_protocol,
+        name,
+    } = port.clone();
+    let mode = match mode {
         PublishMode::Ingress => v1::PublishMode::Ingress,
         PublishMode::Host => v1::PublishMode::Host,
     };
     v1::ServicePort {
-        protocol: port.protocol.to_string(),
-        target_port: port.target.into(),
-        published_port: port.published.into(),
+        protocol: protocol.to_string(),
+        target_port: target.into(),
+        published_port: published.into(),
         mode: mode.into(),
-        host_ip: port.address.map(|address| address.to_string()).unwrap_or_default(),
-        local: port.local,
-        affinity: port.affinity,
-        proxy_protocol: port.proxy_protocol,
-        name: port.name.clone(),
+        host_ip: address.map(|address| address.to_string()).unwrap_or_default(),
+        local,
+        affinity,
+        proxy_protocol,
+        name,
     }
 }
 
@@ -112,32 +124,43 @@ pub fn passed_firewalls(state: &State, ports: &[ServicePort]) -> Vec<String> {
 /// # Errors
 /// The first field that cannot be parsed.
 pub fn spec_of(wire: &v1::ServicePort) -> Result<ServicePort, Invalid> {
+    let v1::ServicePort {
+        protocol,
+        target_port,
+        published_port,
+        mode,
+        host_ip,
+        local,
+        affinity,
+        proxy_protocol,
+        name,
+    } = wire.clone();
     let number = |number: u32| {
         u16::try_from(number).map_err(|_| Invalid::new(FIELD, number, "must be from 1 to 65535"))
     };
-    let protocol = match wire.protocol.as_str() {
+    let protocol = match protocol.as_str() {
         "" => Protocol::Tcp,
         word => word
             .parse()
             .map_err(|_: InvalidWord| Invalid::new(FIELD, word, "must be tcp or udp"))?,
     };
-    let mode = match v1::PublishMode::try_from(wire.mode) {
+    let mode = match v1::PublishMode::try_from(mode) {
         Ok(v1::PublishMode::Unspecified | v1::PublishMode::Ingress) => PublishMode::Ingress,
         Ok(v1::PublishMode::Host) => PublishMode::Host,
-        Err(_) => return Err(Invalid::new(FIELD, wire.mode, "the mode must be ingress or host")),
+        Err(_) => return Err(Invalid::new(FIELD, mode, "the mode must be ingress or host")),
     };
-    let address = (!wire.host_ip.is_empty()).then(|| wire.host_ip.parse::<IpAddr>()).transpose();
-    let address = address.map_err(|_| Invalid::new(FIELD, &wire.host_ip, "not an IP address"))?;
+    let address = (!host_ip.is_empty()).then(|| host_ip.parse::<IpAddr>()).transpose();
+    let address = address.map_err(|_| Invalid::new(FIELD, &host_ip, "not an IP address"))?;
     Ok(ServicePort {
         protocol,
-        target: number(wire.target_port)?,
-        published: number(wire.published_port)?,
-        automatic: wire.published_port == 0,
+        target: number(target_port)?,
+        published: number(published_port)?,
+        automatic: published_port == 0,
         mode,
         address: address.map(|address| address.to_canonical()),
-        local: wire.local,
-        affinity: wire.affinity,
-        proxy_protocol: wire.proxy_protocol,
-        name: wire.name.clone(),
+        local,
+        affinity,
+        proxy_protocol,
+        name,
     })
 }

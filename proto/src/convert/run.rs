@@ -59,34 +59,49 @@ pub trait Names {
 /// The first field that cannot be parsed, or name that does not exist. The model checks the allowed
 /// values.
 pub fn spec_of<R: Resolve>(wire: &v1::RunSpec, resolve: &R) -> Result<RunSpec, R::Error> {
-    let network = mode_of(&wire.network_mode, resolve)?;
+    let v1::RunSpec {
+        name,
+        container,
+        network_mode,
+        publish: ports,
+        publish_all,
+        expose: exposed,
+        restart,
+        auto_remove,
+        volumes_from,
+        long_mounts,
+        // `endpoints_of` reads these.
+        networks: _,
+        links: _,
+    } = wire.clone();
+    let network = mode_of(&network_mode, resolve)?;
     let mut publish = Vec::new();
-    for port in &wire.publish {
+    for port in &ports {
         publish.extend(publish_of(port)?);
         weft_model::spec::check_port_count(Field::Publish, publish.len())?;
     }
-    let restart = match wire.restart.as_str() {
+    let restart = match restart.as_str() {
         "" => Restart::No,
         text => text.parse().map_err(|error| invalid_word(Field::Restart, text, error))?,
     };
-    let container = wire.container.clone().unwrap_or_default();
+    let container = container.unwrap_or_default();
     let mut expose = Vec::new();
-    for text in &wire.expose {
+    for text in &exposed {
         expose.extend(exposed_of(text)?);
         weft_model::spec::check_port_count(Field::Expose, expose.len())?;
     }
     Ok(RunSpec {
-        name: wire.name.clone(),
+        name,
         container: container::spec_of(&container)?,
         network,
         endpoints: endpoints_of(wire, network, resolve)?,
         publish,
-        publish_all: wire.publish_all,
+        publish_all,
         expose,
         restart,
-        auto_remove: wire.auto_remove,
-        volumes_from: wire.volumes_from.clone(),
-        long_mounts: wire.long_mounts.clone(),
+        auto_remove,
+        volumes_from,
+        long_mounts,
     })
 }
 
@@ -145,16 +160,17 @@ pub fn endpoint_of<R: Resolve>(
     wire: &v1::EndpointSpec,
     resolve: &R,
 ) -> Result<EndpointSpec, R::Error> {
-    let (network, scope) = resolve.network(&wire.network)?;
+    let v1::EndpointSpec { network, aliases, addresses, mac_address, links } = wire.clone();
+    let (network, scope) = resolve.network(&network)?;
     let addresses: Result<Vec<IpAddr>, Invalid> =
-        wire.addresses.iter().map(|text| value::address(Field::Ip, text)).collect();
+        addresses.iter().map(|text| value::address(Field::Ip, text)).collect();
     Ok(EndpointSpec {
         network,
         scope,
-        aliases: wire.aliases.clone(),
+        aliases,
         addresses: addresses?,
-        mac: value::optional(&wire.mac_address, mac_of)?,
-        links: links_of(&wire.links, resolve)?,
+        mac: value::optional(&mac_address, mac_of)?,
+        links: links_of(&links, resolve)?,
     })
 }
 
@@ -189,12 +205,20 @@ fn mac_of(text: &str) -> Result<[u8; 6], Invalid> {
 /// Returns one entry per container port. Two ranges are paired; a single container port gets any
 /// port of a host range.
 fn publish_of(wire: &v1::PortSpec) -> Result<Vec<PublishSpec>, Invalid> {
-    let protocol = protocol_of(Field::Publish, &wire.protocol)?;
-    let host_ip = value::optional(&wire.host_ip, |text| value::address(Field::Publish, text))?;
-    let (first, last) = range_of(wire.container_port, wire.container_port_end)?;
-    let host = match wire.host_port {
-        0 if wire.host_port_end == 0 => None,
-        port => Some(range_of(port, wire.host_port_end)?),
+    let v1::PortSpec {
+        host_ip,
+        host_port,
+        host_port_end,
+        container_port,
+        container_port_end,
+        protocol,
+    } = wire.clone();
+    let protocol = protocol_of(Field::Publish, &protocol)?;
+    let host_ip = value::optional(&host_ip, |text| value::address(Field::Publish, text))?;
+    let (first, last) = range_of(container_port, container_port_end)?;
+    let host = match host_port {
+        0 if host_port_end == 0 => None,
+        port => Some(range_of(port, host_port_end)?),
     };
     let one = |port: u16, host_ports| PublishSpec { host_ip, host_ports, port, protocol };
     let Some((host_first, host_last)) = host else {
@@ -262,23 +286,36 @@ fn invalid_word(field: Field, text: &str, error: weft_model::spec::InvalidWord) 
 
 /// Converts a spec to its message, with a separate entry for each port.
 pub fn spec(spec: &RunSpec, names: &impl Names) -> v1::RunSpec {
+    let RunSpec {
+        name,
+        container,
+        network,
+        endpoints,
+        publish,
+        publish_all,
+        expose,
+        restart,
+        auto_remove,
+        volumes_from,
+        long_mounts,
+    } = spec.clone();
     v1::RunSpec {
-        name: spec.name.clone(),
-        container: Some(container::spec(&spec.container)),
-        network_mode: match spec.network {
+        name,
+        container: Some(container::spec(&container)),
+        network_mode: match network {
             NetworkMode::Networks => String::new(),
             NetworkMode::Host => HOST.to_owned(),
             NetworkMode::None => NONE.to_owned(),
             NetworkMode::Container(id) => format!("{CONTAINER}{}", names.container(id)),
         },
-        networks: spec.endpoints.iter().map(|one| endpoint(one, names)).collect(),
-        publish: spec.publish.iter().map(publish).collect(),
-        publish_all: spec.publish_all,
-        expose: spec.expose.iter().map(|(port, protocol)| format!("{port}/{protocol}")).collect(),
-        restart: spec.restart.to_string(),
-        auto_remove: spec.auto_remove,
-        volumes_from: spec.volumes_from.clone(),
-        long_mounts: spec.long_mounts.clone(),
+        networks: endpoints.iter().map(|one| endpoint(one, names)).collect(),
+        publish: publish.iter().map(self::publish).collect(),
+        publish_all,
+        expose: expose.iter().map(|(port, protocol)| format!("{port}/{protocol}")).collect(),
+        restart: restart.to_string(),
+        auto_remove,
+        volumes_from,
+        long_mounts,
         // Each endpoint contains its own links.
         links: Vec::new(),
     }
@@ -286,24 +323,26 @@ pub fn spec(spec: &RunSpec, names: &impl Names) -> v1::RunSpec {
 
 /// Converts the attachment to a network to its message.
 pub fn endpoint(spec: &EndpointSpec, names: &impl Names) -> v1::EndpointSpec {
+    let EndpointSpec { network, scope: _, aliases, addresses, mac, links } = spec.clone();
     v1::EndpointSpec {
-        network: names.network(spec.network),
-        aliases: spec.aliases.clone(),
-        addresses: spec.addresses.iter().map(ToString::to_string).collect(),
-        mac_address: spec.mac.map(mac).unwrap_or_default(),
-        links: spec.links.iter().map(|link| format!("{}:{}", link.name, link.alias)).collect(),
+        network: names.network(network),
+        aliases,
+        addresses: addresses.iter().map(ToString::to_string).collect(),
+        mac_address: mac.map(self::mac).unwrap_or_default(),
+        links: links.iter().map(|link| format!("{}:{}", link.name, link.alias)).collect(),
     }
 }
 
 fn publish(publish: &PublishSpec) -> v1::PortSpec {
-    let (host_port, host_port_end) = publish.host_ports.unwrap_or_default();
+    let PublishSpec { host_ip, host_ports, port, protocol } = *publish;
+    let (host_port, host_port_end) = host_ports.unwrap_or_default();
     v1::PortSpec {
-        host_ip: publish.host_ip.map(|address| address.to_string()).unwrap_or_default(),
+        host_ip: host_ip.map(|address| address.to_string()).unwrap_or_default(),
         host_port: host_port.into(),
         host_port_end: host_port_end.into(),
-        container_port: publish.port.into(),
-        container_port_end: publish.port.into(),
-        protocol: publish.protocol.to_string(),
+        container_port: port.into(),
+        container_port_end: port.into(),
+        protocol: protocol.to_string(),
     }
 }
 

@@ -33,13 +33,8 @@ pub fn kind_of(wire: i32) -> Result<SecretKind, Invalid> {
 
 /// Converts a spec to its message, without the content.
 pub fn spec(spec: &SecretSpec) -> v1::SecretSpec {
-    v1::SecretSpec {
-        kind: kind(spec.kind).into(),
-        name: spec.name.clone(),
-        labels: spec.labels.clone(),
-        data: Vec::new(),
-        template: spec.template,
-    }
+    let SecretSpec { kind, name, labels, template } = spec.clone();
+    v1::SecretSpec { kind: self::kind(kind).into(), name, labels, data: Vec::new(), template }
 }
 
 /// Parses a spec from its message.
@@ -47,8 +42,13 @@ pub fn spec(spec: &SecretSpec) -> v1::SecretSpec {
 /// # Errors
 /// For an unknown kind.
 pub fn spec_of(wire: &v1::SecretSpec) -> Result<SecretSpec, Invalid> {
-    let (name, labels) = (wire.name.clone(), wire.labels.clone());
-    Ok(SecretSpec { kind: kind_of(wire.kind)?, name, labels, template: wire.template })
+    let v1::SecretSpec { kind, name, labels, template, data: _ } = wire;
+    Ok(SecretSpec {
+        kind: kind_of(*kind)?,
+        name: name.clone(),
+        labels: labels.clone(),
+        template: *template,
+    })
 }
 
 /// Converts a secret to its message, without the content and its digest.
@@ -66,14 +66,11 @@ pub fn secret(state: &State, secret: &Secret) -> v1::Secret {
 
 /// Converts the files of one kind to their messages.
 pub fn references(uses: &[SecretUse], kind: SecretKind) -> Vec<v1::SecretReference> {
-    let reference = |usage: &SecretUse| v1::SecretReference {
-        source: usage.source.clone(),
-        target: usage.target.clone(),
-        uid: usage.uid,
-        gid: usage.gid,
-        mode: Some(usage.mode),
-        id: usage.version.map(|version| version.id.to_string()).unwrap_or_default(),
-        content_version: usage.version.map_or(0, |version| version.number),
+    let reference = |usage: &SecretUse| {
+        let SecretUse { kind: _, source, version, target, uid, gid, mode } = usage.clone();
+        let id = version.map(|version| version.id.to_string()).unwrap_or_default();
+        let content_version = version.map_or(0, |version| version.number);
+        v1::SecretReference { source, target, uid, gid, mode: Some(mode), id, content_version }
     };
     uses.iter().filter(|usage| usage.kind == kind).map(reference).collect()
 }
@@ -88,20 +85,28 @@ pub fn references_of(
 
 /// Parses a reference to the secret with this name, without choosing a version.
 pub fn use_of(kind: SecretKind, name: &str, wire: &v1::SecretReference) -> SecretUse {
+    let v1::SecretReference { target, uid, gid, mode, source: _, id: _, content_version: _ } =
+        wire.clone();
     SecretUse {
         kind,
         source: name.to_owned(),
         version: None,
-        target: if wire.target.is_empty() { name.to_owned() } else { kind.resolve(&wire.target) },
-        uid: wire.uid,
-        gid: wire.gid,
-        mode: wire.mode.unwrap_or(DEFAULT_MODE),
+        target: if target.is_empty() { name.to_owned() } else { kind.resolve(&target) },
+        uid,
+        gid,
+        mode: mode.unwrap_or(DEFAULT_MODE),
     }
 }
 
 /// Parses the secrets and configs of a container, without looking them up.
-pub(super) fn uses_of(wire: &v1::ContainerSpec) -> Vec<SecretUse> {
-    references_of(wire).map(|(kind, wire)| use_of(kind, &wire.source, wire)).collect()
+pub(super) fn uses_of(
+    secrets: &[v1::SecretReference],
+    configs: &[v1::SecretReference],
+) -> Vec<SecretUse> {
+    let secrets = secrets.iter().map(|wire| use_of(SecretKind::Secret, &wire.source, wire));
+    secrets
+        .chain(configs.iter().map(|wire| use_of(SecretKind::Config, &wire.source, wire)))
+        .collect()
 }
 
 impl fmt::Debug for v1::SecretSpec {

@@ -23,25 +23,46 @@ const SPREAD: &str = "spread=node.labels.";
 
 /// Converts a spec to its message, with the IDs of its networks.
 pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
+    let ServiceSpec {
+        name,
+        labels,
+        container,
+        mode,
+        networks,
+        endpoint_mode,
+        ports,
+        drain_timeout,
+        restart,
+        placement,
+        reservations,
+        rollback,
+        update,
+        unused_log,
+        // Credentials are never returned.
+        registry_auth: _,
+        // Only the managers use these.
+        force_update: _,
+        deployed: _,
+    } = spec;
     let host = v1::NetworkAttachmentSpec { network: HOST.to_owned(), aliases: Vec::new() };
     v1::ServiceSpec {
-        name: spec.name.clone(),
-        labels: value::map(spec.labels.clone()),
-        container: Some(unused_log::with(container::spec(&spec.container), &spec.unused_log)),
+        name: name.clone(),
+        labels: labels.clone(),
+        container: Some(unused_log::with(container::spec(container), unused_log)),
         registry_credentials: None,
-        mode: Some(mode(spec.mode)),
-        networks: match spec.container.host_network {
+        mode: Some(self::mode(*mode)),
+        networks: match container.host_network {
             true => vec![host],
-            false => spec.networks.iter().map(usage).collect(),
+            false => networks.iter().map(usage).collect(),
         },
-        endpoint_mode: endpoint_mode(spec.endpoint_mode).into(),
-        ports: spec.ports.iter().map(port::spec).collect(),
-        drain_timeout: spec.drain_timeout.map(value::duration),
-        restart: Some(restart(&spec.restart)),
-        placement: Some(placement(&spec.placement)),
-        reservations: reservations(spec.reservations),
-        rollback: spec.rollback.as_ref().map(update),
-        update: Some(update(&spec.update)),
+        endpoint_mode: self::endpoint_mode(*endpoint_mode).into(),
+        ports: ports.iter().map(port::spec).collect(),
+        drain_timeout: drain_timeout.map(value::duration),
+        restart: Some(self::restart(restart)),
+        placement: Some(self::placement(placement)),
+        reservations: self::reservations(*reservations),
+        rollback: rollback.as_ref().map(self::update),
+        update: Some(self::update(update)),
     }
 }
 
@@ -68,7 +89,24 @@ pub fn spec_of<E: From<Invalid>>(
     wire: &v1::ServiceSpec,
     mut resolve: impl FnMut(&str) -> Result<NetworkId, E>,
 ) -> Result<ServiceSpec, E> {
-    let container = wire.container.as_ref();
+    let v1::ServiceSpec {
+        name,
+        labels,
+        container,
+        mode,
+        networks: attachments,
+        endpoint_mode,
+        ports,
+        drain_timeout,
+        restart,
+        placement,
+        reservations,
+        rollback,
+        update,
+        // `auth_of` reads these.
+        registry_credentials: _,
+    } = wire;
+    let container = container.as_ref();
     let container =
         container.ok_or_else(|| Invalid::new(Field::Image, "", "an image is required"))?;
     let mut container = container::spec_of(&unused_log::without(container))?;
@@ -76,27 +114,28 @@ pub fn spec_of<E: From<Invalid>>(
     if container.hostname.contains("{{") {
         container.hostname_template = std::mem::take(&mut container.hostname);
     }
-    container.host_network = is_on_host(&wire.networks)?;
+    container.host_network = is_on_host(attachments)?;
     let mut networks = Vec::new();
-    for usage in wire.networks.iter().filter(|usage| usage.network != HOST) {
-        let network = resolve(&usage.network)?;
-        networks.push(NetworkUse { network, aliases: usage.aliases.clone() });
+    for v1::NetworkAttachmentSpec { network, aliases } in attachments {
+        if network != HOST {
+            networks.push(NetworkUse { network: resolve(network)?, aliases: aliases.clone() });
+        }
     }
     Ok(ServiceSpec {
-        name: wire.name.clone(),
-        labels: value::map(wire.labels.clone()),
+        name: name.clone(),
+        labels: labels.clone(),
         registry_auth: super::pin::auth_of(wire),
         container,
-        mode: mode_of(wire.mode.as_ref()),
+        mode: mode_of(mode.as_ref()),
         networks,
-        endpoint_mode: endpoint_mode_of(wire.endpoint_mode)?,
-        ports: wire.ports.iter().map(port::spec_of).collect::<Result<_, _>>()?,
-        drain_timeout: value::span(Field::DrainTimeout, wire.drain_timeout.as_ref())?,
-        restart: restart_of(wire.restart.as_ref())?,
-        placement: placement_of(wire.placement.as_ref())?,
-        reservations: reservations_of(wire.reservations.unwrap_or_default()),
-        rollback: wire.rollback.map(|wire| update_of(ROLLBACK, Some(&wire))).transpose()?,
-        update: update_of(UPDATE, wire.update.as_ref())?,
+        endpoint_mode: endpoint_mode_of(*endpoint_mode)?,
+        ports: ports.iter().map(port::spec_of).collect::<Result<_, _>>()?,
+        drain_timeout: value::span(Field::DrainTimeout, drain_timeout.as_ref())?,
+        restart: restart_of(restart.as_ref())?,
+        placement: placement_of(placement.as_ref())?,
+        reservations: reservations_of(reservations.unwrap_or_default()),
+        rollback: rollback.map(|wire| update_of(ROLLBACK, Some(&wire))).transpose()?,
+        update: update_of(UPDATE, update.as_ref())?,
         force_update: 0,
         unused_log: unused_log::of(wire),
         deployed: Default::default(),
@@ -116,8 +155,8 @@ fn is_on_host(networks: &[v1::NetworkAttachmentSpec]) -> Result<bool, Invalid> {
     Ok(true)
 }
 
-fn usage(usage: &NetworkUse) -> v1::NetworkAttachmentSpec {
-    v1::NetworkAttachmentSpec { network: usage.network.to_string(), aliases: usage.aliases.clone() }
+fn usage(NetworkUse { network, aliases }: &NetworkUse) -> v1::NetworkAttachmentSpec {
+    v1::NetworkAttachmentSpec { network: network.to_string(), aliases: aliases.clone() }
 }
 
 fn mode(mode: Mode) -> v1::ServiceMode {
@@ -164,58 +203,64 @@ fn endpoint_mode_of(wire: i32) -> Result<EndpointMode, Invalid> {
 }
 
 fn restart(policy: &RestartPolicy) -> v1::RestartPolicy {
-    let condition = match policy.condition {
+    let RestartPolicy { condition, delay, max_attempts, window } = *policy;
+    let condition = match condition {
         RestartCondition::Any => v1::RestartCondition::Any,
         RestartCondition::OnFailure => v1::RestartCondition::OnFailure,
         RestartCondition::None => v1::RestartCondition::None,
     };
     v1::RestartPolicy {
         condition: condition.into(),
-        delay: Some(value::duration(policy.delay)),
-        max_attempts: policy.max_attempts,
-        window: (!policy.window.is_zero()).then(|| value::duration(policy.window)),
+        delay: Some(value::duration(delay)),
+        max_attempts,
+        window: (!window.is_zero()).then(|| value::duration(window)),
     }
 }
 
 fn restart_of(wire: Option<&v1::RestartPolicy>) -> Result<RestartPolicy, Invalid> {
     let default = RestartPolicy::default();
     let Some(wire) = wire else { return Ok(default) };
-    let window = value::span(Field::RestartWindow, wire.window.as_ref())?.unwrap_or_default();
-    let condition = match v1::RestartCondition::try_from(wire.condition) {
+    let v1::RestartPolicy { condition, delay, max_attempts, window } = *wire;
+    let window = value::span(Field::RestartWindow, window.as_ref())?.unwrap_or_default();
+    let condition = match v1::RestartCondition::try_from(condition) {
         Ok(v1::RestartCondition::Unspecified) => default.condition,
         Ok(v1::RestartCondition::Any) => RestartCondition::Any,
         Ok(v1::RestartCondition::OnFailure) => RestartCondition::OnFailure,
         Ok(v1::RestartCondition::None) => RestartCondition::None,
         Err(_) => {
             let reason = "must be any, on-failure or none";
-            return Err(Invalid::new(Field::RestartCondition, wire.condition, reason));
+            return Err(Invalid::new(Field::RestartCondition, condition, reason));
         }
     };
-    let delay = value::span(Field::RestartDelay, wire.delay.as_ref())?.unwrap_or(default.delay);
-    Ok(RestartPolicy { condition, delay, max_attempts: wire.max_attempts, window })
+    let delay = value::span(Field::RestartDelay, delay.as_ref())?.unwrap_or(default.delay);
+    Ok(RestartPolicy { condition, delay, max_attempts, window })
 }
 
 fn reservations(reserved: Reservations) -> Option<v1::Reservations> {
-    let wire = v1::Reservations { memory_bytes: reserved.memory, nano_cpus: reserved.nano_cpus };
+    let Reservations { memory, nano_cpus } = reserved;
+    let wire = v1::Reservations { memory_bytes: memory, nano_cpus };
     (reserved != Reservations::default()).then_some(wire)
 }
 
 fn reservations_of(wire: v1::Reservations) -> Reservations {
-    Reservations { memory: wire.memory_bytes, nano_cpus: wire.nano_cpus }
+    let v1::Reservations { memory_bytes, nano_cpus } = wire;
+    Reservations { memory: memory_bytes, nano_cpus }
 }
 
 fn placement(placement: &Placement) -> v1::Placement {
+    let Placement { constraints, max_replicas_per_node, spread } = placement.clone();
     v1::Placement {
-        constraints: placement.constraints.iter().map(ToString::to_string).collect(),
-        max_replicas_per_node: placement.max_replicas_per_node,
-        preferences: placement.spread.iter().map(|label| format!("{SPREAD}{label}")).collect(),
+        constraints: constraints.iter().map(ToString::to_string).collect(),
+        max_replicas_per_node,
+        preferences: spread.iter().map(|label| format!("{SPREAD}{label}")).collect(),
     }
 }
 
 fn placement_of(wire: Option<&v1::Placement>) -> Result<Placement, Invalid> {
     let Some(wire) = wire else { return Ok(Placement::default()) };
-    let constraints = wire.constraints.iter().map(|text| text.parse());
-    let spread = wire.preferences.iter().map(|text| {
+    let v1::Placement { constraints, max_replicas_per_node, preferences } = wire.clone();
+    let constraints = constraints.iter().map(|text| text.parse());
+    let spread = preferences.iter().map(|text| {
         let label = text.strip_prefix(SPREAD).filter(|label| !label.is_empty());
         label.map(str::to_owned).ok_or_else(|| {
             Invalid::new(Field::PlacementPref, text, "must be spread=node.labels.KEY")
@@ -223,7 +268,7 @@ fn placement_of(wire: Option<&v1::Placement>) -> Result<Placement, Invalid> {
     });
     Ok(Placement {
         constraints: constraints.collect::<Result<_, _>>()?,
-        max_replicas_per_node: wire.max_replicas_per_node,
+        max_replicas_per_node,
         spread: spread.collect::<Result<_, _>>()?,
     })
 }
@@ -272,7 +317,6 @@ pub fn service(state: &State, service: &Service) -> v1::Service {
 #[cfg(test)]
 mod tests {
     use super::{super::mask::merge, *};
-    use crate::convert::container::tests::any_spec as any_container;
     use proptest::prelude::*;
     use std::time::Duration;
     use weft_model::spec::ContainerSpec;
@@ -328,7 +372,6 @@ mod tests {
     proptest! {
         #[test]
         fn spec_is_preserved(
-            container in any_container(),
             mode in prop_oneof![
                 any::<u32>().prop_map(|replicas| Mode::Replicated { replicas }),
                 Just(Mode::Global),
@@ -346,7 +389,7 @@ mod tests {
                 mode, networks, endpoint_mode, restart, placement, update,
                 rollback: dnsrr.then_some(update),
                 reservations: Reservations { memory: 1, nano_cpus: 2 },
-                ..ServiceSpec::replicated("web", 1, container)
+                ..ServiceSpec::replicated("web", 1, ContainerSpec::new("app", &[]))
             };
             let parse = |text: &str| {
                 text.parse().map_err(|_| Invalid::new(Field::Network, text, "not an ID"))

@@ -33,22 +33,24 @@ pub(super) const ROLLBACK: Fields = Fields {
 };
 
 pub(super) fn update(config: &UpdateConfig) -> v1::UpdateConfig {
-    let order = match config.order {
+    let UpdateConfig { parallelism, delay, order, failure_action, monitor, max_failures_ppm } =
+        *config;
+    let order = match order {
         UpdateOrder::StopFirst => v1::UpdateOrder::StopFirst,
         UpdateOrder::StartFirst => v1::UpdateOrder::StartFirst,
     };
-    let failure_action = match config.failure_action {
+    let failure_action = match failure_action {
         FailureAction::Pause => v1::FailureAction::Pause,
         FailureAction::Continue => v1::FailureAction::Continue,
         FailureAction::Rollback => v1::FailureAction::Rollback,
     };
     v1::UpdateConfig {
-        parallelism: Some(config.parallelism),
-        delay: Some(value::duration(config.delay)),
+        parallelism: Some(parallelism),
+        delay: Some(value::duration(delay)),
         order: order.into(),
         failure_action: failure_action.into(),
-        monitor: config.monitor.map(value::duration),
-        max_failure_ratio: f64::from(config.max_failures_ppm) / f64::from(UpdateConfig::ALL_SLOTS),
+        monitor: monitor.map(value::duration),
+        max_failure_ratio: f64::from(max_failures_ppm) / f64::from(UpdateConfig::ALL_SLOTS),
     }
 }
 
@@ -58,26 +60,33 @@ pub(super) fn update_of(
 ) -> Result<UpdateConfig, Invalid> {
     let default = UpdateConfig::default();
     let Some(wire) = wire else { return Ok(default) };
-    let order = match v1::UpdateOrder::try_from(wire.order) {
+    let v1::UpdateConfig {
+        parallelism: _,
+        delay,
+        order,
+        failure_action,
+        monitor,
+        max_failure_ratio: ratio,
+    } = *wire;
+    let order = match v1::UpdateOrder::try_from(order) {
         Ok(v1::UpdateOrder::Unspecified | v1::UpdateOrder::StopFirst) => UpdateOrder::StopFirst,
         Ok(v1::UpdateOrder::StartFirst) => UpdateOrder::StartFirst,
         Err(_) => {
             let reason = "must be stop-first or start-first";
-            return Err(Invalid::new(fields.order, wire.order, reason));
+            return Err(Invalid::new(fields.order, order, reason));
         }
     };
-    let failure_action = match v1::FailureAction::try_from(wire.failure_action) {
+    let failure_action = match v1::FailureAction::try_from(failure_action) {
         Ok(v1::FailureAction::Unspecified | v1::FailureAction::Pause) => FailureAction::Pause,
         Ok(v1::FailureAction::Continue) => FailureAction::Continue,
         Ok(v1::FailureAction::Rollback) => FailureAction::Rollback,
         Err(_) => {
             let reason = "must be pause, continue or rollback";
-            return Err(Invalid::new(fields.failure_action, wire.failure_action, reason));
+            return Err(Invalid::new(fields.failure_action, failure_action, reason));
         }
     };
-    let delay = value::span(fields.delay, wire.delay.as_ref())?.unwrap_or(default.delay);
-    let monitor = value::span(fields.monitor, wire.monitor.as_ref())?;
-    let ratio = wire.max_failure_ratio;
+    let delay = value::span(fields.delay, delay.as_ref())?.unwrap_or(default.delay);
+    let monitor = value::span(fields.monitor, monitor.as_ref())?;
     if !(0.0..=1.0).contains(&ratio) {
         return Err(Invalid::new(fields.max_failure_ratio, ratio, "must be from 0 to 1"));
     }

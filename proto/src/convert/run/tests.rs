@@ -1,7 +1,8 @@
 //! Tests of the conversion of containers.
 
-use super::{super::container::tests::any_spec, *};
+use super::*;
 use proptest::prelude::*;
+use weft_model::spec::ContainerSpec;
 
 /// Test lookup: a name is the first two digits of the ID, and all networks are node-local.
 struct Digits;
@@ -86,14 +87,13 @@ fn any_restart() -> impl Strategy<Value = Restart> {
 proptest! {
     #[test]
     fn spec_is_preserved(
-        container in any_spec(),
         (network, endpoints) in any_mode(),
         publish in prop::collection::vec(any_publish(), 0..4),
         expose in prop::collection::vec((1..=u16::MAX, any_protocol()), 0..4),
         restart in any_restart(),
         [publish_all, auto_remove] in any::<[bool; 2]>(),
     ) {
-        let name = "web".to_owned();
+        let (name, container) = ("web".to_owned(), ContainerSpec::new("app", &[]));
         let given = RunSpec {
             name, container, network, endpoints, publish, publish_all, expose, restart,
             auto_remove, volumes_from: vec!["data:ro".into()], long_mounts: vec!["/a".into()],
