@@ -1,7 +1,5 @@
 //! Connection to a daemon, with retries while the cluster has no leader.
 
-mod tcp;
-
 use std::{future::Future, path::Path, time::Duration};
 
 use tokio::{net::UnixStream, time::Instant};
@@ -33,8 +31,9 @@ use weft_proto::{
 };
 
 use crate::{
-    args::Connection,
-    error::{CliError, refusal},
+    connection::Connection,
+    error::{Error, refusal, short_message},
+    ssh, tcp,
 };
 
 /// How long a write is retried, with the same request ID, while no manager accepts it. An election
@@ -121,19 +120,19 @@ stubs! {
 
 impl Client {
     /// Connects to the daemon once, to distinguish an unreachable daemon from a failed call.
-    pub async fn connect(connection: &Connection) -> Result<Self, CliError> {
+    pub async fn connect(connection: &Connection) -> Result<Self, Error> {
         let uri = connection.host.clone();
         let node = connection.node.as_deref().map(AsciiMetadataValue::try_from).transpose();
-        let node = TargetNode(node.map_err(|error| CliError::usage("--node", error))?);
+        let node = TargetNode(node.map_err(|error| Error::usage("--node", error))?);
         let channel = match uri.split_once("://") {
             Some(("unix", path)) => unix(&uri, path).await?,
-            Some(("ssh", address)) => crate::ssh::connect(&uri, address).await?,
+            Some(("ssh", address)) => ssh::connect(&uri, address).await?,
             Some(("tcp", address)) => tcp::connect(&uri, address, connection).await?,
             _ => {
                 let why = format!(
                     "{uri:?}: expected unix:///PATH or tcp://HOST:PORT, or ssh://USER@HOST"
                 );
-                return Err(CliError::usage("--host", why));
+                return Err(Error::usage("--host", why));
             }
         };
         Ok(Self { channel, uri, typed: None, node })
@@ -171,7 +170,7 @@ impl Client {
 
     /// Calls until the service is available, for at most [`RETRY_FOR`]. `call` must
     /// send the same request ID each time.
-    pub async fn call<T, F>(&self, what: &str, call: impl FnMut() -> F) -> Result<T, CliError>
+    pub async fn call<T, F>(&self, what: &str, call: impl FnMut() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
@@ -181,7 +180,7 @@ impl Client {
         }
     }
 
-    /// Like [`Client::call`], but returns the status instead of a [`CliError`].
+    /// Like [`Client::call`], but returns the status instead of an [`Error`].
     pub async fn try_call<T, F>(&self, mut call: impl FnMut() -> F) -> Result<T, Status>
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
@@ -219,12 +218,12 @@ impl Client {
     }
 
     /// Converts a status into an error, distinguishing a lost connection.
-    pub fn refused(&self, what: &str, status: &Status) -> CliError {
+    pub fn refused(&self, what: &str, status: &Status) -> Error {
         match transport_reason(status) {
-            Some(why) => CliError::Unreachable { uri: self.uri.clone(), why },
+            Some(why) => Error::Unreachable { uri: self.uri.clone(), why },
             // A status that the daemon has sent has no source.
             None if std::error::Error::source(status).is_some() => {
-                CliError::refused(what, "lost the connection to the daemon")
+                Error::refused(what, "lost the connection to the daemon")
             }
             None => match self.hint_elsewhere(status) {
                 Some(hint) => refusal(what, status).with_hint(hint),
@@ -249,19 +248,13 @@ fn transport_reason(status: &Status) -> Option<String> {
     Some(source.to_string())
 }
 
-async fn unix(uri: &str, path: &str) -> Result<Channel, CliError> {
-    let unreachable = |error: std::io::Error| CliError::Unreachable {
+async fn unix(uri: &str, path: &str) -> Result<Channel, Error> {
+    let unreachable = |error: std::io::Error| Error::Unreachable {
         uri: uri.to_owned(),
         why: short_message(&error),
     };
     UnixStream::connect(path).await.map_err(unreachable)?;
     Ok(weft_identity::unix_channel(Path::new(path)))
-}
-
-/// The system's error message without "(os error N)".
-fn short_message(error: &std::io::Error) -> String {
-    let text = error.to_string();
-    text.split(" (os error").next().unwrap_or(&text).to_lowercase()
 }
 
 /// Generates a request ID: 32 random hex digits.

@@ -1,30 +1,14 @@
-//! Errors of the command line. Each is printed as a line `error: WHAT: WHY`, optionally followed by
-//! a line `hint: NEXT COMMAND`, and has a stable exit code for scripts.
+//! Errors of a client. Each reads `WHAT: WHY`, and may have a hint.
 
 use std::{fmt, io};
 
 use tonic::{Code, Status};
-use weft_proto::convert::status::{RETRY, is_outcome_unknown};
+use weft_proto::convert::status::{RETRY, hint_of, is_outcome_unknown};
 
-use crate::output::{
-    escape::{one_line, shown},
-    secrets::without_credentials,
-};
-
-/// Exit code of a command that failed or was rejected.
-pub const EXIT_REFUSED: u8 = 1;
-/// Exit code for invalid arguments.
-pub const EXIT_USAGE: u8 = 2;
-/// Exit code if the daemon is unreachable or a Docker flag is not supported.
-pub const EXIT_DAEMON: u8 = 125;
-
-/// Metadata key of the server's hint, in UTF-8.
-const HINT_KEY: &str = "weft-hint-bin";
-
-/// An error of a command.
+/// What failed and why.
 #[derive(Debug, thiserror::Error)]
-pub enum CliError {
-    /// An invalid value on the command line.
+pub enum Error {
+    /// An invalid value, with the flag or field that has it.
     #[error("{what}: {why}")]
     Usage { what: String, why: String },
     /// A Docker feature that Weft does not support.
@@ -39,18 +23,12 @@ pub enum CliError {
     /// The daemon or the cluster rejected the request.
     #[error("{what}: {why}")]
     Refused { what: String, why: String, hint: Option<String> },
-    /// The user's command exited with this code; nothing is printed.
-    #[error("exit code {0}")]
-    Exit(u8),
-    /// Some of several objects failed; the errors have been printed.
-    #[error("some objects failed")]
-    Reported,
     /// An I/O error on the terminal, a pipe or a file.
     #[error("{what}")]
     Io { what: String, source: io::Error },
 }
 
-impl CliError {
+impl Error {
     /// Creates an error for an invalid value of a flag or argument.
     pub fn usage(what: impl Into<String>, why: impl fmt::Display) -> Self {
         Self::Usage { what: what.into(), why: why.to_string() }
@@ -89,23 +67,6 @@ impl CliError {
         }
     }
 
-    /// Returns whether the reader of the output has closed it.
-    pub fn is_closed_output(&self) -> bool {
-        matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::BrokenPipe)
-    }
-
-    /// Returns the exit code.
-    pub fn exit_code(&self) -> u8 {
-        match self {
-            Self::Usage { .. } => EXIT_USAGE,
-            Self::Unsupported { .. } | Self::Unreachable { .. } | Self::Untrusted { .. } => {
-                EXIT_DAEMON
-            }
-            Self::Refused { .. } | Self::Reported | Self::Io { .. } => EXIT_REFUSED,
-            Self::Exit(code) => *code,
-        }
-    }
-
     /// Returns the hint, if there is one.
     pub fn hint(&self) -> Option<String> {
         match self {
@@ -120,41 +81,21 @@ impl CliError {
             Self::Unreachable { .. } => Some(
                 "start it with `weft daemon`, or select another one with -H or WEFT_HOST".into(),
             ),
-            Self::Usage { .. } | Self::Exit(_) | Self::Reported | Self::Io { .. } => None,
+            Self::Usage { .. } | Self::Io { .. } => None,
         }
-    }
-
-    /// Prints the error and its hint, each on one line with control characters escaped.
-    pub fn report(&self, err: &mut dyn io::Write) {
-        let text = match self {
-            Self::Exit(_) | Self::Reported => return,
-            Self::Io { what, source } => format!("{what}: {source}"),
-            other => other.to_string(),
-        };
-        // A closed standard error cannot be reported.
-        let _ = writeln!(err, "error: {}", one_line(&without_credentials(&text)));
-        if let Some(hint) = self.hint() {
-            let _ = writeln!(err, "hint: {}", one_line(&without_credentials(&hint)));
-        }
-    }
-}
-
-impl From<io::Error> for CliError {
-    fn from(source: io::Error) -> Self {
-        Self::Io { what: "output".into(), source }
     }
 }
 
 /// Converts a gRPC status into an error for the attempted command.
-pub fn refusal(what: &str, status: &Status) -> CliError {
+pub fn refusal(what: &str, status: &Status) -> Error {
     // Weft's own errors with this code have a hint; this one is gRPC's limit for a message.
     if status.code() == Code::OutOfRange && hint_of(status).is_none() {
-        return CliError::refused(what, "the request is larger than 4 MiB")
+        return Error::refused(what, "the request is larger than 4 MiB")
             .or_hint("store large texts one by one: weft config create NAME FILE");
     }
     let message = status.message().trim();
     let why = if message.is_empty() { status.code().description() } else { message };
-    CliError::Refused {
+    Error::Refused {
         what: what.to_owned(),
         why: why.to_owned(),
         hint: advice(status).or_else(|| default_hint(status.code()).map(str::to_owned)),
@@ -163,20 +104,13 @@ pub fn refusal(what: &str, status: &Status) -> CliError {
 
 /// Returns the hint for the user; the server's advice about request IDs is for programs.
 fn advice(status: &Status) -> Option<String> {
-    match hint_of(status) {
+    match hint_of(status).filter(|hint| !hint.trim().is_empty()) {
         Some(hint) if hint == RETRY && is_outcome_unknown(status) => {
             Some("the change may have been applied: check before you retry".to_owned())
         }
         Some(hint) if hint == RETRY => Some("run `weft doctor` to find the cause".to_owned()),
         hint => hint,
     }
-}
-
-/// Returns the server's hint, if there is one.
-pub fn hint_of(status: &Status) -> Option<String> {
-    let bytes = status.metadata().get_bin(HINT_KEY)?.to_bytes().ok()?;
-    let text = String::from_utf8_lossy(&bytes).into_owned();
-    (!text.trim().is_empty()).then_some(text)
 }
 
 fn default_hint(code: Code) -> Option<&'static str> {
@@ -191,61 +125,8 @@ fn default_hint(code: Code) -> Option<&'static str> {
     }
 }
 
-/// Formats "COMMAND NAME" for an error, with the name escaped.
-pub fn what(command: &str, name: &str) -> String {
-    format!("{command} {}", shown(name))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use tonic::metadata::{MetadataMap, MetadataValue};
-
-    fn reported(error: &CliError) -> String {
-        let mut out = Vec::new();
-        error.report(&mut out);
-        String::from_utf8(out).unwrap()
-    }
-
-    #[test]
-    fn error_and_hint_are_one_line_each() {
-        let mut metadata = MetadataMap::new();
-        metadata.insert_bin(HINT_KEY, MetadataValue::from_bytes(b"weft service rm web"));
-        let status = Status::with_metadata(
-            Code::FailedPrecondition,
-            "used by service\nweb \u{1b}[31m",
-            metadata,
-        );
-        let error = refusal("network rm blue", &status);
-        assert_eq!(
-            reported(&error),
-            "error: network rm blue: used by service\\nweb \\u{1b}[31m\nhint: weft service rm web\n"
-        );
-        assert_eq!(error.exit_code(), EXIT_REFUSED);
-    }
-
-    #[test]
-    fn exit_codes() {
-        assert_eq!(CliError::usage("--replicas", "no").exit_code(), 2);
-        assert_eq!(CliError::unsupported("service create", "--secret").exit_code(), 125);
-        let gone = CliError::Unreachable { uri: "unix:///x".into(), why: "no such file".into() };
-        assert_eq!(gone.exit_code(), 125);
-        assert!(reported(&gone).contains("hint: start it with `weft daemon`"));
-        let closed =
-            CliError::Unreachable { uri: "unix:///x".into(), why: "permission denied".into() };
-        assert!(
-            reported(&closed)
-                .contains("hint: the daemon only accepts connections from root: use sudo")
-        );
-        assert_eq!(CliError::Exit(42).exit_code(), 42);
-        assert_eq!(reported(&CliError::Exit(42)), "");
-    }
-
-    #[test]
-    fn empty_message_uses_the_code_description() {
-        assert_eq!(
-            refusal("node ls", &Status::new(Code::NotFound, "")).to_string(),
-            "node ls: Some requested entity was not found"
-        );
-    }
+/// The system's error message without "(os error N)".
+pub(crate) fn short_message(error: &io::Error) -> String {
+    let text = error.to_string();
+    text.split(" (os error").next().unwrap_or(&text).to_lowercase()
 }

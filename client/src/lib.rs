@@ -1,22 +1,18 @@
-//! The command line, which is a plain client of the gRPC API.
+//! A client of the gRPC API.
 //!
-//! Reading order: [`args`] defines the command line, [`commands`] implements the commands with
-//! [`client`], [`docker`] converts objects to Docker's formats, and [`output`] prints them.
+//! Reading order: a [`Connection`] says where the daemon is, a [`Client`] connects to it and retries
+//! calls, and an [`Error`] says what failed and what helps.
 
 #![forbid(unsafe_code)]
 
-pub mod args;
-pub mod client;
-pub mod commands;
-pub mod condition;
-pub mod docker;
-pub mod error;
-pub mod lenient;
-pub mod options;
-pub mod output;
-pub mod overview;
-pub mod protobuf;
-pub mod run;
-pub mod ssh;
-pub mod stack_file;
+mod client;
+mod connection;
+mod error;
+mod ssh;
+pub mod status;
+mod tcp;
 pub mod text_file;
+
+pub use client::{Client, RETRY_FOR, TargetNode, request_id};
+pub use connection::{Connection, DEFAULT_HOST};
+pub use error::{Error, refusal};

@@ -1,26 +1,21 @@
 //! Connections through ssh(1), which runs `weft system dial-stdio` on the other host.
 
 use std::{
-    fs::File,
-    io::{self, Read, Write},
-    net::Shutdown,
-    os::{
-        fd::{AsFd as _, OwnedFd},
-        unix::net::UnixStream,
-    },
+    io,
+    os::{fd::OwnedFd, unix::net::UnixStream},
 };
 
 use tokio::process::Command;
 use tonic::transport::Channel;
 use weft_proto::v1::{InfoRequest, cluster_service_client::ClusterServiceClient};
 
-use crate::error::CliError;
+use crate::error::Error;
 
-pub(crate) async fn connect(uri: &str, address: &str) -> Result<Channel, CliError> {
+pub(crate) async fn connect(uri: &str, address: &str) -> Result<Channel, Error> {
     let args = arguments(address).ok_or_else(|| {
-        CliError::usage("--host", format!("{uri:?}: expected ssh://[USER@]HOST[:PORT][/SOCKET]"))
+        Error::usage("--host", format!("{uri:?}: expected ssh://[USER@]HOST[:PORT][/SOCKET]"))
     })?;
-    let unreachable = |why: String| CliError::Unreachable { uri: uri.to_owned(), why };
+    let unreachable = |why: String| Error::Unreachable { uri: uri.to_owned(), why };
     let mut stream =
         Some(start(&args).map_err(|error| unreachable(format!("cannot run ssh: {error}")))?);
     // A second login could ask for a password in the middle of the output.
@@ -51,32 +46,6 @@ fn start(args: &[String]) -> io::Result<tokio::net::UnixStream> {
     Command::new("ssh").args(args).stdin(theirs.try_clone()?).stdout(theirs).spawn()?;
     ours.set_nonblocking(true)?;
     tokio::net::UnixStream::from_std(ours)
-}
-
-/// `weft system dial-stdio`
-pub fn dial_stdio(uri: &str) -> Result<(), CliError> {
-    let path = uri
-        .strip_prefix("unix://")
-        .ok_or_else(|| CliError::usage("--host", "expected unix:///PATH"))?;
-    let socket = UnixStream::connect(path)
-        .map_err(|error| CliError::Unreachable { uri: uri.to_owned(), why: error.to_string() })?;
-    let sending = socket.try_clone()?;
-    std::thread::spawn(move || relay(io::stdin(), &sending).and(sending.shutdown(Shutdown::Both)));
-    // Standard output itself waits for the end of a line.
-    Ok(relay(socket, File::from(io::stdout().as_fd().try_clone_to_owned()?))?)
-}
-
-/// Unlike `io::copy`, does not splice, which would lock a pipe while it waits for the socket.
-fn relay(mut from: impl Read, mut to: impl Write) -> io::Result<()> {
-    let mut buffer = vec![0; 64 << 10];
-    loop {
-        match from.read(&mut buffer) {
-            Ok(0) => return Ok(()),
-            Ok(count) => to.write_all(&buffer[..count])?,
-            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => return Ok(()),
-            Err(error) => return Err(error),
-        }
-    }
 }
 
 #[cfg(test)]

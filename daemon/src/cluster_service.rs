@@ -33,7 +33,7 @@ use super::{
     recovery,
     refusal::{failed, not_a_member},
 };
-use weft_client::{docker::cluster::ONLY_NODE, protobuf::BACKUP_PART_BYTES};
+use weft_docker_types::{json::cluster::ONLY_NODE, protobuf::BACKUP_PART_BYTES};
 use weft_worker::runtime::{AppArmor, Phase};
 use weft_worker::{api::RetryCache, host::facts};
 

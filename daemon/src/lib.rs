@@ -1,6 +1,6 @@
 //! The daemon: worker, manager, and the services on both listeners.
 //!
-//! Reading order: [`settings`] has the configuration, [`lock`] prevents a second daemon,
+//! Reading order: [`args`] and [`settings`] have the configuration, [`lock`] prevents a second daemon,
 //! [`membership`] stores the cluster membership, [`node`] is the running node, [`lifecycle`] joins
 //! and leaves clusters, [`roles`] promotes and demotes the node, [`moved`] announces a changed
 //! address, [`removed`] cleans up after the removal from a cluster, [`serve`] runs the listeners,
@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 mod addresses;
+pub mod args;
 mod autolock;
 mod cluster_port;
 mod cluster_service;
@@ -61,11 +62,13 @@ use tokio_util::task::AbortOnDropHandle;
 use listen::PendingAddresses;
 use node::Node;
 use pages::Server;
-use weft_client::{args::DaemonArgs, client::Client};
+use weft_client::Client;
 use weft_worker::{
     diagnostics::doctor::platform::Platform, local::Pending, runtime::remount_sockets,
     worker::StartError,
 };
+
+use crate::args::DaemonArgs;
 
 /// Why the daemon could not start or continue.
 #[derive(Debug)]

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use tokio::signal::unix::Signal;
-use weft_client::args::DaemonArgs;
 
 use super::{Settings, node::Node};
+use crate::args::DaemonArgs;
 
 pub(super) async fn run(mut hangup: Signal, args: DaemonArgs, node: Arc<Node>) {
     while hangup.recv().await.is_some() {

@@ -22,7 +22,7 @@ use weft_worker::{
 };
 
 use super::{lock, membership::MembershipStore, settings};
-use weft_client::{args, args::DaemonArgs, run};
+use crate::args::DaemonArgs;
 
 /// Unit installed by the package and by `make install`.
 const UNIT: &str = "weft.service";
@@ -73,6 +73,9 @@ const IN_RUN_DIR: [&str; 14] = [
     "wire.sock",
 ];
 
+/// Parses a whole command line; `None` unless it runs a daemon.
+pub type ParseArgs = fn(&[OsString]) -> Option<DaemonArgs>;
+
 /// A Weft installation on this host, with or without a running daemon.
 #[derive(Debug)]
 pub struct Installed {
@@ -97,10 +100,10 @@ impl Installed {
     ///
     /// # Errors
     /// If the configuration file cannot be read.
-    pub async fn find(wanted: DaemonArgs) -> anyhow::Result<Option<Self>> {
+    pub async fn find(wanted: DaemonArgs, parse: ParseArgs) -> anyhow::Result<Option<Self>> {
         let (state_dir, run_dir) = settings::directories(&wanted)?;
         let daemon = daemon(&run_dir).await;
-        let told = daemon.and_then(arguments);
+        let told = daemon.and_then(|pid| arguments(pid, parse));
         let (state_dir, run_dir) = match &told {
             Some(told) => settings::directories(told)?,
             None if wanted.state_dir.is_some() => (state_dir, run_dir),
@@ -235,18 +238,18 @@ async fn daemon(run_dir: &Path) -> Option<Pid> {
 }
 
 /// Returns the arguments of a running daemon, with absolute paths.
-fn arguments(pid: Pid) -> Option<DaemonArgs> {
+fn arguments(pid: Pid, parse: ParseArgs) -> Option<DaemonArgs> {
     let line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     let words = line.split(|byte| *byte == 0).map(|word| OsString::from_vec(word.to_vec()));
     let mut words: Vec<OsString> = words.collect();
     // Each argument ends with a NUL.
     words.pop();
-    let args::Command::Daemon(mut told) = run::read(&words).ok()?.command else { return None };
+    let mut told = parse(&words)?;
     let from = fs::read_link(format!("/proc/{pid}/cwd")).ok()?;
     for path in [&mut told.config, &mut told.state_dir, &mut told.run_dir].into_iter().flatten() {
         *path = from.join(&*path);
     }
-    Some(*told)
+    Some(told)
 }
 
 /// Removes the entries of a directory selected by `ours`, and the directory itself if it is empty.

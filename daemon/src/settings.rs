@@ -17,11 +17,9 @@ use anyhow::Context as _;
 use tracing_subscriber::EnvFilter;
 use weft_model::Engine;
 
-use weft_client::args::{
-    DaemonArgs,
-    daemon::{DockerApi, LogFormat, NetworkDefaults, WireguardKind},
-    values,
-};
+use weft_docker_types::values;
+
+use crate::args::{DaemonArgs, DockerApi, LogFormat, NetworkDefaults, WireguardKind};
 
 use file::{File, load, parse, place, read};
 use network::{network, parsed};
@@ -366,8 +364,7 @@ mod tests {
     #[test]
     fn packaged_configuration_lists_every_flag_and_sets_none() {
         toml::from_str::<File>(EXAMPLE).unwrap();
-        let command = weft_client::run::command();
-        let daemon = command.find_subcommand("daemon").unwrap();
+        let daemon = crate::args::add_to(clap::Command::new("daemon"));
         let flags = daemon.get_arguments().filter_map(clap::Arg::get_long);
         for flag in flags.filter(|flag| !["config", "help", "fast-path"].contains(flag)) {
             let start = format!("#{flag} = ");

@@ -6,10 +6,8 @@ use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header, request::Parts, uri::Authority};
 use serde_json::json;
 use tokio::{sync::Mutex, time::Instant};
-use weft_client::{
-    client::Client,
-    overview::{INTERVAL, Sampler},
-};
+use weft_client::Client;
+use weft_operations::overview::{INTERVAL, Sampler};
 use weft_proto::convert::status::hint_of;
 
 use crate::pages::{Page, Site, content, plain};

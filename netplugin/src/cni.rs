@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use weft_client::{args::Connection, docker::address, error::CliError};
+use weft_client::{Connection, Error};
+use weft_docker_types::json::address;
 use weft_proto::v1::{AttachRequest, Attachment, AttachmentState};
 
 use crate::{
@@ -27,11 +28,11 @@ enum Code {
     Refused = 100,
 }
 
-struct Failure(Code, CliError);
+struct Failure(Code, Error);
 
-impl From<CliError> for Failure {
-    fn from(error: CliError) -> Self {
-        let unreachable = matches!(error, CliError::Unreachable { .. });
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let unreachable = matches!(error, Error::Unreachable { .. });
         Self(if unreachable { Code::TryAgain } else { Code::Refused }, error)
     }
 }
@@ -115,7 +116,7 @@ pub async fn run(connection: &Connection) -> Result<Value, Value> {
 async fn handle(connection: &Connection, command: &str, config: &Config) -> Result<Value, Failure> {
     if !VERSIONS.contains(&config.cni_version.as_str()) {
         let why = format!("must be one of {}", VERSIONS.join(", "));
-        return Err(Failure(Code::Version, CliError::usage("cniVersion", why)));
+        return Err(Failure(Code::Version, Error::usage("cniVersion", why)));
     }
     let daemon = Daemon::connect(connection).await;
     match command {
@@ -137,20 +138,19 @@ async fn handle(connection: &Connection, command: &str, config: &Config) -> Resu
             let ready = async { daemon?.check_network(config.network()).await };
             ready.await.map_err(|error| Failure(Code::Unavailable, error))?;
         }
-        _ => return Err(Failure(Code::Environment, CliError::unsupported("CNI_COMMAND", command))),
+        _ => return Err(Failure(Code::Environment, Error::unsupported("CNI_COMMAND", command))),
     }
     Ok(Value::Null)
 }
 
 fn variable(name: &str) -> Result<String, Failure> {
     let value = std::env::var(name).ok().filter(|value| !value.is_empty());
-    value.ok_or_else(|| Failure(Code::Environment, CliError::usage(name, "is not set")))
+    value.ok_or_else(|| Failure(Code::Environment, Error::usage(name, "is not set")))
 }
 
 fn request(config: &Config) -> Result<AttachRequest, Failure> {
     if let Some(kind) = config.ipam["type"].as_str().filter(|kind| !kind.is_empty()) {
-        let error =
-            CliError::unsupported("ipam", kind).or_hint("remove it; Weft assigns addresses");
+        let error = Error::unsupported("ipam", kind).or_hint("remove it; Weft assigns addresses");
         return Err(Failure(Code::UnsupportedField, error));
     }
     let interface = Interface::of_environment()?;
@@ -208,5 +208,5 @@ async fn check(daemon: &Daemon, config: &Config) -> Result<(), Failure> {
         None if found.state() == AttachmentState::Attached => return Ok(()),
         None => format!("the state is {}", found.status),
     };
-    Err(CliError::refused(found.owner, why).into())
+    Err(Error::refused(found.owner, why).into())
 }

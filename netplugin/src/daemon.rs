@@ -1,35 +1,33 @@
 //! Attachments by their owner, the key that a plugin derives from its runtime's IDs.
 
-use weft_client::{
-    args::Connection,
-    client::Client,
-    commands::{attachments, network},
-    error::{CliError, what},
-};
+use weft_client::{Client, Connection, Error};
+use weft_docker_types::text::escape::what;
+use weft_operations::{attachments, networks};
 use weft_proto::v1::{AttachRequest, Attachment};
 
 /// Connection to the daemon of this host.
 pub struct Daemon(Client);
 
 impl Daemon {
-    pub async fn connect(connection: &Connection) -> Result<Self, CliError> {
+    pub async fn connect(connection: &Connection) -> Result<Self, Error> {
         Client::connect(connection).await.map(Self)
     }
 
     /// Checks that containers can join a network.
-    pub async fn check_network(&self, name: &str) -> Result<(), CliError> {
+    pub async fn check_network(&self, name: &str) -> Result<(), Error> {
         let what = what("network", name);
-        let found = network::find(&self.0, name).await;
+        let found = networks::find(&self.0, name).await;
         let (scope, found) = found.map_err(|status| self.0.refused(&what, &status))?;
-        if scope == network::NetworkScope::Cluster && found.spec.is_some_and(|spec| spec.attachable)
+        if scope == networks::NetworkScope::Cluster
+            && found.spec.is_some_and(|spec| spec.attachable)
         {
             return Ok(());
         }
-        let error = CliError::refused(what, "not an attachable network of the cluster");
+        let error = Error::refused(what, "not an attachable network of the cluster");
         Err(error.or_hint("weft network create -d overlay --attachable NAME"))
     }
 
-    pub async fn attach(&self, mut request: AttachRequest) -> Result<Attachment, CliError> {
+    pub async fn attach(&self, mut request: AttachRequest) -> Result<Attachment, Error> {
         for name in request.aliases.iter_mut().chain([&mut request.name]) {
             *name = attachments::label(name);
         }
@@ -37,13 +35,13 @@ impl Daemon {
         attachments::create(&self.0, &what("attach to", &request.network), request).await
     }
 
-    pub async fn find(&self, owner: &str) -> Result<Attachment, CliError> {
+    pub async fn find(&self, owner: &str) -> Result<Attachment, Error> {
         let found = attachments::all(&self.0).await?.into_iter().find(|one| one.owner == owner);
-        found.ok_or_else(|| CliError::refused(owner, "not attached"))
+        found.ok_or_else(|| Error::refused(owner, "not attached"))
     }
 
     /// Removes the attachments whose owner matches. Continues after errors and returns the first.
-    pub async fn detach(&self, matches: impl Fn(&str) -> bool) -> Result<(), CliError> {
+    pub async fn detach(&self, matches: impl Fn(&str) -> bool) -> Result<(), Error> {
         let mut result = Ok(());
         for one in attachments::all(&self.0).await? {
             if matches(&one.owner)

@@ -3,7 +3,13 @@
 mod driver;
 mod names;
 
-use std::{convert::Infallible, fs, io, os::unix::fs::FileTypeExt as _, path::Path, sync::Arc};
+use std::{
+    convert::Infallible,
+    fs, io,
+    os::unix::fs::FileTypeExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode, header::CONTENT_TYPE};
@@ -13,10 +19,7 @@ use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::net::{UnixListener, UnixStream};
-use weft_client::{
-    args::{Connection, plugin::DockerArgs},
-    error::CliError,
-};
+use weft_client::{Connection, Error};
 
 use crate::{REQUEST_MAX, message};
 use driver::Driver;
@@ -25,11 +28,21 @@ const MEDIA_TYPE: &str = "application/vnd.docker.plugins.v1.2+json";
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
 
+#[derive(Debug)]
+pub struct Paths {
+    /// The plugin's own socket; Docker names the driver after it.
+    pub socket: PathBuf,
+    /// Docker's API, which knows the names of containers.
+    pub docker_socket: PathBuf,
+    /// Directory for the options of Docker's networks.
+    pub state_dir: PathBuf,
+}
+
 /// Serves Docker until the process is ended.
-pub async fn serve(connection: &Connection, args: &DockerArgs) -> Result<(), CliError> {
-    let failed = |source| CliError::Io { what: args.socket.display().to_string(), source };
-    let listener = listen(&args.socket).await.map_err(failed)?;
-    let driver = Arc::new(Driver::new(connection, args));
+pub async fn serve(connection: &Connection, paths: &Paths) -> Result<(), Error> {
+    let failed = |source| Error::Io { what: paths.socket.display().to_string(), source };
+    let listener = listen(&paths.socket).await.map_err(failed)?;
+    let driver = Arc::new(Driver::new(connection, paths));
     loop {
         let (stream, _) = listener.accept().await.map_err(failed)?;
         // The plugin acts with the rights of root.

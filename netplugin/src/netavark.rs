@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use weft_client::{
-    args::{Connection, plugin::NetavarkArgs},
-    error::CliError,
-};
+use weft_client::{Connection, Error};
 use weft_proto::v1::AttachRequest;
 
 use crate::{
@@ -56,13 +53,21 @@ impl Request {
 }
 
 /// Handles one request, and returns the result or the error to print.
-pub async fn run(connection: &Connection, args: &NetavarkArgs) -> Result<Value, Value> {
-    handle(connection, args).await.map_err(|error| json!({ "error": message(&error) }))
+pub async fn run(
+    connection: &Connection,
+    operation: &str,
+    netns: Option<&str>,
+) -> Result<Value, Value> {
+    handle(connection, operation, netns).await.map_err(|error| json!({ "error": message(&error) }))
 }
 
-async fn handle(connection: &Connection, args: &NetavarkArgs) -> Result<Value, CliError> {
+async fn handle(
+    connection: &Connection,
+    operation: &str,
+    netns: Option<&str>,
+) -> Result<Value, Error> {
     let daemon = Daemon::connect(connection);
-    match (args.operation.as_str(), &args.netns) {
+    match (operation, netns) {
         ("info", _) => Ok(json!({ "version": env!("CARGO_PKG_VERSION"), "api_version": "1.0.0" })),
         ("create", _) => create(program::read()?, &daemon.await?).await,
         ("setup", Some(netns)) => setup(program::read()?, netns, &daemon.await?).await,
@@ -70,19 +75,19 @@ async fn handle(connection: &Connection, args: &NetavarkArgs) -> Result<Value, C
             let own = program::read::<Request>()?.owner();
             daemon.await?.detach(|owner| owner == own).await.map(|()| Value::Null)
         }
-        (other, _) => Err(CliError::usage(other, "expected info, create, setup NETNS or teardown")),
+        (other, _) => Err(Error::usage(other, "expected info, create, setup NETNS or teardown")),
     }
 }
 
-async fn create(mut config: Value, daemon: &Daemon) -> Result<Value, CliError> {
+async fn create(mut config: Value, daemon: &Daemon) -> Result<Value, Error> {
     let network = Network::deserialize(&config);
-    let network = network.map_err(|error| CliError::usage("invalid network", error))?;
+    let network = network.map_err(|error| Error::usage("invalid network", error))?;
     let option = network.options.iter().flat_map(BTreeMap::keys).find(|key| *key != "network");
     let subnet = network.subnets.iter().flatten().next().map(|_| "--subnet");
     if let Some(flag) =
         option.map(String::as_str).or(subnet).or(network.internal.then_some("--internal"))
     {
-        return Err(CliError::unsupported("weft", flag).or_hint("set it with weft network create"));
+        return Err(Error::unsupported("weft", flag).or_hint("set it with weft network create"));
     }
     daemon.check_network(network.target()).await?;
     if let Some(fields) = config.as_object_mut() {
@@ -91,13 +96,12 @@ async fn create(mut config: Value, daemon: &Daemon) -> Result<Value, CliError> {
     Ok(config)
 }
 
-async fn setup(request: Request, netns: &str, daemon: &Daemon) -> Result<Value, CliError> {
+async fn setup(request: Request, netns: &str, daemon: &Daemon) -> Result<Value, Error> {
     let (owner, options) = (request.owner(), request.network_options);
     // `podman network reload` asks for the former addresses. A MAC address follows from the IP
     // addresses, so it can be granted only together with them.
-    let other_mac = || {
-        CliError::unsupported("weft", "--mac-address").or_hint("choose the IP address with --ip")
-    };
+    let other_mac =
+        || Error::unsupported("weft", "--mac-address").or_hint("choose the IP address with --ip");
     if options.static_mac.is_some() && options.static_ips.as_ref().is_none_or(Vec::is_empty) {
         return Err(other_mac());
     }

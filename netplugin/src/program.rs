@@ -9,7 +9,7 @@ use std::{
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use weft_client::{args::Connection, error::CliError};
+use weft_client::{Connection, Error};
 
 use crate::REQUEST_MAX;
 
@@ -17,11 +17,11 @@ use crate::REQUEST_MAX;
 const HEADER: &str = "#!/bin/sh\n# Installed by weft network plugin.\n";
 
 /// Writes a script that runs this program as a plugin for the daemon of `connection`.
-pub fn install(directory: &Path, kind: &str, connection: &Connection) -> Result<(), CliError> {
+pub fn install(directory: &Path, kind: &str, connection: &Connection) -> Result<(), Error> {
     let path = directory.join("weft");
     let what = format!("--install {}", directory.display());
     if fs::read(&path).is_ok_and(|old| !old.starts_with(HEADER.as_bytes())) {
-        let error = CliError::refused(what, "it contains another program named weft");
+        let error = Error::refused(what, "it contains another program named weft");
         return Err(error.or_hint("specify the runtime's plugin directory, such as /opt/cni/bin"));
     }
     let write = || {
@@ -32,21 +32,19 @@ pub fn install(directory: &Path, kind: &str, connection: &Connection) -> Result<
         fs::write(&path, format!("{HEADER}exec {command} \"$@\"\n"))?;
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755))
     };
-    write().map_err(|source| CliError::Io { what, source })?;
-    Ok(writeln!(io::stdout(), "{}", path.display())?)
+    write().map_err(|source| Error::Io { what, source })?;
+    writeln!(io::stdout(), "{}", path.display())
+        .map_err(|source| Error::Io { what: "output".into(), source })
 }
 
 /// Reads the request.
-pub fn read<T: DeserializeOwned>() -> Result<T, CliError> {
+pub(crate) fn read<T: DeserializeOwned>() -> Result<T, Error> {
     serde_json::from_reader(io::stdin().lock().take(REQUEST_MAX as u64))
-        .map_err(|error| CliError::usage("invalid configuration", error))
+        .map_err(|error| Error::usage("invalid configuration", error))
 }
 
 /// Prints the result, unless it is null, or the error.
-pub fn finish(result: Result<Value, Value>) -> Result<(), CliError> {
-    let (Ok(output) | Err(output)) = &result;
-    if !output.is_null() {
-        writeln!(io::stdout(), "{output}")?;
-    }
-    result.map(drop).map_err(|_| CliError::Reported)
+pub fn print(result: &Result<Value, Value>) -> io::Result<()> {
+    let (Ok(output) | Err(output)) = result;
+    if output.is_null() { Ok(()) } else { writeln!(io::stdout(), "{output}") }
 }

@@ -1,16 +1,30 @@
-//! Errors and exit codes of `weft daemon`.
+//! `weft daemon`: its flags, errors and exit codes.
 
 use std::io;
 
-use weft_client::error::CliError;
-use weft_daemon::Failure;
+use clap::FromArgMatches as _;
+use tokio::runtime::Builder;
+use weft_cli::{args::Cli, error::CliError, process::runtime};
+use weft_daemon::{Failure, args::DaemonArgs};
 
 /// Environment variable with the exit code for bad settings. The systemd unit sets it to a code
 /// after which it does not restart the daemon; scripts get 1 for every failure.
 const SETTINGS_EXIT: &str = "WEFT_SETTINGS_EXIT_CODE";
 
-/// Converts a failure of the daemon.
-pub fn error(failure: &Failure) -> CliError {
+/// Runs the daemon until it is stopped.
+pub fn run(cli: &Cli) -> Result<(), CliError> {
+    let args = args(cli).ok_or_else(|| CliError::usage("daemon", "invalid flags"))?;
+    weft_worker::host::memory::bound_heaps();
+    let ended = runtime(&mut Builder::new_multi_thread())?.block_on(weft_daemon::run(args));
+    ended.map_err(|failure| error(&failure))
+}
+
+/// Returns the flags of the daemon; `None` for another command.
+pub fn args(cli: &Cli) -> Option<DaemonArgs> {
+    DaemonArgs::from_arg_matches(cli.matches.subcommand_matches("daemon")?).ok()
+}
+
+fn error(failure: &Failure) -> CliError {
     let (error, code) = match failure {
         Failure::Settings(error) => (error, std::env::var(SETTINGS_EXIT).ok()),
         Failure::Other(error) => (error, None),

@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
-use weft_client::{
-    args::{Connection, FormatArgs},
+use weft_cli::{
+    args::FormatArgs,
     commands::{Context, doctor::print},
     error::CliError,
 };
+use weft_client::Connection;
 use weft_daemon::settings;
 use weft_worker::diagnostics::doctor::gather::{self, Query};
 use weft_worker::diagnostics::doctor::{Facts, examine};

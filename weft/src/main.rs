@@ -4,26 +4,14 @@
 
 mod daemon;
 mod doctor;
+mod netplugin;
 mod reset;
+#[cfg(test)]
+mod tests;
 
-use std::{
-    io::{self, IsTerminal},
-    process::ExitCode,
-};
+use std::process::ExitCode;
 
-use weft_client::{
-    args::{
-        Cli, Command,
-        network::NetworkCommand,
-        stack::{ImportCommand, StackCommand},
-        system::SystemCommand,
-    },
-    client::Client,
-    commands::{self, Context, Terminal},
-    error::CliError,
-    run::{ParseError, print_parse_error, read, typed},
-};
-use weft_image::auth::ConfigFile;
+use weft_cli::process::{self, HostCommand, block_on};
 
 /// Arguments that start with `__container` run the container runtime's helper, which forks and must
 /// therefore start before any thread exists. `wire` runs the userspace WireGuard process, which is
@@ -42,111 +30,18 @@ fn main() -> ExitCode {
     {
         return weft_worker::agent::stand_in::main(run_dir.as_ref());
     }
-    let cli = match read(&argv) {
-        Ok(cli) => cli,
-        Err(ParseError::Clap(command, error)) => {
-            return ExitCode::from(print_parse_error(&command, &error));
+    let left = process::run(&argv, weft_daemon::args::add_to);
+    process::finish(left.and_then(|command| match command {
+        None => Ok(()),
+        Some(HostCommand::Daemon(cli)) => daemon::run(&cli),
+        Some(HostCommand::Plugin(connection, plugin)) => {
+            block_on(async |_| netplugin::run(&connection, plugin).await)
         }
-        Err(ParseError::Unsupported(error)) => return finish(Err(error)),
-    };
-    finish(execute(cli, typed(&argv)))
-}
-
-fn execute(mut cli: Cli, typed: Option<String>) -> Result<(), CliError> {
-    let runtime = |threads: Option<usize>| {
-        let mut builder = tokio::runtime::Builder::new_multi_thread();
-        if let Some(threads) = threads {
-            builder.worker_threads(threads);
+        Some(HostCommand::Reset(connection, args)) => {
+            block_on(async |context| reset::reset(&connection, &args, context).await)
         }
-        builder
-            .enable_all()
-            .build()
-            .map_err(|source| CliError::Io { what: "cannot start the runtime".into(), source })
-    };
-    let command = match cli.command {
-        Command::Daemon(args) => {
-            weft_worker::host::memory::bound_heaps();
-            let ended = runtime(None)?.block_on(weft_daemon::run(*args));
-            return ended.map_err(|failure| daemon::error(&failure));
+        Some(HostCommand::Doctor(connection, args)) => {
+            block_on(async |context| doctor::offline(&connection, &args, context))
         }
-        Command::Network(NetworkCommand::Plugin(plugin)) => {
-            return runtime(Some(1))?.block_on(weft_netplugin::run(&cli.connection, &plugin));
-        }
-        Command::Completion(args) => return commands::shell::completion(args.shell),
-        Command::Man(args) => return commands::shell::man(&args.dir),
-        command => command,
-    };
-    if let Some(error) = commands::not_implemented(&command) {
-        return Err(error);
-    }
-    // The command runs on this thread and may block on a slow reader of its output. The worker
-    // thread keeps the connection alive.
-    let runtime = runtime(Some(1))?;
-    let result = runtime.block_on(async {
-        let (mut out, mut err) = (io::stdout(), io::stderr());
-        let terminal = Terminal { out: out.is_terminal(), err: err.is_terminal() };
-        let mut context = Context {
-            out: &mut out,
-            err: &mut err,
-            terminal,
-            now: jiff::Timestamp::now,
-            docker_config: ConfigFile::of_user(),
-        };
-        if let Command::Logout(args) = &command {
-            return commands::login::logout(args, &mut context);
-        }
-        if let Command::System(SystemCommand::DialStdio) = command {
-            return weft_client::ssh::dial_stdio(&cli.connection.host);
-        }
-        if let Command::Context(command) = command {
-            return commands::contexts::run(command, cli.context, &mut context).await;
-        }
-        commands::contexts::apply(cli.context, &mut cli.connection)?;
-        if let Command::Stack(StackCommand::Config(args)) = &command {
-            return commands::stack::files::config(args, &mut context);
-        }
-        if let Command::Import(ImportCommand::Swarm(args)) = &command
-            && args.only_prints()
-        {
-            return commands::import::print(args, &mut context).await;
-        }
-        if let Command::System(SystemCommand::Reset(args)) = &command {
-            return reset::reset(&cli.connection, args, &mut context).await;
-        }
-        let client = match (&command, Client::connect(&cli.connection).await) {
-            (_, Ok(client)) => Some(client.with_typed(typed)),
-            // Without a daemon, the client version is still known, and so are many problems.
-            (Command::Version(_), Err(error @ CliError::Unreachable { .. })) => {
-                error.report(&mut io::stderr().lock());
-                None
-            }
-            // This host says nothing about a remote one.
-            (Command::Doctor(_), Err(CliError::Unreachable { uri, .. }))
-                if uri.starts_with("unix://") =>
-            {
-                None
-            }
-            (_, Err(error)) => return Err(error),
-        };
-        match (client, command) {
-            (Some(client), command) => commands::run(&client, command, &mut context).await,
-            (None, Command::Doctor(args)) => doctor::offline(&cli.connection, &args, &mut context),
-            (None, command) => commands::info::client_version(command, &mut context),
-        }
-    });
-    // A thread may still be blocked on reading standard input.
-    runtime.shutdown_background();
-    result
-}
-
-fn finish(result: Result<(), CliError>) -> ExitCode {
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        // A closed pipe, as with `head`, is not an error.
-        Err(error) if error.is_closed_output() => ExitCode::SUCCESS,
-        Err(error) => {
-            error.report(&mut io::stderr().lock());
-            ExitCode::from(error.exit_code())
-        }
-    }
+    }))
 }

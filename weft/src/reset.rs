@@ -2,14 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use weft_client::{
-    args::{Connection, DaemonArgs, connection::DEFAULT_HOST, system::SystemResetArgs},
-    client::Client,
+use weft_cli::{
+    args::system::SystemResetArgs,
     commands::{Context, terminal},
     error::CliError,
-    output::escape::one_line,
 };
-use weft_daemon::reset::Installed;
+use weft_client::{Client, Connection, DEFAULT_HOST};
+use weft_daemon::{args::DaemonArgs, reset::Installed};
+use weft_docker_types::text::escape::one_line;
 use weft_proto::v1;
 use weft_worker::reset::Containers;
 
@@ -33,7 +33,10 @@ pub async fn reset(
         ..DaemonArgs::default()
     };
     let host = &connection.host;
-    let Some(node) = Installed::find(wanted).await.map_err(refused)? else {
+    let parse = |words: &[_]| {
+        crate::daemon::args(&weft_cli::parse::read(words, weft_daemon::args::add_to).ok()?)
+    };
+    let Some(node) = Installed::find(wanted, parse).await.map_err(refused)? else {
         let why = format!("cannot determine the state directory of the daemon at {host}");
         return Err(CliError::refused(WHAT, why).or_hint("specify it with --state-dir DIR"));
     };
@@ -100,14 +103,14 @@ async fn leave(connection: &Connection, context: &mut Context<'_>) -> Result<boo
     let client = match Client::connect(connection).await {
         Ok(client) => client,
         Err(error) => {
-            error.report(context.err);
+            CliError::from(error).report(context.err);
             return Ok(false);
         }
     };
     match client.cluster().leave(v1::LeaveRequest { force: true, ..Default::default() }).await {
         Ok(_) => Ok(true),
         Err(status) => {
-            client.refused("cluster leave", &status).report(context.err);
+            CliError::from(client.refused("cluster leave", &status)).report(context.err);
             Ok(false)
         }
     }

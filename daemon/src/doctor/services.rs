@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::join_all;
 use jiff::Timestamp;
 use tonic::Code;
-use weft_client::condition::{self, Severity};
+use weft_docker_types::json::task::runs;
 use weft_model::{State, Task};
+use weft_operations::condition::{self, Severity};
 use weft_proto::{
     convert::{service::service, task::task},
     v1::{self, task_service_client::TaskServiceClient},
@@ -72,7 +73,7 @@ async fn has_recovered(node: &Node, failed: &Task) -> bool {
             let is_complete =
                 now.status.as_ref().is_some_and(|it| it.state() == v1::TaskState::Complete);
             // A task of an earlier spec goes on running while its successors fail.
-            now.spec_version >= failed.spec_version && (condition::runs(&now) || is_complete)
+            now.spec_version >= failed.spec_version && (runs(&now) || is_complete)
         }),
         Ok(Err(status)) => status.code() == Code::NotFound,
         Err(_) => false,

@@ -7,7 +7,9 @@ use std::{
 
 use anyhow::Context as _;
 use serde::Deserialize;
-use weft_client::{args::daemon::DEFAULT_CONFIG, text_file};
+use weft_client::text_file;
+
+use crate::args::DEFAULT_CONFIG;
 
 /// Typographic quotes and the no-break space, as in text copied from web pages or word processors.
 const TYPOGRAPHIC: [char; 5] = ['“', '”', '‘', '’', '\u{a0}'];
@@ -113,7 +115,7 @@ fn with_nearest_key(message: &str) -> Option<String> {
 pub fn parse(text: &str) -> anyhow::Result<File> {
     toml::from_str(text).map_err(|error: toml::de::Error| {
         let message = error.message().trim_end().replace('\n', ", ");
-        let message = weft_client::output::escape::without_password(&message);
+        let message = weft_docker_types::text::escape::without_password(&message);
         let message = with_nearest_key(&message).unwrap_or(message);
         // Replace the names of Rust types.
         let message = message

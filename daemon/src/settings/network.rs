@@ -1,8 +1,9 @@
 //! Defaults for new networks and containers, from the flags and the file.
 
-use weft_client::args::{daemon::NetworkDefaults, values};
+use weft_docker_types::values;
 
 use super::file::File;
+use crate::args::NetworkDefaults;
 
 /// Merges the flags with the keys of the file and validates the result.
 pub(super) fn network(flags: &NetworkDefaults, file: &File) -> anyhow::Result<NetworkDefaults> {

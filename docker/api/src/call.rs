@@ -8,7 +8,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::{body::Incoming, upgrade::OnUpgrade};
 use serde_json::Value;
 use tokio::sync::{Mutex, OwnedSemaphorePermit};
-use weft_client::client::Client;
+use weft_client::Client;
 use weft_proto::convert::environment::Environment;
 
 use crate::{

@@ -2,10 +2,8 @@
 
 use http::StatusCode;
 use tonic::{Code, Status};
-use weft_client::{
-    commands::reach::{has_no_cluster, is_not_manager},
-    error::CliError,
-};
+use weft_client::status::{has_no_cluster, is_not_manager};
+use weft_docker_types::filter::FilterError;
 use weft_proto::convert::status::{LOCKED, RETRY, hint_of};
 
 use crate::words;
@@ -89,14 +87,20 @@ impl From<Status> for Error {
     }
 }
 
-impl From<CliError> for Error {
-    fn from(error: CliError) -> Self {
+impl From<weft_client::Error> for Error {
+    fn from(error: weft_client::Error) -> Self {
         match error {
-            CliError::Unreachable { .. } => {
+            weft_client::Error::Unreachable { .. } => {
                 Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
             }
             _ => Self::invalid(error.to_string()),
         }
+    }
+}
+
+impl From<FilterError> for Error {
+    fn from(error: FilterError) -> Self {
+        Self::invalid(error.to_string())
     }
 }
 

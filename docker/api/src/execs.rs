@@ -8,7 +8,8 @@ use std::{
 
 use http::StatusCode;
 use tokio::sync::mpsc;
-use weft_client::{client::request_id, commands::escape::Keys};
+use weft_client::request_id;
+use weft_docker_types::detach_keys::Keys;
 use weft_proto::v1::{ExecRequest, exec_request::Start};
 
 use crate::{

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
-use weft_client::{
-    output::escape::shown,
+use weft_docker_types::{
     protobuf::{ProtoDuration, duration},
+    text::escape::shown,
 };
 use weft_image::json;
 
@@ -66,7 +66,7 @@ pub fn is_zero(value: &Value) -> bool {
 }
 
 fn wrong_type(error: impl std::fmt::Display) -> String {
-    weft_client::output::escape::without_password(&error.to_string())
+    weft_docker_types::text::escape::without_password(&error.to_string())
 }
 
 impl Fields<'_> {

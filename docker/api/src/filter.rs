@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde_json::Value;
 use tonic::{Code, Status};
-use weft_client::{args::boolean::boolean, commands::filter::Filters};
+use weft_docker_types::{filter::Filters, values::boolean};
 
 use crate::{
     call::Call,

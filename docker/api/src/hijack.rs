@@ -11,7 +11,7 @@ use tokio::{
     sync::mpsc,
 };
 use tonic::{Code, Status};
-use weft_client::commands::escape::{Escape, Keys, Typed};
+use weft_docker_types::detach_keys::{Escape, Keys, Typed};
 
 use crate::{
     call::Call,

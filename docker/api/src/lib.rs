@@ -2,7 +2,7 @@
 //!
 //! Reading order: `server` accepts connections, `routes` finds the handler in `api` for a `call`,
 //! `spec` converts request bodies with the help of `fields`, and `reply` builds responses from the
-//! JSON of [`weft_client::docker`].
+//! JSON of [`weft_docker_types::json`].
 
 #![forbid(unsafe_code)]
 

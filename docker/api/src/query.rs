@@ -5,9 +5,9 @@ use std::{fmt::Display, str::FromStr};
 use jiff::Timestamp;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
-use weft_client::{
-    args::values::{self, Since},
-    output::escape::shown,
+use weft_docker_types::{
+    text::escape::shown,
+    values::{self, Since},
 };
 
 use crate::error::{Error, Result};

@@ -5,7 +5,7 @@ use std::future::ready;
 use futures::{FutureExt as _, future::BoxFuture};
 use http::{Method, StatusCode};
 use serde_json::json;
-use weft_client::output::escape::shown;
+use weft_docker_types::text::escape::shown;
 
 use crate::{
     api::{

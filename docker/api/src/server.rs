@@ -14,7 +14,7 @@ use tokio::{
     sync::Semaphore,
     task::JoinSet,
 };
-use weft_client::client::Client;
+use weft_client::Client;
 
 use crate::{
     call::{Access, Call, Connection},

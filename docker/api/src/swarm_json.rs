@@ -4,7 +4,7 @@
 //! setting that [`crate::spec::service`] replaces.
 
 use serde_json::{Value, json};
-use weft_client::docker;
+use weft_docker_types::json as docker;
 use weft_proto::v1;
 
 use crate::{fields::is_zero, reply::extend};

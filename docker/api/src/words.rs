@@ -1,7 +1,7 @@
 //! Docker's words for errors. Programs look for them, so they precede Weft's own message.
 
 use tonic::Status;
-use weft_client::commands::reach::{has_no_cluster, is_not_manager};
+use weft_client::status::{has_no_cluster, is_not_manager};
 use weft_proto::convert::details::{field_of, object_of, reason_of};
 
 pub const NO_TOKEN: &str = "A valid join token is necessary to join this cluster";

@@ -5,14 +5,11 @@ use std::{fs, io, path::PathBuf};
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use weft_client::{
-    args::{Connection, plugin::DockerArgs},
-    docker::{address, of_family},
-    error::CliError,
-};
+use weft_client::{Connection, Error};
+use weft_docker_types::json::{address, of_family};
 use weft_proto::v1::{AttachRequest, Attachment, AttachmentDevice};
 
-use super::names;
+use super::{Paths, names};
 use crate::{daemon::Daemon, no_ports};
 
 /// Pool of Docker's address manager `null`.
@@ -49,16 +46,16 @@ pub struct Driver {
 }
 
 impl Driver {
-    pub fn new(connection: &Connection, args: &DockerArgs) -> Self {
-        let (docker_socket, state_dir) = (args.docker_socket.clone(), args.state_dir.clone());
+    pub fn new(connection: &Connection, paths: &Paths) -> Self {
+        let (docker_socket, state_dir) = (paths.docker_socket.clone(), paths.state_dir.clone());
         Self { connection: connection.clone(), docker_socket, state_dir }
     }
 
     /// Returns the reply, or `None` for an unknown method. Docker may repeat any call.
-    pub async fn handle(&self, path: &str, call: &Call) -> Result<Option<Value>, CliError> {
+    pub async fn handle(&self, path: &str, call: &Call) -> Result<Option<Value>, Error> {
         // The ID becomes part of a file name and of a URL.
         if !call.network.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-            return Err(CliError::usage("NetworkID", "must consist of letters and digits"));
+            return Err(Error::usage("NetworkID", "must consist of letters and digits"));
         }
         let has_ports = !call.options["com.docker.network.portmap"][0].is_null();
         let empty = |()| json!({});
@@ -77,7 +74,7 @@ impl Driver {
         }))
     }
 
-    async fn daemon(&self) -> Result<Daemon, CliError> {
+    async fn daemon(&self) -> Result<Daemon, Error> {
         Daemon::connect(&self.connection).await
     }
 
@@ -86,13 +83,13 @@ impl Driver {
         self.state_dir.join(format!("{}.network", call.network))
     }
 
-    fn file_error(&self, call: &Call, error: &io::Error) -> CliError {
-        CliError::refused(self.file(call).display().to_string(), error)
+    fn file_error(&self, call: &Call, error: &io::Error) -> Error {
+        Error::refused(self.file(call).display().to_string(), error)
     }
 
-    async fn create_network(&self, call: &Call) -> Result<(), CliError> {
+    async fn create_network(&self, call: &Call) -> Result<(), Error> {
         let hint = "docker network create -d weft --ipam-driver null -o network=NETWORK NAME";
-        let refused = |why| Err(CliError::refused("weft", why).or_hint(hint));
+        let refused = |why| Err(Error::refused("weft", why).or_hint(hint));
         let Some(name) = call.options["com.docker.network.generic"]["network"].as_str() else {
             return refused("the option network is required");
         };
@@ -108,7 +105,7 @@ impl Driver {
             .map_err(|error| self.file_error(call, &error))
     }
 
-    fn delete_network(&self, call: &Call) -> Result<(), CliError> {
+    fn delete_network(&self, call: &Call) -> Result<(), Error> {
         match fs::remove_file(self.file(call)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(self.file_error(call, &error))
@@ -117,7 +114,7 @@ impl Driver {
         }
     }
 
-    async fn create_endpoint(&self, call: &Call) -> Result<Value, CliError> {
+    async fn create_endpoint(&self, call: &Call) -> Result<Value, Error> {
         let option = |key: &str| call.options[key].as_str().map(str::to_owned);
         let addresses = ["ip", "ip6"].into_iter().filter_map(option).collect();
         let attachment = self.attach(call, option("name").unwrap_or_default(), addresses).await?;
@@ -127,7 +124,7 @@ impl Driver {
         Ok(json!({ "Interface": { "Address": of_family(&addresses, false), "AddressIPv6": ipv6 } }))
     }
 
-    async fn delete_endpoint(&self, call: &Call) -> Result<(), CliError> {
+    async fn delete_endpoint(&self, call: &Call) -> Result<(), Error> {
         self.daemon().await?.detach(|owner| owner == call.owner()).await
     }
 
@@ -137,7 +134,7 @@ impl Driver {
         call: &Call,
         name: String,
         addresses: Vec<String>,
-    ) -> Result<Attachment, CliError> {
+    ) -> Result<Attachment, Error> {
         let network = fs::read_to_string(self.file(call));
         let network = network.map_err(|error| self.file_error(call, &error))?;
         let (owner, device) = (call.owner(), AttachmentDevice::Veth.into());
@@ -149,9 +146,9 @@ impl Driver {
 
     /// Gives an attachment without a name that of its container, which Docker shows only now. The
     /// addresses stay available in between, because released ones are reused last.
-    async fn join(&self, call: &Call) -> Result<Attachment, CliError> {
+    async fn join(&self, call: &Call) -> Result<Attachment, Error> {
         let attachment = self.daemon().await?.find(&call.owner()).await?;
-        if attachment.name != weft_client::docker::Trunc::Yes.id(&attachment.id) {
+        if attachment.name != weft_docker_types::json::Trunc::Yes.id(&attachment.id) {
             return Ok(attachment);
         }
         let name = match names::of_endpoint(&self.docker_socket, &call.network, &call.endpoint)

@@ -12,7 +12,7 @@ use tokio::{
     sync::mpsc::{self, UnboundedReceiver},
     time::{sleep, timeout},
 };
-use weft_client::client::Client;
+use weft_client::Client;
 use weft_proto::v1;
 
 use super::{

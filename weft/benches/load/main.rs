@@ -13,7 +13,7 @@ mod worker;
 mod writes;
 
 use anyhow::{Result, bail};
-use weft_client::client::Client;
+use weft_client::Client;
 use weft_proto::v1::{
     self,
     service_mode::{Mode, Replicated},

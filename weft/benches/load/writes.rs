@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use futures::future::try_join_all;
 use tonic::{Request, client::Grpc, transport::Channel};
-use weft_client::client::Client;
+use weft_client::Client;
 use weft_proto::v1;
 
 const DURATION: Duration = Duration::from_secs(2);

@@ -5,10 +5,8 @@ use std::cmp::Reverse;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::Code;
-use weft_client::{
-    commands::{inspect::container_value, selection::Selection},
-    docker::{self, Trunc},
-};
+use weft_docker_types::json::{self as docker, Trunc};
+use weft_operations::containers::{Selection, container_value};
 use weft_proto::v1;
 
 use crate::{

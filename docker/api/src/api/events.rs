@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::{TryStreamExt as _, stream};
 use serde_json::json;
 use tonic::{Status, Streaming};
-use weft_client::{commands::events::message, protobuf::timestamp};
+use weft_docker_types::{json::event::message, protobuf::timestamp};
 use weft_proto::v1;
 
 use super::containers::{get, is_stopped};

@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
-use weft_client::client::request_id;
+use weft_client::request_id;
 use weft_proto::v1::{
     ExecRequest, ExecResponse,
     exec_request::{Request, Start, WindowSize},

@@ -4,7 +4,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::{HeaderValue, Method};
 use serde_json::json;
-use weft_client::output::time::rfc3339;
+use weft_docker_types::text::time::rfc3339;
 use weft_proto::v1;
 
 use super::containers::get;

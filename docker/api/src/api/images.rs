@@ -5,12 +5,10 @@ use http::StatusCode;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::Code;
-use weft_client::{
-    client::request_id,
-    commands::image::selected,
-    docker::{self, image::familiar},
-};
+use weft_client::request_id;
+use weft_docker_types::json::{self as docker, image::familiar};
 use weft_image::config::{ImageConfig, without_environment};
+use weft_operations::images::selected;
 use weft_proto::v1;
 
 use super::sizes::Sizes;

@@ -2,7 +2,7 @@
 
 use futures::TryStreamExt as _;
 use serde_json::{Value, json};
-use weft_client::client::request_id;
+use weft_client::request_id;
 use weft_proto::v1;
 
 use super::{

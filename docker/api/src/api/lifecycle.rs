@@ -5,15 +5,15 @@ use std::time::Duration;
 use http::StatusCode;
 use serde_json::json;
 use tonic::{Code, Status};
-use weft_client::{
-    args::values,
-    client::request_id,
-    commands::{
-        image::{is_missing, other_platform},
-        volume,
-    },
-    docker,
+use weft_client::request_id;
+use weft_docker_types::{
+    json as docker,
     protobuf::{ProtoDuration, duration},
+    values,
+};
+use weft_operations::{
+    images::{is_missing, other_platform},
+    volumes,
 };
 use weft_proto::v1;
 
@@ -78,7 +78,7 @@ pub async fn start(call: &Call, name: &str) -> Reply {
 
 /// Adds the words from which the docker command derives its exit code.
 fn not_started(status: Status) -> Error {
-    let words = match weft_client::commands::run::exit_code(&status) {
+    let words = match weft_client::status::exit_code(&status) {
         Some(126) => "permission denied",
         Some(127) => "executable file not found",
         _ => return status.into(),
@@ -135,7 +135,7 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
     }
     let container = get(call, name).await?;
     let volumes = match call.query.flag("v") {
-        true => volume::anonymous_of(call.client(), &container.id).await?,
+        true => volumes::anonymous_of(call.client(), &container.id).await?,
         false => Vec::new(),
     };
     let force = call.query.flag("force");
@@ -149,7 +149,7 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
     }
     remove_one(call, &container.id, force).await?;
     for name in volumes {
-        filter::pruned(volume::remove(call.client(), name).await)?;
+        filter::pruned(volumes::remove(call.client(), name).await)?;
     }
     reply::no_content()
 }

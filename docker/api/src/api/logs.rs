@@ -6,10 +6,9 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
 use tonic::Status;
-use weft_client::{
-    commands::logs::details,
-    output::time,
+use weft_docker_types::{
     protobuf::{ProtoTimestamp, timestamp},
+    text::{log::details, time},
 };
 use weft_proto::{convert::environment::Environment as _, v1};
 
@@ -147,7 +146,7 @@ async fn of_tasks(call: &Call, target: String, service: String, tty: bool) -> Re
     let lines =
         rpc!(call, services.logs(ServiceLogsRequest { target, follow, tail, since })).await?;
     let records = lines.map_ok(move |line| {
-        let task = weft_client::docker::task::swarm_task_id(&line.task_id).to_owned();
+        let task = weft_docker_types::json::task::swarm_task_id(&line.task_id).to_owned();
         let origin = vec![
             ("com.docker.swarm.node.id", line.node_id),
             ("com.docker.swarm.service.id", service.clone()),

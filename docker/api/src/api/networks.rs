@@ -5,12 +5,9 @@ use std::time::Duration;
 use http::StatusCode;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
-use weft_client::{
-    client::request_id,
-    commands::network::{NetworkScope, create_in, find},
-    docker,
-    output::escape::shown,
-};
+use weft_client::request_id;
+use weft_docker_types::{json as docker, text::escape::shown};
+use weft_operations::networks::{NetworkScope, create_in, find};
 use weft_proto::v1;
 
 use crate::{

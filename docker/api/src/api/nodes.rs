@@ -1,6 +1,7 @@
 //! `/nodes`
 
-use weft_client::{client::request_id, docker};
+use weft_client::request_id;
+use weft_docker_types::json as docker;
 use weft_proto::{
     v1::{self, Availability, Role},
     well_known::FieldMask,

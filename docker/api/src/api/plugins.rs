@@ -4,7 +4,8 @@ use futures::TryStreamExt as _;
 use http::HeaderValue;
 use serde_json::{Value, json};
 use tonic::Streaming;
-use weft_client::{client::request_id, docker};
+use weft_client::request_id;
+use weft_docker_types::json as docker;
 use weft_image::name::ImageName;
 use weft_proto::v1::{self, install_plugin_response::Event};
 

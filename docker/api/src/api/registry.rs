@@ -5,7 +5,7 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
-use weft_client::docker::image::familiar;
+use weft_docker_types::json::image::familiar;
 use weft_image::name::ImageName;
 use weft_proto::v1::{self, pull_image_response as pulling, push_image_response as pushing};
 

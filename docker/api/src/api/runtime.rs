@@ -5,7 +5,8 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use serde_json::{Map, Value, json};
 use tonic::{Code, Status};
-use weft_client::{client::request_id, output::time::rfc3339};
+use weft_client::request_id;
+use weft_docker_types::text::time::rfc3339;
 use weft_proto::v1;
 
 use super::containers::get;

@@ -2,7 +2,8 @@
 
 use serde_json::json;
 use tonic::Code;
-use weft_client::{client::request_id, docker};
+use weft_client::request_id;
+use weft_docker_types::json as docker;
 use weft_proto::v1::{self, SecretKind};
 
 use super::registry::base64;

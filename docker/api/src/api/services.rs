@@ -1,7 +1,8 @@
 //! `/services`
 
 use serde_json::{Value, json};
-use weft_client::{client::request_id, docker, output::escape::shown};
+use weft_client::request_id;
+use weft_docker_types::{json as docker, text::escape::shown};
 use weft_proto::{v1, well_known::FieldMask};
 
 use crate::{

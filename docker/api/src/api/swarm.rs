@@ -5,9 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use http::StatusCode;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
-use weft_client::{
-    client::request_id, commands::reach::has_no_cluster, docker, protobuf::ProtoDuration,
-};
+use weft_client::{request_id, status::has_no_cluster};
+use weft_docker_types::{json as docker, protobuf::ProtoDuration};
 use weft_proto::{
     convert::{details::reason_of, status::LOCKED},
     v1::{self, Role},
@@ -160,7 +159,7 @@ pub async fn join(call: &Call) -> Reply {
             availability: availability(body),
             ..Default::default()
         };
-        (request, body.each("RemoteAddrs", weft_client::args::values::host_port))
+        (request, body.each("RemoteAddrs", weft_docker_types::values::host_port))
     };
     let (request, managers) = call.read(read).await?;
     if request.token.is_empty() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode};
 use serde_json::{Value, json};
-use weft_client::docker;
+use weft_docker_types::json as docker;
 use weft_image::platform::Platform;
 use weft_proto::v1;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use weft_client::commands::filter::Filters;
+use weft_docker_types::filter::Filters;
 use weft_proto::v1;
 
 use super::services;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use weft_client::{args::values, client::request_id, docker};
+use weft_client::request_id;
+use weft_docker_types::{json as docker, values};
 use weft_proto::v1;
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use weft_client::{args::values, protobuf::duration};
+use weft_docker_types::{protobuf::duration, values};
 use weft_proto::v1;
 
 use super::{host, network::endpoint, parts};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use weft_client::args::values::{self, run::SecurityOpt};
+use weft_docker_types::values::{self, run::SecurityOpt};
 use weft_proto::v1;
 
 use super::parts;
@@ -19,7 +19,7 @@ pub fn read(
     config.only("Isolation", "default");
     config.only("UsernsMode", "host");
     config.only("CgroupnsMode", "private");
-    config.only("Runtime", weft_client::options::sharing::RUNTIME);
+    config.only("Runtime", weft_docker_types::values::run::RUNTIME);
     if config.optional::<i64>("MemorySwappiness").is_some_and(|value| value >= 0) {
         config.warn("MemorySwappiness", "the setting of the host applies");
     }

@@ -1,6 +1,6 @@
 //! Networks, and the endpoints of containers in them.
 
-use weft_client::{args::values, lenient};
+use weft_docker_types::{lenient, values};
 use weft_proto::v1;
 
 use crate::fields::Fields;

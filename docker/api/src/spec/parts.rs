@@ -1,6 +1,6 @@
 //! Objects that containers and services have in common.
 
-use weft_client::args::values;
+use weft_docker_types::values;
 use weft_proto::v1;
 
 use crate::fields::Fields;

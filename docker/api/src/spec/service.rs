@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use weft_client::{lenient, output::escape::shown};
+use weft_docker_types::{lenient, text::escape::shown};
 use weft_proto::v1::{
     self, EndpointMode, FailureAction, RestartCondition, UpdateOrder,
     service_mode::{self, Mode},

@@ -1,6 +1,6 @@
 //! The `ContainerSpec` of a service.
 
-use weft_client::args::values;
+use weft_docker_types::values;
 use weft_proto::v1;
 
 use super::parts;

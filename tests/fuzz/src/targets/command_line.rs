@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use weft_client::args::values::{self, mount, run};
 use weft_daemon::settings::check_text;
+use weft_docker_types::values::{self, mount, run};
 use weft_template::{MAX_OUTPUT, Template};
 
 /// Values of command-line flags.

@@ -1,0 +1,51 @@
+//! `weft context ...`
+
+use clap::Subcommand;
+
+use super::FormatArgs;
+
+/// The context without saved settings.
+pub const DEFAULT: &str = "default";
+
+#[derive(Debug, Subcommand)]
+pub enum ContextCommand {
+    /// Save a connection under a name
+    Create {
+        name: String,
+        /// The daemon: host=ssh://USER@HOST, or host=tcp://HOST:PORT,ca=FILE,cert=FILE,key=FILE
+        #[arg(long, visible_alias = "docker")]
+        endpoint: String,
+        /// Description of the context
+        #[arg(long, value_name = "TEXT")]
+        description: Option<String>,
+    },
+    /// List contexts
+    #[command(visible_alias = "list")]
+    Ls {
+        /// Only display names
+        #[arg(short, long)]
+        quiet: bool,
+        #[command(flatten)]
+        format: FormatArgs,
+    },
+    /// Display detailed information on contexts [default: the current one]
+    Inspect {
+        #[arg(value_name = "CONTEXT")]
+        names: Vec<String>,
+        #[command(flatten)]
+        format: FormatArgs,
+    },
+    /// Set the current context
+    Use { name: String },
+    /// Print the name of the current context
+    Show,
+    /// Remove one or more contexts
+    #[command(visible_alias = "remove")]
+    Rm {
+        /// Remove the current context, too
+        #[arg(short, long)]
+        force: bool,
+        #[arg(required = true, value_name = "CONTEXT")]
+        names: Vec<String>,
+    },
+}

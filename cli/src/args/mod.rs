@@ -1,0 +1,212 @@
+//! Command line definitions, one file per object type. Values are validated here, before a
+//! command runs.
+
+pub mod attachment;
+pub mod boolean;
+pub mod cluster;
+pub mod connection;
+pub mod container;
+pub mod context;
+pub mod image;
+pub mod layer;
+pub mod managed_plugin;
+pub mod nearest;
+pub mod network;
+pub mod node;
+pub mod plugin;
+pub mod policy;
+pub mod private;
+pub mod rollout;
+pub mod run;
+pub mod runtime;
+pub mod secret;
+pub mod service;
+pub mod stack;
+pub mod system;
+pub mod target;
+pub mod trace;
+pub mod unsupported;
+pub mod volume;
+
+use std::path::PathBuf;
+
+use clap::{ArgMatches, Args, Parser, Subcommand};
+use weft_docker_types::values;
+
+use connection::ConnectionFlags;
+
+/// Container networking and orchestration across hosts
+#[derive(Debug, Parser)]
+#[command(
+    name = "weft",
+    version,
+    propagate_version = false,
+    disable_help_subcommand = true,
+    after_help = "List commands accept --filter K=V, --format json|TEMPLATE (Go template) and -q."
+)]
+pub struct Cli {
+    #[command(flatten)]
+    pub connection: ConnectionFlags,
+    /// Saved connection to use unless a host is given [default: that of weft context use]
+    #[arg(short, long, env = "WEFT_CONTEXT", value_name = "NAME")]
+    pub context: Option<String>,
+    #[command(subcommand)]
+    pub command: Command,
+    /// All that was parsed, for the flags of `daemon`, which this crate does not know.
+    #[arg(skip)]
+    pub matches: ArgMatches,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Run the daemon
+    Daemon,
+    /// Manage the cluster
+    #[command(subcommand, visible_alias = "swarm")]
+    Cluster(cluster::ClusterCommand),
+    /// Manage nodes
+    #[command(subcommand)]
+    Node(node::NodeCommand),
+    /// Manage networks
+    #[command(subcommand)]
+    Network(network::NetworkCommand),
+    /// Manage the allowed connections inside networks
+    #[command(subcommand)]
+    Policy(policy::PolicyCommand),
+    /// Manage volumes
+    #[command(subcommand)]
+    Volume(volume::VolumeCommand),
+    /// Manage plugins
+    #[command(subcommand)]
+    Plugin(managed_plugin::ManagedPluginCommand),
+    /// Manage secrets
+    #[command(subcommand)]
+    Secret(secret::SecretCommand),
+    /// Manage configs
+    #[command(subcommand)]
+    Config(secret::SecretCommand),
+    /// Manage services
+    #[command(subcommand)]
+    Service(service::ServiceCommand),
+    /// Manage stacks
+    #[command(subcommand)]
+    Stack(stack::StackCommand),
+    /// Import the objects of another orchestrator
+    #[command(subcommand)]
+    Import(stack::ImportCommand),
+    #[command(flatten)]
+    Verb(container::Verb),
+    /// Manage containers
+    #[command(subcommand)]
+    Container(container::ContainerCommand),
+    /// List images
+    Images(image::ImagesArgs),
+    #[command(flatten)]
+    ImageVerb(image::ImageVerb),
+    /// Remove one or more images
+    Rmi(image::ImageRmArgs),
+    /// Log in to a registry
+    Login(image::LoginArgs),
+    /// Log out of a registry
+    Logout(image::LogoutArgs),
+    /// Manage images
+    #[command(subcommand)]
+    Image(image::ImageCommand),
+    /// Connect two containers with a point-to-point link
+    P2p(run::P2pArgs),
+    /// Manage Weft on this node
+    #[command(subcommand)]
+    System(system::SystemCommand),
+    /// List containers
+    Ps(container::PsArgs),
+    /// Show each hop of a connection from a container, and where it stops
+    Trace(trace::TraceArgs),
+    /// Display a live view of the cluster, or the processes of a container
+    Top(runtime::TopArgs),
+    /// Show events as they happen
+    Events(runtime::EventsArgs),
+    /// Manage saved connections to daemons
+    #[command(subcommand)]
+    Context(context::ContextCommand),
+    /// Display detailed information on objects of any type
+    Inspect(container::InspectArgs),
+    /// Attach to a running container, or connect a network namespace or virtual machine to a network
+    Attach(attachment::AttachArgs),
+    /// Disconnect network namespaces or virtual machines
+    Detach(attachment::DetachArgs),
+    /// Display system-wide information
+    Info(FormatArgs),
+    /// Diagnose this node and its connections
+    Doctor(FormatArgs),
+    /// Show version information
+    Version(FormatArgs),
+    /// Generate a shell completion script
+    Completion(CompletionArgs),
+    /// Generate man pages
+    Man(ManArgs),
+
+    // Planned commands. They are parsed, so that the error is exact, and hidden from the help.
+    #[command(hide = true, disable_help_flag = true)]
+    Dns(Planned),
+    #[command(hide = true, disable_help_flag = true)]
+    Ipam(Planned),
+}
+
+/// Arguments of a command in which `-h` is not `--help`.
+#[derive(Debug, Args)]
+pub struct WithLongHelp<T: Args> {
+    /// Print help
+    #[arg(long, action = clap::ArgAction::Help)]
+    help: Option<bool>,
+    #[command(flatten)]
+    pub args: T,
+}
+
+/// Any arguments of a command that is not implemented yet.
+#[derive(Debug, Args)]
+pub struct Planned {
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    pub rest: Vec<String>,
+}
+
+/// Options shared by all list commands.
+#[derive(Debug, Clone, Default, PartialEq, Args)]
+pub struct ListArgs {
+    /// Only display IDs
+    #[arg(short, long)]
+    pub quiet: bool,
+    /// Do not truncate output
+    #[arg(long)]
+    pub no_trunc: bool,
+    /// Filter output, such as name=web; values of the same key are alternatives
+    #[arg(short, long = "filter", value_name = "K=V", value_parser = values::key_value)]
+    pub filters: Vec<(String, String)>,
+    /// Format output as json, "table TEMPLATE" or with a Go template
+    #[arg(long, value_name = "FORMAT")]
+    pub format: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, Args)]
+pub struct FormatArgs {
+    /// Format output as json or with a Go template
+    #[arg(short, long, value_name = "FORMAT")]
+    pub format: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct CompletionArgs {
+    pub shell: clap_complete::Shell,
+}
+
+#[derive(Debug, Args)]
+pub struct ManArgs {
+    /// Output directory, created if missing
+    pub dir: PathBuf,
+}
+
+#[derive(Debug, Args)]
+pub struct PruneFilterArgs {
+    /// Remove only what matches: until=24h, label=K[=V] or label!=K[=V]
+    #[arg(long = "filter", value_name = "K=V", value_parser = values::key_value)]
+    pub filters: Vec<(String, String)>,
+}

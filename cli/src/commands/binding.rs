@@ -1,0 +1,116 @@
+//! The part of `weft volume` that asks the managers: volumes that are bound to nodes.
+
+use std::time::Duration;
+
+use tonic::{Code, Status};
+use weft_client::{Client, request_id};
+use weft_docker_types::text::escape::{one_line, what};
+use weft_operations::volumes;
+use weft_proto::{convert::status::hinted, v1};
+
+use super::{
+    Context,
+    notices::{each_with_notices, print_notices},
+};
+use crate::{
+    args::volume::{VolumeBindArgs, VolumeForgetArgs},
+    error::CliError,
+};
+
+/// Timeout for an answer that only adds to a command that needs no manager.
+const EXTRA_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) async fn bind(
+    client: &Client,
+    args: &VolumeBindArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let (name, node, force) = (args.volume.clone(), args.target.clone(), args.force);
+    let what = what("volume bind", &name);
+    let found = super::node::get_node(client, &node).await?;
+    // A node that is away checks it when the task starts.
+    if let Ok(Err(status)) =
+        tokio::time::timeout(EXTRA_TIMEOUT, volumes::get(&client.on_node(&found.id), &name)).await
+        && status.code() == Code::NotFound
+    {
+        let hint = format!("create it, and copy the data: weft --node {node} volume create {name}");
+        return Err(
+            CliError::refused(what, format!("node {node} has no such volume")).or_hint(hint)
+        );
+    }
+    let request = v1::BindVolumeRequest { name, node: found.id, force, request_id: request_id() };
+    let answer = client.call(&what, || {
+        let (mut stub, request) = (client.bindings(), request.clone());
+        async move { stub.bind(request).await }
+    });
+    let notices = answer.await?.notices;
+    context.line(&one_line(&args.volume))?;
+    print_notices(&notices, context)
+}
+
+pub(super) async fn forget(
+    client: &Client,
+    args: &VolumeForgetArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let forget = async |name: &str| {
+        let (what, name) = (what("volume forget", name), name.to_owned());
+        let request = v1::ForgetVolumeRequest { name, force: args.force, request_id: request_id() };
+        let answer = client.call(&what, || {
+            let (mut stub, request) = (client.bindings(), request.clone());
+            async move { stub.forget(request).await }
+        });
+        Ok(answer.await?.notices)
+    };
+    each_with_notices(&args.volumes, forget, context).await
+}
+
+/// Returns all bindings.
+pub(super) async fn list(client: &Client) -> Result<Vec<v1::VolumeBinding>, CliError> {
+    let answer = client.call("volume ls", || {
+        let mut stub = client.bindings();
+        async move { stub.list(v1::ListBindingsRequest {}).await }
+    });
+    Ok(answer.await?.bindings)
+}
+
+/// Returns all bindings if the daemon is a manager, and says so if it gets no answer from the leader.
+pub(super) async fn list_if_known(
+    client: &Client,
+    context: &mut Context<'_>,
+) -> Result<Vec<v1::VolumeBinding>, CliError> {
+    let mut stub = client.bindings();
+    match tokio::time::timeout(EXTRA_TIMEOUT, stub.list(v1::ListBindingsRequest {})).await {
+        Ok(Ok(answer)) => return Ok(answer.into_inner().bindings),
+        Ok(Err(status)) if status.code() != Code::Unavailable => return Ok(Vec::new()),
+        Ok(Err(_)) | Err(_) => {}
+    }
+    let notice = "the managers do not answer; volumes on other nodes are not shown".to_owned();
+    print_notices(&[notice], context).map(|()| Vec::new())
+}
+
+/// Returns where the managers know a volume to be; nowhere if they cannot be asked.
+pub(super) async fn locate(client: &Client, name: &str) -> v1::LocateVolumeResponse {
+    let (mut stub, name) = (client.bindings(), name.to_owned());
+    let answer = tokio::time::timeout(EXTRA_TIMEOUT, stub.locate(v1::LocateVolumeRequest { name }));
+    answer.await.ok().and_then(Result::ok).map(tonic::Response::into_inner).unwrap_or_default()
+}
+
+/// Adds the nodes that have a volume to the error of a node that lacks it.
+pub(super) async fn explain(client: &Client, verb: &str, name: &str, own: Status) -> Status {
+    if own.code() != Code::NotFound {
+        return own;
+    }
+    let (nodes, hint) = match locate(client, name).await {
+        v1::LocateVolumeResponse { binding: Some(it), .. } if it.node_state == "removed" => (
+            format!("{}, which was removed", it.node_hostname),
+            format!("weft volume forget {name}"),
+        ),
+        v1::LocateVolumeResponse { binding, nodes } => {
+            let nodes = binding.map_or(nodes, |binding| vec![binding.node_hostname]);
+            let Some(first) = nodes.first() else { return own };
+            (nodes.join(", "), format!("weft --node {first} volume {verb} {name}"))
+        }
+    };
+    hinted(Code::NotFound, format!("{} on this node; it is on {nodes}", own.message()), Some(&hint))
+}

@@ -1,0 +1,159 @@
+//! `weft cluster ca`: shows and rotates the root certificate.
+
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
+
+use weft_client::{Client, request_id, text_file};
+use weft_docker_types::{protobuf::duration, text::escape::one_line};
+use weft_proto::v1::{
+    InspectClusterRequest, InspectClusterResponse, NodeState, RootRotation, RootRotationNode,
+    RotateRootRequest,
+};
+
+use super::Context;
+use crate::{args::cluster::CaArgs, error::CliError};
+
+/// Interval between progress checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Number of checks after which a reachable node is reported as pending.
+const SLOW: u32 = 40;
+
+pub async fn run(
+    client: &Client,
+    args: &CaArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    if args.rotate {
+        let started = rotate(client, args).await?;
+        let mut progress = Progress { quiet: args.quiet, ..Progress::default() };
+        progress.start(started.as_ref(), context)?;
+        if args.detach {
+            return Ok(());
+        }
+        while let Some(rotation) = inspect(client).await?.root_rotation {
+            progress.show(&rotation, context)?;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        for text in [
+            "Root certificate rotated",
+            "Join tokens have changed: weft cluster join-token worker|manager",
+            "Older backups are no longer valid for these nodes; create a new one: weft cluster backup FILE",
+        ] {
+            progress.line(text, context)?;
+        }
+        if args.quiet {
+            return Ok(());
+        }
+    }
+    let cluster = inspect(client).await?.cluster.unwrap_or_default();
+    context.line(cluster.root_certificate.trim_end())
+}
+
+async fn inspect(client: &Client) -> Result<InspectClusterResponse, CliError> {
+    let call = || {
+        let mut stub = client.cluster();
+        async move { stub.inspect(InspectClusterRequest {}).await }
+    };
+    Ok(client.call("cluster ca", call).await?)
+}
+
+async fn rotate(client: &Client, args: &CaArgs) -> Result<Option<RootRotation>, CliError> {
+    let request = RotateRootRequest {
+        ca_certificate: read("--ca-cert", args.ca_cert.as_ref())?,
+        ca_key: read("--ca-key", args.ca_key.as_ref())?,
+        cert_expiry: args.cert_expiry.map(duration),
+        keep_clients: args.keep_clients,
+        request_id: request_id(),
+    };
+    let call = || {
+        let (mut stub, request) = (client.cluster(), request.clone());
+        async move { stub.rotate_root(request).await }
+    };
+    Ok(client.call("cluster ca --rotate", call).await?.root_rotation)
+}
+
+fn read(flag: &str, path: Option<&PathBuf>) -> Result<String, CliError> {
+    let Some(path) = path else { return Ok(String::new()) };
+    let what = format!("{flag} {}", path.display());
+    let text = text_file::read(path).map_err(|source| CliError::io(&what, source))?;
+    match text.trim().is_empty() {
+        true => Err(CliError::usage(what, "the file is empty")),
+        false => Ok(text),
+    }
+}
+
+/// Prints progress changes since the last check.
+#[derive(Default)]
+struct Progress {
+    quiet: bool,
+    /// The new root certificate.
+    root: String,
+    printed: BTreeSet<String>,
+    checks: u32,
+}
+
+impl Progress {
+    fn line(&mut self, text: &str, context: &mut Context<'_>) -> Result<(), CliError> {
+        if !self.quiet && self.printed.insert(text.to_owned()) {
+            writeln!(context.err, "{}", one_line(text))?;
+        }
+        Ok(())
+    }
+
+    fn start(
+        &mut self,
+        rotation: Option<&RootRotation>,
+        context: &mut Context<'_>,
+    ) -> Result<(), CliError> {
+        let Some(rotation) = rotation else { return Ok(()) };
+        self.root.clone_from(&rotation.root_certificate);
+        if rotation.clients.is_empty() || rotation.keep_clients {
+            return Ok(());
+        }
+        let text = format!(
+            "Client certificates of the old root become invalid after the rotation: {}. Renew them with weft cluster \
+             client-cert NAME",
+            rotation.clients.join(", ")
+        );
+        self.line(&text, context)
+    }
+
+    fn show(&mut self, rotation: &RootRotation, context: &mut Context<'_>) -> Result<(), CliError> {
+        self.checks += 1;
+        if self.root != rotation.root_certificate {
+            self.line("Superseded by another rotation", context)?;
+            self.root.clone_from(&rotation.root_certificate);
+        }
+        let (waiting, what) = match rotation.without_trust.is_empty() {
+            true => (&rotation.without_certificate, "have a certificate from the new root"),
+            false => (&rotation.without_trust, "trust only the new root"),
+        };
+        let all = rotation.nodes as usize;
+        self.line(&format!("{}/{all} nodes {what}", all.saturating_sub(waiting.len())), context)?;
+        for node in waiting {
+            if let Some(text) = self.wait_reason(node) {
+                self.line(&text, context)?;
+            }
+        }
+        if rotation.keep_clients && waiting.is_empty() {
+            for name in &rotation.clients {
+                let text = format!(
+                    "waiting for client {name}: weft cluster client-cert {name}, or weft cluster client-cert --revoke {name}"
+                );
+                self.line(&text, context)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the reason for waiting for a node, if it may take long.
+    fn wait_reason(&self, node: &RootRotationNode) -> Option<String> {
+        let name = &node.hostname;
+        match node.state() {
+            NodeState::Down | NodeState::Silent => Some(format!(
+                "waiting for {name}, which is unreachable: start its daemon, or remove it with weft node rm {name}"
+            )),
+            NodeState::Ready | NodeState::Unknown | NodeState::Unspecified => (self.checks > SLOW)
+                .then(|| format!("waiting for {name}: run weft doctor on that node")),
+        }
+    }
+}

@@ -1,0 +1,316 @@
+//! `weft cluster ...`
+
+use std::{io::Write, net::SocketAddr, os::unix::fs::OpenOptionsExt, path::Path};
+
+use weft_client::{Client, request_id};
+use weft_docker_types::{json as docker, protobuf::duration};
+use weft_identity::{Identity, NodeKey, Role};
+use weft_proto::v1;
+
+use super::notices::print_notices;
+use super::{
+    Context, autolock, availability,
+    backup::{backup, restore},
+    ca, details, role, style,
+};
+use crate::{
+    args::{
+        ListArgs,
+        cluster::{
+            ClientCertArgs, ClientRoleArg, ClusterCommand, InitArgs, JoinArgs, JoinTokenArgs,
+            RoleArg, UpdateArgs,
+        },
+    },
+    error::CliError,
+    output::list,
+};
+
+/// Runs a cluster command.
+pub async fn run(
+    client: &Client,
+    command: ClusterCommand,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    match command {
+        ClusterCommand::Init(args) => init(client, args, context).await,
+        ClusterCommand::Join(args) => join(client, args, context).await,
+        ClusterCommand::JoinToken(args) => join_token(client, &args, context).await,
+        ClusterCommand::ClientCert(args) => client_cert(client, &args, context).await,
+        ClusterCommand::Leave(args) => {
+            // Not retried: after leaving, the daemon answers differently.
+            let request = v1::LeaveRequest { force: args.force, request_id: request_id() };
+            let result = client.cluster().leave(request).await;
+            result.map_err(|status| client.refused("cluster leave", &status))?;
+            context.line("Node left the cluster.")
+        }
+        ClusterCommand::Inspect(args) => {
+            let name = ["cluster".to_owned()];
+            details::print(&name, args.format.as_deref(), context, async |_| {
+                Ok(docker::cluster::inspect(&get(client).await?))
+            })
+            .await
+        }
+        ClusterCommand::Update(args) => update(client, &args, context).await,
+        ClusterCommand::Backup(args) => backup(client, &args, context).await,
+        ClusterCommand::Restore(args) => restore(client, args, context).await,
+        ClusterCommand::Unlock => autolock::unlock(client, context).await,
+        ClusterCommand::UnlockKey(args) => autolock::unlock_key(client, &args, context).await,
+        ClusterCommand::Ca(args) => ca::run(client, &args, context).await,
+        ClusterCommand::Recover(_) => Err(CliError::unsupported("weft cluster", "this command")),
+    }
+}
+
+async fn init(client: &Client, args: InitArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+    let request = v1::InitRequest {
+        advertise_addr: args.addresses.advertise_addr,
+        data_path_addr: args.addresses.data_path_addr,
+        public_addr: args.addresses.public_addr,
+        data_path_port: args.data_path_port.into(),
+        default_addr_pools: args.default_addr_pool.iter().map(ToString::to_string).collect(),
+        default_addr_pool_mask_length: args.default_addr_pool_mask_length.unwrap_or(0).into(),
+        cert_expiry: args.cert_expiry.map(duration),
+        task_history_limit: args.task_history_limit,
+        encrypt_overlays: args.encrypt_overlays,
+        wireguard_port: args.wireguard_port.into(),
+        key_rotation: args.key_rotation.map(duration),
+        availability: availability(args.availability).into(),
+        listen_addr: args.addresses.listen_addr,
+        force_new_cluster: args.force_new_cluster,
+        request_id: request_id(),
+        autolock: args.autolock,
+        ..Default::default()
+    };
+    let result = client.cluster().init(request).await;
+    let answer = result.map_err(|status| client.refused("cluster init", &status))?.into_inner();
+    print_notices(&answer.warnings, context)?;
+    let mut text =
+        format!("Cluster initialized: current node ({}) is now a manager.\n", answer.node_id);
+    if answer.addr.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback()) {
+        writeln!(context.err, "warning: {}", docker::cluster::ONLY_NODE)?;
+    } else {
+        text += &format!(
+            "\nTo add a worker to this cluster, run the following command:\n\n    {}\n\n\
+             To add a manager to this cluster, run 'weft cluster join-token manager' and follow \
+             the instructions.\n",
+            join_command(&answer.worker_token, &answer.addr)
+        );
+    }
+    context.line(&text)?;
+    if !answer.private_addr.is_empty() {
+        writeln!(
+            context.err,
+            "note: {} is on no interface of this host, and must be forwarded to {1}; hosts in the \
+             same private network can join at {1}",
+            answer.addr, answer.private_addr
+        )?;
+    }
+    match answer.unlock_key.as_str() {
+        "" => Ok(()),
+        key => autolock::print(key, context),
+    }
+}
+
+fn join_command(token: &str, addr: &str) -> String {
+    format!("weft cluster join --token {token} {addr}")
+}
+
+async fn join(client: &Client, args: JoinArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+    let request = v1::JoinRequest {
+        token: args.token,
+        remote_addr: args.remote,
+        advertise_addr: args.addresses.advertise_addr,
+        data_path_addr: args.addresses.data_path_addr,
+        public_addr: args.addresses.public_addr,
+        availability: availability(args.availability).into(),
+        listen_addr: args.addresses.listen_addr,
+        request_id: request_id(),
+    };
+    let result = client.cluster().join(request).await;
+    let answer = result.map_err(|status| client.refused("cluster join", &status))?.into_inner();
+    for warning in &answer.warnings {
+        writeln!(context.err, "warning: {warning}")?;
+    }
+    let role = docker::node::role(answer.role());
+    context.line(&format!("This node joined a cluster as a {role}."))
+}
+
+async fn join_token(
+    client: &Client,
+    args: &JoinTokenArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let request = v1::JoinTokenRequest {
+        role: role(args.role).into(),
+        rotate: args.rotate,
+        ttl: args.ttl.map(duration),
+        uses: args.uses.unwrap_or(0),
+        request_id: request_id(),
+    };
+    let answer = client
+        .call("cluster join-token", || {
+            let (mut stub, request) = (client.cluster(), request.clone());
+            async move { stub.join_token(request).await }
+        })
+        .await?;
+    if args.quiet {
+        return context.line(&answer.token);
+    }
+    let name = match args.role {
+        RoleArg::Worker => "worker",
+        RoleArg::Manager => "manager",
+    };
+    if args.rotate {
+        context.line(&format!("Successfully rotated {name} join token.\n"))?;
+    }
+    context.line(&format!(
+        "To add a {name} to this cluster, run the following command:\n\n    {}\n",
+        join_command(&answer.token, &answer.addr)
+    ))
+}
+
+async fn get(client: &Client) -> Result<v1::InspectClusterResponse, CliError> {
+    Ok(client
+        .call("cluster inspect", || {
+            let mut stub = client.cluster();
+            async move { stub.inspect(v1::InspectClusterRequest {}).await }
+        })
+        .await?)
+}
+
+async fn update(
+    client: &Client,
+    args: &UpdateArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let request = v1::UpdateClusterRequest {
+        task_history_limit: args.task_history_limit,
+        cert_expiry: args.cert_expiry.map(duration),
+        encrypt_overlays: args.encrypt_overlays,
+        wireguard_port: args.wireguard_port.map(u32::from),
+        key_rotation: args.key_rotation.map(duration),
+        autolock: args.autolock,
+        daemon_grace_period: args.daemon_grace_period.map(duration),
+        request_id: request_id(),
+        ..Default::default()
+    };
+    client
+        .call("cluster update", || {
+            let (mut stub, request) = (client.cluster(), request.clone());
+            async move { stub.update(request).await }
+        })
+        .await?;
+    context.line("Cluster updated.")?;
+    match args.autolock {
+        Some(true) => autolock::show_key(client, context).await,
+        Some(false) | None => Ok(()),
+    }
+}
+
+/// Generates a key, gets it certified, and writes the three files for `--tls-*`. The key never
+/// leaves this machine.
+async fn client_cert(
+    client: &Client,
+    args: &ClientCertArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    if args.ls {
+        return client_certs(client, args, context).await;
+    }
+    if let Some(certificate) = &args.revoke {
+        return revoke(client, certificate, context).await;
+    }
+    // clap guarantees a name here: only `--ls` and `--revoke` work without one.
+    let name = args.name.clone().unwrap_or_default();
+    let failed = |error| CliError::refused("cluster client-cert", error);
+    let key = NodeKey::generate().map_err(failed)?;
+    let request = v1::ClientCertificateRequest {
+        name: name.clone(),
+        ttl: Some(duration(args.ttl)),
+        csr: key.csr_der().map_err(failed)?,
+        role: match args.role {
+            ClientRoleArg::Admin => v1::ClientRole::Unspecified.into(),
+            ClientRoleArg::Read => v1::ClientRole::Read.into(),
+        },
+        request_id: request_id(),
+    };
+    let answer = client
+        .call("cluster client-cert", || {
+            let (mut stub, request) = (client.cluster(), request.clone());
+            async move { stub.client_certificate(request).await }
+        })
+        .await?;
+    let (cert, secret, ca) = (
+        args.dir.join(format!("{name}.crt")),
+        args.dir.join(format!("{name}.key")),
+        args.dir.join("ca.crt"),
+    );
+    // A 0.1.0 leader ignores the role and always issues an admin certificate.
+    let is_reader = || {
+        let roots = &answer.root_certificate;
+        let identity = Identity::from_pem(&answer.certificate, &key.pem(), roots);
+        identity.is_ok_and(|identity| identity.subject().role == Role::Reader)
+    };
+    if args.role == ClientRoleArg::Read && !is_reader() {
+        let why = "the leader runs an older version of Weft without --role and issued an admin certificate";
+        let hint = format!("weft cluster client-cert --revoke {name}, then upgrade the managers");
+        return Err(CliError::refused("cluster client-cert", why).or_hint(hint));
+    }
+    write_file(&secret, &key.pem(), 0o600)?;
+    write_file(&cert, &answer.certificate, 0o644)?;
+    write_file(&ca, &answer.root_certificate, 0o644)?;
+    for path in [&cert, &secret, &ca] {
+        context.line(&path.display().to_string())?;
+    }
+    Ok(())
+}
+
+async fn client_certs(
+    client: &Client,
+    args: &ClientCertArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let answer = client
+        .call("cluster client-cert", || {
+            let mut stub = client.cluster();
+            async move { stub.list_client_certificates(v1::ListClientCertificatesRequest {}).await }
+        })
+        .await?;
+    let row = |certificate| docker::cluster::client_row(certificate, (context.now)());
+    let rows: Vec<_> = answer.certificates.iter().map(row).collect();
+    let list = ListArgs { format: args.format.clone(), ..ListArgs::default() };
+    list::print(docker::cluster::CLIENT_COLUMNS, &rows, style(&list), context.out)
+}
+
+async fn revoke(
+    client: &Client,
+    certificate: &str,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let request = v1::RevokeClientCertificateRequest {
+        certificate: certificate.to_owned(),
+        request_id: request_id(),
+    };
+    let answer = client
+        .call("cluster client-cert --revoke", || {
+            let (mut stub, request) = (client.cluster(), request.clone());
+            async move { stub.revoke_client_certificate(request).await }
+        })
+        .await?;
+    for serial in &answer.serials {
+        context.line(serial)?;
+    }
+    Ok(())
+}
+
+fn write_file(path: &Path, text: &str, mode: u32) -> Result<(), CliError> {
+    let failed = |source| CliError::io(path.display(), source);
+    // An existing file would keep its mode, so it is replaced.
+    match std::fs::remove_file(path) {
+        Ok(()) => {}
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        Err(error) => return Err(failed(error)),
+    }
+    let mut options = std::fs::OpenOptions::new();
+    let mut file = options.write(true).create_new(true).mode(mode).open(path).map_err(failed)?;
+    file.write_all(text.as_bytes()).map_err(failed)
+}

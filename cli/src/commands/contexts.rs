@@ -1,0 +1,194 @@
+//! `weft context ...`: connections that are saved in `~/.config/weft/contexts.json`.
+
+use std::{collections::BTreeMap, env, fs, io, path::PathBuf};
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use weft_client::{Connection, DEFAULT_HOST, text_file};
+use weft_docker_types::{
+    row::{Columns, Row},
+    text::escape::{shown, what},
+};
+use weft_model::spec::{Field, check_name};
+
+use super::{Context, details};
+use crate::{
+    args::context::{ContextCommand, DEFAULT},
+    error::CliError,
+    output::list::{self, Style},
+};
+
+const COLUMNS: Columns = Columns {
+    shown: &[("Name", "NAME"), ("Description", "DESCRIPTION"), ("Endpoint", "ENDPOINT")],
+    more: &[("Current", "CURRENT")],
+    id: "Name",
+};
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Saved {
+    current: Option<String>,
+    contexts: BTreeMap<String, Endpoint>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Endpoint {
+    description: String,
+    host: String,
+    ca: Option<PathBuf>,
+    cert: Option<PathBuf>,
+    key: Option<PathBuf>,
+}
+
+/// Points the connection to the chosen context, or else to the current one.
+pub fn apply(chosen: Option<String>, connection: &mut Connection) -> Result<(), CliError> {
+    if chosen.as_deref() == Some(DEFAULT) {
+        return Ok(());
+    }
+    let saved = Saved::load()?;
+    let Endpoint { host, ca, cert, key, .. } = saved.get(&saved.current(chosen))?;
+    connection.host = host;
+    for (given, saved) in [
+        (&mut connection.tls_ca, ca),
+        (&mut connection.tls_cert, cert),
+        (&mut connection.tls_key, key),
+    ] {
+        *given = given.take().or(saved);
+    }
+    Ok(())
+}
+
+pub async fn run(
+    command: ContextCommand,
+    chosen: Option<String>,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let mut saved = Saved::load()?;
+    let current = saved.current(chosen);
+    let changed = match command {
+        ContextCommand::Show => return context.line(&current),
+        ContextCommand::Ls { quiet, format } => {
+            let style = Style { format: format.format.as_deref(), quiet };
+            return list::print(COLUMNS, &saved.rows(&current, quiet)?, style, context.out);
+        }
+        ContextCommand::Inspect { names, format } => {
+            let names = if names.is_empty() { vec![current] } else { names };
+            let get = async |name: &str| Ok(json!({"Name": name, "Endpoint": saved.get(name)?}));
+            return details::print(&names, format.format.as_deref(), context, get).await;
+        }
+        ContextCommand::Create { name, endpoint, description } => {
+            let description = description.unwrap_or_default();
+            saved.add(&name, Endpoint { description, ..parse(&endpoint)? })?;
+            name
+        }
+        ContextCommand::Use { name } => {
+            saved.get(&name)?;
+            saved.current.insert(name).clone()
+        }
+        ContextCommand::Rm { force, names } => {
+            names.iter().try_for_each(|name| saved.remove(name, force))?;
+            names.join("\n")
+        }
+    };
+    saved.save().map_err(|source| CliError::io("cannot save the contexts", source))?;
+    context.line(&changed)
+}
+
+fn parse(text: &str) -> Result<Endpoint, CliError> {
+    let mut endpoint = Endpoint::default();
+    for part in text.split(',') {
+        match part.split_once('=').unwrap_or(("host", part)) {
+            ("host", host) => host.clone_into(&mut endpoint.host),
+            ("ca", file) => endpoint.ca = Some(std::path::absolute(file)?),
+            ("cert", file) => endpoint.cert = Some(std::path::absolute(file)?),
+            ("key", file) => endpoint.key = Some(std::path::absolute(file)?),
+            (key, _) => {
+                return Err(CliError::usage(
+                    "--endpoint",
+                    format!("unknown key {:?}: use host, ca, cert, key", shown(key)),
+                ));
+            }
+        }
+    }
+    match endpoint.host.split_once("://") {
+        Some(("unix" | "tcp" | "ssh", _)) => Ok(endpoint),
+        _ => {
+            Err(CliError::usage("--endpoint", "the host must start with unix://, tcp:// or ssh://"))
+        }
+    }
+}
+
+fn file() -> Option<PathBuf> {
+    let directory = |name| env::var_os(name).filter(|dir| !dir.is_empty()).map(PathBuf::from);
+    let config =
+        directory("XDG_CONFIG_HOME").or_else(|| Some(directory("HOME")?.join(".config")))?;
+    Some(config.join("weft/contexts.json"))
+}
+
+impl Saved {
+    fn load() -> Result<Self, CliError> {
+        let Some(path) = file().filter(|path| path.exists()) else { return Ok(Self::default()) };
+        let read = text_file::read(&path).and_then(|text| Ok(serde_json::from_str(&text)?));
+        read.map_err(|source| CliError::io(path.display(), source))
+    }
+
+    fn save(&self) -> io::Result<()> {
+        let path = file().ok_or_else(|| io::Error::other("HOME is not set"))?;
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        weft_proto::file::replace(&path, &serde_json::to_vec_pretty(self)?)
+    }
+
+    fn current(&self, chosen: Option<String>) -> String {
+        chosen
+            .filter(|name| !name.is_empty())
+            .or_else(|| self.current.clone())
+            .unwrap_or_else(|| DEFAULT.to_owned())
+    }
+
+    fn get(&self, name: &str) -> Result<Endpoint, CliError> {
+        if name == DEFAULT {
+            return Ok(Endpoint { host: DEFAULT_HOST.to_owned(), ..Endpoint::default() });
+        }
+        self.contexts.get(name).cloned().ok_or_else(|| {
+            CliError::refused(what("context", name), "no such context").or_hint("weft context ls")
+        })
+    }
+
+    fn add(&mut self, name: &str, endpoint: Endpoint) -> Result<(), CliError> {
+        check_name(Field::ContextName, name)
+            .map_err(|why| CliError::usage("context create", why))?;
+        if self.get(name).is_ok() {
+            return Err(CliError::refused(what("context", name), "already exists"));
+        }
+        self.contexts.insert(name.to_owned(), endpoint);
+        Ok(())
+    }
+
+    fn remove(&mut self, name: &str, force: bool) -> Result<(), CliError> {
+        self.get(name)?;
+        let refused = |why| CliError::refused(what("context rm", name), why);
+        self.contexts.remove(name).ok_or_else(|| refused("it is built in"))?;
+        if self.current.take_if(|current| current == name).is_some() && !force {
+            return Err(refused("it is the current context").or_hint("weft context use default"));
+        }
+        Ok(())
+    }
+
+    fn rows(&self, current: &str, quiet: bool) -> Result<Vec<Row>, CliError> {
+        let row = |name: &str| {
+            let Endpoint { description, host, .. } = self.get(name)?;
+            let mut row = Row::new([
+                ("Name", name.to_owned()),
+                ("Description", description),
+                ("Endpoint", host),
+            ]);
+            row.fields.insert("Current".into(), (name == current).into());
+            if name == current && !quiet {
+                row.table.insert("Name".into(), format!("{name} *"));
+            }
+            Ok(row)
+        };
+        [DEFAULT].into_iter().chain(self.contexts.keys().map(String::as_str)).map(row).collect()
+    }
+}

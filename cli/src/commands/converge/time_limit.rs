@@ -1,0 +1,79 @@
+//! How long a converging service may show no progress. Pure functions.
+
+use std::time::Duration;
+
+use weft_docker_types::{
+    json::{
+        service::is_job,
+        task::{is_wanted, state_of},
+    },
+    protobuf::{ProtoDuration, nanos},
+};
+use weft_proto::v1::{self, TaskState};
+
+/// The usual limit. Scheduling and starting a task takes less.
+pub(super) const NO_PROGRESS: Duration = Duration::from_secs(30);
+/// The limit if only the user can help. A node that has just joined is ready by then.
+pub(super) const BLOCKED: Duration = Duration::from_secs(5);
+/// The limit while a job runs: a year, which stands for none.
+const UNLIMITED: Duration = Duration::from_secs(365 * 24 * 3600);
+/// Maximum time to wait for health checks, whatever the spec allows.
+const CHECKING_MAX: Duration = Duration::from_secs(600);
+
+/// Returns the limit. `current` are the tasks of the current spec that should run.
+pub(super) fn of<'a>(
+    service: &v1::Service,
+    mut all: impl Iterator<Item = &'a v1::Task>,
+    current: &[&v1::Task],
+) -> Duration {
+    let Some(spec) = &service.spec else { return NO_PROGRESS };
+    let any_is = |state| current.iter().any(|task| state_of(task) == state);
+    if is_job(spec) && any_is(TaskState::Running) {
+        return UNLIMITED;
+    }
+    // A stopping task may free what the others wait for.
+    let stopping = all.any(|task| !is_wanted(task) && state_of(task) <= TaskState::Running);
+    if !stopping && is_blocked(current) {
+        return BLOCKED;
+    }
+    let container = spec.container.as_ref();
+    let grace = container.filter(|_| stopping).and_then(|container| container.stop_grace_period);
+    let health = container.and_then(|container| container.health.as_ref());
+    let checking = health.filter(|_| any_is(TaskState::Starting)).map(max_health_check_time);
+    let ending = given(&spec.drain_timeout.filter(|_| stopping)) + given(&grace);
+    NO_PROGRESS + ending + checking.unwrap_or_default() + longest_pause(service)
+}
+
+/// Returns whether tasks are pending, all for reasons that need the user's help.
+fn is_blocked(current: &[&v1::Task]) -> bool {
+    let mut waiting = current.iter().filter(|task| state_of(task) != TaskState::Running).peekable();
+    waiting.peek().is_some()
+        && waiting.all(|task| task.stuck.as_ref().is_some_and(|stuck| !stuck.hint.is_empty()))
+}
+
+/// Returns the longest time that an update or rollback in progress may wait on purpose.
+fn longest_pause(service: &v1::Service) -> Duration {
+    if service.update_status.as_ref().is_none_or(|status| status.completed_at.is_some()) {
+        return Duration::ZERO;
+    }
+    let specs = service.spec.iter().chain(&service.previous_spec);
+    let configs = specs.flat_map(|spec| [spec.update, spec.rollback]).flatten();
+    configs.map(|config| given(&config.delay).max(given(&config.monitor))).max().unwrap_or_default()
+}
+
+fn given(span: &Option<ProtoDuration>) -> Duration {
+    Duration::from_nanos(u64::try_from(nanos(span.as_ref())).unwrap_or(u64::MAX))
+}
+
+/// Maximum time from starting a container until its health is known, with the node's defaults.
+fn max_health_check_time(health: &v1::Health) -> Duration {
+    /// Docker's default interval and timeout.
+    const SPAN: Duration = Duration::from_secs(30);
+    /// Docker's default number of retries.
+    const RETRIES: u32 = 3;
+    let or = |span: Duration| if span.is_zero() { SPAN } else { span };
+    let retries = if health.retries == 0 { RETRIES } else { health.retries };
+    let checks = (or(given(&health.interval)) + or(given(&health.timeout))).saturating_mul(retries);
+    let starting = given(&health.start_period).saturating_add(given(&health.start_interval));
+    starting.saturating_add(checks).min(CHECKING_MAX)
+}

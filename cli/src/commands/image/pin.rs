@@ -1,0 +1,85 @@
+//! Pins the images of services, and passes on the user's registry credentials.
+
+use tonic::Code;
+use weft_client::Client;
+use weft_docker_types::text::escape::one_line;
+use weft_model::spec::ROOTFS;
+use weft_proto::v1;
+
+use super::credentials;
+use crate::{args::image::PinArgs, commands::Context, error::CliError};
+
+/// Additions to the spec of a service. Absent ones leave the spec as it is.
+#[derive(Debug, Clone, Default)]
+pub struct Pinned {
+    pub pin: Option<v1::ImagePin>,
+    pub credentials: Option<v1::RegistryCredentials>,
+}
+
+impl Pinned {
+    pub fn apply(&self, spec: &mut v1::ServiceSpec) {
+        if self.pin.is_some() {
+            spec.container.get_or_insert_default().image_pin.clone_from(&self.pin);
+        }
+        spec.registry_credentials.clone_from(&self.credentials);
+    }
+}
+
+/// Handling of an image that is known not to exist.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Missing {
+    Refuse,
+    /// For a new service that nobody waits for: its image may be on its way, and nothing is at stake.
+    Warn,
+}
+
+impl Missing {
+    pub fn of(is_new: bool, detach: bool) -> Self {
+        if is_new && detach { Self::Warn } else { Self::Refuse }
+    }
+}
+
+/// Returns the name of a service's image.
+pub fn image_of(spec: &v1::ServiceSpec) -> &str {
+    spec.container.as_ref().map_or("", |container| &container.image)
+}
+
+/// Looks up an image. Prints a warning if only nodes have it, or the registry gives no answer.
+pub async fn resolve(
+    client: &Client,
+    what: &str,
+    image: &str,
+    args: PinArgs,
+    missing: Missing,
+    context: &mut Context<'_>,
+) -> Result<Pinned, CliError> {
+    if image.starts_with(ROOTFS) {
+        return Ok(Pinned::default());
+    }
+    let own = credentials::of_image(image, context);
+    // Empty messages remove what the service has.
+    let credentials = args.with_registry_auth.then(|| own.clone().unwrap_or_default());
+    if args.no_resolve_image {
+        return Ok(Pinned { pin: Some(v1::ImagePin::default()), credentials });
+    }
+    let request = v1::ResolveImageRequest { image: image.to_owned(), credentials: own };
+    let answer = client.try_call(|| {
+        let (mut stub, request) = (client.service_images(), request.clone());
+        async move { stub.resolve(request).await }
+    });
+    let answer = match answer.await {
+        // Release 0.1.0 says why it refuses the image when it gets the spec.
+        Err(status) if status.code() == Code::Unimplemented => v1::ResolveImageResponse::default(),
+        answer => answer.map_err(|status| client.refused(what, &status))?,
+    };
+    if answer.missing && missing == Missing::Refuse {
+        let why = format!("image {} was not found in the registry or on any node", one_line(image));
+        let hint = "check the name; if the image will be pushed or loaded later, use \
+                    --no-resolve-image, or --resolve-image never for a stack";
+        return Err(CliError::refused(what, why).or_hint(hint));
+    }
+    if !answer.warning.is_empty() {
+        writeln!(context.err, "warning: {}", one_line(&answer.warning))?;
+    }
+    Ok(Pinned { pin: answer.pin, credentials })
+}

@@ -1,0 +1,169 @@
+//! Prints the progress of a pull or push: on a terminal one line per layer, which is redrawn,
+//! otherwise each new state once.
+
+use std::io::Write;
+
+use weft_docker_types::text::{escape::one_line, size::human};
+use weft_proto::v1::LayerProgress;
+
+use crate::{commands::terminal, error::CliError};
+
+/// Maximum width of a bar in characters, as in Docker.
+const BAR: usize = 50;
+/// Characters of a line with a bar that are not the bar itself.
+const AROUND_BAR: usize = 48;
+/// Smallest bar that is shown.
+const MIN_BAR: usize = 10;
+
+/// Columns and rows of a terminal.
+type Screen = (usize, usize);
+
+/// Prints the layers of one image.
+#[derive(Debug)]
+pub(in crate::commands) struct Printer {
+    terminal: bool,
+    layers: Vec<LayerProgress>,
+    /// Number of lines on the terminal to redraw.
+    drawn: usize,
+    screen: fn() -> Screen,
+}
+
+impl Printer {
+    pub(in crate::commands) fn new(terminal: bool) -> Self {
+        Self { terminal, layers: Vec::new(), drawn: 0, screen }
+    }
+
+    /// Prints the progress of a layer, if it is visible.
+    pub(in crate::commands) fn update(
+        &mut self,
+        layer: LayerProgress,
+        out: &mut dyn Write,
+    ) -> Result<(), CliError> {
+        let known = self.layers.iter_mut().find(|known| known.layer == layer.layer);
+        let new = known.as_ref().is_none_or(|known| known.state != layer.state);
+        if new && !self.terminal {
+            writeln!(out, "{}: {}", one_line(&layer.layer), one_line(&layer.state))?;
+            out.flush()?;
+        }
+        match known {
+            Some(known) => *known = layer,
+            None => self.layers.push(layer),
+        }
+        if self.terminal { self.draw(false, out) } else { Ok(()) }
+    }
+
+    /// Leaves all layers on the terminal, also if they do not fit.
+    pub(in crate::commands) fn finish(&mut self, out: &mut dyn Write) -> Result<(), CliError> {
+        if self.terminal && !self.layers.is_empty() { self.draw(true, out) } else { Ok(()) }
+    }
+
+    fn draw(&mut self, all: bool, out: &mut dyn Write) -> Result<(), CliError> {
+        let (columns, rows) = (self.screen)();
+        let room = rows.saturating_sub(1).max(1);
+        // Lines that have left the screen cannot be redrawn: of too many, only those in progress
+        // are shown.
+        let fits = self.layers.len() <= room;
+        let shown = self.layers.iter().filter(|layer| all || fits || layer.total > 0);
+        let lines: Vec<String> = shown
+            .take(if all { usize::MAX } else { room })
+            .map(|layer| line(layer, columns.saturating_sub(1)))
+            .collect();
+        let mut text = String::new();
+        if self.drawn > 0 {
+            // Move the cursor up to the first line.
+            text.push_str(&format!("\u{1b}[{}A", self.drawn));
+        }
+        for line in &lines {
+            // Clear the previous content of the line.
+            text.push_str(&format!("\r\u{1b}[2K{line}\n"));
+        }
+        // Clear the lines of layers that are no longer shown.
+        text.push_str("\u{1b}[J");
+        self.drawn = lines.len();
+        out.write_all(text.as_bytes())?;
+        out.flush()?;
+        Ok(())
+    }
+}
+
+/// Size of the terminal.
+fn screen() -> Screen {
+    const USUAL: Screen = (80, 24);
+    let number = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
+    terminal::size().map_or(USUAL, |size| (number(size.columns), number(size.rows)))
+}
+
+/// Formats a layer with at most `width` characters, because wrapped lines cannot be redrawn.
+fn line(layer: &LayerProgress, width: usize) -> String {
+    let mut text = format!("{}: {}", one_line(&layer.layer), one_line(&layer.state));
+    if layer.total > 0 {
+        let bar = width.saturating_sub(AROUND_BAR).min(BAR);
+        if bar >= MIN_BAR {
+            let current = u128::from(layer.current.min(layer.total));
+            let done = current * bar as u128 / u128::from(layer.total);
+            // At most `bar`.
+            let arrow = "=".repeat(done as usize) + ">";
+            text.push_str(&format!(" [{arrow:<size$}]", size = bar + 1));
+        }
+        text.push_str(&format!(" {:>8}/{}", human(layer.current), human(layer.total)));
+    }
+    text.chars().take(width).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn layer(name: &str, state: &str, current: u64, total: u64) -> LayerProgress {
+        LayerProgress { layer: name.into(), state: state.into(), current, total }
+    }
+
+    fn updated(printer: &mut Printer, layer: LayerProgress) -> String {
+        let mut out = Vec::new();
+        printer.update(layer, &mut out).unwrap();
+        String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn terminal_lines_are_redrawn() {
+        let mut printer = Printer::new(true);
+        printer.screen = || (120, 24);
+        let first = updated(&mut printer, layer("aaaa", "Waiting\u{1b}[2J", 0, 0));
+        assert_eq!(first, "\r\u{1b}[2Kaaaa: Waiting\\u{1b}[2J\n\u{1b}[J");
+        let second = updated(&mut printer, layer("bbbb", "Downloading", 1_500_000, 3_000_000));
+        let bar = format!("[{}>{}]", "=".repeat(25), " ".repeat(25));
+        assert!(second.starts_with("\u{1b}[1A\r\u{1b}[2Kaaaa: "), "{second:?}");
+        assert!(second.contains(&format!("bbbb: Downloading {bar}    1.5MB/3MB\n")), "{second:?}");
+        let third = updated(&mut printer, layer("aaaa", "Pull complete", 0, 0));
+        assert!(third.starts_with("\u{1b}[2A\r\u{1b}[2Kaaaa: Pull complete\n"), "{third:?}");
+    }
+
+    #[test]
+    fn more_layers_than_rows() {
+        let mut printer = Printer::new(true);
+        printer.screen = || (40, 3);
+        for name in ["a", "b"] {
+            updated(&mut printer, layer(name, "Pull complete", 0, 0));
+        }
+        let found = updated(&mut printer, layer("c", "Downloading", 1, 2));
+        assert_eq!(found, "\u{1b}[2A\r\u{1b}[2Kc: Downloading       1B/2B\n\u{1b}[J");
+        let mut out = Vec::new();
+        printer.finish(&mut out).unwrap();
+        assert_eq!(String::from_utf8(out).unwrap().matches('\n').count(), 3);
+    }
+
+    #[test]
+    fn without_terminal_each_state_is_printed_once() {
+        let mut printer = Printer::new(false);
+        let steps = [
+            (layer("a", "Waiting", 0, 0), "a: Waiting\n"),
+            (layer("a", "Downloading", 1, 9), "a: Downloading\n"),
+            (layer("a", "Downloading", 5, 9), ""),
+            (layer("b", "Already exists", 0, 0), "b: Already exists\n"),
+            (layer("a", "Pull complete", 0, 0), "a: Pull complete\n"),
+        ];
+        for (layer, wanted) in steps {
+            assert_eq!(updated(&mut printer, layer), wanted);
+        }
+    }
+}

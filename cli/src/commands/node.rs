@@ -1,0 +1,339 @@
+//! `weft node ...`
+
+use std::{cell::RefCell, time::Duration};
+
+use tokio::time::Instant;
+use tonic::Status;
+use weft_client::{Client, request_id};
+use weft_docker_types::{
+    filter::Filters,
+    json::{self as docker, Trunc, task::Resolve},
+    text::escape::{one_line, what},
+};
+use weft_proto::v1;
+
+use super::notices::print_notices;
+use super::{Context, availability, details, role, service, style};
+use crate::{
+    args::{
+        ListArgs,
+        node::{NodeCommand, NodeInspectArgs, NodePsArgs, NodeUpdateArgs},
+    },
+    error::CliError,
+    output::list,
+};
+
+/// Timeout for a promoted node to become a voter.
+const VOTE_WAIT: Duration = Duration::from_secs(20);
+/// Time for a node that is down to connect; a rejected manager does so right after its demotion.
+const RETURN_WAIT: Duration = Duration::from_secs(3);
+const VOTE_POLL: Duration = Duration::from_millis(100);
+
+/// Runs a node command.
+pub async fn run(
+    client: &Client,
+    command: NodeCommand,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    match command {
+        NodeCommand::Ls(args) => ls(client, &args, context).await,
+        NodeCommand::Inspect(args) => inspect_nodes(client, &args, context).await,
+        NodeCommand::Ps(args) => ps(client, &args, context).await,
+        NodeCommand::Update(args) => {
+            let (name, rotate) = (args.node.clone(), args.rotate_key);
+            if has_spec_changes(&args) {
+                let notices = update(client, "node update", request(args)).await?;
+                print_notices(&notices, context)?;
+            }
+            if rotate {
+                rotate_key(client, &name).await?;
+            }
+            context.line(&name)
+        }
+        NodeCommand::Promote(args) => {
+            let change = (v1::Role::Manager, "promoted to a manager in the cluster");
+            change_role(client, "node promote", &args.nodes, change, context).await?;
+            if let Some(note) = note_on_even_managers(&list(client).await?) {
+                writeln!(context.err, "{note}")?;
+            }
+            Ok(())
+        }
+        NodeCommand::Demote(args) => {
+            let change = (v1::Role::Worker, "demoted in the cluster");
+            change_role(client, "node demote", &args.nodes, change, context).await
+        }
+        NodeCommand::Rm(args) => {
+            let (force, warnings) = (args.force, RefCell::<Vec<String>>::default());
+            let removed = context
+                .each(&args.nodes, |name| {
+                    let warnings = &warnings;
+                    async move {
+                        let warning = remove(client, name, force).await?;
+                        warnings.borrow_mut().extend(warning);
+                        Ok(name.to_owned())
+                    }
+                })
+                .await;
+            for warning in warnings.take() {
+                writeln!(context.err, "{warning}")?;
+            }
+            removed
+        }
+    }
+}
+
+/// Returns all nodes.
+pub async fn list(client: &Client) -> Result<Vec<v1::Node>, CliError> {
+    let answer = client
+        .call("node ls", || {
+            let mut stub = client.nodes();
+            async move { stub.list(v1::ListNodesRequest::default()).await }
+        })
+        .await?;
+    Ok(answer.nodes)
+}
+
+async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+    let filters =
+        Filters::new(&args.filters, &["id", "name", "role", "membership", "label", "node.label"])?;
+    let mut nodes = list(client).await?;
+    nodes.retain(|node| {
+        let spec = node.spec.clone().unwrap_or_default();
+        filters.prefix_of("id", &node.id)
+            && filters.part_of("name", &node.hostname)
+            && filters.word("role", docker::node::role(spec.role()))
+            && filters.word("membership", "accepted")
+            && filters.labels("label", &spec.labels)
+            && filters.labels("node.label", &spec.labels)
+    });
+    nodes.sort_by(|a, b| (&a.hostname, a.number).cmp(&(&b.hostname, b.number)));
+    let own = client.cluster().info(v1::InfoRequest {}).await;
+    let own = own.map(|answer| answer.into_inner().node_id).unwrap_or_default();
+    let trunc = Trunc::unless(args.no_trunc);
+    let rows: Vec<_> = nodes.iter().map(|node| docker::node::row(node, &own, trunc)).collect();
+    list::print(docker::node::COLUMNS, &rows, style(args), context.out)
+}
+
+async fn inspect_nodes(
+    client: &Client,
+    args: &NodeInspectArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    if args.pretty {
+        return pretty(client, &args.nodes, context).await;
+    }
+    let notes = RefCell::default();
+    let result = details::print(&args.nodes, args.format.as_deref(), context, async |name| {
+        let (node, links) = with_links(client, name, &notes).await?;
+        Ok(docker::node::inspect(&node, links.as_ref()))
+    })
+    .await;
+    print_notes(notes, context)?;
+    result
+}
+
+async fn pretty(
+    client: &Client,
+    nodes: &[String],
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    for name in nodes {
+        let notes = RefCell::default();
+        let (node, links) = with_links(client, name, &notes).await?;
+        let text = docker::node::pretty(&node, links.as_ref(), (context.now)());
+        context.out.write_all(text.as_bytes())?;
+        print_notes(notes, context)?;
+    }
+    Ok(())
+}
+
+/// Returns a node with its links, or adds a note why they are missing.
+async fn with_links(
+    client: &Client,
+    name: &str,
+    notes: &RefCell<Vec<String>>,
+) -> Result<(v1::Node, Option<v1::NodeLinksResponse>), CliError> {
+    let node = get_node(client, name).await?;
+    match links(client, &node).await {
+        Ok(links) => Ok((node, links)),
+        Err(status) => {
+            let why = status.message();
+            notes.borrow_mut().push(format!("cannot show the links of {}: {why}", node.hostname));
+            Ok((node, None))
+        }
+    }
+}
+
+fn print_notes(notes: RefCell<Vec<String>>, context: &mut Context<'_>) -> Result<(), CliError> {
+    for note in notes.into_inner() {
+        writeln!(context.err, "note: {}", one_line(&note))?;
+    }
+    Ok(())
+}
+
+/// Returns the encrypted links of a node, or `None` if it has no key yet. Only the node itself
+/// knows them. Not retried, to avoid waiting for unreachable nodes.
+pub async fn links(
+    client: &Client,
+    node: &v1::Node,
+) -> Result<Option<v1::NodeLinksResponse>, Status> {
+    if node.tunnel.is_none() {
+        return Ok(None);
+    }
+    let request = v1::NodeLinksRequest { node: node.id.clone() };
+    client.nodes().links(request).await.map(|answer| Some(answer.into_inner()))
+}
+
+async fn ps(client: &Client, args: &NodePsArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+    let mut tasks = Vec::new();
+    for name in &args.nodes {
+        let node = get_node(client, name).await?;
+        let request = v1::ListTasksRequest { node: node.id, ..Default::default() };
+        tasks.extend(service::tasks(client, &what("node ps", name), request).await?);
+    }
+    let resolve = Resolve::unless(args.no_resolve);
+    service::print_tasks(tasks, &args.list, resolve, context)
+}
+
+/// Returns whether the flags change the node's spec.
+fn has_spec_changes(args: &NodeUpdateArgs) -> bool {
+    let labels = args.label_add.len() + args.label_rm.len();
+    args.availability.is_some() || args.role.is_some() || labels > 0
+}
+
+async fn rotate_key(client: &Client, name: &str) -> Result<(), CliError> {
+    let request = v1::RotateKeyRequest { node: name.to_owned(), request_id: request_id() };
+    client
+        .call(&what("node update", name), || {
+            let (mut stub, request) = (client.nodes(), request.clone());
+            async move { stub.rotate_key(request).await }
+        })
+        .await?;
+    Ok(())
+}
+
+fn request(args: NodeUpdateArgs) -> v1::UpdateNodeRequest {
+    v1::UpdateNodeRequest {
+        node: args.node,
+        version: 0,
+        availability: args.availability.map(|value| availability(value).into()),
+        role: args.role.map(|value| role(value).into()),
+        label_add: args.label_add.into_iter().collect(),
+        label_rm: args.label_rm,
+        request_id: request_id(),
+        ..Default::default()
+    }
+}
+
+async fn update(
+    client: &Client,
+    command: &str,
+    request: v1::UpdateNodeRequest,
+) -> Result<Vec<String>, CliError> {
+    let answer = client
+        .call(&what(command, &request.node), || {
+            let (mut stub, request) = (client.nodes(), request.clone());
+            async move { stub.update(request).await }
+        })
+        .await?;
+    Ok(answer.notices)
+}
+
+async fn change_role(
+    client: &Client,
+    command: &str,
+    nodes: &[String],
+    (role, done): (v1::Role, &str),
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    context
+        .each(nodes, |name| async move {
+            let node = get_node(client, name).await?;
+            let already = node.spec.as_ref().is_some_and(|spec| spec.role() == role);
+            if !already {
+                let request = v1::UpdateNodeRequest {
+                    node: name.to_owned(),
+                    role: Some(role.into()),
+                    request_id: request_id(),
+                    ..Default::default()
+                };
+                update(client, command, request).await?;
+            }
+            let promoted = role == v1::Role::Manager;
+            let said = match (already, promoted) {
+                (true, _) => format!("Node {name} is already a {}", docker::node::role(role)),
+                (false, true) => format!("Node {name} {done}"),
+                (false, false) => format!("Manager {name} {done}"),
+            };
+            if promoted && !wait_for_vote(client, command, name).await? {
+                return Ok(format!("{said}; it will become a voter once it connects."));
+            }
+            Ok(format!("{said}."))
+        })
+        .await
+}
+
+/// Waits until a manager is a voter. Returns false if it is not connected, and fails if it is
+/// connected and gets no vote.
+async fn wait_for_vote(client: &Client, command: &str, name: &str) -> Result<bool, CliError> {
+    let began = Instant::now();
+    loop {
+        let node = get_node(client, name).await?;
+        let (state, waited) = (node.state(), began.elapsed());
+        if node.manager.is_some_and(|manager| manager.voter) {
+            return Ok(true);
+        }
+        if state == v1::NodeState::Ready && waited > VOTE_WAIT {
+            let why = format!("the node is a manager, but has no vote after {VOTE_WAIT:?}");
+            let hint = format!("run weft doctor here and on {name}");
+            return Err(CliError::refused(what(command, name), why).or_hint(hint));
+        }
+        if waited > if state == v1::NodeState::Down { RETURN_WAIT } else { VOTE_WAIT } {
+            return Ok(false);
+        }
+        tokio::time::sleep(VOTE_POLL).await;
+    }
+}
+
+/// Returns a note if the number of managers is even, which does not improve fault tolerance.
+fn note_on_even_managers(nodes: &[v1::Node]) -> Option<String> {
+    let managers = nodes.iter().filter(|node| node.manager.is_some()).count();
+    (managers > 0 && managers.is_multiple_of(2)).then(|| {
+        format!(
+            "note: with {managers} managers the cluster tolerates the failure of {}; with {} it tolerates {}",
+            managers / 2 - 1,
+            managers + 1,
+            managers / 2
+        )
+    })
+}
+
+/// Removes a node; returns a warning if addresses stay reserved.
+async fn remove(client: &Client, name: &str, force: bool) -> Result<Vec<String>, CliError> {
+    let request = v1::RemoveNodeRequest { node: name.to_owned(), force, request_id: request_id() };
+    let answer = client
+        .call(&what("node rm", name), || {
+            let (mut stub, request) = (client.nodes(), request.clone());
+            async move { stub.remove(request).await }
+        })
+        .await?;
+    let warning = format!(
+        "warning: {} addresses stay reserved until node {name} confirms its removal\n\
+         hint: if the node is gone for good: weft node rm --force {}",
+        answer.held, answer.node_id
+    );
+    let notices = answer.notices.iter().map(|notice| format!("warning: {}", one_line(notice)));
+    Ok(notices.chain((answer.held > 0).then_some(warning)).collect())
+}
+
+/// Returns a node by name.
+pub async fn get_node(client: &Client, name: &str) -> Result<v1::Node, CliError> {
+    let answer = client
+        .call(&what("node inspect", name), || {
+            let request = v1::GetNodeRequest { node: name.to_owned() };
+            let mut stub = client.nodes();
+            async move { stub.get(request).await }
+        })
+        .await?;
+    Ok(answer.node.unwrap_or_default())
+}

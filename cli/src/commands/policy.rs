@@ -1,0 +1,125 @@
+//! `weft policy ...`
+
+use weft_client::{Client, request_id};
+use weft_docker_types::{
+    filter::Filters,
+    row::{Columns, Row},
+    text::escape::what,
+};
+use weft_proto::v1;
+
+use super::{Context, style};
+use crate::{
+    args::{
+        ListArgs,
+        policy::{PolicyCommand, PolicyCreateArgs},
+    },
+    error::CliError,
+    output::list,
+};
+
+const COLUMNS: Columns = Columns {
+    shown: &[
+        ("Name", "NAME"),
+        ("Network", "NETWORK"),
+        ("From", "FROM"),
+        ("To", "TO"),
+        ("Ports", "PORTS"),
+    ],
+    more: &[],
+    id: "Name",
+};
+
+/// Runs a policy command.
+pub async fn run(
+    client: &Client,
+    command: PolicyCommand,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    match command {
+        PolicyCommand::Create(args) => create(client, args, context).await,
+        PolicyCommand::Ls(args) => ls(client, &args, context).await,
+        PolicyCommand::Rm { policies } => {
+            context.each(&policies, |name| remove(client, name)).await
+        }
+    }
+}
+
+async fn create(
+    client: &Client,
+    args: PolicyCreateArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let ranges = args.port.into_iter();
+    let ports = ranges.flat_map(|(range, protocol)| range.map(move |n| format!("{n}/{protocol}")));
+    let policy = Some(v1::Policy {
+        name: args.name.unwrap_or_default(),
+        network: args.network,
+        from_service: args.from,
+        to_service: args.to,
+        ports: ports.collect(),
+    });
+    let request =
+        v1::CreatePolicyRequest { policy, dry_run: args.dry_run, request_id: request_id() };
+    let answer = client
+        .call("policy create", || {
+            let (mut stub, request) = (client.policies(), request.clone());
+            async move { stub.create(request).await }
+        })
+        .await?;
+    let policy = answer.policy.unwrap_or_default();
+    if !args.dry_run {
+        return context.line(&policy.name);
+    }
+    let to = &policy.to_service;
+    context.line(&format!("allow {} -> {to}: {}", policy.from_service, ports_text(&policy)))?;
+    answer
+        .denied_services
+        .iter()
+        .try_for_each(|from| context.line(&format!("deny  {from} -> {to}")))
+}
+
+async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+    let filters = Filters::new(&args.filters, &["name", "network", "from", "to"])?;
+    let answer = client
+        .call("policy ls", || {
+            let mut stub = client.policies();
+            async move { stub.list(v1::ListPoliciesRequest {}).await }
+        })
+        .await?;
+    let mut policies = answer.policies;
+    policies.retain(|policy| {
+        filters.prefix_of("name", &policy.name)
+            && filters.word("network", &policy.network)
+            && filters.word("from", &policy.from_service)
+            && filters.word("to", &policy.to_service)
+    });
+    policies.sort_by(|a, b| a.name.cmp(&b.name));
+    let rows: Vec<_> = policies.into_iter().map(row).collect();
+    list::print(COLUMNS, &rows, style(args), context.out)
+}
+
+fn row(policy: v1::Policy) -> Row {
+    Row::new([
+        ("Ports", ports_text(&policy)),
+        ("Name", policy.name),
+        ("Network", policy.network),
+        ("From", policy.from_service),
+        ("To", policy.to_service),
+    ])
+}
+
+fn ports_text(policy: &v1::Policy) -> String {
+    if policy.ports.is_empty() { "all".to_owned() } else { policy.ports.join(", ") }
+}
+
+async fn remove(client: &Client, name: &str) -> Result<String, CliError> {
+    let request = v1::RemovePolicyRequest { name: name.to_owned(), request_id: request_id() };
+    client
+        .call(&what("policy rm", name), || {
+            let (mut stub, request) = (client.policies(), request.clone());
+            async move { stub.remove(request).await }
+        })
+        .await?;
+    Ok(name.to_owned())
+}

@@ -1,0 +1,219 @@
+//! `weft secret ...` and `weft config ...`
+
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    path::Path,
+};
+
+use tonic::Status;
+use weft_client::{Client, request_id};
+use weft_docker_types::{
+    filter::Filters,
+    json::{self as docker, Trunc, node::capitalize},
+    text::escape::what,
+};
+use weft_model::secret::SecretKind;
+use weft_proto::{convert::secret as convert, v1};
+
+use super::{
+    Context,
+    converge::{self, Goal, Target},
+    details,
+    prune_filter::print_removed,
+    service, style, terminal,
+};
+use crate::{
+    args::{
+        ListArgs,
+        secret::{SecretCommand, SecretCreateArgs, SecretInspectArgs, SecretUpdateArgs},
+    },
+    error::CliError,
+    output::list,
+};
+
+/// Runs a command for secrets or for configs.
+pub async fn run(
+    client: &Client,
+    kind: SecretKind,
+    command: SecretCommand,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let secrets = Secrets { client, kind };
+    match command {
+        SecretCommand::Create(args) => context.line(&secrets.create(args).await?),
+        SecretCommand::Ls(args) => secrets.ls(&args, context).await,
+        SecretCommand::Inspect(args) => secrets.inspect(&args, context).await,
+        SecretCommand::Update(args) => secrets.update(args, context).await,
+        SecretCommand::Rm { names } => context.each(&names, |name| secrets.remove(name)).await,
+        SecretCommand::Prune { force } => secrets.prune(force, context).await,
+    }
+}
+
+/// Returns a secret or config by name.
+pub async fn get(client: &Client, kind: SecretKind, name: &str) -> Result<v1::Secret, Status> {
+    let request = v1::GetSecretRequest { kind: convert::kind(kind).into(), secret: name.into() };
+    let answer = client.try_call(|| async { client.secrets().get(request.clone()).await }).await?;
+    Ok(answer.secret.unwrap_or_default())
+}
+
+/// The commands for one kind.
+struct Secrets<'a> {
+    client: &'a Client,
+    kind: SecretKind,
+}
+
+impl Secrets<'_> {
+    fn wire_kind(&self) -> i32 {
+        convert::kind(self.kind).into()
+    }
+
+    fn command(&self, verb: &str) -> String {
+        format!("{} {verb}", self.kind.word())
+    }
+
+    /// Reads the content byte for byte, but not beyond its limit: the input may be endless.
+    fn read(&self, what: &str, file: &Path) -> Result<Vec<u8>, CliError> {
+        let (mut data, most) = (Vec::new(), self.kind.max_bytes());
+        let limit = most as u64 + 1;
+        let read = match file == Path::new("-") {
+            true => io::stdin().take(limit).read_to_end(&mut data),
+            false => File::open(file).and_then(|file| file.take(limit).read_to_end(&mut data)),
+        };
+        let failed = |source| CliError::io(format!("{what}: {}", file.display()), source);
+        match read.map_err(failed)? {
+            0 => Err(CliError::refused(what, "the content is empty")
+                .or_hint("give a file with at least 1 byte, or - and pipe the content in")),
+            size if size > most => {
+                Err(CliError::refused(what, format!("the content is larger than {most} bytes"))
+                    .or_hint("put large files in the image or in a volume"))
+            }
+            _ => Ok(data),
+        }
+    }
+
+    /// Returns the ID.
+    async fn create(&self, args: SecretCreateArgs) -> Result<String, CliError> {
+        let what = what(&self.command("create"), &args.name);
+        let spec = v1::SecretSpec {
+            kind: self.wire_kind(),
+            data: self.read(&what, &args.file)?,
+            name: args.name,
+            labels: args.label.into_iter().collect(),
+            template: args.template_driver.is_some(),
+        };
+        let request = v1::CreateSecretRequest { spec: Some(spec), request_id: request_id() };
+        let call = || async { self.client.secrets().create(request.clone()).await };
+        Ok(self.client.call(&what, call).await?.secret.unwrap_or_default().id)
+    }
+
+    async fn all(&self) -> Result<Vec<v1::Secret>, CliError> {
+        let (kind, page_size) = (self.wire_kind(), service::PAGE);
+        let mut request = v1::ListSecretsRequest { kind, page_size, ..Default::default() };
+        let mut secrets = Vec::new();
+        loop {
+            let call = || async { self.client.secrets().list(request.clone()).await };
+            let answer = self.client.call(&self.command("ls"), call).await?;
+            secrets.extend(answer.secrets);
+            request.page_token = answer.next_page_token;
+            if request.page_token.is_empty() {
+                return Ok(secrets);
+            }
+        }
+    }
+
+    async fn ls(&self, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+        let filters = Filters::new(&args.filters, &["id", "label", "name", "names"])?;
+        let mut secrets = self.all().await?;
+        secrets.retain(|secret| {
+            let spec = secret.spec.clone().unwrap_or_default();
+            filters.prefix_of("id", &secret.id)
+                && filters.prefix_of("name", &spec.name)
+                && filters.word("names", &spec.name)
+                && filters.labels("label", &spec.labels)
+        });
+        secrets.sort_by_key(|secret| secret.spec.as_ref().map(|spec| spec.name.clone()));
+        let (now, trunc) = ((context.now)(), Trunc::unless(args.no_trunc));
+        let rows: Vec<_> = secrets.iter().map(|one| docker::secret::row(one, now, trunc)).collect();
+        list::print(docker::secret::columns(self.kind), &rows, style(args), context.out)
+    }
+
+    async fn get(&self, verb: &str, name: &str) -> Result<v1::Secret, CliError> {
+        let found = get(self.client, self.kind, name).await;
+        found.map_err(|status| {
+            CliError::from(self.client.refused(&what(&self.command(verb), name), &status))
+        })
+    }
+
+    async fn inspect(
+        &self,
+        args: &SecretInspectArgs,
+        context: &mut Context<'_>,
+    ) -> Result<(), CliError> {
+        if args.pretty {
+            let pretty =
+                |name| async move { Ok(docker::secret::pretty(&self.get("inspect", name).await?)) };
+            return context.each(&args.names, pretty).await;
+        }
+        details::print(&args.names, args.format.as_deref(), context, async |name| {
+            Ok(docker::secret::inspect(&self.get("inspect", name).await?))
+        })
+        .await
+    }
+
+    async fn update(
+        &self,
+        args: SecretUpdateArgs,
+        context: &mut Context<'_>,
+    ) -> Result<(), CliError> {
+        let what = what(&self.command("update"), &args.name);
+        let data = args.file.map(|file| self.read(&what, &file)).transpose()?;
+        let before = self.get("update", &args.name).await?;
+        let request = v1::UpdateSecretRequest {
+            kind: self.wire_kind(),
+            secret: before.id,
+            version: 0,
+            data,
+            label_add: args.label_add.into_iter().collect(),
+            label_rm: args.label_rm,
+            request_id: request_id(),
+        };
+        let call = || async { self.client.secrets().update(request.clone()).await };
+        let mut users = self.client.call(&what, call).await?.secret.unwrap_or_default().services;
+        context.line(&args.name)?;
+        users.retain(|name, version| before.services.get(name) != Some(version));
+        let mut targets = Vec::new();
+        for name in users.keys() {
+            if !args.wait.quiet {
+                writeln!(context.err, "Updating service {name}")?;
+            }
+            let found = service::get(self.client, "service", name).await?;
+            targets.push(Target::new(found, None, Goal::Converge));
+        }
+        if args.wait.detach {
+            return Ok(());
+        }
+        converge::wait(self.client, targets, args.wait.quiet, context).await
+    }
+
+    async fn remove(&self, name: &str) -> Result<String, CliError> {
+        let (kind, secret) = (self.wire_kind(), name.to_owned());
+        let request = v1::RemoveSecretRequest { kind, secret, request_id: request_id() };
+        let call = || async { self.client.secrets().remove(request.clone()).await };
+        self.client.call(&what(&self.command("rm"), name), call).await?;
+        Ok(request.secret)
+    }
+
+    async fn prune(&self, force: bool, context: &mut Context<'_>) -> Result<(), CliError> {
+        let word = self.kind.word();
+        let warning =
+            format!("WARNING! This will remove all {word}s not used by at least one service.");
+        if !force && !terminal::confirm(context, &warning)? {
+            return Ok(());
+        }
+        let request = v1::PruneSecretsRequest { kind: self.wire_kind(), request_id: request_id() };
+        let call = || async { self.client.secrets().prune(request.clone()).await };
+        let answer = self.client.call(&self.command("prune"), call).await?;
+        print_removed(&format!("Deleted {}s:", capitalize(word)), &answer.removed, context)
+    }
+}

@@ -1,0 +1,477 @@
+//! `weft service ...`
+
+use tonic::Code;
+use weft_client::{Client, request_id};
+use weft_docker_types::{
+    filter::Filters,
+    json::{self as docker, Trunc, task::Resolve},
+    row::Columns,
+    text::escape::what,
+};
+use weft_model::spec::UnusedLog;
+use weft_operations::condition;
+use weft_proto::{v1, well_known::FieldMask};
+
+use super::notices::{each_with_notices, print_notices, warn};
+use super::{
+    Context,
+    converge::{self, Goal, Target},
+    details,
+    image::{credentials, pin},
+    logs, network, service_plan, service_spec, style,
+};
+use crate::{
+    args::{
+        ListArgs,
+        rollout::WaitArgs,
+        service::{
+            ServiceChanges, ServiceCommand, ServiceCreateArgs, ServiceInspectArgs, ServicePsArgs,
+            ServiceRollbackArgs, ServiceScaleArgs, ServiceUpdateArgs,
+        },
+    },
+    error::CliError,
+    output::list,
+};
+
+/// Runs a service command.
+pub async fn run(
+    client: &Client,
+    command: ServiceCommand,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    match command {
+        ServiceCommand::Create(args) => create(client, &args, context).await,
+        ServiceCommand::Ls(args) => ls(client, &args, context).await,
+        ServiceCommand::Ps(args) => ps(client, &args, context).await,
+        ServiceCommand::Inspect(args) => inspect_services(client, &args, context).await,
+        ServiceCommand::Update(args) => update(client, &args, context).await,
+        ServiceCommand::Scale(args) => scale(client, &args, context).await,
+        ServiceCommand::Rollback(args) => rollback(client, &args, context).await,
+        ServiceCommand::Logs(args) => logs::service(client, &args, context).await,
+        ServiceCommand::Rm(args) => {
+            let remove = async |name: &str| remove(client, name).await;
+            each_with_notices(&args.services, remove, context).await
+        }
+    }
+}
+
+/// Generates a name for a service without one.
+fn random_name() -> String {
+    const LEFT: [&str; 16] = [
+        "amber", "brave", "calm", "dry", "early", "fair", "glad", "high", "idle", "keen", "light",
+        "mild", "neat", "old", "quiet", "warm",
+    ];
+    const RIGHT: [&str; 16] = [
+        "bobbin", "braid", "cloth", "cotton", "fibre", "fleece", "heddle", "hemp", "knot", "lace",
+        "linen", "loom", "reed", "silk", "thread", "wool",
+    ];
+    let random = rand::random::<u32>();
+    let (left, right) = (LEFT[random as usize % 16], RIGHT[random as usize / 16 % 16]);
+    format!("{left}_{right}_{:04x}", random >> 16)
+}
+
+async fn create(
+    client: &Client,
+    args: &ServiceCreateArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let mut spec = service_spec::create(args, &random_name())?;
+    let what = what("service create", &spec.name);
+    warn_of_unused(&spec, context)?;
+    let image = pin::image_of(&spec);
+    let missing = pin::Missing::of(true, args.wait.detach);
+    pin::resolve(client, &what, image, args.settings.pin, missing, context).await?.apply(&mut spec);
+    let request = v1::CreateServiceRequest { spec: Some(spec), request_id: request_id() };
+    let answer = client
+        .call(&what, || {
+            let (mut stub, request) = (client.services(), request.clone());
+            async move { stub.create(request).await }
+        })
+        .await?;
+    let service = answer.service.unwrap_or_default();
+    context.line(&service.id)?;
+    wait_converged(client, service, None, Goal::Converge, args.wait, context).await
+}
+
+/// Names the log settings that have no effect.
+fn warn_of_unused(spec: &v1::ServiceSpec, context: &mut Context<'_>) -> Result<(), CliError> {
+    let logs = spec.container.iter().flat_map(|container| &container.log);
+    logs.flat_map(|log| UnusedLog::among(&log.driver, &log.options).warnings())
+        .try_for_each(|warning| warn(&warning, context))
+}
+
+/// Waits until the service has converged, unless `--detach` is given.
+async fn wait_converged(
+    client: &Client,
+    service: v1::Service,
+    before: Option<&v1::Service>,
+    goal: Goal,
+    wait: WaitArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    // Also flushes the results before progress is printed to standard error.
+    print_notices(&service.notices, context)?;
+    if wait.detach {
+        return Ok(());
+    }
+    converge::wait(client, vec![Target::new(service, before, goal)], wait.quiet, context).await
+}
+
+async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+    print_services(client, all(client, "service ls").await?, args, context).await
+}
+
+/// The table of services while one of them has an unfinished update.
+const WITH_UPDATES: Columns = Columns {
+    shown: &[
+        ("ID", "ID"),
+        ("Name", "NAME"),
+        ("Mode", "MODE"),
+        ("Replicas", "REPLICAS"),
+        ("Image", "IMAGE"),
+        ("Ports", "PORTS"),
+        ("Update", "UPDATE"),
+    ],
+    ..docker::service::COLUMNS
+};
+
+pub async fn print_services(
+    client: &Client,
+    mut services: Vec<v1::Service>,
+    args: &ListArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let filters = Filters::new(&args.filters, &["id", "name", "mode", "label"])?;
+    services.retain(|service| {
+        let spec = service.spec.clone().unwrap_or_default();
+        filters.prefix_of("name", &spec.name)
+            && filters.prefix_of("id", &service.id)
+            && filters.word("mode", &docker::service::mode(&spec).replace(' ', "-"))
+            && filters.labels("label", &spec.labels)
+    });
+    services.sort_by_key(|service| service.spec.as_ref().map(|spec| spec.name.clone()));
+    let trunc = Trunc::unless(args.no_trunc);
+    let is_table = !args.quiet && args.format.as_deref().is_none_or(|it| it.trim() == "table");
+    let (mut columns, mut rows) = (docker::service::COLUMNS, Vec::new());
+    for service in &services {
+        let mut row = docker::service::row(service, trunc);
+        if is_table && condition::unfinished_update(service).is_some() {
+            let request =
+                v1::ListTasksRequest { service: service.id.clone(), ..Default::default() };
+            // The service may have been removed since it was listed.
+            let tasks = tasks(client, "service ls", request).await.unwrap_or_default();
+            let text =
+                condition::update_progress(service, &Vec::from_iter(&tasks), (context.now)());
+            row.table.insert("Update".to_owned(), text);
+            columns = WITH_UPDATES;
+        }
+        rows.push(row);
+    }
+    list::print(columns, &rows, style(args), context.out)
+}
+
+pub async fn all(client: &Client, what: &str) -> Result<Vec<v1::Service>, CliError> {
+    let (mut services, mut page_token) = (Vec::new(), String::new());
+    loop {
+        let request = v1::ListServicesRequest { page_size: PAGE, page_token, ..Default::default() };
+        let answer = client
+            .call(what, || {
+                let (mut stub, request) = (client.services(), request.clone());
+                async move { stub.list(request).await }
+            })
+            .await?;
+        services.extend(answer.services);
+        page_token = answer.next_page_token;
+        if page_token.is_empty() {
+            return Ok(services);
+        }
+    }
+}
+
+/// Returns all tasks selected by a request.
+pub async fn tasks(
+    client: &Client,
+    what: &str,
+    mut request: v1::ListTasksRequest,
+) -> Result<Vec<v1::Task>, CliError> {
+    let mut tasks = Vec::new();
+    request.page_size = PAGE;
+    loop {
+        let answer = client
+            .call(what, || {
+                let (mut stub, request) = (client.tasks(), request.clone());
+                async move { stub.list(request).await }
+            })
+            .await?;
+        tasks.extend(answer.tasks);
+        request.page_token = answer.next_page_token;
+        if request.page_token.is_empty() {
+            return Ok(tasks);
+        }
+    }
+}
+
+async fn ps(
+    client: &Client,
+    args: &ServicePsArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let (mut all, mut failed) = (Vec::new(), None);
+    for name in &args.services {
+        let request = v1::ListTasksRequest { service: name.clone(), ..Default::default() };
+        match tasks(client, &what("service ps", name), request).await {
+            Ok(tasks) => all.extend(tasks),
+            Err(error) => {
+                if let Some(earlier) = failed.replace(error) {
+                    CliError::report(&earlier, context.err);
+                }
+            }
+        }
+    }
+    if failed.is_none() || !all.is_empty() {
+        print_tasks(all, &args.list, Resolve::unless(args.no_resolve), context)?;
+    }
+    failed.map_or(Ok(()), Err)
+}
+
+pub fn print_tasks(
+    mut tasks: Vec<v1::Task>,
+    args: &ListArgs,
+    resolve: Resolve,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let filters = Filters::new(&args.filters, &["id", "name", "node", "desired-state"])?;
+    tasks.retain(|task| {
+        filters.prefix_of("id", &task.id)
+            && filters.prefix_of("name", &task.name)
+            && filters
+                .any("node", |node| task.node_hostname == node || task.node_id.starts_with(node))
+            && filters.word("desired-state", docker::task::desired(task.desired_state()))
+    });
+    docker::task::sort(&mut tasks);
+    let trunc = Trunc::unless(args.no_trunc);
+    let rows = docker::task::rows(&tasks, (context.now)(), trunc, resolve);
+    list::print(docker::task::COLUMNS, &rows, style(args), context.out)
+}
+
+/// Returns a service by name.
+pub(super) async fn get(
+    client: &Client,
+    command: &str,
+    name: &str,
+) -> Result<v1::Service, CliError> {
+    let answer = client
+        .call(&what(command, name), || {
+            let request = v1::GetServiceRequest { service: name.to_owned() };
+            let mut stub = client.services();
+            async move { stub.get(request).await }
+        })
+        .await?;
+    Ok(answer.service.unwrap_or_default())
+}
+
+async fn inspect_services(
+    client: &Client,
+    args: &ServiceInspectArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    if args.pretty {
+        let networks = network::names(client).await;
+        for name in &args.services {
+            let mut service = get(client, "service inspect", name).await?;
+            for usage in service.spec.iter_mut().flat_map(|spec| &mut spec.networks) {
+                usage.network = networks.get(&usage.network).unwrap_or(&usage.network).clone();
+            }
+            context.out.write_all(docker::service::pretty(&service).as_bytes())?;
+        }
+        return Ok(());
+    }
+    details::print(&args.services, args.format.as_deref(), context, async |name| {
+        Ok(docker::service::inspect(&get(client, "service inspect", name).await?))
+    })
+    .await
+}
+
+/// Maximum number of retries after concurrent changes.
+const MAX_CONFLICTS: usize = 5;
+/// Page size for lists.
+pub(super) const PAGE: u32 = 1_000;
+
+/// Returns the request that replaces the whole spec of a service.
+fn update_request(
+    before: &v1::Service,
+    spec: v1::ServiceSpec,
+    force: bool,
+) -> v1::UpdateServiceRequest {
+    v1::UpdateServiceRequest {
+        service: before.id.clone(),
+        version: before.meta.as_ref().map_or(0, |meta| meta.version),
+        spec: Some(spec),
+        force,
+        refuse_if_stuck: false,
+        update_mask: Some(FieldMask { paths: vec!["*".to_owned()] }),
+        request_id: request_id(),
+    }
+}
+
+/// Reads a service, changes its spec and writes it back, retrying if it was changed concurrently.
+/// Returns the service before and after the change.
+async fn change(
+    client: &Client,
+    command: &str,
+    name: &str,
+    (force, refuse_if_stuck): (bool, bool),
+    change: impl Fn(&mut v1::ServiceSpec) -> Result<(), CliError>,
+) -> Result<(v1::Service, v1::Service), CliError> {
+    let mut conflicts = 0;
+    loop {
+        let before = get(client, command, name).await?;
+        let mut spec = before.spec.clone().unwrap_or_default();
+        change(&mut spec)?;
+        let request =
+            v1::UpdateServiceRequest { refuse_if_stuck, ..update_request(&before, spec, force) };
+        let result = client
+            .try_call(|| {
+                let (mut stub, request) = (client.services(), request.clone());
+                async move { stub.update(request).await }
+            })
+            .await;
+        match result {
+            Ok(answer) => return Ok((before, answer.service.unwrap_or_default())),
+            Err(status) if status.code() == Code::Aborted && conflicts < MAX_CONFLICTS => {
+                conflicts += 1;
+            }
+            Err(status) => return Err(client.refused(&what(command, name), &status).into()),
+        }
+    }
+}
+
+async fn update(
+    client: &Client,
+    args: &ServiceUpdateArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    if args.rollback {
+        if args.plan {
+            return Err(CliError::usage("--rollback", "cannot be combined with --plan"));
+        }
+        if args.changes != ServiceChanges::default() {
+            return Err(CliError::usage("--rollback", "cannot be combined with other changes"));
+        }
+        let args = ServiceRollbackArgs { service: args.service.clone(), wait: args.wait };
+        return rollback(client, &args, context).await;
+    }
+    let changes = &args.changes;
+    let names = if changes.network_rm.is_empty() && changes.network_add.is_empty() {
+        std::collections::HashMap::new()
+    } else {
+        network::names(client).await
+    };
+    let id_of =
+        |name: &str| names.iter().find(|(_, known)| *known == name).map(|(id, _)| id.clone());
+    let pinned = pin_update(client, args, context).await?;
+    let mut given = v1::ServiceSpec::default();
+    changes.settings.log.apply(given.container.insert(v1::ContainerSpec::default()));
+    warn_of_unused(&given, context)?;
+    if args.plan {
+        let before = get(client, "service update", &args.service).await?;
+        let mut spec = before.spec.clone().unwrap_or_default();
+        pinned.apply(&mut spec);
+        service_spec::update(&mut spec, changes, id_of)?;
+        let request = update_request(&before, spec, changes.force);
+        return service_plan::print(client, &args.service, request, context).await;
+    }
+    // A command that waits would only fail later, and leave the update begun.
+    let options = (changes.force, !args.wait.detach);
+    let (before, after) = change(client, "service update", &args.service, options, |spec| {
+        pinned.apply(spec);
+        service_spec::update(spec, changes, id_of)
+    })
+    .await?;
+    context.line(&args.service)?;
+    wait_converged(client, after, Some(&before), Goal::Converge, args.wait, context).await
+}
+
+/// Only `--image` pins anew, so that no other change moves a service to a new version.
+async fn pin_update(
+    client: &Client,
+    args: &ServiceUpdateArgs,
+    context: &mut Context<'_>,
+) -> Result<pin::Pinned, CliError> {
+    let (flags, mut pinned) = (args.changes.settings.pin, pin::Pinned::default());
+    if let Some(image) = &args.changes.image {
+        let what = what("service update", &args.service);
+        return pin::resolve(client, &what, image, flags, pin::Missing::Refuse, context).await;
+    }
+    if flags.with_registry_auth {
+        let spec = get(client, "service update", &args.service).await?.spec.unwrap_or_default();
+        let own = credentials::of_image(pin::image_of(&spec), context);
+        pinned.credentials = Some(own.unwrap_or_default());
+    }
+    Ok(pinned)
+}
+
+async fn scale(
+    client: &Client,
+    args: &ServiceScaleArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let mut scaled = Vec::new();
+    let mut failed = None;
+    for (name, replicas) in &args.scales {
+        let result = change(client, "service scale", name, (false, false), |spec| {
+            service_spec::scale(spec, *replicas)
+        })
+        .await;
+        match result {
+            Ok((before, after)) => {
+                context.line(&format!("{name} scaled to {replicas}"))?;
+                print_notices(&after.notices, context)?;
+                scaled.retain(|earlier: &Target| earlier.id() != after.id);
+                scaled.push(Target::new(after, Some(&before), Goal::Converge));
+            }
+            Err(error) => {
+                if let Some(earlier) = failed.replace(error) {
+                    CliError::report(&earlier, context.err);
+                }
+            }
+        }
+    }
+    if !args.wait.detach
+        && let Err(error) = converge::wait(client, scaled, args.wait.quiet, context).await
+        && let Some(earlier) = failed.replace(error)
+    {
+        earlier.report(context.err);
+    }
+    failed.map_or(Ok(()), Err)
+}
+
+async fn rollback(
+    client: &Client,
+    args: &ServiceRollbackArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let before = get(client, "service rollback", &args.service).await?;
+    let request =
+        v1::RollbackServiceRequest { service: before.id.clone(), request_id: request_id() };
+    let answer = client
+        .call(&what("service rollback", &args.service), || {
+            let (mut stub, request) = (client.services(), request.clone());
+            async move { stub.rollback(request).await }
+        })
+        .await?;
+    context.line(&args.service)?;
+    let after = answer.service.unwrap_or_default();
+    wait_converged(client, after, Some(&before), Goal::Rollback, args.wait, context).await
+}
+
+async fn remove(client: &Client, name: &str) -> Result<Vec<String>, CliError> {
+    let request = v1::RemoveServiceRequest { service: name.to_owned(), request_id: request_id() };
+    let answer = client
+        .call(&what("service rm", name), || {
+            let (mut stub, request) = (client.services(), request.clone());
+            async move { stub.remove(request).await }
+        })
+        .await?;
+    Ok(answer.notices)
+}

@@ -1,0 +1,169 @@
+//! Sends a deployment to the managers, and waits for its services.
+
+use std::collections::{BTreeMap, btree_map::Entry};
+
+use weft_client::{Client, request_id};
+use weft_docker_types::text::escape::one_line;
+use weft_model::stack;
+use weft_proto::v1::{self, StackAction};
+
+use super::{print_made, remove};
+use crate::commands::notices::{print_notices, warn};
+use crate::{
+    args::{
+        image::PinArgs,
+        stack::{DeployFlags, ResolveImage},
+    },
+    commands::{
+        Context,
+        converge::{self, Goal, Target},
+        image::pin,
+        service, service_plan,
+    },
+    error::CliError,
+    stack_file::Deployment,
+};
+
+type Services = BTreeMap<String, v1::Service>;
+
+pub async fn deploy(
+    client: &Client,
+    what: &str,
+    mut deployment: Deployment,
+    flags: &DeployFlags,
+    context: &mut Context<'_>,
+) -> Result<Deployed, CliError> {
+    let mut request = std::mem::take(&mut deployment.request);
+    let before = services(client, what).await?;
+    pin_images(client, &mut request.services, &before, flags, context).await?;
+    (request.plan, request.request_id) = (flags.plan, request_id());
+    request.refuse_if_stuck = !flags.wait.detach;
+    let answer = client.try_call(|| {
+        let (mut stub, request) = (client.stacks(), request.clone());
+        async move { stub.deploy(request).await }
+    });
+    let refused = |status: tonic::Status| {
+        CliError::from(client.refused(deployment.origin(status.message()).unwrap_or(what), &status))
+    };
+    let changes = answer.await.map_err(refused)?.changes;
+    if changes.is_empty() {
+        context.line("No changes")?;
+    }
+    let warnings: Vec<_> = changes.iter().flat_map(|it| warnings(it, flags.plan)).collect();
+    let in_use = if flags.plan {
+        changes.iter().try_for_each(|change| print_planned(change, context))?;
+        changes.iter().try_for_each(|change| print_notices(&change.notices, context))?;
+        Vec::new()
+    } else {
+        print_made(changes, context)?
+    };
+    context.out.flush()?;
+    warnings.iter().try_for_each(|warning| warn(warning, context))?;
+    Ok(Deployed { request, before, in_use })
+}
+
+/// Returns the changes by hand that a deployment undoes, and why a service would not start.
+fn warnings(change: &v1::StackChange, is_plan: bool) -> Vec<String> {
+    let verb = if is_plan { "would undo" } else { "undoes" };
+    let undone = change.undone.iter().map(|field| {
+        format!("the file {verb} a change that was made by hand: {}", service_plan::change(field))
+    });
+    let stuck =
+        change.stuck.iter().map(|it| format!("would not start: {}; {}", it.reason, it.hint));
+    undone.chain(stuck).map(|text| format!("{} {}: {text}", change.kind, change.name)).collect()
+}
+
+/// A deployment that the managers have accepted.
+pub struct Deployed {
+    request: v1::DeployStackRequest,
+    before: Services,
+    /// Objects to prune when their tasks have stopped.
+    in_use: Vec<v1::StackChange>,
+}
+
+impl Deployed {
+    /// Waits until the services have converged, unless the flags say otherwise.
+    pub async fn wait(
+        self,
+        client: &Client,
+        what: &str,
+        flags: &DeployFlags,
+        context: &mut Context<'_>,
+    ) -> Result<(), CliError> {
+        let Self { request, before, mut in_use } = self;
+        if flags.plan || flags.wait.detach {
+            return remove::warn_in_use(&in_use, context);
+        }
+        let (mut after, mut ordered) = (services(client, what).await?, Vec::new());
+        for spec in &request.services {
+            in_start_order(&spec.name, &mut after, &mut ordered);
+        }
+        let target =
+            |(name, service)| Target::new(service, before.get::<String>(&name), Goal::Converge);
+        let targets = ordered.into_iter().map(target).collect();
+        converge::wait(client, targets, flags.wait.quiet, context).await?;
+        if !in_use.is_empty() {
+            let only = in_use.into_iter().map(|change| change.id).collect();
+            in_use = remove::finish(client, &request.prune, only, context).await?;
+        }
+        remove::warn_in_use(&in_use, context)
+    }
+}
+
+async fn services(client: &Client, what: &str) -> Result<Services, CliError> {
+    let all = service::all(client, what).await?.into_iter();
+    Ok(all.filter_map(|service| Some((service.spec.as_ref()?.name.clone(), service))).collect())
+}
+
+/// Moves a service to `ordered`, behind those that it depends on.
+fn in_start_order(name: &str, rest: &mut Services, ordered: &mut Vec<(String, v1::Service)>) {
+    let Some((name, service)) = rest.remove_entry(name) else { return };
+    for (other, _) in service.spec.iter().flat_map(|spec| stack::dependencies(&spec.labels)) {
+        in_start_order(other, rest, ordered);
+    }
+    ordered.push((name, service));
+}
+
+/// Looks up each image once, so that services with the same image get the same digest.
+async fn pin_images(
+    client: &Client,
+    specs: &mut [v1::ServiceSpec],
+    before: &Services,
+    flags: &DeployFlags,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let mut pins = BTreeMap::new();
+    for spec in specs {
+        let image = pin::image_of(spec).to_owned();
+        let old = before.get(&spec.name).and_then(|old| old.spec.as_ref()).map(pin::image_of);
+        let no_resolve_image = match flags.resolve_image {
+            ResolveImage::Always => false,
+            ResolveImage::Changed => old == Some(image.as_str()),
+            ResolveImage::Never => true,
+        };
+        let args = PinArgs { no_resolve_image, with_registry_auth: flags.with_registry_auth };
+        let missing = pin::Missing::of(old.is_none(), flags.wait.detach);
+        let pinned = match pins.entry((image.clone(), no_resolve_image, missing)) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                new.insert(pin::resolve(client, &image, &image, args, missing, context).await?)
+            }
+        };
+        // Without a pin in the request, a service keeps its own.
+        pinned.pin.take_if(|_| no_resolve_image);
+        pinned.apply(spec);
+    }
+    Ok(())
+}
+
+fn print_planned(change: &v1::StackChange, context: &mut Context<'_>) -> Result<(), CliError> {
+    let sign = match change.action() {
+        StackAction::Create => '+',
+        StackAction::Update | StackAction::Unspecified => '~',
+        StackAction::Remove | StackAction::InUse => '-',
+    };
+    let note = if change.note.is_empty() { String::new() } else { format!(" ({})", change.note) };
+    context.line(&one_line(&format!("{sign} {} {}{note}", change.kind, change.name)))?;
+    let mut fields = change.fields.iter().map(service_plan::change);
+    fields.try_for_each(|field| context.line(&format!("    {}", one_line(&field))))
+}

@@ -1,0 +1,256 @@
+//! `weft volume ...`
+
+use std::collections::BTreeMap;
+
+use tonic::{Code, Status};
+use weft_client::{Client, request_id, status::is_forbidden};
+use weft_docker_types::{
+    filter::Filters,
+    json as docker,
+    text::{
+        escape::{one_line, what},
+        size::human,
+    },
+    values::boolean,
+};
+use weft_operations::volumes::{get, remove};
+use weft_proto::{convert::status::hint_of, v1};
+
+use super::notices::{each_with_notices, print_notices};
+use super::{
+    Context, binding, details,
+    prune_filter::{Matching, print_removed},
+    style, terminal,
+};
+use crate::{
+    args::volume::{
+        VolumeCommand, VolumeCreateArgs, VolumeInspectArgs, VolumeLsArgs, VolumePruneArgs,
+        VolumeRmArgs,
+    },
+    error::CliError,
+    output::list,
+};
+
+/// Shown before the confirmation prompt.
+const WARNING: &str =
+    "WARNING! This will remove anonymous local volumes not used by at least one container.";
+const WARNING_ALL: &str =
+    "WARNING! This will remove all local volumes not used by at least one container.";
+
+/// Runs a volume command.
+pub async fn run(
+    client: &Client,
+    command: VolumeCommand,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    match command {
+        VolumeCommand::Create(args) => create(client, args, context).await,
+        VolumeCommand::Ls(args) => ls(client, &args, context).await,
+        VolumeCommand::Inspect(args) => inspect_volumes(client, &args, context).await,
+        VolumeCommand::Rm(args) => rm(client, &args, context).await,
+        VolumeCommand::Prune(args) => prune(client, &args, context).await,
+        VolumeCommand::Bind(args) => binding::bind(client, &args, context).await,
+        VolumeCommand::Forget(args) => binding::forget(client, &args, context).await,
+    }
+}
+
+async fn create(
+    client: &Client,
+    args: VolumeCreateArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let name = args.name.unwrap_or_default();
+    let what = match name.as_str() {
+        "" => "volume create".to_owned(),
+        name => what("volume create", name),
+    };
+    let (labels, options) = (args.label.into_iter().collect(), args.opt.into_iter().collect());
+    let (driver, request_id) = (args.driver, request_id());
+    let request = v1::CreateVolumeRequest { name, labels, options, driver, request_id };
+    let answer = client.volumes().create(request.clone()).await;
+    let answer = answer.map_err(|status| client.refused(&what, &status))?.into_inner();
+    let volume = answer.volume.unwrap_or_default();
+    if !request.driver.is_empty() && volume.driver.is_empty() {
+        let why = "the daemon has no volume plugins, and has created a local volume";
+        return Err(CliError::refused(&what, why).or_hint("upgrade the daemon"));
+    }
+    context.line(&one_line(&volume.name))?;
+    let has_options = request.options.is_empty() || request.options == volume.options;
+    if has_options && request.labels.iter().all(|(key, it)| volume.labels.get(key) == Some(it)) {
+        return Ok(());
+    }
+    let notice =
+        format!("volume {} exists with other options or labels, and keeps them", volume.name);
+    print_notices(&[notice], context)
+}
+
+async fn ls(
+    client: &Client,
+    args: &VolumeLsArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let VolumeLsArgs { list: args, cluster } = args;
+    let filters = Filters::new(&args.filters, &["dangling", "driver", "label", "name"])?;
+    filters.check("dangling", boolean)?;
+    let names = filters.pattern("name")?;
+    let asks_for = |field| args.format.as_deref().is_some_and(|format| format.contains(field));
+    // Sizes take time.
+    let sizes = asks_for(".Size");
+    let answer = client
+        .call("volume ls", || {
+            let mut stub = client.volumes();
+            async move { stub.list(v1::ListVolumesRequest { sizes }).await }
+        })
+        .await?;
+    // Scripts pass the names to commands that work on one node, so they get others only on request.
+    let is_table = !args.quiet && args.format.is_none() && !client.has_target_node();
+    let asks_for_bindings = *cluster || asks_for(".Node") || asks_for(".Services");
+    let bindings = match cluster {
+        true => binding::list(client).await?,
+        false if is_table || asks_for_bindings => binding::list_if_known(client, context).await?,
+        false => Vec::new(),
+    };
+    let columns = match asks_for_bindings || !bindings.is_empty() {
+        true => docker::volume::BOUND_COLUMNS,
+        false => docker::volume::COLUMNS,
+    };
+    print_notices(&answer.warnings, context)?;
+    let mut volumes = with_bindings(answer.volumes, bindings);
+    volumes.retain(|(volume, binding)| {
+        let is_dangling = volume.used_by.is_empty() && !volume.bound;
+        (binding.is_some() || !cluster)
+            && names.matches(&volume.name)
+            && filters.any("driver", |name| docker::volume::has_driver(volume, name))
+            && filters.labels("label", &volume.labels)
+            && filters.any("dangling", |value| boolean(value) == Ok(is_dangling))
+    });
+    volumes.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
+    let row = |(volume, binding): &(v1::Volume, Option<v1::VolumeBinding>)| {
+        let is_here = !volume.mountpoint.is_empty() || binding.is_none();
+        let mut row = docker::volume::row(volume, sizes && is_here);
+        if columns.shown != docker::volume::COLUMNS.shown {
+            docker::volume::add_binding(&mut row, binding.as_ref());
+        }
+        row
+    };
+    list::print(columns, &volumes.iter().map(row).collect::<Vec<_>>(), style(args), context.out)
+}
+
+/// Returns the volumes of this node with their bindings, and those that are bound to other nodes.
+fn with_bindings(
+    own: Vec<v1::Volume>,
+    bindings: Vec<v1::VolumeBinding>,
+) -> Vec<(v1::Volume, Option<v1::VolumeBinding>)> {
+    let mut bindings: BTreeMap<_, _> =
+        bindings.into_iter().map(|it| (it.name.clone(), it)).collect();
+    let with_binding = |volume: v1::Volume| {
+        let binding = volume.bound.then(|| bindings.remove(&volume.name)).flatten();
+        (volume, binding)
+    };
+    let mut all: Vec<_> = own.into_iter().map(with_binding).collect();
+    let elsewhere = |(name, it)| (v1::Volume { name, bound: true, ..Default::default() }, Some(it));
+    all.extend(bindings.into_iter().map(elsewhere));
+    all
+}
+
+async fn inspect_volumes(
+    client: &Client,
+    args: &VolumeInspectArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    details::print(&args.volumes, args.format.as_deref(), context, async |name| {
+        let volume = match get(client, name).await {
+            Ok(volume) => volume,
+            Err(status) => {
+                let status = binding::explain(client, "inspect", name, status).await;
+                return Err(client.refused(&what("volume inspect", name), &status).into());
+            }
+        };
+        let mut value = docker::volume::inspect(&volume);
+        if volume.bound
+            && let Some(binding) = binding::locate(client, name).await.binding
+        {
+            value["Binding"] = docker::volume::binding(&binding);
+        }
+        Ok(value)
+    })
+    .await
+}
+
+async fn rm(
+    client: &Client,
+    args: &VolumeRmArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let remove_one = async |name: &str| {
+        // Without force, to learn whether the volume was here.
+        let request = v1::RemoveVolumeRequest {
+            name: name.to_owned(),
+            force: false,
+            request_id: request_id(),
+        };
+        let Err(own) = client.volumes().remove(request).await else { return Ok(Vec::new()) };
+        if args.force && own.code() == Code::FailedPrecondition {
+            let removed = remove(client, name.to_owned()).await;
+            removed.map_err(|status| client.refused(&what("volume rm", name), &status))?;
+            return Ok(vec![format!("{}; this node has forgotten the volume", own.message())]);
+        }
+        let status = binding::explain(client, "rm", name, own).await;
+        if !args.force || status.code() != Code::NotFound {
+            return Err(client.refused(&what("volume rm", name), &status).into());
+        }
+        Ok(Vec::from_iter(hint_of(&status).map(|hint| format!("{}: {hint}", status.message()))))
+    };
+    each_with_notices(&args.volumes, remove_one, context).await
+}
+
+async fn prune(
+    client: &Client,
+    args: &VolumePruneArgs,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let only = Matching::new(&args.only, context)?;
+    let warning = if args.all { WARNING_ALL } else { WARNING };
+    if !args.force && !terminal::confirm(context, warning)? {
+        return Ok(());
+    }
+    let answer = match only {
+        Some(only) => only.volumes(client, args.all).await,
+        None => client
+            .volumes()
+            .prune(v1::PruneVolumesRequest { all: args.all, request_id: request_id() })
+            .await
+            .map(tonic::Response::into_inner),
+    };
+    let answer = answer.map_err(|status| client.refused("volume prune", &status))?;
+    print_pruned(&answer, context)?;
+    context.line(&format!("Total reclaimed space: {}", human(answer.reclaimed)))
+}
+
+/// Prints the volumes that were removed, and those that were kept because they are bound.
+pub fn print_pruned(
+    answer: &v1::PruneVolumesResponse,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    print_removed("Deleted Volumes:", &answer.removed, context)?;
+    let kept = |name: &String| {
+        format!(
+            "volume {name} has the data of a service, and stays; to delete it: weft volume rm {name}"
+        )
+    };
+    print_notices(&answer.bound.iter().map(kept).collect::<Vec<_>>(), context)
+}
+
+/// Removes unused anonymous volumes for `system prune`. A client that may not change volumes
+/// removes none.
+pub async fn prune_anonymous(client: &Client) -> Result<v1::PruneVolumesResponse, Status> {
+    match client
+        .volumes()
+        .prune(v1::PruneVolumesRequest { all: false, request_id: request_id() })
+        .await
+    {
+        Ok(answer) => Ok(answer.into_inner()),
+        Err(status) if is_forbidden(&status) => Ok(v1::PruneVolumesResponse::default()),
+        Err(status) => Err(status),
+    }
+}

@@ -1,0 +1,4 @@
+//! Terminal output: lists, and lines with a prefix.
+
+pub mod lines;
+pub mod list;

@@ -1,0 +1,145 @@
+//! Runs one command line with the streams of this process.
+
+use std::{
+    ffi::OsString,
+    io::{self, IsTerminal},
+    process::ExitCode,
+};
+
+use tokio::runtime::{Builder, Runtime};
+use weft_client::{Client, Connection, Error};
+use weft_image::auth::ConfigFile;
+
+use crate::{
+    args::{
+        Cli, Command, FormatArgs,
+        network::NetworkCommand,
+        plugin::PluginCommand,
+        stack::{ImportCommand, StackCommand},
+        system::{SystemCommand, SystemResetArgs},
+    },
+    commands::{self, Context, Terminal, contexts, shell},
+    error::CliError,
+    parse::{self, DaemonFlags, ParseError},
+};
+
+/// A command that acts on this host itself. The binary runs it, because this crate has no code of
+/// the daemon.
+pub enum HostCommand {
+    Daemon(Cli),
+    Plugin(Connection, PluginCommand),
+    Reset(Connection, SystemResetArgs),
+    /// `doctor`, if the daemon of this host does not answer.
+    Doctor(Connection, FormatArgs),
+}
+
+/// Runs a command line, or returns its command if that is for the binary.
+pub fn run(argv: &[OsString], daemon: DaemonFlags) -> Result<Option<HostCommand>, CliError> {
+    let cli = parse::read(argv, daemon).map_err(|error| match error {
+        ParseError::Clap(command, error) => {
+            CliError::Exit(parse::print_parse_error(&command, &error))
+        }
+        ParseError::Unsupported(error) => error,
+    })?;
+    if let Some(error) = commands::not_implemented(&cli.command) {
+        return Err(error);
+    }
+    match cli.command {
+        Command::Daemon => return Ok(Some(HostCommand::Daemon(cli))),
+        Command::Network(NetworkCommand::Plugin(plugin)) => {
+            return Ok(Some(HostCommand::Plugin(cli.connection.into(), plugin)));
+        }
+        Command::Completion(args) => shell::completion(parse::command(daemon), args.shell)?,
+        Command::Man(args) => shell::man(parse::command(daemon), &args.dir)?,
+        Command::System(SystemCommand::DialStdio) => {
+            commands::dial_stdio::dial_stdio(&cli.connection.host)?;
+        }
+        Command::Logout(args) => block_on(async |context| commands::login::logout(&args, context))?,
+        Command::Context(command) => {
+            block_on(async |context| contexts::run(command, cli.context, context).await)?;
+        }
+        command => {
+            let mut connection = cli.connection.into();
+            contexts::apply(cli.context, &mut connection)?;
+            let typed = parse::typed(argv);
+            return block_on(async |context| execute(command, connection, typed, context).await);
+        }
+    }
+    Ok(None)
+}
+
+/// Runs a command, and connects to the daemon if the command needs it.
+async fn execute(
+    command: Command,
+    connection: Connection,
+    typed: Option<String>,
+    context: &mut Context<'_>,
+) -> Result<Option<HostCommand>, CliError> {
+    match command {
+        Command::System(SystemCommand::Reset(args)) => {
+            return Ok(Some(HostCommand::Reset(connection, args)));
+        }
+        Command::Stack(StackCommand::Config(args)) => {
+            commands::stack::files::config(&args, context)?
+        }
+        Command::Import(ImportCommand::Swarm(args)) if args.only_prints() => {
+            commands::import::print(&args, context).await?;
+        }
+        command => match (command, Client::connect(&connection).await) {
+            (command, Ok(client)) => {
+                commands::run(&client.with_typed(typed), command, context).await?
+            }
+            // Without a daemon, the client version is still known, and so are many problems.
+            (Command::Version(args), Err(error @ Error::Unreachable { .. })) => {
+                CliError::from(error).report(context.err);
+                commands::info::client_version(&args, context)?;
+            }
+            // This host says nothing about a remote one.
+            (Command::Doctor(args), Err(Error::Unreachable { uri, .. }))
+                if uri.starts_with("unix://") =>
+            {
+                return Ok(Some(HostCommand::Doctor(connection, args)));
+            }
+            (_, Err(error)) => return Err(error.into()),
+        },
+    }
+    Ok(None)
+}
+
+/// Runs a command on this thread, where it may block on a slow reader of its output. A worker thread
+/// keeps the connection alive.
+pub fn block_on<T>(
+    command: impl AsyncFnOnce(&mut Context<'_>) -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    let runtime = runtime(Builder::new_multi_thread().worker_threads(1))?;
+    let (mut out, mut err) = (io::stdout(), io::stderr());
+    let terminal = Terminal { out: out.is_terminal(), err: err.is_terminal() };
+    let result = runtime.block_on(command(&mut Context {
+        out: &mut out,
+        err: &mut err,
+        terminal,
+        now: jiff::Timestamp::now,
+        docker_config: ConfigFile::of_user(),
+    }));
+    // A thread may still be blocked on reading standard input.
+    runtime.shutdown_background();
+    result
+}
+
+/// Starts a runtime with I/O and timers.
+pub fn runtime(builder: &mut Builder) -> Result<Runtime, CliError> {
+    builder.enable_all().build().map_err(|source| CliError::io("cannot start the runtime", source))
+}
+
+/// Prints the error of a command, and returns the exit code.
+pub fn finish(result: Result<(), CliError>) -> ExitCode {
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        // A closed pipe, as with `head`, is not an error.
+        Err(error) if error.is_closed_output() => ExitCode::SUCCESS,
+        Err(error) => {
+            error.report(&mut io::stderr().lock());
+            ExitCode::from(error.exit_code())
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Converts a stack file, which `weft_compose` has read, to the specs of the API.
+
+mod container;
+mod deploy;
+mod mounts;
+mod networks;
+mod secrets;
+mod service;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, str::FromStr};
+
+use weft_compose::{Budget, Diagnostic, Node, Project, Result};
+use weft_docker_types::{
+    protobuf::{self, ProtoDuration},
+    values,
+};
+use weft_model::{NetworkId, spec::Invalid, stack};
+use weft_proto::{convert, v1};
+
+use crate::error::CliError;
+
+/// The objects of one or more stacks.
+#[derive(Default)]
+pub struct Deployment {
+    pub request: v1::DeployStackRequest,
+    /// The place in a file of each `KIND NAME`.
+    origins: BTreeMap<String, String>,
+    /// Counts the contents of files, and the settings that each mount copies from its volume.
+    budget: Budget,
+}
+
+impl Deployment {
+    /// Returns the place of the object that an error of the API is about.
+    pub fn origin(&self, message: &str) -> Option<&str> {
+        self.origins.get(message.split_once(": ")?.0).map(String::as_str)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// Checks the values. As in Docker, images and the files of secrets may still be missing.
+    Check,
+    Deploy,
+    /// Also creates networks that no service of the file uses.
+    Import,
+}
+
+/// Adds the objects of one project to a deployment.
+pub struct Converter<'a> {
+    pub project: &'a Project,
+    /// `None`: the objects belong to no stack.
+    pub stack: Option<&'a str>,
+    pub purpose: Purpose,
+    pub deployment: &'a mut Deployment,
+    pub warnings: &'a mut Vec<Diagnostic>,
+}
+
+impl<'a> Converter<'a> {
+    pub fn convert(self) -> Result<()> {
+        self.convert_all().into_iter().next().map_or(Ok(()), Err)
+    }
+
+    /// Goes on after an error. Returns the first error of each service and of each other section.
+    pub fn convert_all(mut self) -> Vec<Diagnostic> {
+        let mut errors = Vec::new();
+        for (key, node) in self.project.root.entries_of("services") {
+            errors.extend(self.add_service(key, node).err());
+        }
+        let known = self.warnings.len();
+        let others = [
+            self.networks(),
+            self.secrets("secret", v1::SecretKind::Secret),
+            self.secrets("config", v1::SecretKind::Config),
+        ];
+        // Without all services, objects would be reported as unused.
+        if !errors.is_empty() {
+            self.warnings.truncate(known);
+        }
+        errors.extend(others.into_iter().filter_map(Result::err));
+        errors
+    }
+
+    fn add_service(&mut self, key: &str, node: &Node) -> Result<()> {
+        let spec = self.service(key, node)?;
+        self.register("service", &spec.name, node)?;
+        self.deployment.request.services.push(spec);
+        Ok(())
+    }
+
+    fn register(&mut self, kind: &str, name: &str, node: &Node) -> Result<()> {
+        let place = node.diagnostic("").location();
+        match self.deployment.origins.insert(format!("{kind} {name}"), place) {
+            Some(first) => Err(node.diagnostic(format!("{name} is also the name of {first}"))),
+            None => Ok(()),
+        }
+    }
+
+    fn definition(&self, section: &str, key: &str) -> Option<&'a Node> {
+        self.project.root.get(section)?.get(key)
+    }
+
+    /// Returns the name in the cluster of an object of the file.
+    fn name(&self, section: &str, key: &str) -> String {
+        match (self.definition(section, key), self.stack) {
+            (Some(node), _) if !node.text_of("name").is_empty() => node.text_of("name").to_owned(),
+            (Some(node), _) if node.flag("external") => key.to_owned(),
+            (_, Some(stack)) => format!("{stack}_{key}"),
+            (_, None) => key.to_owned(),
+        }
+    }
+
+    /// Returns the `labels` of `node`, and that of the stack.
+    fn labels(&self, node: &Node) -> BTreeMap<String, String> {
+        let mut labels = pairs(node, "labels");
+        labels.extend(self.stack.map(|name| (stack::NAMESPACE.to_owned(), name.to_owned())));
+        labels
+    }
+
+    /// Returns whether a definition only names an existing object, and ignores its settings if so.
+    fn is_external(&mut self, node: &Node) -> bool {
+        let external = node.flag("external");
+        let is_used = |key| ["external", "name", mounts::SCOPE].contains(&key);
+        let settings = node.entries().filter(|(key, _)| external && !is_used(key));
+        settings.for_each(|(_, setting)| self.ignore(setting, "the object is external"));
+        external
+    }
+
+    fn ignore(&mut self, node: &Node, why: impl std::fmt::Display) {
+        self.warnings.push(node.ignored(why));
+    }
+}
+
+type Parsed<T> = std::result::Result<T, String>;
+
+fn pairs(node: &Node, key: &str) -> BTreeMap<String, String> {
+    node.get(key).map(Node::pairs).unwrap_or_default()
+}
+
+fn number<T: FromStr>(text: &str) -> Parsed<T> {
+    text.trim()
+        .parse()
+        .map_err(|_| format!("{:?} is not a number in the allowed range", format!("{text:.60}")))
+}
+
+fn duration(text: &str) -> Parsed<ProtoDuration> {
+    values::duration(text.trim()).map(protobuf::duration)
+}
+
+/// Reports an error of the model at a key of the file instead of a flag.
+fn invalid(node: &Node, error: Invalid) -> Diagnostic {
+    let Invalid { field, value, reason, hint } = error;
+    Diagnostic { hint, ..node.diagnostic(format!("invalid {} {value}: {reason}", field.key())) }
+}
+
+impl From<Diagnostic> for CliError {
+    fn from(error: Diagnostic) -> Self {
+        weft_client::Error::Refused { what: error.location(), why: error.message, hint: error.hint }
+            .into()
+    }
+}
+
+/// Checks what the managers can check without their state.
+fn check(spec: &v1::ServiceSpec) -> std::result::Result<(), Invalid> {
+    let mut count = 0_u8;
+    let spec = convert::service::spec_of(spec, |_| {
+        count = count.wrapping_add(1);
+        Ok::<_, Invalid>(NetworkId::from_bytes([count; 32]))
+    });
+    spec?.check()
+}

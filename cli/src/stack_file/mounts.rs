@@ -1,0 +1,60 @@
+//! The `volumes` of a service. Each node creates a volume when a task first mounts it.
+
+use weft_compose::{Node, Result};
+use weft_docker_types::values;
+use weft_proto::v1;
+
+use super::{Converter, pairs};
+
+/// Key for the scope, in the definition of a volume or in one of its mounts.
+pub(super) const SCOPE: &str = "x-weft-scope";
+
+impl Converter<'_> {
+    pub(super) fn mount(&mut self, node: &Node) -> Result<v1::Mount> {
+        let kind = node.text_of("type");
+        let others = ["bind", "volume", "tmpfs"].into_iter().filter(|other| *other != kind);
+        for options in others.filter_map(|other| node.get(other)) {
+            self.ignore(options, format!("the type of the mount is {kind}"));
+        }
+        let none = Node::default();
+        let options = node.get(kind).unwrap_or(&none);
+        let mut mount = v1::Mount {
+            r#type: kind.to_owned(),
+            source: node.text_of("source").to_owned(),
+            target: node.require("target")?.text().to_owned(),
+            read_only: node.flag("read_only"),
+            make_source: options.flag("create_host_path"),
+            propagation: options.text_of("propagation").to_owned(),
+            tmpfs_size: options.parse_key("size", values::bytes)?.unwrap_or(0),
+            tmpfs_mode: options.parse_key("mode", values::mount::mode)?.unwrap_or(0),
+            volume_nocopy: options.flag("nocopy"),
+            volume_labels: pairs(options, "labels"),
+            volume_scope: options.parse_key(SCOPE, values::mount::scope)?.unwrap_or_default(),
+            ..Default::default()
+        };
+        if let Some(volume) = self.definition("volumes", &mount.source).filter(|_| kind == "volume")
+        {
+            mount.source = self.name("volumes", &mount.source);
+            if options.get(SCOPE).is_none() {
+                let scope = volume.parse_key(SCOPE, values::mount::scope)?;
+                mount.volume_scope = scope.unwrap_or_default();
+            }
+            if !self.is_external(volume) {
+                self.define_volume(&mut mount, volume)?;
+            }
+        }
+        let copies = mount.volume_labels.iter().chain(&mount.volume_options);
+        let size =
+            copies.map(|(key, value)| size_of::<(String, String)>() + key.len() + value.len());
+        self.deployment.budget.charge_for(node, size.sum::<usize>() + mount.volume_driver.len())?;
+        Ok(mount)
+    }
+
+    fn define_volume(&self, mount: &mut v1::Mount, volume: &Node) -> Result<()> {
+        mount.volume_labels.extend(self.labels(volume));
+        mount.volume_driver =
+            volume.parse_key("driver", values::mount::plugin)?.unwrap_or_default();
+        mount.volume_options = pairs(volume, "driver_opts");
+        Ok(())
+    }
+}

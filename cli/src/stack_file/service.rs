@@ -1,0 +1,139 @@
+//! A service of a stack file. The spec is validated after each key, so that an error names the key.
+
+use weft_compose::{Node, OWN, Result};
+use weft_docker_types::values;
+use weft_model::{spec::SERVICE_PORTS_MAX, stack};
+use weft_proto::v1;
+
+use super::{Converter, Purpose, check, deploy, duration, invalid};
+
+impl Converter<'_> {
+    pub(super) fn service(&mut self, key: &str, service: &Node) -> Result<v1::ServiceSpec> {
+        // The real image comes last, because it may need a command.
+        let (image, labels) = ("image".to_owned(), self.labels(service));
+        let mut spec = v1::ServiceSpec {
+            name: self.name("services", key),
+            container: Some(v1::ContainerSpec { image, labels, ..Default::default() }),
+            ..Default::default()
+        };
+        validate(&spec, service)?;
+        spec.networks = self.attachments(key, service);
+        validate(&spec, service.get("networks").unwrap_or(service))?;
+        let none = Node::default();
+        let deploy = service.get("deploy").unwrap_or(&none);
+        spec.labels = self.labels(deploy);
+        spec.mode = Some(deploy::mode(deploy, deploy.get("replicas").or(service.get("scale")))?);
+        validate(&spec, deploy.get("replicas").unwrap_or(service))?;
+        // Several keys are only valid with a memory limit, which may be under `deploy`.
+        if let Some(node) = deploy.get("resources") {
+            deploy::resources(&mut spec, node)?;
+            validate(&spec, node)?;
+        }
+        for (key, node) in service.entries() {
+            self.service_key(&mut spec, key, node)?;
+            validate(&spec, node)?;
+        }
+        for (key, node) in deploy.entries() {
+            self.deploy_key(&mut spec, key, node)?;
+            validate(&spec, node)?;
+        }
+        if self.purpose != Purpose::Check || service.get("image").is_some() {
+            let image = service.require("image")?;
+            if image.text().ends_with(':') {
+                return Err(image
+                    .diagnostic("the tag is empty")
+                    .hint("set its variable, or write a tag"));
+            }
+            spec.container.get_or_insert_default().image = image.text().to_owned();
+            spec.labels.extend(self.stack.map(|_| (stack::IMAGE.into(), image.text().into())));
+            validate(&spec, image)?;
+        }
+        Ok(spec)
+    }
+
+    fn service_key(&mut self, spec: &mut v1::ServiceSpec, key: &str, node: &Node) -> Result<()> {
+        match key {
+            "image" | "labels" | "networks" | "network_mode" | "deploy" | "scale" => {}
+            "restart" => spec.restart = Some(deploy::restart(node)?),
+            "x-weft-drain-timeout" => spec.drain_timeout = Some(node.parse(duration)?),
+            "x-weft-max-concurrent" => deploy::max_concurrent(spec, node)?,
+            "ports" => {
+                let mut ends = Vec::new();
+                for port in node.items() {
+                    spec.ports.extend(ports(port)?);
+                    ends.push(spec.ports.len());
+                    if spec.ports.len() > SERVICE_PORTS_MAX {
+                        break;
+                    }
+                }
+                validate_items(spec, node, &ends, |spec, end| spec.ports.truncate(end))?;
+                // Another order in the file restarts nothing.
+                spec.ports.sort_by_key(|port| {
+                    (port.published_port, port.target_port, port.protocol == "udp")
+                });
+            }
+            "volumes" => {
+                let (mounts, mut ends) =
+                    (&mut spec.container.get_or_insert_default().mounts, Vec::new());
+                for mount in node.items() {
+                    mounts.push(self.mount(mount)?);
+                    ends.push(mounts.len());
+                }
+                validate_items(spec, node, &ends, |spec, end| {
+                    spec.container.get_or_insert_default().mounts.truncate(end);
+                })?;
+            }
+            "depends_on" => spec.labels.extend(self.dependencies(node)),
+            _ => self.container_key(spec.container.get_or_insert_default(), key, node)?,
+        }
+        Ok(())
+    }
+
+    /// Returns the label with which the scheduler orders the start.
+    fn dependencies(&self, node: &Node) -> Option<(String, String)> {
+        let entries = node.entries().map(|(key, dependency)| {
+            let condition = dependency.get("condition").map_or("service_started", Node::text);
+            format!("{}:{condition}", self.name("services", key))
+        });
+        let list = entries.collect::<Vec<_>>().join(",");
+        (!list.is_empty()).then(|| (stack::DEPENDS_ON.to_owned(), list))
+    }
+}
+
+fn validate(spec: &v1::ServiceSpec, node: &Node) -> Result<()> {
+    check(spec).map_err(|error| invalid(node, error))
+}
+
+/// Validates a spec with the items of `list`, and names the first item that makes it invalid. `cut`
+/// shortens the spec to one of `ends`, its lengths after each item.
+fn validate_items(
+    spec: &v1::ServiceSpec,
+    list: &Node,
+    ends: &[usize],
+    cut: impl Fn(&mut v1::ServiceSpec, usize),
+) -> Result<()> {
+    let Err(error) = check(spec) else { return Ok(()) };
+    let up_to = |end: &usize| {
+        let mut part = spec.clone();
+        cut(&mut part, *end);
+        check(&part)
+    };
+    let at = ends.partition_point(|end| up_to(end).is_ok());
+    let first = ends.get(at).and_then(|end| up_to(end).err());
+    Err(invalid(list.items().get(at).unwrap_or(list), first.unwrap_or(error)))
+}
+
+/// Converts an item of `ports`, which may be a range.
+fn ports(node: &Node) -> Result<Vec<v1::ServicePort>> {
+    node.require("target")?;
+    let options = node.entries().filter(|(key, value)| *key != "name" && !value.text().is_empty());
+    let option =
+        |(key, value): (&str, &Node)| format!("{}={}", key.trim_start_matches(OWN), value.text());
+    let options: Vec<_> = options.map(option).collect();
+    if options.iter().any(|option| option.contains(',')) {
+        return Err(node.diagnostic("expected one port or range, without commas"));
+    }
+    let ports = values::port::publish(&options.join(",")).map_err(|why| node.diagnostic(why))?;
+    let named = |port| v1::ServicePort { name: node.text_of("name").to_owned(), ..port };
+    Ok(ports.0.into_iter().map(named).collect())
+}

@@ -1,0 +1,103 @@
+//! Converts API objects to JSON with Docker's field names, for `inspect` and `--format json`. Pure
+//! functions.
+
+pub mod attachment;
+pub mod cluster;
+pub mod container;
+pub mod event;
+mod host;
+pub mod image;
+pub mod mount;
+pub mod network;
+pub mod node;
+pub mod plugin;
+pub mod port;
+mod pretty;
+mod rollout;
+pub mod secret;
+pub mod service;
+pub mod task;
+pub mod tunnel;
+pub mod volume;
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value, json};
+use weft_proto::v1;
+
+use crate::{
+    protobuf::{ProtoDuration, nanos},
+    text::time::rfc3339,
+};
+
+/// Length of a truncated ID.
+pub const SHORT_ID: usize = 12;
+
+/// Whether lists truncate IDs and texts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Trunc {
+    Yes,
+    No,
+}
+
+impl Trunc {
+    /// Converts the flag `--no-trunc`.
+    pub fn unless(no_trunc: bool) -> Self {
+        if no_trunc { Self::No } else { Self::Yes }
+    }
+
+    /// Formats an ID.
+    pub fn id(self, id: &str) -> String {
+        match self {
+            Self::Yes => id.chars().take(SHORT_ID).collect(),
+            Self::No => id.to_owned(),
+        }
+    }
+}
+
+/// Converts a map of strings to JSON, in the order of its keys.
+pub fn object(map: &BTreeMap<String, String>) -> Value {
+    let map: Map<String, Value> =
+        map.iter().map(|(key, value)| (key.clone(), Value::String(value.clone()))).collect();
+    Value::Object(map)
+}
+
+/// Formats labels as `a=b,c=d`.
+pub fn label_text(map: &BTreeMap<String, String>) -> String {
+    let labels: Vec<String> = map.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    labels.join(",")
+}
+
+/// Returns the address of a CIDR without the prefix length.
+pub fn address(cidr: &str) -> &str {
+    cidr.split('/').next().unwrap_or(cidr)
+}
+
+/// Returns the prefix length of a CIDR, or 0 if there is none.
+pub fn prefix(cidr: &str) -> u8 {
+    cidr.split_once('/').and_then(|(_, bits)| bits.parse().ok()).unwrap_or(0)
+}
+
+/// Returns the first address of a family. IPv6 addresses contain a colon.
+pub fn of_family(cidrs: &[String], v6: bool) -> &str {
+    cidrs.iter().find(|cidr| cidr.contains(':') == v6).map_or("", String::as_str)
+}
+
+/// Returns `Version`, `CreatedAt` and `UpdatedAt` of a cluster object.
+pub(crate) fn meta(meta: Option<&v1::Meta>) -> (Value, String, String) {
+    let version = json!({"Index": meta.map_or(0, |meta| meta.version)});
+    let created = rfc3339(meta.and_then(|meta| meta.created_at.as_ref()));
+    let updated = rfc3339(meta.and_then(|meta| meta.updated_at.as_ref()));
+    (version, created, updated)
+}
+
+fn nanos_value(span: Option<&ProtoDuration>) -> Value {
+    // Protobuf durations can exceed 64 bits of nanoseconds (292 years).
+    i64::try_from(nanos(span)).unwrap_or(i64::MAX).into()
+}
+
+/// Escapes control characters in a line, except for its own tabs.
+fn printable(line: &str) -> String {
+    let parts: Vec<String> = line.split('\t').map(crate::text::escape::one_line).collect();
+    parts.join("\t")
+}

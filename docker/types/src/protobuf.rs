@@ -1,0 +1,21 @@
+//! Protobuf types and limits shared by the commands and the daemon.
+
+pub use weft_proto::convert::value::duration;
+
+/// Protobuf timestamp.
+pub type ProtoTimestamp = weft_proto::well_known::Timestamp;
+/// Protobuf duration.
+pub type ProtoDuration = weft_proto::well_known::Duration;
+
+/// Bytes of a backup per message. gRPC implementations accept 4 MiB by default.
+pub const BACKUP_PART_BYTES: usize = 1024 * 1024;
+
+/// Returns a duration in nanoseconds; `None` counts as zero.
+pub fn nanos(span: Option<&ProtoDuration>) -> i128 {
+    span.map_or(0, |span| i128::from(span.seconds) * 1_000_000_000 + i128::from(span.nanos))
+}
+
+/// Converts a timestamp.
+pub fn timestamp(time: jiff::Timestamp) -> ProtoTimestamp {
+    ProtoTimestamp { seconds: time.as_second(), nanos: time.subsec_nanosecond() }
+}

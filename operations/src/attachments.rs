@@ -1,0 +1,42 @@
+//! Namespaces and devices as members of networks.
+
+use weft_client::{Client, Error, request_id};
+use weft_proto::v1;
+
+/// Maximum length of a DNS label.
+const LABEL_MAX: usize = 63;
+
+/// Converts the name of a device or of another runtime's container to one that a member may have.
+pub fn label(name: &str) -> String {
+    let valid = |c: char| if c.is_ascii_alphanumeric() || c == '_' { c } else { '-' };
+    name.chars().skip_while(|c| !c.is_ascii_alphanumeric()).map(valid).take(LABEL_MAX).collect()
+}
+
+/// Creates an attachment.
+pub async fn create(
+    client: &Client,
+    what: &str,
+    mut request: v1::AttachRequest,
+) -> Result<v1::Attachment, Error> {
+    request.request_id = request_id();
+    let call = || {
+        let (mut stub, request) = (client.attachments(), request.clone());
+        async move { stub.attach(request).await }
+    };
+    Ok(client.call(what, call).await?.attachment.unwrap_or_default())
+}
+
+/// Returns the attachments of the connected node.
+pub async fn all(client: &Client) -> Result<Vec<v1::Attachment>, Error> {
+    let call = || {
+        let mut stub = client.attachments();
+        async move { stub.list(v1::ListAttachmentsRequest {}).await }
+    };
+    Ok(client.call("attach ls", call).await?.attachments)
+}
+
+/// Removes an attachment by name or ID.
+pub async fn remove(client: &Client, name: &str) -> Result<(), tonic::Status> {
+    let request = v1::DetachRequest { attachment: name.to_owned(), request_id: request_id() };
+    client.attachments().detach(request).await.map(drop)
+}

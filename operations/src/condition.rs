@@ -1,0 +1,248 @@
+//! The condition of a service, judged from its tasks. `weft top`, `weft doctor`, `weft service ls`
+//! and the web page all show this one judgement. Pure functions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::{SignedDuration, Timestamp};
+use weft_docker_types::{
+    json::{
+        SHORT_ID,
+        service::is_job,
+        task::{is_wanted, reason, runs, state, state_of},
+    },
+    protobuf::ProtoTimestamp,
+    text::time::timestamp,
+};
+use weft_proto::{
+    convert::unused_log,
+    v1::{self, DesiredState, TaskState},
+};
+
+/// Number of failures in a row from which a running task has to prove itself.
+const REPEATED: u32 = 2;
+/// Minimum time for that; otherwise it takes twice the life of its predecessor.
+const PROOF: SignedDuration = SignedDuration::from_secs(2);
+/// A task that ran this long was healthy, so its failure is the first in a row.
+const HEALTHY: SignedDuration = SignedDuration::from_secs(60);
+/// A task that exits with 0 after this time may be meant to be restarted.
+const PERIODIC: SignedDuration = SignedDuration::from_secs(10);
+/// How long a rollback is worth a note.
+const LATELY: SignedDuration = SignedDuration::from_mins(10);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Severity {
+    /// The service is healthy.
+    Note,
+    /// Tasks are missing, and nothing shows that they will not come.
+    Short,
+    /// The service needs help.
+    Fault,
+}
+
+/// The most important thing to know about a service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Condition {
+    pub severity: Severity,
+    pub text: String,
+    /// A command that helps, or tells more.
+    pub hint: String,
+}
+
+pub fn has_failed(task: &v1::Task) -> bool {
+    matches!(state_of(task), TaskState::Failed | TaskState::Rejected)
+}
+
+/// Identifies the slot of a task; tasks of global services are identified by node.
+pub fn slot(task: &v1::Task) -> (u32, &str) {
+    (task.slot, if task.slot == 0 { &task.node_id } else { "" })
+}
+
+/// Returns the error of a finished task, or how it ended.
+pub fn end_reason(task: &v1::Task) -> String {
+    let text = reason(task);
+    if !text.is_empty() {
+        return text;
+    }
+    let status = task.status.clone().unwrap_or_default();
+    match (status.exit_code, status.message.is_empty()) {
+        (Some(code), _) => format!("exit code {code}"),
+        (None, false) => status.message,
+        (None, true) => state(status.state()).to_owned(),
+    }
+}
+
+/// Returns the state of an update with its cause.
+pub fn update_text(status: &v1::UpdateStatus) -> String {
+    let (words, last_of_message) = match status.state.as_str() {
+        "paused" => ("the update is paused", "paused"),
+        "rollback_paused" => ("the rollback is paused", "paused"),
+        "rollback_completed" => ("rolled back", "completed"),
+        "rollback_started" => ("rollback in progress", "progress"),
+        _ => return status.message.clone(),
+    };
+    // Most messages begin with the state in other words.
+    match status.message.split_once(last_of_message) {
+        Some((start, cause)) if !start.contains(':') => format!("{words}{cause}"),
+        _ => format!("{words}: {}", status.message),
+    }
+}
+
+/// Returns the status of an update or rollback that is in progress or paused.
+pub fn unfinished_update(service: &v1::Service) -> Option<&v1::UpdateStatus> {
+    let status = service.update_status.as_ref()?;
+    (!status.state.is_empty() && !status.state.ends_with("completed")).then_some(status)
+}
+
+/// Returns a few words about an unfinished update, such as `updating, 0 of 3 done, web.1 failed 6
+/// times`.
+pub fn update_progress(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> String {
+    let state = unfinished_update(service).map_or("", |status| &status.state).replace('_', " ");
+    let failure = failure(service, tasks, now).map(|it| format!(", {}", it.count()));
+    format!("{state}, {}{}", updated(service, tasks), failure.unwrap_or_default())
+}
+
+fn updated(service: &v1::Service, tasks: &[&v1::Task]) -> String {
+    let new = tasks.iter().filter(|task| task.spec_version == service.spec_version && runs(task));
+    let slots: BTreeSet<_> = new.map(|task| slot(task)).collect();
+    format!("{} of {} done", slots.len(), service.desired_tasks)
+}
+
+/// Returns `None` if all is well. `tasks` are all those of the service.
+pub fn of(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Option<Condition> {
+    let spec = service.spec.as_ref()?;
+    let (name, ps) = (&spec.name, format!("weft service ps {}", spec.name));
+    let found = |severity, text, hint| Some(Condition { severity, text, hint });
+    let update = unfinished_update(service);
+    let failure = failure(service, tasks, now);
+    let look = failure.as_ref().map_or_else(|| ps.clone(), |it| it.look(&ps));
+    if let Some(status) = update.filter(|status| status.state.ends_with("paused")) {
+        let or = if status.state == "paused" {
+            format!(", or: weft service rollback {name}")
+        } else {
+            String::new()
+        };
+        let hint = format!("{look}; then update the service again{or}");
+        return found(Severity::Fault, update_text(status), hint);
+    }
+    let during = match update {
+        Some(status) if status.state == "updating" => "update in progress, ",
+        Some(_) => "rollback in progress, ",
+        None => "",
+    };
+    let stuck = tasks.iter().filter(|task| is_wanted(task)).filter_map(|task| task.stuck.as_ref());
+    let stuck = stuck.min_by_key(|stuck| stuck.hint.is_empty());
+    if let Some(stuck) = stuck.filter(|stuck| !stuck.hint.is_empty()) {
+        return found(Severity::Fault, format!("{during}{}", stuck.reason), stuck.hint.clone());
+    }
+    if let Some(failure) = failure {
+        let text = format!("{during}{}: {}", failure.count(), end_reason(failure.task));
+        return found(Severity::Fault, text, look);
+    }
+    // A job may limit how many of its tasks run at once.
+    let is_short = match is_job(spec) {
+        true => service.running_tasks == 0 && service.completed_tasks < service.desired_tasks,
+        false => service.running_tasks < service.desired_tasks,
+    };
+    if is_short {
+        let placed = tasks.iter().filter(|task| is_wanted(task) && !task.node_id.is_empty());
+        let placed: BTreeSet<_> = placed.map(|task| slot(task)).collect();
+        let lost =
+            tasks.iter().find(|it| it.node_down && it.slot > 0 && !placed.contains(&slot(it)));
+        let severity = if lost.is_some() { Severity::Fault } else { Severity::Short };
+        let lost = lost.map(|task| format!("node {} is down", task.node_hostname));
+        let why = stuck.map(|stuck| stuck.reason.clone()).or(lost).map(|why| format!(": {why}"));
+        let (running, desired) = (service.running_tasks, service.desired_tasks);
+        let text = format!("{during}{running} of {desired} tasks run{}", why.unwrap_or_default());
+        return found(severity, text, ps);
+    }
+    if let Some(warning) = service.warnings.first() {
+        return found(Severity::Fault, warning.clone(), "on that node: weft doctor".to_owned());
+    }
+    if update.is_some() {
+        let why = stuck.map(|stuck| format!(": {}", stuck.reason)).unwrap_or_default();
+        return found(Severity::Note, format!("{during}{}{why}", updated(service, tasks)), ps);
+    }
+    let rollback = service.update_status.as_ref().filter(|it| {
+        it.state == "rollback_completed"
+            && now.duration_since(time(it.completed_at.as_ref())) < LATELY
+    });
+    // `docker stack deploy` drops the warnings for a new service, so this may be the only one.
+    let unused = || unused_log::of(spec).warnings().into_iter().next();
+    found(Severity::Note, rollback.map(update_text).or_else(unused)?, ps)
+}
+
+/// The last failure in a slot that has not recovered.
+struct Failure<'a> {
+    task: &'a v1::Task,
+    /// Number of failures in a row.
+    times: u32,
+}
+
+impl Failure<'_> {
+    fn count(&self) -> String {
+        let verb = if has_failed(self.task) { "failed" } else { "exited" };
+        match self.times {
+            1 => format!("{} {verb}", self.task.name),
+            times => format!("{} {verb} {times} times", self.task.name),
+        }
+    }
+
+    /// The name of the task would stand for its successor.
+    fn look(&self, ps: &str) -> String {
+        match self.task.started_at.is_some()
+            || self.task.status.as_ref().is_some_and(|it| it.exit_code.is_some())
+        {
+            true => format!("weft logs {:.SHORT_ID$}", self.task.id),
+            false => ps.to_owned(),
+        }
+    }
+}
+
+/// Returns the most frequent failure of the service's current spec.
+fn failure<'a>(
+    service: &v1::Service,
+    tasks: &[&'a v1::Task],
+    now: Timestamp,
+) -> Option<Failure<'a>> {
+    let mut slots: BTreeMap<_, Vec<&v1::Task>> = BTreeMap::new();
+    for task in tasks.iter().copied().filter(|task| task.spec_version == service.spec_version) {
+        slots.entry(slot(task)).or_default().push(task);
+    }
+    let is_short = service.running_tasks < service.desired_tasks;
+    let is_open = is_short || unfinished_update(service).is_some();
+    // The history of a slot that is no longer needed has no wanted task either.
+    let needed = slots.values().filter(|tasks| is_open || tasks.iter().any(|task| is_wanted(task)));
+    let is_job = service.spec.as_ref().is_some_and(is_job);
+    needed
+        .filter_map(|tasks| failure_in(tasks, is_job, now))
+        .max_by_key(|it| (it.times, since(it.task)))
+}
+
+fn failure_in<'a>(slot: &[&'a v1::Task], is_job: bool, now: Timestamp) -> Option<Failure<'a>> {
+    let ended = slot.iter().copied().filter(|task| state_of(task) > TaskState::Running);
+    let last = ended.max_by_key(|task| since(task))?;
+    let is_restarted =
+        slot.iter().any(|task| is_wanted(task) && state_of(task) <= TaskState::Running);
+    let life = last.started_at.as_ref().map(|start| since(last).duration_since(time(Some(start))));
+    let life = life.unwrap_or_default();
+    let keeps_exiting =
+        state_of(last) == TaskState::Complete && is_restarted && !is_job && life < PERIODIC;
+    if last.desired_state() == DesiredState::Remove || !(has_failed(last) || keeps_exiting) {
+        return None;
+    }
+    let times = if life < HEALTHY { last.attempt + 1 } else { 1 };
+    let proof = life.saturating_mul(2).clamp(PROOF, HEALTHY);
+    let is_proven = |task: &v1::Task| {
+        times < REPEATED || last.started_at.is_none() || now.duration_since(since(task)) >= proof
+    };
+    let has_recovered = slot.iter().any(|task| runs(task) && is_proven(task));
+    (!has_recovered).then_some(Failure { task: last, times })
+}
+
+fn since(task: &v1::Task) -> Timestamp {
+    time(task.status.as_ref().and_then(|status| status.since.as_ref()))
+}
+
+fn time(time: Option<&ProtoTimestamp>) -> Timestamp {
+    time.and_then(timestamp).unwrap_or_default()
+}

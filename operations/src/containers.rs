@@ -1,0 +1,182 @@
+//! Containers: the filters of lists, and the JSON with the volumes of the node.
+
+use serde_json::Value;
+use weft_client::{Client, Error};
+use weft_docker_types::{
+    filter::{FilterError, Filters, Pattern},
+    json::{self as docker, container::mounts},
+    text::escape::{shown, what},
+    values::{boolean, run::ports},
+};
+use weft_image::name::ImageName;
+use weft_proto::v1;
+
+use crate::{invalid_filter, volumes};
+
+const KEYS: [&str; 15] = [
+    "ancestor", "before", "exited", "expose", "health", "id", "is-task", "label", "name",
+    "network", "publish", "service", "since", "status", "volume",
+];
+/// Container states, as in Docker.
+const STATES: [&str; 7] =
+    ["created", "restarting", "running", "removing", "paused", "exited", "dead"];
+const HEALTH: [&str; 4] = ["starting", "healthy", "unhealthy", "none"];
+
+/// Seconds and nanoseconds.
+type Created = (i64, i32);
+
+#[derive(Debug)]
+pub struct Selection {
+    filters: Filters,
+    names: Pattern,
+    before: Option<Created>,
+    since: Option<Created>,
+}
+
+impl Selection {
+    /// Checks all values, because a typo would look like an empty result. Looks up the creation
+    /// time of the containers named by `before` and `since`.
+    pub async fn new(client: &Client, given: &[(String, String)]) -> Result<Self, Error> {
+        let (filters, names) = checked(given).map_err(invalid_filter)?;
+        let before = created_of(client, filters.last("before")).await?;
+        let since = created_of(client, filters.last("since")).await?;
+        Ok(Self { filters, names, before, since })
+    }
+
+    /// Returns whether the filters include stopped containers, as in Docker.
+    pub fn includes_stopped(&self) -> bool {
+        ["status", "exited"].iter().any(|key| self.filters.last(key).is_some())
+    }
+
+    pub fn matches(&self, container: &v1::Container) -> bool {
+        // Docker's container names start with a slash, and many scripts filter by `^/web$`.
+        let named = self.names.matches(&container.name)
+            || self.names.matches(&format!("/{}", container.name));
+        named
+            && self.before.is_none_or(|before| created(container) < before)
+            && self.since.is_none_or(|since| created(container) > since)
+            && self.matches_state(container)
+            && self.matches_ports(container)
+            && self.matches_related(container)
+    }
+
+    fn matches_state(&self, container: &v1::Container) -> bool {
+        let exited = |code: &str| {
+            container.status == "exited"
+                && container.exit_code.is_some_and(|known| Ok(known) == code.parse())
+        };
+        let is_task = !container.service_id.is_empty();
+        self.filters.prefix_of("id", &container.id)
+            && self.filters.word("status", &container.status)
+            && self.filters.word("health", health(container))
+            && self.filters.labels("label", &container.labels)
+            && self.filters.any("ancestor", |image| is_image(container, image))
+            && self.filters.any("exited", exited)
+            && self.filters.any("is-task", |value| boolean(value) == Ok(is_task))
+    }
+
+    fn matches_ports(&self, container: &v1::Container) -> bool {
+        let holds = |asked: &str, port: u32, protocol: &str| {
+            ports(asked).is_ok_and(|(range, wanted)| range.contains(&port) && wanted == protocol)
+        };
+        let published = |asked: &str| {
+            container.ports.iter().any(|port| holds(asked, port.host_port, &port.protocol))
+        };
+        let exposed = |asked: &str| {
+            let of_exposed = |port: &String| {
+                ports(port).is_ok_and(|(port, protocol)| holds(asked, *port.start(), &protocol))
+            };
+            container.exposed.iter().any(of_exposed)
+                || container
+                    .ports
+                    .iter()
+                    .any(|port| holds(asked, port.container_port, &port.protocol))
+        };
+        self.filters.any("publish", published) && self.filters.any("expose", exposed)
+    }
+
+    /// Checks the filters by volume, network and service.
+    fn matches_related(&self, container: &v1::Container) -> bool {
+        let mounts = mounts(container);
+        self.filters.any("volume", |path| {
+            mounts.iter().any(|mount| mount.source == path || mount.target == path)
+        }) && self.filters.any("network", |value| {
+            container.networks.iter().any(|network| {
+                network.network_name == value || network.network_id.starts_with(value)
+            })
+        }) && self.filters.any("service", |value| {
+            !container.service_id.is_empty()
+                && (container.service_name == value || container.service_id.starts_with(value))
+        })
+    }
+}
+
+fn checked(given: &[(String, String)]) -> Result<(Filters, Pattern), FilterError> {
+    let filters = Filters::new(given, &KEYS)?;
+    filters.check("status", |state| one_of(&STATES, state))?;
+    filters.check("health", |health| one_of(&HEALTH, health))?;
+    filters
+        .check("exited", |code| code.parse::<i32>().map_err(|_| "expected an exit code".into()))?;
+    filters.check("is-task", boolean)?;
+    filters.check("publish", ports)?;
+    filters.check("expose", ports)?;
+    let names = filters.pattern("name")?;
+    Ok((filters, names))
+}
+
+/// Returns whether the container was created from this image, given by name or ID.
+fn is_image(container: &v1::Container, image: &str) -> bool {
+    let id = &container.image_id;
+    let has_id = |id: &str| !image.is_empty() && id.starts_with(image);
+    let same_name = || {
+        let (name, wanted) = (ImageName::parse(&container.image), ImageName::parse(image));
+        name.is_ok() && name == wanted
+    };
+    container.image == image
+        || has_id(id)
+        || id.strip_prefix("sha256:").is_some_and(has_id)
+        || same_name()
+}
+
+fn one_of(known: &[&str], value: &str) -> Result<(), String> {
+    if known.iter().any(|word| word.eq_ignore_ascii_case(value)) {
+        Ok(())
+    } else {
+        Err(format!("{:?}: expected {}", shown(value), known.join(", ")))
+    }
+}
+
+/// Returns the health status; `none` without a health check.
+fn health(container: &v1::Container) -> &str {
+    container.health.as_ref().map_or("none", |health| &health.status)
+}
+
+fn created(container: &v1::Container) -> Created {
+    container.created_at.as_ref().map_or((0, 0), |time| (time.seconds, time.nanos))
+}
+
+async fn created_of(client: &Client, name: Option<&str>) -> Result<Option<Created>, Error> {
+    let Some(name) = name else { return Ok(None) };
+    let request = v1::GetContainerRequest { container: name.to_owned() };
+    let answer = client.containers().get(request).await;
+    let answer = answer.map_err(|status| client.refused(&what("ps", name), &status))?.into_inner();
+    Ok(Some(created(&answer.container.unwrap_or_default())))
+}
+
+/// Formats a container, with the directories of its volumes.
+pub async fn container_value(client: &Client, container: &v1::Container) -> Value {
+    let mut value = docker::container::inspect(container);
+    // The volumes of another node are not available here.
+    if !container.node_id.is_empty() {
+        return value;
+    }
+    for mount in value["Mounts"].as_array_mut().into_iter().flatten() {
+        let Some(name) = mount.get("Name").and_then(Value::as_str) else { continue };
+        // Volumes are optional here.
+        if let Ok(volume) = volumes::get(client, name).await {
+            mount["Driver"] = docker::volume::driver(&volume).into();
+            mount["Source"] = volume.mountpoint.into();
+        }
+    }
+    value
+}

@@ -1,0 +1,22 @@
+//! Work that takes several calls of the gRPC API, or judges their answers. The command line, the
+//! Engine API, the network plugins and the web page share it, so that they agree.
+//!
+//! There is one module for each kind of object. [`condition`] judges a service, and [`overview`] sums
+//! up a cluster.
+
+#![forbid(unsafe_code)]
+
+pub mod attachments;
+pub mod condition;
+pub mod containers;
+pub mod images;
+pub mod networks;
+pub mod overview;
+pub mod volumes;
+
+use weft_client::Error;
+use weft_docker_types::filter::FilterError;
+
+fn invalid_filter(FilterError { what, why }: FilterError) -> Error {
+    Error::Usage { what, why }
+}

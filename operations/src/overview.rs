@@ -1,0 +1,179 @@
+//! Summary of a cluster, for `weft top` and the web page. It has no environment variables,
+//! commands or labels, because the page is served without authentication.
+
+mod traffic;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use jiff::Timestamp;
+use serde::Serialize;
+use tonic::Status;
+use weft_proto::v1;
+
+use crate::condition::{self, Severity};
+use traffic::{Meter, Traffic};
+use weft_client::Client;
+use weft_docker_types::{json as docker, text::time};
+
+/// Time between two samples.
+pub const INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Serialize)]
+pub struct Overview {
+    pub nodes: Vec<Node>,
+    pub services: Vec<Service>,
+    pub networks: Vec<Network>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Problem {
+    pub text: String,
+    pub hint: String,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Node {
+    pub id: String,
+    pub name: String,
+    pub role: &'static str,
+    pub state: &'static str,
+    pub availability: &'static str,
+    pub tasks: usize,
+    pub traffic: Traffic,
+    pub problem: Option<Problem>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Service {
+    pub id: String,
+    pub name: String,
+    pub mode: &'static str,
+    /// Running and desired tasks, such as `2/3`.
+    pub replicas: String,
+    /// IDs of its networks, and of the nodes of its running tasks.
+    pub networks: BTreeSet<String>,
+    pub nodes: BTreeSet<String>,
+    pub traffic: Traffic,
+    pub problem: Option<Problem>,
+    /// News of a healthy service, such as an update in progress.
+    pub note: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Network {
+    pub id: String,
+    pub name: String,
+    pub driver: String,
+    pub subnets: String,
+    pub tasks: usize,
+}
+
+/// Takes samples of a cluster. Traffic is known from the second one on.
+#[derive(Debug, Default)]
+pub struct Sampler(Meter);
+
+impl Sampler {
+    pub async fn sample(&mut self, client: &Client) -> Result<Overview, Status> {
+        let services =
+            client.services().list(v1::ListServicesRequest::default()).await?.into_inner().services;
+        let nodes = client.nodes().list(v1::ListNodesRequest::default()).await?.into_inner().nodes;
+        let networks =
+            client.networks().list(v1::ListNetworksRequest::default()).await?.into_inner().networks;
+        let tasks = client.tasks().list(v1::ListTasksRequest::default()).await?.into_inner().tasks;
+        let ready = nodes.iter().filter(|node| node.state() == v1::NodeState::Ready);
+        let ready = ready.map(|node| node.id.clone()).collect();
+        self.0.read(client, ready).await;
+
+        // IDs are unique across kinds of objects.
+        let mut by_object: BTreeMap<&str, Vec<&v1::Task>> = BTreeMap::new();
+        for task in &tasks {
+            let networks = task.attachments.iter().map(|it| &it.network_id);
+            for id in networks.chain([&task.node_id, &task.service_id]) {
+                by_object.entry(id).or_default().push(task);
+            }
+        }
+        let tasks_of = |id: &str| by_object.get(id).map_or(&[][..], Vec::as_slice);
+        let running = |id: &str| tasks_of(id).iter().filter(|task| is_running(task)).count();
+        let mut overview = Overview {
+            nodes: nodes.iter().map(|it| self.node(it, running(&it.id))).collect(),
+            services: services.iter().map(|it| self.service(it, tasks_of(&it.id))).collect(),
+            networks: networks.iter().map(|it| network(it, running(&it.id))).collect(),
+        };
+        overview.nodes.sort_by(|a, b| a.name.cmp(&b.name));
+        overview.services.sort_by(|a, b| a.name.cmp(&b.name));
+        overview.networks.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(overview)
+    }
+
+    fn node(&self, node: &v1::Node, tasks: usize) -> Node {
+        let spec = node.spec.clone().unwrap_or_default();
+        let leads = node.manager.as_ref().is_some_and(|manager| manager.leader);
+        Node {
+            id: node.id.clone(),
+            name: node.hostname.clone(),
+            role: if leads { "leader" } else { docker::node::role(spec.role()) },
+            state: docker::node::state(node.state()),
+            availability: docker::node::availability(spec.availability()),
+            tasks,
+            traffic: self.0.of_node(&node.id),
+            problem: node_problem(node),
+        }
+    }
+
+    fn service(&self, service: &v1::Service, tasks: &[&v1::Task]) -> Service {
+        let spec = service.spec.clone().unwrap_or_default();
+        let attached = tasks.iter().flat_map(|it| &it.attachments).map(|it| &it.network_id);
+        let (mut problem, mut note) = (None, None);
+        if let Some(found) = condition::of(service, tasks, Timestamp::now()) {
+            let text = format!("service {}: {}", spec.name, found.text);
+            match found.severity {
+                Severity::Note => note = Some(text),
+                Severity::Short | Severity::Fault => {
+                    problem = Some(Problem { text, hint: found.hint })
+                }
+            }
+        }
+        Service {
+            id: service.id.clone(),
+            mode: docker::service::mode(&spec),
+            replicas: docker::service::replicas_text(service, &spec),
+            networks: spec.networks.iter().map(|it| &it.network).chain(attached).cloned().collect(),
+            nodes: tasks.iter().filter(|it| is_running(it)).map(|it| it.node_id.clone()).collect(),
+            traffic: self.0.of_tasks(tasks),
+            problem,
+            note,
+            name: spec.name,
+        }
+    }
+}
+
+fn is_running(task: &v1::Task) -> bool {
+    task.status.as_ref().is_some_and(|status| status.state() == v1::TaskState::Running)
+}
+
+fn network(network: &v1::Network, tasks: usize) -> Network {
+    let spec = network.spec.clone().unwrap_or_default();
+    let subnets: Vec<_> = network.ipam.iter().map(|it| it.subnet.as_str()).collect();
+    let driver = spec.driver + if network.encrypted { ", encrypted" } else { "" };
+    Network { id: network.id.clone(), name: spec.name, driver, subnets: subnets.join(", "), tasks }
+}
+
+fn node_problem(node: &v1::Node) -> Option<Problem> {
+    let name = &node.hostname;
+    let votes =
+        |it: &v1::ManagerStatus| it.voter && it.reachability() == v1::Reachability::Reachable;
+    let text = if node.state() != v1::NodeState::Ready {
+        let since = node.state_since.as_ref().and_then(time::timestamp);
+        let span = since.map(|since| time::human(Timestamp::now().duration_since(since).as_secs()));
+        let span = span.map(|span| format!(" for {}", span.to_lowercase())).unwrap_or_default();
+        format!("node {name} is {}{span}: {}", docker::node::state(node.state()), node.message)
+    } else if !node.manager.as_ref().is_none_or(votes) {
+        format!("manager {name} does not vote")
+    } else {
+        return None;
+    };
+    Some(Problem { text, hint: format!("on {name}: weft doctor") })
+}

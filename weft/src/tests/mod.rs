@@ -1,0 +1,4 @@
+//! Tests of the whole command line, with the flags of the daemon.
+
+mod hints;
+mod usage;
