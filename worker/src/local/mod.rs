@@ -10,6 +10,7 @@
 mod calls;
 mod change;
 mod choose;
+mod connect;
 mod create;
 mod devices;
 pub mod engine;
