@@ -7,16 +7,10 @@
 use std::{
     fs::{self, File},
     io,
-    os::fd::{FromRawFd as _, RawFd},
-    path::Path,
     sync::Arc,
 };
 
-use nix::{
-    NixPath as _,
-    errno::Errno,
-    mount::{MsFlags, mount},
-};
+use nix::mount::{MsFlags, mount};
 
 use super::{ContainerConfig, Error, HostMount, namespaces};
 
@@ -29,7 +23,8 @@ impl Trees {
     pub(super) fn open(config: &ContainerConfig) -> Result<Self, Error> {
         let mut trees = Vec::new();
         for wanted in config.plugin.iter().flat_map(|access| &access.mounts) {
-            let tree = copy(&wanted.source).map_err(Error::io("cannot mount", &wanted.source))?;
+            let tree = namespaces::open_tree(&wanted.source, libc::AT_RECURSIVE.cast_unsigned())
+                .map_err(Error::io("cannot mount", &wanted.source))?;
             trees.push((wanted.clone(), tree));
         }
         Ok(Self(Arc::new(trees)))
@@ -42,18 +37,6 @@ impl Trees {
         }
         Ok(())
     }
-}
-
-fn copy(path: &Path) -> io::Result<File> {
-    let flags =
-        libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC | libc::AT_RECURSIVE.cast_unsigned();
-    // SAFETY: the path outlives the call; the other arguments are plain values.
-    let fd = path.with_nix_path(|path| unsafe {
-        libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, path.as_ptr(), flags)
-    })?;
-    let fd = Errno::result(fd)? as RawFd;
-    // SAFETY: the descriptor is new, and has no other owner.
-    Ok(unsafe { File::from_raw_fd(fd) })
 }
 
 fn attach(wanted: &HostMount, tree: &File) -> io::Result<()> {

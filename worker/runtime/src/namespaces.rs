@@ -61,15 +61,20 @@ pub(super) fn clone_mount(pid: i32, path: &Path) -> io::Result<File> {
     on_own_thread(|| {
         unshare(CloneFlags::CLONE_FS)?;
         setns(File::open(format!("/proc/{pid}/ns/mnt"))?, CloneFlags::CLONE_NEWNS)?;
-        let flags = libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC;
-        // SAFETY: the path outlives the call; the other arguments are plain values.
-        let fd = path.with_nix_path(|path| unsafe {
-            libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, path.as_ptr(), flags)
-        })?;
-        let fd = Errno::result(fd)? as RawFd;
-        // SAFETY: the descriptor is new, and has no other owner.
-        Ok(unsafe { File::from_raw_fd(fd) })
+        open_tree(path, 0)
     })
+}
+
+/// Copies a mount of the caller's namespace, with further flags of open_tree(2).
+pub(super) fn open_tree(path: &Path, flags: u32) -> io::Result<File> {
+    let flags = flags | libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC;
+    // SAFETY: the path outlives the call; the other arguments are plain values.
+    let fd = path.with_nix_path(|path| unsafe {
+        libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, path.as_ptr(), flags)
+    })?;
+    let fd = Errno::result(fd)? as RawFd;
+    // SAFETY: the descriptor is new, and has no other owner.
+    Ok(unsafe { File::from_raw_fd(fd) })
 }
 
 /// Mounts the result of [`clone_mount`].

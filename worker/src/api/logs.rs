@@ -45,7 +45,7 @@ pub(super) async fn read(
 
 async fn next(mut records: LogStream) -> Option<(Result<v1::LogRecord, Status>, LogStream)> {
     let item = match records.next().await? {
-        Ok(record) => Ok(wire(record, records.details.clone())),
+        Ok(record) => Ok(to_wire(record, records.details.clone())),
         Err(error @ LogError::Read(_)) => Err(Status::internal(error.to_string())),
         Err(error @ LogError::Overtaken) => {
             let hint = "read faster, or keep more with --log-opt max-size and max-file";
@@ -55,7 +55,7 @@ async fn next(mut records: LogStream) -> Option<(Result<v1::LogRecord, Status>, 
     Some((item, records))
 }
 
-fn wire(record: LogRecord, details: LogDetails) -> v1::LogRecord {
+fn to_wire(record: LogRecord, details: LogDetails) -> v1::LogRecord {
     let stream = match record.stream {
         OutputStream::Stdout => v1::LogStream::Stdout,
         OutputStream::Stderr => v1::LogStream::Stderr,

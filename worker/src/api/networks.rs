@@ -3,9 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use tonic::{Code, Request, Response, Status};
-use weft_model::{
-    Container, ContainerId, Named, Network, NetworkId, State, id::SHORT, object::Wanted,
-};
+use weft_model::{Container, ContainerId, Named, NetworkId, State, id::SHORT, object::Wanted};
 use weft_proto::{
     convert::{
         network::{local_spec_of, network as to_wire},
@@ -62,7 +60,7 @@ impl LocalNetworkService for Networks {
         _request: Request<ListNetworksRequest>,
     ) -> Result<Response<ListNetworksResponse>, Status> {
         let state = self.local()?.state();
-        let networks = state.networks().map(|network| wire(&state, network)).collect();
+        let networks = state.networks().map(|network| to_wire(&state, network)).collect();
         let next_page_token = String::new();
         Ok(Response::new(ListNetworksResponse { networks, next_page_token }))
     }
@@ -210,9 +208,5 @@ impl Networks {
 
 fn shown(state: &State, text: &str) -> Result<v1::Network, Status> {
     let network = state.network_named(text).map_err(|error| refused(&error))?;
-    Ok(wire(state, network))
-}
-
-fn wire(state: &State, network: &Network) -> v1::Network {
-    to_wire(state, network)
+    Ok(to_wire(state, network))
 }

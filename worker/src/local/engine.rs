@@ -191,19 +191,19 @@ fn decide(
     if commands.is_empty() {
         return Ok((Applied::default(), None));
     }
-    let entry = Proposal { request, now: now(), commands };
+    let entry = Proposal { request, now: time(SystemTime::now()), commands };
     let (next, applied) = state.attempt(&entry)?;
     *state = next;
     Ok((applied, Some(entry)))
 }
 
-/// Returns the node's clock. The state never lets time go backwards.
-pub(super) fn now() -> Time {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    Time(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
-}
-
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // A choice that panics loses only its own change; the log and the queue stay consistent.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Converts a time of the node's clock. The state never lets time go backwards.
+pub(super) fn time(at: SystemTime) -> Time {
+    let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    Time(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }

@@ -10,14 +10,14 @@ use std::{
 
 use tokio::time::Instant;
 use weft_model::{
-    Backoff, Command, Container, ContainerId, Time,
+    Backoff, Command, Container, ContainerId,
     object::{HealthState, LastRun, Wanted},
 };
 use weft_worker_runtime::{Exit, Found, Phase, failpoint, volumes};
 
 use super::live::{Activity, ContainerHandle, Failure, RunOutcome};
 use super::run::{Known, Run};
-use super::{Local, files::Written};
+use super::{Local, engine::time, files::Written};
 use crate::containers::driver::{Abort, Driver, RETRY};
 
 /// Delays between restarts (Docker's).
@@ -387,11 +387,6 @@ fn is_known(container: &Container, exit: &Exit, recorded: bool) -> bool {
 /// Returns the exit of a run whose end was not observed.
 fn unknown_exit() -> Exit {
     Exit { code: EXIT_UNKNOWN, signal: None, oom: false, finished: SystemTime::now(), error: None }
-}
-
-pub(super) fn time(at: SystemTime) -> Time {
-    let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    Time(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]

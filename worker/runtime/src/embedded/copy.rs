@@ -6,7 +6,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::OwnedMutexGuard;
 
 use super::Embedded;
-use crate::helper::copy::{CopyAction, EXIT_MISSING, Request, VERB};
+use crate::helper::copy::{CopyAction, EXIT_MISSING, Request};
 use crate::{ContainerConfig, ContainerId, Error, layout::Layout, make, pid, rootfs::Layer};
 
 /// A copy in progress. Dropping it ends the copy.
@@ -76,7 +76,7 @@ impl Embedded {
         Command::new(format!("/proc/self/fd/{}", self.inner.helper.as_raw_fd()))
             .arg0("weft")
             .args(&self.inner.helper_args)
-            .arg(VERB)
+            .arg(crate::verbs::COPY)
             .arg(serde_json::to_string(request)?)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -26,7 +26,6 @@ use crate::{
     volumes::Volumes,
 };
 
-pub(crate) const VERB: &str = "__container-copy";
 /// Exit code if the path does not exist.
 pub(crate) const EXIT_MISSING: u8 = 2;
 const BUFFER: usize = 64 << 10;

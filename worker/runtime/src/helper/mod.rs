@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use nix::sys::stat::{Mode, umask};
 
 use crate::mounts;
-use crate::verbs::{CREATE, EXEC, MOUNT};
+use crate::verbs::{COPY, CREATE, EXEC, MOUNT};
 
 mod confine;
 pub(super) mod copy;
@@ -40,7 +40,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
             create::main(PathBuf::from(run), PathBuf::from(state), args.next().map(PathBuf::from))
         }
         verb if verb == EXEC.as_bytes() => exec::main(),
-        verb if verb == copy::VERB.as_bytes() => copy::main(&args.next().unwrap_or_default()),
+        verb if verb == COPY.as_bytes() => copy::main(&args.next().unwrap_or_default()),
         verb if verb == MOUNT.as_bytes() => {
             let (Some(root), Some(mounts)) = (args.next(), args.next()) else {
                 return ExitCode::FAILURE;
