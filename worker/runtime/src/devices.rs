@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use serde_json::{Value, json};
+use libcontainer::oci_spec::runtime::{LinuxDevice, LinuxDeviceType};
 use weft_model::spec::cdi_name;
 
 use super::cgroup::{DeviceRule, Devices};
@@ -137,16 +137,17 @@ fn device(path: &Path, target: &Path, rights: &str) -> Option<Device> {
 }
 
 /// Returns the entry of a bundle.
-pub(super) fn entry(device: &Device) -> Value {
-    json!({
-        "path": device.path,
-        "type": if device.rule.is_block { "b" } else { "c" },
-        "major": device.rule.major,
-        "minor": device.rule.minor,
-        "fileMode": device.mode,
-        "uid": device.uid,
-        "gid": device.gid,
-    })
+pub(super) fn entry(device: &Device) -> LinuxDevice {
+    let mut entry = LinuxDevice::default();
+    entry
+        .set_path(device.path.clone())
+        .set_typ(if device.rule.is_block { LinuxDeviceType::B } else { LinuxDeviceType::C })
+        .set_major(device.rule.major.into())
+        .set_minor(device.rule.minor.unwrap_or_default().into())
+        .set_file_mode(Some(device.mode))
+        .set_uid(Some(device.uid))
+        .set_gid(Some(device.gid));
+    entry
 }
 
 #[cfg(test)]

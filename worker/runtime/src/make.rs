@@ -233,12 +233,16 @@ fn write_bundle(
 ) -> Result<(), Error> {
     let hidden: Vec<PathBuf> =
         kept.image.iter().flat_map(|image| rootfs::hidden(image, protected)).collect();
-    let mut spec = spec::spec(&kept.config, layout, &kept.applied, &hidden, devices);
-    spec["linux"]["namespaces"] = namespaces::entries(&kept.config.spec, layout)?;
+    let namespaces = namespaces::entries(&kept.config.spec, layout)?;
+    let mut spec = spec::spec(&kept.config, layout, &kept.applied, &hidden, devices, namespaces);
     mounts::take_over(&mut spec, layout)?;
-    kept.config.cdi.add_hooks(&mut spec);
     let path = layout.bundle().join("config.json");
-    fs::write(&path, spec.to_string()).map_err(Error::io("cannot write", path))
+    let write = || {
+        let mut spec = serde_json::to_value(spec)?;
+        kept.config.cdi.add_hooks(&mut spec);
+        fs::write(&path, spec.to_string())
+    };
+    write().map_err(Error::io("cannot write", &path))
 }
 
 fn new_dir(path: &Path) -> io::Result<()> {

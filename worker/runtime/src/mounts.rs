@@ -12,11 +12,10 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use libcontainer::oci_spec::runtime::Mount;
+use libcontainer::oci_spec::runtime::{Hook, Hooks, Mount, Spec};
 use libcontainer::rootfs::utils::{is_bind, parse_mount};
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
-use serde_json::{Value, json};
 
 use crate::mount_points::{open, open_or_create, resolve};
 use crate::{Error, chain, layout::Layout, verbs::MOUNT};
@@ -41,36 +40,37 @@ pub(crate) fn library_cannot_mount() -> bool {
 
 /// Removes these mounts from a bundle's `config.json`: those for [`make_early`] are written to a
 /// separate file, the others are passed to a hook.
-pub(crate) fn take_over(spec: &mut Value, layout: &Layout) -> Result<(), Error> {
-    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let path = |entry: &Value, key: &str| PathBuf::from(entry[key].as_str().unwrap_or_default());
-    let mut devices =
-        Vec::from_iter(list(&spec["linux"]["devices"]).iter().map(|it| path(it, "path")));
+pub(crate) fn take_over(spec: &mut Spec, layout: &Layout) -> Result<(), Error> {
+    let devices = spec.linux().iter().flat_map(|linux| linux.devices().iter().flatten());
+    let mut devices = Vec::from_iter(devices.map(|device| device.path().clone()));
     devices.extend(IN_DEV.split(' ').map(|name| Path::new("/dev").join(name)));
     let is_old_kernel = library_cannot_mount();
     let mut covered: Vec<PathBuf> = Vec::new();
-    let (late, early): (Vec<_>, Vec<_>) = list(&spec["mounts"]).into_iter().partition(|mount| {
-        let target = path(mount, "destination");
-        if mount["type"] == "bind" && devices.iter().any(|device| device.starts_with(&target)) {
+    let all = spec.mounts_mut().replace(Vec::new()).into_iter().flatten();
+    let (late, early): (Vec<_>, Vec<_>) = all.partition(|mount: &Mount| {
+        let (target, kind) = (mount.destination(), mount.typ().as_deref().unwrap_or_default());
+        if kind == "bind" && devices.iter().any(|device| device.starts_with(target)) {
             covered.push(target.clone());
         }
-        let is_namespaced =
-            NAMESPACED.iter().any(|kind| mount["type"] == *kind) || target.starts_with(CGROUPS);
+        let is_namespaced = NAMESPACED.contains(&kind) || target.starts_with(CGROUPS);
         covered.iter().any(|dir| target.starts_with(dir)) || (is_old_kernel && is_namespaced)
     });
-    if !late.is_empty() {
-        spec["hooks"] = json!({ "createContainer": [{
-            "path": "/proc/self/exe",
-            "args": ["weft", MOUNT, layout.root(), Value::from(late).to_string()],
-        }] });
-    }
-    if !is_old_kernel {
-        spec["mounts"] = early.into();
-        return Ok(());
-    }
-    spec["mounts"] = json!([]);
     let file = layout.mounts();
-    std::fs::write(&file, Value::from(early).to_string()).map_err(Error::io("cannot write", file))
+    let failed = |error: io::Error| Error::io("cannot write", &file)(error);
+    let text =
+        |mounts: &[Mount]| serde_json::to_string(mounts).map_err(|error| failed(error.into()));
+    if !late.is_empty() {
+        let args = ["weft".into(), MOUNT.into(), layout.root().display().to_string(), text(&late)?];
+        let (mut hook, mut hooks) = (Hook::default(), Hooks::default());
+        hook.set_path("/proc/self/exe".into()).set_args(Some(args.into()));
+        hooks.set_create_container(Some(vec![hook]));
+        spec.set_hooks(Some(hooks));
+    }
+    if is_old_kernel {
+        return std::fs::write(&file, text(&early)?).map_err(failed);
+    }
+    spec.set_mounts(Some(early));
+    Ok(())
 }
 
 /// Creates the mounts listed in the file, if it exists. The root file system is already mounted, in
@@ -78,7 +78,7 @@ pub(crate) fn take_over(spec: &mut Value, layout: &Layout) -> Result<(), Error> 
 pub(crate) fn make_early(layout: &Layout) -> Result<(), Error> {
     let path = layout.mounts();
     match std::fs::read_to_string(&path) {
-        Ok(text) => make_all(&layout.root(), &text),
+        Ok(text) => make_listed(&layout.root(), &text),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(Error::io("cannot read", path)(error)),
     }
@@ -86,15 +86,14 @@ pub(crate) fn make_early(layout: &Layout) -> Result<(), Error> {
 
 /// Entry point of the hook: `__container-mount ROOT MOUNTS`.
 pub(crate) fn hook(root: &Path, mounts: &str) -> Result<(), String> {
-    make_all(root, mounts).map_err(|error| chain(&error))
+    make_listed(root, mounts).map_err(|error| chain(&error))
 }
 
 /// Creates the missing targets of the image's links on the way to the mount points, which the
 /// library does not do.
-pub(crate) fn complete_links(root: &Path, mounts: &str) -> Result<(), Error> {
-    let mounts = parse(root, mounts)?;
+pub(crate) fn complete_links(root: &Path, mounts: &[Mount]) -> Result<(), Error> {
     let targets = BTreeSet::from_iter(mounts.iter().map(|mount| mount.destination().as_path()));
-    for mount in &mounts {
+    for mount in mounts {
         let target = mount.destination();
         let failed = |source| Error::io("cannot mount", target)(source);
         // Below another mount, the links of the image are covered.
@@ -108,13 +107,14 @@ pub(crate) fn complete_links(root: &Path, mounts: &str) -> Result<(), Error> {
     Ok(())
 }
 
-fn parse(root: &Path, mounts: &str) -> Result<Vec<Mount>, Error> {
-    serde_json::from_str(mounts)
-        .map_err(|error| Error::io("cannot read the mounts of", root)(error.into()))
+fn make_listed(root: &Path, json: &str) -> Result<(), Error> {
+    let mounts: Vec<Mount> = serde_json::from_str(json)
+        .map_err(|error| Error::io("cannot read the mounts of", root)(error.into()))?;
+    make_all(root, &mounts)
 }
 
-pub(super) fn make_all(root: &Path, mounts: &str) -> Result<(), Error> {
-    for mount in &parse(root, mounts)? {
+pub(super) fn make_all(root: &Path, mounts: &[Mount]) -> Result<(), Error> {
+    for mount in mounts {
         let target = mount.destination();
         make(root, mount).map_err(|source| Error::io("cannot mount", target)(source))?;
     }

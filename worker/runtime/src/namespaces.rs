@@ -6,10 +6,10 @@ use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use std::path::Path;
 use std::thread;
 
+use libcontainer::oci_spec::runtime::{LinuxNamespace, LinuxNamespaceType as Type};
 use nix::NixPath;
 use nix::errno::Errno;
 use nix::sched::{CloneFlags, setns, unshare};
-use serde_json::{Value, json};
 use weft_model::ContainerId;
 use weft_model::spec::{ContainerSpec, Field, Invalid, Namespace};
 
@@ -17,19 +17,22 @@ use super::Error;
 use super::{layout::Layout, pid};
 
 /// Returns the namespaces of a bundle. The network namespace is that of the shim.
-pub(super) fn entries(spec: &ContainerSpec, layout: &Layout) -> Result<Value, Error> {
-    let mut all = Vec::from(["mount", "uts", "cgroup"].map(|kind| json!({ "type": kind })));
-    for (kind, field, namespace) in [("pid", Field::Pid, spec.pid), ("ipc", Field::Ipc, spec.ipc)] {
+pub(super) fn entries(spec: &ContainerSpec, layout: &Layout) -> Result<Vec<LinuxNamespace>, Error> {
+    let entry = |typ, path| LinuxNamespace::default().set_typ(typ).set_path(path).clone();
+    let mut all = Vec::from([Type::Mount, Type::Uts, Type::Cgroup].map(|typ| entry(typ, None)));
+    for (typ, field, namespace) in
+        [(Type::Pid, Field::Pid, spec.pid), (Type::Ipc, Field::Ipc, spec.ipc)]
+    {
         match namespace {
-            Namespace::Own | Namespace::None => all.push(json!({ "type": kind })),
+            Namespace::Own | Namespace::None => all.push(entry(typ, None)),
             Namespace::Host => {}
             Namespace::Container(id) => {
-                let path = format!("/proc/{}/ns/{kind}", owner(field, id, layout)?);
-                all.push(json!({ "type": kind, "path": path }));
+                let path = format!("/proc/{}/ns/{typ}", owner(field, id, layout)?);
+                all.push(entry(typ, Some(path.into())));
             }
         }
     }
-    Ok(all.into())
+    Ok(all)
 }
 
 fn owner(field: Field, id: ContainerId, layout: &Layout) -> Result<i32, Invalid> {

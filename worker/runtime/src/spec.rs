@@ -1,10 +1,11 @@
 //! The OCI bundle of a container: Docker's mounts, masked and read-only paths. It has no network
 //! namespace, since the container inherits that of its shim.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use serde_json::{Value, json};
+use libcontainer::oci_spec::runtime::{
+    Linux, LinuxNamespace, Mount as BundleMount, Process, Root, Spec,
+};
 use weft_model::spec::{Namespace, Propagation};
 
 use super::cgroup::Applied;
@@ -35,7 +36,7 @@ const SHM_SIZE: u64 = 64 << 20;
 const READ_ONLY: [&str; 6] =
     [CGROUPS, "/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
-/// Returns the text of `config.json`. `hidden` are paths of the image with Weft's own keys and
+/// Returns the contents of `config.json`. `hidden` are paths of the image with Weft's own keys and
 /// state.
 pub(crate) fn spec(
     config: &ContainerConfig,
@@ -43,11 +44,12 @@ pub(crate) fn spec(
     applied: &Applied,
     hidden: &[PathBuf],
     devices: &[Device],
-) -> Value {
+    namespaces: Vec<LinuxNamespace>,
+) -> Spec {
     // Settings of the network are made in the shim's namespace, which the library mistakes for the
     // host's.
-    let sysctls: BTreeMap<_, _> =
-        config.spec.sysctls.iter().filter(|(name, _)| !name.starts_with("net.")).collect();
+    let sysctls =
+        config.spec.sysctls.clone().into_iter().filter(|(name, _)| !name.starts_with("net."));
     let hidden = hidden.iter().map(|p| p.display().to_string());
     let (masked, read_only): (&[&str], &[&str]) =
         if config.spec.privileged || config.spec.system_paths_unconfined {
@@ -60,42 +62,59 @@ pub(crate) fn spec(
     mounts.extend(bound_devices(devices));
     let devices: Vec<_> =
         devices.iter().filter(|it| !it.needs_mount()).map(devices::entry).collect();
-    json!({
-        "ociVersion": "1.0.2",
-        "hostname": config.effective_hostname(),
-        "root": { "path": layout.root(), "readonly": config.spec.read_only },
-        "process": {
-            "terminal": false,
-            // The helper itself switches to the user and drops privileges, after all mounts.
-            "user": { "uid": 0, "gid": 0 },
-            "cwd": "/",
-            "args": config.spec.command(),
-            "env": config.effective_env(),
-            // The helper sets them last, so that small ones do not hinder the library.
-            "rlimits": [],
-            // The container must not inherit the shim's score.
-            "oomScoreAdj": config.spec.oom_score_adj,
-        },
-        "mounts": mounts,
-        "linux": {
-            "sysctl": sysctls,
-            "maskedPaths": masked,
-            "readonlyPaths": read_only,
-            "devices": devices,
-        },
-    })
+    // The library's defaults would add privileges and limits, which the helper sets itself.
+    let mut linux = Linux::default();
+    linux
+        .set_resources(None)
+        .set_namespaces(Some(namespaces))
+        .set_sysctl(Some(sysctls.collect()))
+        .set_masked_paths(Some(masked))
+        .set_readonly_paths(Some(read_only.iter().map(|path| (*path).to_owned()).collect()))
+        .set_devices(Some(devices));
+    // The process is root in /. The helper switches to the user after all mounts, and sets the
+    // ulimits last, so that small ones do not hinder the library.
+    let mut process = Process::default();
+    process
+        .set_capabilities(None)
+        .set_no_new_privileges(None)
+        .set_rlimits(Some(Vec::new()))
+        .set_args(Some(config.spec.command()))
+        .set_env(Some(config.effective_env()))
+        // The container must not inherit the shim's score.
+        .set_oom_score_adj(Some(config.spec.oom_score_adj));
+    let mut root = Root::default();
+    root.set_path(layout.root()).set_readonly(Some(config.spec.read_only));
+    let mut spec = Spec::default();
+    spec.set_version("1.0.2".to_owned())
+        .set_annotations(None)
+        .set_hostname(Some(config.effective_hostname().to_owned()))
+        .set_root(Some(root))
+        .set_process(Some(process))
+        .set_mounts(Some(mounts))
+        .set_linux(Some(linux));
+    spec
 }
 
-fn fs(kind: &str, target: &Path, options: &[&str]) -> Value {
-    json!({ "destination": target, "type": kind, "source": kind, "options": options })
+fn mount(kind: &str, source: &Path, target: &Path, options: &[&str]) -> BundleMount {
+    let mut mount = BundleMount::default();
+    mount
+        .set_typ(Some(kind.to_owned()))
+        .set_source(Some(source.to_owned()))
+        .set_destination(target.to_owned())
+        .set_options(Some(options.iter().map(|option| (*option).to_owned()).collect()));
+    mount
 }
 
-fn bind(source: &Path, target: &Path, options: &[&str]) -> Value {
-    json!({ "destination": target, "type": "bind", "source": source, "options": options })
+fn fs(kind: &str, target: &Path, options: &[&str]) -> BundleMount {
+    mount(kind, Path::new(kind), target, options)
+}
+
+fn bind(source: &Path, target: &Path, options: &[&str]) -> BundleMount {
+    mount("bind", source, target, options)
 }
 
 /// Returns the kernel's file systems, followed by the user's mounts.
-fn mounts(config: &ContainerConfig, layout: &Layout, applied: &Applied) -> Vec<Value> {
+fn mounts(config: &ContainerConfig, layout: &Layout, applied: &Applied) -> Vec<BundleMount> {
     let at = Path::new;
     let access = if config.spec.privileged { "rw" } else { "ro" };
     let shm_size = if config.spec.shm_size == 0 { SHM_SIZE } else { config.spec.shm_size };
@@ -145,19 +164,20 @@ fn mounts(config: &ContainerConfig, layout: &Layout, applied: &Applied) -> Vec<V
 
 /// Returns the files in /etc and the user's mounts. Deeper paths come later, so that an outer mount
 /// never covers an inner one.
-pub(super) fn own_mounts(config: &ContainerConfig, layout: &Layout) -> Vec<Value> {
-    let mut out: Vec<(PathBuf, Value)> = Vec::new();
+pub(super) fn own_mounts(config: &ContainerConfig, layout: &Layout) -> Vec<BundleMount> {
+    let mut out = Vec::new();
     let access = if config.spec.read_only { "ro" } else { "rw" };
     for file in ["resolv.conf", "hosts", "hostname"] {
         let target = Path::new("/etc").join(file);
-        let mount = bind(&layout.etc(file), &target, &["bind", access, "nosuid", "nodev"]);
-        out.push((target, mount));
+        out.push(bind(&layout.etc(file), &target, &["bind", access, "nosuid", "nodev"]));
     }
     for (index, usage) in config.spec.secrets.iter().enumerate() {
         let target = PathBuf::from(usage.path());
-        let mount =
-            bind(&secrets::source(layout, index), &target, &["bind", "ro", "nosuid", "nodev"]);
-        out.push((target, mount));
+        out.push(bind(
+            &secrets::source(layout, index),
+            &target,
+            &["bind", "ro", "nosuid", "nodev"],
+        ));
     }
     let volumes = Volumes::new(layout.node_state());
     for mount in config.cdi.mounts.iter().chain(&config.spec.mounts) {
@@ -170,7 +190,7 @@ pub(super) fn own_mounts(config: &ContainerConfig, layout: &Layout) -> Vec<Value
             };
             bind(source, &target, &["rbind", propagation, access])
         };
-        let value = match mount {
+        out.push(match mount {
             Mount::Bind { source, access, .. } => bind(Path::new(source), access),
             Mount::Volume { name, access, .. } => bind(&volumes.data(name), access),
             Mount::Tmpfs { size, mode, options: given, .. } => {
@@ -182,15 +202,14 @@ pub(super) fn own_mounts(config: &ContainerConfig, layout: &Layout) -> Vec<Value
                 let options: Vec<&str> = defaults.into_iter().chain(given).collect();
                 fs("tmpfs", &target, &options)
             }
-        };
-        out.push((target, value));
+        });
     }
     // A stable sort: on the same path, the user's mount covers ours.
-    out.sort_by_key(|(target, _)| target.components().count());
-    out.into_iter().map(|(_, mount)| mount).collect()
+    out.sort_by_key(|mount| mount.destination().components().count());
+    out
 }
 
-fn bound_devices(devices: &[Device]) -> impl Iterator<Item = Value> {
+fn bound_devices(devices: &[Device]) -> impl Iterator<Item = BundleMount> {
     let bound = devices.iter().filter(|device| device.needs_mount());
     bound.map(|device| bind(&device.source, &device.path, &["bind"]))
 }
@@ -201,7 +220,7 @@ pub(super) fn suspects(
     config: &ContainerConfig,
     layout: &Layout,
     devices: &[Device],
-) -> Vec<Value> {
+) -> Vec<BundleMount> {
     let is_used =
         |dir: &Path| config.spec.mounts.iter().any(|it| Path::new(it.target()).starts_with(dir));
     let below = [("proc", Path::new("/proc")), ("sysfs", Path::new("/sys"))].into_iter();
@@ -218,6 +237,27 @@ pub(super) fn is_slave(mount: &Mount) -> bool {
 mod tests {
     use super::*;
     use crate::{ContainerId, Image, Missing};
+
+    #[test]
+    fn bundle_has_none_of_the_librarys_defaults() {
+        let id = ContainerId::new("c").unwrap();
+        let layout = Layout::new(Path::new("/run"), Path::new("/state"), &id);
+        let mut config = ContainerConfig::new(id, Image::Rootfs("/".into()), vec!["true".into()]);
+        config.spec.privileged = true;
+        let mut spec = spec(&config, &layout, &Applied::default(), &[], &[], Vec::new());
+        let expected = serde_json::json!({
+            "ociVersion": "1.0.2", "hostname": "c",
+            "root": { "path": layout.root(), "readonly": false },
+            "process": {
+                "terminal": false, "user": { "uid": 0, "gid": 0 }, "cwd": "/", "args": ["true"],
+                "env": config.effective_env(), "rlimits": [], "oomScoreAdj": 0,
+            },
+            "linux": {
+                "sysctl": {}, "namespaces": [], "devices": [], "maskedPaths": [], "readonlyPaths": [],
+            },
+        });
+        assert_eq!(serde_json::to_value(spec.set_mounts(None)).unwrap(), expected);
+    }
 
     #[test]
     fn deeper_mounts_come_later_and_the_users_mounts_last() {
@@ -240,7 +280,13 @@ mod tests {
         let layout = Layout::new(Path::new("/run"), Path::new("/state"), &id);
         let order: Vec<String> = own_mounts(&config, &layout)
             .iter()
-            .map(|mount| format!("{} {}", mount["destination"], mount["source"]).replace('"', ""))
+            .map(|it| {
+                format!(
+                    "{} {}",
+                    it.destination().display(),
+                    it.source().as_ref().unwrap().display()
+                )
+            })
             .collect();
         assert_eq!(
             order,

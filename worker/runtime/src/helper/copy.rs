@@ -15,7 +15,6 @@ use caps::{CapSet, Capability};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use weft_image::copy::{Owners, entry_name, pack, unpack};
 use weft_proto::{Message as _, v1::PathStat};
 
@@ -114,7 +113,7 @@ fn mount_stopped(request: &Request, layout: &Layout) -> Result<(), Error> {
     )?;
     // They exist only while the container runs.
     config.spec.secrets.clear();
-    mounts::make_all(&root, &Value::from(spec::own_mounts(&config, layout)).to_string())?;
+    mounts::make_all(&root, &spec::own_mounts(&config, layout))?;
     // Files written to a layer in memory would be lost.
     if config.spec.read_only || layer == Layer::Memory {
         let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY | MsFlags::MS_NODEV;

@@ -82,8 +82,7 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
     rootfs::make_dirs_inside(&layout.root(), config.cwd()).map_err(refused)?;
     set_network(&config).map_err(refused)?;
     bind_cgroups(layout, &applied).map_err(refused)?;
-    let own = serde_json::Value::from(own_mounts(&config, layout)).to_string();
-    mounts::complete_links(&layout.root(), &own).map_err(refused)?;
+    mounts::complete_links(&layout.root(), &own_mounts(&config, layout)).map_err(refused)?;
     mounts::make_early(layout).map_err(refused)?;
     hide_cgroups().map_err(refused)?;
     let log = diagnosis::Log::start().map_err(Error::os("pipe")).map_err(refused)?;

@@ -7,7 +7,6 @@ use std::path::Path;
 
 use nix::fcntl::OFlag;
 use nix::sched::{CloneFlags, unshare};
-use serde_json::Value;
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -20,7 +19,7 @@ pub(super) fn repeat(config: &ContainerConfig, layout: &Layout) -> Result<(), Er
     // Otherwise this process has made the mounts itself.
     if !mounts::library_cannot_mount() {
         let suspects = spec::suspects(config, layout, &devices::of(config)?);
-        mounts::make_all(&layout.root(), &Value::from(suspects).to_string())?;
+        mounts::make_all(&layout.root(), &suspects)?;
     }
     // The new namespace keeps the settings away from the host.
     if unshare(CloneFlags::CLONE_NEWIPC).is_ok() {
