@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use saphyr::{LoadableYamlNode, Yaml};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_image::json;
@@ -104,7 +103,15 @@ fn read(path: &Path) -> Result<Value, Box<dyn std::error::Error>> {
     Ok(respell(if path.extension().is_some_and(|end| end == "json") {
         json::from_slice(text.as_bytes())?
     } else {
-        Yaml::load_from_str(text)?.first().map(to_json).unwrap_or_default()
+        let options = serde_saphyr::options! {
+            duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
+            // `y` and `on` may be names.
+            strict_booleans: true,
+            // Errors reach users who may not read the file.
+            with_snippet: false,
+        };
+        let documents: Vec<Value> = serde_saphyr::from_multiple_with_options(text, options)?;
+        documents.into_iter().next().unwrap_or_default()
     }))
 }
 
@@ -120,16 +127,6 @@ fn respell(value: Value) -> Value {
             all.into_iter().map(|(key, one)| (usual(key), respell(one))).collect()
         }
         scalar => scalar,
-    }
-}
-
-fn to_json(yaml: &Yaml<'_>) -> Value {
-    match yaml {
-        Yaml::Sequence(all) => all.iter().map(to_json).collect(),
-        Yaml::Mapping(all) => {
-            all.iter().map(|(key, value)| (text(&to_json(key)), to_json(value))).collect()
-        }
-        scalar => scalar.as_str().map_or_else(|| scalar.as_integer().into(), Value::from),
     }
 }
 
@@ -179,11 +176,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_read_in_any_case() {
-        let dir = tempfile::tempdir().unwrap();
-        let file = "Kind: a/gpu\nDevices: [{Name: x, ContainerEdits: {Env: [A=b], Mounts: null}}]";
-        fs::write(dir.path().join("a.yaml"), file).unwrap();
-        let spec = ContainerSpec { gpus: vec![ALL.to_owned()], ..ContainerSpec::new("web", &[]) };
-        assert_eq!(edits(&spec, &[dir.path().to_owned()]).unwrap().env, ["A=b"]);
+    fn yaml_is_read_leniently_and_fields_in_any_case() {
+        for (name, file) in [
+            ("x", "Kind: a/gpu\nDevices: [{Name: x, ContainerEdits: {Env: [A=b], Mounts: null}}]"),
+            ("y", "kind: a/gpu\ndevices: [{name: x, name: y, containerEdits: {env: [A=b]}}]"),
+            (
+                "0",
+                "1: &e {env: [A=b]}\nkind: a/gpu\ndevices: [{name: 0, containerEdits: *e}]\n---\na: b",
+            ),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            fs::write(dir.path().join("a.yaml"), file).unwrap();
+            let spec = ContainerSpec { gpus: vec![name.into()], ..ContainerSpec::new("web", &[]) };
+            assert_eq!(edits(&spec, &[dir.path().to_owned()]).unwrap().env, ["A=b"], "{file}");
+        }
     }
 }
