@@ -36,8 +36,8 @@ use weft_proto::v1::{
     volume_service_server::VolumeServiceServer,
 };
 use weft_worker::api::{
-    Agent, Attachments, Containers, Events, ImagePeer, Images, Layers, Networks, RuntimeApi,
-    Sources, Volumes,
+    AgentApi, AttachmentApi, ContainerApi, EventApi, ImageApi, ImagePeerApi, LayerApi, NetworkApi,
+    RuntimeApi, Sources, VolumeApi,
 };
 use weft_worker::cluster::{Assigned, Source};
 
@@ -124,20 +124,20 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
             .asking_managers(Arc::new(identity));
     let weak = Arc::downgrade(node);
     let agent =
-        Agent::new(node.worker()).with_doctor(Box::new(move || doctor::facts(weak.clone())));
+        AgentApi::new(node.worker()).with_doctor(Box::new(move || doctor::facts(weak.clone())));
     let mut routes = api::add_services(Routes::default(), Arc::clone(node.slot()))
         .add_service(ClusterServiceServer::new(ClusterApi::new(Arc::downgrade(node))))
-        .add_service(ContainerServiceServer::new(Containers::new(node.worker())))
+        .add_service(ContainerServiceServer::new(ContainerApi::new(node.worker())))
         .add_service(RuntimeServiceServer::new(RuntimeApi::new(node.worker())))
         .add_service(TraceServiceServer::new(Sources::from(&**node.worker())))
-        .add_service(EventServiceServer::new(Events))
-        .add_service(LocalNetworkServiceServer::new(Networks::new(node.worker())))
-        .add_service(ImageServiceServer::new(Images::new(node.worker())))
-        .add_service(ContainerLayerServiceServer::new(Layers::new(node.worker())))
-        .add_service(ImagePeerServiceServer::new(ImagePeer::new(node.worker())))
-        .add_service(VolumeServiceServer::new(Volumes::new(node.worker())))
+        .add_service(EventServiceServer::new(EventApi))
+        .add_service(LocalNetworkServiceServer::new(NetworkApi::new(node.worker())))
+        .add_service(ImageServiceServer::new(ImageApi::new(node.worker())))
+        .add_service(ContainerLayerServiceServer::new(LayerApi::new(node.worker())))
+        .add_service(ImagePeerServiceServer::new(ImagePeerApi::new(node.worker())))
+        .add_service(VolumeServiceServer::new(VolumeApi::new(node.worker())))
         .add_service(PluginServiceServer::new(weft_worker::api::PluginApi::new(node.worker())))
-        .add_service(AttachmentServiceServer::new(Attachments::new(node.worker())))
+        .add_service(AttachmentServiceServer::new(AttachmentApi::new(node.worker())))
         .add_service(AgentServiceServer::new(agent))
         .add_service(AddressServiceServer::new(AddressApi(Arc::downgrade(node))))
         .add_service(RecoveryServiceServer::new(Recovery(Arc::downgrade(node))));

@@ -1,5 +1,6 @@
-//! API services of a node for its own containers, which need no manager: [`Containers`],
-//! [`Images`], [`Volumes`], [`Attachments`] and [`Networks`] for operators, [`Agent`] for managers.
+//! API services of a node for its own containers, which need no manager: [`ContainerApi`],
+//! [`ImageApi`], [`VolumeApi`], [`AttachmentApi`] and [`NetworkApi`] for operators, [`AgentApi`] for
+//! managers.
 //!
 //! [`find`] finds a container, [`describe`] shows containers of tasks and [`own`] those of this
 //! node alone, [`actions`] stops and kills containers and runs commands, [`logs`], [`exec`] and
@@ -37,22 +38,22 @@ use weft_model::{Container, Rejected};
 use weft_proto::convert::status::{hinted, refused};
 use weft_worker_runtime::{ContainerConfig, Embedded, Found, Runtime};
 
-pub use agent::{Agent, Gather, doctor_finding};
-pub use attachments::Attachments;
-pub use containers::Containers;
-pub use events::Events;
-pub use image_peer::ImagePeer;
-pub use images::Images;
-pub use layers::Layers;
-pub use networks::Networks;
+pub use agent::{AgentApi, Gather, doctor_finding};
+pub use attachments::AttachmentApi;
+pub use containers::ContainerApi;
+pub use events::EventApi;
+pub use image_peer::ImagePeerApi;
+pub use images::ImageApi;
+pub use layers::LayerApi;
+pub use networks::NetworkApi;
 pub use plugins::PluginApi;
 pub use retries::RetryCache;
 pub use runtime::RuntimeApi;
-pub use volumes::Volumes;
+pub use volumes::VolumeApi;
 
 use crate::{
-    cluster::Assigned, containers::health::HealthRegistry, local::Local, network::links::Links,
-    network::reconciler::ReconcileStatus, usage::Usage, worker::Worker,
+    cluster::Assigned, containers::health::HealthRegistry, local::LocalEngine,
+    network::links::Links, network::reconciler::ReconcileStatus, usage::Usage, worker::Worker,
 };
 
 /// Sources of the services' data.
@@ -66,7 +67,7 @@ pub struct Sources {
     /// State directory of the worker, where the runtime keeps its files.
     pub state_dir: PathBuf,
     /// Containers and networks of the node itself; `None` in simulations.
-    pub local: Option<Arc<Local>>,
+    pub local: Option<Arc<LocalEngine>>,
     pub images: Arc<crate::images::Images>,
     /// Health of the tasks' containers.
     pub health: Arc<HealthRegistry>,
@@ -103,7 +104,7 @@ impl Sources {
         Usage::collect(&*self.runtime, state.as_deref()).await.map_err(refusal::status)
     }
 
-    fn local(&self) -> Result<&Arc<Local>, Status> {
+    fn local(&self) -> Result<&Arc<LocalEngine>, Status> {
         let missing = || Status::unimplemented("not supported on a simulated node");
         self.local.as_ref().ok_or_else(missing)
     }
@@ -120,7 +121,7 @@ impl Sources {
     }
 
     /// Finds a container of the node itself, and rejects those of tasks.
-    async fn require_own(&self, text: &str) -> Result<(Arc<Local>, Arc<Container>), Status> {
+    async fn require_own(&self, text: &str) -> Result<(Arc<LocalEngine>, Arc<Container>), Status> {
         let local = Arc::clone(self.local()?);
         if let Some(container) = self.own(text)? {
             return Ok((local, container));

@@ -29,6 +29,7 @@ pub mod fuzzing;
 pub mod host;
 pub mod images;
 pub mod local;
+mod mutex;
 pub mod network;
 pub mod plugins;
 pub mod reset;

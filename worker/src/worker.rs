@@ -20,7 +20,7 @@ use crate::agent::keys::KeyStore;
 use crate::attach::AttachmentManager;
 use crate::cluster::{Assigned, SessionStatus};
 use crate::images::Images;
-use crate::local::Local;
+use crate::local::LocalEngine;
 use crate::network::reconciler::ReconcileStatus;
 use crate::network::tunnel::Choice;
 use crate::{
@@ -42,7 +42,7 @@ pub struct Worker {
     assigned: watch::Sender<Assigned>,
     session_status: watch::Sender<SessionStatus>,
     attachments: Arc<AttachmentManager>,
-    local: Option<Arc<Local>>,
+    local: Option<Arc<LocalEngine>>,
     keys: Arc<KeyStore>,
     links: Option<Links>,
     firewalls: Option<Arc<Firewalls>>,
@@ -146,7 +146,7 @@ impl Worker {
     }
 
     /// Returns the engine for the node's own containers and networks.
-    pub fn local(&self) -> Option<Arc<Local>> {
+    pub fn local(&self) -> Option<Arc<LocalEngine>> {
         self.local.clone()
     }
 

@@ -67,7 +67,7 @@ fn sandbox_config(found: &Found, dns: Overrides) -> Option<SandboxConfig> {
 /// Runs a driver for each assigned task.
 pub async fn run(context: Arc<Context>, reports: Arc<ReportQueue>, mut leftovers: Leftovers) {
     let mut assigned = context.assigned.clone();
-    let mut drivers = Drivers { reports, ..Drivers::default() };
+    let mut drivers = TaskDrivers { reports, ..TaskDrivers::default() };
     loop {
         let (source, assignments) = assigned.borrow_and_update().clone();
         let indexed = AssignmentIndex::new(&assignments);
@@ -93,14 +93,14 @@ pub async fn run(context: Arc<Context>, reports: Arc<ReportQueue>, mut leftovers
 }
 
 #[derive(Default)]
-struct Drivers {
+struct TaskDrivers {
     reports: Arc<ReportQueue>,
     wanted: BTreeMap<TaskId, watch::Sender<Option<Arc<Task>>>>,
     ids: BTreeMap<Id, TaskId>,
     set: JoinSet<()>,
 }
 
-impl Drivers {
+impl TaskDrivers {
     fn want(&mut self, context: &Arc<Context>, id: TaskId, task: &Task, leftovers: &mut Leftovers) {
         if let Some(driver) = self.wanted.get(&id) {
             driver.send_if_modified(|wanted| {

@@ -27,14 +27,14 @@ use crate::{network::desired::AssignmentIndex, worker::Worker};
 pub type Gather = Box<dyn Fn() -> BoxFuture<'static, Result<Facts, Status>> + Send + Sync>;
 
 /// The service.
-pub struct Agent {
+pub struct AgentApi {
     sources: Sources,
     actions: Actions,
     retries: RetryCache,
     gather: Option<Gather>,
 }
 
-impl Agent {
+impl AgentApi {
     /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self::over(worker.into())
@@ -89,7 +89,7 @@ pub fn doctor_finding(finding: &Finding) -> DoctorFinding {
 }
 
 #[tonic::async_trait]
-impl AgentService for Agent {
+impl AgentService for AgentApi {
     type LogsStream = Records;
     type ExecStream = Answers;
 

@@ -17,7 +17,7 @@ use weft_worker_runtime::{
 };
 
 use super::{exec::window, refusal};
-use crate::local::{Attachment, Local};
+use crate::local::{Attachment, LocalEngine};
 
 /// Queued responses for a slow caller. Beyond them, the container waits.
 const ANSWER_QUEUE: usize = 16;
@@ -51,7 +51,7 @@ pub(super) fn config(start: &Start) -> AttachConfig {
 
 /// Serves a caller until the run ends or the caller disconnects.
 pub(super) fn serve(
-    local: Arc<Local>,
+    local: Arc<LocalEngine>,
     id: ContainerId,
     attachment: Attachment,
     requests: Streaming<AttachContainerRequest>,
@@ -72,7 +72,7 @@ pub(super) fn serve(
 
 /// Runs the session and returns the last response.
 async fn run(
-    local: &Local,
+    local: &LocalEngine,
     id: ContainerId,
     mut attachment: Attachment,
     requests: Streaming<AttachContainerRequest>,
@@ -138,7 +138,7 @@ async fn send_output(mut output: AttachOutput, answers: &Answers) -> Result<(), 
 
 /// Handles the caller's messages until an error. A caller that closes its side still gets output.
 async fn feed(
-    local: &Local,
+    local: &LocalEngine,
     id: ContainerId,
     mut stdin: Option<AttachInput>,
     terminal: Option<AttachTerminal>,

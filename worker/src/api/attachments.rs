@@ -33,12 +33,12 @@ const DEVICES: [(AttachmentDevice, DeviceKind); 4] = [
 const REQUEST_MAX: usize = 64;
 
 /// The service.
-pub struct Attachments {
+pub struct AttachmentApi {
     manager: Arc<AttachmentManager>,
     retries: RetryCache,
 }
 
-impl Attachments {
+impl AttachmentApi {
     /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self { manager: worker.attachments(), retries: RetryCache::default() }
@@ -46,7 +46,7 @@ impl Attachments {
 }
 
 #[tonic::async_trait]
-impl AttachmentService for Attachments {
+impl AttachmentService for AttachmentApi {
     async fn attach(
         &self,
         request: Request<AttachRequest>,

@@ -28,13 +28,13 @@ use crate::{
 const IS_UP: [&str; 4] = ["running", "paused", "restarting", "removing"];
 
 /// The service.
-pub struct Containers {
+pub struct ContainerApi {
     sources: Sources,
     actions: Actions,
     retries: RetryCache,
 }
 
-impl Containers {
+impl ContainerApi {
     /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self::over(worker.into())
@@ -117,7 +117,7 @@ fn mac_warning(container: &weft_model::Container) -> Option<String> {
 }
 
 #[tonic::async_trait]
-impl ContainerService for Containers {
+impl ContainerService for ContainerApi {
     type LogsStream = Records;
     type ExecStream = Answers;
     type AttachStream = attach::Attached;

@@ -24,10 +24,10 @@ use weft_worker_runtime::events;
 use filter::Filter;
 
 /// The service.
-pub struct Events;
+pub struct EventApi;
 
 #[tonic::async_trait]
-impl EventService for Events {
+impl EventService for EventApi {
     type EventsStream = BoxStream<'static, Result<Event, Status>>;
 
     async fn events(

@@ -29,9 +29,9 @@ const POLL: Duration = Duration::from_millis(20);
 const LEVEL: i32 = 1;
 
 /// The service.
-pub struct ImagePeer(Arc<Images>);
+pub struct ImagePeerApi(Arc<Images>);
 
-impl ImagePeer {
+impl ImagePeerApi {
     /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self(worker.images())
@@ -59,7 +59,7 @@ impl ImagePeer {
 }
 
 #[tonic::async_trait]
-impl ImagePeerService for ImagePeer {
+impl ImagePeerService for ImagePeerApi {
     type ReadBlobStream = Answers<v1::BlobPart>;
 
     async fn resolve_remote(

@@ -29,7 +29,7 @@ use super::{
     refusal::image_status,
 };
 use crate::{
-    images::{Error, Images as ImageStore, PushUpdate, credentials_of},
+    images::{Error, Images, PushUpdate, credentials_of},
     usage::Usage,
     worker::Worker,
 };
@@ -38,18 +38,18 @@ use crate::{
 const SHORT: usize = 12;
 
 /// The service.
-pub struct Images {
+pub struct ImageApi {
     sources: Sources,
     retries: RetryCache,
 }
 
-impl Images {
+impl ImageApi {
     /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self { sources: worker.into(), retries: RetryCache::default() }
     }
 
-    fn images(&self) -> &Arc<ImageStore> {
+    fn images(&self) -> &Arc<Images> {
         &self.sources.images
     }
 
@@ -72,7 +72,7 @@ impl Images {
 }
 
 #[tonic::async_trait]
-impl ImageService for Images {
+impl ImageService for ImageApi {
     type PullStream = Answers<v1::PullImageResponse>;
     type PushStream = Answers<v1::PushImageResponse>;
     type SaveStream = Answers<v1::SaveImagesResponse>;

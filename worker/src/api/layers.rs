@@ -22,12 +22,12 @@ use crate::{images::Error, worker::Worker};
 
 /// The service.
 #[derive(Clone)]
-pub struct Layers {
+pub struct LayerApi {
     sources: Sources,
     retries: Arc<RetryCache>,
 }
 
-impl Layers {
+impl LayerApi {
     /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self { sources: worker.into(), retries: Arc::default() }
@@ -89,7 +89,7 @@ impl Layers {
 }
 
 #[tonic::async_trait]
-impl ContainerLayerService for Layers {
+impl ContainerLayerService for LayerApi {
     type ExportStream = Answers<v1::SaveImagesResponse>;
 
     async fn diff(

@@ -21,28 +21,28 @@ use weft_proto::{
 
 use super::own::{self, Namer, Resolver, named};
 use super::{RetryCache, Sources};
-use crate::local::{CallError, Local, of_container};
+use crate::local::{CallError, LocalEngine, of_container};
 use crate::{network::desired::AssignmentIndex, worker::Worker};
 
 /// The service.
-pub struct Networks {
+pub struct NetworkApi {
     sources: Sources,
     retries: RetryCache,
 }
 
-impl Networks {
+impl NetworkApi {
     /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self { sources: worker.into(), retries: RetryCache::default() }
     }
 
-    fn local(&self) -> Result<&Arc<Local>, Status> {
+    fn local(&self) -> Result<&Arc<LocalEngine>, Status> {
         self.sources.local()
     }
 }
 
 #[tonic::async_trait]
-impl LocalNetworkService for Networks {
+impl LocalNetworkService for NetworkApi {
     async fn create(
         &self,
         request: Request<CreateNetworkRequest>,
@@ -140,7 +140,7 @@ impl LocalNetworkService for Networks {
 /// Connects a container. The managers refuse a second attachment of one name, so `replaced` is
 /// removed first, and restored after an error.
 async fn connect(
-    local: &Local,
+    local: &LocalEngine,
     request: Option<Named>,
     id: ContainerId,
     endpoint: v1::EndpointSpec,
@@ -158,12 +158,12 @@ async fn connect(
     connected
 }
 
-impl Networks {
+impl NetworkApi {
     /// Returns the endpoint that a container has on the network `word`. As in Docker, a new one
     /// replaces it unless the container runs.
     fn replaced(
         &self,
-        local: &Local,
+        local: &LocalEngine,
         id: ContainerId,
         word: &str,
     ) -> Result<Option<(NetworkId, v1::EndpointSpec)>, Status> {
@@ -191,7 +191,7 @@ impl Networks {
     /// Finds a network for a container, on this node or in the cluster.
     fn network_of(
         &self,
-        local: &Local,
+        local: &LocalEngine,
         container: &Container,
         word: &str,
     ) -> Result<NetworkId, Status> {

@@ -26,7 +26,7 @@ use weft_worker_runtime::{EXIT_NOT_STARTED, Found};
 use super::{describe, refusal};
 use crate::containers::health::{Health, Probe};
 use crate::local::live::{Activity, Live};
-use crate::local::{CallError, Local, ProposeError, unpublished};
+use crate::local::{CallError, LocalEngine, ProposeError, unpublished};
 use crate::network::desired::AssignmentIndex;
 
 /// Metadata key of the exit code for the command line.
@@ -119,7 +119,7 @@ pub(super) fn not_started(error: CallError) -> Status {
 
 /// Describes a container of this node for the API. `found` is the container in the runtime.
 pub(super) fn container(
-    local: &Local,
+    local: &LocalEngine,
     container: &Container,
     found: Option<&Found>,
     indexed: &AssignmentIndex<'_>,

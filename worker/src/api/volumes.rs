@@ -21,7 +21,7 @@ use crate::usage::{Usage, Use};
 use crate::worker::Worker;
 
 /// The service.
-pub struct Volumes {
+pub struct VolumeApi {
     sources: Sources,
     drivers: VolumeDrivers,
     retries: RetryCache,
@@ -34,7 +34,7 @@ enum Sizes {
     Skip,
 }
 
-impl Volumes {
+impl VolumeApi {
     /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         let drivers = worker.volume_drivers();
@@ -127,7 +127,7 @@ impl Volumes {
 }
 
 #[tonic::async_trait]
-impl VolumeService for Volumes {
+impl VolumeService for VolumeApi {
     async fn create(
         &self,
         request: Request<v1::CreateVolumeRequest>,

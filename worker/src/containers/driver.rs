@@ -102,13 +102,13 @@ impl From<Error> for Abort {
     }
 }
 
-pub(crate) struct Driver {
+pub(crate) struct ContainerDriver {
     pub context: Arc<Context>,
     pub holder: Holder,
     pub id: ContainerId,
 }
 
-impl Driver {
+impl ContainerDriver {
     /// Starts the container and returns its pid. After an error, the owner must release it.
     pub async fn start(&self, owner: &mut impl Owner) -> Result<i32, Abort> {
         let runtime = &self.context.runtime;

@@ -20,7 +20,7 @@ mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Notify, RwLock, RwLockWriteGuard};
 use weft_image::archive::LayoutPath;
@@ -43,6 +43,8 @@ pub use push::{PushHandle, PushUpdate};
 pub use weft_image::registry::Settings;
 
 use background::Background;
+
+use crate::mutex::lock;
 
 const DIRECTORY: &str = "images";
 
@@ -319,11 +321,6 @@ fn familiar(reference: &str) -> String {
 fn is_digits(text: &str) -> bool {
     let digits = text.strip_prefix("sha256:").unwrap_or(text);
     !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Each change is one step, so the value is consistent even after a panic.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -15,8 +15,8 @@ use weft_worker_runtime::{AttachConfig, AttachSession, Error};
 
 use super::live::{Activity, Attaching, ContainerHandle, Live, RunOutcome, StopOptions};
 use super::{
-    Local, ProposeError, choose, engine::Done, error::CallError, make::runtime_id, networks,
-    owners::removal,
+    LocalEngine, ProposeError, choose, error::CallError, make::runtime_id, networks,
+    owners::removal, store::Done,
 };
 
 /// A client that is attached to a container, or will be at its next start.
@@ -41,7 +41,7 @@ impl Attachment {
     }
 }
 
-impl Local {
+impl LocalEngine {
     /// Finds a container by name or ID.
     ///
     /// # Errors
@@ -93,7 +93,7 @@ impl Local {
         let defaults = Arc::clone(&self.defaults);
         let v6 = networks::host_has_v6();
         let cursor = Some(self.port_cursor.load(Ordering::Relaxed)).filter(|port| *port > 0);
-        let done = self.engine.propose(request, move |state| {
+        let done = self.store.propose(request, move |state| {
             let container = known(state, id)?;
             let choice = choose::Ports {
                 state,
@@ -142,7 +142,7 @@ impl Local {
             ports: Vec::new(),
             force: Force::No,
         };
-        let done = self.engine.propose(None, move |state| {
+        let done = self.store.propose(None, move |state| {
             let running = known(state, id)?.wanted == Wanted::Running;
             Ok(if running { vec![stop] } else { Vec::new() })
         });
@@ -185,9 +185,9 @@ impl Local {
         id: ContainerId,
         force: Force,
     ) -> Result<(), CallError> {
-        self.engine.propose(request, move |_| Ok(vec![removal(id, force)])).await?;
-        let mut state = self.engine.watch();
-        // `self` keeps the engine alive.
+        self.store.propose(request, move |_| Ok(vec![removal(id, force)])).await?;
+        let mut state = self.store.watch();
+        // `self` keeps the store alive.
         let _ = state.wait_for(|state| state.container(id).is_none()).await;
         Ok(())
     }

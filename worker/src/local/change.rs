@@ -8,16 +8,16 @@ use weft_model::{
 use weft_proto::v1;
 use weft_worker_runtime::ContainerConfig;
 
-use super::{CallError, Local, calls::known, make::runtime_id};
+use super::{CallError, LocalEngine, calls::known, make::runtime_id};
 
-impl Local {
+impl LocalEngine {
     /// Renames a container, also in DNS.
     ///
     /// # Errors
     /// If the name is invalid or in use.
     pub async fn rename(&self, id: ContainerId, name: String) -> Result<(), CallError> {
         let _changing = self.changing.lock().await;
-        let done = self.engine.propose(None, move |state| {
+        let done = self.store.propose(None, move |state| {
             check_rename(known(state, id)?)?;
             Ok(vec![Command::RenameContainer { id, name }])
         });
@@ -57,7 +57,7 @@ impl Local {
         self.update_runtime(id, &new).await?;
         let (limits, cgroup) = (new.container.limits, new.container.cgroup);
         let saved = self
-            .engine
+            .store
             .command(Command::UpdateContainer { id, limits, cgroup, restart: new.restart })
             .await;
         if saved.is_err() {

@@ -8,7 +8,7 @@ use weft_model::{command::Named, object::Holder, spec::EndpointSpec};
 use weft_proto::v1;
 
 use super::calls::{known, not_found};
-use super::{Local, choose, engine::Done, error::CallError, live::Activity};
+use super::{LocalEngine, choose, error::CallError, live::Activity, store::Done};
 use crate::cluster::LeaderRequest;
 
 /// How long the kernel and, for cluster networks, the managers may take.
@@ -16,7 +16,7 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(20);
 /// How long the data plane may take to notice a change of networks.
 const SEEN_DEADLINE: Duration = Duration::from_secs(10);
 
-impl Local {
+impl LocalEngine {
     /// Connects a container to a network. Returns when the kernel has applied it, or at once if the
     /// container is not running.
     ///
@@ -39,7 +39,7 @@ impl Local {
         let granted = self.request_addresses(asked, &leased).await?;
         let (attachments, addresses) = (leased.attachments(), granted.clone());
         let (tell, told) = oneshot::channel();
-        let done = self.engine.propose(request, move |state| {
+        let done = self.store.propose(request, move |state| {
             let container = known(state, id)?;
             let spec = read(&wire, state)?;
             let held = attachments.get(&spec.network).copied();
@@ -89,7 +89,7 @@ impl Local {
     ) -> Result<(), CallError> {
         let before = known(&self.state(), id)?.clone();
         let leave = vec![Command::Disconnect { container: id, network }];
-        let done = self.engine.propose(request, move |_| Ok(leave)).await?;
+        let done = self.store.propose(request, move |_| Ok(leave)).await?;
         self.wait_applied(id, done.state.revision()).await?;
         self.sync_plugins(id).await?;
         let external =

@@ -14,7 +14,7 @@ use weft_proto::{
 };
 use weft_worker_runtime::{Image, volumes};
 
-use super::{Local, choose, engine::Done, error::CallError, shared};
+use super::{LocalEngine, choose, error::CallError, shared, store::Done};
 use crate::images::Prepared;
 
 /// A created container.
@@ -25,7 +25,7 @@ pub struct CreatedContainer {
     pub platform: Option<Platform>,
 }
 
-impl Local {
+impl LocalEngine {
     /// Creates a container without starting it. `read` converts the request using the newest state.
     ///
     /// # Errors
@@ -58,7 +58,7 @@ impl Local {
         let granted = self.request_addresses(asked, &leased).await?;
         let (attachments, addresses) = (leased.attachments(), granted.clone());
         let merged = prepared.as_ref().map(|now| (now.spec.clone(), now.exposed.clone()));
-        let made = self.engine.propose(request, move |state| {
+        let made = self.store.propose(request, move |state| {
             let mut spec = read(&wire, state)?;
             if let Some((container, exposed)) = merged {
                 spec.container = container;

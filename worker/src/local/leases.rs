@@ -14,7 +14,7 @@ use weft_model::{AttachmentId, Container, Network, NetworkId, Rejected};
 use weft_proto::v1::{AttachForeignRequest, EndpointSpec};
 
 use super::named::{ambiguous, is_exact_match, prefers_local};
-use super::{Local, error::CallError};
+use super::{LocalEngine, error::CallError};
 use crate::{cluster::LeaderRequest, network::desired::AssignmentIndex};
 
 /// How long the managers may take to assign addresses.
@@ -37,7 +37,7 @@ impl Leases {
 
 /// Attachments obtained by one call, by network.
 pub struct Leased<'a> {
-    local: &'a Local,
+    local: &'a LocalEngine,
     of: BTreeMap<NetworkId, AttachmentId>,
 }
 
@@ -55,12 +55,12 @@ impl Leased<'_> {
     }
 }
 
-impl Local {
+impl LocalEngine {
     /// Whether an attachment belongs to a container of this node.
     pub(crate) fn holds(&self, id: AttachmentId) -> bool {
         // Checks the state last: a lease ends only when the container is in the state.
         self.leases.holds(id) || {
-            let state = self.engine.state();
+            let state = self.store.state();
             let of = |container: &Container| container.endpoints.iter().any(|e| e.attachment == id);
             state.containers().any(|container| of(container))
         }
@@ -78,7 +78,7 @@ impl Local {
     ) -> Result<Leased<'a>, CallError> {
         let mut leased = Leased { local: self, of: BTreeMap::new() };
         for endpoint in wanted {
-            let own = self.engine.state().network_named(&endpoint.network).cloned();
+            let own = self.store.state().network_named(&endpoint.network).cloned();
             let whole =
                 |own: &Arc<Network>| is_exact_match(own.id, &own.spec.name, &endpoint.network);
             let whole = own.as_ref().is_ok_and(whole);

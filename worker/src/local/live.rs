@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::{Duration, SystemTime},
 };
 
@@ -11,6 +11,7 @@ use weft_model::ContainerId;
 use weft_worker_runtime::{AttachConfig, AttachSession, Error};
 
 use crate::containers::health::Health;
+use crate::mutex::lock;
 
 /// Activity of a container, as its owner sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -152,9 +153,4 @@ impl Table {
             handle.update(|live| live.gone = true);
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Each change is one assignment, so the value is consistent even after a panic.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

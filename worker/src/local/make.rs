@@ -13,8 +13,8 @@ use weft_worker_runtime::{
 };
 
 use super::files::{Texts, View, Written, hostname, overrides};
-use super::{Local, devices, live::Activity};
-use crate::containers::driver::{Abort, Driver};
+use super::{LocalEngine, devices, live::Activity};
+use crate::containers::driver::{Abort, ContainerDriver};
 use crate::network::desired::{AssignmentIndex, LocalSandbox, NetworkView};
 use crate::{
     cluster::LeaderRequest, network::defaults::Defaults, network::reconciler::SandboxConfig,
@@ -32,7 +32,7 @@ pub(crate) fn is_ours(found: &Found) -> bool {
 
 /// Checks that the targets of links run. On the default bridge a link is an address, which only a
 /// running container is sure to keep.
-pub(super) fn check_links(local: &Local, container: &Container) -> Result<(), Abort> {
+pub(super) fn check_links(local: &LocalEngine, container: &Container) -> Result<(), Abort> {
     let links = container.endpoints.iter().flat_map(|endpoint| &endpoint.spec.links);
     for link in links {
         let phase = local.table.live(link.target).phase;
@@ -47,8 +47,8 @@ pub(super) fn check_links(local: &Local, container: &Container) -> Result<(), Ab
 }
 
 /// Checks for missing host devices, on which the kernel would fail only after a while.
-pub(super) fn check_devices(local: &Local, container: &Container) -> Result<(), Abort> {
-    let state = local.engine.state();
+pub(super) fn check_devices(local: &LocalEngine, container: &Container) -> Result<(), Abort> {
+    let state = local.store.state();
     for endpoint in container.endpoints.iter().filter(|endpoint| !endpoint.is_on_cluster_network())
     {
         let Some(network) = state.network(endpoint.spec.network) else { continue };
@@ -59,7 +59,10 @@ pub(super) fn check_devices(local: &Local, container: &Container) -> Result<(), 
     Ok(())
 }
 
-pub(super) async fn namespace(local: &Local, container: &Container) -> Result<NetNamespace, Abort> {
+pub(super) async fn namespace(
+    local: &LocalEngine,
+    container: &Container,
+) -> Result<NetNamespace, Abort> {
     Ok(match container.spec.network {
         NetworkMode::Networks | NetworkMode::None => NetNamespace::Own,
         NetworkMode::Host => NetNamespace::Host,
@@ -70,7 +73,7 @@ pub(super) async fn namespace(local: &Local, container: &Container) -> Result<Ne
 }
 
 pub(super) fn config(
-    local: &Local,
+    local: &LocalEngine,
     container: &Container,
     texts: &Texts,
     network: NetNamespace,
@@ -88,7 +91,7 @@ pub(super) fn config(
     match container.spec.network {
         NetworkMode::Host => config.spec.hostname = hostname(container),
         NetworkMode::Container(owner) => {
-            if let Some(owner) = local.engine.state().container(owner) {
+            if let Some(owner) = local.store.state().container(owner) {
                 config.spec.hostname = hostname(owner);
             }
         }
@@ -99,8 +102,12 @@ pub(super) fn config(
 
 /// Returns a path to the network namespace of `owner` that stays the same when `owner` restarts,
 /// since the path is fixed when the container is created.
-async fn join(local: &Local, joiner: ContainerId, owner: ContainerId) -> Result<PathBuf, Abort> {
-    let state = local.engine.state();
+async fn join(
+    local: &LocalEngine,
+    joiner: ContainerId,
+    owner: ContainerId,
+) -> Result<PathBuf, Abort> {
+    let state = local.store.state();
     let name = state.container(owner).map_or_else(|| owner.short(), |c| c.spec.name.clone());
     let found = local.context.runtime.status(&runtime_id(owner)).await;
     let running = found.ok().filter(|status| status.phase == Phase::Running);
@@ -128,7 +135,7 @@ fn replace_symlink(link: &std::path::Path, target: &std::path::Path) -> io::Resu
 
 /// Returns the ports that the container's shim listens on. These are all bindings, since the shim
 /// serves the host's loopback address and connections that change the address family.
-pub(super) fn host_ports(local: &Local, container: &Container) -> Vec<HostPort> {
+pub(super) fn host_ports(local: &LocalEngine, container: &Container) -> Vec<HostPort> {
     let target = local.view(|view| view.networks.publish_target(container));
     let way_out = || local.way_out(container.id).map(|address| vec![address]);
     let Some(targets) = target.map(|(_, targets)| targets).or_else(way_out) else {
@@ -165,7 +172,7 @@ pub(super) fn sandbox(
 }
 
 /// Writes the files for another run. As in Docker, edits of the last one are lost.
-pub(super) async fn reset_files(local: &Local, id: ContainerId, texts: &Texts) {
+pub(super) async fn reset_files(local: &LocalEngine, id: ContainerId, texts: &Texts) {
     for (file, text) in [(EtcFile::ResolvConf, &texts.resolv_conf), (EtcFile::Hosts, &texts.hosts)]
     {
         if let Err(error) = local.context.runtime.write_etc(&runtime_id(id), file, text).await {
@@ -177,7 +184,7 @@ pub(super) async fn reset_files(local: &Local, id: ContainerId, texts: &Texts) {
 }
 
 /// Writes changed files, except those that were edited in the container.
-pub(super) async fn write_files(local: &Local, id: ContainerId, texts: &Texts) {
+pub(super) async fn write_files(local: &LocalEngine, id: ContainerId, texts: &Texts) {
     let written = Written::new(&local.directory, id);
     let known = written.load().unwrap_or_default();
     if known == *texts {
@@ -210,9 +217,9 @@ pub(super) async fn write_files(local: &Local, id: ContainerId, texts: &Texts) {
     local.etc_written.send_replace(());
 }
 
-impl Local {
-    pub(super) fn driver(&self, id: ContainerId) -> Driver {
-        Driver {
+impl LocalEngine {
+    pub(super) fn driver(&self, id: ContainerId) -> ContainerDriver {
+        ContainerDriver {
             context: Arc::clone(&self.context),
             holder: Holder::Container(id),
             id: runtime_id(id),
@@ -251,7 +258,7 @@ impl Local {
     }
 
     pub(super) fn view<T>(&self, look: impl FnOnce(&View<'_>) -> T) -> T {
-        let state = self.engine.state();
+        let state = self.store.state();
         let assigned = self.context.assigned.borrow().1.clone();
         let indexed = AssignmentIndex::new(&assigned);
         let (host, etc) = (self.context.host.now(), |id| self.etc(id));

@@ -1,6 +1,6 @@
 //! The local engine: containers and networks that belong to this node alone and to no cluster.
 //!
-//! [`engine`] owns the node's own `State`, which [`log`] stores on disk. [`owners`] runs an
+//! [`store`] owns the node's own `State`, which [`log`] stores on disk. [`owners`] runs an
 //! [`owner`] for each container, which passes each [`run`] to the driver. [`make`] and [`files`]
 //! configure it. [`calls`] has the operations of users, [`choose`] the choices made for them.
 //!
@@ -13,7 +13,6 @@ mod choose;
 mod connect;
 mod create;
 mod devices;
-pub mod engine;
 mod error;
 mod files;
 mod leases;
@@ -32,6 +31,7 @@ mod published;
 mod run;
 mod secrets;
 mod shared;
+pub mod store;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,13 +46,13 @@ use weft_worker_runtime::{Found, Phase};
 pub use calls::Attachment;
 pub(crate) use choose::unpublished;
 pub use create::CreatedContainer;
-pub use engine::{Engine, ProposeError};
 pub use error::CallError;
 pub use live::Live;
 pub use log::LogError;
 pub(crate) use make::is_ours;
 pub(crate) use named::of_container;
 pub use predefined::Pending;
+pub use store::{LocalStore, ProposeError};
 pub use weft_ipam::AddressPool;
 
 use crate::network::reconciler::{Own, SandboxConfig};
@@ -77,7 +77,7 @@ pub enum StartError {
 
 /// The engine after its state was read, before anything runs.
 pub struct Opened {
-    engine: Engine,
+    store: LocalStore,
     defaults: Arc<Defaults>,
     pending: Vec<Pending>,
     directory: PathBuf,
@@ -85,8 +85,8 @@ pub struct Opened {
 }
 
 /// The local engine.
-pub struct Local {
-    pub(crate) engine: Engine,
+pub struct LocalEngine {
+    pub(crate) store: LocalStore,
     pub(crate) table: live::Table,
     pub(crate) defaults: Arc<Defaults>,
     pub(crate) context: Arc<Context>,
@@ -118,9 +118,9 @@ impl Opened {
     /// If that fails: without the state, its containers would be treated as unknown.
     pub fn open(state_dir: &Path, defaults: Defaults) -> Result<Self, StartError> {
         let directory = state_dir.join(DIRECTORY);
-        let engine = Engine::open(&directory)?;
+        let store = LocalStore::open(&directory)?;
         let (defaults, state_dir) = (Arc::new(defaults), state_dir.to_owned());
-        Ok(Self { engine, defaults, pending: Vec::new(), directory, state_dir })
+        Ok(Self { store, defaults, pending: Vec::new(), directory, state_dir })
     }
 
     /// Creates the predefined networks or updates them to the daemon's settings, as far as the
@@ -133,19 +133,19 @@ impl Opened {
         let running: BTreeSet<ContainerId> =
             found.iter().filter(runs).filter_map(|found| found.id.as_str().parse().ok()).collect();
         let runs: predefined::Runs = Arc::new(move |container| running.contains(&container.id));
-        self.pending = predefined::configure(&self.engine, &self.defaults, &runs)?;
+        self.pending = predefined::configure(&self.store, &self.defaults, &runs)?;
         self.pending.iter().for_each(Pending::log);
         Ok(())
     }
 
     /// Returns the input for the data plane.
     pub fn own(&self) -> Own {
-        Own { state: self.engine.watch(), defaults: Arc::clone(&self.defaults) }
+        Own { state: self.store.watch(), defaults: Arc::clone(&self.defaults) }
     }
 
     /// Sorts `found` into containers in the state, unknown containers of `weft run`, and others.
     pub fn sort_found(&self, found: Vec<Found>) -> (Leftovers, Vec<Found>, Vec<Found>) {
-        let state = self.engine.state();
+        let state = self.store.state();
         let mut own: Leftovers = state.containers().map(|known| (known.id, None)).collect();
         let (mut unknown, mut others) = (Vec::new(), Vec::new());
         for found in found {
@@ -163,7 +163,7 @@ impl Opened {
 
     /// Returns the sandboxes of running containers, for the first reconciliation.
     pub fn adopted(&self, leftovers: &Leftovers) -> BTreeMap<Holder, SandboxConfig> {
-        let state = self.engine.state();
+        let state = self.store.state();
         let sandbox_config = |(id, found): (&ContainerId, &Option<Found>)| {
             let found = found.as_ref().filter(|found| found.status.phase == Phase::Running)?;
             let container = state.container(*id)?;
@@ -174,14 +174,14 @@ impl Opened {
         leftovers.iter().filter_map(sandbox_config).collect()
     }
 
-    /// Connects the engine to the rest of the worker; [`Local::run`] drives the containers.
+    /// Connects the engine to the rest of the worker; [`LocalEngine::run`] drives the containers.
     pub fn into_local(
         self,
         context: Arc<Context>,
         backend: Arc<dyn AttachmentBackend>,
-    ) -> Arc<Local> {
-        Arc::new(Local {
-            engine: self.engine,
+    ) -> Arc<LocalEngine> {
+        Arc::new(LocalEngine {
+            store: self.store,
             table: live::Table::default(),
             defaults: self.defaults,
             context,
@@ -199,10 +199,10 @@ impl Opened {
     }
 }
 
-impl Local {
+impl LocalEngine {
     /// Returns the newest state.
     pub fn state(&self) -> Arc<State> {
-        self.engine.state()
+        self.store.state()
     }
 
     /// Returns the current status of a container.

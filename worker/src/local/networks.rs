@@ -14,7 +14,7 @@ use weft_model::{
 };
 use weft_proto::allocator::Allocator as _;
 
-use super::{Local, ProposeError, devices, error::CallError};
+use super::{LocalEngine, ProposeError, devices, error::CallError};
 use crate::host::facts::{self, FactError, Used};
 use crate::network::{defaults::Defaults, desired::AssignmentIndex, drivers::PluginNetwork};
 
@@ -65,7 +65,7 @@ fn global_id() -> u64 {
     u64::from_be_bytes(bytes)
 }
 
-impl Local {
+impl LocalEngine {
     /// Creates a network and returns when its device exists.
     ///
     /// # Errors
@@ -98,7 +98,7 @@ impl Local {
         let (id, defaults) = (NetworkId::from_bytes(rand::random()), self.defaults.clone());
         let allocated = if repeated { None } else { self.allocate(id, &spec, &used).await? };
         let releases = allocated.as_ref().map(|(_, it)| it.releases(id)).unwrap_or_default();
-        let made = self.engine.propose(request, move |state| {
+        let made = self.store.propose(request, move |state| {
             // Checked before the subnets: a duplicate name is the clearer error.
             state.refuse_taken(id, &spec)?;
             if let Some((subnets, allocation)) = allocated {
@@ -124,7 +124,7 @@ impl Local {
         if let Some(network) = new.and_then(|it| PluginNetwork::of(it))
             && let Err(error) = self.context.drivers.create_local(&network).await
         {
-            self.engine.propose(None, move |_| Ok(vec![Command::RemoveNetwork { id }])).await?;
+            self.store.propose(None, move |_| Ok(vec![Command::RemoveNetwork { id }])).await?;
             return Err(Rejected::from(error).into());
         }
         self.wait_reconciled(made.state.revision()).await;
@@ -184,7 +184,7 @@ impl Local {
         }
         let mut used = UsedPrefixes::by_host()?;
         used.by.extend(self.cluster_subnets());
-        let state = self.engine.state();
+        let state = self.store.state();
         let links = state
             .point_to_point_links()
             .map(|link| (link.subnet(), "a point-to-point link".to_owned()));
@@ -220,7 +220,7 @@ impl Local {
         let network = self.state().network_named(&text).ok().cloned();
         let of_plugin = network.as_deref().and_then(PluginNetwork::of);
         let old = of_plugin.as_ref().filter(|it| self.context.drivers.record_local(it));
-        let removed = self.engine.propose(request, move |state| {
+        let removed = self.store.propose(request, move |state| {
             let id = state.network_named(&text)?.id;
             Ok(vec![Command::RemoveNetwork { id }])
         });
@@ -245,7 +245,7 @@ impl Local {
     /// # Errors
     /// If the state cannot be saved.
     pub async fn prune_networks(&self) -> Result<Vec<String>, CallError> {
-        let state = self.engine.state();
+        let state = self.store.state();
         let mut removed = Vec::new();
         for network in state.networks().filter(|network| !network.spec.is_predefined()) {
             let id = network.id;
@@ -265,7 +265,7 @@ impl Local {
     /// Returns the subnets of this node's own networks and point-to-point links, which the cluster
     /// avoids.
     pub fn prefixes(&self) -> Vec<IpNet> {
-        let state = self.engine.state();
+        let state = self.store.state();
         let subnets = state.networks().flat_map(|network| &network.subnets);
         let links = state.point_to_point_links().map(|link| link.subnet());
         subnets.map(|subnet| subnet.cidr).chain(links).collect()

@@ -17,8 +17,8 @@ use weft_worker_runtime::{Exit, Found, Phase, failpoint, volumes};
 
 use super::live::{Activity, ContainerHandle, Failure, RunOutcome};
 use super::run::{Known, Run};
-use super::{Local, engine::time, files::Written};
-use crate::containers::driver::{Abort, Driver, RETRY};
+use super::{LocalEngine, files::Written, store::time};
+use crate::containers::driver::{Abort, ContainerDriver, RETRY};
 
 /// Delays between restarts (Docker's).
 const RESTARTS: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));
@@ -30,7 +30,7 @@ const EXIT_UNKNOWN: i32 = 255;
 /// Returns when nothing of the container is left. `left` is what an earlier run of the daemon left,
 /// or `None` for a new container.
 pub(super) async fn run(
-    local: Arc<Local>,
+    local: Arc<LocalEngine>,
     id: ContainerId,
     known: Known,
     left: Option<Option<Found>>,
@@ -63,8 +63,8 @@ pub(super) async fn run(
 }
 
 struct LocalOwner {
-    local: Arc<Local>,
-    driver: Driver,
+    local: Arc<LocalEngine>,
+    driver: ContainerDriver,
     id: ContainerId,
     known: Known,
     handle: Arc<ContainerHandle>,
@@ -354,7 +354,7 @@ impl LocalOwner {
 
     /// Removes the anonymous volumes of a container that was removed because of `--rm`.
     async fn remove_volumes(&self, container: &Container) {
-        let state = self.local.engine.state();
+        let state = self.local.store.state();
         let names = volumes::anonymous(&container.spec.container.mounts);
         self.driver.remove_volumes(Some(&state), names).await;
     }
@@ -363,7 +363,7 @@ impl LocalOwner {
     async fn propose_until_saved(&self, commands: Vec<Command>) {
         loop {
             let given = commands.clone();
-            match self.local.engine.propose(None, move |_| Ok(given)).await {
+            match self.local.store.propose(None, move |_| Ok(given)).await {
                 Ok(_) => return,
                 Err(super::ProposeError::Rejected(why)) => {
                     // The container was removed or changed meanwhile.

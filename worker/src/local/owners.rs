@@ -7,13 +7,13 @@ use weft_model::{
     Command, Container, ContainerId, State, command::Force, object::Wanted, spec::Restart,
 };
 
-use super::{Leftovers, Local, live::Activity, owner};
+use super::{Leftovers, LocalEngine, live::Activity, owner};
 
-impl Local {
+impl LocalEngine {
     /// Runs the container owners. `leftovers` are the containers of an earlier run.
     pub async fn run(self: Arc<Self>, mut leftovers: Leftovers) {
         self.restart_always().await;
-        let mut state = self.engine.watch();
+        let mut state = self.store.watch();
         let mut owners = Owners::default();
         loop {
             let now = state.borrow_and_update().clone();
@@ -34,7 +34,7 @@ impl Local {
     /// Restarts containers with `--restart always`, including those stopped by hand before the
     /// daemon started.
     async fn restart_always(&self) {
-        let state = self.engine.state();
+        let state = self.store.state();
         let stopped = state.containers().filter(|container| {
             container.spec.restart == Restart::Always
                 && container.wanted == Wanted::Stopped
@@ -58,7 +58,7 @@ struct Owners {
 
 impl Owners {
     /// Passes each owner its container's new state, and starts missing owners.
-    fn sync(&mut self, local: &Arc<Local>, state: &State, leftovers: &mut Leftovers) {
+    fn sync(&mut self, local: &Arc<LocalEngine>, state: &State, leftovers: &mut Leftovers) {
         for container in state.containers() {
             match self.told.get(&container.id) {
                 Some(told) => {
@@ -84,7 +84,12 @@ impl Owners {
         });
     }
 
-    fn begin(&mut self, local: &Arc<Local>, container: &Arc<Container>, left: &mut Leftovers) {
+    fn begin(
+        &mut self,
+        local: &Arc<LocalEngine>,
+        container: &Arc<Container>,
+        left: &mut Leftovers,
+    ) {
         let id = container.id;
         if container.wanted == Wanted::Running {
             // Set before the owner runs, so that the container does not appear stopped.

@@ -11,7 +11,7 @@ use weft_model::{
     spec::{Field, Invalid},
 };
 
-use super::{Local, choose, engine::Done, error::CallError};
+use super::{LocalEngine, choose, error::CallError, store::Done};
 use crate::host::facts;
 
 /// Start of the subnets for point-to-point links, the /24s of 10.1.0.0/16 from this one on.
@@ -21,7 +21,7 @@ const LAST: Ipv4Addr = Ipv4Addr::new(10, 1, 255, 255);
 /// Prefix length of an IPv4 link: two hosts, the network address and the broadcast address.
 const PREFIX: u8 = 30;
 
-impl Local {
+impl LocalEngine {
     /// Connects two containers with a point-to-point link. Returns when the kernel has created it,
     /// or at once if one of them is not running. Without a subnet, chooses one that overlaps no
     /// known prefix.
@@ -36,7 +36,7 @@ impl Local {
     ) -> Result<PointToPointLink, CallError> {
         let id = PointToPointId::from_bytes(rand::random());
         let used = self.known_prefixes()?;
-        let done = self.engine.propose(request, move |state| {
+        let done = self.store.propose(request, move |state| {
             let pair = [state.container_named(&one)?, state.container_named(&other)?];
             let subnet = match subnet {
                 Some(subnet) => subnet.trunc(),

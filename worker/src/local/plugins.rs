@@ -13,7 +13,7 @@ use weft_model::{Command, ContainerId, NetworkId, Rejected, State, object::Holde
 use weft_overlay::Mac;
 use weft_proto::{allocator::Allocator as _, v1};
 
-use super::{CallError, Local, ProposeError, leases::Leased};
+use super::{CallError, LocalEngine, ProposeError, leases::Leased};
 use crate::network::{desired::AssignmentIndex, drivers::PluginEndpoint};
 
 /// Delay before a failed release is repeated.
@@ -22,7 +22,7 @@ const RETRY: Duration = Duration::from_secs(2);
 /// The addresses that plugins have granted to a new member, and its MAC address, by network.
 pub(super) type Granted = BTreeMap<NetworkId, (Vec<IpAddr>, [u8; 6])>;
 
-impl Local {
+impl LocalEngine {
     /// Joins and leaves networks of plugins until a running container is on those of its state.
     pub(super) async fn sync_plugins(&self, id: ContainerId) -> Result<(), Rejected> {
         let wanted = self.plugin_endpoints(id);
@@ -117,14 +117,14 @@ impl Local {
             let next = self.state().releases().find(|it| it.plugin == plugin).cloned();
             let Some(release) = next else { return Ok(()) };
             self.context.drivers.release(&release).await?;
-            self.engine.command(Command::Released { release }).await?;
+            self.store.command(Command::Released { release }).await?;
         }
     }
 
     /// Replays the networks at their address management drivers, and then returns resources to them
     /// as they fall out of use.
     pub async fn follow_plugins(self: Arc<Self>) {
-        let (mut changes, mut replays) = (self.engine.watch(), JoinSet::new());
+        let (mut changes, mut replays) = (self.store.watch(), JoinSet::new());
         let first = self.state();
         for network in first.networks() {
             let (local, state, network) =

@@ -17,7 +17,9 @@ use weft_overlay::mac_for;
 use weft_proto::v1;
 
 use super::networks::{UsedPrefixes, choose};
-use super::{Engine, Local, ProposeError, StartError, devices, error::CallError, live::Activity};
+use super::{
+    LocalEngine, LocalStore, ProposeError, StartError, devices, error::CallError, live::Activity,
+};
 use crate::host::facts;
 use crate::network::defaults::{DEFAULT_BRIDGE, Defaults};
 
@@ -56,28 +58,28 @@ pub(super) type Runs = Arc<dyn Fn(&Container) -> bool + Send + Sync>;
 /// # Errors
 /// If the state cannot be saved, or the host's routes cannot be read.
 pub(super) fn configure(
-    engine: &Engine,
+    store: &LocalStore,
     defaults: &Defaults,
     runs: &Runs,
 ) -> Result<Vec<Pending>, StartError> {
     for driver in [Driver::Host, Driver::Null] {
         let Some(spec) = NetworkSpec::predefined(driver) else { continue };
-        engine.change_now(move |state| {
+        store.change_now(move |state| {
             let there = state.networks().any(|network| network.spec == spec);
             Ok(if there { Vec::new() } else { vec![set(state, spec, Vec::new(), Vec::new())] })
         })?;
     }
     let mut pending = Vec::new();
-    let config = BridgeConfig::new(defaults, &engine.state(), &mut pending);
-    match config.apply(engine, defaults, runs) {
+    let config = BridgeConfig::new(defaults, &store.state(), &mut pending);
+    match config.apply(store, defaults, runs) {
         Ok(()) => return Ok(pending),
         Err(StartError::Networks(ProposeError::Rejected(why))) => {
             pending.push(pending_because(&config.setting, &why));
         }
         Err(error) => return Err(error),
     }
-    if bridge(&engine.state()).is_none() {
-        match make_plain_bridge(engine, defaults, runs) {
+    if bridge(&store.state()).is_none() {
+        match make_plain_bridge(store, defaults, runs) {
             Ok(()) => {}
             Err(StartError::Networks(ProposeError::Rejected(why))) => {
                 pending.push(pending_because("the default network", &why));
@@ -89,9 +91,13 @@ pub(super) fn configure(
 }
 
 /// Creates the default bridge without the settings that request a certain bridge or subnet.
-fn make_plain_bridge(engine: &Engine, defaults: &Defaults, runs: &Runs) -> Result<(), StartError> {
+fn make_plain_bridge(
+    store: &LocalStore,
+    defaults: &Defaults,
+    runs: &Runs,
+) -> Result<(), StartError> {
     let plain = Defaults { bridge: None, bip: None, fixed_cidr: None, ..defaults.clone() };
-    BridgeConfig::new(&plain, &engine.state(), &mut Vec::new()).apply(engine, &plain, runs)
+    BridgeConfig::new(&plain, &store.state(), &mut Vec::new()).apply(store, &plain, runs)
 }
 
 fn pending_because(setting: &str, why: &Rejected) -> Pending {
@@ -182,10 +188,15 @@ impl BridgeConfig {
 
     /// Creates or updates the bridge. Addresses chosen earlier are kept while the settings allow
     /// it.
-    fn apply(&self, engine: &Engine, defaults: &Defaults, runs: &Runs) -> Result<(), StartError> {
+    fn apply(
+        &self,
+        store: &LocalStore,
+        defaults: &Defaults,
+        runs: &Runs,
+    ) -> Result<(), StartError> {
         let used = UsedPrefixes::by_host()?;
         let (spec, defaults, runs) = (self.spec.clone(), defaults.clone(), Arc::clone(runs));
-        engine.change_now(move |state| {
+        store.change_now(move |state| {
             let present = bridge(state);
             if present.is_some_and(|network| network.spec == spec) {
                 return Ok(Vec::new());
@@ -284,7 +295,7 @@ fn address_of(bridge: &str) -> Option<IpNet> {
     })
 }
 
-impl Local {
+impl LocalEngine {
     /// Returns the daemon settings that are not in effect.
     pub fn pending(&self) -> Vec<Pending> {
         self.pending.borrow().clone()
@@ -306,11 +317,10 @@ impl Local {
         if !asked || bridge(&self.state()).is_some() {
             return Ok(());
         }
-        let (engine, defaults) = (self.engine.clone(), Arc::clone(&self.defaults));
+        let (store, defaults) = (self.store.clone(), Arc::clone(&self.defaults));
         // A missing bridge has no containers with addresses.
         let runs: Runs = Arc::new(|_| false);
-        let made =
-            tokio::task::spawn_blocking(move || make_plain_bridge(&engine, &defaults, &runs));
+        let made = tokio::task::spawn_blocking(move || make_plain_bridge(&store, &defaults, &runs));
         match made.await {
             Ok(Err(StartError::Networks(ProposeError::Rejected(why)))) => Err(match why {
                 Rejected::Exhausted { pool, detail, .. } => {
@@ -334,8 +344,8 @@ impl Local {
                 let down = matches!(local.table.live(container.id).phase, Activity::Down);
                 container.wanted == Wanted::Running || !down
             });
-            let (engine, defaults) = (self.engine.clone(), Arc::clone(&self.defaults));
-            let tried = tokio::task::spawn_blocking(move || configure(&engine, &defaults, &runs));
+            let (store, defaults) = (self.store.clone(), Arc::clone(&self.defaults));
+            let tried = tokio::task::spawn_blocking(move || configure(&store, &defaults, &runs));
             match tried.await {
                 Ok(Ok(pending)) => self.note_pending(pending),
                 Ok(Err(error)) => tracing::debug!(%error, "failed to retry the pending settings"),

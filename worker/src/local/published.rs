@@ -5,10 +5,10 @@ use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 use weft_model::{ContainerId, State};
 use weft_proto::convert::port::passes_firewall;
 
-use super::Local;
+use super::LocalEngine;
 use crate::network::firewall::published::passed_firewall;
 
-impl Local {
+impl LocalEngine {
     /// Returns a warning if ports of a new container pass the host's firewall.
     pub(crate) async fn firewall_warning(&self, id: ContainerId) -> Option<String> {
         let ports =

@@ -10,7 +10,7 @@ use weft_model::{
 };
 use weft_worker_runtime::{Error, failpoint};
 
-use super::Local;
+use super::LocalEngine;
 use super::files::{Texts, Written};
 use super::live::{ContainerHandle, StopOptions};
 use super::make::{self, runtime_id};
@@ -21,7 +21,7 @@ use crate::{
 };
 
 pub(super) struct Run {
-    local: Arc<Local>,
+    local: Arc<LocalEngine>,
     handle: Arc<ContainerHandle>,
     /// The version that the files and ports correspond to.
     pub container: Arc<Container>,
@@ -37,7 +37,12 @@ pub(super) struct Run {
 }
 
 impl Run {
-    pub fn new(local: &Arc<Local>, container: &Arc<Container>, known: Known, made: bool) -> Self {
+    pub fn new(
+        local: &Arc<LocalEngine>,
+        container: &Arc<Container>,
+        known: Known,
+        made: bool,
+    ) -> Self {
         Self {
             local: Arc::clone(local),
             handle: local.table.handle(container.id),

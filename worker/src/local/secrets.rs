@@ -14,9 +14,9 @@ use weft_proto::{
     v1::GetSecretRequest,
 };
 
-use super::Local;
+use super::LocalEngine;
 
-impl Local {
+impl LocalEngine {
     /// Returns the newest contents of a container's secrets and configs.
     pub(super) async fn secrets(&self, spec: &ContainerSpec) -> Result<Vec<SecretData>, Status> {
         let mut contents = Vec::new();

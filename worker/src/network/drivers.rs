@@ -16,7 +16,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr},
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -30,6 +30,7 @@ use weft_model::{NetworkId, State, object::Holder};
 use self::records::Records;
 pub(crate) use self::{endpoints::PluginEndpoint, networks::PluginNetwork};
 use crate::cluster::Assigned;
+use crate::mutex::lock;
 use crate::plugins::{Error, Kind, Plugin, Plugins};
 
 /// Interval at which failed removals are repeated, and changes of the nodes announced.
@@ -207,9 +208,4 @@ async fn notify(plugin: &Plugin, method: &str, body: &serde_json::Value) -> Resu
         }
         Err(error) => Err(error),
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Each change is one insertion or removal, so the value is consistent even after a panic.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

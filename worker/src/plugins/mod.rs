@@ -19,7 +19,7 @@ use std::{
     fmt::{self, Display},
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -36,6 +36,7 @@ use managed::{Installed, Managed};
 use transport::{Address, Failure};
 
 use crate::images;
+use crate::mutex::lock;
 
 const SOCKETS: &str = "/run/docker/plugins";
 /// Time between two searches for external plugins.
@@ -244,9 +245,4 @@ impl Plugins {
             tokio::time::sleep(SCAN_EVERY).await;
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Each change is one step, so the value is consistent even after a panic.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -20,7 +20,7 @@ use crate::attach::{
 };
 use crate::cluster::{SessionStatus, Source};
 use crate::images::{self, Images};
-use crate::local::{self, Local};
+use crate::local;
 use crate::network::reconciler::{DataplaneReconciler, HostKernel, LiveKernel};
 use crate::network::tunnel::{Choice, NoWireguard, WireguardConfig};
 use crate::{
@@ -108,7 +108,7 @@ impl Worker {
             images: worker.images(),
             runtime: worker.runtime(),
             assigned: worker.assigned(),
-            own: worker.local.as_ref().map(|local| local.engine.watch()),
+            own: worker.local.as_ref().map(|local| local.store.watch()),
             gc_threshold: config.image_gc_threshold,
         };
         worker.running.get_mut().spawn(housekeeping.run());
@@ -172,7 +172,7 @@ impl Worker {
                 tracing::warn!(container = %leftover.id, %error, "failed to remove a leftover container");
             }
         }
-        let Wireguard { choice, kernel: engine, run_key } = wireguard;
+        let Wireguard { choice, kernel: link_source, run_key } = wireguard;
         let cache = Cache::new(state_dir, run_key.cipher()).with_run_dir(run_key.run_dir());
         let kept = match cache.load() {
             Some(assignments) => (Source::Cached, Arc::new(assignments)),
@@ -229,7 +229,7 @@ impl Worker {
         running.spawn(Arc::clone(&keys).follow(told.clone(), context.reconciler.status()));
         running.spawn(Arc::clone(&keys).follow_nat(session_status.subscribe()));
         let links = |kernel| Links { kernel, end: keys.end(), assigned: told.clone() };
-        let links = engine.map(links);
+        let links = link_source.map(links);
         running.spawn(tasks::run(Arc::clone(&context), Arc::clone(&reports), leftovers));
         running.spawn(Arc::clone(&attachments).run());
         Ok(Self {

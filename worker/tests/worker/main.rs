@@ -16,8 +16,8 @@ mod api {
 mod lab;
 /// The engine for the containers and networks of one host.
 mod local {
-    mod engine;
     mod log;
+    mod store;
 }
 mod wireguard;
 

@@ -12,7 +12,7 @@ use weft_model::{
 use weft_worker_runtime::{Exit, Found, Image, Phase, chain, volumes};
 
 use super::{make, outcome::TaskOutcome, secrets, traffic, unhealthy};
-use crate::containers::driver::{Abort, Driver, Launch, Owner, RETRY, Verdict};
+use crate::containers::driver::{Abort, ContainerDriver, Launch, Owner, RETRY, Verdict};
 use crate::images::{self, Prepared};
 use crate::network::desired::{AssignmentIndex, LocalSandbox};
 use crate::{
@@ -33,7 +33,7 @@ pub(super) async fn run(
     let config = found.as_ref().and_then(|found| found.config.as_ref());
     let mut volumes =
         config.map_or_else(Vec::new, |config| volumes::anonymous(&config.spec.mounts));
-    let driver = Driver { context, holder: Holder::Task(id), id: make::container_id(id) };
+    let driver = ContainerDriver { context, holder: Holder::Task(id), id: make::container_id(id) };
     let first = wanted.borrow_and_update().clone();
     match first {
         Some(task) if task.status.state.is_final() && task.released => {}
@@ -63,7 +63,7 @@ pub(super) async fn run(
 }
 
 struct TaskOwner<'a> {
-    driver: &'a Driver,
+    driver: &'a ContainerDriver,
     reports: &'a ReportQueue,
     /// Its spec is merged with the image once that is known.
     task: Task,

@@ -19,7 +19,7 @@ use weft_proto::v1::{
     exec_request::{Request, Start},
     exec_response::Response,
 };
-use weft_worker::api::{Agent, Containers, Sources};
+use weft_worker::api::{AgentApi, ContainerApi, Sources};
 use weft_worker::cluster::{Assigned, Source};
 use weft_worker::images::{Images, Settings};
 use weft_worker::network::reconciler::ReconcileStatus;
@@ -61,8 +61,8 @@ impl TestNode {
         let socket = lab.dir.path().join("api.sock");
         let incoming = unix_incoming(bind_unix(&socket).expect("socket"));
         let serving = server()
-            .add_service(ContainerServiceServer::new(Containers::over(sources.clone())))
-            .add_service(AgentServiceServer::new(Agent::over(sources)))
+            .add_service(ContainerServiceServer::new(ContainerApi::over(sources.clone())))
+            .add_service(AgentServiceServer::new(AgentApi::over(sources)))
             .serve_with_incoming(incoming);
         let mut tasks = JoinSet::new();
         tasks.spawn(async { serving.await.expect("serving") });

@@ -1,4 +1,4 @@
-//! The engine that owns this node's own state. A change is decided on the newest state, written to
+//! The store of this node's own state. A change is decided on the newest state, written to
 //! the log, synced, and only then published and acknowledged.
 //!
 //! Concurrent changes are decided one after the other and share one sync.
@@ -50,9 +50,9 @@ struct Waiting {
     tell: oneshot::Sender<Answer>,
 }
 
-/// The engine. Clones share it.
+/// The store. Clones share it.
 #[derive(Clone)]
-pub struct Engine {
+pub struct LocalStore {
     inner: Arc<Inner>,
 }
 
@@ -62,7 +62,7 @@ struct Inner {
     log: Mutex<Log>,
 }
 
-impl Engine {
+impl LocalStore {
     /// Opens the state in `directory`, which is empty at first.
     ///
     /// # Errors
@@ -112,7 +112,7 @@ impl Engine {
         self.propose(None, |_| Ok(vec![command])).await
     }
 
-    /// Like [`Self::propose`], but blocks the calling thread. For use before the engine is shared.
+    /// Like [`Self::propose`], but blocks the calling thread. For use before the store is shared.
     ///
     /// # Errors
     /// As for [`Self::propose`].

@@ -1,4 +1,4 @@
-//! Tests of the engine: acknowledged changes are on disk, and rejected or repeated requests change
+//! Tests of the store: acknowledged changes are on disk, and rejected or repeated requests change
 //! nothing.
 
 use std::{path::Path, sync::Arc};
@@ -11,7 +11,7 @@ use weft_model::{
     spec::{Driver, NetworkSpec},
     state::SubnetConstraints,
 };
-use weft_worker::local::{Engine, ProposeError};
+use weft_worker::local::{LocalStore, ProposeError};
 
 /// Returns a change that creates a network of this name, with a subnet chosen on the newest state.
 fn network(name: &str) -> impl FnOnce(&State) -> Result<Vec<Command>, Rejected> + Send + 'static {
@@ -26,17 +26,17 @@ fn network(name: &str) -> impl FnOnce(&State) -> Result<Vec<Command>, Rejected> 
 }
 
 fn kept(directory: &Path) -> Arc<State> {
-    Engine::open(directory).expect("saved state").state()
+    LocalStore::open(directory).expect("saved state").state()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_changes_are_serialized_and_saved() {
     let directory = tempfile::tempdir().unwrap();
-    let engine = Engine::open(directory.path()).unwrap();
+    let store = LocalStore::open(directory.path()).unwrap();
     let mut calls = tokio::task::JoinSet::new();
     for number in 0..30 {
-        let engine = engine.clone();
-        let work = async move { engine.propose(None, network(&format!("n{number}"))).await };
+        let store = store.clone();
+        let work = async move { store.propose(None, network(&format!("n{number}"))).await };
         calls.spawn(work);
     }
     while let Some(done) = calls.join_next().await {
@@ -44,22 +44,22 @@ async fn concurrent_changes_are_serialized_and_saved() {
         assert!(done.state.network(done.applied.id.parse().unwrap()).is_some());
     }
     // Subnets chosen on an older state would overlap and be rejected.
-    assert_eq!(engine.state().networks().count(), 30);
-    assert_eq!(*kept(directory.path()), *engine.state());
+    assert_eq!(store.state().networks().count(), 30);
+    assert_eq!(*kept(directory.path()), *store.state());
 }
 
 #[tokio::test]
 async fn rejected_change_has_no_effect_and_retry_gets_the_first_result() {
     let directory = tempfile::tempdir().unwrap();
-    let engine = Engine::open(directory.path()).unwrap();
+    let store = LocalStore::open(directory.path()).unwrap();
     let request = || RequestId::new("0123456789abcdef").map(Named::from);
-    let first = engine.propose(request(), network("shop")).await.unwrap();
-    let again = engine.propose(request(), network("shop")).await.unwrap();
+    let first = store.propose(request(), network("shop")).await.unwrap();
+    let again = store.propose(request(), network("shop")).await.unwrap();
     assert_eq!(first.applied, again.applied);
-    assert_eq!(engine.state().networks().count(), 1);
+    assert_eq!(store.state().networks().count(), 1);
 
-    let before = engine.state();
-    let refused = engine.propose(None, network("shop")).await.unwrap_err();
+    let before = store.state();
+    let refused = store.propose(None, network("shop")).await.unwrap_err();
     assert!(matches!(refused, ProposeError::Rejected(Rejected::Exists { .. })), "{refused}");
     // Either all commands of a change are applied or none.
     let id = first.applied.id.parse().unwrap();
@@ -68,10 +68,10 @@ async fn rejected_change_has_no_effect_and_retry_gets_the_first_result() {
         commands.extend([Command::RemoveNetwork { id }, Command::RemoveNetwork { id }]);
         Ok(commands)
     };
-    assert!(engine.propose(None, both).await.is_err());
-    assert_eq!(*engine.state(), *before);
-    drop(engine);
-    let after = Engine::open(directory.path()).unwrap();
+    assert!(store.propose(None, both).await.is_err());
+    assert_eq!(*store.state(), *before);
+    drop(store);
+    let after = LocalStore::open(directory.path()).unwrap();
     assert_eq!(*after.state(), *before);
     // Request IDs are saved, too.
     let again = after.propose(request(), network("shop")).await.unwrap();
