@@ -170,21 +170,27 @@ async fn get(client: &Client, name: &str, kind: ObjectKind) -> Result<Value, Sta
         ObjectKind::Service => {
             let request = v1::GetServiceRequest { service: name };
             let answer = client.services().get(request).await?.into_inner();
-            Ok(docker::service::inspect(&answer.service.unwrap_or_default()))
+            Ok(docker::service::Service::new(
+                &answer.service.unwrap_or_default(),
+                docker::meta::View::Inspect,
+            )
+            .into())
         }
-        ObjectKind::Secret => Ok(docker::secret::inspect(
+        ObjectKind::Secret => Ok(docker::secret::Secret::new(
             &super::secret::get(client, SecretKind::Secret, &name).await?,
-        )),
-        ObjectKind::Config => Ok(docker::secret::inspect(
+        )
+        .into()),
+        ObjectKind::Config => Ok(docker::secret::Secret::new(
             &super::secret::get(client, SecretKind::Config, &name).await?,
-        )),
+        )
+        .into()),
         ObjectKind::Node => {
             let request = v1::GetNodeRequest { node: name };
             let answer = client.nodes().get(request).await?.into_inner();
             let node = answer.node.unwrap_or_default();
             // Links are optional here.
             let links = super::node::links(client, &node).await.unwrap_or_default();
-            Ok(docker::node::inspect(&node, links.as_ref()))
+            Ok(docker::node::Node::new(&node, links.as_ref()).into())
         }
         ObjectKind::Task => {
             let request = v1::GetTaskRequest { task: name };
@@ -194,7 +200,7 @@ async fn get(client: &Client, name: &str, kind: ObjectKind) -> Result<Value, Sta
             if task.container.is_none() {
                 return Err(task_elsewhere(client, &task).await);
             }
-            Ok(docker::task::inspect(&task))
+            Ok(docker::task::Task::new(&task).into())
         }
     }
 }

@@ -9,6 +9,10 @@ use hyper::{body::Incoming, upgrade::OnUpgrade};
 use serde_json::Value;
 use tokio::sync::{Mutex, OwnedSemaphorePermit};
 use weft_client::Client;
+use weft_docker_types::{
+    read::{self, Object},
+    report::Report,
+};
 use weft_proto::convert::environment::Environment;
 
 use crate::{
@@ -92,6 +96,19 @@ impl Call {
     pub async fn read<T>(&self, read: impl FnOnce(&mut Fields<'_>) -> T) -> Result<T> {
         let (value, warnings) = fields::read(self.json().await?, read)?;
         if warnings.is_empty() { Ok(value) } else { Err(Error::invalid(warnings.join("; "))) }
+    }
+
+    /// Reads the body and converts it, for a request whose response has no place for warnings.
+    pub async fn body<T: Object, R>(&self, convert: impl FnOnce(T, &mut Report) -> R) -> Result<R> {
+        let (value, warnings) = self.body_with_warnings(convert).await?;
+        if warnings.is_empty() { Ok(value) } else { Err(Error::invalid(warnings.join("; "))) }
+    }
+
+    pub async fn body_with_warnings<T: Object, R>(
+        &self,
+        convert: impl FnOnce(T, &mut Report) -> R,
+    ) -> Result<(R, Vec<String>)> {
+        read::request(self.json().await?, convert).map_err(Error::invalid)
     }
 
     /// Returns the parts of a body of any size. They end early if the client disconnects.

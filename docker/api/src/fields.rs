@@ -182,11 +182,6 @@ impl Fields<'_> {
         self.get::<Map<String, Value>>(key).keys().cloned().collect()
     }
 
-    /// Reads a limit. Negative numbers mean unlimited, like 0.
-    pub fn limit(&mut self, key: &str) -> u64 {
-        self.get::<i64>(key).try_into().unwrap_or(0)
-    }
-
     /// Reads a duration in nanoseconds.
     pub fn duration(&mut self, key: &str) -> Option<ProtoDuration> {
         self.optional(key).map(|nanos| duration(Duration::from_nanos(nanos)))
@@ -206,18 +201,6 @@ impl Fields<'_> {
     /// Parses each string of a list.
     pub fn each<T>(&mut self, key: &str, parse: impl Fn(&str) -> Result<T, String>) -> Vec<T> {
         self.words(key).iter().filter_map(|text| self.check(key, parse(text))).collect()
-    }
-
-    /// Reads one of some words as the number of a protobuf enum; 0 if it is missing.
-    pub fn choice<T: Copy + Into<i32>>(&mut self, key: &str, choices: &[(&str, T)]) -> i32 {
-        let parse = |text: &str| {
-            let found = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
-            found.map(|(_, value)| (*value).into()).ok_or_else(|| {
-                let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
-                format!("{:?}: expected {}", shown(text), words.join(", "))
-            })
-        };
-        self.parsed(key, parse).unwrap_or(0)
     }
 
     /// Reads an object, if it is present.

@@ -33,8 +33,6 @@ mod reply;
 mod routes;
 mod server;
 mod spec;
-mod swarm_json;
-mod tuning;
 mod words;
 
 pub use body::check_body;

@@ -13,7 +13,6 @@ use crate::{
     call::Call,
     error::{Error, Result},
     reply::{self, Reply},
-    swarm_json::name_stop_signal,
 };
 
 pub async fn get(call: &Call, name: &str) -> Result<v1::Container> {
@@ -111,7 +110,10 @@ fn aliases(container: &v1::Container, network: &str) -> Vec<String> {
 pub async fn inspect(call: &Call, name: &str) -> Reply {
     let container = get(call, name).await?;
     let mut value = container_value(call.client(), &container).await;
-    name_stop_signal(&mut value["Config"]);
+    let signal = value["Config"]["StopSignal"].as_str().and_then(|text| text.parse().ok());
+    if let Some(name) = signal.and_then(docker::process::signal_name) {
+        value["Config"]["StopSignal"] = name.into();
+    }
     // In Docker, these are null unless they were set.
     if !container.spec.as_ref().is_some_and(|spec| spec.init || spec.init_declined) {
         value["HostConfig"]["Init"] = Value::Null;

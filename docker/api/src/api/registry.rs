@@ -1,11 +1,11 @@
 //! Requests that involve a registry.
 
-use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 use weft_docker_types::json::image::familiar;
+use weft_docker_types::read::base64;
 use weft_image::name::ImageName;
 use weft_proto::v1::{self, pull_image_response as pulling, push_image_response as pushing};
 
@@ -16,12 +16,6 @@ use crate::{
     fields::{self, Fields},
     reply::{self, Reply},
 };
-
-/// Decodes base64 in either alphabet, with or without padding.
-pub fn base64(text: &str) -> std::result::Result<Vec<u8>, String> {
-    let text = text.replace('+', "-").replace('/', "_").replace(['=', '\r', '\n'], "");
-    BASE64_URL_SAFE_NO_PAD.decode(text).map_err(|_| "expected base64".into())
-}
 
 /// Reads a server and the credentials for it.
 fn login(fields: &mut Fields<'_>) -> (String, Option<v1::RegistryCredentials>) {

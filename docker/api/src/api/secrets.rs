@@ -1,19 +1,25 @@
 //! `/secrets` and `/configs`.
 
-use serde_json::json;
 use tonic::Code;
 use weft_client::request_id;
-use weft_docker_types::json as docker;
+use weft_docker_types::{
+    json::secret::{Secret, SecretSpec},
+    objects,
+};
 use weft_proto::v1::{self, SecretKind};
 
-use super::registry::base64;
 use crate::{
     call::Call,
     error::{Error, Result},
-    fields::Fields,
     filter::{self, Rule},
     reply::{self, Reply},
 };
+
+objects! {
+    struct Created {
+        "ID" id: String,
+    }
+}
 
 const RULES: [(&str, Rule); 4] = [
     ("id", Rule::Prefix("/ID")),
@@ -22,35 +28,26 @@ const RULES: [(&str, Rule); 4] = [
     ("names", Rule::Word("/Spec/Name")),
 ];
 
-fn kind(call: &Call) -> i32 {
+fn kind(call: &Call) -> SecretKind {
     let is_config = call.path.trim_start_matches('/').starts_with("configs");
-    if is_config { SecretKind::Config } else { SecretKind::Secret }.into()
-}
-
-/// Reads all of a spec but its kind.
-pub fn read(body: &mut Fields<'_>) -> v1::SecretSpec {
-    v1::SecretSpec {
-        name: body.text("Name"),
-        labels: body.get("Labels"),
-        data: body.parsed("Data", base64).unwrap_or_default(),
-        template: body.within("Templating", |driver| driver.choice("Name", &[("golang", 1)]) == 1),
-        ..Default::default()
-    }
+    if is_config { SecretKind::Config } else { SecretKind::Secret }
 }
 
 async fn spec(call: &Call) -> Result<v1::SecretSpec> {
-    Ok(v1::SecretSpec { kind: kind(call), ..call.read(read).await? })
+    call.body(|spec: SecretSpec, report| spec.into_proto(kind(call), report)).await
 }
 
 async fn get(call: &Call, name: &str) -> Result<v1::Secret> {
-    let ask =
-        |secret: String| rpc!(call, secrets.get(GetSecretRequest { kind: kind(call), secret }));
+    let ask = |secret: String| {
+        rpc!(call, secrets.get(GetSecretRequest { kind: kind(call).into(), secret }))
+    };
     let unknown = match ask(name.to_owned()).await {
         Err(status) if status.code() == Code::NotFound => status,
         answer => return Ok(answer?.secret.unwrap_or_default()),
     };
     // The managers take a short word for a name; Docker's clients may give any unique prefix.
-    let mut all = rpc!(call, secrets.list(ListSecretsRequest { kind: kind(call) })).await?.secrets;
+    let mut all =
+        rpc!(call, secrets.list(ListSecretsRequest { kind: kind(call).into() })).await?.secrets;
     all.retain(|secret| secret.id.starts_with(name));
     match &all[..] {
         [] => Err(unknown.into()),
@@ -62,15 +59,16 @@ async fn get(call: &Call, name: &str) -> Result<v1::Secret> {
 }
 
 pub async fn list(call: &Call) -> Reply {
-    let secrets = rpc!(call, secrets.list(ListSecretsRequest { kind: kind(call) })).await?.secrets;
+    let secrets =
+        rpc!(call, secrets.list(ListSecretsRequest { kind: kind(call).into() })).await?.secrets;
     let mut found =
-        filter::select(call, &RULES, secrets.iter().map(docker::secret::inspect).collect())?;
+        filter::select(call, &RULES, secrets.iter().map(|it| Secret::new(it).into()).collect())?;
     // Docker lists configs with their content, which Portainer decodes.
-    if kind(call) == i32::from(SecretKind::Config) && !call.is_read_only() {
+    if kind(call) == SecretKind::Config && !call.is_read_only() {
         for config in &mut found {
             // It may have been removed meanwhile.
             if let Ok(whole) = get(call, config["ID"].as_str().unwrap_or_default()).await {
-                *config = docker::secret::inspect(&whole);
+                *config = Secret::new(&whole).into();
             }
         }
     }
@@ -82,13 +80,13 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
     if call.is_read_only() {
         secret.spec.get_or_insert_default().data.clear();
     }
-    reply::json(docker::secret::inspect(&secret))
+    reply::json(Secret::new(&secret))
 }
 
 pub async fn create(call: &Call) -> Reply {
     let (spec, request_id) = (Some(spec(call).await?), request_id());
     let answer = rpc!(call, secrets.create(CreateSecretRequest { spec, request_id })).await?;
-    reply::created(json!({"ID": answer.secret.unwrap_or_default().id}))
+    reply::created(Created { id: answer.secret.unwrap_or_default().id }.into())
 }
 
 /// Unlike Docker, accepts new content, so that `docker stack deploy` rolls out a changed file.
@@ -115,7 +113,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
-    let (kind, secret, request_id) = (kind(call), get(call, name).await?.id, request_id());
+    let (kind, secret, request_id) = (kind(call).into(), get(call, name).await?.id, request_id());
     rpc!(call, secrets.remove(RemoveSecretRequest { kind, secret, request_id })).await?;
     reply::no_content()
 }

@@ -1,18 +1,28 @@
 //! `/services`
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use weft_client::request_id;
-use weft_docker_types::{json as docker, text::escape::shown};
+use weft_docker_types::{
+    json::{Trunc, meta::View, service::Service, service_spec::ServiceSpec},
+    objects,
+    text::escape::shown,
+};
 use weft_proto::{v1, well_known::FieldMask};
 
 use crate::{
     call::Call,
     error::{Error, Result},
-    fields,
     filter::{self, Rule},
     reply::{self, Reply},
-    spec, swarm_json,
 };
+
+objects! {
+    /// The answer to a request that creates or updates a service.
+    struct Changed {
+        "ID" id: String [omitempty],
+        "Warnings" warnings: Vec<String>,
+    }
+}
 
 const RULES: [(&str, Rule); 5] = [
     ("id", Rule::Prefix("/ID")),
@@ -42,23 +52,23 @@ pub async fn networks(call: &Call) -> Result<Vec<v1::Network>> {
 
 pub async fn list(call: &Call) -> Reply {
     let (services, networks) = (all(call).await?, networks(call).await?);
-    let services = services.iter().map(|service| swarm_json::service(service, &networks));
-    let mut services = filter::select(call, &RULES, services.collect())?;
+    let mut services =
+        Vec::from_iter(services.iter().map(|it| Service::new(it, View::Api(&networks))));
     if !call.query.flag("status") {
-        services.iter_mut().for_each(|service| swarm_json::hide(service, &["ServiceStatus"]));
+        services.iter_mut().for_each(|service| service.status = None);
     }
-    reply::json(services)
+    reply::json(filter::select(call, &RULES, services.into_iter().map(Value::from).collect())?)
 }
 
 pub async fn inspect(call: &Call, name: &str) -> Reply {
-    reply::json(swarm_json::service(&get(call, name).await?, &networks(call).await?))
+    reply::json(Service::new(&get(call, name).await?, View::Api(&networks(call).await?)))
 }
 
 /// Applies the request to a spec. Returns whether the update is forced, and the warnings.
 async fn apply(call: &Call, spec: &mut v1::ServiceSpec) -> Result<(bool, Vec<String>)> {
     let before = spec.container.as_ref().map(|container| container.image.clone());
     let (force, mut warnings) =
-        fields::read(call.json().await?, |body| spec::service::read(body, spec))?;
+        call.body_with_warnings(|body: ServiceSpec, report| body.apply(spec, report)).await?;
     // `docker stack deploy` does not show the warnings for a new service.
     for warning in &warnings {
         tracing::warn!(service = %shown(&spec.name), "{warning}");
@@ -86,7 +96,7 @@ async fn apply(call: &Call, spec: &mut v1::ServiceSpec) -> Result<(bool, Vec<Str
 
 pub async fn create(call: &Call) -> Reply {
     let request_id = request_id();
-    let name = format!("service-{}", docker::Trunc::Yes.id(&request_id));
+    let name = format!("service-{}", Trunc::Yes.id(&request_id));
     let mut spec = v1::ServiceSpec { name, ..Default::default() };
     let (_, mut warnings) = apply(call, &mut spec).await?;
     let answer =
@@ -97,7 +107,7 @@ pub async fn create(call: &Call) -> Reply {
         tracing::warn!("{notice}");
     }
     warnings.extend(service.notices);
-    reply::created(json!({"ID": service.id, "Warnings": warnings}))
+    reply::created(Changed { id: service.id, warnings }.into())
 }
 
 pub async fn update(call: &Call, name: &str) -> Reply {
@@ -111,7 +121,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
         "" | "none" => {}
         "previous" => {
             rpc!(call, services.rollback(RollbackServiceRequest { service, request_id })).await?;
-            return reply::json(json!({"Warnings": []}));
+            return reply::json(Changed::default());
         }
         _ => return Err(Error::invalid("invalid rollback: expected previous or none")),
     }
@@ -132,7 +142,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
     )
     .await?;
     warnings.extend(answer.service.unwrap_or_default().notices);
-    reply::json(json!({"Warnings": warnings}))
+    reply::json(Changed { id: String::new(), warnings })
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {

@@ -3,87 +3,143 @@
 use std::net::{IpAddr, SocketAddr};
 
 use http::StatusCode;
-use serde_json::{Value, json};
 use tonic::{Code, Status};
 use weft_client::{request_id, status::has_no_cluster};
-use weft_docker_types::{json as docker, protobuf::ProtoDuration};
+use weft_docker_types::{
+    json::{
+        node::parse_availability,
+        swarm::{self, JoinTokens, Overlays, Settings, Swarm, SwarmSpec},
+    },
+    objects,
+    report::Report,
+    values,
+};
 use weft_proto::{
     convert::{details::reason_of, status::LOCKED},
     v1::{self, Role},
 };
 
-use super::nodes::availability;
 use crate::{
     call::Call,
     error::{Error, Result, needs_manager},
-    fields::Fields,
     reply::{self, Reply},
-    swarm_json::hide,
-    tuning, words,
+    words,
 };
 
-/// The settings of Docker's swarm spec that Weft has or stores.
-#[derive(Default)]
-pub struct Spec {
-    task_history_limit: Option<u32>,
-    cert_expiry: Option<ProtoDuration>,
-    autolock: Option<bool>,
-    /// Certificate and key of the next root; both are empty if the cluster creates them.
-    next_root: Option<(String, String)>,
-    tuning: v1::SwarmTuning,
-}
-
-pub fn spec(body: &mut Fields<'_>) -> Spec {
-    let mut spec = Spec {
-        task_history_limit: body
-            .within("Orchestration", |part| part.optional("TaskHistoryRetentionLimit")),
-        autolock: body.within("EncryptionConfig", |part| part.optional("AutoLockManagers")),
-        tuning: tuning::read(body),
-        ..Spec::default()
-    };
-    body.within("CAConfig", |ca| {
-        spec.cert_expiry = ca.nonzero_duration("NodeCertExpiry");
-        tuning::read_authorities(ca, &mut spec.tuning);
-        let root = (ca.text("SigningCACert"), ca.text("SigningCAKey"));
-        spec.next_root = (ca.get::<u64>("ForceRotate") > 0 || !root.1.is_empty()).then_some(root);
-    });
-    spec
-}
-
-/// Reads the listen address. Clients send their default, which stands for the daemon's setting.
-fn listen_address(body: &mut Fields<'_>) -> String {
-    let address = body.optional::<String>("ListenAddr");
-    if address.as_deref() == Some("") {
-        body.refuse("ListenAddr", "invalid empty address; the default is 0.0.0.0:2377");
+objects! {
+    pub struct InitRequest: Read {
+        "Spec" spec: SwarmSpec,
+        "" node: NewNode [flatten],
+        "DataPathPort" data_path_port: u32,
+        "DefaultAddrPool" pools: Vec<String>,
+        "SubnetSize" subnet_size: u32,
+        "ForceNewCluster" force: bool,
+        "AutoLockManagers" autolock: bool,
     }
-    address.filter(|address| address != "0.0.0.0:2377").unwrap_or_default()
+
+    struct JoinRequest: Read {
+        "JoinToken" token: String,
+        "" node: NewNode [flatten],
+        "RemoteAddrs" managers: Vec<String>,
+    }
+
+    /// The settings of the node that creates or joins a cluster.
+    pub struct NewNode: Read {
+        "ListenAddr" listen: Option<String>,
+        "AdvertiseAddr" advertise: String,
+        "DataPathAddr" data_path: String,
+        "Availability" availability: String,
+    }
+
+    struct UnlockKey: Read {
+        "UnlockKey" key: String,
+    }
 }
 
-/// Reads an address at which other nodes reach this one; `what` is Docker's name for it.
-fn own_address(body: &mut Fields<'_>, key: &str, what: &str) -> String {
-    let check = |text: &str| {
-        let ip = text.parse::<IpAddr>().or_else(|_| text.parse::<SocketAddr>().map(|it| it.ip()));
-        match ip.is_ok_and(|ip| ip.is_unspecified()) {
-            true => Err(format!("{what} must be a non-zero IP address or a network interface")),
-            false => Ok(text.to_owned()),
+impl InitRequest {
+    pub fn into_proto(self, report: &mut Report) -> v1::InitRequest {
+        let Self { spec, node, data_path_port, pools, subnet_size, force, autolock } = self;
+        let Settings { task_history_limit, cert_expiry, autolock: in_spec, next_root, tuning } =
+            spec.into_settings();
+        if next_root.is_some() {
+            report.refuse(
+                "Spec.CAConfig",
+                "a new cluster creates its own root; rotate it afterwards",
+            );
         }
-    };
-    body.parsed(key, check).unwrap_or_default()
+        let ([listen_addr, advertise_addr, data_path_addr], availability) = node.check(report);
+        v1::InitRequest {
+            listen_addr,
+            advertise_addr,
+            data_path_addr,
+            data_path_port,
+            default_addr_pools: pools,
+            default_addr_pool_mask_length: subnet_size,
+            force_new_cluster: force,
+            availability,
+            autolock: autolock || in_spec == Some(true),
+            cert_expiry,
+            task_history_limit,
+            swarm_tuning: Some(tuning),
+            create_ingress: true,
+            request_id: request_id(),
+            // Docker does not have these.
+            public_addr: String::new(),
+            encrypt_overlays: false,
+            wireguard_port: 0,
+            key_rotation: None,
+        }
+    }
+}
+
+impl JoinRequest {
+    /// Returns a request for each manager.
+    fn into_proto(self, report: &mut Report) -> Vec<v1::JoinRequest> {
+        let Self { token, node, managers } = self;
+        let ([listen, advertise, data_path], availability) = node.check(report);
+        let request = |remote_addr| v1::JoinRequest {
+            token: token.clone(),
+            remote_addr,
+            listen_addr: listen.clone(),
+            advertise_addr: advertise.clone(),
+            data_path_addr: data_path.clone(),
+            public_addr: String::new(),
+            availability,
+            request_id: request_id(),
+        };
+        report.each("RemoteAddrs", &managers, values::host_port).into_iter().map(request).collect()
+    }
+}
+
+impl NewNode {
+    /// Returns the addresses for listening, advertising and the data path, and the availability.
+    fn check(self, report: &mut Report) -> ([String; 3], i32) {
+        let Self { listen, advertise, data_path, availability } = self;
+        if listen.as_deref() == Some("") {
+            report.refuse("ListenAddr", "invalid empty address; the default is 0.0.0.0:2377");
+        }
+        // Clients send their default, which stands for the daemon's setting.
+        let listen = listen.filter(|address| address != "0.0.0.0:2377").unwrap_or_default();
+        for (key, what, text) in [
+            ("AdvertiseAddr", "advertise address", &advertise),
+            ("DataPathAddr", "data path address", &data_path),
+        ] {
+            let ip =
+                text.parse::<IpAddr>().or_else(|_| text.parse::<SocketAddr>().map(|it| it.ip()));
+            if ip.is_ok_and(|ip| ip.is_unspecified()) {
+                let reason = format!("{what} must be a non-zero IP address or a network interface");
+                report.refuse(key, &reason);
+            }
+        }
+        ([listen, advertise, data_path], parse_availability(&availability, report).into())
+    }
 }
 
 /// The responses to `init` and `update` have no place for warnings; `/info` has this one, too.
 fn log_warning(tuning: &v1::SwarmTuning) {
-    if let Some(warning) = tuning::warning(tuning) {
+    if let Some(warning) = swarm::warning(tuning) {
         tracing::warn!("{warning}");
     }
-}
-
-pub fn format(answer: &v1::InspectClusterResponse) -> Value {
-    let mut value = docker::cluster::inspect(answer);
-    let spec = answer.cluster.as_ref().and_then(|cluster| cluster.spec.as_ref());
-    let stored = spec.and_then(|spec| spec.swarm_tuning.clone());
-    tuning::show(&stored.unwrap_or_default(), &mut value["Spec"]);
-    value
 }
 
 async fn token(call: &Call, role: Role, rotate: bool) -> Result<String> {
@@ -93,14 +149,15 @@ async fn token(call: &Call, role: Role, rotate: bool) -> Result<String> {
 
 pub async fn inspect(call: &Call) -> Reply {
     let cluster = rpc!(call, cluster.inspect(InspectClusterRequest {})).await?;
-    let mut value = format(&cluster);
-    hide(&mut value["Spec"], &["EncryptOverlays", "KeyRotation", "WireguardPort"]);
+    let mut swarm = Swarm::for_api(&cluster);
+    // Clients would send these back, and this API cannot change them.
+    swarm.spec.overlays = Overlays::default();
     if !call.is_read_only() {
         let worker = token(call, Role::Worker, false).await?;
         let manager = token(call, Role::Manager, false).await?;
-        value["JoinTokens"] = json!({"Worker": worker, "Manager": manager});
+        swarm.join_tokens = Some(JoinTokens { worker, manager });
     }
-    reply::json(value)
+    reply::json(swarm)
 }
 
 /// Converts the error of `init` or `join`.
@@ -117,32 +174,8 @@ fn unavailable(status: Status) -> Error {
     Error::new(StatusCode::SERVICE_UNAVAILABLE, Error::from(status).message)
 }
 
-pub fn init_request(body: &mut Fields<'_>) -> v1::InitRequest {
-    let spec = body.within("Spec", spec);
-    if spec.next_root.is_some() {
-        body.refuse("Spec.CAConfig", "a new cluster creates its own root; rotate it afterwards");
-    }
-    v1::InitRequest {
-        listen_addr: listen_address(body),
-        advertise_addr: own_address(body, "AdvertiseAddr", "advertise address"),
-        data_path_addr: own_address(body, "DataPathAddr", "data path address"),
-        data_path_port: body.get("DataPathPort"),
-        default_addr_pools: body.words("DefaultAddrPool"),
-        default_addr_pool_mask_length: body.get("SubnetSize"),
-        force_new_cluster: body.get("ForceNewCluster"),
-        availability: availability(body),
-        autolock: body.get("AutoLockManagers") || spec.autolock == Some(true),
-        cert_expiry: spec.cert_expiry,
-        task_history_limit: spec.task_history_limit,
-        swarm_tuning: Some(spec.tuning),
-        create_ingress: true,
-        request_id: request_id(),
-        ..Default::default()
-    }
-}
-
 pub async fn init(call: &Call) -> Reply {
-    let request = call.read(init_request).await?;
+    let request = call.body(InitRequest::into_proto).await?;
     let tuning = request.swarm_tuning.clone().unwrap_or_default();
     let answer = call.client().cluster().init(request).await.map_err(not_joined)?;
     log_warning(&tuning);
@@ -150,24 +183,14 @@ pub async fn init(call: &Call) -> Reply {
 }
 
 pub async fn join(call: &Call) -> Reply {
-    let read = |body: &mut Fields<'_>| {
-        let request = v1::JoinRequest {
-            token: body.text("JoinToken"),
-            listen_addr: listen_address(body),
-            advertise_addr: own_address(body, "AdvertiseAddr", "advertise address"),
-            data_path_addr: own_address(body, "DataPathAddr", "data path address"),
-            availability: availability(body),
-            ..Default::default()
-        };
-        (request, body.each("RemoteAddrs", weft_docker_types::values::host_port))
-    };
-    let (request, managers) = call.read(read).await?;
-    if request.token.is_empty() {
+    let read =
+        |body: JoinRequest, report: &mut Report| (body.token.is_empty(), body.into_proto(report));
+    let (lacks_token, requests) = call.body(read).await?;
+    if lacks_token {
         return Err(Error::invalid(words::NO_TOKEN));
     }
     let mut error = Error::invalid("RemoteAddrs: the address of a manager is required");
-    for remote_addr in managers {
-        let request = v1::JoinRequest { remote_addr, request_id: request_id(), ..request.clone() };
+    for request in requests {
         match call.client().cluster().join(request).await {
             Ok(_) => return reply::ok(),
             Err(status) => error = not_joined(status),
@@ -194,8 +217,8 @@ pub async fn leave(call: &Call) -> Reply {
 }
 
 pub async fn update(call: &Call) -> Reply {
-    let Spec { task_history_limit, cert_expiry, autolock, next_root, tuning } =
-        call.read(spec).await?;
+    let Settings { task_history_limit, cert_expiry, autolock, next_root, tuning } =
+        call.body(|spec: SwarmSpec, _| spec.into_settings()).await?;
     let version = call.query.object_version()?;
     rpc!(
         call,
@@ -237,11 +260,11 @@ pub async fn unlock_key(call: &Call) -> Reply {
         }
         Err(status) => return Err(status.into()),
     };
-    reply::json(json!({"UnlockKey": key}))
+    reply::json(UnlockKey { key })
 }
 
 pub async fn unlock(call: &Call) -> Reply {
-    let key = call.read(|body| body.text("UnlockKey").trim().to_owned()).await?;
+    let key = call.body(|UnlockKey { key }, _| key.trim().to_owned()).await?;
     rpc!(call, cluster.unlock(UnlockRequest { key })).await?;
     reply::ok()
 }

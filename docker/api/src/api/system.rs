@@ -13,7 +13,6 @@ use crate::{
     call::Call,
     query::{MIN_VERSION, VERSION},
     reply::{self, Reply, extend},
-    tuning,
 };
 
 /// Maximum time that a ping waits for the state of the swarm.
@@ -70,7 +69,7 @@ pub async fn version(call: &Call) -> Reply {
 pub async fn info(call: &Call) -> Reply {
     let mut info = rpc!(call, cluster.info(InfoRequest {})).await?;
     let stored = info.cluster.as_ref().and_then(|spec| spec.swarm_tuning.as_ref());
-    info.warnings.extend(stored.and_then(tuning::warning));
+    info.warnings.extend(stored.and_then(docker::swarm::warning));
     let mut value = docker::cluster::info(&info);
     value["ServerVersion"] = engine_version(&info.version).into();
     value["ID"] = if info.node_id.is_empty() { info.hostname } else { info.node_id }.into();
@@ -80,7 +79,7 @@ pub async fn info(call: &Call) -> Reply {
     if info.raft.is_some_and(|raft| !raft.leader.is_empty())
         && let Ok(cluster) = rpc!(call, cluster.inspect(InspectClusterRequest {})).await
     {
-        value["Swarm"]["Cluster"] = super::swarm::format(&cluster);
+        value["Swarm"]["Cluster"] = docker::swarm::Swarm::for_api(&cluster).into();
         if let Ok(answer) = rpc!(call, nodes.list(ListNodesRequest {})).await {
             value["Swarm"]["RemoteManagers"] = managers(&answer.nodes);
         }
@@ -89,7 +88,7 @@ pub async fn info(call: &Call) -> Reply {
 }
 
 fn managers(nodes: &[v1::Node]) -> Value {
-    let nodes = nodes.iter().map(|node| docker::node::inspect(node, None));
+    let nodes = nodes.iter().map(|node| Value::from(docker::node::Node::new(node, None)));
     nodes
         .filter(|node| node["ManagerStatus"].is_object())
         .map(|node| json!({"NodeID": node["ID"], "Addr": node["ManagerStatus"]["Addr"]}))

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use weft_docker_types::filter::Filters;
+use weft_docker_types::{filter::Filters, json::task::Task};
 use weft_proto::v1;
 
 use super::services;
@@ -11,7 +11,6 @@ use crate::{
     error::Result,
     filter::{self, Rule},
     reply::{self, Reply},
-    swarm_json,
 };
 
 const RULES: [(&str, Rule); 8] = [
@@ -34,7 +33,7 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
     let (task, networks) = (get(call, name).await?, services::networks(call).await?);
     // Tasks outlive their service while they stop.
     let service = services::get(call, &task.service_id).await.ok();
-    reply::json(swarm_json::task(&task, service.as_ref(), &networks))
+    reply::json(Task::for_api(&task, service.as_ref(), &networks))
 }
 
 /// Returns the tasks of the services and nodes that the filters name.
@@ -68,7 +67,7 @@ pub async fn list(call: &Call) -> Reply {
         let matches = filters.labels("label", labels)
             && filters.prefix_of("name", &task.container_name)
             && filters.any("_up-to-date", |_| is_current);
-        matches.then(|| swarm_json::task(task, service, &networks))
+        matches.then(|| Task::for_api(task, service, &networks).into())
     });
     reply::json(filter::select(call, &RULES, values.collect())?)
 }

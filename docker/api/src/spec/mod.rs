@@ -5,7 +5,5 @@ pub mod container;
 mod host;
 pub mod network;
 mod parts;
-pub mod service;
-mod task;
 #[cfg(test)]
 mod tests;

@@ -1,15 +1,9 @@
 //! Tests of the conversion of Docker's requests.
 
 use serde_json::{Value, json};
-use weft_proto::v1::{self, service_mode::Mode};
 
-use super::{container, service};
-use crate::{fields::read, swarm_json};
-
-fn updated(mut spec: v1::ServiceSpec, body: Value) -> v1::ServiceSpec {
-    read(body, |body| service::read(body, &mut spec)).unwrap();
-    spec
-}
+use super::container;
+use crate::fields::read;
 
 #[test]
 fn unknown_fields_are_refused_by_value() {
@@ -60,24 +54,4 @@ fn health_check_without_a_test_keeps_its_settings() {
     assert_eq!(health(json!({"Test": [], "Interval": 0})), None);
     let kept = health(json!({"Retries": 2, "StartInterval": 7})).unwrap();
     assert_eq!((kept.test.len(), kept.retries, kept.start_interval.unwrap().nanos), (0, 2, 7));
-}
-
-#[test]
-fn keys_have_any_case_but_labels_keep_theirs() {
-    let body = json!({"mode": {"replicated": {"REPLICAS": 2}}, "labels": {"a": "1", "A": "2"}});
-    let spec = updated(Default::default(), body);
-    assert!(matches!(spec.mode.unwrap().mode, Some(Mode::Replicated(mode)) if mode.replicas == 2));
-    assert_eq!(spec.labels.len(), 2);
-}
-
-#[test]
-fn service_that_is_sent_back_is_unchanged() {
-    let mut spec =
-        updated(Default::default(), serde_json::from_str(include_str!("service.json")).unwrap());
-    // Settings that Docker does not have.
-    spec.ports[0].host_ip = "127.0.0.1".into();
-    spec.container.as_mut().unwrap().shm_size = 1 << 20;
-    let service = v1::Service { spec: Some(spec.clone()), ..Default::default() };
-    let shown = swarm_json::service(&service, &[])["Spec"].take();
-    assert_eq!(updated(spec.clone(), shown), spec);
 }

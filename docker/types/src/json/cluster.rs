@@ -4,7 +4,6 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use weft_proto::v1;
 
-use super::meta;
 use crate::{
     protobuf::{ProtoDuration, nanos},
     row::{Columns, Row},
@@ -53,34 +52,6 @@ pub fn client_row(certificate: &v1::ClientCertificateInfo, now: Timestamp) -> Ro
         ("Serial", certificate.serial.clone()),
         ("Status", status.to_owned()),
     ])
-}
-
-/// Formats a cluster.
-pub fn inspect(answer: &v1::InspectClusterResponse) -> Value {
-    let cluster = answer.cluster.clone().unwrap_or_default();
-    let (version, created, updated) = meta(cluster.meta.as_ref());
-    let spec = cluster.spec.clone().unwrap_or_default();
-    json!({
-        "ID": cluster.id,
-        "Version": version,
-        "CreatedAt": created,
-        "UpdatedAt": updated,
-        "Spec": {
-            "Name": "default",
-            "Labels": {},
-            "Orchestration": {"TaskHistoryRetentionLimit": spec.task_history_limit},
-            "EncryptionConfig": {"AutoLockManagers": spec.autolock},
-            "CAConfig": {"NodeCertExpiry": span(spec.node_certificate_expiry.as_ref())},
-            "EncryptOverlays": spec.encrypt_overlays,
-            "KeyRotation": span(spec.key_rotation.as_ref()),
-            "WireguardPort": spec.wireguard_port,
-        },
-        "TLSInfo": {"TrustRoot": cluster.root_certificate},
-        "RootRotationInProgress": answer.root_rotation.is_some(),
-        "DataPathPort": spec.data_path_port,
-        "DefaultAddrPool": spec.default_address_pools,
-        "SubnetSize": spec.subnet_size,
-    })
 }
 
 /// Converts a duration to nanoseconds, as used by Docker.

@@ -9,8 +9,6 @@ use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 use weft_proto::v1;
 
-pub use host::ulimit;
-
 use super::{Trunc, address, label_text, object, of_family, prefix};
 use crate::{
     row::{Columns, Row},
@@ -317,33 +315,12 @@ fn config(container: &v1::Container) -> Value {
         config["StopSignal"] = spec.stop_signal.to_string().into();
     }
     if let Some(health) = &spec.health {
-        config["Healthcheck"] = healthcheck(health);
+        config["Healthcheck"] = super::process::HealthConfig::new(health).into();
     }
     config
 }
 
-/// Returns the name of a signal, such as `SIGINT`. Real-time signals have none.
-pub fn signal_name(number: i32) -> Option<&'static str> {
-    nix::sys::signal::Signal::try_from(number).ok().map(|signal| signal.as_str())
-}
-
-/// Formats a health check like Docker's `HealthConfig`.
-pub fn healthcheck(health: &v1::Health) -> Value {
-    let nanos = |span: Option<&crate::protobuf::ProtoDuration>| {
-        u64::try_from(crate::protobuf::nanos(span)).unwrap_or(0)
-    };
-    let mut value = json!({
-        "Test": health.test,
-        "Interval": nanos(health.interval.as_ref()),
-        "Timeout": nanos(health.timeout.as_ref()),
-        "StartPeriod": nanos(health.start_period.as_ref()),
-        "Retries": health.retries,
-    });
-    if let Some(interval) = &health.start_interval {
-        value["StartInterval"] = nanos(Some(interval)).into();
-    }
-    value
-}
+pub use super::process::signal_name;
 
 /// Returns the published ports by container port.
 fn bindings(container: &v1::Container) -> Map<String, Value> {

@@ -4,31 +4,31 @@
 pub mod attachment;
 pub mod cluster;
 pub mod container;
+pub mod container_spec;
 pub mod event;
 mod host;
 pub mod image;
+pub mod meta;
 pub mod mount;
 pub mod network;
 pub mod node;
 pub mod plugin;
 pub mod port;
 mod pretty;
-mod rollout;
+pub mod process;
+pub mod rollout;
 pub mod secret;
 pub mod service;
+pub mod service_spec;
+pub mod swarm;
 pub mod task;
+pub mod task_spec;
 pub mod tunnel;
 pub mod volume;
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value, json};
-use weft_proto::v1;
-
-use crate::{
-    protobuf::{ProtoDuration, nanos},
-    text::time::rfc3339,
-};
+use serde_json::{Map, Value};
 
 /// Length of a truncated ID.
 pub const SHORT_ID: usize = 12;
@@ -81,19 +81,6 @@ pub fn prefix(cidr: &str) -> u8 {
 /// Returns the first address of a family. IPv6 addresses contain a colon.
 pub fn of_family(cidrs: &[String], v6: bool) -> &str {
     cidrs.iter().find(|cidr| cidr.contains(':') == v6).map_or("", String::as_str)
-}
-
-/// Returns `Version`, `CreatedAt` and `UpdatedAt` of a cluster object.
-pub(crate) fn meta(meta: Option<&v1::Meta>) -> (Value, String, String) {
-    let version = json!({"Index": meta.map_or(0, |meta| meta.version)});
-    let created = rfc3339(meta.and_then(|meta| meta.created_at.as_ref()));
-    let updated = rfc3339(meta.and_then(|meta| meta.updated_at.as_ref()));
-    (version, created, updated)
-}
-
-fn nanos_value(span: Option<&ProtoDuration>) -> Value {
-    // Protobuf durations can exceed 64 bits of nanoseconds (292 years).
-    i64::try_from(nanos(span)).unwrap_or(i64::MAX).into()
 }
 
 /// Escapes control characters in a line, except for its own tabs.

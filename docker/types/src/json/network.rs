@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 use weft_proto::v1;
 
-use super::{Trunc, address, label_text, meta, object, of_family};
+use super::{Trunc, address, label_text, meta::Meta, object, of_family};
 use crate::row::{Columns, Row};
 
 /// `weft network ls`
@@ -39,7 +39,7 @@ pub fn scope(spec: &v1::NetworkSpec) -> &str {
 /// Formats a network as a row.
 pub fn row(network: &v1::Network, trunc: Trunc) -> Row {
     let spec = network.spec.clone().unwrap_or_default();
-    let (_, created, _) = meta(network.meta.as_ref());
+    let created = Meta::new(network.meta.as_ref()).created_at;
     let mut row = Row::new([
         ("CreatedAt", created),
         ("Driver", spec.driver.clone()),
@@ -63,7 +63,7 @@ fn has_v6(network: &v1::Network, spec: &v1::NetworkSpec) -> bool {
 /// `verbose` adds the services.
 pub fn inspect(network: &v1::Network, nodes: &[v1::Node], verbose: bool) -> Value {
     let spec = network.spec.clone().unwrap_or_default();
-    let (_, created, _) = meta(network.meta.as_ref());
+    let created = Meta::new(network.meta.as_ref()).created_at;
     let ipam = if network.ipam.is_empty() { &spec.ipam } else { &network.ipam };
     let mut value = json!({
         "Name": spec.name,

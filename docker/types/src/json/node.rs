@@ -2,15 +2,183 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
 use weft_model::spec::LogDriver;
 use weft_proto::v1;
 
-use super::{Trunc, meta, object, tunnel};
+use super::{
+    Trunc,
+    meta::Meta,
+    task_spec::Reservations,
+    tunnel::{self, Tunnel},
+};
 use crate::{
+    object::Labels,
+    objects,
+    report::Report,
     row::{Columns, Row},
     text::escape::one_line,
 };
+
+objects! {
+    pub struct Node: Read {
+        "ID" id: String,
+        "" meta: Meta [flatten],
+        "Spec" spec: NodeSpec,
+        "Description" description: Description,
+        "Status" status: NodeStatus [ignored],
+        "ManagerStatus" manager: Option<ManagerStatus> [omitempty ignored],
+        "Tunnel" tunnel: Option<Tunnel> [omitempty ignored],
+    }
+
+    pub struct NodeSpec: Read {
+        /// In Swarm it is only a note: nodes are known by their host names.
+        "Name" name: () [omitempty ignored],
+        "Labels" labels: Labels,
+        "Role" role: String,
+        "Availability" availability: String,
+    }
+
+    pub struct Description: Read {
+        "Hostname" hostname: String,
+        "Platform" platform: Platform [ignored],
+        "Resources" resources: Reservations [ignored],
+        "Engine" engine: Engine [ignored],
+        "TLSInfo" tls: Option<TlsInfo> [omitempty ignored],
+    }
+
+    pub struct Platform {
+        "Architecture" architecture: String,
+        "OS" os: String,
+    }
+
+    pub struct Engine {
+        "EngineVersion" version: String,
+        "Labels" labels: Labels,
+        "Plugins" plugins: Vec<Plugin>,
+    }
+
+    pub struct Plugin {
+        "Type" kind: String,
+        "Name" name: String,
+    }
+
+    pub struct TlsInfo {
+        "TrustRoot" trust_root: String,
+    }
+
+    pub struct NodeStatus {
+        "State" state: &'static str,
+        "Message" message: String,
+        "Addr" addr: String,
+        "DataPathAddr" data_path_addr: String,
+        "PrivateAddr" private_addr: String [omitempty],
+    }
+
+    pub struct ManagerStatus {
+        "Leader" leader: bool,
+        "Reachability" reachability: &'static str,
+        "Addr" addr: String,
+        "Voter" voter: bool,
+        "RaftIncarnation" raft_incarnation: String,
+    }
+}
+
+impl Node {
+    /// Converts a node, with the links that it has reported itself if they are available.
+    pub fn new(node: &v1::Node, links: Option<&v1::NodeLinksResponse>) -> Self {
+        let v1::Node {
+            id,
+            meta,
+            spec,
+            hostname,
+            architecture,
+            os,
+            nano_cpus,
+            memory_bytes,
+            engine_version: version,
+            engine_labels: labels,
+            plugins: _,
+            state: _,
+            message,
+            addr,
+            data_path_addr,
+            private_addr,
+            manager,
+            tunnel,
+            number: _,
+            certificate_expires_at: _,
+            state_since: _,
+            stopped: _,
+        } = node.clone();
+        let plugins =
+            plugins(node).map(|(kind, name)| Plugin { kind: kind.into(), name: name.into() });
+        let (nano_cpus, memory_bytes) = (Some(nano_cpus), Some(memory_bytes));
+        Self {
+            id,
+            meta: Meta::new(meta.as_ref()),
+            spec: NodeSpec::new(spec.unwrap_or_default()),
+            description: Description {
+                hostname,
+                platform: Platform { architecture, os },
+                resources: Reservations { nano_cpus, memory_bytes },
+                engine: Engine { version, labels, plugins: plugins.collect() },
+                tls: None,
+            },
+            status: NodeStatus {
+                state: state(node.state()),
+                message,
+                addr: host(&addr).into(),
+                data_path_addr,
+                private_addr: host(&private_addr).into(),
+            },
+            manager: manager.map(ManagerStatus::new),
+            tunnel: tunnel.map(|tunnel| Tunnel::new(&tunnel, links)),
+        }
+    }
+}
+
+impl NodeSpec {
+    fn new(spec: v1::NodeSpec) -> Self {
+        let (role, availability) = (role(spec.role()), availability(spec.availability()));
+        let v1::NodeSpec { labels, role: _, availability: _ } = spec;
+        Self { name: (), labels, role: role.into(), availability: availability.into() }
+    }
+
+    pub fn into_proto(self, report: &mut Report) -> v1::NodeSpec {
+        let roles = [v1::Role::Worker, v1::Role::Manager].map(|it| (role(it), it));
+        let Self { name: (), labels, role, availability } = self;
+        let role = report.choice("Role", &role, &roles).into();
+        let availability = parse_availability(&availability, report).into();
+        // A default could demote a manager, or bring tasks back to a drained node.
+        for (key, value) in [("Role", role), ("Availability", availability)] {
+            if value == 0 {
+                report.refuse(key, "a valid value is required");
+            }
+        }
+        v1::NodeSpec { role, availability, labels }
+    }
+}
+
+impl ManagerStatus {
+    fn new(status: v1::ManagerStatus) -> Self {
+        let reachability = reachability(status.reachability());
+        let v1::ManagerStatus {
+            leader,
+            reachability: _,
+            addr,
+            voter,
+            raft_incarnation,
+            excluded: _,
+        } = status;
+        Self { leader, reachability, addr, voter, raft_incarnation }
+    }
+}
+
+/// Converts the `Availability` of a request.
+pub fn parse_availability(word: &str, report: &mut Report) -> v1::Availability {
+    let all = [v1::Availability::Active, v1::Availability::Pause, v1::Availability::Drain];
+    report.choice("Availability", word, &all.map(|it| (availability(it), it)))
+}
 
 /// `weft node ls`
 pub const COLUMNS: Columns = Columns {
@@ -110,56 +278,6 @@ fn plugins(node: &v1::Node) -> impl Iterator<Item = (&str, &str)> {
     all.into_iter()
 }
 
-/// Formats a node with all details. `links` are the links reported by the node itself, if
-/// available.
-pub fn inspect(node: &v1::Node, links: Option<&v1::NodeLinksResponse>) -> Value {
-    let spec = node.spec.clone().unwrap_or_default();
-    let (version, created, updated) = meta(node.meta.as_ref());
-    let mut value = json!({
-        "ID": node.id,
-        "Version": version,
-        "CreatedAt": created,
-        "UpdatedAt": updated,
-        "Spec": {
-            "Labels": object(&spec.labels),
-            "Role": role(spec.role()),
-            "Availability": availability(spec.availability()),
-        },
-        "Description": {
-            "Hostname": node.hostname,
-            "Platform": {"Architecture": node.architecture, "OS": node.os},
-            "Resources": {"NanoCPUs": node.nano_cpus, "MemoryBytes": node.memory_bytes},
-            "Engine": {
-                "EngineVersion": node.engine_version,
-                "Labels": object(&node.engine_labels),
-                "Plugins": Vec::from_iter(plugins(node).map(|(kind, name)| json!({"Type": kind, "Name": name}))),
-            },
-        },
-        "Status": {
-            "State": state(node.state()),
-            "Message": node.message,
-            "Addr": host(&node.addr),
-            "DataPathAddr": node.data_path_addr,
-        },
-    });
-    if !node.private_addr.is_empty() {
-        value["Status"]["PrivateAddr"] = json!(host(&node.private_addr));
-    }
-    if let Some(manager) = &node.manager {
-        value["ManagerStatus"] = json!({
-            "Leader": manager.leader,
-            "Reachability": reachability(manager.reachability()),
-            "Addr": manager.addr,
-            "Voter": manager.voter,
-            "RaftIncarnation": manager.raft_incarnation,
-        });
-    }
-    if let Some(own) = &node.tunnel {
-        value["Tunnel"] = tunnel::inspect(own, links);
-    }
-    value
-}
-
 /// Returns the host of `host:port`, or the text if it has no port.
 fn host(addr: &str) -> &str {
     if addr.parse::<std::net::IpAddr>().is_ok() {
@@ -175,7 +293,7 @@ pub fn pretty(
     now: jiff::Timestamp,
 ) -> String {
     let spec = node.spec.clone().unwrap_or_default();
-    let (_, created, _) = meta(node.meta.as_ref());
+    let created = Meta::new(node.meta.as_ref()).created_at;
     let mut lines = vec![format!("ID:\t\t\t{}", node.id)];
     if !spec.labels.is_empty() {
         lines.push("Labels:".to_owned());

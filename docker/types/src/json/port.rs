@@ -1,7 +1,93 @@
 //! Published ports of services.
 
-use serde_json::{Value, json};
-use weft_proto::v1;
+use weft_proto::v1::{self, PublishMode};
+
+use super::meta::View;
+use crate::{objects, report::Report};
+
+objects! {
+    pub struct PortConfig: Read {
+        "Protocol" protocol: String,
+        "TargetPort" target_port: u32,
+        "PublishMode" mode: String,
+        "PublishedPort" published_port: u32 [omitempty],
+        "Name" name: String [omitempty],
+        "HostIP" host_ip: String [omitempty unsupported],
+        "ProxyProtocol" proxy_protocol: Option<&'static str> [omitempty unsupported],
+        "Local" local: bool [omitempty unsupported],
+        "Affinity" affinity: Option<&'static str> [omitempty unsupported],
+    }
+}
+
+impl PortConfig {
+    pub(crate) fn all(ports: &[v1::ServicePort], view: View<'_>) -> Vec<Self> {
+        ports.iter().map(|port| Self::new(port, view)).collect()
+    }
+
+    fn new(port: &v1::ServicePort, view: View<'_>) -> Self {
+        let v1::ServicePort {
+            protocol,
+            target_port,
+            published_port,
+            mode: _,
+            name,
+            host_ip,
+            proxy_protocol,
+            local,
+            affinity,
+        } = port.clone();
+        Self {
+            protocol,
+            target_port,
+            mode: if port.mode() == PublishMode::Host { "host" } else { "ingress" }.into(),
+            published_port,
+            name,
+            host_ip: view.own(host_ip).unwrap_or_default(),
+            proxy_protocol: view.own("v2").filter(|_| proxy_protocol),
+            local: local && !view.is_api(),
+            affinity: view.own("client").filter(|_| affinity),
+        }
+    }
+
+    /// A port inherits Weft's own settings from its entry in `before`: one that is bound to an
+    /// address must not become public.
+    pub(crate) fn into_proto(
+        self,
+        before: &mut Vec<v1::ServicePort>,
+        report: &mut Report,
+    ) -> v1::ServicePort {
+        let Self {
+            protocol,
+            target_port,
+            mode,
+            published_port,
+            name,
+            host_ip: _,
+            proxy_protocol: _,
+            local: _,
+            affinity: _,
+        } = self;
+        let protocol =
+            if protocol.is_empty() { "tcp".into() } else { protocol.to_ascii_lowercase() };
+        let same = before.iter().position(|old| {
+            (&old.protocol, old.target_port, old.published_port)
+                == (&protocol, target_port, published_port)
+        });
+        let old = same.map(|index| before.remove(index)).unwrap_or_default();
+        let modes = [("ingress", PublishMode::Ingress), ("host", PublishMode::Host)];
+        v1::ServicePort {
+            protocol,
+            target_port,
+            published_port,
+            mode: report.choice("PublishMode", &mode, &modes).into(),
+            name,
+            host_ip: old.host_ip,
+            proxy_protocol: old.proxy_protocol,
+            local: old.local,
+            affinity: old.affinity,
+        }
+    }
+}
 
 /// Formats ports for a table: `*:8080->80/tcp, *:9000-9001->90-91/udp`.
 pub fn text(ports: &[v1::ServicePort]) -> String {
@@ -26,33 +112,4 @@ fn range_text(first: &v1::ServicePort, count: usize) -> String {
     };
     let (published, target) = (span(first.published_port), span(first.target_port));
     format!("{address}:{published}->{target}/{}", first.protocol)
-}
-
-/// Adds the key `Ports` to an object, unless there are none.
-pub fn with_ports(mut object: Value, ports: &[v1::ServicePort]) -> Value {
-    if !ports.is_empty() {
-        object["Ports"] = ports.iter().map(inspect).collect();
-    }
-    object
-}
-
-/// Formats a port like Docker's `PortConfig`.
-fn inspect(port: &v1::ServicePort) -> Value {
-    let mut value = json!({
-        "Protocol": port.protocol,
-        "TargetPort": port.target_port,
-        "PublishMode": if port.mode() == v1::PublishMode::Host { "host" } else { "ingress" },
-    });
-    let optional = [
-        ("PublishedPort", port.published_port != 0, json!(port.published_port)),
-        ("Name", !port.name.is_empty(), json!(port.name)),
-        ("HostIP", !port.host_ip.is_empty(), json!(port.host_ip)),
-        ("ProxyProtocol", port.proxy_protocol, json!("v2")),
-        ("Local", port.local, json!(true)),
-        ("Affinity", port.affinity, json!("client")),
-    ];
-    for (key, _, field) in optional.into_iter().filter(|(_, is_set, _)| *is_set) {
-        value[key] = field;
-    }
-    value
 }

@@ -1,34 +1,65 @@
 //! Settings of a service for rolling updates and rollbacks.
 
-use serde_json::{Value, json};
-use weft_proto::{convert::service::parallelism, v1};
+use weft_proto::{
+    convert::service::parallelism,
+    v1::{self, FailureAction, UpdateOrder},
+};
 
-use super::nanos_value;
-use crate::{protobuf::nanos, text::time::go_duration};
+use super::meta::{nanoseconds, nonzero_span, span};
+use crate::{objects, protobuf::nanos, report::Report, text::time::go_duration};
 
-fn configs(spec: &v1::ServiceSpec) -> impl Iterator<Item = (&str, v1::UpdateConfig)> {
-    let both = [("Update", spec.update), ("Rollback", spec.rollback)];
-    both.into_iter().filter_map(|(name, config)| Some((name, config?)))
+objects! {
+    pub struct UpdateConfig: Read {
+        "Parallelism" parallelism: Option<u32>,
+        "Delay" delay: Option<u64>,
+        "FailureAction" failure_action: String,
+        "Monitor" monitor: Option<u64>,
+        "MaxFailureRatio" max_failure_ratio: Option<f64>,
+        "Order" order: String,
+    }
 }
 
-/// Adds `UpdateConfig` and `RollbackConfig` to a service's `Spec`.
-pub(super) fn add_values(spec: &v1::ServiceSpec, value: &mut Value) {
-    for (name, config) in configs(spec) {
-        value[format!("{name}Config")] = json!({
-            "Parallelism": parallelism(&config),
-            "Delay": nanos_value(config.delay.as_ref()),
-            "FailureAction": failure_action(config.failure_action()),
-            "Monitor": nanos_value(config.monitor.as_ref()),
-            "MaxFailureRatio": config.max_failure_ratio,
-            "Order": order(config.order()),
-        });
+impl UpdateConfig {
+    pub(crate) fn new(config: v1::UpdateConfig) -> Self {
+        let v1::UpdateConfig {
+            parallelism: _,
+            delay,
+            failure_action: _,
+            monitor,
+            max_failure_ratio,
+            order: _,
+        } = config;
+        Self {
+            parallelism: Some(parallelism(&config)),
+            delay: Some(nanoseconds(delay)),
+            failure_action: failure_action(config.failure_action()).into(),
+            monitor: Some(nanoseconds(monitor)),
+            max_failure_ratio: Some(max_failure_ratio),
+            order: order(config.order()).into(),
+        }
+    }
+
+    pub(crate) fn into_proto(self, report: &mut Report) -> v1::UpdateConfig {
+        let orders = [UpdateOrder::StopFirst, UpdateOrder::StartFirst].map(|it| (order(it), it));
+        let actions = [FailureAction::Pause, FailureAction::Continue, FailureAction::Rollback]
+            .map(|it| (failure_action(it), it));
+        let Self { parallelism, delay, failure_action, monitor, max_failure_ratio, order } = self;
+        v1::UpdateConfig {
+            parallelism: Some(parallelism.unwrap_or(0)),
+            delay: span(delay),
+            order: report.choice("Order", &order, &orders).into(),
+            failure_action: report.choice("FailureAction", &failure_action, &actions).into(),
+            monitor: nonzero_span(monitor),
+            max_failure_ratio: max_failure_ratio.unwrap_or(0.0),
+        }
     }
 }
 
 /// Formats the settings for `--pretty`.
 pub(super) fn lines(spec: &v1::ServiceSpec) -> Vec<String> {
     let mut lines = Vec::new();
-    for (name, config) in configs(spec) {
+    for (name, config) in [("Update", spec.update), ("Rollback", spec.rollback)] {
+        let Some(config) = config else { continue };
         lines.push(format!("{name}Config:"));
         lines.push(format!(" Parallelism:\t{}", parallelism(&config)));
         lines.push(format!(" Delay:\t\t{}", go_duration(nanos(config.delay.as_ref()))));
@@ -44,17 +75,19 @@ pub(super) fn lines(spec: &v1::ServiceSpec) -> Vec<String> {
     lines
 }
 
-fn failure_action(action: v1::FailureAction) -> &'static str {
+/// Returns the action in Docker's terms.
+fn failure_action(action: FailureAction) -> &'static str {
     match action {
-        v1::FailureAction::Unspecified | v1::FailureAction::Pause => "pause",
-        v1::FailureAction::Continue => "continue",
-        v1::FailureAction::Rollback => "rollback",
+        FailureAction::Unspecified | FailureAction::Pause => "pause",
+        FailureAction::Continue => "continue",
+        FailureAction::Rollback => "rollback",
     }
 }
 
-fn order(order: v1::UpdateOrder) -> &'static str {
+/// Returns the order in Docker's terms.
+fn order(order: UpdateOrder) -> &'static str {
     match order {
-        v1::UpdateOrder::Unspecified | v1::UpdateOrder::StopFirst => "stop-first",
-        v1::UpdateOrder::StartFirst => "start-first",
+        UpdateOrder::Unspecified | UpdateOrder::StopFirst => "stop-first",
+        UpdateOrder::StartFirst => "start-first",
     }
 }

@@ -1,16 +1,123 @@
-//! Secrets and configs.
+//! Secrets and configs, and the references of services to them.
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
+use std::collections::BTreeMap;
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use jiff::Timestamp;
-use serde_json::{Value, json};
 use weft_model::secret::SecretKind;
 use weft_proto::v1;
 
-use super::{Trunc, label_text, meta, object, printable};
+use super::{
+    Trunc, label_text,
+    meta::{Meta, View},
+    printable,
+};
 use crate::{
+    object::Labels,
+    objects,
+    read::base64,
+    report::Report,
     row::{Columns, Row},
     text::time::ago,
 };
+
+objects! {
+    /// A secret or a config.
+    pub struct Secret: Read {
+        "ID" id: String,
+        "" meta: Meta [flatten],
+        "Spec" spec: SecretSpec,
+        "ContentVersion" content_version: u64,
+        "Digest" digest: String,
+        /// The version of the content that each service uses.
+        "Services" services: BTreeMap<String, u64>,
+    }
+
+    pub struct SecretSpec: Read {
+        "Name" name: String,
+        "Labels" labels: Labels,
+        /// The content in base64.
+        "Data" data: String [omitempty],
+        "Templating" templating: Templating [omitempty],
+    }
+
+    pub struct Templating: Read {
+        "Name" name: String,
+    }
+
+    pub struct File: Read {
+        "Name" name: String,
+        "UID" uid: String,
+        "GID" gid: String,
+        "Mode" mode: Option<u32>,
+    }
+}
+
+impl Secret {
+    pub fn new(secret: &v1::Secret) -> Self {
+        let v1::Secret { id, meta, spec, content_version, digest, services } = secret.clone();
+        let v1::SecretSpec { kind: _, name, labels, data, template } = spec.unwrap_or_default();
+        let templating = Templating { name: if template { "golang" } else { "" }.into() };
+        let spec = SecretSpec { name, labels, data: BASE64_STANDARD.encode(data), templating };
+        Self { id, meta: Meta::new(meta.as_ref()), spec, content_version, digest, services }
+    }
+}
+
+impl SecretSpec {
+    pub fn into_proto(self, kind: v1::SecretKind, report: &mut Report) -> v1::SecretSpec {
+        let Self { name, labels, data, templating: Templating { name: driver } } = self;
+        let data = report.parsed("Data", &data, base64).unwrap_or_default();
+        let template = report.choice("Templating.Name", &driver, &[("golang", true)]);
+        v1::SecretSpec { kind: kind.into(), name, labels, data, template }
+    }
+}
+
+/// Declares the reference to a secret or a config, which differ only in two keys.
+macro_rules! reference {
+    ($type:ident, $id:literal, $name:literal) => {
+        objects! {
+            pub struct $type: Read {
+                "File" file: File,
+                $id id: String,
+                $name name: String,
+                "ContentVersion" content_version: Option<u64> [omitempty unsupported],
+            }
+        }
+
+        impl $type {
+            pub(crate) fn new(reference: v1::SecretReference, view: View<'_>) -> Self {
+                let v1::SecretReference { source, target, uid, gid, mode, id, content_version } =
+                    reference;
+                let file = File { name: target, uid: uid.to_string(), gid: gid.to_string(), mode };
+                Self { file, id, name: source, content_version: view.own(content_version) }
+            }
+
+            pub(crate) fn into_proto(
+                self,
+                before: &[v1::SecretReference],
+                report: &mut Report,
+            ) -> v1::SecretReference {
+                let Self { file, id, name, content_version: _ } = self;
+                let File { name: target, uid, gid, mode } = file;
+                let number = |text: &str| text.parse().map_err(|_| "expected a number".to_owned());
+                // A service that was rolled back stays with the older content.
+                let old = before.iter().find(|old| old.id == id);
+                v1::SecretReference {
+                    source: if id.is_empty() { name } else { id },
+                    target,
+                    uid: report.parsed("File.UID", &uid, number).unwrap_or(0),
+                    gid: report.parsed("File.GID", &gid, number).unwrap_or(0),
+                    mode,
+                    id: String::new(),
+                    content_version: old.map_or(0, |old| old.content_version),
+                }
+            }
+        }
+    };
+}
+
+reference!(SecretReference, "SecretID", "SecretName");
+reference!(ConfigReference, "ConfigID", "ConfigName");
 
 /// `weft secret ls` and `weft config ls`
 pub fn columns(kind: SecretKind) -> Columns {
@@ -45,32 +152,9 @@ pub fn row(secret: &v1::Secret, now: Timestamp, trunc: Trunc) -> Row {
     row
 }
 
-/// Formats a secret with all details.
-pub fn inspect(secret: &v1::Secret) -> Value {
-    let (version, created, updated) = meta(secret.meta.as_ref());
-    let spec = secret.spec.clone().unwrap_or_default();
-    let mut value = json!({
-        "ID": secret.id,
-        "Version": version,
-        "CreatedAt": created,
-        "UpdatedAt": updated,
-        "Spec": {"Name": spec.name, "Labels": object(&spec.labels)},
-        "ContentVersion": secret.content_version,
-        "Digest": secret.digest,
-        "Services": secret.services,
-    });
-    if !spec.data.is_empty() {
-        value["Spec"]["Data"] = STANDARD.encode(&spec.data).into();
-    }
-    if spec.template {
-        value["Spec"]["Templating"] = json!({"Name": "golang"});
-    }
-    value
-}
-
 /// Formats a secret for `--pretty`.
 pub fn pretty(secret: &v1::Secret) -> String {
-    let (_, created, updated) = meta(secret.meta.as_ref());
+    let Meta { created_at: created, updated_at: updated, .. } = Meta::new(secret.meta.as_ref());
     let spec = secret.spec.clone().unwrap_or_default();
     let mut lines = vec![format!("ID:\t\t{}", secret.id), format!("Name:\t\t{}", spec.name)];
     if !spec.labels.is_empty() {
@@ -89,33 +173,11 @@ pub fn pretty(secret: &v1::Secret) -> String {
     lines.iter().map(|line| printable(line)).collect::<Vec<_>>().join("\n")
 }
 
-/// Returns the lists of references that are not empty, with Docker's word for their kind.
-fn lists(container: &v1::ContainerSpec) -> impl Iterator<Item = (&str, &Vec<v1::SecretReference>)> {
-    let both = [("Secret", &container.secrets), ("Config", &container.configs)];
-    both.into_iter().filter(|(_, list)| !list.is_empty())
-}
-
-/// Adds `Secrets` and `Configs` to a `ContainerSpec`.
-pub(super) fn add_references(container: &v1::ContainerSpec, value: &mut Value) {
-    for (kind, list) in lists(container) {
-        let reference = |one: &v1::SecretReference| {
-            let (uid, gid) = (one.uid.to_string(), one.gid.to_string());
-            json!({
-                "File": {"Name": one.target, "UID": uid, "GID": gid, "Mode": one.mode},
-                format!("{kind}ID"): one.id,
-                format!("{kind}Name"): one.source,
-                "ContentVersion": one.content_version,
-            })
-        };
-        value[format!("{kind}s")] = list.iter().map(reference).collect();
-    }
-}
-
 /// Formats the references of a service for `--pretty`.
 pub(super) fn reference_lines(container: &v1::ContainerSpec) -> Vec<String> {
     let mut lines = Vec::new();
-    for (kind, list) in lists(container) {
-        lines.push(format!("{kind}s:"));
+    for (heading, list) in [("Secrets:", &container.secrets), ("Configs:", &container.configs)] {
+        lines.extend((!list.is_empty()).then(|| heading.to_owned()));
         for one in list {
             lines.push(format!(" Target:\t{}", one.target));
             lines.push(format!("  Source:\t{} (version {})", one.source, one.content_version));

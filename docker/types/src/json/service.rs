@@ -1,16 +1,140 @@
 //! Services.
 
-use serde_json::{Value, json};
 use weft_proto::v1::{self, service_mode::Mode};
 
 use super::{
-    Trunc, label_text, meta, mount::mount, nanos_value, object, port, printable, rollout, secret,
+    Trunc,
+    container_spec::pinned_image,
+    label_text,
+    meta::{Meta, Version, View},
+    port::{self, PortConfig},
+    printable, rollout, secret,
+    service_spec::{EndpointSpec, ServiceSpec, endpoint_mode},
+    task_spec::condition,
 };
 use crate::{
+    objects,
     protobuf::nanos,
     row::{Columns, Row},
     text::time::{go_duration, rfc3339},
 };
+
+objects! {
+    pub struct Service: Read {
+        "ID" id: String,
+        "" meta: Meta [flatten],
+        "Spec" spec: ServiceSpec,
+        "PreviousSpec" previous_spec: Option<ServiceSpec> [omitempty ignored],
+        "Endpoint" endpoint: Endpoint [ignored],
+        "UpdateStatus" update_status: Option<UpdateStatus> [omitempty ignored],
+        "ServiceStatus" status: Option<ServiceStatus> [omitempty ignored],
+        "JobStatus" job_status: Option<JobStatus> [omitempty ignored],
+        "Warnings" warnings: Vec<String> [omitempty ignored],
+        "Stuck" stuck: Option<Stuck> [omitempty ignored],
+    }
+
+    pub struct Endpoint {
+        "Spec" spec: EndpointSpec,
+        "Ports" ports: Vec<PortConfig> [omitempty],
+        "VirtualIPs" virtual_ips: Vec<VirtualIp> [omitempty],
+    }
+
+    pub struct VirtualIp {
+        "NetworkID" network_id: String,
+        "Addr" addr: String,
+    }
+
+    pub struct UpdateStatus {
+        "State" state: String,
+        "StartedAt" started_at: String,
+        "CompletedAt" completed_at: String,
+        "Message" message: String,
+    }
+
+    pub struct ServiceStatus {
+        "RunningTasks" running_tasks: u32,
+        "DesiredTasks" desired_tasks: u32,
+        "CompletedTasks" completed_tasks: Option<u32> [omitempty],
+    }
+
+    pub struct JobStatus {
+        "JobIteration" iteration: Version,
+    }
+
+    /// The reason why a service or a task makes no progress. Only tasks show the times.
+    pub struct Stuck {
+        "Reason" reason: String,
+        "Hint" hint: String,
+        "Since" since: Option<String> [omitempty],
+        "NextRetry" next_retry: Option<String> [omitempty],
+    }
+}
+
+impl Service {
+    pub fn new(service: &v1::Service, view: View<'_>) -> Self {
+        let v1::Service {
+            id,
+            meta,
+            spec,
+            previous_spec,
+            virtual_ips,
+            ports,
+            update_status,
+            running_tasks,
+            desired_tasks,
+            completed_tasks,
+            spec_version,
+            warnings,
+            stuck,
+            defaults: _,
+            notices: _,
+        } = service.clone();
+        let spec = spec.unwrap_or_default();
+        let virtual_ips =
+            virtual_ips.into_iter().flat_map(|v1::VirtualIp { network_id, addresses }| {
+                addresses
+                    .into_iter()
+                    .map(move |addr| VirtualIp { network_id: network_id.clone(), addr })
+            });
+        Self {
+            id,
+            meta: Meta::new(meta.as_ref()),
+            spec: ServiceSpec::new(&spec, view),
+            previous_spec: previous_spec.map(|spec| ServiceSpec::new(&spec, view)),
+            // No client sends this part back.
+            endpoint: Endpoint {
+                spec: EndpointSpec::new(&spec, View::Inspect),
+                ports: PortConfig::all(&ports, View::Inspect),
+                virtual_ips: virtual_ips.collect(),
+            },
+            update_status: update_status.filter(|it| !it.state.is_empty()).map(UpdateStatus::new),
+            status: Some(ServiceStatus {
+                running_tasks,
+                desired_tasks: replicas(&spec).unwrap_or(desired_tasks),
+                completed_tasks: is_job(&spec).then_some(completed_tasks),
+            }),
+            job_status: is_job(&spec)
+                .then_some(JobStatus { iteration: Version { index: spec_version } }),
+            warnings,
+            stuck: stuck.map(|it| Stuck { since: None, next_retry: None, ..Stuck::new(it) }),
+        }
+    }
+}
+
+impl UpdateStatus {
+    fn new(status: v1::UpdateStatus) -> Self {
+        let v1::UpdateStatus { state, started_at, completed_at, message, phase: _ } = status;
+        let [started_at, completed_at] = [started_at, completed_at].map(|at| rfc3339(at.as_ref()));
+        Self { state, started_at, completed_at, message }
+    }
+}
+
+impl Stuck {
+    pub(crate) fn new(v1::Stuck { reason, hint, since, next_retry }: v1::Stuck) -> Self {
+        let [since, next_retry] = [since, next_retry].map(|at| Some(rfc3339(at.as_ref())));
+        Self { reason, hint, since, next_retry }
+    }
+}
 
 /// `weft service ls`
 pub const COLUMNS: Columns = Columns {
@@ -62,18 +186,6 @@ fn max_concurrent(spec: &v1::ServiceSpec) -> Option<u32> {
     }
 }
 
-fn mode_value(spec: &v1::ServiceSpec) -> Value {
-    match (replicas(spec), is_job(spec)) {
-        (Some(replicas), false) => json!({"Replicated": {"Replicas": replicas}}),
-        (Some(total), true) => {
-            let most = max_concurrent(spec).unwrap_or(total);
-            json!({"ReplicatedJob": {"MaxConcurrent": most, "TotalCompletions": total}})
-        }
-        (None, false) => json!({"Global": {}}),
-        (None, true) => json!({"GlobalJob": {}}),
-    }
-}
-
 pub fn replicas_text(service: &v1::Service, spec: &v1::ServiceSpec) -> String {
     let wanted = replicas(spec).unwrap_or(service.desired_tasks);
     let most = spec.placement.as_ref().map_or(0, |placement| placement.max_replicas_per_node);
@@ -86,16 +198,6 @@ pub fn replicas_text(service: &v1::Service, spec: &v1::ServiceSpec) -> String {
         format!("{running}/{wanted}")
     } else {
         format!("{running}/{wanted} (max {most} per node)")
-    }
-}
-
-/// Returns the name of the image with its digest, as Docker stores it.
-pub fn pinned_image(container: &v1::ContainerSpec) -> String {
-    match &container.image_pin {
-        Some(pin) if !pin.digest.is_empty() && !container.image.contains('@') => {
-            format!("{}@{}", container.image, pin.digest)
-        }
-        _ => container.image.clone(),
     }
 }
 
@@ -117,221 +219,6 @@ pub fn row(service: &v1::Service, trunc: Trunc) -> Row {
     ]);
     row.labels = spec.labels.clone();
     row
-}
-
-/// Formats a service with all details.
-pub fn inspect(service: &v1::Service) -> Value {
-    let (version, created, updated) = meta(service.meta.as_ref());
-    let spec = service.spec.clone().unwrap_or_default();
-    let vips: Vec<Value> = service
-        .virtual_ips
-        .iter()
-        .flat_map(|vip| {
-            vip.addresses
-                .iter()
-                .map(|addr| json!({"NetworkID": vip.network_id, "Addr": addr}))
-                .collect::<Vec<_>>()
-        })
-        .collect();
-    let mut value = json!({
-        "ID": service.id,
-        "Version": version,
-        "CreatedAt": created,
-        "UpdatedAt": updated,
-        "Spec": spec_value(&spec),
-    });
-    if let Some(previous) = &service.previous_spec {
-        value["PreviousSpec"] = spec_value(previous);
-    }
-    let mut endpoint = port::with_ports(json!({"Spec": endpoint_spec(&spec)}), &service.ports);
-    if !vips.is_empty() {
-        endpoint["VirtualIPs"] = vips.into();
-    }
-    value["Endpoint"] = endpoint;
-    if let Some(status) = service.update_status.as_ref().filter(|s| !s.state.is_empty()) {
-        value["UpdateStatus"] = json!({
-            "State": status.state,
-            "StartedAt": rfc3339(status.started_at.as_ref()),
-            "CompletedAt": rfc3339(status.completed_at.as_ref()),
-            "Message": status.message,
-        });
-    }
-    value["ServiceStatus"] = json!({
-        "RunningTasks": service.running_tasks,
-        "DesiredTasks": replicas(&spec).unwrap_or(service.desired_tasks),
-    });
-    if is_job(&spec) {
-        value["ServiceStatus"]["CompletedTasks"] = service.completed_tasks.into();
-        value["JobStatus"] = json!({"JobIteration": {"Index": service.spec_version}});
-    }
-    if !service.warnings.is_empty() {
-        value["Warnings"] = json!(service.warnings);
-    }
-    if let Some(stuck) = &service.stuck {
-        value["Stuck"] = json!({"Reason": stuck.reason, "Hint": stuck.hint});
-    }
-    value
-}
-
-fn endpoint_spec(spec: &v1::ServiceSpec) -> Value {
-    let mut value = port::with_ports(json!({"Mode": endpoint_mode(spec)}), &spec.ports);
-    if spec.drain_timeout.is_some() {
-        value["DrainTimeout"] = nanos_value(spec.drain_timeout.as_ref());
-    }
-    value
-}
-
-fn endpoint_mode(spec: &v1::ServiceSpec) -> &'static str {
-    match spec.endpoint_mode() {
-        v1::EndpointMode::Unspecified | v1::EndpointMode::Vip => "vip",
-        v1::EndpointMode::Dnsrr => "dnsrr",
-    }
-}
-
-fn spec_value(spec: &v1::ServiceSpec) -> Value {
-    let container = spec.container.clone().unwrap_or_default();
-    let limits = container.limits.unwrap_or_default();
-    let networks: Vec<Value> = spec
-        .networks
-        .iter()
-        .map(|network| json!({"Target": network.network, "Aliases": network.aliases}))
-        .collect();
-    let mut value = json!({
-        "Name": spec.name,
-        "Labels": object(&spec.labels),
-        "TaskTemplate": {
-            "ContainerSpec": container_spec(&container),
-            "Resources": {"Limits": {
-                "NanoCPUs": limits.nano_cpus,
-                "MemoryBytes": limits.memory_bytes,
-                "Pids": limits.pids,
-            }},
-            "Networks": networks,
-        },
-        "Mode": mode_value(spec),
-        "EndpointSpec": endpoint_spec(spec),
-    });
-    if let Some(reserved) = spec.reservations {
-        value["TaskTemplate"]["Resources"]["Reservations"] =
-            json!({"NanoCPUs": reserved.nano_cpus, "MemoryBytes": reserved.memory_bytes});
-    }
-    if let Some(log) = &container.log {
-        value["TaskTemplate"]["LogDriver"] = json!({"Name": log.driver, "Options": log.options});
-    }
-    if let Some(swap) = crate::values::swap::swap_alone(&container) {
-        value["TaskTemplate"]["Resources"]["SwapBytes"] = swap.into();
-    }
-    if let Some(restart) = &spec.restart {
-        value["TaskTemplate"]["RestartPolicy"] = json!({
-            "Condition": condition(restart.condition()),
-            "Delay": nanos_value(restart.delay.as_ref()),
-            "MaxAttempts": restart.max_attempts,
-            "Window": nanos_value(restart.window.as_ref()),
-        });
-    }
-    if let Some(placement) = &spec.placement {
-        let preferences: Vec<Value> = placement
-            .preferences
-            .iter()
-            .map(|text| {
-                let key = text.strip_prefix("spread=").unwrap_or(text);
-                json!({"Spread": {"SpreadDescriptor": key}})
-            })
-            .collect();
-        value["TaskTemplate"]["Placement"] = json!({
-            "Constraints": placement.constraints,
-            "Preferences": preferences,
-            "MaxReplicas": placement.max_replicas_per_node,
-        });
-    }
-    rollout::add_values(spec, &mut value);
-    value
-}
-
-/// Formats a container spec like Docker's `ContainerSpec`.
-pub fn container_spec(container: &v1::ContainerSpec) -> Value {
-    let mut value = json!({"Image": pinned_image(container)});
-    let lists = [
-        // As in Docker's API, `Command` is the entrypoint.
-        ("Command", &container.entrypoint),
-        ("Args", &container.args),
-        ("Env", &container.env),
-        ("Groups", &container.groups),
-        ("Hosts", &container.hosts),
-    ];
-    for (key, list) in lists {
-        if !list.is_empty() {
-            value[key] = list.clone().into();
-        }
-    }
-    let texts =
-        [("Hostname", &container.hostname), ("Dir", &container.workdir), ("User", &container.user)];
-    for (key, text) in texts {
-        if !text.is_empty() {
-            value[key] = text.clone().into();
-        }
-    }
-    if !container.labels.is_empty() {
-        value["Labels"] = object(&container.labels);
-    }
-    if !container.mounts.is_empty() {
-        value["Mounts"] = container.mounts.iter().map(mount).collect();
-    }
-    if container.stop_grace_period.is_some() {
-        value["StopGracePeriod"] = nanos_value(container.stop_grace_period.as_ref());
-    }
-    if !(container.dns.is_empty()
-        && container.dns_search.is_empty()
-        && container.dns_options.is_empty())
-    {
-        value["DNSConfig"] = json!({
-            "Nameservers": container.dns,
-            "Search": container.dns_search,
-            "Options": container.dns_options,
-        });
-    }
-    secret::add_references(container, &mut value);
-    add_security(container, &mut value);
-    if let Some(health) = &container.health {
-        value["Healthcheck"] = super::container::healthcheck(health);
-    }
-    value
-}
-
-fn add_security(container: &v1::ContainerSpec, value: &mut Value) {
-    let lists = [("CapabilityAdd", &container.cap_add), ("CapabilityDrop", &container.cap_drop)];
-    for (key, list) in lists {
-        if !list.is_empty() {
-            value[key] = list.clone().into();
-        }
-    }
-    for (key, set) in
-        [("Init", container.init), ("TTY", container.tty), ("ReadOnly", container.read_only)]
-    {
-        if set {
-            value[key] = true.into();
-        }
-    }
-    if container.oom_score_adj != 0 {
-        value["OomScoreAdj"] = container.oom_score_adj.into();
-    }
-    if container.stop_signal != 0 {
-        value["StopSignal"] = container.stop_signal.to_string().into();
-    }
-    if !container.sysctls.is_empty() {
-        value["Sysctls"] = object(&container.sysctls);
-    }
-    if !container.ulimits.is_empty() {
-        value["Ulimits"] = container.ulimits.iter().map(super::container::ulimit).collect();
-    }
-}
-
-fn condition(condition: v1::RestartCondition) -> &'static str {
-    match condition {
-        v1::RestartCondition::Unspecified | v1::RestartCondition::Any => "any",
-        v1::RestartCondition::OnFailure => "on-failure",
-        v1::RestartCondition::None => "none",
-    }
 }
 
 /// Formats a service for `--pretty`.
@@ -377,7 +264,7 @@ pub fn pretty(service: &v1::Service) -> String {
         let names: Vec<&str> = spec.networks.iter().map(|n| n.network.as_str()).collect();
         lines.push(format!("Networks:\t{}", names.join(" ")));
     }
-    lines.push(format!("Endpoint Mode:\t{}", endpoint_mode(&spec)));
+    lines.push(format!("Endpoint Mode:\t{}", endpoint_mode(spec.endpoint_mode())));
     if !service.ports.is_empty() {
         lines.push(format!("Ports:\t\t{}", port::text(&service.ports)));
     }

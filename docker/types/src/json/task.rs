@@ -1,14 +1,16 @@
 //! Tasks.
 
+mod details;
+
 use jiff::Timestamp;
-use serde_json::{Value, json};
 pub use weft_model::id::swarm_task_id;
 use weft_proto::v1;
 
-use super::{Trunc, meta, node::capitalize, object, service};
+pub use self::details::Task;
+use super::{Trunc, node::capitalize};
 use crate::{
     row::{Columns, Row},
-    text::time::{ago, rfc3339},
+    text::time::ago,
 };
 
 /// `weft service ps` and `weft node ps`
@@ -176,59 +178,4 @@ fn lower_first(text: &str) -> String {
         Some(first) => first.to_lowercase().chain(chars).collect(),
         None => String::new(),
     }
-}
-
-/// Formats a task with all details.
-pub fn inspect(task: &v1::Task) -> Value {
-    let (version, created, updated) = meta(task.meta.as_ref());
-    let status = task.status.clone().unwrap_or_default();
-    let container = task.container.clone().unwrap_or_default();
-    let labels = object(&container.labels);
-    let mut value = json!({
-        "ID": task.id,
-        "Version": version,
-        "CreatedAt": created,
-        "UpdatedAt": updated,
-        "Name": task.name,
-        "Labels": labels,
-        "Spec": {"ContainerSpec": service::container_spec(&container)},
-        "ServiceID": task.service_id,
-        "ServiceName": task.service_name,
-        "Slot": task.slot,
-        "NodeID": task.node_id,
-        "NodeHostname": task.node_hostname,
-        "Status": {
-            "Timestamp": rfc3339(status.since.as_ref()),
-            "State": state(status.state()),
-            "Message": status.message,
-            "Err": reason(task),
-            "PortStatus": super::port::with_ports(json!({}), &task.ports),
-            "ContainerStatus": {
-                "ContainerID": task.id,
-                "PID": status.pid,
-                "ExitCode": status.exit_code.unwrap_or(0),
-            },
-        },
-        "DesiredState": desired(task.desired_state()),
-        "NetworksAttachments": task.attachments.iter().map(attachment).collect::<Vec<_>>(),
-    });
-    if let Some(stuck) = &task.stuck {
-        value["Stuck"] = json!({
-            "Reason": stuck.reason,
-            "Hint": stuck.hint,
-            "Since": rfc3339(stuck.since.as_ref()),
-            "NextRetry": rfc3339(stuck.next_retry.as_ref()),
-        });
-    }
-    value
-}
-
-fn attachment(attachment: &v1::TaskAttachment) -> Value {
-    json!({
-        "ID": attachment.id,
-        "Network": {"ID": attachment.network_id, "Spec": {"Name": attachment.network_name}},
-        "Addresses": attachment.addresses,
-        "MacAddress": attachment.mac_address,
-        "Aliases": attachment.aliases,
-    })
 }

@@ -1,18 +1,88 @@
 //! The WireGuard tunnel of a node and its links.
 
+use std::collections::BTreeMap;
+
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde_json::{Value, json};
 use weft_model::tunnel::LANES_MAX;
 use weft_proto::v1;
 
+use super::meta::nanoseconds;
 use crate::{
-    protobuf::nanos,
+    objects,
     text::{
         escape::one_line,
         size, table,
         time::{ago, human, rfc3339},
     },
 };
+
+objects! {
+    pub struct Tunnel {
+        "Engine" engine: &'static str,
+        "Reason" reason: String,
+        /// Encoded as in `wg`.
+        "PublicKey" public_key: String,
+        "Generation" generation: u64,
+        "Since" since: String,
+        "Rotation" rotation: &'static str,
+        "WaitingFor" waiting_for: Vec<String>,
+        "Address" address: String,
+        "Port" port: u32,
+        "Lanes" lanes: u32,
+        "Ports" ports: Vec<u16>,
+        "Links" links: Option<Vec<Link>> [omitempty],
+        /// Packets dropped before their sender was known.
+        "Drops" drops: Option<BTreeMap<String, u64>> [omitempty],
+    }
+
+    pub struct Link {
+        "NodeID" node_id: String,
+        "Hostname" hostname: String,
+        "Endpoint" endpoint: String,
+        /// In nanoseconds; null if there was no handshake.
+        "HandshakeAge" handshake_age: Option<u64>,
+        "SentBytes" sent_bytes: u64,
+        "ReceivedBytes" received_bytes: u64,
+        "Drops" drops: BTreeMap<String, u64>,
+    }
+}
+
+impl Tunnel {
+    /// `links` is `None` if the node did not report them.
+    pub fn new(tunnel: &v1::NodeTunnel, links: Option<&v1::NodeLinksResponse>) -> Self {
+        Self {
+            engine: engine(tunnel.engine()),
+            reason: tunnel.reason.clone(),
+            public_key: STANDARD.encode(&tunnel.public_key),
+            generation: tunnel.generation,
+            since: rfc3339(tunnel.since.as_ref()),
+            rotation: rotation(tunnel.rotation()),
+            waiting_for: tunnel.waiting_for.clone(),
+            address: tunnel.address.clone(),
+            port: tunnel.port,
+            lanes: tunnel.lanes,
+            ports: ports(tunnel),
+            links: links.map(|links| links.peers.iter().map(Link::new).collect()),
+            drops: links.map(|links| links.drops.clone()),
+        }
+    }
+}
+
+impl Link {
+    fn new(peer: &v1::TunnelPeer) -> Self {
+        let v1::TunnelPeer {
+            node_id,
+            hostname,
+            endpoint,
+            handshake_age,
+            sent_bytes,
+            received_bytes,
+            drops,
+        } = peer.clone();
+        let handshake_age = handshake_age.map(|age| nanoseconds(Some(age)));
+        Self { node_id, hostname, endpoint, handshake_age, sent_bytes, received_bytes, drops }
+    }
+}
 
 /// Returns the name of the WireGuard implementation.
 pub fn engine(engine: v1::TunnelEngine) -> &'static str {
@@ -42,49 +112,6 @@ fn ports(tunnel: &v1::NodeTunnel) -> Vec<u16> {
         // The ports in between are for the next key.
         Ok(first) => (0..lanes.min(LANES_MAX)).map(|lane| first.saturating_add(2 * lane)).collect(),
     }
-}
-
-/// Formats the `Tunnel` field of a node. The key is encoded as in `wg`. `links` is `None` if the
-/// node did not report them.
-pub fn inspect(tunnel: &v1::NodeTunnel, links: Option<&v1::NodeLinksResponse>) -> Value {
-    let mut value = json!({
-        "Engine": engine(tunnel.engine()),
-        "Reason": tunnel.reason,
-        "PublicKey": STANDARD.encode(&tunnel.public_key),
-        "Generation": tunnel.generation,
-        "Since": rfc3339(tunnel.since.as_ref()),
-        "Rotation": rotation(tunnel.rotation()),
-        "WaitingFor": tunnel.waiting_for,
-        "Address": tunnel.address,
-        "Port": tunnel.port,
-        "Lanes": tunnel.lanes,
-        "Ports": ports(tunnel),
-    });
-    if let Some(links) = links {
-        value["Links"] = links.peers.iter().map(link).collect();
-        // Packets dropped before their sender was known.
-        value["Drops"] = counts(links.drops.iter());
-    }
-    value
-}
-
-/// Formats a link. The handshake age is in nanoseconds, as Docker's durations, or null if there was
-/// no handshake.
-fn link(peer: &v1::TunnelPeer) -> Value {
-    let age = peer.handshake_age.as_ref().map(|age| nanos(Some(age)));
-    json!({
-        "NodeID": peer.node_id,
-        "Hostname": peer.hostname,
-        "Endpoint": peer.endpoint,
-        "HandshakeAge": age.map(|age| i64::try_from(age).unwrap_or(i64::MAX)),
-        "SentBytes": peer.sent_bytes,
-        "ReceivedBytes": peer.received_bytes,
-        "Drops": counts(peer.drops.iter()),
-    })
-}
-
-fn counts<'a>(drops: impl Iterator<Item = (&'a String, &'a u64)>) -> Value {
-    Value::Object(drops.map(|(reason, count)| (reason.clone(), (*count).into())).collect())
 }
 
 /// Formats the tunnel as lines, with a table of the links.

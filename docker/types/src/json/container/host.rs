@@ -69,7 +69,7 @@ pub(super) fn host_config(container: &v1::Container) -> Value {
         "PidsLimit": limits.pids,
         "GroupAdd": spec.groups,
         "ShmSize": if spec.shm_size == 0 { SHM_SIZE } else { spec.shm_size },
-        "Ulimits": spec.ulimits.iter().map(ulimit).collect::<Vec<_>>(),
+        "Ulimits": spec.ulimits.iter().map(crate::json::process::Ulimit::new).collect::<Vec<_>>(),
         "Devices": spec.devices.iter().map(|device| self::device(device)).collect::<Vec<_>>(),
         "VolumesFrom": run.volumes_from,
     });
@@ -112,9 +112,7 @@ fn long_mount(mount: &v1::Mount) -> Value {
     if given.volume_labels.remove(ANONYMOUS).is_some() {
         given.source.clear();
     }
-    let mut value = mount::mount(&given);
-    mount::complete_mount(&mut value, &given);
-    value
+    mount::Mount::complete(&given).into()
 }
 
 fn is_anonymous(mount: &v1::Mount) -> bool {
@@ -128,11 +126,6 @@ pub(super) fn anonymous_volumes(container: &v1::Container) -> Option<Map<String,
     let anonymous = mounts(container).iter().filter(|mount| is_anonymous(mount) && !is_long(mount));
     let paths: Map<_, _> = anonymous.map(|mount| (mount.target.clone(), json!({}))).collect();
     (!paths.is_empty()).then_some(paths)
-}
-
-/// Formats a resource limit.
-pub fn ulimit(limit: &v1::Ulimit) -> Value {
-    json!({"Name": limit.name, "Hard": limit.hard, "Soft": limit.soft})
 }
 
 /// Formats a device given as `HOST[:CONTAINER[:rwm]]`.
