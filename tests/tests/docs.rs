@@ -12,7 +12,7 @@ use std::{
 
 use clap::error::ErrorKind;
 use regex::Regex;
-use weft_client::run::{ParseError, read};
+use weft_cli::parse::{ParseError, read};
 
 /// Helper processes, which the program starts without its parser.
 const HELPERS: [&str; 2] = ["wire", "stand-in"];
@@ -102,7 +102,7 @@ fn parse(arguments: &str, is_whole: bool) -> Result<(), String> {
         return Ok(());
     }
     let argv = ["weft".into()].into_iter().chain(words.into_iter().map(OsString::from));
-    match read(&Vec::from_iter(argv)) {
+    match read(&Vec::from_iter(argv), weft_daemon::args::add_to) {
         Ok(_) => Ok(()),
         Err(ParseError::Unsupported(error)) => Err(error.to_string()),
         Err(ParseError::Clap(_, error)) => match error.kind() {
