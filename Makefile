@@ -8,7 +8,7 @@ PREFIX ?= /usr/local
 UNIT_DIR ?= /etc/systemd/system
 DEMO := deploy/demo/demo.sh
 
-.PHONY: help root setup setup-lab setup-deb build release demo demo-shell demo-down lab-vms lab-shell test check fix bench soak interop mutants fuzz deb install uninstall
+.PHONY: help root setup setup-lab setup-deb build release demo demo-shell demo-down lab-vms lab-shell test check docs fix bench soak interop mutants fuzz deb install uninstall
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -61,6 +61,9 @@ check: setup ## Check scripts (shellcheck, ruff, mypy), formatting, lints and th
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	$(CARGO) test -q --workspace --test architecture
+
+docs: ## Generate the reference of commands from the help
+	RECORD=1 $(CARGO) test -q --workspace --bin weft reference_of_commands
 
 fix: ## Format, and apply suggestions of the linter
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged

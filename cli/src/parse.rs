@@ -51,7 +51,8 @@ pub type DaemonFlags = fn(clap::Command) -> clap::Command;
 pub fn command(daemon: DaemonFlags) -> clap::Command {
     let join =
         |child: clap::Command| if child.get_name() == "daemon" { daemon(child) } else { child };
-    boolean::optional_values(connection::copy_to_commands(Cli::command().mut_subcommands(join)))
+    let weft = connection::copy_to_commands(Cli::command().mut_subcommands(join));
+    crate::help::add_to(boolean::optional_values(weft))
 }
 
 /// Parses the arguments. Unsupported commands and flags of Docker get their own error.

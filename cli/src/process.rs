@@ -41,9 +41,6 @@ pub fn run(argv: &[OsString], daemon: DaemonFlags) -> Result<Option<HostCommand>
         }
         ParseError::Unsupported(error) => error,
     })?;
-    if let Some(error) = commands::not_implemented(&cli.command) {
-        return Err(error);
-    }
     match cli.command {
         Command::Daemon => return Ok(Some(HostCommand::Daemon(cli))),
         Command::Network(NetworkCommand::Plugin(plugin)) => {

@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use weft_docker_types::values;
 use weft_model::tunnel::WIREGUARD_PORT;
 
-use super::{FormatArgs, Planned};
+use super::FormatArgs;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
@@ -35,8 +35,6 @@ pub enum ClusterCommand {
     Backup(BackupArgs),
     /// Restore a cluster from a backup
     Restore(RestoreArgs),
-    #[command(hide = true, disable_help_flag = true)]
-    Recover(Planned),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -45,7 +45,6 @@ pub fn copy_to_commands(command: Command) -> Command {
 fn copy(mut command: Command, top: bool) -> Command {
     let names: Vec<String> = command
         .get_subcommands()
-        // Commands that are not implemented accept any arguments.
         .filter(|child| !(child.is_hide_set() || top && OFFLINE.contains(&child.get_name())))
         .map(|child| child.get_name().to_owned())
         .collect();

@@ -167,6 +167,7 @@ pub struct ExecArgs {
     #[arg(short, long)]
     pub user: Option<String>,
     pub container: String,
+    /// Command and its arguments
     #[arg(
         required = true,
         trailing_var_arg = true,

@@ -35,19 +35,19 @@ use weft_docker_types::values;
 
 use connection::ConnectionFlags;
 
-/// Container networking and orchestration across hosts
+/// Run containers and services on a cluster of Linux hosts
 #[derive(Debug, Parser)]
 #[command(
     name = "weft",
     version,
     propagate_version = false,
     disable_help_subcommand = true,
-    after_help = "List commands accept --filter K=V, --format json|TEMPLATE (Go template) and -q."
+    after_help = "Run 'weft COMMAND --help' for the options of a command, and for examples."
 )]
 pub struct Cli {
     #[command(flatten)]
     pub connection: ConnectionFlags,
-    /// Saved connection to use unless a host is given [default: that of weft context use]
+    /// Saved connection to use unless a host is given
     #[arg(short, long, env = "WEFT_CONTEXT", value_name = "NAME")]
     pub context: Option<String>,
     #[command(subcommand)]
@@ -61,7 +61,7 @@ pub struct Cli {
 pub enum Command {
     /// Run the daemon
     Daemon,
-    /// Manage the cluster
+    /// Create, join and manage the cluster
     #[command(subcommand, visible_alias = "swarm")]
     Cluster(cluster::ClusterCommand),
     /// Manage nodes
@@ -119,9 +119,9 @@ pub enum Command {
     System(system::SystemCommand),
     /// List containers
     Ps(container::PsArgs),
-    /// Show each hop of a connection from a container, and where it stops
+    /// Show each hop of a connection, and where it stops
     Trace(trace::TraceArgs),
-    /// Display a live view of the cluster, or the processes of a container
+    /// Display a live view of the cluster, or a container's processes
     Top(runtime::TopArgs),
     /// Show events as they happen
     Events(runtime::EventsArgs),
@@ -144,12 +144,6 @@ pub enum Command {
     Completion(CompletionArgs),
     /// Generate man pages
     Man(ManArgs),
-
-    // Planned commands. They are parsed, so that the error is exact, and hidden from the help.
-    #[command(hide = true, disable_help_flag = true)]
-    Dns(Planned),
-    #[command(hide = true, disable_help_flag = true)]
-    Ipam(Planned),
 }
 
 /// Arguments of a command in which `-h` is not `--help`.
@@ -160,13 +154,6 @@ pub struct WithLongHelp<T: Args> {
     help: Option<bool>,
     #[command(flatten)]
     pub args: T,
-}
-
-/// Any arguments of a command that is not implemented yet.
-#[derive(Debug, Args)]
-pub struct Planned {
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-    pub rest: Vec<String>,
 }
 
 /// Options shared by all list commands.

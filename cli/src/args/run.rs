@@ -84,6 +84,7 @@ pub struct SpecArgs {
 
     /// Image, then the command and its arguments
     // A single list, so that flags after the image belong to the command.
+    /// Image, then the command and its arguments
     #[arg(required = true, trailing_var_arg = true, value_names = ["IMAGE", "COMMAND"])]
     pub image_and_args: Vec<String>,
 }

@@ -8,24 +8,19 @@ use weft_proto::v1;
 
 use super::{ListArgs, rollout::WaitArgs};
 
+// `crate::help` describes these commands, with the right noun.
 #[derive(Debug, Subcommand)]
 pub enum SecretCommand {
-    /// Create one from a file or standard input
     Create(SecretCreateArgs),
-    /// List all
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Display detailed information on one or more
     Inspect(SecretInspectArgs),
-    /// Replace the content, and update the services that use it
     Update(SecretUpdateArgs),
-    /// Remove one or more
     #[command(visible_alias = "remove")]
     Rm {
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
-    /// Remove all that no service uses
     Prune {
         /// Do not prompt for confirmation
         #[arg(short, long)]

@@ -221,6 +221,7 @@ pub struct ServiceCreateArgs {
     pub health: HealthFlags,
     /// Image, then the command and its arguments
     // A single list, so that flags after the image belong to the command.
+    /// Image, then the command and its arguments
     #[arg(required = true, trailing_var_arg = true, value_names = ["IMAGE", "COMMAND"])]
     pub image_and_args: Vec<String>,
 }
@@ -394,6 +395,7 @@ pub struct ServiceInspectArgs {
 
 #[derive(Debug, Args)]
 pub struct ServiceScaleArgs {
+    /// Service, and its new number of replicas
     #[arg(required = true, value_name = "SERVICE=N", value_parser = values::scale)]
     pub scales: Vec<(String, u32)>,
     #[command(flatten)]

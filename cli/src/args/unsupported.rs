@@ -1,4 +1,4 @@
-//! Docker's (and planned) commands and flags that Weft does not have. They are reported as
+//! Docker's commands and flags that Weft does not have. They are reported as
 //! "unsupported", so that scripts can tell them from typos, with the closest alternative as a hint.
 
 use super::nearest;

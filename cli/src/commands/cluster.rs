@@ -56,7 +56,6 @@ pub async fn run(
         ClusterCommand::Unlock => autolock::unlock(client, context).await,
         ClusterCommand::UnlockKey(args) => autolock::unlock_key(client, &args, context).await,
         ClusterCommand::Ca(args) => ca::run(client, &args, context).await,
-        ClusterCommand::Recover(_) => Err(CliError::unsupported("weft cluster", "this command")),
     }
 }
 

@@ -66,7 +66,6 @@ use crate::{
         Command, ListArgs,
         cluster::{AvailabilityArg, ClusterCommand, RoleArg},
         container::{ContainerCommand, Verb},
-        nearest,
         stack::ImportCommand,
         system::SystemCommand,
     },
@@ -159,9 +158,6 @@ pub async fn run(
     command: Command,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    if let Some(error) = not_implemented(&command) {
-        return Err(error);
-    }
     match command {
         Command::Cluster(command) => cluster::run(client, command, context).await,
         Command::Node(command) => node::run(client, command, context).await,
@@ -206,7 +202,6 @@ pub async fn run(
         | Command::System(SystemCommand::Reset(_) | SystemCommand::DialStdio) => {
             Err(CliError::refused("weft", "this command does not use a daemon connection"))
         }
-        Command::Dns(_) | Command::Ipam(_) => Err(CliError::unsupported("weft", "this command")),
     }
 }
 
@@ -255,57 +250,6 @@ async fn container(
         ContainerCommand::Top(args) => runtime::top(client, args, context).await,
         ContainerCommand::Prune(args) => prune::containers(client, &args, context).await,
     }
-}
-
-/// Returns the error for a planned command that is not implemented; needs no daemon.
-pub fn not_implemented(command: &Command) -> Option<CliError> {
-    use ClusterCommand as C;
-    let name = match command {
-        Command::Dns(_) => "dns",
-        Command::Ipam(_) => "ipam",
-        Command::Cluster(C::Recover(_)) => "cluster recover",
-        Command::Daemon
-        | Command::Cluster(_)
-        | Command::Node(_)
-        | Command::Network(_)
-        | Command::Policy(_)
-        | Command::Volume(_)
-        | Command::Plugin(_)
-        | Command::Secret(_)
-        | Command::Config(_)
-        | Command::Service(_)
-        | Command::Stack(_)
-        | Command::Import(_)
-        | Command::Verb(_)
-        | Command::Container(_)
-        | Command::Images(_)
-        | Command::ImageVerb(_)
-        | Command::Rmi(_)
-        | Command::Login(_)
-        | Command::Logout(_)
-        | Command::Image(_)
-        | Command::P2p(_)
-        | Command::System(_)
-        | Command::Ps(_)
-        | Command::Top(_)
-        | Command::Trace(_)
-        | Command::Events(_)
-        | Command::Context(_)
-        | Command::Inspect(_)
-        | Command::Attach(_)
-        | Command::Detach(_)
-        | Command::Doctor(_)
-        | Command::Info(_)
-        | Command::Version(_)
-        | Command::Completion(_)
-        | Command::Man(_) => return None,
-    };
-    let error = CliError::unsupported("weft", name);
-    let (group, word) = name.split_once(' ').unwrap_or(("", name));
-    Some(match nearest::to_command(group, word) {
-        Some(hint) => error.or_hint(hint),
-        None => error,
-    })
 }
 
 /// Output style selected by the flags.

@@ -5,27 +5,11 @@ use std::path::Path;
 use crate::error::CliError;
 
 /// Prints a completion script.
-pub fn completion(weft: clap::Command, shell: clap_complete::Shell) -> Result<(), CliError> {
+pub fn completion(mut weft: clap::Command, shell: clap_complete::Shell) -> Result<(), CliError> {
     let mut text = Vec::new();
-    clap_complete::generate(shell, &mut visible(weft, "weft"), "weft", &mut text);
+    clap_complete::generate(shell, &mut weft, "weft", &mut text);
     std::io::Write::write_all(&mut std::io::stdout(), &text)?;
     Ok(())
-}
-
-/// Returns the command without hidden subcommands, which clap would otherwise complete. clap cannot
-/// remove a subcommand, so groups that contain hidden ones are rebuilt.
-fn visible(command: clap::Command, name: &'static str) -> clap::Command {
-    let mut fresh = clap::Command::new(name)
-        .about(command.get_about().cloned().unwrap_or_default())
-        .args(command.get_arguments().cloned());
-    for child in command.get_subcommands().filter(|child| !child.is_hide_set()) {
-        fresh = fresh.subcommand(match child.get_name() {
-            "cluster" => visible(child.clone(), "cluster"),
-            "network" => visible(child.clone(), "network"),
-            _ => child.clone(),
-        });
-    }
-    fresh
 }
 
 /// Writes one man page per command into a directory, creating it if missing.
@@ -61,7 +45,6 @@ mod tests {
         ] {
             assert!(pages.iter().any(|found| found == page), "{page} in {pages:?}");
         }
-        assert!(!pages.iter().any(|found| found.contains("weft-ipam")), "{pages:?}");
     }
 
     #[test]
@@ -70,11 +53,9 @@ mod tests {
             [clap_complete::Shell::Bash, clap_complete::Shell::Zsh, clap_complete::Shell::Fish]
         {
             let mut text = Vec::new();
-            clap_complete::generate(shell, &mut visible(weft(), "weft"), "weft", &mut text);
+            clap_complete::generate(shell, &mut weft(), "weft", &mut text);
             let text = String::from_utf8(text).unwrap();
             assert!(text.contains("service") && text.contains("join-token"), "{shell}");
-            let text = text.replace("ipam-driver", "").replace("ipam-opt", "");
-            assert!(!text.contains("ipam"), "{shell} completes what is not built");
         }
     }
 }

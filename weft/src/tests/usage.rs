@@ -438,6 +438,7 @@ fn unsupported_docker_features_have_exit_code_125() {
         ("daemon --fixed-cidr-v6 fd00::/64", "unsupported: --fixed-cidr-v6"),
         ("cluster init --max-snapshots 3", "unsupported: --max-snapshots"),
         ("exec --privileged c ls", "unsupported: --privileged"),
+        ("cluster recover", "hint: weft cluster init --force-new-cluster"),
         ("inspect -s web", "unsupported: -s"),
         ("run --uts host rootfs:/ sh", "unsupported: --uts"),
         ("run --cgroupns=host rootfs:/ sh", "unsupported: --cgroupns"),
@@ -463,22 +464,4 @@ fn unsupported_docker_features_have_exit_code_125() {
         assert_eq!(code, 125, "{line}: {found}");
         assert!(found.contains(text), "{line}: {found}");
     }
-    for line in ["cluster recover", "dns dump"] {
-        let error = weft_cli::commands::not_implemented(&parse(line).unwrap().command).unwrap();
-        assert_eq!(error.exit_code(), 125, "{line}");
-    }
-}
-
-#[test]
-fn help_hides_planned_commands() {
-    let mut command = weft_cli::parse::command(add_to);
-    command.build();
-    let help = command.render_long_help().to_string();
-    for word in ["service", "network", "exec", "attach", "doctor"] {
-        assert!(help.contains(word), "{word}");
-    }
-    for word in ["dns", "ipam"] {
-        assert!(!help.contains(word), "{word}");
-    }
-    command.debug_assert();
 }
