@@ -266,7 +266,7 @@ fn shown(
         size,
         driver: volume.driver,
         global: volume.global,
-        status: details.status.map(|it| serde_json::json!(it).to_string()).unwrap_or_default(),
+        status: details.status.and_then(|it| serde_json::to_string(&it).ok()).unwrap_or_default(),
     }
 }
 

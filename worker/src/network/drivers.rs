@@ -11,6 +11,7 @@ mod ipam;
 mod networks;
 mod records;
 mod replies;
+mod requests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -199,7 +200,7 @@ pub fn users_in(state: &State) -> Vec<(String, String)> {
 ///
 /// # Errors
 /// If the plugin does not answer, so that the call has to be repeated.
-async fn notify(plugin: &Plugin, method: &str, body: &serde_json::Value) -> Result<(), Error> {
+async fn notify(plugin: &Plugin, method: &str, body: &requests::Request<'_>) -> Result<(), Error> {
     match plugin.call(method, body).await {
         Ok(_) | Err(Error::Unimplemented { .. }) => Ok(()),
         Err(error @ (Error::Refused { .. } | Error::Unusable { .. })) => {

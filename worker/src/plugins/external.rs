@@ -125,10 +125,9 @@ impl External {
         }
         let instance = Instance::at(address);
         let reply = address.post("Plugin.Activate", &Value::Null, limit).await?;
-        let fields = reply.as_object().into_iter().flatten();
-        let lists = fields.filter(|(key, _)| key.eq_ignore_ascii_case("Implements"));
-        let names = lists.filter_map(|(_, list)| list.as_array()).flatten();
-        let kinds: Kinds = names.filter_map(|name| Kind::of_interface(name.as_str()?)).collect();
+        let Manifest { implements } = weft_image::json::from_value(reply).unwrap_or_default();
+        let kinds: Kinds =
+            implements.iter().filter_map(|name| Kind::of_interface(name.as_str()?)).collect();
         lock(&self.active).insert(name.to_owned(), (instance, kinds.clone()));
         Ok(kinds)
     }
@@ -151,6 +150,12 @@ impl External {
             kind.is_file().then(|| read(&path, ending).map_err(invalid))
         })
     }
+}
+
+/// The reply to `Plugin.Activate`.
+#[derive(Default, Deserialize)]
+struct Manifest {
+    implements: Vec<Value>,
 }
 
 /// Contents of `NAME.json`.

@@ -25,7 +25,7 @@ use std::{
     time::Duration,
 };
 
-use serde::de::DeserializeOwned;
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tokio::sync::watch;
 
@@ -112,11 +112,15 @@ impl Plugin {
         &self.name
     }
 
-    /// Calls a method of the interface. `Value::Null` sends no body.
+    /// Calls a method of the interface. `()` sends no body.
     ///
     /// # Errors
     /// If the plugin cannot be reached, does not reply in time, or replies with an error.
-    pub async fn call(&self, method: &str, body: &Value) -> Result<Value, Error> {
+    pub async fn call(&self, method: &str, request: &impl Serialize) -> Result<Value, Error> {
+        self.send(method, &serde_json::to_value(request).map_err(|why| self.error(why))?).await
+    }
+
+    async fn send(&self, method: &str, body: &Value) -> Result<Value, Error> {
         let path = format!("{}.{method}", self.kind.interface());
         let mut reply = self.address.post(&path, body, self.kind.deadline()).await;
         for _ in 1..ATTEMPTS.0 {

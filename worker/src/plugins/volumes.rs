@@ -9,7 +9,6 @@ use std::{
     sync::{Arc, Mutex, Weak},
 };
 
-use serde_json::json;
 use tokio::sync::OwnedMutexGuard;
 use weft_model::Rejected;
 use weft_model::spec::{Mount, check_volume_driver, check_volume_name};
@@ -149,8 +148,9 @@ impl VolumeDrivers {
             Some(known) if options.is_empty() => (&known.labels, &known.options),
             _ => (labels, options),
         };
+        let request = lookup::Request::Create { name, opts: options };
         if !exists
-            && let Err(error) = plugin.call("Create", &json!({ "Name": name, "Opts": options })).await
+            && let Err(error) = plugin.call("Create", &request).await
             // Another node may have been faster.
             && !(matches!(error, plugins::Error::Refused { .. })
                 && lookup::get(&plugin, name).await.is_ok_and(|found| found.is_some()))
@@ -207,7 +207,7 @@ impl VolumeDrivers {
     async fn remove_at_plugin(&self, name: &str, driver: &str) -> Result<(), Error> {
         let plugin = self.plugin(driver).await?;
         self.unmount_ended(name).await?;
-        let Err(error) = plugin.call("Remove", &json!({ "Name": name })).await else {
+        let Err(error) = plugin.call("Remove", &lookup::Request::Volume { name }).await else {
             return Ok(());
         };
         // An earlier attempt, or another node, may have removed it.

@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
-use serde_json::{Value, json};
-
-use super::{Line, NetworkDrivers, notify};
+use super::{
+    Line, NetworkDrivers, notify,
+    requests::{Node, Request},
+};
 use crate::{cluster::Source, network::desired::AssignmentIndex, plugins::Error};
 
 /// Docker's number for the discovery of a node.
@@ -47,10 +48,8 @@ impl NetworkDrivers {
     }
 }
 
-fn request((address, is_own): (IpAddr, bool)) -> Value {
-    let bound = if is_own { address.to_string() } else { String::new() };
-    json!({
-        "DiscoveryType": NODE_DISCOVERY,
-        "DiscoveryData": { "Address": address, "BindAddress": bound, "Self": is_own },
-    })
+fn request((address, is_own): (IpAddr, bool)) -> Request<'static> {
+    let bind_address = if is_own { address.to_string() } else { String::new() };
+    let discovery_data = Node { address, bind_address, is_own };
+    Request::Discover { discovery_type: NODE_DISCOVERY, discovery_data }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, path::Path};
 
 use ipnet::IpNet;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::{task::spawn_blocking, time::Instant};
 use weft_model::{
     AttachmentId, State,
@@ -18,6 +18,7 @@ use weft_proto::v1;
 
 use super::records::{EndpointRecord, Stage, owner_of};
 use super::replies::{CreatedEndpoint, Joined};
+use super::requests::{Addresses, ExposedPort, MappedPort, Ports, Request, Step};
 use super::{Line, NetworkDrivers, PluginNetwork, notify};
 use crate::network::desired::{AssignmentIndex, with_prefixes};
 use crate::plugins::{Error, Plugin};
@@ -68,37 +69,32 @@ impl PluginEndpoint {
         Self { id, network, interface, keeps_mac: false, ports: Vec::new() }
     }
 
-    /// Has both lists even if they are empty, since drivers rely on Docker sending them.
-    fn options(&self) -> Value {
+    fn options(&self) -> Ports {
         let number = |port: &PortBinding| match port.protocol {
             Protocol::Tcp => libc::IPPROTO_TCP,
             Protocol::Udp => libc::IPPROTO_UDP,
             Protocol::Sctp => libc::IPPROTO_SCTP,
         };
-        let mapped = self.ports.iter().map(|it| {
-            json!({
-                "Proto": number(it), "IP": "", "Port": it.port,
-                "HostIP": it.host_ip, "HostPort": it.host_port, "HostPortEnd": it.host_port,
-            })
+        let mapped = self.ports.iter().map(|it| MappedPort {
+            proto: number(it),
+            ip: "",
+            port: it.port,
+            host_ip: it.host_ip,
+            host_port: it.host_port,
+            host_port_end: it.host_port,
         });
         let exposed: BTreeSet<_> = self.ports.iter().map(|it| (number(it), it.port)).collect();
-        let exposed = exposed.iter().map(|(proto, port)| json!({ "Proto": proto, "Port": port }));
-        json!({
-            "com.docker.network.portmap": Vec::from_iter(mapped),
-            "com.docker.network.endpoint.exposedports": Vec::from_iter(exposed),
-        })
+        let exposed = exposed.into_iter().map(|(proto, port)| ExposedPort { proto, port });
+        Ports { mapped: mapped.collect(), exposed: exposed.collect() }
     }
 
-    fn addresses(&self) -> Value {
+    fn addresses(&self) -> Addresses {
         let address = |v6: bool| {
             let found = self.interface.addresses.iter().find(|net| net.addr().is_ipv6() == v6);
             found.map(ToString::to_string).unwrap_or_default()
         };
-        json!({
-            "Address": address(false),
-            "AddressIPv6": address(true),
-            "MacAddress": self.interface.mac.to_string(),
-        })
+        let mac_address = self.interface.mac.to_string();
+        Addresses { address: address(false), address_ipv6: address(true), mac_address }
     }
 }
 
@@ -202,13 +198,13 @@ impl NetworkDrivers {
             way_out: None,
         };
         self.used.notify_one();
-        let request = json!({ "Options": wanted.options(), "Interface": wanted.addresses() });
+        let request = Step::Create { options: wanted.options(), interface: wanted.addresses() };
         let reply =
             self.advance(&plugin, &mut record, Stage::Created, "CreateEndpoint", request).await?;
         // Weft needs nothing of this reply, so a malformed one is no reason to fail.
         let created: CreatedEndpoint = plugin.parse(reply).unwrap_or_default();
         record.mac = Mac::parse(&created.interface.mac_address).filter(|_| !wanted.keeps_mac);
-        let request = json!({ "Options": wanted.options(), "SandboxKey": netns });
+        let request = Step::Join { options: wanted.options(), sandbox_key: netns };
         let reply = self.advance(&plugin, &mut record, Stage::Joined, "Join", request).await?;
         let reply: Joined = plugin.parse(reply)?;
         let (source, prefix) = (&reply.interface_name.src_name, &reply.interface_name.dst_prefix);
@@ -261,7 +257,7 @@ impl NetworkDrivers {
         record.mac = done.map_err(|error| plugin.error(error))?;
         if record.has_gateway {
             let (method, request) =
-                ("ProgramExternalConnectivity", json!({ "Options": wanted.options() }));
+                ("ProgramExternalConnectivity", Step::Program { options: wanted.options() });
             match self.advance(plugin, record, Stage::Programmed, method, request).await {
                 // The method is optional, and some drivers refuse what they do not know.
                 Ok(_) | Err(Error::Unimplemented { .. }) => {}
@@ -286,11 +282,11 @@ impl NetworkDrivers {
         record: &mut EndpointRecord,
         stage: Stage,
         method: &str,
-        request: Value,
+        request: Step<'_>,
     ) -> Result<Value, Error> {
         let before = std::mem::replace(&mut record.stage, stage);
         self.records().save_endpoint(record).map_err(|error| plugin.error(error))?;
-        let reply = plugin.call(method, &with_ids(request, record)).await;
+        let reply = plugin.call(method, &with_ids(Some(request), record)).await;
         if reply.as_ref().is_err_and(|error| !matches!(error, Error::NoReply { .. })) {
             record.stage = before;
             self.records().save_endpoint(record).map_err(|error| plugin.error(error))?;
@@ -311,7 +307,7 @@ impl NetworkDrivers {
                 Stage::Created => ("DeleteEndpoint", Stage::Unknown),
                 Stage::Unknown => break,
             };
-            notify(plugin, method, &with_ids(json!({}), &record)).await?;
+            notify(plugin, method, &with_ids(None, &record)).await?;
             record.stage = next;
             // A full disk must not prevent the removal; at worst a call is repeated.
             let _ = self.records().save_endpoint(&record);
@@ -321,10 +317,9 @@ impl NetworkDrivers {
     }
 }
 
-fn with_ids(mut request: Value, record: &EndpointRecord) -> Value {
-    request["NetworkID"] = record.network.to_string().into();
-    request["EndpointID"] = record.endpoint.to_string().into();
-    request
+fn with_ids<'a>(step: Option<Step<'a>>, record: &EndpointRecord) -> Request<'a> {
+    let (network, endpoint) = (record.network.to_string(), record.endpoint.to_string());
+    Request::Endpoint { step, network, endpoint }
 }
 
 /// Returns an interface to the host, where its driver expects it.

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use ipnet::IpNet;
-use serde_json::{Value, json};
 use weft_ipam::overlaps;
 use weft_model::{
     Network, NetworkId, Rejected, State, Subnet,
@@ -17,11 +16,14 @@ use weft_proto::allocator::Allocator;
 use super::{
     NetworkDrivers, PluginNetwork, notify,
     replies::{AddressSpaces, AllocatedNetwork, GrantedAddress, GrantedPool, IpamCapabilities},
+    requests::{AddressOptions, NetworkOptions, Request},
 };
 use crate::plugins::{Error, Kind, Plugin};
 
 /// Key of a pool's gateway, and the type of the request for one.
 const GATEWAY: &str = "com.docker.network.gateway";
+const FOR_GATEWAY: AddressOptions<'_> =
+    AddressOptions { given: None, mac: None, kind: Some(GATEWAY) };
 /// Maximum number of pools that a driver may offer before one overlaps nothing.
 const POOLS_TRIED: usize = 64;
 /// Maximum number of addresses that a driver may offer before one is free.
@@ -69,7 +71,7 @@ impl Allocator for NetworkDrivers {
         if let Some(mac) = mac
             && ipam.capabilities().await?.requires_mac
         {
-            options["com.docker.network.endpoint.macaddress"] = Mac(mac).to_string().into();
+            options.mac = Some(Mac(mac).to_string());
         }
         let mut granted = Vec::new();
         for v6 in [false, true] {
@@ -101,13 +103,17 @@ impl Allocator for NetworkDrivers {
 
     async fn release(&self, release: &Release) -> Result<(), Rejected> {
         let (kind, method, request) = match &release.resource {
-            PluginResource::Network => {
-                (Kind::Network, "FreeNetwork", json!({ "NetworkID": release.network.to_string() }))
-            }
+            PluginResource::Network => (
+                Kind::Network,
+                "FreeNetwork",
+                Request::RemoveNetwork { id: release.network.to_string() },
+            ),
             PluginResource::Address { pool, address } => {
-                (Kind::Ipam, "ReleaseAddress", json!({ "PoolID": pool, "Address": address }))
+                (Kind::Ipam, "ReleaseAddress", Request::Release { pool, address: Some(*address) })
             }
-            PluginResource::Pool { pool } => (Kind::Ipam, "ReleasePool", json!({ "PoolID": pool })),
+            PluginResource::Pool { pool } => {
+                (Kind::Ipam, "ReleasePool", Request::Release { pool, address: None })
+            }
         };
         Ok(notify(&self.plugins.get(&release.plugin, kind).await?, method, &request).await?)
     }
@@ -153,7 +159,8 @@ impl NetworkDrivers {
             is_local: false,
         };
         let plugin = self.driver(name).await?;
-        let reply = plugin.call("AllocateNetwork", &network.request(json!(spec.options))).await?;
+        let request = network.request(NetworkOptions::Allocate(&spec.options));
+        let reply = plugin.call("AllocateNetwork", &request).await?;
         let driver = DriverState { plugin: name.clone(), options: BTreeMap::new() };
         let driver = allocation.driver.insert(driver);
         driver.options = plugin.parse::<AllocatedNetwork>(reply)?.options;
@@ -165,13 +172,13 @@ impl NetworkDrivers {
 struct Ipam<'a>(Plugin, &'a NetworkSpec);
 
 impl Ipam<'_> {
-    fn options(&self) -> Value {
-        json!(self.1.ipam_options)
+    fn options(&self) -> AddressOptions<'_> {
+        AddressOptions { given: Some(&self.1.ipam_options), mac: None, kind: None }
     }
 
     /// A driver need not have the method.
     async fn capabilities(&self) -> Result<IpamCapabilities, Error> {
-        match self.0.call("GetCapabilities", &Value::Null).await {
+        match self.0.call("GetCapabilities", &()).await {
             Ok(reply) => self.0.parse(reply),
             Err(Error::Unimplemented { .. } | Error::Refused { .. }) => {
                 Ok(IpamCapabilities::default())
@@ -191,20 +198,20 @@ impl Ipam<'_> {
             }
             Scope::Cluster => false,
         };
-        let reply = self.0.call("GetDefaultAddressSpaces", &Value::Null).await?;
+        let reply = self.0.call("GetDefaultAddressSpaces", &()).await?;
         let spaces: AddressSpaces = self.0.parse(reply)?;
         Ok(if is_local { spaces.local } else { spaces.global })
     }
 
-    fn pool_request(&self, space: &str, pool: &PoolSpec, v6: bool) -> Value {
+    fn pool_request<'a>(
+        &'a self,
+        address_space: &'a str,
+        spec: &PoolSpec,
+        v6: bool,
+    ) -> Request<'a> {
         let text = |prefix: Option<IpNet>| prefix.map(|it| it.to_string()).unwrap_or_default();
-        json!({
-            "AddressSpace": space,
-            "Pool": text(pool.subnet),
-            "SubPool": text(pool.range),
-            "Options": self.options(),
-            "V6": v6,
-        })
+        let (pool, sub_pool) = (text(spec.subnet), text(spec.range));
+        Request::Pool { address_space, pool, sub_pool, options: &self.1.ipam_options, v6 }
     }
 
     /// Requests the subnet in place of `like`, with its gateway and auxiliary addresses.
@@ -226,8 +233,7 @@ impl Ipam<'_> {
         spec.gateway = match (spec.gateway, offered) {
             (None, Some(offered)) => Some(offered),
             (asked, _) => {
-                let options = json!({ "RequestAddressType": GATEWAY });
-                let gateway = self.address(pool, asked, &options).await?;
+                let gateway = self.address(pool, asked, &FOR_GATEWAY).await?;
                 pool.reserved.push(gateway);
                 Some(gateway)
             }
@@ -236,7 +242,7 @@ impl Ipam<'_> {
         let range = spec.range.unwrap_or(cidr);
         for address in spec.auxiliary.values().copied() {
             if range.contains(&address) {
-                let granted = self.address(pool, Some(address), &json!({})).await?;
+                let granted = self.address(pool, Some(address), &AddressOptions::default()).await?;
                 pool.reserved.push(granted);
             }
         }
@@ -281,7 +287,8 @@ impl Ipam<'_> {
             }
         };
         for id in declined {
-            if notify(&self.0, "ReleasePool", &json!({ "PoolID": id })).await.is_err() {
+            let request = Request::Release { pool: &id, address: None };
+            if notify(&self.0, "ReleasePool", &request).await.is_err() {
                 break;
             }
         }
@@ -292,7 +299,7 @@ impl Ipam<'_> {
         &self,
         pool: &PluginPool,
         asked: Option<IpAddr>,
-        options: &Value,
+        options: &AddressOptions<'_>,
     ) -> Result<IpAddr, Error> {
         let reply = self.0.call("RequestAddress", &address_request(pool, asked, options)).await?;
         let Some(address) = address_in(&self.0.parse::<GrantedAddress>(reply)?.address) else {
@@ -301,8 +308,8 @@ impl Ipam<'_> {
         if pool.cidr.contains(&address) && asked.is_none_or(|it| it == address) {
             return Ok(address);
         }
-        notify(&self.0, "ReleaseAddress", &json!({ "PoolID": pool.id, "Address": address }))
-            .await?;
+        let request = Request::Release { pool: &pool.id, address: Some(address) };
+        notify(&self.0, "ReleaseAddress", &request).await?;
         let wanted = asked.map_or_else(|| format!("in {}", pool.cidr), |it| it.to_string());
         Err(self.0.error(format!("RequestAddress: {address} is not {wanted}")))
     }
@@ -315,7 +322,7 @@ impl Ipam<'_> {
         network: &Network,
         v6: bool,
         given: Option<IpAddr>,
-        options: &Value,
+        options: &AddressOptions<'_>,
     ) -> Result<Option<IpAddr>, Error> {
         let mut result = Ok(None);
         for (pool, subnet) in pools(network) {
@@ -349,10 +356,7 @@ impl Ipam<'_> {
             let request = self.pool_request(&pool.space, &spec, pool.cidr.addr().is_ipv6());
             notify(&self.0, "RequestPool", &request).await?;
             for address in pool.reserved.iter().chain(&held).copied() {
-                let options = match address == subnet.gateway {
-                    true => json!({ "RequestAddressType": GATEWAY }),
-                    false => self.options(),
-                };
+                let options = if address == subnet.gateway { FOR_GATEWAY } else { self.options() };
                 if pool.cidr.contains(&address) {
                     let request = address_request(pool, Some(address), &options);
                     notify(&self.0, "RequestAddress", &request).await?;
@@ -374,9 +378,13 @@ fn held(state: &State, network: NetworkId) -> Vec<IpAddr> {
     members.chain(vips).flatten().copied().collect()
 }
 
-fn address_request(pool: &PluginPool, asked: Option<IpAddr>, options: &Value) -> Value {
+fn address_request<'a>(
+    pool: &'a PluginPool,
+    asked: Option<IpAddr>,
+    options: &'a AddressOptions<'a>,
+) -> Request<'a> {
     let address = asked.map(|it| it.to_string()).unwrap_or_default();
-    json!({ "PoolID": pool.id, "Address": address, "Options": options })
+    Request::Address { pool: &pool.id, address, options }
 }
 
 /// Parses an address with or without a prefix length.

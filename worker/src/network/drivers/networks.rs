@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use serde_json::{Value, json};
 use tokio::time::Instant;
 use weft_model::{
     Network, NetworkId,
@@ -11,7 +10,12 @@ use weft_model::{
     spec::Scope,
 };
 
-use super::{Line, NetworkDrivers, notify, records::NetworkRecord, replies::NetworkCapabilities};
+use super::{
+    Line, NetworkDrivers, notify,
+    records::NetworkRecord,
+    replies::NetworkCapabilities,
+    requests::{NetworkOptions, Pool, Request},
+};
 use crate::plugins::{Error, Plugin};
 
 /// A network whose driver is a plugin.
@@ -61,40 +65,27 @@ impl PluginNetwork {
     }
 
     /// Returns the request of `CreateNetwork` or `AllocateNetwork`, which differ in their options.
-    pub(super) fn request(&self, options: Value) -> Value {
+    pub(super) fn request<'a>(&'a self, options: NetworkOptions<'a>) -> Request<'a> {
         let default = if self.is_local { "LocalDefault" } else { "GlobalDefault" };
         let pool = |(prefix, gateway): &(IpNet, IpAddr)| {
             let cidr = |address: &IpAddr| format!("{address}/{}", prefix.prefix_len());
             let auxiliary = self.driver.auxiliary.iter().filter(|(_, it)| prefix.contains(it));
-            json!({
-                "AddressSpace": self.driver.space.as_deref().unwrap_or(default),
-                "Pool": prefix,
-                "Gateway": cidr(gateway),
-                "AuxAddresses": auxiliary.map(|(name, it)| (name, cidr(it))).collect::<Value>(),
-            })
+            Pool {
+                address_space: self.driver.space.as_deref().unwrap_or(default),
+                pool: *prefix,
+                gateway: cidr(gateway),
+                aux_addresses: auxiliary.map(|(name, it)| (name, cidr(it))).collect(),
+            }
         };
-        let pools = |v6: bool| -> Vec<Value> {
-            self.subnets.iter().filter(|(_, it)| it.is_ipv6() == v6).map(pool).collect()
-        };
-        json!({
-            "NetworkID": self.id.to_string(),
-            "Options": options,
-            "IPv4Data": pools(false),
-            "IPv6Data": pools(true),
-        })
+        let pools =
+            |v6: bool| self.subnets.iter().filter(|(_, it)| it.is_ipv6() == v6).map(pool).collect();
+        Request::Network { id: self.id.to_string(), options, ipv4: pools(false), ipv6: pools(true) }
     }
 
-    fn options(&self) -> Value {
+    fn options(&self) -> NetworkOptions<'_> {
         let has = |v6: bool| self.subnets.iter().any(|(_, gateway)| gateway.is_ipv6() == v6);
-        let mut options = json!({
-            "com.docker.network.generic": self.driver.options,
-            "com.docker.network.enable_ipv4": has(false),
-            "com.docker.network.enable_ipv6": has(true),
-        });
-        if self.internal {
-            options["com.docker.network.internal"] = json!(true);
-        }
-        options
+        let (generic, internal) = (&self.driver.options, self.internal);
+        NetworkOptions::Create { generic, ipv4: has(false), ipv6: has(true), internal }
     }
 }
 
@@ -102,7 +93,7 @@ impl NetworkDrivers {
     /// Returns whether a network driver has scope global.
     pub(crate) async fn is_global(&self, name: &str) -> Result<bool, Error> {
         let plugin = self.driver(name).await?;
-        let reply = plugin.call("GetCapabilities", &Value::Null).await?;
+        let reply = plugin.call("GetCapabilities", &()).await?;
         match plugin.parse::<NetworkCapabilities>(reply)?.scope.as_str() {
             "local" => Ok(false),
             "global" => Ok(true),
@@ -179,7 +170,7 @@ impl NetworkDrivers {
     }
 
     pub(super) async fn delete_network(&self, plugin: &Plugin, id: NetworkId) -> Result<(), Error> {
-        notify(plugin, "DeleteNetwork", &json!({ "NetworkID": id.to_string() })).await?;
+        notify(plugin, "DeleteNetwork", &Request::RemoveNetwork { id: id.to_string() }).await?;
         self.records().forget_network(id);
         Ok(())
     }

@@ -8,8 +8,8 @@ use std::{
 };
 
 use futures::future::join_all;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tokio::time::timeout;
 use weft_model::spec::check_volume_name;
 use weft_worker_runtime::volumes::{Record, Volume};
@@ -21,6 +21,25 @@ use crate::plugins::{Error, Kind, Plugin};
 const PATIENCE: Duration = Duration::from_secs(3);
 /// How long a plugin that has not replied is left out.
 const LATE_MAX: Duration = Duration::from_secs(15);
+
+/// The arguments of a method.
+#[derive(Serialize)]
+#[serde(untagged, rename_all_fields = "PascalCase")]
+pub(super) enum Request<'a> {
+    Empty {},
+    Volume {
+        name: &'a str,
+    },
+    Create {
+        name: &'a str,
+        opts: &'a Pairs,
+    },
+    Mount {
+        name: &'a str,
+        #[serde(rename = "ID")]
+        id: &'a str,
+    },
+}
 
 /// A plugin's description of a volume.
 #[derive(Debug, Default, Deserialize)]
@@ -63,7 +82,7 @@ fn on_host(plugin: &Plugin, mut details: Details) -> Details {
 
 /// The protocol has no code for a missing volume, so any refusal counts as one.
 pub(super) async fn get(plugin: &Plugin, name: &str) -> Result<Option<Details>, Error> {
-    match plugin.call("Get", &json!({ "Name": name })).await {
+    match plugin.call("Get", &Request::Volume { name }).await {
         Err(Error::Refused { .. } | Error::Unimplemented { .. }) => Ok(None),
         reply => {
             let found = plugin.parse::<Reply>(reply?)?.volume.filter(|it| !it.name.is_empty());
@@ -73,14 +92,14 @@ pub(super) async fn get(plugin: &Plugin, name: &str) -> Result<Option<Details>, 
 }
 
 pub(super) async fn names(plugin: &Plugin) -> Result<BTreeMap<String, Details>, Error> {
-    let mut all = plugin.parse::<Reply>(plugin.call("List", &json!({})).await?)?.volumes;
+    let mut all = plugin.parse::<Reply>(plugin.call("List", &Request::Empty {}).await?)?.volumes;
     all.retain(|details| check_volume_name(&details.name).is_ok());
     Ok(all.into_iter().map(|details| (details.name.clone(), on_host(plugin, details))).collect())
 }
 
 /// The method is optional, and the default scope is local.
 pub(super) async fn is_global(plugin: &Plugin) -> bool {
-    let reply = plugin.call("Capabilities", &json!({})).await;
+    let reply = plugin.call("Capabilities", &Request::Empty {}).await;
     let reply = reply.and_then(|reply| plugin.parse::<Reply>(reply));
     reply.is_ok_and(|reply| reply.capabilities.scope.eq_ignore_ascii_case("global"))
 }

@@ -4,14 +4,16 @@
 use std::{collections::BTreeSet, fs, path::Path, time::Duration};
 
 use futures::future::join_all;
-use serde_json::json;
 use tokio::{sync::OwnedMutexGuard, task::JoinHandle, time::timeout};
 use weft_model::spec::{Mount, escape};
 use weft_proto::file;
 use weft_worker_runtime::ContainerId;
 use weft_worker_runtime::volumes::{PluginMount, failed, random_name};
 
-use super::{Error, VolumeDrivers, lock, lookup};
+use super::{
+    Error, VolumeDrivers, lock,
+    lookup::{Reply, Request},
+};
 use crate::plugins::{self, Plugin};
 
 /// How long the end of a container waits for Unmount, which then goes on alone.
@@ -176,7 +178,7 @@ impl VolumeDrivers {
         // A damaged record has no ID that could be sent.
         if let Ok(record) = PluginMount::load(file) {
             let plugin = self.plugin(&self.0.volumes.get(name)?.driver).await?;
-            match plugin.call("Unmount", &json!({ "Name": name, "ID": record.id })).await {
+            match plugin.call("Unmount", &Request::Mount { name, id: &record.id }).await {
                 Err(
                     error @ (plugins::Error::Refused { .. } | plugins::Error::Unimplemented { .. }),
                 ) => {
@@ -196,8 +198,8 @@ async fn joined<T>(task: JoinHandle<Result<T, Error>>, file: &Path) -> Result<T,
 async fn mount_at(plugin: &Plugin, name: &str, file: &Path) -> Result<(), Error> {
     let mut record = PluginMount { id: random_name(), path: None };
     record.save(file)?;
-    let reply = match plugin.call("Mount", &json!({ "Name": name, "ID": record.id })).await {
-        Ok(reply) => plugin.parse::<lookup::Reply>(reply)?,
+    let reply = match plugin.call("Mount", &Request::Mount { name, id: &record.id }).await {
+        Ok(reply) => plugin.parse::<Reply>(reply)?,
         Err(error) => {
             if !matches!(error, plugins::Error::NoReply { .. }) {
                 fs::remove_file(file).map_err(failed("remove", file))?;
