@@ -1,9 +1,10 @@
 //! Plugin for the Container Network Interface, specification 1.1.0.
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use weft_client::{Connection, Error};
 use weft_docker_types::json::address;
+use weft_docker_types::{objects, read};
 use weft_proto::v1::{AttachRequest, Attachment, AttachmentState};
 
 use crate::{
@@ -70,6 +71,29 @@ struct Outcome {
     dns: Value,
 }
 
+objects! {
+    struct Ipam: Read { "type" kind: String }
+
+    struct Ip: Read {
+        "address" address: String,
+        "interface" interface: usize [ignored],
+        "version" version: &'static str [omitempty ignored],
+        "gateway" gateway: Option<String> [omitempty],
+    }
+
+    struct Route { "dst" destination: &'static str, "gw" gateway: String }
+    struct Link { "name" name: String, "mac" mac: String, "sandbox" sandbox: String }
+    struct Dns { "nameservers" servers: [String; 1], "options" options: [&'static str; 1] }
+    struct Versions { "cniVersion" version: String, "supportedVersions" all: [&'static str; 5] }
+
+    struct ErrorReply {
+        "cniVersion" version: String,
+        "code" code: u32,
+        "msg" message: String,
+        "details" details: String,
+    }
+}
+
 #[derive(Deserialize)]
 struct Interface {
     #[serde(rename = "containerID")]
@@ -100,14 +124,14 @@ impl Config {
 /// Handles one request, and returns the result or the error to print.
 pub async fn run(connection: &Connection) -> Result<Value, Value> {
     let error = |version: &str, Failure(code, error)| {
-        let (msg, details) = (error.to_string(), error.hint().unwrap_or_default());
-        json!({ "cniVersion": version, "code": code as u32, "msg": msg, "details": details })
+        let (message, details) = (error.to_string(), error.hint().unwrap_or_default());
+        Value::from(ErrorReply { version: version.into(), code: code as u32, message, details })
     };
     let command = variable("CNI_COMMAND").map_err(|failure| error(LATEST, failure))?;
     let config = program::read::<Config>();
     if command == "VERSION" {
         let version = config.as_ref().map_or(LATEST, |config| &config.cni_version);
-        return Ok(json!({ "cniVersion": version, "supportedVersions": VERSIONS }));
+        return Ok(Versions { version: version.into(), all: VERSIONS }.into());
     }
     let config = config.map_err(|why| error(LATEST, Failure(Code::Decoding, why)))?;
     handle(connection, &command, &config).await.map_err(|why| error(&config.cni_version, why))
@@ -120,7 +144,10 @@ async fn handle(connection: &Connection, command: &str, config: &Config) -> Resu
     }
     let daemon = Daemon::connect(connection).await;
     match command {
-        "ADD" => return Ok(json!(outcome(config, daemon?.attach(request(config)?).await?))),
+        "ADD" => {
+            let outcome = outcome(config, daemon?.attach(request(config)?).await?);
+            return Ok(serde_json::to_value(outcome).expect("all keys are strings"));
+        }
         "DEL" => {
             let own = config.owner(&Interface::of_environment()?);
             daemon?.detach(|owner| owner == own).await?;
@@ -149,8 +176,9 @@ fn variable(name: &str) -> Result<String, Failure> {
 }
 
 fn request(config: &Config) -> Result<AttachRequest, Failure> {
-    if let Some(kind) = config.ipam["type"].as_str().filter(|kind| !kind.is_empty()) {
-        let error = Error::unsupported("ipam", kind).or_hint("remove it; Weft assigns addresses");
+    let (Ipam { kind }, _) = read::answer(config.ipam.clone());
+    if !kind.is_empty() {
+        let error = Error::unsupported("ipam", &kind).or_hint("remove it; Weft assigns addresses");
         return Err(Failure(Code::UnsupportedField, error));
     }
     let interface = Interface::of_environment()?;
@@ -179,21 +207,17 @@ fn outcome(config: &Config, attachment: Attachment) -> Outcome {
     let on = attachment.network.unwrap_or_default();
     for address in &on.addresses {
         let (version, any) = if address.contains(':') { ("6", "::/0") } else { ("4", "0.0.0.0/0") };
-        let mut ip = json!({ "address": address, "interface": outcome.interfaces.len() });
-        if config.cni_version.starts_with("0.") {
-            ip["version"] = json!(version);
-        }
-        if let Some(gateway) = gateway(&on.gateways, address) {
-            ip["gateway"] = json!(gateway);
-            outcome.routes.push(json!({ "dst": any, "gw": gateway }));
-        }
-        outcome.ips.push(ip);
+        let gateway = gateway(&on.gateways, address).cloned();
+        outcome
+            .routes
+            .extend(gateway.clone().map(|gateway| Route { destination: any, gateway }.into()));
+        let version = if config.cni_version.starts_with("0.") { version } else { "" };
+        let (address, interface) = (address.clone(), outcome.interfaces.len());
+        outcome.ips.push(Ip { address, interface, version, gateway }.into());
     }
     let sandbox = attachment.netns_path;
-    outcome
-        .interfaces
-        .push(json!({ "name": on.interface, "mac": on.mac_address, "sandbox": sandbox }));
-    outcome.dns = json!({ "nameservers": [attachment.dns_server], "options": ["ndots:0"] });
+    outcome.interfaces.push(Link { name: on.interface, mac: on.mac_address, sandbox }.into());
+    outcome.dns = Dns { servers: [attachment.dns_server], options: ["ndots:0"] }.into();
     outcome.cni_version.clone_from(&config.cni_version);
     outcome
 }
@@ -201,9 +225,10 @@ fn outcome(config: &Config, attachment: Attachment) -> Outcome {
 /// Checks that the attachment is the one that ADD reported. The daemon repairs the interface.
 async fn check(daemon: &Daemon, config: &Config) -> Result<(), Failure> {
     let found = daemon.find(&config.owner(&Interface::of_environment()?)).await?;
-    let reported = || config.prev_result.iter().flat_map(|outcome| &outcome.ips);
+    let ips = config.prev_result.iter().flat_map(|outcome| outcome.ips.clone());
+    let reported: Vec<_> = ips.map(|ip| read::answer::<Ip>(ip).0.address).collect();
     let mut addresses = found.network.iter().flat_map(|on| &on.addresses);
-    let why = match addresses.find(|own| !reported().any(|ip| ip["address"] == own.as_str())) {
+    let why = match addresses.find(|own| !reported.contains(own)) {
         Some(address) => format!("address {address} is not in prevResult"),
         None if found.state() == AttachmentState::Attached => return Ok(()),
         None => format!("the state is {}", found.status),

@@ -17,9 +17,9 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
-use serde_json::json;
 use tokio::net::{UnixListener, UnixStream};
 use weft_client::{Connection, Error};
+use weft_docker_types::objects;
 
 use crate::{REQUEST_MAX, message};
 use driver::Driver;
@@ -36,6 +36,10 @@ pub struct Paths {
     pub docker_socket: PathBuf,
     /// Directory for the options of Docker's networks.
     pub state_dir: PathBuf,
+}
+
+objects! {
+    struct Failure { "Err" message: String }
 }
 
 /// Serves Docker until the process is ended.
@@ -69,12 +73,13 @@ async fn respond(
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     let (head, body) = request.into_parts();
+    let failure = |message| Failure { message }.into();
     let (status, body) = match read(body).await {
-        Err(error) => (StatusCode::BAD_REQUEST, json!({ "Err": error })),
+        Err(error) => (StatusCode::BAD_REQUEST, failure(error)),
         Ok(call) => match driver.handle(head.uri.path(), &call).await {
             Ok(Some(reply)) => (StatusCode::OK, reply),
-            Ok(None) => (StatusCode::NOT_FOUND, json!({ "Err": "unknown method" })),
-            Err(error) => (StatusCode::OK, json!({ "Err": message(&error) })),
+            Ok(None) => (StatusCode::NOT_FOUND, failure("unknown method".into())),
+            Err(error) => (StatusCode::OK, failure(message(&error))),
         },
     };
     let mut response = Response::new(Full::from(body.to_string()));

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value};
 use weft_client::{Connection, Error};
+use weft_docker_types::objects;
 use weft_proto::v1::AttachRequest;
 
 use crate::{
@@ -46,6 +47,24 @@ struct Options {
     static_mac: Option<String>,
 }
 
+objects! {
+    struct Failure { "error" error: String }
+    struct Info { "version" version: &'static str, "api_version" api_version: &'static str }
+
+    /// The configuration of a network. The later of two values for a key counts.
+    struct Created { "" given: Map<String, Value> [flatten], "ipam_options" ipam: Ipam }
+    struct Ipam { "driver" driver: &'static str }
+
+    struct Status {
+        "dns_search_domains" dns_search_domains: Vec<String>,
+        "dns_server_ips" dns_server_ips: Vec<String>,
+        "interfaces" interfaces: BTreeMap<String, Interface>,
+    }
+
+    struct Interface { "mac_address" mac_address: String, "subnets" subnets: Vec<Subnet> }
+    struct Subnet { "ipnet" address: String, "gateway" gateway: Option<String> }
+}
+
 impl Request {
     fn owner(&self) -> String {
         format!("netavark/{}/{}", self.network.id, self.container_id)
@@ -58,7 +77,9 @@ pub async fn run(
     operation: &str,
     netns: Option<&str>,
 ) -> Result<Value, Value> {
-    handle(connection, operation, netns).await.map_err(|error| json!({ "error": message(&error) }))
+    handle(connection, operation, netns)
+        .await
+        .map_err(|error| Failure { error: message(&error) }.into())
 }
 
 async fn handle(
@@ -68,7 +89,7 @@ async fn handle(
 ) -> Result<Value, Error> {
     let daemon = Daemon::connect(connection);
     match (operation, netns) {
-        ("info", _) => Ok(json!({ "version": env!("CARGO_PKG_VERSION"), "api_version": "1.0.0" })),
+        ("info", _) => Ok(Info { version: env!("CARGO_PKG_VERSION"), api_version: "1.0.0" }.into()),
         ("create", _) => create(program::read()?, &daemon.await?).await,
         ("setup", Some(netns)) => setup(program::read()?, netns, &daemon.await?).await,
         ("teardown", _) => {
@@ -79,7 +100,7 @@ async fn handle(
     }
 }
 
-async fn create(mut config: Value, daemon: &Daemon) -> Result<Value, Error> {
+async fn create(config: Value, daemon: &Daemon) -> Result<Value, Error> {
     let network = Network::deserialize(&config);
     let network = network.map_err(|error| Error::usage("invalid network", error))?;
     let option = network.options.iter().flat_map(BTreeMap::keys).find(|key| *key != "network");
@@ -90,10 +111,8 @@ async fn create(mut config: Value, daemon: &Daemon) -> Result<Value, Error> {
         return Err(Error::unsupported("weft", flag).or_hint("set it with weft network create"));
     }
     daemon.check_network(network.target()).await?;
-    if let Some(fields) = config.as_object_mut() {
-        fields.insert("ipam_options".to_owned(), json!({ "driver": "none" }));
-    }
-    Ok(config)
+    let Value::Object(given) = config else { return Ok(config) };
+    Ok(Created { given, ipam: Ipam { driver: "none" } }.into())
 }
 
 async fn setup(request: Request, netns: &str, daemon: &Daemon) -> Result<Value, Error> {
@@ -127,11 +146,14 @@ async fn setup(request: Request, netns: &str, daemon: &Daemon) -> Result<Value, 
         daemon.detach(|other| other == owner).await?;
         return Err(other_mac());
     }
-    let subnet = |net: &String| json!({ "ipnet": net, "gateway": gateway(&on.gateways, net) });
-    let subnets: Vec<_> = on.addresses.iter().map(subnet).collect();
-    Ok(json!({
-        "dns_search_domains": [],
-        "dns_server_ips": [attachment.dns_server],
-        "interfaces": { on.interface: { "mac_address": on.mac_address, "subnets": subnets } },
+    let subnet = |net: &String| Subnet {
+        address: net.clone(),
+        gateway: gateway(&on.gateways, net).cloned(),
+    };
+    let subnets = on.addresses.iter().map(subnet).collect();
+    Ok(Value::from(Status {
+        dns_search_domains: Vec::new(),
+        dns_server_ips: vec![attachment.dns_server],
+        interfaces: [(on.interface, Interface { mac_address: on.mac_address, subnets })].into(),
     }))
 }

@@ -1,10 +1,12 @@
 //! Containers: the filters of lists, and the JSON with the volumes of the node.
 
-use serde_json::Value;
 use weft_client::{Client, Error};
 use weft_docker_types::{
     filter::{FilterError, Filters, Pattern},
-    json::{self as docker, container::mounts},
+    json::{
+        self as docker,
+        container::{details::Container, mounts},
+    },
     text::escape::{shown, what},
     values::{boolean, run::ports},
 };
@@ -164,19 +166,19 @@ async fn created_of(client: &Client, name: Option<&str>) -> Result<Option<Create
 }
 
 /// Formats a container, with the directories of its volumes.
-pub async fn container_value(client: &Client, container: &v1::Container) -> Value {
-    let mut value = docker::container::inspect(container);
+pub async fn details(client: &Client, container: &v1::Container) -> Container {
+    let mut shown = Container::new(container);
     // The volumes of another node are not available here.
-    if !container.node_id.is_empty() {
-        return value;
+    if shown.node.is_some() {
+        return shown;
     }
-    for mount in value["Mounts"].as_array_mut().into_iter().flatten() {
-        let Some(name) = mount.get("Name").and_then(Value::as_str) else { continue };
+    for mount in &mut shown.mounts {
+        let Some(name) = &mount.volume else { continue };
         // Volumes are optional here.
         if let Ok(volume) = volumes::get(client, name).await {
-            mount["Driver"] = docker::volume::driver(&volume).into();
-            mount["Source"] = volume.mountpoint.into();
+            mount.driver = docker::volume::driver(&volume).into();
+            mount.source = volume.mountpoint;
         }
     }
-    value
+    shown
 }

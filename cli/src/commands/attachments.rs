@@ -62,7 +62,8 @@ async fn attach(
         None => request.set_device(AttachmentDevice::Bridge),
     }
     let what = what("attach", device.unwrap_or(&request.netns_path));
-    context.line(&format!("{:#}", attachment::inspect(&create(client, &what, request).await?)))
+    let shown = attachment::Attachment::new(create(client, &what, request).await?);
+    context.line(&format!("{:#}", serde_json::Value::from(shown)))
 }
 
 /// Relative paths would refer to the daemon's working directory.
@@ -143,7 +144,8 @@ pub async fn expose(
     let mut request =
         request(&args.network, &args.member, node.split('.').next().unwrap_or(&node))?;
     request.set_device(AttachmentDevice::Host);
-    context.line(&format!("{:#}", attachment::inspect(&create(client, &what, request).await?)))
+    let shown = attachment::Attachment::new(create(client, &what, request).await?);
+    context.line(&format!("{:#}", serde_json::Value::from(shown)))
 }
 
 /// `weft network unexpose`

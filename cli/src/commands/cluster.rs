@@ -46,7 +46,7 @@ pub async fn run(
         ClusterCommand::Inspect(args) => {
             let name = ["cluster".to_owned()];
             details::print(&name, args.format.as_deref(), context, async |_| {
-                Ok(docker::swarm::Swarm::new(&get(client).await?).into())
+                Ok(docker::swarm::Swarm::new(&get(client).await?))
             })
             .await
         }

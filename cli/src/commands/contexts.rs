@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, env, fs, io, path::PathBuf};
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use weft_client::{Connection, DEFAULT_HOST, text_file};
 use weft_docker_types::{
+    objects,
     row::{Columns, Row},
     text::escape::{shown, what},
 };
@@ -24,6 +24,10 @@ const COLUMNS: Columns = Columns {
     id: "Name",
 };
 
+objects! {
+    struct Details { "Name" name: String, "Endpoint" endpoint: Endpoint }
+}
+
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Saved {
@@ -31,7 +35,7 @@ struct Saved {
     contexts: BTreeMap<String, Endpoint>,
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Endpoint {
     description: String,
@@ -74,7 +78,8 @@ pub async fn run(
         }
         ContextCommand::Inspect { names, format } => {
             let names = if names.is_empty() { vec![current] } else { names };
-            let get = async |name: &str| Ok(json!({"Name": name, "Endpoint": saved.get(name)?}));
+            let get =
+                async |name: &str| Ok(Details { name: name.into(), endpoint: saved.get(name)? });
             return details::print(&names, format.format.as_deref(), context, get).await;
         }
         ContextCommand::Create { name, endpoint, description } => {

@@ -6,11 +6,11 @@ use super::Context;
 use crate::{error::CliError, output::list};
 
 /// Prints the objects found by `get`, even if others are not found.
-pub async fn print(
+pub async fn print<T: Into<Value>>(
     names: &[String],
     format: Option<&str>,
     context: &mut Context<'_>,
-    get: impl AsyncFn(&str) -> Result<Value, CliError>,
+    get: impl AsyncFn(&str) -> Result<T, CliError>,
 ) -> Result<(), CliError> {
     let template = match format.map(str::trim).filter(|format| !format.is_empty()) {
         None => None,
@@ -20,7 +20,7 @@ pub async fn print(
     let (mut found, mut failed) = (Vec::new(), None);
     for name in names {
         match get(name).await {
-            Ok(value) => found.push(value),
+            Ok(value) => found.push(value.into()),
             Err(error) => {
                 if let Some(earlier) = failed.replace(error) {
                     CliError::report(&earlier, context.err);

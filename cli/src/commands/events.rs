@@ -3,7 +3,7 @@
 use serde_json::Value;
 use weft_client::Client;
 use weft_docker_types::{
-    json::event::message,
+    json::event::Event,
     protobuf::timestamp,
     text::{escape::one_line, time},
 };
@@ -29,7 +29,9 @@ pub async fn events(
     let mut events = answer.map_err(refused)?.into_inner();
     while let Some(event) = events.message().await.map_err(refused)? {
         context.line(&match &template {
-            Some(template) => list::apply(template, &fields(&event, format.unwrap_or_default()))?,
+            Some(template) => {
+                list::apply(template, &fields(Event::new(event), format.unwrap_or_default()))?
+            }
             None => line(&event),
         })?;
     }
@@ -49,18 +51,18 @@ fn line(event: &v1::Event) -> String {
 
 /// Returns the fields for a template. Some have another name there than in Docker's JSON, and get it
 /// only if it is used, so that `{{json .}}` does not show them twice.
-fn fields(event: &v1::Event, format: &str) -> Value {
-    let mut value = message(event);
-    for (name, key) in [
-        ("Status", "status"),
-        ("ID", "id"),
-        ("From", "from"),
-        ("Scope", "scope"),
-        ("Time", "time"),
-        ("TimeNano", "timeNano"),
+fn fields(event: Event, format: &str) -> Value {
+    let mut value = Value::from(event.clone());
+    for (name, field) in [
+        ("Status", event.status.unwrap_or_default().into()),
+        ("ID", event.id.unwrap_or_default().into()),
+        ("From", event.image.map_or_else(|| "".into(), Value::from)),
+        ("Scope", event.scope.into()),
+        ("Time", event.time.into()),
+        ("TimeNano", event.time_nano.into()),
     ] {
         if format.contains(&format!(".{name}")) {
-            value[name] = value.get(key).cloned().unwrap_or_else(|| "".into());
+            value[name] = field;
         }
     }
     value

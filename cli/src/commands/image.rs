@@ -101,7 +101,7 @@ async fn inspect_images(
 ) -> Result<(), CliError> {
     details::print(&args.images, args.format.as_deref(), context, async |name| {
         let (image, config) = get(client, &what("image inspect", name), name).await?;
-        Ok(docker::image::inspect(&image, &config))
+        Ok(docker::image::Image::new(image, &config))
     })
     .await
 }

@@ -1,8 +1,14 @@
 //! `weft info` and `weft version`.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use weft_client::Client;
-use weft_docker_types::{json as docker, text::escape::one_line};
+use weft_docker_types::{
+    json::{
+        info::{self, Info},
+        version,
+    },
+    text::escape::one_line,
+};
 use weft_proto::v1;
 
 use super::Context;
@@ -25,10 +31,10 @@ pub async fn info(
     let info = get(client, "info").await?;
     match args.format.as_deref() {
         None => {
-            context.out.write_all(docker::cluster::info_text(&info).as_bytes())?;
+            context.out.write_all(info::text(&info).as_bytes())?;
             Ok(())
         }
-        Some(format) => formatted(&docker::cluster::info(&info), format, context),
+        Some(format) => formatted(&Info::new(info).into(), format, context),
     }
 }
 
@@ -39,10 +45,6 @@ fn formatted(value: &Value, format: &str, context: &mut Context<'_>) -> Result<(
     }
     let text = list::apply(&list::compile(format)?, value)?;
     context.line(&text)
-}
-
-fn client_part() -> Value {
-    json!({"Version": VERSION, "Os": std::env::consts::OS, "Arch": std::env::consts::ARCH})
 }
 
 /// `weft version`
@@ -67,13 +69,15 @@ fn print_version(
     server: Option<&v1::InfoResponse>,
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
-    if let Some(format) = args.format.as_deref() {
-        let server = server
-            .map(|info| json!({"Version": info.version, "KernelVersion": info.kernel_version}));
-        let value = json!({"Client": client_part(), "Server": server});
-        return formatted(&value, format, context);
-    }
     let (os, arch) = (std::env::consts::OS, std::env::consts::ARCH);
+    if let Some(format) = args.format.as_deref() {
+        let client = version::Client { version: VERSION, os, arch };
+        let server = server.map(|info| version::Server {
+            version: info.version.clone(),
+            kernel_version: info.kernel_version.clone(),
+        });
+        return formatted(&version::Versions { client, server }.into(), format, context);
+    }
     context.line(&format!("Client:\n Version: {VERSION}\n OS/Arch: {os}/{arch}"))?;
     if let Some(info) = server {
         let (version, kernel) = (one_line(&info.version), one_line(&info.kernel_version));

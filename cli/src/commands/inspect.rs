@@ -4,12 +4,14 @@ use serde_json::Value;
 use tonic::{Code, Status};
 use weft_client::Client;
 use weft_docker_types::{
-    json as docker,
+    json::{
+        container::details::Container, image::Image, meta::View, node::Node, plugin::Plugin,
+        secret::Secret, service::Service, task::Task, volume::Volume,
+    },
     text::escape::{shown, what},
 };
 use weft_model::secret::SecretKind;
-use weft_operations::containers::container_value;
-use weft_operations::volumes;
+use weft_operations::{containers::details, volumes};
 use weft_proto::v1;
 
 use super::{
@@ -66,7 +68,7 @@ async fn find(client: &Client, name: &str, kind: Option<ObjectKind>) -> Result<V
     if kind == Some(ObjectKind::Container) {
         let container = super::containers::get(client, name).await;
         let container = container.map_err(|status| client.refused(&what("inspect", name), &status));
-        return Ok(container_value(client, &container?).await);
+        return Ok(details(client, &container?).await.into());
     }
     let kinds = kind.as_ref().map_or(&KINDS[..], std::slice::from_ref);
     let (mut begins, mut other): (Option<Value>, Option<Status>) = (None, None);
@@ -85,8 +87,8 @@ async fn find(client: &Client, name: &str, kind: Option<ObjectKind>) -> Result<V
             kind => get(client, name, *kind).await,
         };
         match found {
-            Ok(value) if is_exact_match(&value, name) => return Ok(value),
-            Ok(value) => begins = begins.or(Some(value)),
+            Ok(found) if found.is_exact_match(name) => return Ok(found.value),
+            Ok(found) => begins = begins.or(Some(found.value)),
             Err(status) if is_not_found(&status) => {}
             Err(status) if is_task_elsewhere(&status) => {
                 return Err(client.refused(&what("inspect", name), &status).into());
@@ -112,39 +114,33 @@ async fn find(client: &Client, name: &str, kind: Option<ObjectKind>) -> Result<V
     }
 }
 
-/// Returns whether the object matches by exact name or ID, not by an ID prefix. Other names
-/// (`self`, task names) count as exact.
-fn is_exact_match(object: &Value, name: &str) -> bool {
-    let text = |path: &&str| object.pointer(path)?.as_str();
-    // An image also has its names.
-    let tags = object.pointer("/RepoTags").and_then(Value::as_array);
-    if tags.is_some_and(|tags| tags.iter().any(|tag| is_tag(tag, name))) {
-        return true;
-    }
-    let ids = ["/Id", "/ID"];
-    let names = ["/Name", "/Spec/Name", "/Description/Hostname"];
-    let begins = |id: &str| {
-        let id = id.strip_prefix("sha256:").unwrap_or(id);
-        id.starts_with(name) && id != name
-    };
-    // Docker prefixes container names with a slash.
-    let named = names.iter().filter_map(text).any(|known| known.trim_start_matches('/') == name);
-    named || !ids.iter().filter_map(text).any(begins)
+/// An object, with the ID and the names by which it is known.
+struct Found {
+    id: String,
+    names: Vec<String>,
+    value: Value,
 }
 
-/// Returns whether the tag of an image is this name, which may lack `:latest`.
-fn is_tag(tag: &Value, name: &str) -> bool {
-    let tag = tag.as_str().unwrap_or_default();
-    tag == name || tag.strip_suffix(":latest") == Some(name)
+impl Found {
+    fn new(id: String, name: String, object: impl Into<Value>) -> Self {
+        Self { id, names: vec![name], value: object.into() }
+    }
+
+    /// Returns whether the object matches by exact name or ID, not by an ID prefix. Other names
+    /// (`self`, task names) count as exact.
+    fn is_exact_match(&self, name: &str) -> bool {
+        let id = self.id.strip_prefix("sha256:").unwrap_or(&self.id);
+        self.names.iter().any(|known| known == name) || id == name || !id.starts_with(name)
+    }
 }
 
 fn is_not_found(status: &Status) -> bool {
     matches!(status.code(), Code::NotFound | Code::Unimplemented)
 }
 
-async fn get(client: &Client, name: &str, kind: ObjectKind) -> Result<Value, Status> {
+async fn get(client: &Client, name: &str, kind: ObjectKind) -> Result<Found, Status> {
     let name = name.to_owned();
-    match kind {
+    Ok(match kind {
         ObjectKind::Container => {
             let request = v1::GetContainerRequest { container: name.clone() };
             let answer = match preferred_side(client, &name).await {
@@ -152,45 +148,49 @@ async fn get(client: &Client, name: &str, kind: ObjectKind) -> Result<Value, Sta
                 Side::Cluster => client.task_containers().get(request).await?,
             };
             let container = answer.into_inner().container.unwrap_or_default();
-            Ok(container_value(client, &container).await)
+            let shown = details(client, &container).await;
+            Found::new(container.id, container.name, shown)
         }
         ObjectKind::Image => {
             let request = v1::GetImageRequest { image: name };
             let answer = client.images().get(request).await?.into_inner();
-            Ok(docker::image::inspect(&answer.image.unwrap_or_default(), &answer.config))
+            let image = Image::new(answer.image.unwrap_or_default(), &answer.config);
+            let short = image.tags.iter().filter_map(|tag| tag.strip_suffix(":latest"));
+            let names = short.map(String::from).chain(image.tags.clone()).collect();
+            Found { id: image.id.clone(), names, value: image.into() }
         }
         ObjectKind::Volume => {
-            let volume = volumes::get(client, &name).await?;
-            Ok(docker::volume::inspect(&volume))
+            let volume = Volume::new(volumes::get(client, &name).await?);
+            Found::new(String::new(), name, volume)
         }
         ObjectKind::Plugin => {
-            Ok(docker::plugin::inspect(&super::plugin::get(client, &name).await?))
+            let plugin = Plugin::new(super::plugin::get(client, &name).await?);
+            Found::new(plugin.id.clone(), plugin.name.clone(), plugin)
         }
-        ObjectKind::Network => network_value(client, &name, false).await.map(|(_, value)| value),
+        ObjectKind::Network => {
+            let (network, value) = network_value(client, &name, false).await?;
+            Found::new(network.id, network.spec.unwrap_or_default().name, value)
+        }
         ObjectKind::Service => {
             let request = v1::GetServiceRequest { service: name };
             let answer = client.services().get(request).await?.into_inner();
-            Ok(docker::service::Service::new(
-                &answer.service.unwrap_or_default(),
-                docker::meta::View::Inspect,
-            )
-            .into())
+            let service = Service::new(&answer.service.unwrap_or_default(), View::Inspect);
+            Found::new(service.id.clone(), service.spec.name.clone(), service)
         }
-        ObjectKind::Secret => Ok(docker::secret::Secret::new(
-            &super::secret::get(client, SecretKind::Secret, &name).await?,
-        )
-        .into()),
-        ObjectKind::Config => Ok(docker::secret::Secret::new(
-            &super::secret::get(client, SecretKind::Config, &name).await?,
-        )
-        .into()),
+        ObjectKind::Secret | ObjectKind::Config => {
+            let kind =
+                if kind == ObjectKind::Secret { SecretKind::Secret } else { SecretKind::Config };
+            let secret = Secret::new(&super::secret::get(client, kind, &name).await?);
+            Found::new(secret.id.clone(), secret.spec.name.clone(), secret)
+        }
         ObjectKind::Node => {
             let request = v1::GetNodeRequest { node: name };
             let answer = client.nodes().get(request).await?.into_inner();
             let node = answer.node.unwrap_or_default();
             // Links are optional here.
             let links = super::node::links(client, &node).await.unwrap_or_default();
-            Ok(docker::node::Node::new(&node, links.as_ref()).into())
+            let shown = Node::new(&node, links.as_ref());
+            Found::new(node.id, node.hostname, shown)
         }
         ObjectKind::Task => {
             let request = v1::GetTaskRequest { task: name };
@@ -200,43 +200,35 @@ async fn get(client: &Client, name: &str, kind: ObjectKind) -> Result<Value, Sta
             if task.container.is_none() {
                 return Err(task_elsewhere(client, &task).await);
             }
-            Ok(docker::task::Task::new(&task).into())
+            let shown = Task::new(&task);
+            Found::new(task.id, task.name, shown)
         }
-    }
+    })
 }
 
 /// Returns the container of a task on another node, or the task if the node does not answer.
-async fn task_container(client: &Client, name: &str) -> Result<Value, Status> {
+async fn task_container(client: &Client, name: &str) -> Result<Found, Status> {
     let task = get(client, name, ObjectKind::Task).await?;
     let request = v1::GetContainerRequest { container: name.to_owned() };
     let answer = client.task_containers().get(request).await;
     let container = answer.ok().and_then(|answer| answer.into_inner().container);
-    Ok(container.map_or(task, |container| docker::container::inspect(&container)))
+    Ok(container.map_or(task, |it| Found::new(it.id.clone(), it.name.clone(), Container::new(&it))))
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
-    use super::is_exact_match;
+    use super::Found;
 
     #[test]
     fn exact_names_and_ids_differ_from_prefixes() {
-        let objects = [
-            json!({"Id": "ab12", "Name": "/web"}),
-            json!({"Id": "ab12", "Name": "web"}),
-            json!({"ID": "ab12", "Spec": {"Name": "web"}}),
-            json!({"ID": "ab12", "Description": {"Hostname": "web"}}),
-        ];
-        for object in &objects {
-            for name in ["web", "ab12"] {
-                assert!(is_exact_match(object, name), "{name}: {object}");
-            }
-            for name in ["a", "ab1"] {
-                assert!(!is_exact_match(object, name), "{name}: {object}");
+        let is_exact =
+            |id: &str, own: &str, name| Found::new(id.into(), own.into(), ()).is_exact_match(name);
+        for id in ["ab12", "sha256:ab12"] {
+            for (name, expected) in [("web", true), ("ab12", true), ("a", false), ("ab1", false)] {
+                assert_eq!(is_exact(id, "web", name), expected, "{id}: {name}");
             }
         }
-        assert!(is_exact_match(&json!({"Id": "ab12", "Name": "/ab1"}), "ab1"));
-        assert!(is_exact_match(&json!({"Id": "ab12", "Name": "/web.1.ab12"}), "web.1"));
+        assert!(is_exact("ab12", "ab1", "ab1"));
+        assert!(is_exact("ab12", "web.1.ab12", "web.1"));
     }
 }

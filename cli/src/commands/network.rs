@@ -363,7 +363,7 @@ pub(super) async fn network_value(
     } else {
         Vec::new()
     };
-    let value = docker::network::inspect(&network, &nodes, verbose);
+    let value = docker::network::Network::new(&network, &nodes, verbose).into();
     Ok((network, value))
 }
 

@@ -125,7 +125,7 @@ async fn inspect_nodes(
     let notes = RefCell::default();
     let result = details::print(&args.nodes, args.format.as_deref(), context, async |name| {
         let (node, links) = with_links(client, name, &notes).await?;
-        Ok(docker::node::Node::new(&node, links.as_ref()).into())
+        Ok(docker::node::Node::new(&node, links.as_ref()))
     })
     .await;
     print_notes(notes, context)?;

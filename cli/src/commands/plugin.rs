@@ -45,7 +45,7 @@ pub async fn run(
             details::print(&args.plugins, args.format.as_deref(), context, async |name| {
                 let plugin = get(client, name).await;
                 let plugin = plugin.map_err(|status| refused("plugin inspect", name, status))?;
-                Ok(docker::plugin::inspect(&plugin))
+                Ok(docker::plugin::Plugin::new(plugin))
             })
             .await
         }
@@ -110,9 +110,8 @@ async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Resu
         .await?;
     let (mut rows, mut notices) = (Vec::new(), Vec::new());
     for plugin in &answer.plugins {
-        let shown = docker::plugin::inspect(plugin);
         if filters.any("enabled", |value| boolean(value) == Ok(plugin.enabled))
-            && filters.any("capability", |value| docker::plugin::has_capability(&shown, value))
+            && filters.any("capability", |value| docker::plugin::has_capability(plugin, value))
         {
             rows.push(docker::plugin::row(plugin, args.no_trunc));
             if !plugin.error.is_empty() {

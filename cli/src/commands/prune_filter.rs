@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use serde_json::Value;
 use tonic::{Code, Status};
 use weft_client::{Client, request_id};
+use weft_docker_types::json::image;
 use weft_docker_types::{
     filter::Filters,
     protobuf::ProtoTimestamp,
@@ -160,9 +160,7 @@ impl Matching {
                 .await?
                 .into_inner()
                 .config;
-            let config: Value = config.parse().unwrap_or_default();
-            let labels =
-                serde_json::from_value(config["config"]["Labels"].clone()).unwrap_or_default();
+            let labels = serde_json::from_value(image::labels(&config)).unwrap_or_default();
             // Force is needed for an image with several names.
             let request =
                 v1::RemoveImageRequest { image: one.id, force: true, request_id: request_id() };

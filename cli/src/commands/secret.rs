@@ -156,7 +156,7 @@ impl Secrets<'_> {
             return context.each(&args.names, pretty).await;
         }
         details::print(&args.names, args.format.as_deref(), context, async |name| {
-            Ok(docker::secret::Secret::new(&self.get("inspect", name).await?).into())
+            Ok(docker::secret::Secret::new(&self.get("inspect", name).await?))
         })
         .await
     }

@@ -287,11 +287,8 @@ async fn inspect_services(
         return Ok(());
     }
     details::print(&args.services, args.format.as_deref(), context, async |name| {
-        Ok(docker::service::Service::new(
-            &get(client, "service inspect", name).await?,
-            docker::meta::View::Inspect,
-        )
-        .into())
+        let service = get(client, "service inspect", name).await?;
+        Ok(docker::service::Service::new(&service, docker::meta::View::Inspect))
     })
     .await
 }

@@ -6,7 +6,10 @@ use tonic::{Code, Status};
 use weft_client::{Client, request_id, status::is_forbidden};
 use weft_docker_types::{
     filter::Filters,
-    json as docker,
+    json::{
+        self as docker,
+        volume::{Binding, Volume},
+    },
     text::{
         escape::{one_line, what},
         size::human,
@@ -166,13 +169,8 @@ async fn inspect_volumes(
                 return Err(client.refused(&what("volume inspect", name), &status).into());
             }
         };
-        let mut value = docker::volume::inspect(&volume);
-        if volume.bound
-            && let Some(binding) = binding::locate(client, name).await.binding
-        {
-            value["Binding"] = docker::volume::binding(&binding);
-        }
-        Ok(value)
+        let binding = if volume.bound { binding::locate(client, name).await.binding } else { None };
+        Ok(Volume { binding: binding.map(Binding::new), ..Volume::new(volume) })
     })
     .await
 }

@@ -18,7 +18,6 @@ use weft_proto::convert::environment::Environment;
 use crate::{
     error::{Error, Result},
     execs::Execs,
-    fields::{self, Fields},
     query::{self, Query},
 };
 
@@ -90,12 +89,6 @@ impl Call {
             text => weft_image::json::from_slice(text)
                 .map_err(|error| Error::invalid(format!("invalid JSON: {error}"))),
         }
-    }
-
-    /// Converts the body of a request whose response has no place for warnings.
-    pub async fn read<T>(&self, read: impl FnOnce(&mut Fields<'_>) -> T) -> Result<T> {
-        let (value, warnings) = fields::read(self.json().await?, read)?;
-        if warnings.is_empty() { Ok(value) } else { Err(Error::invalid(warnings.join("; "))) }
     }
 
     /// Reads the body and converts it, for a request whose response has no place for warnings.

@@ -1,11 +1,8 @@
-//! Filters of lists and of `prune`, applied to objects in Docker's JSON.
-
-use std::collections::BTreeMap;
+//! Filters of lists and of `prune`.
 
 use jiff::Timestamp;
-use serde_json::Value;
 use tonic::{Code, Status};
-use weft_docker_types::{filter::Filters, values::boolean};
+use weft_docker_types::{filter::Filters, object::Labels, values::boolean};
 
 use crate::{
     call::Call,
@@ -13,53 +10,42 @@ use crate::{
     query,
 };
 
-/// Comparison of a filter with an object. Strings are JSON pointers.
-#[derive(Clone, Copy)]
-pub enum Rule {
-    Prefix(&'static str),
-    Word(&'static str),
-    Pattern(&'static str),
-    Labels(&'static str),
+/// Comparison of a filter with an object.
+pub enum Rule<T> {
+    Prefix(fn(&T) -> &str),
+    Word(fn(&T) -> &str),
+    Pattern(fn(&T) -> &str),
+    Labels(fn(&T) -> &Labels),
     /// Excludes objects with these labels.
-    NotLabels(&'static str),
+    NotLabels(fn(&T) -> &Labels),
     /// The time is before the given one.
-    Before(&'static str),
+    Before(fn(&T) -> &str),
     /// The filter is `true` or `false`.
-    Is(fn(&Value) -> bool),
-    Test(fn(&Value, &str) -> bool),
+    Is(fn(&T) -> bool),
+    Test(fn(&T, &str) -> bool),
     /// The handler applies this filter itself.
     Applied,
 }
 
-/// Returns the string at a JSON pointer; empty if there is none.
-pub fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
-    object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
-}
-
-fn labels(object: &Value, pointer: &str) -> BTreeMap<String, String> {
-    let labels = object.pointer(pointer).cloned().unwrap_or_default();
-    serde_json::from_value(labels).unwrap_or_default()
-}
-
 /// Returns the objects that match the filters of the request. A filter without a rule is an error.
-pub fn select(call: &Call, rules: &[(&str, Rule)], mut all: Vec<Value>) -> Result<Vec<Value>> {
+pub fn select<T>(call: &Call, rules: &[(&str, Rule<T>)], mut all: Vec<T>) -> Result<Vec<T>> {
     let keys: Vec<_> = rules.iter().map(|(key, _)| *key).collect();
     let filters = Filters::new(&call.query.filters()?, &keys)?;
-    for &(key, rule) in rules {
+    for (key, rule) in rules {
         let Some(last) = filters.last(key) else { continue };
         let invalid = |reason| Error::invalid(format!("invalid filter {key}: {reason}"));
         match rule {
-            Rule::Prefix(at) => all.retain(|object| filters.prefix_of(key, text(object, at))),
-            Rule::Word(at) => all.retain(|object| filters.word(key, text(object, at))),
-            Rule::Pattern(at) => {
+            Rule::Prefix(text) => all.retain(|object| filters.prefix_of(key, text(object))),
+            Rule::Word(text) => all.retain(|object| filters.word(key, text(object))),
+            Rule::Pattern(text) => {
                 let pattern = filters.pattern(key)?;
-                all.retain(|object| pattern.matches(text(object, at)));
+                all.retain(|object| pattern.matches(text(object)));
             }
-            Rule::Labels(at) => all.retain(|object| filters.labels(key, &labels(object, at))),
-            Rule::NotLabels(at) => all.retain(|object| !filters.labels(key, &labels(object, at))),
-            Rule::Before(at) => {
+            Rule::Labels(labels) => all.retain(|object| filters.labels(key, labels(object))),
+            Rule::NotLabels(labels) => all.retain(|object| !filters.labels(key, labels(object))),
+            Rule::Before(time) => {
                 let until = query::time(last).map_err(invalid)?;
-                all.retain(|object| text(object, at).parse().is_ok_and(|at: Timestamp| at < until));
+                all.retain(|object| time(object).parse().is_ok_and(|at: Timestamp| at < until));
             }
             Rule::Is(test) => {
                 let wanted = boolean(last).map_err(invalid)?;
@@ -85,7 +71,10 @@ pub fn flag(call: &Call, key: &str) -> Result<Option<bool>> {
 }
 
 /// Returns the rules that all kinds of `prune` have.
-pub fn prune_rules(labels: &'static str, created: &'static str) -> Vec<(&'static str, Rule)> {
+pub fn prune_rules<T>(
+    labels: fn(&T) -> &Labels,
+    created: fn(&T) -> &str,
+) -> Vec<(&'static str, Rule<T>)> {
     vec![
         ("label", Rule::Labels(labels)),
         ("label!", Rule::NotLabels(labels)),

@@ -1,8 +1,7 @@
 //! Docker's Engine API, as a client of the gRPC API. Its only state is the list in `execs`.
 //!
 //! Reading order: `server` accepts connections, `routes` finds the handler in `api` for a `call`,
-//! `spec` converts request bodies with the help of `fields`, and `reply` builds responses from the
-//! JSON of [`weft_docker_types::json`].
+//! and `reply` builds the response. Bodies are the objects of [`weft_docker_types::json`].
 
 #![forbid(unsafe_code)]
 
@@ -25,14 +24,12 @@ mod body;
 mod call;
 mod error;
 mod execs;
-mod fields;
 mod filter;
 mod hijack;
 mod query;
 mod reply;
 mod routes;
 mod server;
-mod spec;
 mod words;
 
 pub use body::check_body;

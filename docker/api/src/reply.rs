@@ -7,6 +7,7 @@ use http_body_util::{BodyExt as _, Full, StreamBody, combinators::UnsyncBoxBody}
 use hyper::body::Frame;
 use serde_json::Value;
 use tonic::Status;
+use weft_docker_types::json::answer::Failure;
 
 use crate::error::Error;
 
@@ -20,8 +21,8 @@ pub fn json(value: impl Into<Value>) -> Reply {
     Ok(with_status(StatusCode::OK, &value.into()))
 }
 
-pub fn created(value: Value) -> Reply {
-    Ok(with_status(StatusCode::CREATED, &value))
+pub fn created(value: impl Into<Value>) -> Reply {
+    Ok(with_status(StatusCode::CREATED, &value.into()))
 }
 
 pub fn with_status(status: StatusCode, value: &Value) -> Response {
@@ -61,8 +62,10 @@ pub fn stream(
 }
 
 /// Streams one JSON value per line.
-pub fn lines(values: impl Stream<Item = Result<Value, Status>> + Send + 'static) -> Reply {
-    stream(JSON, values.map_ok(|value| line(&value)))
+pub fn lines<T: Into<Value>>(
+    values: impl Stream<Item = Result<T, Status>> + Send + 'static,
+) -> Reply {
+    stream(JSON, values.map_ok(|value| line(&value.into())))
 }
 
 /// Waits for the first message, so that an early error can still decide the status code.
@@ -75,14 +78,6 @@ pub async fn started<T: Send + 'static>(
 
 fn line(value: &Value) -> Bytes {
     format!("{value}\n").into()
-}
-
-/// Adds the fields of `more` to an object.
-pub fn extend(object: &mut Value, more: Value) {
-    let Value::Object(more) = more else { return };
-    for (key, value) in more {
-        object[key] = value;
-    }
 }
 
 /// The streams of a process that a client wants, and their format.
@@ -129,6 +124,6 @@ impl Output {
 
 impl Error {
     pub fn into_response(self) -> Response {
-        with_status(self.status, &serde_json::json!({"message": self.message}))
+        with_status(self.status, &Failure { message: self.message }.into())
     }
 }

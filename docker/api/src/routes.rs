@@ -4,7 +4,7 @@ use std::future::ready;
 
 use futures::{FutureExt as _, future::BoxFuture};
 use http::{Method, StatusCode};
-use serde_json::json;
+use weft_docker_types::json::answer::Pruned;
 use weft_docker_types::text::escape::shown;
 
 use crate::{
@@ -147,7 +147,9 @@ fn post<'a>(call: &'a Call, path: &[&'a str]) -> Handler<'a> {
         ["auth"] => registry::auth(call).boxed(),
         ["commit"] => layers::commit(call).boxed(),
         // Part of `docker system prune`. Without builds, there is no cache.
-        ["build", "prune"] => ready(reply::json(json!({"SpaceReclaimed": 0}))).boxed(),
+        ["build", "prune"] => {
+            ready(reply::json(Pruned { reclaimed: Some(0), ..Pruned::default() })).boxed()
+        }
         ["exec", id, "start"] => exec::start(call, id).boxed(),
         ["exec", id, "resize"] => exec::resize(call, id).boxed(),
         ["images", "create"] => registry::pull(call).boxed(),

@@ -126,7 +126,7 @@ macro_rules! scalars {
     )*};
 }
 
-scalars!(bool, i8, i32, i64, u16, u32, u64, f32, f64, Value);
+scalars!(bool, i8, i32, i64, u16, u32, u64, f32, f64, [u32; 2], Value);
 
 impl Read for String {
     const IS_TEXT: bool = true;

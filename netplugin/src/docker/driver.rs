@@ -4,9 +4,10 @@
 use std::{fs, io, path::PathBuf};
 
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use weft_client::{Connection, Error};
 use weft_docker_types::json::{address, of_family};
+use weft_docker_types::objects;
 use weft_proto::v1::{AttachRequest, Attachment, AttachmentDevice};
 
 use super::{Paths, names};
@@ -33,7 +34,53 @@ pub struct Call {
     pools: Value,
 }
 
+/// The options of a network or an endpoint. Users choose some of them, with values of any type.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Options {
+    #[serde(rename = "com.docker.network.portmap")]
+    ports: Value,
+    #[serde(rename = "com.docker.network.generic")]
+    generic: Value,
+    #[serde(rename = "com.docker.network.internal")]
+    internal: Value,
+    ip: Value,
+    ip6: Value,
+    name: Value,
+}
+
+#[derive(Deserialize)]
+struct Generic {
+    network: String,
+}
+
+objects! {
+    struct Pool: Read { "Pool" pool: Option<String> }
+
+    struct Empty {}
+    struct Manifest { "Implements" implements: [&'static str; 1] }
+    struct Scopes { "Scope" scope: &'static str, "ConnectivityScope" connectivity: &'static str }
+    struct EndpointInfo { "Value" value: Empty }
+    struct CreatedEndpoint { "Interface" interface: Addresses }
+    struct Addresses { "Address" ipv4: String, "AddressIPv6" ipv6: String }
+
+    struct Joined {
+        "InterfaceName" interface: InterfaceName,
+        "Gateway" gateway: String,
+        "GatewayIPv6" gateway6: &'static str,
+        "StaticRoutes" routes: [Route; 1],
+        "DisableGatewayService" disable_gateway_service: bool,
+    }
+
+    struct InterfaceName { "SrcName" source: String, "DstPrefix" prefix: &'static str }
+    struct Route { "Destination" destination: String, "RouteType" kind: u8 }
+}
+
 impl Call {
+    fn options(&self) -> Options {
+        Options::deserialize(&self.options).unwrap_or_default()
+    }
+
     fn owner(&self) -> String {
         format!("docker/{}", self.endpoint)
     }
@@ -57,19 +104,19 @@ impl Driver {
         if !call.network.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
             return Err(Error::usage("NetworkID", "must consist of letters and digits"));
         }
-        let has_ports = !call.options["com.docker.network.portmap"][0].is_null();
-        let empty = |()| json!({});
+        let has_ports = !call.options().ports[0].is_null();
+        let empty = |()| Empty {}.into();
         Ok(Some(match path.strip_prefix("/NetworkDriver.").unwrap_or(path) {
-            "/Plugin.Activate" => json!({ "Implements": ["NetworkDriver"] }),
-            "GetCapabilities" => json!({ "Scope": "local", "ConnectivityScope": "global" }),
+            "/Plugin.Activate" => Manifest { implements: ["NetworkDriver"] }.into(),
+            "GetCapabilities" => Scopes { scope: "local", connectivity: "global" }.into(),
             "CreateNetwork" => self.create_network(call).await.map(empty)?,
             "DeleteNetwork" => self.delete_network(call).map(empty)?,
             "CreateEndpoint" => self.create_endpoint(call).await?,
             "DeleteEndpoint" => self.delete_endpoint(call).await.map(empty)?,
             "Join" => joined(self.join(call).await?),
-            "EndpointOperInfo" => json!({ "Value": {} }),
+            "EndpointOperInfo" => EndpointInfo::default().into(),
             "ProgramExternalConnectivity" if has_ports => return Err(no_ports()),
-            "Leave" | "DiscoverNew" | "DiscoverDelete" => json!({}),
+            "Leave" | "DiscoverNew" | "DiscoverDelete" => empty(()),
             _ => return Ok(None),
         }))
     }
@@ -90,16 +137,18 @@ impl Driver {
     async fn create_network(&self, call: &Call) -> Result<(), Error> {
         let hint = "docker network create -d weft --ipam-driver null -o network=NETWORK NAME";
         let refused = |why| Err(Error::refused("weft", why).or_hint(hint));
-        let Some(name) = call.options["com.docker.network.generic"]["network"].as_str() else {
+        let Options { generic, internal, .. } = call.options();
+        let Ok(Generic { network: name }) = Generic::deserialize(generic) else {
             return refused("the option network is required");
         };
-        if call.pools[0]["Pool"].as_str().is_some_and(|pool| pool != NO_POOL) {
+        let (Pool { pool }, _) = weft_docker_types::read::answer(call.pools[0].clone());
+        if pool.is_some_and(|pool| pool != NO_POOL) {
             return refused("addresses must be left to Weft");
         }
-        if call.options["com.docker.network.internal"] == true {
+        if internal == true {
             return refused("--internal is a setting of Weft's network");
         }
-        self.daemon().await?.check_network(name).await?;
+        self.daemon().await?.check_network(&name).await?;
         fs::create_dir_all(&self.state_dir)
             .and_then(|()| weft_proto::file::replace(&self.file(call), name.as_bytes()))
             .map_err(|error| self.file_error(call, &error))
@@ -115,13 +164,15 @@ impl Driver {
     }
 
     async fn create_endpoint(&self, call: &Call) -> Result<Value, Error> {
-        let option = |key: &str| call.options[key].as_str().map(str::to_owned);
-        let addresses = ["ip", "ip6"].into_iter().filter_map(option).collect();
-        let attachment = self.attach(call, option("name").unwrap_or_default(), addresses).await?;
+        let Options { ip, ip6, name, .. } = call.options();
+        let text = |option: Value| option.as_str().map(str::to_owned);
+        let addresses = [ip, ip6].into_iter().filter_map(text).collect();
+        let attachment = self.attach(call, text(name).unwrap_or_default(), addresses).await?;
         let addresses = attachment.network.unwrap_or_default().addresses;
         let ipv6 = addresses.iter().find(|net| net.contains(':'));
         let ipv6 = ipv6.map(|net| format!("{}/128", address(net))).unwrap_or_default();
-        Ok(json!({ "Interface": { "Address": of_family(&addresses, false), "AddressIPv6": ipv6 } }))
+        let ipv4 = of_family(&addresses, false).into();
+        Ok(CreatedEndpoint { interface: Addresses { ipv4, ipv6 } }.into())
     }
 
     async fn delete_endpoint(&self, call: &Call) -> Result<(), Error> {
@@ -169,12 +220,12 @@ impl Driver {
 fn joined(attachment: Attachment) -> Value {
     let on = attachment.network.unwrap_or_default();
     let dns = format!("{}/32", attachment.dns_server);
-    json!({
-        "InterfaceName": { "SrcName": on.interface, "DstPrefix": "eth" },
-        "Gateway": of_family(&on.gateways, false),
-        "GatewayIPv6": if of_family(&on.gateways, true).is_empty() { "" } else { ROUTER },
-        "StaticRoutes": [{ "Destination": dns, "RouteType": CONNECTED }],
+    Value::from(Joined {
+        interface: InterfaceName { source: on.interface, prefix: "eth" },
+        gateway: of_family(&on.gateways, false).into(),
+        gateway6: if of_family(&on.gateways, true).is_empty() { "" } else { ROUTER },
+        routes: [Route { destination: dns, kind: CONNECTED }],
         // Docker would add a way out to a container on an internal network.
-        "DisableGatewayService": true,
+        disable_gateway_service: true,
     })
 }

@@ -1,24 +1,29 @@
 //! Names of Docker's containers, which the plugin protocol does not carry.
 
-use std::{path::Path, time::Duration};
+use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use http::{Request, header::HOST};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::{net::UnixStream, time::timeout};
+use weft_docker_types::objects;
 
 use super::{AnyError, read};
 
 /// Docker does not serve its API until it has restarted its containers, which wait for the plugin.
 const DEADLINE: Duration = Duration::from_secs(3);
 
+objects! {
+    struct Network: Read { "Containers" members: BTreeMap<String, Member> }
+    struct Member: Read { "EndpointID" endpoint: String, "Name" name: Option<String> }
+}
+
 /// Returns the name of the container that has an endpoint.
 pub async fn of_endpoint(socket: &Path, network: &str, endpoint: &str) -> Result<String, AnyError> {
     let network = timeout(DEADLINE, inspect(socket, network)).await??;
-    let mut members = network["Containers"].as_object().into_iter().flat_map(|all| all.values());
-    let name =
-        members.find(|one| one["EndpointID"] == endpoint).and_then(|one| one["Name"].as_str());
-    Ok(name.ok_or("Docker does not list the endpoint")?.to_owned())
+    let (Network { members }, _) = weft_docker_types::read::answer(network);
+    let name = members.into_values().find(|one| one.endpoint == endpoint).and_then(|one| one.name);
+    Ok(name.ok_or("Docker does not list the endpoint")?)
 }
 
 async fn inspect(socket: &Path, network: &str) -> Result<Value, AnyError> {

@@ -3,12 +3,18 @@
 use std::cmp::Reverse;
 
 use jiff::Timestamp;
-use serde_json::{Value, json};
 use tonic::Code;
-use weft_docker_types::json::{self as docker, Trunc};
-use weft_operations::containers::{Selection, container_value};
+use weft_docker_types::json::{
+    Trunc,
+    container::{details::Summary, is_stopped},
+    endpoint::FixedAddresses,
+    of_family,
+    process::signal_name,
+};
+use weft_operations::containers::{Selection, details};
 use weft_proto::v1;
 
+use super::sizes::Sizes;
 use crate::{
     call::Call,
     error::{Error, Result},
@@ -31,10 +37,6 @@ pub async fn running(call: &Call, name: &str) -> Result<v1::Container> {
     }
 }
 
-pub fn is_stopped(container: &v1::Container) -> bool {
-    matches!(container.status.as_str(), "created" | "exited" | "dead")
-}
-
 /// Returns the containers, the newest first.
 pub async fn all(call: &Call, stopped: bool) -> Result<Vec<v1::Container>> {
     let answer = rpc!(call, containers.list(ListContainersRequest { all: stopped })).await?;
@@ -55,47 +57,16 @@ pub async fn list(call: &Call) -> Reply {
     containers
         .retain(|container| selection.matches(container) && (stopped || !is_stopped(container)));
     containers.truncate(limit.map_or(usize::MAX, isize::unsigned_abs));
-    let mut values: Vec<_> = containers.iter().map(summary).collect();
-    if call.query.flag("size") {
-        super::sizes::Sizes::measure(call).await?.add_to(&mut values);
-    }
-    reply::json(values)
+    reply::json(summaries(&containers, Sizes::if_asked(call).await?.as_ref()))
 }
 
-pub fn summary(container: &v1::Container) -> Value {
-    let details = docker::container::inspect(container);
-    let row = docker::container::row(container, Timestamp::now(), Trunc::No);
-    json!({
-        "Id": container.id,
-        "Names": [details["Name"]],
-        "Image": container.image,
-        "ImageID": details["Image"],
-        "Command": container.args.join(" "),
-        "Created": container.created_at.map_or(0, |time| time.seconds),
-        "Ports": if is_stopped(container) { Vec::new() } else { ports(container) },
-        "Labels": container.labels,
-        "State": container.status,
-        "Status": row.fields.get("Status"),
-        "HostConfig": {"NetworkMode": details["HostConfig"]["NetworkMode"]},
-        "NetworkSettings": {"Networks": details["NetworkSettings"]["Networks"]},
-        "Mounts": details["Mounts"],
-    })
-}
-
-fn ports(container: &v1::Container) -> Vec<Value> {
-    let published = container.ports.iter().map(|port| {
-        json!({
-            "IP": port.host_ip,
-            "PrivatePort": port.container_port,
-            "PublicPort": port.host_port,
-            "Type": port.protocol,
-        })
-    });
-    let exposed = container.exposed.iter().filter_map(|port| {
-        let (number, protocol) = port.split_once('/')?;
-        Some(json!({"PrivatePort": number.parse::<u16>().ok()?, "Type": protocol}))
-    });
-    published.chain(exposed).collect()
+pub fn summaries(containers: &[v1::Container], sizes: Option<&Sizes>) -> Vec<Summary> {
+    let summary = |container| {
+        let summary = Summary::new(container, Timestamp::now());
+        let size = sizes.map(|sizes| sizes.container(&summary.id, &summary.image_id));
+        Summary { size: size.unwrap_or_default(), ..summary }
+    };
+    containers.iter().map(summary).collect()
 }
 
 /// Returns what Docker calls aliases: those that were given, then the short ID. `DNSNames` has all
@@ -109,36 +80,28 @@ fn aliases(container: &v1::Container, network: &str) -> Vec<String> {
 
 pub async fn inspect(call: &Call, name: &str) -> Reply {
     let container = get(call, name).await?;
-    let mut value = container_value(call.client(), &container).await;
-    let signal = value["Config"]["StopSignal"].as_str().and_then(|text| text.parse().ok());
-    if let Some(name) = signal.and_then(docker::process::signal_name) {
-        value["Config"]["StopSignal"] = name.into();
+    let mut shown = details(call.client(), &container).await;
+    // Clients have usually sent the name.
+    if let Some(name) = shown.config.stop_signal.parse().ok().and_then(signal_name) {
+        shown.config.stop_signal = name.into();
     }
     // In Docker, these are null unless they were set.
-    if !container.spec.as_ref().is_some_and(|spec| spec.init || spec.init_declined) {
-        value["HostConfig"]["Init"] = Value::Null;
-    }
-    if value["HostConfig"]["PidsLimit"] == 0 {
-        value["HostConfig"]["PidsLimit"] = Value::Null;
-    }
-    for network in &container.networks {
-        if matches!(network.network_name.as_str(), "bridge" | "host" | "none") {
-            continue;
+    let host = &mut shown.host_config;
+    host.init = host.init.filter(|_| container.spec.iter().any(|it| it.init || it.init_declined));
+    host.limits.pids_limit = host.limits.pids_limit.filter(|limit| *limit != 0);
+    for (network, endpoint) in &mut shown.network_settings.networks.0 {
+        if !matches!(network.as_str(), "bridge" | "host" | "none") {
+            endpoint.aliases = aliases(&container, network);
         }
-        value["NetworkSettings"]["Networks"][&network.network_name]["Aliases"] =
-            aliases(&container, &network.network_name).into();
-    }
-    for endpoint in container.run.iter().flat_map(|run| &run.networks) {
         // Tools that replace a container take its fixed addresses from here.
-        if let Some(shown) = value["NetworkSettings"]["Networks"].get_mut(&endpoint.network)
-            && !endpoint.addresses.is_empty()
-        {
-            let [v4, v6] = [false, true].map(|v6| docker::of_family(&endpoint.addresses, v6));
-            shown["IPAMConfig"] = json!({"IPv4Address": v4, "IPv6Address": v6});
+        let mut given = container.run.iter().flat_map(|run| &run.networks);
+        if let Some(given) = given.rfind(|it| it.network == *network && !it.addresses.is_empty()) {
+            let [v4, v6] = [false, true].map(|v6| of_family(&given.addresses, v6).to_owned());
+            endpoint.ipam_config = Some(FixedAddresses { v4, v6 });
         }
     }
-    if call.query.flag("size") {
-        super::sizes::Sizes::measure(call).await?.add_to(std::slice::from_mut(&mut value));
+    if let Some(sizes) = Sizes::if_asked(call).await? {
+        shown.size = sizes.container(&shown.id, &shown.image);
     }
-    reply::json(value)
+    reply::json(shown)
 }

@@ -3,12 +3,18 @@
 use std::time::Duration;
 
 use futures::{TryStreamExt as _, stream};
-use serde_json::json;
 use tonic::{Status, Streaming};
-use weft_docker_types::{json::event::message, protobuf::timestamp};
+use weft_docker_types::{
+    json::{
+        answer::{Exit, ExitError},
+        container::is_stopped,
+        event::Event,
+    },
+    protobuf::timestamp,
+};
 use weft_proto::v1;
 
-use super::containers::{get, is_stopped};
+use super::containers::get;
 use crate::{
     call::Call,
     error::Error,
@@ -25,7 +31,7 @@ pub async fn events(call: &Call) -> Reply {
     let filters =
         call.query.filters()?.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let events = rpc!(call, events.events(EventsRequest { since, until, filters })).await?;
-    reply::lines(events.map_ok(|event| message(&event)))
+    reply::lines(events.map_ok(Event::new))
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -49,7 +55,7 @@ pub async fn wait(call: &Call, name: &str) -> Reply {
     // The state lags behind the events, so a container that seems to run may have ended before.
     let (condition, since) = match condition {
         Condition::NotRunning if is_stopped(&container) => {
-            return reply::json(json!({"StatusCode": container.exit_code.unwrap_or(0)}));
+            return reply::json(Exit { code: container.exit_code.unwrap_or(0), error: None });
         }
         Condition::NotRunning if is_removed => (Condition::Removed, container.created_at),
         Condition::Removed => (condition, container.created_at),
@@ -61,8 +67,10 @@ pub async fn wait(call: &Call, name: &str) -> Reply {
     let call = call.clone();
     reply::lines(stream::once(async move {
         Ok(match until(&call, container, condition, events).await {
-            Ok(code) => json!({"StatusCode": code}),
-            Err(status) => json!({"StatusCode": -1, "Error": {"Message": status.message()}}),
+            Ok(code) => Exit { code, error: None },
+            Err(status) => {
+                Exit { code: -1, error: Some(ExitError { message: status.message().into() }) }
+            }
         })
     }))
 }

@@ -4,11 +4,14 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use weft_client::request_id;
+use weft_docker_types::{
+    json::{answer::Created, exec},
+    report::Report,
+};
 use weft_proto::v1::{
     ExecRequest, ExecResponse,
     exec_request::{Request, Start, WindowSize},
@@ -20,7 +23,6 @@ use crate::{
     call::Call,
     error::Error,
     execs::{Exec, State},
-    fields::Fields,
     hijack::{self, Input, QUEUE},
     reply::{self, Output, Reply},
 };
@@ -97,45 +99,38 @@ impl Run {
     }
 }
 
-fn console_size(body: &mut Fields<'_>) -> Option<WindowSize> {
-    let [rows, columns] = body.get::<[u32; 2]>("ConsoleSize");
+fn console_size([rows, columns]: [u32; 2]) -> Option<WindowSize> {
     (rows > 0).then_some(WindowSize { rows, columns })
 }
 
-fn read(body: &mut Fields<'_>, container: String) -> Exec {
-    // The path names the container, and the request to start decides about detaching.
-    body.skip(&["Container", "Detach"]);
-    let mut env = body.words("Env");
+fn read(mut body: exec::Create, container: String, report: &mut Report) -> Exec {
     // The client sends the bare name of a variable that it does not have.
-    env.retain(|variable| variable.contains('='));
+    body.env.retain(|variable| variable.contains('='));
+    if body.cmd.is_empty() {
+        report.refuse("Cmd", "no command is given");
+    }
     let start = Start {
         container,
-        args: body.words("Cmd"),
-        env,
-        tty: body.get("Tty"),
-        stdin: body.get("AttachStdin"),
-        workdir: body.text("WorkingDir"),
-        user: body.text("User"),
-        size: console_size(body),
+        args: body.cmd,
+        env: body.env,
+        tty: body.tty,
+        stdin: body.stdin,
+        workdir: body.working_dir,
+        user: body.user,
+        size: console_size(body.console_size),
+        detach: false,
         request_id: request_id(),
-        ..Default::default()
     };
-    if start.args.is_empty() {
-        body.refuse("Cmd", "no command is given");
-    }
-    let output = Output {
-        stdout: body.get("AttachStdout"),
-        stderr: body.get("AttachStderr"),
-        tty: start.tty,
-    };
-    let detach_keys = body.parsed("DetachKeys", str::parse).unwrap_or_default();
+    let output = Output { stdout: body.stdout, stderr: body.stderr, tty: body.tty };
+    let detach_keys =
+        report.parsed("DetachKeys", &body.detach_keys, str::parse).unwrap_or_default();
     Exec { start, output, detach_keys, state: State::Created, changed: Instant::now() }
 }
 
 pub async fn create(call: &Call, name: &str) -> Reply {
     let container = containers::running(call, name).await?;
-    let exec = call.read(|body| read(body, container.id)).await?;
-    reply::created(json!({"Id": call.connection.execs.insert(exec)?}))
+    let exec = call.body(|body, report| read(body, container.id, report)).await?;
+    reply::created(Created { id: call.connection.execs.insert(exec)?, ..Created::default() })
 }
 
 fn message(request: Request) -> ExecRequest {
@@ -143,22 +138,9 @@ fn message(request: Request) -> ExecRequest {
 }
 
 pub async fn start(call: &Call, id: &str) -> Reply {
-    let read = |body: &mut Fields<'_>| {
-        // Some clients repeat the body of the creation, or send their own options.
-        let options = (body.get("Detach"), body.get("Tty"), console_size(body));
-        body.skip(&[
-            "AttachStdin",
-            "AttachStdout",
-            "AttachStderr",
-            "Cmd",
-            "Env",
-            "User",
-            "WorkingDir",
-        ]);
-        body.skip(&["hijack", "stdin", "stream", "stdout", "stderr"]);
-        options
-    };
-    let (detach, tty, size): (bool, bool, _) = call.read(read).await?;
+    let read =
+        |body: exec::Start, _: &mut _| (body.detach, body.tty, console_size(body.console_size));
+    let (detach, tty, size) = call.body(read).await?;
     let (requests, queue) = mpsc::channel(QUEUE);
     let exec = call.connection.execs.with(id, |exec| {
         let State::Created = exec.state else {
@@ -206,19 +188,20 @@ pub async fn resize(call: &Call, id: &str) -> Reply {
 pub fn inspect(call: &Call, id: &str) -> Reply {
     let Exec { start, output, state, .. } =
         call.connection.execs.with(id, |exec| Ok(exec.clone()))?;
-    reply::json(json!({
-        "ID": id,
-        "ContainerID": start.container,
-        "Running": matches!(state, State::Running(_)),
-        "ExitCode": if let State::Ended(code) = state { code } else { None },
-        "OpenStdin": start.stdin,
-        "OpenStdout": output.stdout,
-        "OpenStderr": output.stderr,
-        "ProcessConfig": {
-            "entrypoint": start.args.first(),
-            "arguments": start.args.get(1..),
-            "tty": start.tty,
-            "user": start.user,
+    let mut args = start.args.into_iter();
+    reply::json(exec::Details {
+        id: id.into(),
+        container: start.container,
+        running: matches!(state, State::Running(_)),
+        exit_code: if let State::Ended(code) = state { code } else { None },
+        stdin: start.stdin,
+        stdout: output.stdout,
+        stderr: output.stderr,
+        process: exec::Process {
+            entrypoint: args.next().unwrap_or_default(),
+            arguments: args.collect(),
+            tty: start.tty,
+            user: start.user,
         },
-    }))
+    })
 }

@@ -3,8 +3,8 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::{HeaderValue, Method};
-use serde_json::json;
-use weft_docker_types::text::time::rfc3339;
+use serde_json::Value;
+use weft_docker_types::{json::answer::PathStat, text::time::rfc3339};
 use weft_proto::v1;
 
 use super::containers::get;
@@ -45,12 +45,12 @@ pub async fn download(call: &Call, name: &str) -> Reply {
         let parts = reply::started(stub.copy_from(path).await?.into_inner()).await?;
         reply::stream(TAR, parts.map_ok(|part| part.data.into()))?
     };
-    let stat = json!({
-        "name": stat.name,
-        "size": stat.size,
-        "mode": go_mode(stat.mode),
-        "mtime": rfc3339(stat.modified.as_ref()),
-        "linkTarget": stat.link_target,
+    let stat = Value::from(PathStat {
+        name: stat.name,
+        size: stat.size,
+        mode: go_mode(stat.mode),
+        modified: rfc3339(stat.modified.as_ref()),
+        link_target: stat.link_target,
     });
     let stat =
         HeaderValue::try_from(BASE64_STANDARD.encode(stat.to_string())).expect("base64 is ASCII");

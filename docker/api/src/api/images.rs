@@ -3,10 +3,17 @@
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
 use jiff::Timestamp;
-use serde_json::{Value, json};
 use tonic::Code;
 use weft_client::request_id;
-use weft_docker_types::json::{self as docker, image::familiar};
+use weft_docker_types::{
+    json::{
+        answer::Pruned,
+        image::{Image, Removal, Step, Summary, all_familiar, familiar, labels},
+        registry::Progress,
+    },
+    object::Labels,
+    text::time::rfc3339,
+};
 use weft_image::config::{ImageConfig, without_environment};
 use weft_operations::images::selected;
 use weft_proto::v1;
@@ -15,7 +22,7 @@ use super::sizes::Sizes;
 use crate::{
     call::Call,
     error::{Error, Result},
-    filter::{self, Rule, text},
+    filter::{self, Rule},
     reply::{self, Reply, TAR},
 };
 
@@ -35,11 +42,6 @@ async fn get(call: &Call, name: &str) -> Result<(v1::Image, String)> {
     }
 }
 
-async fn details(call: &Call, name: &str) -> Result<Value> {
-    let (image, config) = get(call, name).await?;
-    Ok(docker::image::inspect(&image, &config))
-}
-
 /// Completes a name with the parameter `tag`, which may also be a digest.
 pub fn tagged(call: &Call, name: &str) -> String {
     let has_tag = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
@@ -51,49 +53,29 @@ pub fn tagged(call: &Call, name: &str) -> String {
     }
 }
 
-fn names(names: &[String]) -> Vec<String> {
-    names.iter().map(|name| familiar(name)).collect()
-}
-
-pub fn summary(image: &v1::Image) -> Value {
-    json!({
-        "Id": image.id,
-        "ParentId": "",
-        "RepoTags": names(&image.tags),
-        "RepoDigests": names(&image.digests),
-        "Created": image.created.map_or(0, |time| time.seconds),
-        "Size": image.size,
-        "VirtualSize": image.size,
-        "SharedSize": -1,
-        "Containers": image.containers,
-    })
-}
-
 pub async fn list(call: &Call) -> Reply {
     let mut filters = call.query.filters()?;
     filters.extend(call.query.all("filter").into_iter().map(|name| ("reference".into(), name)));
     let mut values = Vec::new();
     for image in selected(call.client(), &filters).await? {
-        let mut value = summary(&image);
+        let mut summary = Summary::new(&image);
         // Older clients show an image without names only with these placeholders.
         if call.version < 43 && image.tags.is_empty() && image.digests.is_empty() {
-            value["RepoTags"] = json!(["<none>:<none>"]);
-            value["RepoDigests"] = json!(["<none>@<none>"]);
+            summary.tags.push("<none>:<none>".into());
+            summary.digests.push("<none>@<none>".into());
         }
         // The image may have been removed meanwhile.
-        if let Ok(details) = details(call, &image.id).await {
-            value["Labels"] = details["Config"]["Labels"].clone();
-        }
-        values.push(value);
+        summary.labels = get(call, &image.id).await.ok().map(|(_, config)| labels(&config));
+        values.push(summary);
     }
     reply::json(values)
 }
 
 pub async fn inspect(call: &Call, name: &str) -> Reply {
-    let mut image = details(call, name).await?;
+    let (image, config) = get(call, name).await?;
+    let image = Image::new(image, &config);
     // Compose 1 finds the image's volumes here.
-    image["ContainerConfig"] = image["Config"].clone();
-    reply::json(image)
+    reply::json(Image { container_config: Some(image.config.clone()), ..image })
 }
 
 pub async fn history(call: &Call, name: &str) -> Reply {
@@ -105,16 +87,16 @@ pub async fn history(call: &Call, name: &str) -> Reply {
     let steps = config.history.iter().rev().enumerate().map(|(index, step)| {
         let layer = if step.empty_layer { None } else { layers.next() };
         let created = step.created.as_ref().and_then(|time| time.parse::<Timestamp>().ok());
-        json!({
-            "Id": if index == 0 { image.id.as_str() } else { "<missing>" },
-            "Tags": (index == 0).then(|| names(&image.tags)),
-            "Created": created.unwrap_or_default().as_second(),
-            "CreatedBy": step.created_by,
-            "Comment": step.comment,
-            "Size": layer.and_then(|layer| sizes.get(layer)).unwrap_or(&0),
-        })
+        Step {
+            id: if index == 0 { &image.id } else { "<missing>" }.into(),
+            tags: (index == 0).then(|| all_familiar(&image.tags)),
+            created: created.unwrap_or_default().as_second(),
+            created_by: step.created_by.clone(),
+            comment: step.comment.clone(),
+            size: layer.and_then(|layer| sizes.get(layer).copied()).unwrap_or(0),
+        }
     });
-    reply::json(steps.collect::<Value>())
+    reply::json(Vec::from_iter(steps))
 }
 
 pub async fn tag(call: &Call, image: &str) -> Reply {
@@ -124,9 +106,10 @@ pub async fn tag(call: &Call, image: &str) -> Reply {
     reply::empty(StatusCode::CREATED)
 }
 
-fn removals(answer: &v1::RemoveImageResponse) -> Vec<Value> {
-    let untagged = answer.untagged.iter().map(|name| json!({"Untagged": familiar(name)}));
-    untagged.chain(answer.deleted.iter().map(|id| json!({"Deleted": id}))).collect()
+fn removals(answer: &v1::RemoveImageResponse) -> Vec<Removal> {
+    let untagged = answer.untagged.iter().map(|name| (Some(familiar(name)), None));
+    let all = untagged.chain(answer.deleted.iter().map(|id| (None, Some(id.clone()))));
+    all.map(|(untagged, deleted)| Removal { untagged, deleted }).collect()
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
@@ -144,15 +127,18 @@ pub async fn prune(call: &Call) -> Reply {
     let mut unused = Vec::new();
     for image in rpc!(call, images.list(ListImagesRequest {})).await?.images {
         if image.containers == 0 && (all || image.tags.is_empty()) {
-            unused.push(details(call, &image.id).await?);
+            let labels = serde_json::from_value(labels(&get(call, &image.id).await?.1));
+            unused.push((image.id, labels.unwrap_or_default(), rfc3339(image.created.as_ref())));
         }
     }
-    let mut rules = filter::prune_rules("/Config/Labels", "/Created");
+    let mut rules = filter::prune_rules::<(String, Labels, String)>(
+        |(_, labels, _)| labels,
+        |(.., created)| created,
+    );
     rules.push(("dangling", Rule::Applied));
     let before = Sizes::measure(call).await?.of_images();
     let mut removed = Vec::new();
-    for image in filter::select(call, &rules, unused)? {
-        let image = text(&image, "/Id").to_owned();
+    for (image, ..) in filter::select(call, &rules, unused)? {
         let removal = rpc!(
             call,
             images.remove(RemoveImageRequest { image, force: true, request_id: request_id() })
@@ -161,7 +147,7 @@ pub async fn prune(call: &Call) -> Reply {
         removed.extend(filter::pruned(removal)?.iter().flat_map(removals));
     }
     let reclaimed = before.saturating_sub(Sizes::measure(call).await?.of_images());
-    reply::json(json!({"ImagesDeleted": removed, "SpaceReclaimed": reclaimed}))
+    reply::json(Pruned { images: Some(removed), reclaimed: Some(reclaimed), ..Pruned::default() })
 }
 
 pub async fn save(call: &Call, images: Vec<String>) -> Reply {
@@ -173,10 +159,14 @@ pub async fn load(call: &Call) -> Reply {
     let parts = call.upload().map(|data| v1::LoadImagesRequest { data });
     let mut lines = Vec::new();
     for image in call.client().images().load(parts).await?.into_inner().images {
-        lines.extend(names(&image.names).iter().map(|name| format!("Loaded image: {name}\n")));
+        lines.extend(
+            all_familiar(&image.names).iter().map(|name| format!("Loaded image: {name}\n")),
+        );
         if image.names.is_empty() {
             lines.push(format!("Loaded image ID: {}\n", image.id));
         }
     }
-    reply::lines(stream::iter(lines).map(|line| Ok(json!({"stream": line}))))
+    reply::lines(
+        stream::iter(lines).map(|line| Ok(Progress { stream: Some(line), ..Progress::default() })),
+    )
 }

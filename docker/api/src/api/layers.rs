@@ -1,9 +1,11 @@
 //! Writable layers of containers, and disk usage.
 
 use futures::TryStreamExt as _;
-use serde_json::{Value, json};
 use weft_client::request_id;
-use weft_proto::v1;
+use weft_docker_types::json::{
+    answer::{Change, Created, DiskUsage},
+    volume::Volume,
+};
 
 use super::{
     containers::{self, get},
@@ -18,26 +20,21 @@ use crate::{
 
 pub async fn disk_usage(call: &Call) -> Reply {
     let sizes = Sizes::measure(call).await?;
-    let mut containers: Vec<_> =
-        containers::all(call, true).await?.iter().map(containers::summary).collect();
-    sizes.add_to(&mut containers);
-    let volumes: Vec<_> = volumes::all(call, true).await?.iter().map(volumes::with_usage).collect();
-    reply::json(json!({
-        "LayersSize": sizes.of_images(),
-        "Images": sizes.images.iter().map(|image| sizes.image(image)).collect::<Vec<_>>(),
-        "Containers": containers,
-        "Volumes": volumes,
-        "BuildCache": [],
-    }))
+    reply::json(DiskUsage {
+        layers_size: sizes.of_images(),
+        images: sizes.images(),
+        containers: containers::summaries(&containers::all(call, true).await?, Some(&sizes)),
+        volumes: volumes::all(call, true).await?.into_iter().map(Volume::with_usage).collect(),
+        build_cache: Vec::new(),
+    })
 }
 
 pub async fn changes(call: &Call, name: &str) -> Reply {
     let container = get(call, name).await?.id;
     let changes = rpc!(call, layers.diff(DiffContainerRequest { container })).await?.changes;
     let number = |kind: &str| ["C", "A", "D"].iter().position(|letter| *letter == kind);
-    let changes =
-        changes.iter().map(|change| json!({"Path": change.path, "Kind": number(&change.kind)}));
-    reply::json(changes.collect::<Value>())
+    let changes = changes.into_iter().map(|it| Change { kind: number(&it.kind), path: it.path });
+    reply::json(Vec::from_iter(changes))
 }
 
 pub async fn export(call: &Call, name: &str) -> Reply {
@@ -48,7 +45,7 @@ pub async fn export(call: &Call, name: &str) -> Reply {
 
 pub async fn commit(call: &Call) -> Reply {
     // Only `changes` can alter the config.
-    call.read(|_| ()).await?;
+    call.body(|(), _| ()).await?;
     let query = &call.query;
     let container = get(call, query.text("container")).await?.id;
     let changes = query.all("changes").join("\n").lines().map(String::from).collect();
@@ -65,18 +62,5 @@ pub async fn commit(call: &Call) -> Reply {
         })
     )
     .await?;
-    reply::created(json!({"Id": answer.id}))
-}
-
-impl Sizes {
-    pub(super) fn image(&self, image: &v1::Image) -> Value {
-        let is_shared = |layer: &&String| {
-            self.images.iter().any(|other| other.id != image.id && other.layers.contains(layer))
-        };
-        let shared = image.layers.iter().filter(is_shared);
-        let mut value = images::summary(image);
-        value["SharedSize"] =
-            shared.filter_map(|layer| self.usage.image_layers.get(layer)).sum::<u64>().into();
-        value
-    }
+    reply::created(Created { id: answer.id, ..Created::default() })
 }

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use serde_json::json;
 use tonic::{Code, Status};
 use weft_client::request_id;
 use weft_docker_types::{
-    json as docker,
+    json::{
+        answer::{Created, Pruned},
+        container::{create::Create, details::Container, is_stopped},
+    },
     protobuf::{ProtoDuration, duration},
     values,
 };
@@ -17,18 +19,16 @@ use weft_operations::{
 };
 use weft_proto::v1;
 
-use super::containers::{self, get, is_stopped};
+use super::containers::{self, get};
 use crate::{
     call::Call,
     error::{Error, Result},
-    fields,
-    filter::{self, text},
+    filter,
     reply::{self, Reply},
-    spec,
 };
 
 pub async fn create(call: &Call) -> Reply {
-    let (mut spec, mut warnings) = fields::read(call.json().await?, spec::container::create)?;
+    let (mut spec, mut warnings) = call.body_with_warnings(Create::into_proto).await?;
     call.query.text("name").trim_start_matches('/').clone_into(&mut spec.name);
     let image = spec.container.as_ref().map_or("", |container| &container.image);
     if let Some(platform) = call.query.parsed("platform", values::platform)?
@@ -54,12 +54,12 @@ pub async fn create(call: &Call) -> Reply {
         _ => status.into(),
     })?;
     warnings.extend(answer.warnings);
-    reply::created(json!({"Id": answer.container_id, "Warnings": warnings}))
+    reply::created(Created { id: answer.container_id, warnings: Some(warnings), warning: None })
 }
 
 pub async fn start(call: &Call, name: &str) -> Reply {
     // Before version 1.24, this request had settings.
-    call.read(|_| ()).await?;
+    call.body(|(), _| ()).await?;
     let v1::Container { id, status, run, .. } = get(call, name).await?;
     if status == "running" {
         return reply::empty(StatusCode::NOT_MODIFIED);
@@ -157,17 +157,19 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
 pub async fn prune(call: &Call) -> Reply {
     let mut stopped = containers::all(call, true).await?;
     stopped.retain(|container| is_stopped(container) && container.service_id.is_empty());
-    let stopped = stopped.iter().map(docker::container::inspect).collect();
-    let mut selected =
-        filter::select(call, &filter::prune_rules("/Config/Labels", "/Created"), stopped)?;
-    super::sizes::Sizes::measure(call).await?.add_to(&mut selected);
+    let rules = filter::prune_rules(|it: &Container| &it.config.labels, |it| &it.created);
+    let selected = filter::select(call, &rules, stopped.iter().map(Container::new).collect())?;
+    let sizes = super::sizes::Sizes::measure(call).await?;
     let (mut removed, mut reclaimed) = (Vec::new(), 0);
-    for container in &selected {
-        let id = text(container, "/Id");
-        if filter::pruned(remove_one(call, id, false).await)?.is_some() {
+    for Container { id, image, .. } in selected {
+        if filter::pruned(remove_one(call, &id, false).await)?.is_some() {
+            reclaimed += sizes.container(&id, &image).own.unwrap_or(0);
             removed.push(id);
-            reclaimed += container["SizeRw"].as_u64().unwrap_or(0);
         }
     }
-    reply::json(json!({"ContainersDeleted": removed, "SpaceReclaimed": reclaimed}))
+    reply::json(Pruned {
+        containers: Some(removed),
+        reclaimed: Some(reclaimed),
+        ..Pruned::default()
+    })
 }

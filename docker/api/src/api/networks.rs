@@ -3,59 +3,64 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use serde_json::{Value, json};
 use tonic::{Code, Status};
 use weft_client::request_id;
-use weft_docker_types::{json as docker, text::escape::shown};
+use weft_docker_types::{
+    json::{
+        answer::{Created, Pruned},
+        endpoint::{Connect, Disconnect},
+        network::{self, Network, SERIAL},
+    },
+    report::Report,
+    text::escape::shown,
+};
 use weft_operations::networks::{NetworkScope, create_in, find};
 use weft_proto::v1;
 
 use crate::{
     call::Call,
     error::{Error, Result, needs_manager},
-    fields::{self, Fields},
-    filter::{self, Rule, text},
+    filter::{self, Rule},
     reply::{self, Reply},
-    spec,
 };
 
 /// Maximum time that the removal of a network waits for tasks to stop.
 const STOP_TIME: Duration = Duration::from_secs(45);
 const STOP_POLL: Duration = Duration::from_millis(200);
 
-const RULES: [(&str, Rule); 7] = [
+const RULES: [(&str, Rule<Network>); 7] = [
     ("dangling", Rule::Is(is_unused)),
-    ("driver", Rule::Word("/Driver")),
-    ("id", Rule::Prefix("/Id")),
-    ("label", Rule::Labels("/Labels")),
-    ("name", Rule::Pattern("/Name")),
-    ("scope", Rule::Word("/Scope")),
-    (
-        "type",
-        Rule::Test(|network, kind| kind == if is_builtin(network) { "builtin" } else { "custom" }),
-    ),
+    ("driver", Rule::Word(|it| &it.driver)),
+    ("id", Rule::Prefix(|it| &it.id)),
+    ("label", Rule::Labels(|it| &it.labels)),
+    ("name", Rule::Pattern(|it| &it.name)),
+    ("scope", Rule::Word(|it| &it.scope)),
+    ("type", Rule::Test(|it, kind| kind == if is_builtin(it) { "builtin" } else { "custom" })),
 ];
 
-fn is_builtin(network: &Value) -> bool {
-    matches!(text(network, "/Name"), "bridge" | "host" | "none") || network["Ingress"] == true
+fn is_builtin(network: &Network) -> bool {
+    matches!(network.name.as_str(), "bridge" | "host" | "none") || network.ingress
 }
 
-fn is_unused(network: &Value) -> bool {
-    !is_builtin(network) && network["Containers"] == json!({}) && network["Services"].is_null()
+fn is_unused(network: &Network) -> bool {
+    let is_empty = network.containers.as_ref().is_some_and(|members| members.is_empty());
+    !is_builtin(network) && is_empty && network.services.is_none()
 }
 
-fn format(network: &v1::Network, verbose: bool) -> Value {
-    let mut value = docker::network::inspect(network, &[], verbose);
-    if value["Scope"] == "cluster" {
-        value["Scope"] = "swarm".into();
-        if let Some(options) = value["IPAM"]["Options"].as_object_mut() {
-            options.entry(spec::network::SERIAL).or_insert_with(|| "true".into());
+fn format(network: &v1::Network, verbose: bool) -> Network {
+    let mut shown = Network::new(network, &[], verbose);
+    if shown.scope == "cluster" {
+        shown.scope = "swarm".into();
+        if let Some(options) = &mut shown.ipam.options
+            && options.0.iter().all(|(key, _)| key != SERIAL)
+        {
+            options.0.push((SERIAL.into(), "true".into()));
         }
     }
-    value
+    shown
 }
 
-async fn all(call: &Call) -> Result<Vec<Value>> {
+async fn all(call: &Call) -> Result<Vec<Network>> {
     let mut networks = rpc!(call, local_networks.list(ListNetworksRequest {})).await?.networks;
     match rpc!(call, networks.list(ListNetworksRequest {})).await {
         Ok(answer) => networks.extend(answer.networks),
@@ -74,7 +79,7 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
     let network = format(&find(call.client(), name).await?.1, call.query.flag("verbose"));
     match call.query.text("scope") {
         // The docker command looks up `host` in the swarm before it gives it to a service.
-        scope if scope.is_empty() || network["Scope"] == scope || name == "host" => {
+        scope if scope.is_empty() || network.scope == scope || name == "host" => {
             reply::json(network)
         }
         scope => Err(Error::new(
@@ -85,8 +90,8 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
 }
 
 pub async fn create(call: &Call) -> Reply {
-    let (spec, warnings) = fields::read(call.json().await?, spec::network::network)?;
-    let of_cluster = docker::network::scope(&spec) != "local";
+    let (spec, warnings) = call.body_with_warnings(Network::into_proto).await?;
+    let of_cluster = network::scope(&spec) != "local";
     // The docker command does not show the warnings before its release 26.
     for warning in &warnings {
         tracing::warn!(network = %shown(&spec.name), "{warning}");
@@ -99,17 +104,16 @@ pub async fn create(call: &Call) -> Reply {
         }
         answer => answer?,
     };
-    reply::created(
-        json!({"Id": answer.network.unwrap_or_default().id, "Warning": warnings.join("; ")}),
-    )
+    let id = answer.network.unwrap_or_default().id;
+    reply::created(Created { id, warnings: None, warning: Some(warnings.join("; ")) })
 }
 
 /// Converts the error for a new ingress network, with Docker's words if there is one already.
 async fn no_second_ingress(call: &Call, status: Status) -> Error {
     let all = all(call).await.unwrap_or_default();
-    match all.iter().find(|network| network["Ingress"] == true) {
+    match all.iter().find(|network| network.ingress) {
         Some(present) => Error::conflict(Error::from(status).message)
-            .begin_with(&format!("ingress network ({}) is already present", text(present, "/Id"))),
+            .begin_with(&format!("ingress network ({}) is already present", present.id)),
         None => status.into(),
     }
 }
@@ -182,31 +186,33 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
 pub async fn prune(call: &Call) -> Reply {
     // The tasks of a removed service leave their networks after their containers have ended.
     let mut left = all(call).await?;
-    left.retain(|it| it["Scope"] == "swarm" && !is_builtin(it) && it["Services"].is_null());
+    left.retain(|it| it.scope == "swarm" && !is_builtin(it) && it.services.is_none());
     let stopped = async {
         for network in &left {
-            let _ = tasks_stopped(call, text(network, "/Id")).await;
+            let _ = tasks_stopped(call, &network.id).await;
         }
     };
     // After an error or the timeout, the network counts as used.
     let _ = tokio::time::timeout(STOP_TIME, stopped).await;
     let unused = all(call).await?.into_iter().filter(is_unused).collect();
     let mut removed = Vec::new();
-    for network in filter::select(call, &filter::prune_rules("/Labels", "/Created"), unused)? {
-        if filter::pruned(remove_one(call, text(&network, "/Id")).await)?.is_some() {
-            removed.push(network["Name"].clone());
+    let rules = filter::prune_rules(|it: &Network| &it.labels, |it| &it.created);
+    for network in filter::select(call, &rules, unused)? {
+        if filter::pruned(remove_one(call, &network.id).await)?.is_some() {
+            removed.push(network.name);
         }
     }
-    reply::json(json!({"NetworksDeleted": removed}))
+    reply::json(Pruned { networks: Some(removed), ..Pruned::default() })
 }
 
 pub async fn connect(call: &Call, name: &str) -> Reply {
-    let read = |body: &mut Fields<'_>| {
-        let endpoint =
-            body.within("EndpointConfig", |config| spec::network::endpoint(config, name));
-        (body.text("Container"), Some(endpoint))
+    let read = |Connect { endpoint, container }, report: &mut Report| {
+        (
+            container,
+            Some(report.within("EndpointConfig", |report| endpoint.into_proto(name, report))),
+        )
     };
-    let ((container, endpoint), request_id) = (call.read(read).await?, request_id());
+    let ((container, endpoint), request_id) = (call.body(read).await?, request_id());
     rpc!(
         call,
         local_networks.connect_container(ConnectNetworkRequest { container, endpoint, request_id })
@@ -216,7 +222,7 @@ pub async fn connect(call: &Call, name: &str) -> Reply {
 }
 
 pub async fn disconnect(call: &Call, name: &str) -> Reply {
-    let (container, force) = call.read(|body| (body.text("Container"), body.get("Force"))).await?;
+    let Disconnect { container, force } = call.body(|body, _| body).await?;
     let (network, request_id) = (name.to_owned(), request_id());
     rpc!(
         call,

@@ -14,13 +14,13 @@ use crate::{
     reply::{self, Reply},
 };
 
-const RULES: [(&str, Rule); 6] = [
-    ("id", Rule::Prefix("/ID")),
-    ("label", Rule::Labels("/Description/Engine/Labels")),
+const RULES: [(&str, Rule<Node>); 6] = [
+    ("id", Rule::Prefix(|it| &it.id)),
+    ("label", Rule::Labels(|it| &it.description.engine.labels)),
     ("membership", Rule::Test(|_, membership| membership == "accepted")),
-    ("name", Rule::Prefix("/Description/Hostname")),
-    ("node.label", Rule::Labels("/Spec/Labels")),
-    ("role", Rule::Word("/Spec/Role")),
+    ("name", Rule::Prefix(|it| &it.description.hostname)),
+    ("node.label", Rule::Labels(|it| &it.spec.labels)),
+    ("role", Rule::Word(|it| &it.spec.role)),
 ];
 
 fn format(node: &v1::Node, answer: &v1::InspectClusterResponse) -> Node {
@@ -35,7 +35,7 @@ fn format(node: &v1::Node, answer: &v1::InspectClusterResponse) -> Node {
 pub async fn list(call: &Call) -> Reply {
     let nodes = rpc!(call, nodes.list(ListNodesRequest {})).await?.nodes;
     let cluster = rpc!(call, cluster.inspect(InspectClusterRequest {})).await?;
-    let nodes = nodes.iter().map(|node| format(node, &cluster).into()).collect();
+    let nodes = nodes.iter().map(|node| format(node, &cluster)).collect();
     reply::json(filter::select(call, &RULES, nodes)?)
 }
 

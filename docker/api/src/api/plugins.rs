@@ -2,14 +2,20 @@
 
 use futures::TryStreamExt as _;
 use http::HeaderValue;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tonic::Streaming;
 use weft_client::request_id;
-use weft_docker_types::json as docker;
+use weft_docker_types::{
+    json::{
+        plugin::{Plugin, Privilege, has_capability},
+        registry::Progress,
+    },
+    read,
+};
 use weft_image::name::ImageName;
 use weft_proto::v1::{self, install_plugin_response::Event};
 
-use super::registry::{credentials, layer, progress};
+use super::registry::{credentials, progress};
 use crate::{
     call::Call,
     error::{Error, Result},
@@ -17,32 +23,30 @@ use crate::{
     reply::{self, Reply},
 };
 
-const RULES: [(&str, Rule); 3] = [
-    ("capability", Rule::Test(docker::plugin::has_capability)),
-    ("enabled", Rule::Is(|plugin| plugin["Enabled"] == true)),
+const RULES: [(&str, Rule<v1::ManagedPlugin>); 3] = [
+    ("capability", Rule::Test(has_capability)),
+    ("enabled", Rule::Is(|plugin| plugin.enabled)),
     // The name in Docker's reference of the API.
-    ("enable", Rule::Is(|plugin| plugin["Enabled"] == true)),
+    ("enable", Rule::Is(|plugin| plugin.enabled)),
 ];
 
 pub async fn list(call: &Call) -> Reply {
     let plugins = call.visible(rpc!(call, plugins.list(ListPluginsRequest {})).await?.plugins);
-    let shown = plugins.iter().map(docker::plugin::inspect).collect();
-    reply::json(filter::select(call, &RULES, shown)?)
+    reply::json(Vec::from_iter(filter::select(call, &RULES, plugins)?.into_iter().map(Plugin::new)))
 }
 
 pub async fn inspect(call: &Call, name: &str) -> Reply {
     let plugin = rpc!(call, plugins.get(GetPluginRequest { plugin: name.into() })).await?.plugin;
-    reply::json(docker::plugin::inspect(&call.visible(plugin).unwrap_or_default()))
+    reply::json(Plugin::new(call.visible(plugin).unwrap_or_default()))
 }
 
 pub async fn privileges(call: &Call) -> Reply {
     let (remote, credentials) = (call.query.text("remote").into(), credentials(call)?);
     let answer =
         rpc!(call, plugins.privileges(PluginPrivilegesRequest { remote, credentials })).await?;
-    let shown = answer.privileges.into_iter().map(|privilege| {
-        json!({"Name": privilege.name, "Description": privilege.description, "Value": privilege.values})
-    });
-    reply::json(shown.collect::<Value>())
+    let shown =
+        |v1::PluginPrivilege { name, description, values }| Privilege { name, description, values };
+    reply::json(Vec::from_iter(answer.privileges.into_iter().map(shown)))
 }
 
 /// Reads the privileges that the user has granted.
@@ -51,21 +55,19 @@ async fn granted(call: &Call) -> Result<Vec<v1::PluginPrivilege>> {
     let list: Option<Vec<Value>> = serde_json::from_value(call.json().await?).map_err(invalid)?;
     let mut all = Vec::new();
     for privilege in list.unwrap_or_default() {
-        let read = crate::fields::read(privilege, |fields| v1::PluginPrivilege {
-            name: fields.text("Name"),
-            description: fields.text("Description"),
-            values: fields.get("Value"),
+        let read = read::request(privilege, |Privilege { name, description, values }, _| {
+            v1::PluginPrivilege { name, description, values }
         });
-        all.push(read?.0);
+        all.push(read.map_err(Error::invalid)?.0);
     }
     Ok(all)
 }
 
 async fn download(events: Streaming<v1::InstallPluginResponse>) -> Reply {
     progress(reply::started(events).await?.map_ok(|answer| match answer.event {
-        Some(Event::Layer(progress)) => vec![layer(&progress)],
+        Some(Event::Layer(progress)) => vec![Progress::layer(progress)],
         Some(Event::Installed(installed)) => {
-            vec![json!({"status": format!("Digest: {}", installed.digest)})]
+            vec![Progress::status(format!("Digest: {}", installed.digest))]
         }
         None => Vec::new(),
     }))
@@ -127,5 +129,5 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
     let (plugin, force, request_id) = (name.into(), call.query.flag("force"), request_id());
     let answer =
         rpc!(call, plugins.remove(RemovePluginRequest { plugin, force, request_id })).await?;
-    reply::json(docker::plugin::inspect(&answer.plugin.unwrap_or_default()))
+    reply::json(Plugin::new(answer.plugin.unwrap_or_default()))
 }

@@ -2,10 +2,16 @@
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
-use serde_json::{Value, json};
 use tonic::{Code, Status};
-use weft_docker_types::json::image::familiar;
 use weft_docker_types::read::base64;
+use weft_docker_types::{
+    json::{
+        image::familiar,
+        registry::{Bytes, Descriptor, Distribution, LoggedIn, Login, Platform, Progress, Pushed},
+    },
+    read,
+    report::Report,
+};
 use weft_image::name::ImageName;
 use weft_proto::v1::{self, pull_image_response as pulling, push_image_response as pushing};
 
@@ -13,24 +19,20 @@ use super::images::tagged;
 use crate::{
     call::Call,
     error::{Error, Result},
-    fields::{self, Fields},
     reply::{self, Reply},
 };
 
 /// Reads a server and the credentials for it.
-fn login(fields: &mut Fields<'_>) -> (String, Option<v1::RegistryCredentials>) {
-    fields.skip(&["email"]);
-    let mut credentials = v1::RegistryCredentials {
-        username: fields.text("username"),
-        password: fields.text("password"),
-        identity_token: fields.text("identitytoken"),
-        registry_token: fields.text("registrytoken"),
-    };
-    let pair = fields.parsed("auth", base64).unwrap_or_default();
+fn login(login: Login, report: &mut Report) -> (String, Option<v1::RegistryCredentials>) {
+    let Login { username, password, identity_token, registry_token, auth, server, email: () } =
+        login;
+    let mut credentials =
+        v1::RegistryCredentials { username, password, identity_token, registry_token };
+    let pair = report.parsed("auth", &auth, base64).unwrap_or_default();
     if let Some((username, password)) = String::from_utf8_lossy(&pair).split_once(':') {
         (credentials.username, credentials.password) = (username.into(), password.into());
     }
-    (fields.text("serveraddress"), Some(credentials).filter(|given| *given != Default::default()))
+    (server, Some(credentials).filter(|given| *given != Default::default()))
 }
 
 pub fn credentials(call: &Call) -> Result<Option<v1::RegistryCredentials>> {
@@ -41,35 +43,25 @@ pub fn credentials(call: &Call) -> Result<Option<v1::RegistryCredentials>> {
     let bytes = header.to_str().ok().and_then(|text| base64(text).ok());
     let value = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
     let value = value.ok_or_else(|| Error::invalid("X-Registry-Auth: expected JSON in base64"))?;
-    let ((_, credentials), _) = fields::read(value, login)?;
+    let ((_, credentials), _) = read::request(value, login).map_err(Error::invalid)?;
     Ok(credentials)
 }
 
 pub async fn auth(call: &Call) -> Reply {
-    let (server, credentials) = call.read(login).await?;
+    let (server, credentials) = call.body(login).await?;
     let answer = rpc!(call, images.login(RegistryLoginRequest { server, credentials })).await;
     let answer = answer.map_err(|status| match status.code() {
         Code::FailedPrecondition => Error::new(StatusCode::UNAUTHORIZED, status.message()),
         _ => status.into(),
     })?;
-    reply::json(json!({"Status": "Login Succeeded", "IdentityToken": answer.identity_token}))
-}
-
-pub fn layer(layer: &v1::LayerProgress) -> Value {
-    let detail = match layer.total {
-        0 => json!({}),
-        total => json!({"current": layer.current, "total": total}),
-    };
-    json!({"status": layer.state, "id": layer.layer, "progressDetail": detail})
+    reply::json(LoggedIn { status: "Login Succeeded", identity_token: answer.identity_token })
 }
 
 /// Streams the progress of a transfer. After the headers, an error can only be a message.
 pub fn progress(
-    events: impl Stream<Item = std::result::Result<Vec<Value>, Status>> + Send + 'static,
+    events: impl Stream<Item = std::result::Result<Vec<Progress>, Status>> + Send + 'static,
 ) -> Reply {
-    let failed = |status: Status| {
-        vec![json!({"error": status.message(), "errorDetail": {"message": status.message()}})]
-    };
+    let failed = |status: Status| vec![Progress::failed(status.message())];
     reply::lines(events.flat_map(move |event| stream::iter(event.unwrap_or_else(failed))).map(Ok))
 }
 
@@ -85,12 +77,12 @@ pub async fn pull(call: &Call) -> Reply {
         _ => status.into(),
     })?;
     progress(events.map_ok(|answer| match answer.event {
-        Some(pulling::Event::Layer(progress)) => vec![layer(&progress)],
+        Some(pulling::Event::Layer(progress)) => vec![Progress::layer(progress)],
         Some(pulling::Event::Pulled(image)) => {
             let result = if image.new { "Downloaded newer image" } else { "Image is up to date" };
             vec![
-                json!({"status": format!("Digest: {}", image.digest)}),
-                json!({"status": format!("Status: {result} for {}", familiar(&image.name))}),
+                Progress::status(format!("Digest: {}", image.digest)),
+                Progress::status(format!("Status: {result} for {}", familiar(&image.name))),
             ]
         }
         None => Vec::new(),
@@ -101,13 +93,12 @@ pub async fn push(call: &Call, name: &str) -> Reply {
     let (name, credentials) = (one_tag(call, name)?, credentials(call)?);
     let events = rpc!(call, images.push(PushImageRequest { name, credentials })).await?;
     progress(reply::started(events).await?.map_ok(|answer| match answer.event {
-        Some(pushing::Event::Layer(progress)) => vec![layer(&progress)],
+        Some(pushing::Event::Layer(progress)) => vec![Progress::layer(progress)],
         Some(pushing::Event::Pushed(v1::PushedImage { name, digest, size })) => {
             let tag = ImageName::parse(&name).map_or(name, |name| name.reference());
-            vec![
-                json!({"status": format!("{tag}: digest: {digest} size: {size}")}),
-                json!({"progressDetail": {}, "aux": {"Tag": tag, "Digest": digest, "Size": size}}),
-            ]
+            let status = Progress::status(format!("{tag}: digest: {digest} size: {size}"));
+            let (bytes, pushed) = (Some(Bytes::default()), Some(Pushed { tag, digest, size }));
+            vec![status, Progress { bytes, pushed, ..Progress::default() }]
         }
         None => Vec::new(),
     }))
@@ -132,10 +123,9 @@ pub async fn distribution(call: &Call, name: &str) -> Reply {
         return Err(Error::no_such("image in a registry", &format!("{name}: {}", answer.warning)));
     };
     let platforms = pin.platforms.keys().map(|platform| {
-        let parts = ["os", "architecture", "variant"].into_iter().zip(platform.split('/'));
-        parts.collect::<Value>()
+        let mut parts = platform.split('/').map(String::from);
+        Platform { os: parts.next(), architecture: parts.next(), variant: parts.next() }
     });
-    reply::json(
-        json!({"Descriptor": {"digest": pin.digest}, "Platforms": platforms.collect::<Value>()}),
-    )
+    let descriptor = Descriptor { digest: pin.digest };
+    reply::json(Distribution { descriptor, platforms: platforms.collect() })
 }

@@ -21,11 +21,11 @@ objects! {
     }
 }
 
-const RULES: [(&str, Rule); 4] = [
-    ("id", Rule::Prefix("/ID")),
-    ("label", Rule::Labels("/Spec/Labels")),
-    ("name", Rule::Prefix("/Spec/Name")),
-    ("names", Rule::Word("/Spec/Name")),
+const RULES: [(&str, Rule<Secret>); 4] = [
+    ("id", Rule::Prefix(|it| &it.id)),
+    ("label", Rule::Labels(|it| &it.spec.labels)),
+    ("name", Rule::Prefix(|it| &it.spec.name)),
+    ("names", Rule::Word(|it| &it.spec.name)),
 ];
 
 fn kind(call: &Call) -> SecretKind {
@@ -61,14 +61,13 @@ async fn get(call: &Call, name: &str) -> Result<v1::Secret> {
 pub async fn list(call: &Call) -> Reply {
     let secrets =
         rpc!(call, secrets.list(ListSecretsRequest { kind: kind(call).into() })).await?.secrets;
-    let mut found =
-        filter::select(call, &RULES, secrets.iter().map(|it| Secret::new(it).into()).collect())?;
+    let mut found = filter::select(call, &RULES, secrets.iter().map(Secret::new).collect())?;
     // Docker lists configs with their content, which Portainer decodes.
     if kind(call) == SecretKind::Config && !call.is_read_only() {
         for config in &mut found {
             // It may have been removed meanwhile.
-            if let Ok(whole) = get(call, config["ID"].as_str().unwrap_or_default()).await {
-                *config = Secret::new(&whole).into();
+            if let Ok(whole) = get(call, &config.id).await {
+                *config = Secret::new(&whole);
             }
         }
     }
@@ -86,7 +85,7 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
 pub async fn create(call: &Call) -> Reply {
     let (spec, request_id) = (Some(spec(call).await?), request_id());
     let answer = rpc!(call, secrets.create(CreateSecretRequest { spec, request_id })).await?;
-    reply::created(Created { id: answer.secret.unwrap_or_default().id }.into())
+    reply::created(Created { id: answer.secret.unwrap_or_default().id })
 }
 
 /// Unlike Docker, accepts new content, so that `docker stack deploy` rolls out a changed file.

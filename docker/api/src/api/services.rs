@@ -24,16 +24,17 @@ objects! {
     }
 }
 
-const RULES: [(&str, Rule); 5] = [
-    ("id", Rule::Prefix("/ID")),
-    ("label", Rule::Labels("/Spec/Labels")),
+const RULES: [(&str, Rule<Service>); 5] = [
+    ("id", Rule::Prefix(|it| &it.id)),
+    ("label", Rule::Labels(|it| &it.spec.labels)),
     ("mode", Rule::Test(has_mode)),
-    ("name", Rule::Prefix("/Spec/Name")),
-    ("runtime", Rule::Word("/Spec/TaskTemplate/Runtime")),
+    ("name", Rule::Prefix(|it| &it.spec.name)),
+    ("runtime", Rule::Word(|it| it.spec.template.runtime.as_str().unwrap_or_default())),
 ];
 
-fn has_mode(service: &Value, mode: &str) -> bool {
-    let mut modes = service["Spec"]["Mode"].as_object().into_iter().flatten();
+fn has_mode(service: &Service, mode: &str) -> bool {
+    let modes = Value::from(service.spec.mode.clone());
+    let mut modes = modes.as_object().into_iter().flatten();
     modes.any(|(name, _)| name.eq_ignore_ascii_case(&mode.replace('-', "")))
 }
 
@@ -57,7 +58,7 @@ pub async fn list(call: &Call) -> Reply {
     if !call.query.flag("status") {
         services.iter_mut().for_each(|service| service.status = None);
     }
-    reply::json(filter::select(call, &RULES, services.into_iter().map(Value::from).collect())?)
+    reply::json(filter::select(call, &RULES, services)?)
 }
 
 pub async fn inspect(call: &Call, name: &str) -> Reply {
@@ -107,7 +108,7 @@ pub async fn create(call: &Call) -> Reply {
         tracing::warn!("{notice}");
     }
     warnings.extend(service.notices);
-    reply::created(Changed { id: service.id, warnings }.into())
+    reply::created(Changed { id: service.id, warnings })
 }
 
 pub async fn update(call: &Call, name: &str) -> Reply {

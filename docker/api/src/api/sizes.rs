@@ -1,13 +1,13 @@
 //! Disk usage of containers and images.
 
-use serde_json::{Value, json};
+use weft_docker_types::json::{container::details::Size, image::Summary};
 use weft_proto::v1;
 
-use crate::{call::Call, error::Result, filter::text, reply::extend};
+use crate::{call::Call, error::Result};
 
 pub struct Sizes {
-    pub(super) usage: v1::DiskUsageResponse,
-    pub(super) images: Vec<v1::Image>,
+    usage: v1::DiskUsageResponse,
+    images: Vec<v1::Image>,
 }
 
 impl Sizes {
@@ -16,15 +16,26 @@ impl Sizes {
         Ok(Self { usage, images: rpc!(call, images.list(ListImagesRequest {})).await?.images })
     }
 
-    /// Adds the sizes to summaries or details of containers.
-    pub fn add_to(&self, containers: &mut [Value]) {
-        for container in containers {
-            let own = self.usage.containers.get(text(container, "/Id")).copied().unwrap_or(0);
-            let id = container.get("ImageID").unwrap_or(&container["Image"]);
-            let image =
-                self.images.iter().find(|image| *id == image.id).map_or(0, |image| image.size);
-            extend(container, json!({"SizeRw": own, "SizeRootFs": own + image}));
-        }
+    pub async fn if_asked(call: &Call) -> Result<Option<Self>> {
+        Ok(if call.query.flag("size") { Some(Self::measure(call).await?) } else { None })
+    }
+
+    pub fn container(&self, id: &str, image: &str) -> Size {
+        let own = self.usage.containers.get(id).copied().unwrap_or(0);
+        let image = self.images.iter().find(|it| it.id == image).map_or(0, |it| it.size);
+        Size { own: Some(own), with_image: Some(own + image) }
+    }
+
+    pub fn images(&self) -> Vec<Summary> {
+        let summary = |image: &v1::Image| {
+            let is_shared = |layer: &&String| {
+                self.images.iter().any(|other| other.id != image.id && other.layers.contains(layer))
+            };
+            let shared = image.layers.iter().filter(is_shared);
+            let size: u64 = shared.filter_map(|layer| self.usage.image_layers.get(layer)).sum();
+            Summary { shared_size: size.cast_signed(), ..Summary::new(image) }
+        };
+        self.images.iter().map(summary).collect()
     }
 
     /// Returns the size of all layers of images.

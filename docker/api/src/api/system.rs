@@ -4,15 +4,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode};
-use serde_json::{Value, json};
-use weft_docker_types::json as docker;
+use serde_json::Value;
+use weft_docker_types::json::{
+    info::{Info, Manager},
+    swarm::{self, Swarm},
+    version::{Component, Details, Version},
+};
 use weft_image::platform::Platform;
 use weft_proto::v1;
 
 use crate::{
     call::Call,
     query::{MIN_VERSION, VERSION},
-    reply::{self, Reply, extend},
+    reply::{self, Reply},
 };
 
 /// Maximum time that a ping waits for the state of the swarm.
@@ -45,52 +49,47 @@ pub async fn ping(call: &Call) -> Reply {
 pub async fn version(call: &Call) -> Reply {
     let info = rpc!(call, cluster.info(InfoRequest {})).await?;
     let platform = Platform::host();
-    let details = json!({
-        "ApiVersion": format!("1.{VERSION}"),
-        "MinAPIVersion": format!("1.{MIN_VERSION}"),
-        "GoVersion": "",
-        "Os": platform.os,
-        "Arch": platform.architecture,
-        "KernelVersion": info.kernel_version,
-    });
+    let details = Details {
+        api_version: format!("1.{VERSION}"),
+        min_api_version: format!("1.{MIN_VERSION}"),
+        go_version: "",
+        os: platform.os,
+        arch: platform.architecture,
+        kernel_version: info.kernel_version,
+    };
     let version = engine_version(&info.version);
-    let mut value = json!({
-        "Platform": {"Name": "Weft"},
-        "Version": version,
-        "Components": [
-            {"Name": "Engine", "Version": version, "Details": details},
-            {"Name": "Weft", "Version": info.version},
-        ],
-    });
-    extend(&mut value, details);
-    reply::json(value)
+    let weft = |version| Component { name: "Weft", version, details: None };
+    let engine = Component {
+        name: "Engine",
+        version: Some(version.clone()),
+        details: Some(details.clone()),
+    };
+    let components = vec![engine, weft(Some(info.version))];
+    reply::json(Version { platform: weft(None), version, components, details })
 }
 
 pub async fn info(call: &Call) -> Reply {
     let mut info = rpc!(call, cluster.info(InfoRequest {})).await?;
     let stored = info.cluster.as_ref().and_then(|spec| spec.swarm_tuning.as_ref());
-    info.warnings.extend(stored.and_then(docker::swarm::warning));
-    let mut value = docker::cluster::info(&info);
-    value["ServerVersion"] = engine_version(&info.version).into();
-    value["ID"] = if info.node_id.is_empty() { info.hostname } else { info.node_id }.into();
-    value["Debug"] = tracing::enabled!(tracing::Level::DEBUG).into();
-    value["Swarm"]["Cluster"] = Value::Null;
+    info.warnings.extend(stored.and_then(swarm::warning));
+    let has_leader = info.raft.as_ref().is_some_and(|raft| !raft.leader.is_empty());
+    let mut shown = Info {
+        server_version: engine_version(&info.version),
+        id: Some(if info.node_id.is_empty() { &info.hostname } else { &info.node_id }.clone()),
+        debug: Some(tracing::enabled!(tracing::Level::DEBUG)),
+        ..Info::new(info)
+    };
+    shown.swarm.cluster = Value::Null;
     // Without a leader the call would wait, and the other facts are needed most then.
-    if info.raft.is_some_and(|raft| !raft.leader.is_empty())
-        && let Ok(cluster) = rpc!(call, cluster.inspect(InspectClusterRequest {})).await
-    {
-        value["Swarm"]["Cluster"] = docker::swarm::Swarm::for_api(&cluster).into();
+    if has_leader && let Ok(cluster) = rpc!(call, cluster.inspect(InspectClusterRequest {})).await {
+        shown.swarm.cluster = Swarm::for_api(&cluster).into();
         if let Ok(answer) = rpc!(call, nodes.list(ListNodesRequest {})).await {
-            value["Swarm"]["RemoteManagers"] = managers(&answer.nodes);
+            shown.swarm.remote_managers = answer.nodes.into_iter().filter_map(manager).collect();
         }
     }
-    reply::json(value)
+    reply::json(shown)
 }
 
-fn managers(nodes: &[v1::Node]) -> Value {
-    let nodes = nodes.iter().map(|node| Value::from(docker::node::Node::new(node, None)));
-    nodes
-        .filter(|node| node["ManagerStatus"].is_object())
-        .map(|node| json!({"NodeID": node["ID"], "Addr": node["ManagerStatus"]["Addr"]}))
-        .collect()
+fn manager(node: v1::Node) -> Option<Manager> {
+    Some(Manager { node_id: Some(node.id), addr: node.manager?.addr })
 }

@@ -13,10 +13,10 @@ use crate::{
     reply::{self, Reply},
 };
 
-const RULES: [(&str, Rule); 8] = [
+const RULES: [(&str, Rule<Task>); 8] = [
     ("_up-to-date", Rule::Applied),
-    ("desired-state", Rule::Word("/DesiredState")),
-    ("id", Rule::Prefix("/ID")),
+    ("desired-state", Rule::Word(|it| it.desired_state)),
+    ("id", Rule::Prefix(|it| &it.id)),
     ("label", Rule::Applied),
     ("name", Rule::Applied),
     ("node", Rule::Applied),
@@ -67,7 +67,7 @@ pub async fn list(call: &Call) -> Reply {
         let matches = filters.labels("label", labels)
             && filters.prefix_of("name", &task.container_name)
             && filters.any("_up-to-date", |_| is_current);
-        matches.then(|| Task::for_api(task, service, &networks).into())
+        matches.then(|| Task::for_api(task, service, &networks))
     });
     reply::json(filter::select(call, &RULES, values.collect())?)
 }

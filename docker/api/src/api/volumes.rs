@@ -1,34 +1,25 @@
 //! `/volumes`
 
-use std::collections::BTreeMap;
-
-use serde_json::{Value, json};
 use weft_client::request_id;
-use weft_docker_types::{json as docker, values};
+use weft_docker_types::json::{
+    answer::{Pruned, Volumes},
+    volume::{Create, Volume},
+};
 use weft_proto::v1;
 
 use crate::{
     call::Call,
     error::Result,
-    fields::Fields,
-    filter::{self, Rule, text},
+    filter::{self, Rule},
     reply::{self, Reply},
 };
 
-const RULES: [(&str, Rule); 4] = [
-    ("dangling", Rule::Is(|volume| volume["UsageData"]["RefCount"] == 0)),
-    ("driver", Rule::Word("/Driver")),
-    ("label", Rule::Labels("/Labels")),
-    ("name", Rule::Pattern("/Name")),
+const RULES: [(&str, Rule<Volume>); 4] = [
+    ("dangling", Rule::Is(|it| it.usage.iter().all(|usage| usage.users == 0))),
+    ("driver", Rule::Word(|it| &it.driver)),
+    ("label", Rule::Labels(|it| &it.labels)),
+    ("name", Rule::Pattern(|it| &it.name)),
 ];
-
-pub fn with_usage(volume: &v1::Volume) -> Value {
-    let mut value = docker::volume::inspect(volume);
-    // A bound volume is not dangling, also while its service has no container.
-    let users = volume.used_by.len().max(volume.bound.into());
-    value["UsageData"] = json!({"RefCount": users, "Size": volume.size});
-    value
-}
 
 pub async fn all(call: &Call, sizes: bool) -> Result<Vec<v1::Volume>> {
     Ok(call.visible(rpc!(call, volumes.list(ListVolumesRequest { sizes })).await?.volumes))
@@ -36,31 +27,22 @@ pub async fn all(call: &Call, sizes: bool) -> Result<Vec<v1::Volume>> {
 
 pub async fn list(call: &Call) -> Reply {
     let answer = rpc!(call, volumes.list(ListVolumesRequest {})).await?;
-    let volumes = call.visible(answer.volumes).iter().map(with_usage).collect();
+    let volumes = call.visible(answer.volumes).into_iter().map(Volume::with_usage).collect();
     let mut volumes = filter::select(call, &RULES, volumes)?;
-    for volume in volumes.iter_mut().filter_map(Value::as_object_mut) {
-        // Sizes take time, and were not measured.
-        volume.remove("UsageData");
-    }
+    // Sizes take time, and were not measured.
+    volumes.iter_mut().for_each(|volume| volume.usage = None);
     let warnings = Some(answer.warnings).filter(|warnings| !warnings.is_empty());
-    reply::json(json!({"Volumes": volumes, "Warnings": warnings}))
+    reply::json(Volumes { volumes, warnings })
 }
 
 pub async fn inspect(call: &Call, name: &str) -> Reply {
     let volume = rpc!(call, volumes.get(GetVolumeRequest { name: name.into() })).await?.volume;
-    reply::json(docker::volume::inspect(&call.visible(volume).unwrap_or_default()))
-}
-
-type Pairs = BTreeMap<String, String>;
-
-/// Reads the name, driver, labels and options of a new volume.
-pub fn read(body: &mut Fields<'_>) -> (String, String, Pairs, Pairs) {
-    let driver = body.parsed("Driver", values::mount::plugin).unwrap_or_default();
-    (body.text("Name"), driver, body.get("Labels"), body.get("DriverOpts"))
+    reply::json(Volume::new(call.visible(volume).unwrap_or_default()))
 }
 
 pub async fn create(call: &Call) -> Reply {
-    let (name, driver, labels, options) = call.read(read).await?;
+    let v1::CreateVolumeRequest { name, driver, labels, options, .. } =
+        call.body(Create::into_proto).await?;
     let answer = rpc!(
         call,
         volumes.create(CreateVolumeRequest {
@@ -72,7 +54,7 @@ pub async fn create(call: &Call) -> Reply {
         })
     )
     .await?;
-    reply::created(docker::volume::inspect(&answer.volume.unwrap_or_default()))
+    reply::created(Volume::new(answer.volume.unwrap_or_default()))
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
@@ -92,20 +74,20 @@ pub async fn prune(call: &Call) -> Reply {
     volumes
         .retain(|volume| volume.used_by.is_empty() && !volume.bound && (named || volume.anonymous));
     volumes.retain(|volume| volume.driver.is_empty());
-    let mut rules = filter::prune_rules("/Labels", "/CreatedAt");
+    let mut rules = filter::prune_rules(|it: &Volume| &it.labels, |it| &it.created_at);
     rules.push(("all", Rule::Applied));
     let (mut removed, mut reclaimed) = (Vec::new(), 0);
-    for volume in filter::select(call, &rules, volumes.iter().map(with_usage).collect())? {
-        let name = text(&volume, "/Name");
+    let volumes = volumes.into_iter().map(Volume::with_usage).collect();
+    for Volume { name, usage, .. } in filter::select(call, &rules, volumes)? {
         let removal = rpc!(
             call,
-            volumes.remove(RemoveVolumeRequest { name: name.into(), request_id: request_id() })
+            volumes.remove(RemoveVolumeRequest { name: name.clone(), request_id: request_id() })
         )
         .await;
         if filter::pruned(removal)?.is_some() {
-            removed.push(name.to_owned());
-            reclaimed += volume["UsageData"]["Size"].as_u64().unwrap_or(0);
+            removed.push(name);
+            reclaimed += usage.map_or(0, |usage| usage.size);
         }
     }
-    reply::json(json!({"VolumesDeleted": removed, "SpaceReclaimed": reclaimed}))
+    reply::json(Pruned { volumes: Some(removed), reclaimed: Some(reclaimed), ..Pruned::default() })
 }

@@ -1,10 +1,12 @@
 //! External network namespaces, with the field names of Docker's container endpoints.
 
-use serde_json::{Value, json};
 use weft_proto::v1;
 
-use super::{Trunc, address, of_family, prefix};
-use crate::row::{Columns, Row};
+use super::{Trunc, endpoint::Endpoint};
+use crate::{
+    objects,
+    row::{Columns, Row},
+};
 
 /// Columns of `weft attach ls`.
 pub const COLUMNS: Columns = Columns {
@@ -50,35 +52,62 @@ pub fn row(attachment: v1::Attachment, trunc: Trunc) -> Row {
     ])
 }
 
-/// Formats an attachment.
-pub fn inspect(attachment: &v1::Attachment) -> Value {
-    let network = attachment.network.clone().unwrap_or_default();
-    let (v4, v6) = (of_family(&network.addresses, false), of_family(&network.addresses, true));
-    json!({
-        "Id": attachment.id,
-        "Name": attachment.name,
-        "Network": network.network_name,
-        "NetworkID": network.network_id,
-        "Addresses": network.addresses,
-        "IPAddress": address(v4),
-        "IPPrefixLen": prefix(v4),
-        "Gateway": address(of_family(&network.gateways, false)),
-        "GlobalIPv6Address": address(v6),
-        "GlobalIPv6PrefixLen": prefix(v6),
-        "IPv6Gateway": address(of_family(&network.gateways, true)),
-        "MacAddress": network.mac_address,
-        "Aliases": network.aliases,
-        "Interface": network.interface,
-        "Service": attachment.service_name,
-        "NetnsPath": attachment.netns_path,
-        "State": attachment.status,
-        "Type": kind(attachment),
-        "DNSServer": attachment.dns_server,
-    })
+objects! {
+    pub struct Attachment {
+        "Id" id: String,
+        "Name" name: String,
+        "Network" network: String,
+        "NetworkID" network_id: String,
+        "Addresses" addresses: Vec<String>,
+        "IPAddress" address: String,
+        "IPPrefixLen" prefix_len: u8,
+        "Gateway" gateway: String,
+        "GlobalIPv6Address" address6: String,
+        "GlobalIPv6PrefixLen" prefix_len6: u8,
+        "IPv6Gateway" gateway6: String,
+        "MacAddress" mac_address: String,
+        "Aliases" aliases: Vec<String>,
+        "Interface" interface: String,
+        "Service" service: String,
+        "NetnsPath" netns_path: String,
+        "State" state: String,
+        "Type" kind: &'static str,
+        "DNSServer" dns_server: String,
+    }
+}
+
+impl Attachment {
+    pub fn new(attachment: v1::Attachment) -> Self {
+        let (kind, network) = (kind(&attachment), attachment.network.unwrap_or_default());
+        let endpoint = Endpoint::new(&network);
+        Self {
+            id: attachment.id,
+            name: attachment.name,
+            network: network.network_name,
+            network_id: network.network_id,
+            addresses: network.addresses,
+            address: endpoint.address,
+            prefix_len: endpoint.prefix_len,
+            gateway: endpoint.gateway,
+            address6: endpoint.address6,
+            prefix_len6: endpoint.prefix_len6,
+            gateway6: endpoint.gateway6,
+            mac_address: network.mac_address,
+            aliases: network.aliases,
+            interface: network.interface,
+            service: attachment.service_name,
+            netns_path: attachment.netns_path,
+            state: attachment.status,
+            kind,
+            dns_server: attachment.dns_server,
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     #[test]
@@ -95,7 +124,7 @@ mod tests {
             network: Some(network),
             ..v1::Attachment::default()
         };
-        let shown = inspect(&attachment);
+        let shown = Value::from(Attachment::new(attachment));
         let expected = [
             ("Name", json!("probe")),
             ("Network", json!("blue")),

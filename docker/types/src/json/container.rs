@@ -1,15 +1,19 @@
-//! Containers.
+//! Containers: here their rows in `weft ps`. [`settings`] declares `Config` and `HostConfig`,
+//! [`show`] and [`create`] convert them from and to a spec, and [`details`] adds the state.
 
-mod host;
-mod options;
+pub mod create;
+pub mod details;
+pub mod settings;
+pub mod show;
+#[cfg(test)]
+mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use serde_json::{Map, Value, json};
 use weft_proto::v1;
 
-use super::{Trunc, address, label_text, object, of_family, prefix};
+use super::{Trunc, label_text};
 use crate::{
     row::{Columns, Row},
     text::time::{ago, human, rfc3339, timestamp},
@@ -82,6 +86,10 @@ fn command(args: &[String], trunc: Trunc) -> String {
         }
         Trunc::Yes | Trunc::No => format!("\"{text}\""),
     }
+}
+
+pub fn is_stopped(container: &v1::Container) -> bool {
+    matches!(container.status.as_str(), "created" | "exited" | "dead")
 }
 
 fn status(container: &v1::Container, now: Timestamp) -> String {
@@ -195,197 +203,4 @@ fn mount_names(container: &v1::Container, trunc: Trunc) -> String {
         Trunc::Yes | Trunc::No => source.clone(),
     });
     shown.collect::<Vec<_>>().join(",")
-}
-
-/// Formats a container with all details.
-pub fn inspect(container: &v1::Container) -> Value {
-    let (path, args) = match container.args.split_first() {
-        Some((path, args)) => (path.clone(), args.to_vec()),
-        None => (String::new(), Vec::new()),
-    };
-    let mut value = json!({
-        "Id": container.id,
-        "Created": rfc3339(container.created_at.as_ref()),
-        "Path": path,
-        "Args": args,
-        "State": state(container),
-        "Image": if container.image_id.is_empty() { &container.image } else { &container.image_id },
-        "ResolvConfPath": container.resolv_conf_path,
-        "HostnamePath": container.hostname_path,
-        "HostsPath": container.hosts_path,
-        "LogPath": container.log_path,
-        "Name": format!("/{}", container.name),
-        "RestartCount": container.restart_count,
-        "Driver": "overlayfs",
-        "Platform": "linux",
-        "MountLabel": "",
-        "ProcessLabel": "",
-        "AppArmorProfile": container.apparmor_profile,
-        "ExecIDs": null,
-        "GraphDriver": {"Name": "overlayfs", "Data": null},
-        "HostConfig": host::host_config(container),
-        "Mounts": host::mount_points(container),
-        "Config": config(container),
-        "NetworkSettings": network_settings(container),
-    });
-    if !container.node_id.is_empty() {
-        // Paths and process IDs refer to another host.
-        value["Node"] = json!({"ID": container.node_id, "Name": container.node_hostname});
-    }
-    value
-}
-
-fn state(container: &v1::Container) -> Value {
-    let status = container.status.as_str();
-    let mut state = json!({
-        "Status": status,
-        "Running": matches!(status, "running" | "paused" | "restarting"),
-        "Paused": status == "paused",
-        "Restarting": status == "restarting",
-        "OOMKilled": container.oom_killed,
-        "Dead": status == "dead",
-        "Pid": container.pid,
-        "ExitCode": container.exit_code.unwrap_or(0),
-        "Error": container.error,
-        "StartedAt": rfc3339(container.started_at.as_ref()),
-        "FinishedAt": rfc3339(container.finished_at.as_ref()),
-    });
-    if let Some(health) = &container.health {
-        let log = health.log.iter().map(|probe| {
-            json!({
-                "Start": rfc3339(probe.started_at.as_ref()),
-                "End": rfc3339(probe.finished_at.as_ref()),
-                "ExitCode": probe.exit_code,
-                "Output": probe.output,
-            })
-        });
-        state["Health"] = json!({
-            "Status": health.status,
-            "FailingStreak": health.failing_streak,
-            "Log": log.collect::<Vec<_>>(),
-        });
-    }
-    state
-}
-
-/// Returns the specs; the first is empty for a task's container. 0.1.0 only reports the first.
-fn run_specs(container: &v1::Container) -> (v1::RunSpec, v1::ContainerSpec) {
-    let run = container.run.clone().unwrap_or_default();
-    let spec = container.spec.as_ref().or(run.container.as_ref()).cloned().unwrap_or_default();
-    (run, spec)
-}
-
-fn config(container: &v1::Container) -> Value {
-    let (_, spec) = run_specs(container);
-    let entrypoint = match spec.entrypoint.is_empty() {
-        true => Value::Null,
-        false => spec.entrypoint.clone().into(),
-    };
-    let mut config = json!({
-        "Hostname": container.hostname,
-        "User": container.user,
-        "AttachStdin": spec.open_stdin,
-        "AttachStdout": true,
-        "AttachStderr": true,
-        "StdinOnce": spec.open_stdin,
-        "Domainname": "",
-        "Volumes": host::anonymous_volumes(container),
-        "OnBuild": null,
-        "StopTimeout": spec.stop_grace_period.map(|grace| grace.seconds),
-        "Tty": spec.tty,
-        "OpenStdin": spec.open_stdin,
-        "Env": container.env,
-        "Cmd": container.args.strip_prefix(&spec.entrypoint[..]).unwrap_or(&container.args),
-        "Entrypoint": entrypoint,
-        "Image": container.image,
-        "WorkingDir": container.workdir,
-        "Labels": object(&container.labels),
-    });
-    let exposed: Map<String, Value> = container
-        .exposed
-        .iter()
-        .cloned()
-        .chain(container.ports.iter().map(|p| format!("{}/{}", p.container_port, p.protocol)))
-        .map(|port| (port, json!({})))
-        .collect();
-    if !exposed.is_empty() {
-        config["ExposedPorts"] = Value::Object(exposed);
-    }
-    if spec.stop_signal != 0 {
-        config["StopSignal"] = spec.stop_signal.to_string().into();
-    }
-    if let Some(health) = &spec.health {
-        config["Healthcheck"] = super::process::HealthConfig::new(health).into();
-    }
-    config
-}
-
-pub use super::process::signal_name;
-
-/// Returns the published ports by container port.
-fn bindings(container: &v1::Container) -> Map<String, Value> {
-    let mut by_port: BTreeMap<String, Vec<Value>> = BTreeMap::new();
-    for port in &container.ports {
-        let key = format!("{}/{}", port.container_port, port.protocol);
-        let binding = json!({"HostIp": port.host_ip, "HostPort": port.host_port.to_string()});
-        by_port.entry(key).or_default().push(binding);
-    }
-    by_port.into_iter().map(|(key, bindings)| (key, Value::Array(bindings))).collect()
-}
-
-fn network_settings(container: &v1::Container) -> Value {
-    // A sandbox has the ID of its container.
-    let sandbox = if container.netns_path.is_empty() { "" } else { &container.id };
-    let networks: Map<String, Value> = container
-        .networks
-        .iter()
-        .map(|network| (network.network_name.clone(), endpoint(network)))
-        .collect();
-    let mut ports = bindings(container);
-    for exposed in &container.exposed {
-        ports.entry(exposed.clone()).or_insert(Value::Null);
-    }
-    // Old scripts read the fields of the default bridge from here.
-    let bridge = container.networks.iter().find(|network| network.network_name == "bridge");
-    let bridge = bridge.map_or_else(|| endpoint(&v1::ContainerNetwork::default()), endpoint);
-    let mut settings = json!({
-        "SandboxID": sandbox,
-        "SandboxKey": container.netns_path,
-        "Ports": ports,
-        "Networks": networks,
-    });
-    for field in [
-        "EndpointID",
-        "Gateway",
-        "GlobalIPv6Address",
-        "GlobalIPv6PrefixLen",
-        "IPAddress",
-        "IPPrefixLen",
-        "IPv6Gateway",
-        "MacAddress",
-    ] {
-        settings[field] = bridge[field].clone();
-    }
-    settings
-}
-
-fn endpoint(network: &v1::ContainerNetwork) -> Value {
-    let (v4, v6) = (of_family(&network.addresses, false), of_family(&network.addresses, true));
-    json!({
-        "IPAMConfig": null,
-        "Links": null,
-        "Aliases": network.aliases,
-        "MacAddress": network.mac_address,
-        "DriverOpts": null,
-        "NetworkID": network.network_id,
-        "EndpointID": network.endpoint_id,
-        "Gateway": address(of_family(&network.gateways, false)),
-        "IPAddress": address(v4),
-        "IPPrefixLen": prefix(v4),
-        "IPv6Gateway": address(of_family(&network.gateways, true)),
-        "GlobalIPv6Address": address(v6),
-        "GlobalIPv6PrefixLen": prefix(v6),
-        "DNSNames": network.aliases,
-        "InterfaceName": network.interface,
-    })
 }

@@ -1,7 +1,8 @@
 //! Images.
 
 use jiff::Timestamp;
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::{Map, Value};
 use weft_image::{
     config::{History, ImageConfig},
     name::ImageName,
@@ -10,6 +11,7 @@ use weft_proto::v1;
 
 use super::Trunc;
 use crate::{
+    objects,
     protobuf::{ProtoTimestamp, timestamp},
     row::{Columns, Row},
     text::{
@@ -20,6 +22,7 @@ use crate::{
 
 /// Docker's text for a missing part of a name.
 pub const NONE: &str = "<none>";
+pub(super) const STORAGE_DRIVER: &str = "overlayfs";
 /// Docker's text for an unknown value.
 const UNKNOWN: &str = "N/A";
 /// Maximum characters of a build step in lists.
@@ -143,44 +146,160 @@ fn names(image: &v1::Image, digests: bool) -> Vec<[String; 3]> {
     names
 }
 
-/// Formats an image with all details. `config` is the image's config in JSON.
-pub fn inspect(image: &v1::Image, config: &str) -> Value {
-    let config: Value = serde_json::from_str(config).unwrap_or_default();
-    let text = |key: &str| config.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let names = |names: &[String]| names.iter().map(|name| familiar(name)).collect::<Vec<_>>();
-    let mut value = json!({
-        "Id": image.id,
-        "RepoTags": names(&image.tags),
-        "RepoDigests": names(&image.digests),
-        "Parent": "",
-        "Comment": text("comment"),
-        "Created": rfc3339(image.created.as_ref()),
-        "DockerVersion": text("docker_version"),
-        "Author": text("author"),
-        "Config": run_config(config.get("config")),
-        "Architecture": text("architecture"),
-        "Os": text("os"),
-        "Size": image.size,
-        "GraphDriver": {"Data": null, "Name": "overlayfs"},
-        "RootFS": {"Type": "layers", "Layers": image.layers},
-        "Metadata": {"LastTagTime": ZERO},
-    });
-    if let Some(variant) = config.get("variant") {
-        value["Variant"] = variant.clone();
+objects! {
+    pub struct Image {
+        "Id" id: String,
+        "RepoTags" tags: Vec<String>,
+        "RepoDigests" digests: Vec<String>,
+        "Parent" parent: &'static str,
+        "Comment" comment: String,
+        "Created" created: String,
+        "DockerVersion" docker_version: String,
+        "Author" author: String,
+        /// Has the keys that the image's builder wrote, and those of [`Blank`].
+        "Config" config: Map<String, Value>,
+        "Architecture" architecture: String,
+        "Os" os: String,
+        "Size" size: u64,
+        "GraphDriver" graph_driver: Storage,
+        "RootFS" root: Root,
+        "Metadata" metadata: Metadata,
+        "Variant" variant: Option<Value> [omitempty],
+        "ContainerConfig" container_config: Option<Map<String, Value>> [omitempty],
     }
-    value
+
+    pub struct Storage { "Data" data: (), "Name" name: &'static str }
+    pub struct Root { "Type" kind: &'static str, "Layers" layers: Vec<String> }
+    pub struct Metadata { "LastTagTime" last_tag_time: &'static str }
+
+    /// Builders leave out empty settings, which templates expect.
+    pub struct Blank {
+        "User" user: &'static str,
+        "WorkingDir" working_dir: &'static str,
+        "ExposedPorts" exposed_ports: (),
+        "Env" env: (),
+        "Entrypoint" entrypoint: (),
+        "Cmd" cmd: (),
+        "Volumes" volumes: (),
+        "Labels" labels: (),
+        "OnBuild" on_build: (),
+    }
+
+    /// An entry of a list.
+    pub struct Summary {
+        "Id" id: String,
+        "ParentId" parent: &'static str,
+        "RepoTags" tags: Vec<String>,
+        "RepoDigests" digests: Vec<String>,
+        "Created" created: i64,
+        "Size" size: u64,
+        "VirtualSize" virtual_size: u64,
+        /// -1 if it was not measured.
+        "SharedSize" shared_size: i64,
+        "Containers" containers: u32,
+        "Labels" labels: Option<Value> [omitempty],
+    }
+
+    /// An entry of the history.
+    pub struct Step {
+        "Id" id: String,
+        "Tags" tags: Option<Vec<String>>,
+        "Created" created: i64,
+        "CreatedBy" created_by: String,
+        "Comment" comment: String,
+        "Size" size: u64,
+    }
+
+    pub struct Removal {
+        "Untagged" untagged: Option<String> [omitempty],
+        "Deleted" deleted: Option<String> [omitempty],
+    }
 }
 
-/// Returns the config of containers. Builders leave out empty fields, which templates expect.
-fn run_config(config: Option<&Value>) -> Value {
-    let mut config = config.and_then(Value::as_object).cloned().unwrap_or_default();
-    for key in ["User", "WorkingDir"] {
-        config.entry(key).or_insert_with(|| "".into());
+/// The config of an image, whose values may have any type.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Stored {
+    comment: Value,
+    docker_version: Value,
+    author: Value,
+    config: Value,
+    architecture: Value,
+    os: Value,
+    #[serde(deserialize_with = "present")]
+    variant: Option<Value>,
+}
+
+fn present<'de, D: serde::Deserializer<'de>>(value: D) -> Result<Option<Value>, D::Error> {
+    Value::deserialize(value).map(Some)
+}
+
+impl Stored {
+    fn parse(config: &str) -> Self {
+        config.parse::<Value>().and_then(Self::deserialize).unwrap_or_default()
     }
-    for key in ["ExposedPorts", "Env", "Entrypoint", "Cmd", "Volumes", "Labels", "OnBuild"] {
-        config.entry(key).or_insert(Value::Null);
+}
+
+/// Returns the labels in the config of an image, in their order there.
+pub fn labels(config: &str) -> Value {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Labelled {
+        labels: Value,
     }
-    Value::Object(config)
+    Labelled::deserialize(Stored::parse(config).config).map(|it| it.labels).unwrap_or_default()
+}
+
+impl Image {
+    /// `config` is the image's config in JSON.
+    pub fn new(image: v1::Image, config: &str) -> Self {
+        let stored = Stored::parse(config);
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let mut config = stored.config.as_object().cloned().unwrap_or_default();
+        for (key, blank) in Value::from(Blank::default()).as_object().into_iter().flatten() {
+            config.entry(key).or_insert_with(|| blank.clone());
+        }
+        Self {
+            id: image.id,
+            tags: all_familiar(&image.tags),
+            digests: all_familiar(&image.digests),
+            parent: "",
+            comment: text(&stored.comment),
+            created: rfc3339(image.created.as_ref()),
+            docker_version: text(&stored.docker_version),
+            author: text(&stored.author),
+            config,
+            architecture: text(&stored.architecture),
+            os: text(&stored.os),
+            size: image.size,
+            graph_driver: Storage { data: (), name: STORAGE_DRIVER },
+            root: Root { kind: "layers", layers: image.layers },
+            metadata: Metadata { last_tag_time: ZERO },
+            variant: stored.variant,
+            container_config: None,
+        }
+    }
+}
+
+impl Summary {
+    pub fn new(image: &v1::Image) -> Self {
+        Self {
+            id: image.id.clone(),
+            parent: "",
+            tags: all_familiar(&image.tags),
+            digests: all_familiar(&image.digests),
+            created: image.created.map_or(0, |time| time.seconds),
+            size: image.size,
+            virtual_size: image.size,
+            shared_size: -1,
+            containers: image.containers,
+            labels: None,
+        }
+    }
+}
+
+pub fn all_familiar(names: &[String]) -> Vec<String> {
+    names.iter().map(|name| familiar(name)).collect()
 }
 
 /// Formats the steps that built an image, the newest first.

@@ -1,13 +1,16 @@
 //! Converts API objects to JSON with Docker's field names, for `inspect` and `--format json`. Pure
 //! functions.
 
+pub mod answer;
 pub mod attachment;
 pub mod cluster;
 pub mod container;
 pub mod container_spec;
+pub mod endpoint;
 pub mod event;
-mod host;
+pub mod exec;
 pub mod image;
+pub mod info;
 pub mod meta;
 pub mod mount;
 pub mod network;
@@ -16,19 +19,20 @@ pub mod plugin;
 pub mod port;
 mod pretty;
 pub mod process;
+pub mod registry;
 pub mod rollout;
 pub mod secret;
 pub mod service;
 pub mod service_spec;
+pub mod stats;
 pub mod swarm;
 pub mod task;
 pub mod task_spec;
 pub mod tunnel;
+pub mod version;
 pub mod volume;
 
 use std::collections::BTreeMap;
-
-use serde_json::{Map, Value};
 
 /// Length of a truncated ID.
 pub const SHORT_ID: usize = 12;
@@ -53,13 +57,6 @@ impl Trunc {
             Self::No => id.to_owned(),
         }
     }
-}
-
-/// Converts a map of strings to JSON, in the order of its keys.
-pub fn object(map: &BTreeMap<String, String>) -> Value {
-    let map: Map<String, Value> =
-        map.iter().map(|(key, value)| (key.clone(), Value::String(value.clone()))).collect();
-    Value::Object(map)
 }
 
 /// Formats labels as `a=b,c=d`.

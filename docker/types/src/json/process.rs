@@ -20,8 +20,8 @@ objects! {
 
     pub struct Ulimit: Read {
         "Name" name: String,
-        "Soft" soft: i64,
         "Hard" hard: i64,
+        "Soft" soft: i64,
     }
 }
 

@@ -1,12 +1,16 @@
 //! Volumes.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use weft_proto::v1;
 
-use super::{label_text, object};
+use super::label_text;
 use crate::{
+    object::Labels,
+    objects,
+    report::Report,
     row::{Columns, Row},
     text::{size::human, time::rfc3339},
+    values,
 };
 
 /// Docker's text for a value that was not asked for.
@@ -50,16 +54,6 @@ pub fn add_binding(row: &mut Row, binding: Option<&v1::VolumeBinding>) {
     row.fields.insert("Services".into(), services.join(",").into());
 }
 
-/// Formats the binding of a volume.
-pub fn binding(binding: &v1::VolumeBinding) -> Value {
-    json!({
-        "Generation": binding.generation,
-        "Node": binding.node_hostname,
-        "NodeID": binding.node_id,
-        "Services": binding.services,
-    })
-}
-
 /// Formats a volume as a row. `sized` is whether its size is known.
 pub fn row(volume: &v1::Volume, sized: bool) -> Row {
     let mut row = Row::new([
@@ -81,21 +75,77 @@ pub fn row(volume: &v1::Volume, sized: bool) -> Row {
     row
 }
 
-/// Formats a volume with all details.
-pub fn inspect(volume: &v1::Volume) -> Value {
-    let mut value = json!({
-        "CreatedAt": rfc3339(volume.created.as_ref()),
-        "Driver": driver(volume),
-        "Labels": object(&volume.labels),
-        "Mountpoint": volume.mountpoint,
-        "Name": volume.name,
-        "Options": object(&volume.options),
-        "Scope": scope(volume),
-    });
-    if let Ok(status) = serde_json::from_str::<Value>(&volume.status) {
-        value["Status"] = status;
+objects! {
+    pub struct Volume {
+        "CreatedAt" created_at: String,
+        "Driver" driver: String,
+        "Labels" labels: Labels,
+        "Mountpoint" mountpoint: String,
+        "Name" name: String,
+        "Options" options: Labels,
+        "Scope" scope: &'static str,
+        /// Comes from the driver.
+        "Status" status: Option<Value> [omitempty],
+        "UsageData" usage: Option<Usage> [omitempty],
+        "Binding" binding: Option<Binding> [omitempty],
     }
-    value
+
+    pub struct Usage {
+        "RefCount" users: usize,
+        "Size" size: u64,
+    }
+
+    pub struct Binding {
+        "Generation" generation: u64,
+        "Node" node: String,
+        "NodeID" node_id: String,
+        "Services" services: Vec<String>,
+    }
+
+    pub struct Create: Read {
+        "Driver" driver: String,
+        "Name" name: String,
+        "Labels" labels: Labels,
+        "DriverOpts" options: Labels,
+    }
+}
+
+impl Volume {
+    pub fn new(volume: v1::Volume) -> Self {
+        Self {
+            created_at: rfc3339(volume.created.as_ref()),
+            driver: driver(&volume).into(),
+            scope: scope(&volume),
+            labels: volume.labels,
+            mountpoint: volume.mountpoint,
+            name: volume.name,
+            options: volume.options,
+            status: volume.status.parse().ok(),
+            usage: None,
+            binding: None,
+        }
+    }
+
+    pub fn with_usage(volume: v1::Volume) -> Self {
+        // A bound volume is not dangling, also while its service has no container.
+        let users = volume.used_by.len().max(volume.bound.into());
+        Self { usage: Some(Usage { users, size: volume.size }), ..Self::new(volume) }
+    }
+}
+
+impl Binding {
+    pub fn new(binding: v1::VolumeBinding) -> Self {
+        let v1::VolumeBinding { generation, node_hostname: node, node_id, services, .. } = binding;
+        Self { generation, node, node_id, services }
+    }
+}
+
+impl Create {
+    pub fn into_proto(self, report: &mut Report) -> v1::CreateVolumeRequest {
+        let Self { driver, name, labels, options } = self;
+        let driver = report.parsed("Driver", &driver, values::mount::plugin).unwrap_or_default();
+        v1::CreateVolumeRequest { name, driver, labels, options, request_id: String::new() }
+    }
 }
 
 pub fn driver(volume: &v1::Volume) -> &str {

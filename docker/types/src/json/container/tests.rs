@@ -1,14 +1,18 @@
 //! Tests of the conversion of Docker's requests.
 
 use serde_json::{Value, json};
+use weft_proto::v1;
 
-use super::container;
-use crate::fields::read;
+use super::create::Create;
+
+fn read(body: Value) -> Result<(v1::RunSpec, Vec<String>), String> {
+    crate::read::request(body, Create::into_proto)
+}
 
 #[test]
 fn unknown_fields_are_refused_by_value() {
     let zero = json!({"HostConfig": {"BlkioWeight": 0, "MemorySwappiness": -1, "New": {"A": []}}});
-    assert!(read(zero, container::create).is_ok());
+    assert!(read(zero).is_ok());
     for (host, message) in [
         (json!({"New": {"A": [0]}}), "HostConfig.New: not supported by Weft"),
         (json!({"Runtime": "kata"}), "HostConfig.Runtime: only \"runc\""),
@@ -24,8 +28,8 @@ fn unknown_fields_are_refused_by_value() {
             "HostConfig.Mounts[0].VolumeOptions.Subpath: not supported",
         ),
     ] {
-        let error = read(json!({"HostConfig": host}), container::create).unwrap_err();
-        assert!(error.message.starts_with(message), "{error:?}");
+        let error = read(json!({"HostConfig": host})).unwrap_err();
+        assert!(error.starts_with(message), "{error:?}");
     }
 }
 
@@ -33,13 +37,13 @@ fn unknown_fields_are_refused_by_value() {
 fn bodies_are_read_as_in_go() {
     let odd = json!({"User": "1", "user": "7", "Cmd": null, "cmd": "run", "labels": {"a": null}});
     let usual = json!({"User": "7", "Cmd": ["run"], "Labels": {"a": ""}});
-    assert_eq!(read(odd, container::create).unwrap(), read(usual, container::create).unwrap());
+    assert_eq!(read(odd).unwrap(), read(usual).unwrap());
 }
 
 #[test]
 fn ports_on_the_host_network_cause_a_warning() {
     let body = json!({"HostConfig": {"NetworkMode": "host", "PortBindings": {"80/tcp": [{}]}}});
-    let (spec, warnings) = read(body, container::create).unwrap();
+    let (spec, warnings) = read(body).unwrap();
     assert!(spec.publish.is_empty());
     assert_eq!(warnings, ["HostConfig.PortBindings has no effect: the network mode is host"]);
 }
@@ -47,7 +51,7 @@ fn ports_on_the_host_network_cause_a_warning() {
 #[test]
 fn health_check_without_a_test_keeps_its_settings() {
     let health = |check: Value| {
-        let (spec, warnings) = read(json!({"Healthcheck": check}), container::create).unwrap();
+        let (spec, warnings) = read(json!({"Healthcheck": check})).unwrap();
         assert!(warnings.is_empty(), "{warnings:?}");
         spec.container.unwrap().health
     };
