@@ -1,4 +1,4 @@
-//! Unlocks managers and encrypts a manager's files according to the cluster's autolock setting.
+//! Encrypts a manager's files according to the cluster's autolock setting.
 
 use std::{
     fs::File,
@@ -9,54 +9,18 @@ use std::{
 };
 
 use nix::sys::memfd::{MFdFlags, memfd_create};
-use tonic::Status;
 use weft_identity::seal::{key_of_text, key_text};
 use weft_model::{object::SecretKey, spec::Role};
-use weft_proto::convert::details::with_reason;
 
 use super::{
-    datakeys::{DataKeys, KeysError},
-    membership::StoredMember,
+    datakeys::DataKeys,
     node::{Joined, Node},
-    refusal::{failed, invalid},
 };
 
 /// Pause before retrying after a disk error.
 const RETRY: Duration = Duration::from_secs(5);
 /// Name of the memfd that passes the unlock key to the restarted daemon.
 const HANDED_OVER: &str = "weft-unlock-key";
-
-/// Unlocks the files of a manager and rejoins its cluster.
-pub async fn unlock(node: &Arc<Node>, key: &str) -> Result<(), Status> {
-    let _changing = node.changing.lock().await;
-    if !node.is_locked() {
-        return Err(with_reason(
-            Status::failed_precondition("this node is not locked"),
-            "NOT_LOCKED",
-        ));
-    }
-    let key = key_of_text(key).ok_or_else(|| {
-        let hint = "unlock keys begin with WFTKEY-1-; show it on another manager with weft cluster unlock-key";
-        with_reason(invalid("invalid unlock key", hint), "INVALID_UNLOCK_KEY")
-    })?;
-    let found = node.membership().load(Some(key)).map_err(|error| {
-        if let Some(KeysError::Wrong(_)) = error.downcast_ref() {
-            let hint = "if the key was rotated while this manager was down, use the previous key";
-            return with_reason(invalid("wrong unlock key", hint), "INVALID_UNLOCK_KEY");
-        }
-        failed("failed to unlock this manager", error.as_ref())
-    })?;
-    let Some(StoredMember::Open(member, identity)) = found else {
-        return Err(Status::internal("the membership file has changed"));
-    };
-    if let Err(error) = node.resume(member, identity).await {
-        node.membership().lock();
-        return Err(failed("failed to start this manager", error.as_ref()));
-    }
-    node.set_locked(false);
-    tracing::info!("manager unlocked");
-    Ok(())
-}
 
 /// Applies changes of the cluster's unlock key and of the node's role, while the node is a member.
 pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {

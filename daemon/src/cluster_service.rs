@@ -172,7 +172,7 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<UnlockResponse>, Status> {
         let node = self.node()?;
         let key = request.into_inner().key;
-        run_to_completion(async move { autolock::unlock(&node, &key).await }).await?;
+        run_to_completion(async move { lifecycle::unlock(&node, &key).await }).await?;
         Ok(Response::new(UnlockResponse {}))
     }
 

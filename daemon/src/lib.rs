@@ -116,7 +116,7 @@ pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
     let web = Server::bind("the web page", "--web-addr", settings.web).await?;
     let docker = docker_api::Sockets::bind(&settings).map_err(Failure::of_settings)?;
     let waiting = PendingAddresses::default();
-    let node = Node::start(settings, waiting.clone()).await?;
+    let node = lifecycle::start(settings, waiting.clone(), serve::tcp).await?;
     doctor::absent(&node).iter().for_each(Pending::log);
     let mut terminate = signal(SignalKind::terminate()).context("cannot wait for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot wait for SIGINT")?;

@@ -1,9 +1,11 @@
 //! Creating, joining and leaving a cluster. Files are written in an order that makes the node
 //! either a full member or no member after a crash.
 
+mod deadline;
 mod greeting;
 mod join;
 mod leave;
+mod start;
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -44,6 +46,7 @@ use super::{
 
 pub use join::join;
 pub use leave::leave;
+pub use start::{start, unlock};
 
 /// Maximum time to wait for the node's session before responding to the user.
 const SESSION_DEADLINE: Duration = Duration::from_secs(10);
@@ -117,18 +120,18 @@ pub(super) fn check_free(node: &Node) -> Result<(), Status> {
     if node.joined().is_some() { Err(already_a_member()) } else { Ok(()) }
 }
 
-/// Makes this node the only manager of the cluster created by `start`, and waits until it is ready.
-/// If `start` fails, no files remain.
+/// Makes this node the only manager of the cluster created by `open`, and waits until it is ready.
+/// If `open` fails, no files remain.
 pub(super) async fn create_manager(
     node: &Arc<Node>,
     member: Member,
     identity: Identity,
     listener: TcpListener,
-    start: impl AsyncFnOnce(ManagerConfig) -> Result<Manager, StartError>,
+    open: impl AsyncFnOnce(ManagerConfig) -> Result<Manager, StartError>,
 ) -> Result<(), Status> {
     save_identity(node, &identity)?;
     let live = LiveIdentity::new(identity);
-    let manager = match start(node.manager_config(&member, &live)).await {
+    let manager = match open(node.manager_config(&member, &live)).await {
         Ok(manager) => manager,
         Err(error) => {
             let _ = node.membership().clear();
@@ -136,7 +139,7 @@ pub(super) async fn create_manager(
         }
     };
     node.membership().save(&member).map_err(disk_error)?;
-    node.enter(member, live, std::future::ready(listener), Some(manager))
+    start::enter(node, member, live, std::future::ready(listener), Some(manager))
         .await
         .map_err(|error| failed("failed to read system information", &error))?;
     wait_for_session(node).await;

@@ -2,6 +2,8 @@
 //! of joining: a node is a member if and only if the file or its copy exists, whatever else is in
 //! the directory.
 
+mod public;
+
 use std::{
     fs::{self, File},
     io,
@@ -23,10 +25,9 @@ use weft_model::{
 };
 use weft_proto::file;
 
-use super::{
-    datakeys::{DataKeys, KeysError},
-    public::Public,
-};
+use super::datakeys::{DataKeys, KeysError};
+
+pub use public::Public;
 
 const FILE: &str = "member.json";
 /// Copy of the membership file, used if the original is damaged or missing.

@@ -12,7 +12,9 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use futures::future::BoxFuture;
 use tokio::{
+    net::TcpListener,
     sync::{Mutex, watch},
     task::JoinSet,
 };
@@ -32,9 +34,13 @@ use super::{
     Settings, addresses,
     cluster_port::ClusterListener,
     listen::PendingAddresses,
-    membership::{Member, MembershipStore},
-    public::Public,
+    membership::{Member, MembershipStore, Public},
 };
+
+/// Serves the cluster port once it is bound. The node takes it as a value, because the services on
+/// that port are the ones that change the node.
+pub type ServeClusterPort =
+    fn(&Arc<Node>, BoxFuture<'static, TcpListener>, &LiveIdentity) -> ClusterListener;
 
 pub struct Node {
     settings: Settings,
@@ -45,6 +51,7 @@ pub struct Node {
     membership: MembershipStore,
     worker: Arc<Worker>,
     waiting: PendingAddresses,
+    serve: ServeClusterPort,
     slot: ManagerSlot,
     managers: watch::Sender<Option<Manager>>,
     joined: watch::Sender<Option<Arc<Joined>>>,
@@ -69,7 +76,8 @@ pub struct Joined {
     description: watch::Sender<NodeDescription>,
     incarnation: watch::Sender<Option<String>>,
     listening: ClusterListener,
-    tasks: Mutex<JoinSet<()>>,
+    /// Tasks that end with the membership.
+    pub(super) tasks: Mutex<JoinSet<()>>,
 }
 
 impl Joined {
@@ -108,7 +116,7 @@ impl Node {
         member: &Member,
         identity: &LiveIdentity,
     ) -> anyhow::Result<Manager> {
-        Manager::open(self.manager_config(member, identity)).await.map_err(chain)
+        Ok(Manager::open(self.manager_config(member, identity)).await?)
     }
 
     pub(super) fn manager_config(&self, member: &Member, identity: &LiveIdentity) -> ManagerConfig {
@@ -353,11 +361,6 @@ impl Node {
             (true, None) | (false, _) => session_status,
         }
     }
-}
-
-/// Wraps an error with its causes.
-pub(super) fn chain(error: impl std::error::Error + Send + Sync + 'static) -> anyhow::Error {
-    anyhow::Error::new(error)
 }
 
 /// Returns the expiry time of the current certificate.

@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::Context as _;
+use futures::future::BoxFuture;
 use tokio::{
     net::{TcpListener, UnixListener},
     sync::{Mutex, oneshot, watch},
@@ -86,7 +87,7 @@ impl UnixServer {
 /// Serves the cluster port once `listener` is bound.
 pub fn tcp(
     node: &Arc<Node>,
-    listener: impl Future<Output = TcpListener> + Send + 'static,
+    listener: BoxFuture<'static, TcpListener>,
     identity: &LiveIdentity,
 ) -> ClusterListener {
     let (stop, mut stopped) = oneshot::channel::<()>();

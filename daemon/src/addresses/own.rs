@@ -7,8 +7,7 @@ use weft_model::{ClusterId, NodeId, object::NodeAddresses, spec::Role};
 
 use super::{check_family, is_own, link_address, only_address, parse, source, source_towards};
 use crate::{
-    membership::{AddressSource, Member},
-    public::Public,
+    membership::{AddressSource, Member, Public},
     refusal::invalid,
 };
 

@@ -20,7 +20,7 @@ use weft_proto::{
     },
 };
 
-use super::join::with_deadline;
+use super::deadline::with_deadline;
 use crate::addresses::OwnAddresses;
 
 /// Pause after a connection could not be accepted.

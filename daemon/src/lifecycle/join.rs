@@ -4,15 +4,11 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use tokio::net::TcpListener;
 use tonic::{Code, Status};
-use weft_identity::{
-    ConnectError, HostPort, Identity, JoinToken, LiveIdentity, NodeKey, OTHER_ROOT,
-    bootstrap_channel,
-};
+use weft_identity::{HostPort, Identity, JoinToken, LiveIdentity, NodeKey, bootstrap_channel};
 use weft_model::spec::Role;
 use weft_proto::{
     convert::{
         self,
-        details::with_reason,
         status::{hint_of, hinted, with_hint},
     },
     v1::{
@@ -24,21 +20,19 @@ use weft_proto::{
 use weft_worker::cluster::Source;
 
 use super::{
-    Prepared, check_free, describe, disk_error, greeting::Contact, keep_keys, prepare,
-    save_identity,
+    Prepared, check_free, deadline::with_deadline, describe, disk_error, greeting::Contact,
+    keep_keys, prepare, save_identity, start::enter,
 };
 use crate::{
     addresses::{self, Asked, OwnAddresses},
     datakeys::DataKeys,
     membership::Member,
     node::Node,
-    refusal::{causes, failed, invalid},
+    refusal::{failed, invalid},
 };
 
 /// Maximum time for the first assignments to arrive, which covers an election.
 const SESSION_DEADLINE: Duration = Duration::from_secs(30);
-/// Timeout for each call to the manager when joining.
-const JOIN_DEADLINE: Duration = Duration::from_secs(10);
 /// Number of attempts per joining step, with the same request ID.
 const JOIN_TRIES: u32 = 3;
 /// Maximum time for which a new manager waits for its vote.
@@ -146,7 +140,7 @@ async fn become_member(
         Role::Worker => None,
     };
     node.membership().save(&member).map_err(disk_error)?;
-    node.enter(member, live.clone(), std::future::ready(listener), manager)
+    enter(node, member, live.clone(), std::future::ready(listener), manager)
         .await
         .map_err(|error| failed("failed to read system information", &error))?;
     let mut assigned = node.worker().assigned();
@@ -206,53 +200,6 @@ async fn request_certificate(
             Err(status) if status.code() == Code::Unavailable && tries < JOIN_TRIES => tries += 1,
             Err(status) => return Err(status),
         }
-    }
-}
-
-pub(super) async fn with_deadline<T>(
-    remote: &HostPort,
-    call: impl Future<Output = Result<tonic::Response<T>, Status>>,
-) -> Result<tonic::Response<T>, Status> {
-    let unreachable = |why: String| {
-        hinted(
-            Code::Unavailable,
-            format!("cannot reach a manager at {remote}: {why}"),
-            Some(
-                "check that the daemon runs there, that it is a manager, and that its port is open: \
-                 weft doctor there tells how. From its own private network, use its private address",
-            ),
-        )
-    };
-    match tokio::time::timeout(JOIN_DEADLINE, call).await {
-        Ok(Err(status)) if causes(&status) == OTHER_ROOT => Err(with_reason(
-            invalid(
-                format!(
-                    "the root certificate of the cluster at {remote} does not match the join token"
-                ),
-                "the token belongs to another cluster or is older than the last root certificate rotation; get a new one on \
-             a manager: weft cluster join-token worker|manager",
-            ),
-            "OTHER_ROOT",
-        )),
-        Ok(Err(status))
-            if matches!(
-                weft_identity::connect_error(&status),
-                Some(ConnectError::Clock { .. })
-            ) =>
-        {
-            let why =
-                weft_identity::connect_error(&status).map(ToString::to_string).unwrap_or_default();
-            Err(hinted(
-                Code::FailedPrecondition,
-                why,
-                Some("set the time of this host, or the manager's"),
-            ))
-        }
-        Ok(Err(status)) if status.code() == Code::Unavailable || status.code() == Code::Unknown => {
-            Err(unreachable(causes(&status)))
-        }
-        Ok(result) => result,
-        Err(_) => Err(unreachable("no answer".to_owned())),
     }
 }
 

@@ -1,11 +1,10 @@
-//! Starts the node, and the listener and tasks of a member.
+//! Starts the worker, and the listener and session of a member.
 
 use std::{
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
-use anyhow::Context as _;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use tokio::{
     net::TcpListener,
@@ -13,18 +12,15 @@ use tokio::{
     task::JoinSet,
     time::Instant,
 };
-use weft_identity::{Identity, LiveIdentity};
+use weft_identity::LiveIdentity;
 use weft_manager::manager::Manager;
-use weft_model::spec::Role;
-use weft_proto::convert::status::LOCKED;
 use weft_worker::{Config, Worker, host::facts, network::drivers, worker::Membership};
 
-use super::{Joined, Node, chain};
+use super::{Joined, Node, ServeClusterPort};
 use crate::{
-    Settings, addresses, autolock,
+    Settings,
     listen::PendingAddresses,
-    membership::{Member, MembershipStore, StoredMember},
-    moved, public, removed, renewal, roles, roots, serve,
+    membership::{Member, MembershipStore},
 };
 
 /// Minimum interval between updates of the host's routes and resolvers.
@@ -33,16 +29,15 @@ const FACTS_EVERY: Duration = Duration::from_secs(15);
 const FACTS_SHARE: u32 = 100;
 
 impl Node {
-    /// Starts the worker, adopts the containers and networks of a previous run, and rejoins the
-    /// cluster if the node is a member.
-    ///
-    /// # Errors
-    /// If a component cannot start.
-    pub async fn start(settings: Settings, waiting: PendingAddresses) -> anyhow::Result<Arc<Self>> {
-        let membership = MembershipStore::new(&settings.state_dir);
-        let found = membership
-            .load(autolock::handed_over())
-            .context("failed to read the cluster membership")?;
+    /// Starts the worker, which adopts the containers and networks of a previous run. `is_locked`
+    /// is whether the files of a manager wait for their unlock key.
+    pub async fn new(
+        settings: Settings,
+        waiting: PendingAddresses,
+        membership: MembershipStore,
+        is_locked: bool,
+        serve: ServeClusterPort,
+    ) -> anyhow::Result<Arc<Self>> {
         let config = Config {
             state_dir: settings.state_dir.clone(),
             run_dir: settings.run_dir.clone(),
@@ -51,10 +46,9 @@ impl Node {
             wireguard: settings.wireguard,
             registries: settings.registries.clone(),
             image_gc_threshold: settings.image_gc_threshold,
-            encrypt: matches!(found, Some(StoredMember::Locked(_)))
-                || membership.data_keys().unlock().is_some(),
+            encrypt: is_locked || membership.data_keys().unlock().is_some(),
         };
-        let worker = Arc::new(Worker::start(&config).await.map_err(chain)?);
+        let worker = Arc::new(Worker::start(&config).await?);
         let node = Arc::new(Self {
             reloaded: ArcSwap::from_pointee(settings.clone()),
             settings,
@@ -62,6 +56,7 @@ impl Node {
             membership,
             worker,
             waiting,
+            serve,
             slot: Arc::new(ArcSwapOption::empty()),
             managers: watch::Sender::new(None),
             joined: watch::Sender::new(None),
@@ -76,48 +71,17 @@ impl Node {
             let manager = slot.upgrade().and_then(|slot| slot.load_full());
             manager.map(|it| drivers::users_in(&it.view())).unwrap_or_default()
         });
-        match found {
-            Some(StoredMember::Open(member, identity)) => node.resume(member, identity).await?,
-            Some(StoredMember::Locked(member)) => {
-                tracing::warn!(node = %member.node, "{LOCKED}");
-                node.set_locked(true);
-            }
-            None => {
-                node.membership.clear().context("failed to remove leftover cluster state")?;
-                node.worker.leave_leftovers().await;
-            }
-        }
         Ok(node)
     }
 
-    /// Rejoins the cluster that the node is a member of.
-    pub async fn resume(
-        self: &Arc<Self>,
-        member: Member,
-        identity: Identity,
-    ) -> anyhow::Result<()> {
-        let waiting = self.waiting.clone();
-        let address = addresses::bound(member.listen, self.settings.listen);
-        let listener = async move { waiting.bind("--listen-addr", address).await };
-        let identity = LiveIdentity::new(identity);
-        let manager = match member.role {
-            Role::Manager => Some(self.open_manager(&member, &identity).await?),
-            Role::Worker => None,
-        };
-        if let Some(manager) = &manager {
-            renewal::renew_expired(&self.membership, manager, &identity);
-        }
-        self.enter(member, identity, listener, manager).await.map_err(chain)
-    }
-
-    /// Starts all tasks of a member. The cluster port opens when `listener` is bound.
-    pub async fn enter(
+    /// Starts the session of a member. The cluster port opens when `listener` is bound.
+    pub async fn connect(
         self: &Arc<Self>,
         member: Member,
         identity: LiveIdentity,
         listener: impl Future<Output = TcpListener> + Send + 'static,
         manager: Option<Manager>,
-    ) -> Result<(), facts::FactError> {
+    ) -> Result<Arc<Joined>, facts::FactError> {
         let description = self.description(member.local(), member.public, Some(&identity))?;
         identity.update_private_paths(|paths| {
             paths.clone_from(&member.private_paths);
@@ -131,7 +95,7 @@ impl Node {
             let _ = entered.await;
             listener
         };
-        let listening = serve::tcp(self, listener, &identity);
+        let listening = (self.serve)(self, Box::pin(listener), &identity);
         let boot = format!("{:032x}", rand::random::<u128>());
         let joined = Arc::new(Joined {
             member: watch::Sender::new(member.clone()),
@@ -156,16 +120,8 @@ impl Node {
                 seed: rand::random(),
             })
             .await;
-        let mut tasks = joined.tasks.lock().await;
-        tasks.spawn(renewal::run(Arc::clone(self), Arc::clone(&joined)));
-        tasks.spawn(roles::run(Arc::downgrade(self)));
-        tasks.spawn(removed::run(Arc::downgrade(self), Arc::clone(&joined)));
-        tasks.spawn(refresh_facts(Arc::downgrade(self), Arc::clone(&joined)));
-        tasks.spawn(moved::run(Arc::downgrade(self), Arc::clone(&joined)));
-        tasks.spawn(public::run(Arc::downgrade(self), Arc::clone(&joined)));
-        tasks.spawn(roots::run(Arc::downgrade(self), Arc::clone(&joined)));
-        tasks.spawn(autolock::run(Arc::downgrade(self), Arc::clone(&joined)));
-        Ok(())
+        joined.tasks.lock().await.spawn(refresh_facts(Arc::downgrade(self), Arc::clone(&joined)));
+        Ok(joined)
     }
 }
 
