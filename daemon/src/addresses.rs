@@ -13,6 +13,7 @@ use super::{
     refusal::{failed, invalid},
 };
 
+pub(crate) use own::asked;
 pub use own::{Asked, OwnAddresses, reachable};
 
 /// Returns this host's source address for packets to a manager, advertised by default on hosts with

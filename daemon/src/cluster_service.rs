@@ -20,7 +20,7 @@ use weft_proto::{
         DataPathHealth, InfoRequest, InfoResponse, InitRequest, InitResponse,
         InspectClusterRequest, InspectClusterResponse, JoinRequest, JoinResponse, JoinTokenRequest,
         JoinTokenResponse, LeaveRequest, LeaveResponse, ListClientCertificatesRequest,
-        ListClientCertificatesResponse, RaftHealth, RestoreRequest, RestoreResponse,
+        ListClientCertificatesResponse, RestoreRequest, RestoreResponse,
         RevokeClientCertificateRequest, RevokeClientCertificateResponse, RotateRootRequest,
         RotateRootResponse, UnlockKeyRequest, UnlockKeyResponse, UnlockRequest, UnlockResponse,
         UpdateClusterRequest, UpdateClusterResponse, cluster_service_server::ClusterService,
@@ -307,7 +307,7 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
         let managers = state.nodes().filter(|node| node.spec.role == Role::Manager).count();
         info.manager_count = count(managers);
         info.cluster = state.cluster().map(|cluster| convert::cluster::spec(&cluster.spec));
-        info.raft = Some(raft(&manager));
+        info.raft = Some(api::cluster::raft_health(&manager.store().status()));
         // The store was wiped, rolled back or copied; the operator must know.
         let condemned = manager.store().condemned().borrow().clone();
         info.warnings.extend(
@@ -357,23 +357,6 @@ fn data_path(node: &Node) -> DataPathHealth {
         applied_revision: status.revision,
         errors: status.errors.into_iter().chain(status.troubled.into_values()).collect(),
         repairs: status.repairs,
-    }
-}
-
-fn raft(manager: &weft_manager::manager::Manager) -> RaftHealth {
-    let status = manager.store().status();
-    let addresses = |members: Vec<weft_manager::store::Member>| {
-        members.into_iter().map(|member| member.address).collect()
-    };
-    RaftHealth {
-        term: status.leadership.term,
-        last_log: status.last_log,
-        committed: status.committed,
-        applied: status.applied,
-        snapshot: status.snapshot,
-        leader: status.leadership.leader.map(|leader| leader.address).unwrap_or_default(),
-        voters: addresses(status.voters),
-        learners: addresses(status.learners),
     }
 }
 

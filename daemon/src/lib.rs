@@ -1,13 +1,15 @@
 //! The daemon: worker, manager, and the services on both listeners.
 //!
-//! Reading order: [`args`] and [`settings`] have the configuration, [`lock`] prevents a second daemon,
-//! [`membership`] stores the cluster membership, [`node`] is the running node, [`lifecycle`] joins
-//! and leaves clusters, [`roles`] promotes and demotes the node, [`moved`] announces a changed
-//! address, [`removed`] cleans up after the removal from a cluster, [`serve`] runs the listeners,
-//! [`listen`] waits for their addresses, [`datakeys`] has the encryption keys of a manager's files,
-//! [`autolock`] locks and unlocks them, [`cluster_service`] handles user requests, [`metrics`]
-//! exports metrics, [`doctor`] collects facts for diagnosis, and [`reset`] removes Weft from the
-//! host.
+//! Reading order, from the bottom:
+//! - Settings and files: [`args`], [`settings`], [`lock`], [`membership`], [`datakeys`],
+//!   [`addresses`].
+//! - [`node`] is the state of the running node.
+//! - The tasks of a member: [`renewal`], [`roots`], [`roles`], [`moved`], [`public`], [`removed`],
+//!   [`autolock`].
+//! - [`lifecycle`] starts the node and its tasks, and joins and leaves clusters; [`recovery`]
+//!   restores one.
+//! - The services: [`cluster_service`], [`doctor`], [`metrics`], and [`serve`] with the listeners.
+//! - [`reset`] removes Weft from the host.
 
 #![forbid(unsafe_code)]
 

@@ -36,7 +36,7 @@ use weft_proto::{
 };
 
 use super::{
-    addresses::{Asked, OwnAddresses},
+    addresses::{Asked, OwnAddresses, asked},
     datakeys::DataKeys,
     membership::Member,
     node::Node,
@@ -60,13 +60,7 @@ pub async fn init(node: &Arc<Node>, request: InitRequest) -> Result<InitResponse
     spec.autolock = request.autolock.then(seal::draw);
     let availability = convert::node::availability_of(request.availability)
         .map_err(|error| convert::status::invalid(&error))?;
-    let asked = Asked {
-        listen: &request.listen_addr,
-        advertise: &request.advertise_addr,
-        data_path: &request.data_path_addr,
-        public: &request.public_addr,
-    };
-    let Prepared { own, listener } = prepare(node, asked, None)?;
+    let Prepared { own, listener } = prepare(node, asked!(request), None)?;
     let description = describe(node, &own)?;
     let (address, private_addr) = (description.address, convert::node::private_addr(&description));
 
@@ -75,10 +69,7 @@ pub async fn init(node: &Arc<Node>, request: InitRequest) -> Result<InitResponse
     let node_id = NodeId::from_bytes(rand::random());
     let authority = Authority::create(&cluster_id.to_string(), now)
         .map_err(|error| failed("failed to create the certificate authority", &error))?;
-    let subject = Subject { role: weft_identity::Role::Manager, node_id: node_id.to_string() };
-    let identity = authority
-        .issue_identity(&subject, spec.certificate_expiry, now)
-        .map_err(|error| failed("failed to create the node's certificate", &error))?;
+    let identity = manager_identity(&authority, node_id, spec.certificate_expiry, now)?;
     let made = Time::default() + now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let cluster = new_cluster(cluster_id, &authority, spec, made);
     let unlock = cluster.spec.autolock;
@@ -110,6 +101,18 @@ pub async fn init(node: &Arc<Node>, request: InitRequest) -> Result<InitResponse
         private_addr,
         unlock_key: unlock.as_ref().map(seal::key_text).unwrap_or_default(),
     })
+}
+
+/// Issues the certificate of a cluster's only manager.
+pub(super) fn manager_identity(
+    authority: &Authority,
+    node: NodeId,
+    lifetime: Duration,
+    now: SystemTime,
+) -> Result<Identity, Status> {
+    let subject = Subject { role: weft_identity::Role::Manager, node_id: node.to_string() };
+    let identity = authority.issue_identity(&subject, lifetime, now);
+    identity.map_err(|error| failed("failed to create the node's certificate", &error))
 }
 
 /// Fails if the node is a member of a cluster.

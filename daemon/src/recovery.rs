@@ -10,7 +10,7 @@ use tonic::{Code, Request, Response, Status};
 use weft_identity::seal;
 use weft_manager::{
     backup::{Backup, BackupError},
-    ca::{Authority, Subject, join_token},
+    ca::{Authority, join_token},
     manager::Manager,
 };
 use weft_model::{State, object::PUBLIC_ADDRESSES, schema::release, spec::Role};
@@ -23,9 +23,11 @@ use weft_proto::{
 };
 
 use super::{
-    addresses::Asked,
+    addresses::asked,
     datakeys::DataKeys,
-    lifecycle::{Prepared, check_free, create_manager, keep_keys, prepare, refused_start},
+    lifecycle::{
+        Prepared, check_free, create_manager, keep_keys, manager_identity, prepare, refused_start,
+    },
     membership::Member,
     node::Node,
     refusal::{failed, invalid, not_a_member},
@@ -134,13 +136,7 @@ pub(super) async fn restore(
     let incomplete = || invalid("the backup contains no cluster", "use another backup");
     let cluster = state.cluster().cloned().ok_or_else(incomplete)?;
     let number = state.node(id).ok_or_else(incomplete)?.number;
-    let asked = Asked {
-        listen: &request.listen_addr,
-        advertise: &request.advertise_addr,
-        data_path: &request.data_path_addr,
-        public: &request.public_addr,
-    };
-    let Prepared { own, listener } = prepare(node, asked, None)?;
+    let Prepared { own, listener } = prepare(node, asked!(request), None)?;
     if !own.public.is_none() && !state.supports(PUBLIC_ADDRESSES) {
         return Err(invalid(
             format!(
@@ -152,10 +148,8 @@ pub(super) async fn restore(
     }
     let authority = Authority::of(&cluster)
         .map_err(|error| failed("the certificate authority in the backup is invalid", &error))?;
-    let subject = Subject { role: weft_identity::Role::Manager, node_id: id.to_string() };
-    let identity = authority
-        .issue_identity(&subject, cluster.spec.certificate_expiry, SystemTime::now())
-        .map_err(|error| failed("failed to create the node's certificate", &error))?;
+    let identity =
+        manager_identity(&authority, id, cluster.spec.certificate_expiry, SystemTime::now())?;
     let member = own.member(id, cluster.id, number, Role::Manager);
     keep_keys(node, DataKeys::new(cluster.spec.autolock, cluster.meta.version))?;
     create_manager(node, member, identity, listener, async |config| {

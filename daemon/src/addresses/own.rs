@@ -20,6 +20,19 @@ pub struct Asked<'a> {
     pub public: &'a str,
 }
 
+/// Returns the [`Asked`] of a request. The three requests share the names of these fields.
+macro_rules! asked {
+    ($request:ident) => {
+        $crate::addresses::Asked {
+            listen: &$request.listen_addr,
+            advertise: &$request.advertise_addr,
+            data_path: &$request.data_path_addr,
+            public: &$request.public_addr,
+        }
+    };
+}
+pub(crate) use asked;
+
 /// The addresses of this node.
 #[derive(Clone, Debug)]
 pub struct OwnAddresses {

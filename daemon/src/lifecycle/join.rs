@@ -24,7 +24,7 @@ use super::{
     keep_keys, prepare, save_identity, start::enter,
 };
 use crate::{
-    addresses::{self, Asked, OwnAddresses},
+    addresses::{self, OwnAddresses, asked},
     datakeys::DataKeys,
     membership::Member,
     node::Node,
@@ -55,14 +55,8 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
             "give a manager's address as HOST:2377",
         )
     })?;
-    let asked = Asked {
-        listen: &request.listen_addr,
-        advertise: &request.advertise_addr,
-        data_path: &request.data_path_addr,
-        public: &request.public_addr,
-    };
     let detected = addresses::source_for_manager(&remote).await;
-    let Prepared { mut own, listener } = prepare(node, asked, detected)?;
+    let Prepared { mut own, listener } = prepare(node, asked!(request), detected)?;
     let address = own.local.address;
     if address.ip().is_loopback() {
         return Err(invalid(

@@ -339,7 +339,7 @@ pub fn describe(manager: &Manager, info: &mut InfoResponse) {
     info.raft = Some(raft_health(&status));
 }
 
-fn raft_health(status: &StoreStatus) -> RaftHealth {
+pub fn raft_health(status: &StoreStatus) -> RaftHealth {
     let addresses =
         |members: &[Member]| members.iter().map(|member| member.address.clone()).collect();
     let leader = status.leadership.leader.as_ref();
