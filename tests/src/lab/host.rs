@@ -314,6 +314,11 @@ impl Host {
         output
     }
 
+    /// Runs `weft LINE`, where no argument contains white space.
+    pub fn cli(&self, line: &str) -> Output {
+        self.weft(&Vec::from_iter(line.split_whitespace()))
+    }
+
     /// Returns the arguments of `weft ARGS`, for [`Self::command`].
     pub fn weft_argv(&self, args: &[&str]) -> Vec<String> {
         let program = self.program.borrow().display().to_string();

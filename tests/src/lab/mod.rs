@@ -72,13 +72,17 @@ impl Lab {
         Self { hosts, switch, name: name.to_owned(), dir, cgroups, guardian }
     }
 
+    /// Like [`Self::new`], and starts all daemons.
+    pub fn started(name: &str, count: usize) -> Self {
+        let lab = Self::new(name, count);
+        lab.hosts().for_each(Host::start);
+        lab
+    }
+
     /// Creates a cluster: hosts 1 to `managers` are managers, and the next `workers` hosts are
     /// workers.
     pub fn cluster(name: &str, managers: usize, workers: usize) -> Self {
-        let lab = Self::new(name, managers + workers);
-        for host in &lab.hosts {
-            host.start();
-        }
+        let lab = Self::started(name, managers + workers);
         lab.found(managers, workers);
         lab
     }

@@ -94,14 +94,13 @@ impl Drop for ExternalNetns<'_> {
 }
 
 fn attachable(lab: &Lab) {
-    let made =
-        ["network", "create", "-d", "overlay", "--attachable", "--subnet", "10.20.0.0/24", "shop"];
-    lab.host(1).weft(&made).ok();
+    let made = "network create -d overlay --attachable --subnet 10.20.0.0/24 shop";
+    lab.host(1).cli(made).ok();
 }
 
 /// Returns the names of the network's members according to the leader.
 fn members(lab: &Lab) -> Vec<String> {
-    let shown = lab.host(1).weft(&["network", "inspect", "shop"]).json();
+    let shown = lab.host(1).cli("network inspect shop").json();
     let containers = shown[0]["Containers"].as_object().cloned().unwrap_or_default();
     containers.values().filter_map(|one| one["Name"].as_str().map(str::to_owned)).collect()
 }
@@ -154,7 +153,7 @@ fn external_namespaces_and_a_service_reach_each_other_by_name() {
     assert_eq!(text(&shown, "Gateway"), "");
     routed.pings("right");
     assert_eq!(routed.sh("ip route show default").ok(), before);
-    lab.host(1).weft(&["detach", "routed"]).ok();
+    lab.host(1).cli("detach routed").ok();
     assert_eq!(routed.sh("ip route show default").ok(), before);
     assert_eq!(routed.links(), ["lo", "own0"]);
 
@@ -182,17 +181,17 @@ fn external_namespaces_and_a_service_reach_each_other_by_name() {
         lab.host(2).weft(&argv).refused(1, &[words]);
     }
     assert_eq!(other.links(), ["lo"], "a failed attach left a link");
-    lab.host(1).weft(&["network", "rm", "shop"]).refused(1, &["attachment left"]);
+    lab.host(1).cli("network rm shop").refused(1, &["attachment left"]);
 
     // After a detach, the name does not resolve and the address is free.
-    assert_eq!(lab.host(1).weft(&["detach", "left"]).ok(), "left");
+    assert_eq!(lab.host(1).cli("detach left").ok(), "left");
     assert_eq!(one.links(), ["lo"]);
     assert_eq!(one.sh("nft list tables 2>/dev/null").ok(), "", "nftables of Weft remain");
     task.eventually("the detached name does not resolve", 5, |c| c.denied("left.shop"));
     other.attach("shop", "left", &["--ip", "10.20.0.77"]).ok();
     task.pings("left");
-    lab.host(1).weft(&["detach", "left"]).refused(1, &["no such attachment on this node"]);
-    lab.host(2).weft(&["detach", "left", "right"]).ok();
+    lab.host(1).cli("detach left").refused(1, &["no such attachment on this node"]);
+    lab.host(2).cli("detach left right").ok();
     assert_eq!(members(&lab).len(), 1, "{:?}", members(&lab));
 }
 
@@ -271,7 +270,7 @@ fn external_namespace_is_unaffected_by_a_daemon_crash() {
     lab.host(1).container("web").pings("probe");
     assert_eq!(commands.map(inside), before.1);
     assert_eq!(before.0.changes(&host.snapshot()), Vec::<String>::new());
-    host.weft(&["detach", "probe"]).ok();
+    host.cli("detach probe").ok();
     assert_eq!(external.links(), ["lo"]);
 }
 
@@ -378,7 +377,7 @@ fn leaving_the_cluster_detaches_external_namespaces() {
     let host = lab.host(2);
     let external = ExternalNetns::new(host, "one");
     external.attach("shop", "probe", &[]).ok();
-    host.weft(&["cluster", "leave"]).ok();
+    host.cli("cluster leave").ok();
     assert_eq!(external.links(), ["lo"]);
     assert_eq!(external.sh("nft list tables 2>/dev/null").ok(), "", "nftables of Weft remain");
     for dir in [host.state_dir(), host.run_dir()] {
@@ -388,6 +387,6 @@ fn leaving_the_cluster_detaches_external_namespaces() {
     external
         .attach("shop", "probe", &[])
         .refused(1, &["not part of a cluster", "hint:", "weft cluster join"]);
-    lab.host(1).weft(&["node", "rm", "--force", "n2"]).ok();
+    lab.host(1).cli("node rm --force n2").ok();
     assert_eq!(members(&lab), Vec::<String>::new());
 }

@@ -53,11 +53,11 @@ fn manager_is_locked_after_a_restart_until_it_is_unlocked() {
     let env = format!("PASSWORD={SECRET}");
     lab.serve("web", &["--network", "shop", "--mode", "global", "--env", &env]);
     let (first, second) = (lab.host(1), lab.host(2));
-    first.weft(&["cluster", "unlock-key"]).refused(1, &["no unlock key is set", "--autolock=true"]);
+    first.cli("cluster unlock-key").refused(1, &["no unlock key is set", "--autolock=true"]);
     second.weft(&["run", "-d", "--name", "own", &lab.image(), "sleep", "1000000"]).ok();
 
-    let said = first.weft(&["cluster", "update", "--autolock=true"]).ok();
-    let key = first.weft(&["cluster", "unlock-key", "-q"]).ok();
+    let said = first.cli("cluster update --autolock=true").ok();
+    let key = first.cli("cluster unlock-key -q").ok();
     assert!(key.starts_with("WFTKEY-1-") && said.contains(&key), "{said}");
     assert!(first.weft(&["info"]).ok().contains("Autolock Managers: true"));
     let token = lab.token("manager");
@@ -84,7 +84,7 @@ fn manager_is_locked_after_a_restart_until_it_is_unlocked() {
     assert_eq!(second.container("web").id(), task);
     second.container("web").eventually("names resolve", 10, |web| web.lookup("web"));
     second.container_named("own").exec(&["true"]).ok();
-    second.weft(&["restart", "-t", "0", "own"]).ok();
+    second.cli("restart -t 0 own").ok();
     eventually("the others report the locked manager as unreachable", PATIENCE, || {
         let list =
             first.weft(&["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"]).text()?;
@@ -92,14 +92,14 @@ fn manager_is_locked_after_a_restart_until_it_is_unlocked() {
     });
 
     // The locked manager does not have the next key yet.
-    let next = first.weft(&["cluster", "unlock-key", "--rotate", "-q"]).ok();
+    let next = first.cli("cluster unlock-key --rotate -q").ok();
     assert_ne!(next, key);
     let unlock = ["cluster", "unlock"];
     with_key(second, &unlock, "WFTKEY-2")
         .refused(1, &["invalid unlock key", "hint: unlock keys begin with"]);
     with_key(second, &unlock, &next).refused(1, &["wrong unlock key", "previous key"]);
     with_key(second, &unlock, &key).ok();
-    second.weft(&["node", "ls"]).ok();
+    second.cli("node ls").ok();
     with_key(second, &unlock, &key).refused(1, &["not locked"]);
     lab.nodes_ready(3);
     assert_eq!(second.container("web").id(), task, "the task was replaced");
@@ -109,14 +109,14 @@ fn manager_is_locked_after_a_restart_until_it_is_unlocked() {
 
     // Without the key, the node can only leave and join again.
     second.restart();
-    second.weft(&["cluster", "leave"]).refused(1, &[LOCKED, "leave --force"]);
-    second.weft(&["cluster", "leave", "--force"]).ok();
-    first.weft(&["node", "demote", "n2"]).ok();
-    first.weft(&["node", "rm", "--force", "n2"]).ok();
+    second.cli("cluster leave").refused(1, &[LOCKED, "leave --force"]);
+    second.cli("cluster leave --force").ok();
+    first.cli("node demote n2").ok();
+    first.cli("node rm --force n2").ok();
     lab.join(2, "manager");
     lab.nodes_ready(3);
 
-    first.weft(&["cluster", "update", "--autolock=false"]).ok();
+    first.cli("cluster update --autolock=false").ok();
     let leader = lab.leader(1).expect("a leader");
     lab.host(leader).restart();
     assert!(lab.host(leader).weft(&["info"]).ok().contains("Cluster: active"));
@@ -128,9 +128,9 @@ fn locked_cluster_is_recovered_with_its_unlock_key() {
     let (first, other) = (lab.host(1), lab.host(2));
     first.start();
     let said = first.weft(&["cluster", "init", "--autolock", "--advertise-addr", &first.ip()]).ok();
-    let key = first.weft(&["cluster", "unlock-key", "-q"]).ok();
+    let key = first.cli("cluster unlock-key -q").ok();
     assert!(said.contains(&key), "{said}");
-    first.weft(&["network", "create", "-d", "overlay", "shop"]).ok();
+    first.cli("network create -d overlay shop").ok();
     let token = lab.token("worker");
     let secrets = ["PRIVATE KEY", &token[token.len() - 25..], &key[9..]];
     let file = lab.dir().join("cluster.backup").display().to_string();
@@ -138,24 +138,22 @@ fn locked_cluster_is_recovered_with_its_unlock_key() {
     assert!(said.contains("encrypted with the current unlock key"), "{said}");
     first.restart();
     assert_eq!(find_secrets(&first.state_dir(), &secrets), Vec::<String>::new());
-    let force = ["cluster", "init", "--force-new-cluster"];
-    first.weft(&force).refused(1, &[LOCKED]);
+    let force = "cluster init --force-new-cluster";
+    first.cli(force).refused(1, &[LOCKED]);
     with_key(first, &["cluster", "unlock"], &key).ok();
-    first.weft(&force).ok();
+    first.cli(force).ok();
     first.restart();
     with_key(first, &["cluster", "unlock"], &key).ok();
-    eventually("the manager is the leader", PATIENCE, || {
-        first.weft(&["network", "inspect", "shop"]).text()
-    });
+    eventually("the manager is the leader", PATIENCE, || first.cli("network inspect shop").text());
     first.kill9();
 
     other.start();
     let restore = ["cluster", "restore", "--advertise-addr", &other.ip(), &file];
     with_key(other, &restore, "none").refused(1, &["the backup is encrypted", "unlock key"]);
     with_key(other, &restore, &key).ok();
-    other.weft(&["network", "inspect", "shop"]).ok();
+    other.cli("network inspect shop").ok();
     other.restart();
-    other.weft(&["network", "inspect", "shop"]).refused(1, &[LOCKED]);
+    other.cli("network inspect shop").refused(1, &[LOCKED]);
     with_key(other, &["cluster", "unlock"], &key).ok();
-    assert_eq!(other.weft(&["cluster", "unlock-key", "-q"]).ok(), key);
+    assert_eq!(other.cli("cluster unlock-key -q").ok(), key);
 }

@@ -224,10 +224,10 @@ fn invalid_joins_are_rejected() {
         );
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert_eq!(lab.host(1).weft(&["node", "ls", "-q"]).ok().lines().count(), 1);
+    assert_eq!(lab.host(1).cli("node ls -q").ok().lines().count(), 1);
     // A valid join still works.
     host.weft(&["cluster", "join", "--token", &worker, "10.99.0.1:2377"]).ok();
     host.weft(&["cluster", "join", "--token", &worker, "10.99.0.1:2377"]).refused(1, &["already"]);
-    host.weft(&["service", "ls"]).refused(1, &["manager"]);
-    host.weft(&["network", "create", "-d", "overlay", "x"]).refused(1, &["manager"]);
+    host.cli("service ls").refused(1, &["manager"]);
+    host.cli("network create -d overlay x").refused(1, &["manager"]);
 }

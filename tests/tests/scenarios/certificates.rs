@@ -26,7 +26,7 @@ fn cluster(name: &str) -> Lab {
 
 /// Returns the expiry time of the certificate of host `n`.
 fn expiry(lab: &Lab, n: usize) -> String {
-    let info = lab.host(n).weft(&["info", "--format", "json"]).json();
+    let info = lab.host(n).cli("info --format json").json();
     info["Cluster"]["CertificateExpiresAt"].as_str().expect("the node has a certificate").to_owned()
 }
 
@@ -40,7 +40,7 @@ fn wait_renewed(lab: &Lab, when: &str, before: &[String]) -> Vec<String> {
         if all { Ok(now) } else { Err(format!("{now:?}, previously {before:?}")) }
     });
     eventually(&format!("{when}: all nodes are ready"), PATIENCE, || {
-        let list = lab.host(1).weft(&["node", "ls", "--format", "{{.Status}}"]).text()?;
+        let list = lab.host(1).cli("node ls --format {{.Status}}").text()?;
         if list.matches("Ready").count() == 4 { Ok(()) } else { Err(list) }
     });
     now
@@ -65,12 +65,12 @@ fn cluster_recovers_after_all_certificates_have_expired() {
         host.start();
     }
     wait_renewed(&lab, "a day later", &certificates);
-    lab.host(2).weft(&["network", "create", "-d", "overlay", "later"]).ok();
+    lab.host(2).cli("network create -d overlay later").ok();
     stays("healthy tasks continue to run", Duration::from_secs(5), || {
         let now = container_ids(&lab);
         if now == before { Ok(()) } else { Err(format!("{now:?}, previously {before:?}")) }
     });
-    lab.host(3).weft(&["service", "scale", "web=5"]).ok();
+    lab.host(3).cli("service scale web=5").ok();
 }
 
 #[test]

@@ -8,20 +8,19 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 #[test]
 fn nodes_join_and_are_listed() {
-    let lab = Lab::new("init", 3);
+    let lab = Lab::alone("init", 3);
     let host = lab.host(1);
-    host.start();
     assert!(host.weft(&["info"]).ok().contains("Cluster: inactive"));
     // The port is closed until there is a cluster.
     assert_eq!(host.sh("ss -ltnH 'sport = :2377'").ok(), "");
-    host.weft(&["node", "ls"]).refused(1, &["cluster"]);
-    let said = host.weft(&["cluster", "init", "--advertise-addr", "eth0"]).ok();
+    host.cli("node ls").refused(1, &["cluster"]);
+    let said = host.cli("cluster init --advertise-addr eth0").ok();
     let token = lab.token("worker");
     assert!(said.contains(&format!("weft cluster join --token {token} 10.99.0.1:2377")), "{said}");
     let parts: Vec<&str> = token.split('-').collect();
     assert_eq!(parts.iter().map(|part| part.len()).collect::<Vec<_>>(), [5, 1, 50, 25], "{token}");
     assert!(host.sh("ss -ltnH 'sport = :2377'").ok().contains(":2377"));
-    host.weft(&["cluster", "init"]).refused(1, &["already"]);
+    host.cli("cluster init").refused(1, &["already"]);
 
     lab.host(2).start();
     let said = lab.host(2).weft(&["cluster", "join", "--token", &token, "10.99.0.1:2377"]).ok();
@@ -48,16 +47,16 @@ fn nodes_join_and_are_listed() {
         ];
         if list == want { Ok(()) } else { Err(format!("{list:?}")) }
     });
-    let table = host.weft(&["node", "ls"]).ok();
+    let table = host.cli("node ls").ok();
     let head = table.lines().next().expect("a head");
     for word in ["ID", "HOSTNAME", "STATUS", "AVAILABILITY", "MANAGER STATUS", "ENGINE VERSION"] {
         assert!(head.contains(word), "{head}");
     }
     assert!(table.lines().any(|line| line.contains(" * ") && line.contains("n1")), "{table}");
     // Every manager accepts all commands; a worker names the managers.
-    lab.host(3).weft(&["network", "create", "-d", "overlay", "from3"]).ok();
-    assert!(host.weft(&["network", "ls"]).ok().contains("from3"));
-    lab.host(2).weft(&["node", "ls"]).refused(1, &["manager", "10.99.0.1:2377"]);
+    lab.host(3).cli("network create -d overlay from3").ok();
+    assert!(host.cli("network ls").ok().contains("from3"));
+    lab.host(2).cli("node ls").refused(1, &["manager", "10.99.0.1:2377"]);
     let info = lab.host(2).weft(&["info"]).ok();
     for words in ["Cluster: active", "Is Manager: false", "NodeID: "] {
         assert!(info.contains(words), "{info}");
@@ -74,18 +73,17 @@ fn nodes_join_and_are_listed() {
     ] {
         assert!(info.contains(words), "{words}: {info}");
     }
-    let shown = &host.weft(&["node", "inspect", "n2"]).json()[0];
+    let shown = &host.cli("node inspect n2").json()[0];
     assert_eq!(shown["Description"]["Hostname"], "n2");
     assert_eq!(shown["Status"]["Addr"], "10.99.0.2");
-    let own = &host.weft(&["node", "inspect", "self"]).json()[0];
+    let own = &host.cli("node inspect self").json()[0];
     assert_eq!(own["Description"]["Hostname"], "n1");
 }
 
 #[test]
 fn node_with_thousands_of_routes_and_addresses_joins() {
-    let lab = Lab::new("router", 2);
-    lab.host(1).start();
-    lab.host(1).weft(&["cluster", "init", "--advertise-addr", "10.99.0.1"]).ok();
+    let lab = Lab::alone("router", 2);
+    lab.host(1).cli("cluster init --advertise-addr 10.99.0.1").ok();
     let router = lab.host(2);
     router
         .sh("for a in $(seq 0 9); do for b in $(seq 0 250); do \
@@ -98,16 +96,14 @@ fn node_with_thousands_of_routes_and_addresses_joins() {
     router.start();
     lab.join(2, "worker");
     lab.nodes_ready(2);
-    let over = ["network", "create", "-d", "overlay", "--subnet", "10.105.7.0/24", "over"];
-    lab.host(1).weft(&over).refused(1, &["overlaps", "node n2"]);
+    let over = "network create -d overlay --subnet 10.105.7.0/24 over";
+    lab.host(1).cli(over).refused(1, &["overlaps", "node n2"]);
 }
 
 #[test]
 fn join_command_for_ipv6_works_as_printed() {
-    let lab = Lab::new("six", 2);
-    lab.host(1).start();
-    lab.host(2).start();
-    let said = lab.host(1).weft(&["cluster", "init", "--advertise-addr", "fd99::1"]).ok();
+    let lab = Lab::started("six", 2);
+    let said = lab.host(1).cli("cluster init --advertise-addr fd99::1").ok();
     let command = said.lines().find_map(|line| line.trim().strip_prefix("weft cluster join "));
     let words = command.unwrap_or_else(|| panic!("no join command in the output: {said}"));
     assert!(words.ends_with(" [fd99::1]:2377"), "{said}");
@@ -121,16 +117,15 @@ fn join_command_for_ipv6_works_as_printed() {
     // A daemon that listens only on IPv4 reports it.
     let other = &lab.more_hosts(3, 1)[0];
     other.start_with(&["--listen-addr", "0.0.0.0:2377"]);
-    other.eventually("the daemon responds", 30, |host| host.weft(&["info"]).text());
-    let init = ["cluster", "init", "--advertise-addr", "fd99::3"];
-    other.weft(&init).refused(1, &["0.0.0.0:2377", "--listen-addr [::]:2377"]);
+    other.wait_until_ready();
+    let init = "cluster init --advertise-addr fd99::3";
+    other.cli(init).refused(1, &["0.0.0.0:2377", "--listen-addr [::]:2377"]);
 }
 
 #[test]
 fn listen_and_advertise_addresses_of_init_and_join() {
-    let lab = Lab::new("listen", 2);
+    let lab = Lab::started("listen", 2);
     let (first, second) = (lab.host(1), lab.host(2));
-    lab.hosts().for_each(Host::start);
     let init = |flags: &[&str]| first.weft(&[&["cluster", "init"], flags].concat());
     let join = |flags: &[&str]| {
         second.weft(&[&["cluster", "join", "--token", &lab.token("worker")], flags].concat())
@@ -148,7 +143,7 @@ fn listen_and_advertise_addresses_of_init_and_join() {
     lab.serve("web", &["--network", "shop"]);
     join(&["10.99.0.1:2377"]).refused(1, &["manager advertises a loopback address"]);
     join(&["--advertise-addr", "127.0.0.1", "10.99.0.1:2377"]).refused(1, &["cannot reach it"]);
-    first.weft(&["cluster", "leave", "--force"]).ok();
+    first.cli("cluster leave --force").ok();
 
     init(&["--listen-addr", "eth0:x"]).refused(1, &["--listen-addr", "must be a number"]);
     init(&["--listen-addr", "10.99.0.1", "--advertise-addr", "fd99::1"])
@@ -238,16 +233,16 @@ fn copy_of_a_node_is_rejected_and_can_join_as_a_new_node() {
         }
     });
     let names = || host.weft(&["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]).ok();
-    let tasks = || host.weft(&["service", "ps", "web", "-q"]).ok();
+    let tasks = || host.cli("service ps web -q").ok();
     assert!(names().contains("n2 Ready") && !names().contains("n3"), "{}", names());
     assert_eq!(tasks().lines().count(), 1, "the task was replaced");
-    copy.weft(&["cluster", "leave", "--force"]).ok();
+    copy.cli("cluster leave --force").ok();
     let join = ["cluster", "join", "--token", &lab.token("worker"), "10.99.0.1:2377"];
     copy.weft(&join).ok();
     lab.nodes_ready(3);
     assert_eq!(tasks().lines().count(), 1, "leaving with the copy removed the original node");
     // A machine with a copy of the disk replaces the original one.
-    let original = host.weft(&["node", "inspect", "-f", "{{.ID}}", "n2"]).ok();
+    let original = host.cli("node inspect -f {{.ID}} n2").ok();
     copy.stop();
     worker.stop();
     copy.sh(&format!("rm -r {0}; cp -a {1} {0}", to.display(), from.display())).ok();
@@ -283,16 +278,16 @@ fn worker_answers_read_requests_or_names_a_manager() {
     let shop = worker.weft(&["network", "inspect", "-f", peers, "shop"]).ok();
     assert!(shop.starts_with("10.20.0.0/24 here.1."), "{shop}");
     assert!(shop.ends_with(" n2=10.99.0.2"), "{shop}");
-    let back = worker.weft(&["network", "inspect", "back"]);
+    let back = worker.cli("network inspect back");
     assert!(back.json()[0]["Containers"].is_null() && back.stderr.contains("note: "), "{back}");
     assert_eq!(back.json()[0]["IPAM"]["Config"][0]["Subnet"], "10.21.0.0/24");
     assert!(!back.stdout.contains("there"), "{back}");
 
     // The worker also shows itself, its tasks, and the cluster's settings.
-    let own = worker.weft(&["node", "inspect", "-f", "{{.Description.Hostname}}", "self"]).ok();
+    let own = worker.cli("node inspect -f {{.Description.Hostname}} self").ok();
     assert_eq!(own, "n2");
-    assert_eq!(worker.weft(&["node", "ps", "--format", "{{.Name}}"]).ok(), "here.1");
-    worker.weft(&["cluster", "inspect"]).ok();
+    assert_eq!(worker.cli("node ps --format {{.Name}}").ok(), "here.1");
+    worker.cli("cluster inspect").ok();
 
     // Other requests are rejected with a hint that names the command and the manager.
     let typed: [&[&str]; 7] = [
@@ -316,19 +311,16 @@ fn worker_answers_read_requests_or_names_a_manager() {
 
     // Without a manager, the command reports it quickly and still lists local networks.
     manager.freeze(true);
-    let list = worker.weft(&["network", "ls", "--format", "{{.Name}}"]);
+    let list = worker.cli("network ls --format {{.Name}}");
     assert!(list.stdout.contains("bridge") && list.stderr.contains("no manager answers"), "{list}");
     manager.freeze(false);
 }
 
 #[test]
 fn join_tokens_are_rotated_expire_and_have_limited_uses() {
-    let lab = Lab::new("tokens", 3);
-    for host in lab.hosts() {
-        host.start();
-    }
+    let lab = Lab::started("tokens", 3);
     let host = lab.host(1);
-    host.weft(&["cluster", "init", "--advertise-addr", "10.99.0.1"]).ok();
+    host.cli("cluster init --advertise-addr 10.99.0.1").ok();
     let join = |n: usize, token: &str| {
         lab.host(n).weft(&["cluster", "join", "--token", token, "10.99.0.1:2377"])
     };
@@ -339,7 +331,7 @@ fn join_tokens_are_rotated_expire_and_have_limited_uses() {
         host.weft(&words).ok()
     };
     let old = lab.token("worker");
-    host.weft(&["cluster", "join-token", "--rotate", "worker"]).ok();
+    host.cli("cluster join-token --rotate worker").ok();
     let new = lab.token("worker");
     assert_ne!(old, new);
     join(2, &old).refused(1, &["token"]);
@@ -358,8 +350,8 @@ fn join_tokens_are_rotated_expire_and_have_limited_uses() {
         if said.code == 1 {
             return Ok(());
         }
-        lab.host(3).weft(&["cluster", "leave"]).text()?;
-        host.weft(&["node", "rm", "--force", "n3"]).text()?;
+        lab.host(3).cli("cluster leave").text()?;
+        host.cli("node rm --force n3").text()?;
         Err(said.to_string())
     });
     // A member cannot join again, and tokens of another cluster are invalid.
@@ -372,7 +364,7 @@ fn join_tokens_are_rotated_expire_and_have_limited_uses() {
     join(3, &wrong).refused(1, &["token"]);
     let other = Lab::new("tokens-other", 1);
     other.host(1).start();
-    other.host(1).weft(&["cluster", "init", "--advertise-addr", "10.99.0.1"]).ok();
+    other.host(1).cli("cluster init --advertise-addr 10.99.0.1").ok();
     let foreign = other.token("worker");
     join(3, &foreign).refused(1, &[]);
     join(3, &new).ok();
@@ -382,8 +374,8 @@ fn join_tokens_are_rotated_expire_and_have_limited_uses() {
 fn nodes_are_promoted_demoted_and_removed() {
     let lab = Lab::cluster("roles", 1, 2);
     let host = lab.host(1);
-    host.weft(&["node", "demote", "n1"]).refused(1, &["last"]);
-    host.weft(&["node", "promote", "n2"]).ok();
+    host.cli("node demote n1").refused(1, &["last"]);
+    host.cli("node promote n2").ok();
     eventually("n2 is a manager", PATIENCE, || {
         let said = lab
             .host(2)
@@ -391,9 +383,9 @@ fn nodes_are_promoted_demoted_and_removed() {
             .text()?;
         if said.contains("n2 Reachable") { Ok(()) } else { Err(said) }
     });
-    host.weft(&["node", "demote", "n2"]).ok();
+    host.cli("node demote n2").ok();
     eventually("n2 is a worker again", PATIENCE, || {
-        let said = lab.host(2).weft(&["node", "ls"]);
+        let said = lab.host(2).cli("node ls");
         if said.code == 1 && said.stderr.contains("manager") {
             Ok(())
         } else {
@@ -401,22 +393,22 @@ fn nodes_are_promoted_demoted_and_removed() {
         }
     });
     // A running node can only be removed by force.
-    host.weft(&["node", "rm", "n3"]).refused(1, &["n3"]);
+    host.cli("node rm n3").refused(1, &["n3"]);
     lab.network("shop", "10.20.0.0/24");
     lab.serve("web", &["--network", "shop", "--replicas", "3"]);
-    host.weft(&["node", "rm", "--force", "n3"]).ok();
+    host.cli("node rm --force n3").ok();
     eventually("the tasks of the removed node run elsewhere", PATIENCE, || {
-        let list = host.weft(&["service", "ls", "--format", "{{.Replicas}}"]).text()?;
+        let list = host.cli("service ls --format {{.Replicas}}").text()?;
         if list == "3/3" { Ok(()) } else { Err(list) }
     });
-    assert_eq!(host.weft(&["node", "ls", "-q"]).ok().lines().count(), 2);
+    assert_eq!(host.cli("node ls -q").ok().lines().count(), 2);
     // The node's open streams are rejected, and the node reports it.
     eventually("the removed node reports that it is not a member", PATIENCE, || {
         let info = lab.host(3).weft(&["info"]).text()?;
         if info.contains("is not a member") { Ok(()) } else { Err(info) }
     });
     // The node can join again as a new one.
-    lab.host(3).weft(&["cluster", "leave", "--force"]);
+    lab.host(3).cli("cluster leave --force");
     lab.join(3, "worker");
     lab.nodes_ready(3);
 }
@@ -455,8 +447,8 @@ fn api_over_tcp_requires_a_client_certificate() {
     {
         assert_eq!(host.sh(&format!("stat -c %a {file}")).ok(), "600", "{file}");
     }
-    host.weft(&["cluster", "client-cert", "--revoke", "nobody"]).refused(1, &["nobody"]);
-    let serial = host.weft(&["cluster", "client-cert", "--revoke", "robot"]).ok();
+    host.cli("cluster client-cert --revoke nobody").refused(1, &["nobody"]);
+    let serial = host.cli("cluster client-cert --revoke robot").ok();
     lab.host(2).weft(&ls).refused(1, &["robot", "revoked", &serial]);
     assert_eq!(host.weft(&known).ok(), "robot Revoked");
 }

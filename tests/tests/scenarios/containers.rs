@@ -20,7 +20,7 @@ fn exec_returns_the_whole_output_and_the_exit_code() {
     assert_eq!((both.code, both.stdout.as_str(), both.stderr.as_str()), (42, "out\n", "err\n"));
     assert_eq!(web.exec(&["/nothing/here"]).code, 127);
     assert_eq!(web.exec(&["/etc"]).code, 126);
-    assert_eq!(lab.host(1).weft(&["exec", "nobody", "true"]).code, 125);
+    assert_eq!(lab.host(1).cli("exec nobody true").code, 125);
     assert_eq!(
         lab.host(1).sh(&format!("echo typed | {} exec -i {} cat", weft(), web.id())).ok(),
         "typed"
@@ -72,7 +72,7 @@ fn task_containers_support_logs_ps_inspect_stop_and_kill() {
     assert!(host.sh(&format!("readlink /proc/{pid}/ns/net")).ok().starts_with("net:["));
     let list = host.weft(&["ps", "--format", "{{.ID}} {{.Names}} {{.Status}}"]).ok();
     assert!(list.contains("web.1") && list.contains("Up"), "{list}");
-    assert_eq!(host.weft(&["ps", "-q", "--filter", "network=none-such"]).ok(), "");
+    assert_eq!(host.cli("ps -q --filter network=none-such").ok(), "");
 
     // A container that handles SIGTERM is shown with its own exit code.
     host.weft(&["stop", web.id()]).ok();
@@ -92,7 +92,7 @@ fn task_containers_support_logs_ps_inspect_stop_and_kill() {
         let list = host.weft(&["ps", "-a", "--format", "{{.Names}} {{.Status}}"]).text()?;
         if list.contains("Exited (137)") { Ok(()) } else { Err(list) }
     });
-    let logs = host.weft(&["service", "logs", "web"]).ok();
+    let logs = host.cli("service logs web").ok();
     assert!(logs.contains("to out"), "{logs}");
 }
 
@@ -142,7 +142,7 @@ fn task_containers_on_other_nodes_are_accessible() {
     for command in ["logs", "stop", "kill", "port", "inspect"] {
         worker.weft(&[command, elsewhere]).refused(1, &["runs on node n3", "hint: on node n3"]);
     }
-    assert_eq!(worker.weft(&["exec", "nobody.1", "true"]).code, 125);
+    assert_eq!(worker.cli("exec nobody.1 true").code, 125);
     worker.weft(&["restart", elsewhere]).refused(1, &["is a task of service web"]);
 
     // A task that is stopped from another node is replaced like any other.
@@ -191,18 +191,8 @@ fn containers_are_isolated_and_cannot_read_keys_of_the_host() {
     let host = lab.host(1);
     lab.network("shop", "10.20.0.0/24");
     // The image is the root directory of the host. Directories with keys are hidden.
-    let flags = [
-        "service",
-        "create",
-        "--name",
-        "host",
-        "--network",
-        "shop",
-        "rootfs:/",
-        "sleep",
-        "1000000",
-    ];
-    host.weft(&flags).ok();
+    let flags = "service create --name host --network shop rootfs:/ sleep 1000000";
+    host.cli(flags).ok();
     let c = host.container("host");
     for dir in [host.state_dir(), host.run_dir()] {
         let seen = c.sh(&format!("ls -A {} 2>/dev/null | wc -l", dir.display())).ok();

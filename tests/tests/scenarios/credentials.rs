@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use weft_tests::{Host, Lab, Output, TIMEOUT, eventually};
+use weft_tests::{Lab, Output, TIMEOUT, eventually};
 
-use crate::publish::{weft, words};
+use crate::publish::weft;
 
 /// Lists the nodes over TCP with the files of these names in the lab's directory.
 fn list(lab: &Lab, address: &str, [ca, cert, key]: [&str; 3]) -> Output {
@@ -26,8 +26,7 @@ fn list_as(lab: &Lab, address: &str, name: &str) -> Output {
 
 #[test]
 fn pasted_credentials_work_or_are_refused_without_being_printed() {
-    let lab = Lab::new("pasted", 2);
-    lab.hosts().for_each(Host::start);
+    let lab = Lab::started("pasted", 2);
     lab.found(1, 0);
     issue(&lab, "good");
     let key = fs::read_to_string(lab.dir().join("good/ci.key")).expect("the key was written");
@@ -59,9 +58,9 @@ fn pasted_credentials_work_or_are_refused_without_being_printed() {
     lab.host(2).weft(&["cluster", "join", "--token", &pasted, "10.99.0.1:2377"]).ok();
     list_as(&lab, "10.99.0.2", "good").refused(125, &["is a worker, not a manager"]);
 
-    lab.host(2).weft(&words("cluster leave")).ok();
+    lab.host(2).cli("cluster leave").ok();
     list_as(&lab, "10.99.0.2", "good").refused(125, &["refused", "its port is open"]);
-    lab.host(2).weft(&words("cluster init --advertise-addr eth0")).ok();
+    lab.host(2).cli("cluster init --advertise-addr eth0").ok();
     list_as(&lab, "10.99.0.2", "good").refused(125, &["not signed by", "another cluster"]);
 }
 

@@ -77,7 +77,7 @@ fn managers_with_full_disks_reject_writes_and_recover() {
         if said.stderr.contains("disk") { Ok(said) } else { Err(said.to_string()) }
     });
     refused.refused(1, &["disk", "free disk space"]);
-    let list = lab.host(second).weft(&["network", "ls", "--format", "{{.Name}}"]).ok();
+    let list = lab.host(second).cli("network ls --format {{.Name}}").ok();
     assert!(list.contains("before") && list.contains("meanwhile"), "{list}");
 
     for host in lab.hosts() {
@@ -104,7 +104,7 @@ fn start_again_on_full_disks(lab: &Lab) {
     lab.host(1).weft(&["run", "-d", "--name", "own", &lab.image(), "sleep", "1000000"]).ok();
     lab.serve("web", &["--network", "before"]);
     let clients = lab.clients("before");
-    let processes = |host: &Host| host.weft(&["ps", "-q", "--no-trunc"]).ok();
+    let processes = |host: &Host| host.cli("ps -q --no-trunc").ok();
     let before: Vec<String> = lab.hosts().map(processes).collect();
 
     // A start must not use up space that the next one needs.
@@ -119,7 +119,7 @@ fn start_again_on_full_disks(lab: &Lab) {
             host.start();
         }
         eventually("networks are listed", PATIENCE, || {
-            let list = lab.host(1).weft(&["network", "ls", "--format", "{{.Name}}"]).text()?;
+            let list = lab.host(1).cli("network ls --format {{.Name}}").text()?;
             if list.contains("before") { Ok(()) } else { Err(list) }
         });
         lab.nodes_ready(lab.hosts().count());
@@ -136,7 +136,7 @@ fn start_again_on_full_disks(lab: &Lab) {
     refused.refused(1, &["disk", "free disk space"]);
     let run = lab.host(1).weft(&["run", "-d", "--name", "never", &lab.image(), "sleep", "1"]);
     run.refused(125, &["failed to save", "cannot write"]);
-    lab.host(1).weft(&["inspect", "never"]).refused(1, &["never"]);
+    lab.host(1).cli("inspect never").refused(1, &["never"]);
 
     for host in lab.hosts() {
         delete_filler(host);

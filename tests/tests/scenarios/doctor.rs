@@ -14,7 +14,7 @@ const PACKET_SIZE_FAULT: &str = "packets of 1500 bytes do not reach node n2 (10.
 /// Returns the faults in the output of `weft doctor --format json`, one per line, and the exit
 /// code.
 fn faults(host: &Host) -> (Vec<String>, i32) {
-    let said = host.weft(&["doctor", "--format", "json"]);
+    let said = host.cli("doctor --format json");
     let faults = said.stdout.lines().filter_map(|line| {
         let value: Value = serde_json::from_str(line).unwrap_or_else(|_| panic!("{said}"));
         let text = |key: &str| value[key].as_str().unwrap_or_default().to_owned();
@@ -255,7 +255,7 @@ fn host_without_a_daemon_is_checked() {
     let inside = format!("nsenter -t {pid} -n ip link");
     host.sh(&format!("{inside} add br9 type bridge; {inside} set eth0 master br9")).ok();
     reports(host, "warning data-plane: another program keeps undoing a change");
-    host.weft(&["rm", "-f", "box"]).ok();
+    host.cli("rm -f box").ok();
     host.resolvers("nameserver 10.99.0.253\n");
     reports(host, "warning resolvers: no DNS server answers: 10.99.0.253");
     host.resolvers("");

@@ -242,8 +242,8 @@ fn wireguard_process_ends_with_the_last_encrypted_network() {
     let lab = Lab::cluster("enc-remove", 1, 1);
     let before: Vec<_> = lab.hosts().map(Host::snapshot).collect();
     for round in 0..2 {
-        let network = ["network", "create", "-d", "overlay", "-o", "encrypted", "shop"];
-        lab.host(1).weft(&network).ok();
+        let network = "network create -d overlay -o encrypted shop";
+        lab.host(1).cli(network).ok();
         lab.serve("web", &["--network", "shop", "--mode", "global"]);
         let (web, remote) = (lab.host(1).container("web"), lab.host(2).container("web"));
         web.pings(&remote.address("shop").expect("address"));
@@ -253,9 +253,9 @@ fn wireguard_process_ends_with_the_last_encrypted_network() {
             kill_engine(lab.host(2));
             lab.host(2).start();
         }
-        lab.host(1).weft(&["service", "rm", "web"]).ok();
+        lab.host(1).cli("service rm web").ok();
         eventually("the network can be removed", PATIENCE, || {
-            lab.host(1).weft(&["network", "rm", "--force", "shop"]).text()
+            lab.host(1).cli("network rm --force shop").text()
         });
         for (host, before) in lab.hosts().zip(&before) {
             eventually(
@@ -280,7 +280,7 @@ fn wireguard_process_ends_with_the_last_encrypted_network() {
     // Keys exist as long as the node is a member.
     let keys = |host: &Host| host.sh(&format!("ls -A {}/wireguard", host.state_dir().display()));
     assert_eq!(keys(lab.host(2)).ok(), "1");
-    lab.host(2).weft(&["cluster", "leave"]).ok();
+    lab.host(2).cli("cluster leave").ok();
     keys(lab.host(2)).text().expect_err("the keys are deleted");
 }
 
@@ -298,7 +298,7 @@ fn keys_of_removed_nodes_are_deleted() {
         let list = list.text()?;
         if list.contains("n3 Down") { Ok(()) } else { Err(list) }
     });
-    lab.host(1).weft(&["node", "rm", "--force", "n3"]).ok();
+    lab.host(1).cli("node rm --force n3").ok();
     for (host, left) in [(lab.host(1), 2), (lab.host(2), 1)] {
         eventually("the key of the removed node is deleted", KEY_REMOVAL, || {
             let known = known_nodes(host)?;
@@ -306,10 +306,10 @@ fn keys_of_removed_nodes_are_deleted() {
         });
     }
     // A node that leaves.
-    lab.host(2).weft(&["cluster", "leave"]).ok();
+    lab.host(2).cli("cluster leave").ok();
     assert!(engine(lab.host(2)).is_err(), "a WireGuard process remains after leaving");
     assert!(lab.host(2).container_cgroups().is_empty());
-    lab.host(1).weft(&["node", "rm", "--force", "n2"]).ok();
+    lab.host(1).cli("node rm --force n2").ok();
     eventually("the key of the removed node is deleted", KEY_REMOVAL, || {
         let known = known_nodes(lab.host(1)).unwrap_or_default();
         if known.is_empty() { Ok(()) } else { Err(format!("{known:?}")) }
@@ -516,9 +516,7 @@ fn frames_of_the_host_itself_do_not_count_as_spoofed() {
     let lab = lab("enc-quiet", 2);
     all_reach_all(&lab, 2);
     // The link is up, so it carries the first frames of these devices.
-    lab.host(1)
-        .weft(&["network", "create", "-d", "overlay", "-o", "encrypted", "--ipv6", "new"])
-        .ok();
+    lab.host(1).cli("network create -d overlay -o encrypted --ipv6 new").ok();
     lab.clients("new");
     lab.host(1).sh("busybox ping -c1 -W1 10.20.0.77 || true").ok();
     all_reach_all(&lab, 2);

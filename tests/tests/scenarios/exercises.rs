@@ -9,13 +9,6 @@ use weft_tests::{Container, Host, Lab, Output};
 /// Timeout in seconds until a change is visible, on a busy machine.
 const SOON: u64 = 10;
 
-/// Creates a lab with a daemon on the first host only.
-fn lab(name: &str, hosts: usize) -> Lab {
-    let lab = Lab::new(name, hosts);
-    lab.host(1).start();
-    lab
-}
-
 /// Runs `weft run -d --name NAME FLAGS IMAGE COMMAND`, which must succeed.
 #[track_caller]
 fn run<'a>(lab: &'a Lab, name: &str, flags: &[&str], command: &[&str]) -> Container<'a> {
@@ -67,7 +60,7 @@ fn expect_answer(host: &Host, what: &str, wanted: &str, mut ask: impl FnMut() ->
 
 #[test]
 fn containers_on_the_default_network() {
-    let lab = lab("default-net", 2);
+    let lab = Lab::alone("default-net", 2);
     let host = lab.host(1);
     let first = web(&lab, "web1", &["-p", "8080:80"]);
     let second = web(&lab, "web2", &["--add-host", "up:host-gateway"]);
@@ -100,20 +93,20 @@ fn containers_on_the_default_network() {
     // The default network has no names except those of `--add-host`.
     second.pings("up");
     assert_ne!(first.exec(&["ping", "-c1", "-W1", "web2"]).code, 0);
-    let shown = &host.weft(&["network", "inspect", "bridge"]).json()[0];
+    let shown = &host.cli("network inspect bridge").json()[0];
     assert_eq!(shown["Containers"].as_object().map(serde_json::Map::len), Some(2));
     assert!(host.sh("ip link show weft0").ok().contains("weft0"));
-    let ports = host.weft(&["port", "web1"]).ok();
+    let ports = host.cli("port web1").ok();
     assert!(ports.contains("80/tcp -> 0.0.0.0:8080"), "{ports}");
-    host.weft(&["rm", "-f", "web1", "web2"]).ok();
-    let left = host.weft(&["ps", "-aq"]).ok();
+    host.cli("rm -f web1 web2").ok();
+    let left = host.cli("ps -aq").ok();
     assert_eq!(left, "");
     assert_eq!(fetch(host, "127.0.0.1:8080").stdout, "");
 }
 
 #[test]
 fn links_and_names_on_a_user_defined_network() {
-    let lab = lab("links", 1);
+    let lab = Lab::alone("links", 1);
     let host = lab.host(1);
     let db = client(&lab, "db", &[]);
     let app = client(&lab, "app", &["--link", "db:database"]);
@@ -126,20 +119,11 @@ fn links_and_names_on_a_user_defined_network() {
     app.pings("db");
     assert_ne!(db.exec(&["ping", "-c1", "-W1", "app"]).code, 0);
     // A container with a link cannot start without the target.
-    host.weft(&["rm", "-f", "db"]).ok();
+    host.cli("rm -f db").ok();
     let refused = host.weft(&["run", "-d", "--link", "db", &lab.image(), "sleep", "1"]);
     refused.refused(125, &["db"]);
 
-    host.weft(&[
-        "network",
-        "create",
-        "--subnet",
-        "192.168.54.0/24",
-        "--gateway",
-        "192.168.54.1",
-        "dnsnet",
-    ])
-    .ok();
+    host.cli("network create --subnet 192.168.54.0/24 --gateway 192.168.54.1 dnsnet").ok();
     let one = client(&lab, "one", &["--network", "dnsnet"]);
     let two = client(&lab, "two", &["--network", "dnsnet"]);
     one.pings("two");
@@ -152,17 +136,17 @@ fn links_and_names_on_a_user_defined_network() {
     let third = client(&lab, "third", &[]);
     let elsewhere = third.address("bridge").expect("address");
     assert_ne!(one.exec(&["ping", "-c1", "-W1", &elsewhere]).code, 0);
-    host.weft(&["network", "rm", "dnsnet"]).refused(1, &["dnsnet", "one"]);
+    host.cli("network rm dnsnet").refused(1, &["dnsnet", "one"]);
 }
 
 #[test]
 fn link_follows_the_address_of_its_target() {
-    let lab = lab("link-follows", 1);
+    let lab = Lab::alone("link-follows", 1);
     let host = lab.host(1);
     let db = client(&lab, "db", &[]);
     let app = client(&lab, "app", &["--link", "db:database"]);
     app.pings("database");
-    host.weft(&["restart", "-t", "0", "db"]).ok();
+    host.cli("restart -t 0 db").ok();
     let db_address = db.address("bridge").expect("address");
     app.eventually("the hosts file has the target's address", SOON, |app| {
         let hosts = app.exec(&["cat", "/etc/hosts"]).text()?;
@@ -174,7 +158,7 @@ fn link_follows_the_address_of_its_target() {
 
 #[test]
 fn network_modes_none_and_host() {
-    let lab = lab("none-host", 2);
+    let lab = Lab::alone("none-host", 2);
     let host = lab.host(1);
     let alone = client(&lab, "alone", &["--network", "none"]);
     let links = alone.sh("ls /sys/class/net").ok();
@@ -195,29 +179,18 @@ fn network_modes_none_and_host() {
         let failed = list.lines().any(|line| line.starts_with("second Exited (1)"));
         if failed { Ok(()) } else { Err(list) }
     });
-    let logs = host.weft(&["logs", "second"]);
+    let logs = host.cli("logs second");
     assert!(logs.stderr.to_lowercase().contains("address already in use"), "{logs}");
 }
 
 #[test]
 fn macvlan_network() {
-    let lab = lab("macvlan", 2);
+    let lab = Lab::alone("macvlan", 2);
     let host = lab.host(1);
-    host.weft(&[
-        "network",
-        "create",
-        "-d",
-        "macvlan",
-        "--subnet",
-        "10.99.0.0/24",
-        "--gateway",
-        "10.99.0.254",
-        "--ip-range",
-        "10.99.0.128/28",
-        "-o",
-        "parent=eth0",
-        "lan",
-    ])
+    host.cli(
+        "network create -d macvlan --subnet 10.99.0.0/24 --gateway 10.99.0.254 --ip-range \
+         10.99.0.128/28 -o parent=eth0 lan",
+    )
     .ok();
     let one = web(&lab, "one", &["--network", "lan"]);
     let two = client(&lab, "two", &["--network", "lan"]);
@@ -240,9 +213,9 @@ fn macvlan_network() {
 
 #[test]
 fn published_port_is_reachable_from_the_host_network() {
-    let lab = lab("monitor", 1);
+    let lab = Lab::alone("monitor", 1);
     let host = lab.host(1);
-    host.weft(&["network", "create", "front"]).ok();
+    host.cli("network create front").ok();
     web(&lab, "web", &["--network", "front", "-p", "8080:80"]);
     let monitor = client(&lab, "monitor", &["--network", "host"]);
     for name in ["127.0.0.1", "localhost", &host.ip()] {
@@ -253,7 +226,7 @@ fn published_port_is_reachable_from_the_host_network() {
 
 #[test]
 fn containers_share_a_network_namespace() {
-    let lab = lab("shared", 1);
+    let lab = Lab::alone("shared", 1);
     let host = lab.host(1);
     let owner = web(&lab, "owner", &["-p", "8080:80"]);
     let joiner = client(&lab, "joiner", &["--network", "container:owner"]);
@@ -264,7 +237,7 @@ fn containers_share_a_network_namespace() {
     });
     assert_eq!(owner.exec(&["hostname"]).ok(), joiner.exec(&["hostname"]).ok());
     // After the owner stops, the other container keeps the namespace, without the server.
-    host.weft(&["stop", "-t", "0", "owner"]).ok();
+    host.cli("stop -t 0 owner").ok();
     assert_ne!(joiner.sh(&get("http://127.0.0.1/")).code, 0);
     joiner.exec(&["true"]).ok();
     // The namespace of a stopped container cannot be joined.
@@ -273,8 +246,8 @@ fn containers_share_a_network_namespace() {
         ["run", "-d", "--name", "late", "--network", "container:owner", &image, "sleep", "9"];
     host.weft(&late).refused(125, &["owner", "is not running"]);
     // The owner starts in a new namespace, which the other container uses after a restart.
-    host.weft(&["start", "owner"]).ok();
-    host.weft(&["restart", "-t", "0", "joiner"]).ok();
+    host.cli("start owner").ok();
+    host.cli("restart -t 0 joiner").ok();
     let (owner, joiner) = (host.container_named("owner"), host.container_named("joiner"));
     assert_eq!(owner.sh(inside).ok(), joiner.sh(inside).ok());
     expect_answer(host, "the restarted owner responds on loopback", "owner", || {
@@ -284,9 +257,9 @@ fn containers_share_a_network_namespace() {
 
 #[test]
 fn two_containers_share_an_alias() {
-    let lab = lab("alias", 1);
+    let lab = Lab::alone("alias", 1);
     let host = lab.host(1);
-    host.weft(&["network", "create", "shop"]).ok();
+    host.cli("network create shop").ok();
     for name in ["a", "b"] {
         web(&lab, name, &["--network", "shop", "--network-alias", "netalias"]);
     }
@@ -313,7 +286,7 @@ fn existing_bridge_as_the_default_network() {
     host.sh("ip link add bridge0 type bridge && ip addr add 192.168.5.1/24 dev bridge0 && ip link set bridge0 up")
         .ok();
     host.start_with(&["--bridge", "bridge0"]);
-    host.eventually("the daemon responds", 30, |host| host.weft(&["info"]).text());
+    host.wait_until_ready();
     let one = web(&lab, "one", &["-p", "8080:80"]);
     let two = client(&lab, "two", &[]);
     assert!(one.address("bridge").expect("address").starts_with("192.168.5."));
@@ -325,7 +298,7 @@ fn existing_bridge_as_the_default_network() {
         fetch(host, &format!("{}:8080", host.ip()))
     });
     assert_ne!(host.sh("ip link show weft0").code, 0);
-    host.weft(&["rm", "-f", "one", "two"]).ok();
+    host.cli("rm -f one two").ok();
     // The administrator's bridge is unchanged.
     let left = host.sh("ip -o -4 addr show bridge0; ip -o link show master bridge0").ok();
     assert!(left.contains("192.168.5.1/24") && left.lines().count() == 1, "{left}");
@@ -333,17 +306,17 @@ fn existing_bridge_as_the_default_network() {
 
 #[test]
 fn direct_link_between_two_containers() {
-    let lab = lab("p2p", 1);
+    let lab = Lab::alone("p2p", 1);
     let host = lab.host(1);
     let one = client(&lab, "one", &["--network", "none"]);
     let two = client(&lab, "two", &["--network", "none"]);
-    let said = host.weft(&["p2p", "--subnet", "10.1.1.0/30", "one", "two"]).ok();
+    let said = host.cli("p2p --subnet 10.1.1.0/30 one two").ok();
     assert!(said.contains("10.1.1.1/30") && said.contains("10.1.1.2/30"), "{said}");
     one.pings("10.1.1.2");
     two.pings("10.1.1.1");
     let hops = one.exec(&["ping", "-c1", "-t1", "10.1.1.2"]);
     assert_eq!(hops.code, 0, "the link has more than one hop: {hops}");
-    host.weft(&["rm", "-f", "two"]).ok();
+    host.cli("rm -f two").ok();
     one.eventually("the link is removed with the other container", SOON, |one| {
         let links = one.sh("ls /sys/class/net").text()?;
         if links == "lo" { Ok(()) } else { Err(links) }
@@ -352,11 +325,11 @@ fn direct_link_between_two_containers() {
 
 #[test]
 fn direct_link_survives_a_daemon_crash_and_a_container_restart() {
-    let lab = lab("p2p-crash", 1);
+    let lab = Lab::alone("p2p-crash", 1);
     let host = lab.host(1);
     let one = client(&lab, "one", &["--network", "none"]);
     let two = client(&lab, "two", &["--network", "none"]);
-    host.weft(&["p2p", "--subnet", "10.1.1.0/30", "one", "two"]).ok();
+    host.cli("p2p --subnet 10.1.1.0/30 one two").ok();
     two.pings("10.1.1.1");
     let link = "ip -o link show | grep -v ' lo: '";
     let before = one.sh(link).ok();
@@ -364,10 +337,10 @@ fn direct_link_survives_a_daemon_crash_and_a_container_restart() {
     host.start();
     one.pings("10.1.1.2");
     assert_eq!(one.sh(link).ok(), before, "the link was created again");
-    host.weft(&["restart", "two"]).ok();
+    host.cli("restart two").ok();
     one.pings("10.1.1.2");
     two.pings("10.1.1.1");
-    host.weft(&["rm", "-f", "one", "two"]).ok();
+    host.cli("rm -f one two").ok();
 }
 
 #[test]
@@ -375,7 +348,7 @@ fn default_bridge_with_a_configured_subnet() {
     let lab = Lab::new("bip", 1);
     let host = lab.host(1);
     host.start_with(&["--bip", "10.7.0.1/24", "--fixed-cidr", "10.7.0.128/28"]);
-    host.eventually("the daemon responds", 30, |host| host.weft(&["info"]).text());
+    host.wait_until_ready();
     let one = web(&lab, "one", &["-p", "8080:80"]);
     let address = one.address("bridge").expect("address");
     let last: u8 = address.rsplit('.').next().and_then(|n| n.parse().ok()).expect("IPv4");
@@ -386,18 +359,18 @@ fn default_bridge_with_a_configured_subnet() {
         fetch(host, &format!("{}:8080", host.ip()))
     });
     // Without containers, the bridge gets a new subnet at the next start.
-    host.weft(&["rm", "-f", "one"]).ok();
+    host.cli("rm -f one").ok();
     host.stop();
     host.start_with(&["--bip", "10.8.0.1/24"]);
-    host.eventually("the daemon responds", 30, |host| host.weft(&["info"]).text());
+    host.wait_until_ready();
     let two = client(&lab, "two", &[]);
     assert!(two.address("bridge").expect("address").starts_with("10.8.0."));
-    host.weft(&["rm", "-f", "two"]).ok();
+    host.cli("rm -f two").ok();
 }
 
 #[test]
 fn macvlan_network_in_vepa_mode() {
-    let lab = lab("vepa", 2);
+    let lab = Lab::alone("vepa", 2);
     let create =
         "network create -d macvlan --subnet 10.98.0.0/24 -o parent=eth0 -o macvlan_mode=vepa";
     let create: Vec<&str> = create.split(' ').chain(["lan"]).collect();
@@ -420,7 +393,7 @@ fn only_linked_containers_communicate_with_icc_disabled() {
     let lab = Lab::new("icc", 1);
     let host = lab.host(1);
     host.start_with(&["--icc=false"]);
-    host.eventually("the daemon responds", 30, |host| host.weft(&["info"]).text());
+    host.wait_until_ready();
     let server = web(&lab, "web", &["--expose", "80", "-p", "8080:80"]);
     let unlinked = client(&lab, "stranger", &[]);
     let linked = client(&lab, "linked", &["--link", "web"]);
@@ -429,11 +402,11 @@ fn only_linked_containers_communicate_with_icc_disabled() {
     assert_ne!(unlinked.sh(&get(&format!("http://{address}/"))).code, 0);
     assert_ne!(unlinked.exec(&["ping", "-c1", "-W1", &address]).code, 0);
     // Only the exposed port is open, and only to the linked container.
-    host.weft(&["exec", "-d", "web", "peer", "serve", "81"]).ok();
+    host.cli("exec -d web peer serve 81").ok();
     host.eventually("the server on the other port responds", SOON, |_| server.tcp("127.0.0.1", 81));
     assert!(linked.tcp(&address, 81).is_err());
     let back = linked.address("bridge").expect("address");
-    host.weft(&["exec", "-d", "linked", "peer", "serve", "82"]).ok();
+    host.cli("exec -d linked peer serve 82").ok();
     host.eventually("the server in the linked container responds", SOON, |_| {
         linked.tcp("127.0.0.1", 82)
     });

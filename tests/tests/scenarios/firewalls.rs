@@ -61,7 +61,7 @@ fn containers_pass_final_refusals_and_nothing_else_does() {
     neighbour.sh("ip addr add 10.77.0.1/24 dev lo").ok();
     lab.outside("ip route add 10.77.0.0/24 via 10.99.0.1; ip addr add 10.99.0.253/24 dev br0").ok();
     host.start();
-    host.weft(&words(DUAL_STACK)).ok();
+    host.cli(DUAL_STACK).ok();
     let web = lab.run("web", &["--network", "both", "-p", "8080:80"], SERVE);
     let routes = || lab.outside("ping -c1 -W0.3 10.77.0.1").text();
     eventually("the host routes without a firewall", TIMEOUT, routes);
@@ -115,7 +115,7 @@ fn doctor_finds_the_chain_that_drops_its_packet_and_the_fix_works() {
     let lab = Lab::alone("firewall-doctor", 1);
     let (host, _server) = (lab.host(1), lab.outside_server(7000));
     assert!(!host.weft(&["doctor"]).stdout.contains("firewall:"), "no packet could be sent");
-    host.weft(&words(DUAL_STACK)).ok();
+    host.cli(DUAL_STACK).ok();
     let web = lab.run("web", &["--network", "both"], SERVE);
     host.sh("nft 'table inet kind { chain f { type filter hook forward priority 5; }; }'").ok();
     for (rules, chain) in [
@@ -141,7 +141,7 @@ fn doctor_finds_the_chain_that_drops_its_packet_and_the_fix_works() {
 /// Serves a port on two hosts, and returns a check of everything that a firewall may break.
 fn service_on_both_hosts(lab: &Lab) -> impl Fn() {
     let overlay = "network create -d overlay --ipv6 --subnet 10.20.0.0/24 --subnet fd20::/64 shop";
-    lab.host(1).weft(&words(overlay)).ok();
+    lab.host(1).cli(overlay).ok();
     lab.serve("web", &words("--network shop -p 8080:80 --constraint node.hostname==n2"));
     let clients = lab.clients("shop");
     move || {
@@ -167,7 +167,7 @@ fn cluster_works_behind_firewalld_with_default_settings() {
         host.start();
     }
     let (first, second) = (lab.host(1), lab.host(2));
-    let init = first.weft(&words("cluster init --advertise-addr 10.99.0.1"));
+    let init = first.cli("cluster init --advertise-addr 10.99.0.1");
     assert!(init.stderr.contains("opened 2377/tcp, 4789/udp, 51820-"), "{init}");
     lab.join(2, "manager");
     let works = service_on_both_hosts(&lab);
@@ -192,7 +192,7 @@ fn cluster_works_behind_firewalld_with_default_settings() {
 
     let opened = "firewall-cmd --list-rich-rules | grep 2377";
     second.firewall(opened).ok();
-    second.weft(&words("cluster leave --force")).ok();
+    second.cli("cluster leave --force").ok();
     eventually("the ports close", TIMEOUT, || second.firewall(&format!("! {opened}")).text());
     for host in lab.hosts() {
         reset(host);
@@ -204,7 +204,7 @@ fn cluster_works_behind_firewalld_with_default_settings() {
 
     first.start_with(&["--open-cluster-ports=false"]);
     first.wait_until_ready();
-    let init = first.weft(&words("cluster init --advertise-addr 10.99.0.1"));
+    let init = first.cli("cluster init --advertise-addr 10.99.0.1");
     assert!(init.stderr.contains("firewall-cmd --zone=public --add-port=2377/tcp"), "{init}");
     first.firewall(&format!("! {opened}")).ok();
 }
@@ -224,7 +224,7 @@ fn cluster_works_behind_ufw_after_the_printed_commands() {
         let line = said.lines().find_map(|line| line.split_once("no rule allows: "));
         line.unwrap_or_else(|| panic!("no command in: {said}")).1.to_owned()
     };
-    let init = first.weft(&words("cluster init --advertise-addr 10.99.0.1"));
+    let init = first.cli("cluster init --advertise-addr 10.99.0.1");
     let fix = doctor_says(first, "ufw may keep other nodes from joining");
     assert_eq!(fix, command(&init.stderr));
     first.firewall(&fix).ok();
@@ -257,7 +257,7 @@ fn cluster_works_behind_ufw_after_the_printed_commands() {
         ("service update -d --publish-add 8084:81 web".to_owned(), Some("8084/tcp are open")),
         (format!("stack deploy -d -c {} s", stack.display()), Some("8083/tcp is open")),
     ] {
-        let said = first.weft(&words(&line));
+        let said = first.cli(&line);
         said.ok();
         assert_eq!(said.stderr.contains("firewall (ufw)"), open.is_some(), "{said}");
         assert!(said.stderr.contains(open.unwrap_or_default()), "{said}");

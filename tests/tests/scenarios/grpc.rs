@@ -22,7 +22,7 @@ fn python_client_uses_the_api_by_reflection() {
     let said = client(&[&unix, &image]);
     assert!(said.ends_with("done"), "{said}");
     host.eventually("the network of the removed service is unused", 20, |host| {
-        host.weft(&["network", "rm", "py"]).text()
+        host.cli("network rm py").text()
     });
 
     let dir = lab.dir().join("certs");

@@ -13,15 +13,11 @@ pub fn shop(name: &str) -> Lab {
         "--subnet 10.20.0.0/24 --ipv6 --subnet fd20::/64 shop",
         "--subnet 10.21.0.0/24 --internal back",
     ] {
-        weft(lab.host(1), &format!("network create -d overlay --attachable {flags}")).ok();
+        lab.host(1).cli(&format!("network create -d overlay --attachable {flags}")).ok();
     }
     lab.serve("web", &["--network", "shop", "--mode", "global"]);
     lab.serve("db", &["--network", "back", "--constraint", "node.hostname==n2"]);
     lab
-}
-
-pub fn weft(host: &Host, line: &str) -> weft_tests::Output {
-    host.weft(&line.split(' ').collect::<Vec<_>>())
 }
 
 /// Waits until the output of a command contains `expected`.
@@ -54,22 +50,22 @@ fn boot(machine: &ExternalNetns<'_>) {
 fn machine_is_configured_by_dhcp_on_two_networks() {
     let lab = shop("guest-tap");
     let host = lab.host(2);
-    weft(host, "attach --tap tap0 --network shop --name vm --ip 10.20.0.77 --ip6 fd20::77").ok();
-    weft(host, "attach --tap tap1 --network back --name vm").ok();
-    weft(host, "attach --bridge vmbr9 --network shop").ok();
+    host.cli("attach --tap tap0 --network shop --name vm --ip 10.20.0.77 --ip6 fd20::77").ok();
+    host.cli("attach --tap tap1 --network back --name vm").ok();
+    host.cli("attach --bridge vmbr9 --network shop").ok();
     for (flags, error) in [
         ("--tap tap0 --network back", "already attached as vm"),
         ("--tap eth0 --network shop", "device eth0 already exists"),
         ("--tap tap%d --network shop", "invalid device name"),
         ("--tap tap2 --network nowhere", "no such network"),
     ] {
-        weft(host, &format!("attach {flags}")).refused(1, &[error]);
+        host.cli(&format!("attach {flags}")).refused(1, &[error]);
     }
-    let list = weft(host, "attach ls --format {{.Name}},{{.Network}},{{.Type}},{{.Interface}}");
+    let list = host.cli("attach ls --format {{.Name}},{{.Network}},{{.Type}},{{.Interface}}");
     assert_eq!(list.ok(), "vm,back,tap,tap1\nvm,shop,tap,tap0\nvmbr9,shop,bridge,vmbr9");
 
     let task = lab.host(1).container("web");
-    let trace = weft(lab.host(1), &format!("trace {} 10.20.0.77:80", task.id()));
+    let trace = lab.host(1).cli(&format!("trace {} 10.20.0.77:80", task.id()));
     trace.refused(1, &["vm at 10.20.0.77", "its machine may be off"]);
 
     let (vm, other) = (ExternalNetns::new(host, "vm"), ExternalNetns::new(host, "other"));
@@ -102,8 +98,8 @@ fn machine_is_configured_by_dhcp_on_two_networks() {
     vm.pings("db");
     prints("10.20.0.77", || vm.sh("busybox udhcpc -i ens0 -nq -t 1 -s /bin/true 2>&1"));
 
-    weft(host, "detach vm vmbr9").ok();
-    assert_eq!(weft(host, "attach ls -q").ok(), "");
+    host.cli("detach vm vmbr9").ok();
+    assert_eq!(host.cli("attach ls -q").ok(), "");
     assert_eq!(host.sh("ip -o link | grep -E 'tap[0-9]|vmbr9'").stdout, "");
 }
 
@@ -111,10 +107,10 @@ fn machine_is_configured_by_dhcp_on_two_networks() {
 fn host_reaches_exposed_networks_also_after_a_reboot() {
     let lab = shop("guest-host");
     let host = lab.host(2);
-    let shown = weft(host, "network expose shop --ip 10.20.0.77 --ip6 fd20::77").json();
-    weft(host, "network expose back").ok();
-    weft(host, "network expose shop").refused(1, &["this host is already attached as n2"]);
-    weft(host, "attach --tap tap0 --network shop").ok();
+    let shown = host.cli("network expose shop --ip 10.20.0.77 --ip6 fd20::77").json();
+    host.cli("network expose back").ok();
+    host.cli("network expose shop").refused(1, &["this host is already attached as n2"]);
+    host.cli("attach --tap tap0 --network shop").ok();
     let _upstream = lab.name_server("10.99.0.254", &lab.dir().join("queries"));
     host.resolvers(&format!("nameserver {}\nnameserver 10.99.0.254\n", text(&shown, "DNSServer")));
     prints("10.99.0.254", || host.sh("getent ahostsv4 outside.example"));
@@ -141,9 +137,9 @@ fn host_reaches_exposed_networks_also_after_a_reboot() {
     works();
     prints("tap0", || host.sh("ip link"));
 
-    weft(host, "network unexpose shop").ok();
-    weft(host, "network unexpose shop").refused(1, &["not exposed", "hint:"]);
-    weft(host, "cluster leave").ok();
+    host.cli("network unexpose shop").ok();
+    host.cli("network unexpose shop").refused(1, &["not exposed", "hint:"]);
+    host.cli("cluster leave").ok();
     let left = host.sh("(ip -o link; ip rule; ip -6 rule) | grep -E 'tap0|: we[0-9a-f]{12}|^940:'");
     assert_eq!(left.stdout, "");
 }
@@ -164,7 +160,7 @@ fn namespace_joins_and_leaves_several_networks() {
     external.pings("db");
     external.attach("shop", "probe", &[]).ok();
     external.pings("web");
-    weft(host, "detach probe").ok();
+    host.cli("detach probe").ok();
     assert_eq!(external.links(), ["lo"]);
     assert_eq!(external.sh("nft list tables").ok(), "");
 }

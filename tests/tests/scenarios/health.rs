@@ -152,12 +152,12 @@ fn health_checks_are_shown_updated_and_removed() {
     // This waits until the health check succeeds.
     lab.service("web", &quick, &sleep);
     wait_for_states(host, "web", &[("web.1", "Running")]);
-    let pretty = host.weft(&["service", "inspect", "--pretty", "web"]).ok();
+    let pretty = host.cli("service inspect --pretty web").ok();
     for part in ["Healthcheck:", "CMD-SHELL true", "100ms"] {
         assert!(pretty.contains(part), "{part}: {pretty}");
     }
     let check = |path: &str| {
-        let shown = &host.weft(&["service", "inspect", "web"]).json()[0];
+        let shown = &host.cli("service inspect web").json()[0];
         shown["Spec"]["TaskTemplate"]["ContainerSpec"]["Healthcheck"][path].clone()
     };
     assert_eq!(check("Interval"), 100_000_000);
@@ -203,6 +203,6 @@ fn health_checks_are_shown_updated_and_removed() {
         let said = host.weft(&args);
         assert!(said.code != 0 && said.stderr.contains(why), "{flags:?}: {said}");
     }
-    let listed = host.weft(&["service", "ls", "--format", "{{.Name}}"]).ok();
+    let listed = host.cli("service ls --format {{.Name}}").ok();
     assert_eq!(listed, "web", "a rejected service was created");
 }

@@ -225,7 +225,7 @@ END")
     site.shows("afterwards", table);
 
     let image = site.lab.image();
-    n1.weft(&["network", "create", "--subnet", "10.77.0.0/24", "private"]).ok();
+    n1.cli("network create --subnet 10.77.0.0/24 private").ok();
     let run = ["run", "-d", "--network", "private", "--ip", "10.77.0.9", "--hostname", "private"];
     n1.weft(&[&run[..], &[&image, "peer", "serve", "7000"]].concat()).ok();
     site.shows(

@@ -70,7 +70,7 @@ fn container_runs_from_a_registry_and_keeps_its_image() {
     let registry = lab.registry(5000);
     let name = publish(&lab, host, &registry.address);
     host.weft(&["rmi", &name]).ok();
-    assert_eq!(host.weft(&["images", "-q"]).ok(), "");
+    assert_eq!(host.cli("images -q").ok(), "");
 
     // A missing image is pulled; its config gives the command and the environment.
     let run = host.weft(&["run", "-d", "--name", "web", &name]);
@@ -88,23 +88,23 @@ fn container_runs_from_a_registry_and_keeps_its_image() {
     exec("echo kept >/kept; echo more >/data/more");
     host.stop();
     start(host);
-    host.weft(&["restart", "-t", "0", "web"]).ok();
+    host.cli("restart -t 0 web").ok();
     assert_eq!(exec("cat /kept /data/more"), "kept\nmore");
     host.weft(&["pull", &name]).refused(1, &["10.99.0.254:5000"]);
 
     // The image is dangling while another one has its tag.
-    let id = host.weft(&["images", "-q"]).ok();
+    let id = host.cli("images -q").ok();
     host.weft(&["commit", "web", &name]).ok();
-    assert_eq!(host.weft(&["images", "-q", "-f", "dangling=true"]).ok(), id);
+    assert_eq!(host.cli("images -q -f dangling=true").ok(), id);
     host.weft(&["rmi", &name]).ok();
     host.weft(&["tag", &id, &name]).ok();
 
     // The image's volume goes with the container, the image when nothing uses it.
-    assert_eq!(host.weft(&["volume", "ls", "-q"]).ok().lines().count(), 1);
-    host.weft(&["rm", "-f", "-v", "web"]).ok();
-    assert_eq!(host.weft(&["volume", "ls", "-q"]).ok(), "");
+    assert_eq!(host.cli("volume ls -q").ok().lines().count(), 1);
+    host.cli("rm -f -v web").ok();
+    assert_eq!(host.cli("volume ls -q").ok(), "");
     host.weft(&["rmi", &name]).ok();
-    assert_eq!(host.weft(&["images", "-q"]).ok(), "");
+    assert_eq!(host.cli("images -q").ok(), "");
 }
 
 #[test]
@@ -123,11 +123,11 @@ fn named_volume_is_filled_once_and_outlives_its_containers() {
     );
     let said = run("db:/data:ro", "echo x >/data/x");
     assert!(said.code == 1 && said.stderr.contains("Read-only file system"), "{said}");
-    assert_eq!(host.weft(&["volume", "ls", "-q"]).ok(), "db", "--rm keeps named volumes");
-    host.weft(&["run", "-d", "--name", "user", "-v", "db:/data", "web:1"]).ok();
-    host.weft(&["volume", "rm", "db"]).refused(1, &["in use"]);
-    host.weft(&["rm", "-f", "user"]).ok();
-    host.weft(&["volume", "rm", "db"]).ok();
+    assert_eq!(host.cli("volume ls -q").ok(), "db", "--rm keeps named volumes");
+    host.cli("run -d --name user -v db:/data web:1").ok();
+    host.cli("volume rm db").refused(1, &["in use"]);
+    host.cli("rm -f user").ok();
+    host.cli("volume rm db").ok();
 
     volume_in_memory_is_shared(host);
     volumes_are_filled_at_create_and_pruned(&lab, host);
@@ -138,28 +138,17 @@ fn volume_in_memory_is_shared(host: &Host) {
     let run = |mount: &str, command: &str| {
         host.weft(&["run", "--rm", "-v", mount, "web:1", "sh", "-c", command])
     };
-    host.weft(&[
-        "volume",
-        "create",
-        "-o",
-        "type=tmpfs",
-        "-o",
-        "device=tmpfs",
-        "-o",
-        "o=size=1m",
-        "memory",
-    ])
-    .ok();
-    host.weft(&["run", "-d", "--name", "first", "-v", "memory:/data:ro", "web:1"]).ok();
+    host.cli("volume create -o type=tmpfs -o device=tmpfs -o o=size=1m memory").ok();
+    host.cli("run -d --name first -v memory:/data:ro web:1").ok();
     assert_eq!(run("memory:/data", "cat /data/seed; echo new >/data/seed").ok(), "seed");
-    assert_eq!(host.weft(&["exec", "first", "cat", "/data/seed"]).ok(), "new");
-    assert_eq!(host.weft(&["exec", "first", "touch", "/data/x"]).code, 1);
+    assert_eq!(host.cli("exec first cat /data/seed").ok(), "new");
+    assert_eq!(host.cli("exec first touch /data/x").code, 1);
     host.stop();
     start(host);
-    host.weft(&["run", "-d", "--name", "second", "-v", "memory:/data", "web:1"]).ok();
-    host.weft(&["rm", "-f", "first"]).ok();
+    host.cli("run -d --name second -v memory:/data web:1").ok();
+    host.cli("rm -f first").ok();
     assert_eq!(run("memory:/other", "cat /other/seed").ok(), "new");
-    host.weft(&["rm", "-f", "second"]).ok();
+    host.cli("rm -f second").ok();
     assert_eq!(run("memory:/data", "cat /data/seed").ok(), "seed");
     // Containers that start at once get the same one: each waits for the files of all.
     let meet =
@@ -169,7 +158,7 @@ fn volume_in_memory_is_shared(host: &Host) {
         .join(" ");
     let met = host.sh(&format!("for n in a b c; do {one} '{meet}; echo met' $n & done; wait"));
     assert_eq!(met.ok(), "met\nmet\nmet");
-    host.weft(&["volume", "rm", "memory"]).ok();
+    host.cli("volume rm memory").ok();
 }
 
 fn volumes_are_filled_at_create_and_pruned(lab: &Lab, host: &Host) {
@@ -182,25 +171,25 @@ fn volumes_are_filled_at_create_and_pruned(lab: &Lab, host: &Host) {
     );
     host.weft(&["create", "--mount", &format!("src=bound,{bound}"), "web:1"]).ok();
     assert!(device.join("seed").exists());
-    host.weft(&["create", "--name", "data", "-v", "fresh:/data", "web:1"]).ok();
+    host.cli("create --name data -v fresh:/data web:1").ok();
     let source = host.weft(&["inspect", "-f", "{{range .Mounts}}{{.Source}}{{end}}", "data"]).ok();
-    assert_eq!(host.weft(&["volume", "inspect", "-f", "{{.Mountpoint}}", "fresh"]).ok(), source);
+    assert_eq!(host.cli("volume inspect -f {{.Mountpoint}} fresh").ok(), source);
     let shared = ["run", "--rm", "--volumes-from", "data", &lab.image(), "cat", "/data/seed"];
     assert_eq!(host.weft(&shared).ok(), "seed");
     host.weft(&["create", "--name", "bad", "--mount", &format!("{bound}/missing"), "web:1"])
         .refused(1, &["failed to mount"]);
-    host.weft(&["inspect", "bad"]).refused(1, &["bad"]);
-    assert_eq!(host.weft(&["volume", "ls", "-q"]).ok(), "bound\nfresh");
+    host.cli("inspect bad").refused(1, &["bad"]);
+    assert_eq!(host.cli("volume ls -q").ok(), "bound\nfresh");
 
     // Only anonymous volumes go, and only those of the containers that go.
-    host.weft(&["create", "web:1"]).ok();
-    host.weft(&["run", "-d", "web:1"]).ok();
-    let count = || host.weft(&["volume", "ls", "-q"]).ok().lines().count();
+    host.cli("create web:1").ok();
+    host.cli("run -d web:1").ok();
+    let count = || host.cli("volume ls -q").ok().lines().count();
     assert_eq!(count(), 4);
-    let pruned = host.weft(&["system", "prune", "-f", "--volumes"]).ok();
+    let pruned = host.cli("system prune -f --volumes").ok();
     assert!(pruned.contains("Deleted Volumes:"), "{pruned}");
     assert_eq!(count(), 3);
-    host.weft(&["volume", "inspect", "bound", "fresh"]).ok();
+    host.cli("volume inspect bound fresh").ok();
 }
 
 #[test]
@@ -212,13 +201,13 @@ fn service_pulls_its_image_on_each_node() {
     let name = publish(&lab, host, &registry.address);
     host.weft(&["service", "create", "--name", "web", "--mode", "global", &name]).ok();
     let missing = format!("{}/team/none:1", registry.address);
-    let before = host.weft(&["service", "inspect", "web"]).json();
+    let before = host.cli("service inspect web").json();
     host.weft(&["service", "update", "-d", "--image", &missing, "web"])
         .refused(1, &["not found in the registry or on any node", "--no-resolve-image"]);
-    assert_eq!(host.weft(&["service", "inspect", "web"]).json(), before);
+    assert_eq!(host.cli("service inspect web").json(), before);
     host.weft(&["service", "create", "-d", "--name", "none", &missing]).ok();
     eventually("the reason of a failed pull is shown", TIMEOUT, || {
-        let list = host.weft(&["service", "ps", "--no-trunc", "none"]).text()?;
+        let list = host.cli("service ps --no-trunc none").text()?;
         if list.contains("team/none") && list.contains("not found") { Ok(()) } else { Err(list) }
     });
 }
@@ -229,15 +218,14 @@ fn archive_goes_to_docker_and_back() {
     let (host, docker) = (lab.host(1), Docker::start(lab.host(1)));
     let [there, back] = ["there", "back"].map(|name| lab.dir().join(name).display().to_string());
     let id = load(&lab, host, "web:1", 2);
-    let sums =
-        || host.weft(&["run", "--rm", "--pull", "never", "web:1", "md5sum", "/1", "/2"]).ok();
+    let sums = || host.cli("run --rm --pull never web:1 md5sum /1 /2").ok();
     let before = sums();
     host.weft(&["save", "-o", &there, "web:1"]).ok();
-    host.weft(&["rmi", "web:1"]).ok();
+    host.cli("rmi web:1").ok();
     docker.run(&["load", "-i", &there]).ok();
     assert_eq!(docker.run(&["images", "-q", "--no-trunc", "web:1"]).ok(), id);
     docker.run(&["save", "-o", &back, "web:1"]).ok();
     host.weft(&["load", "-i", &back]).ok();
-    assert_eq!(host.weft(&["images", "-q", "--no-trunc", "web:1"]).ok(), id);
+    assert_eq!(host.cli("images -q --no-trunc web:1").ok(), id);
     assert_eq!(sums(), before);
 }

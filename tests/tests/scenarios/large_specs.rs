@@ -4,7 +4,7 @@ use std::fs;
 
 use weft_tests::{Lab, Output, TIMEOUT, eventually};
 
-use crate::publish::{weft, words};
+use crate::publish::weft;
 
 fn create(lab: &Lab, env: &str, flags: &str, command: &str) -> Output {
     let file = lab.dir().join("env");
@@ -58,7 +58,7 @@ fn limits_apply_after_templates_are_expanded() {
     create(&lab, &second, "--name one --replicas 2 --restart-condition none", "sleep 1000000").ok();
     eventually("one task runs and one is rejected", TIMEOUT, || {
         let line = "service ps one --no-trunc --format {{.CurrentState}}{{.Error}}";
-        let shown = lab.host(1).weft(&words(line)).text()?;
+        let shown = lab.host(1).cli(line).text()?;
         if shown.contains("Running") && shown.contains(limit) { Ok(()) } else { Err(shown) }
     });
     weft(&lab, "service rm one").ok();

@@ -21,7 +21,7 @@ fn managers_with_high_latency_elect_a_leader_and_create_large_services() {
     }
     eprintln!("services created after {:?}", started.elapsed());
     eventually("all tasks are created", Duration::from_secs(60), || {
-        let tasks = lab.host(2).weft(&["service", "ps", "-q", "mail"]).text()?.lines().count();
+        let tasks = lab.host(2).cli("service ps -q mail").text()?.lines().count();
         if tasks == 2000 { Ok(()) } else { Err(format!("{tasks} tasks")) }
     });
     eprintln!("tasks created after {:?}", started.elapsed());
@@ -29,7 +29,7 @@ fn managers_with_high_latency_elect_a_leader_and_create_large_services() {
     lab.host(first).kill9();
     let (other, died) = (first % 3 + 1, Instant::now());
     eventually("writes succeed again", Duration::from_secs(20), || {
-        lab.host(other).weft(&["service", "rm", "mail"]).text().map(drop)
+        lab.host(other).cli("service rm mail").text().map(drop)
     });
     eprintln!("first write after {:?}", died.elapsed());
 }

@@ -17,15 +17,15 @@ fn removing_all_networks_restores_the_kernel_state() {
     }
     let before: Vec<_> = lab.hosts().map(|host| host.snapshot()).collect();
     lab.network("shop", "10.20.0.0/24");
-    lab.host(1).weft(&["network", "create", "-d", "overlay", "--ipv6", "six"]).ok();
+    lab.host(1).cli("network create -d overlay --ipv6 six").ok();
     lab.serve("web", &["--network", "shop", "--network", "six", "--replicas", "4"]);
     assert!(
         lab.hosts().zip(&before).all(|(host, before)| !before.changes(&host.snapshot()).is_empty())
     );
-    lab.host(1).weft(&["service", "rm", "web"]).ok();
+    lab.host(1).cli("service rm web").ok();
     eventually("the networks can be removed", PATIENCE, || {
         // Networks that an earlier attempt has removed are ignored.
-        lab.host(1).weft(&["network", "rm", "--force", "shop", "six"]).text()
+        lab.host(1).cli("network rm --force shop six").text()
     });
     for (host, before) in lab.hosts().zip(&before) {
         eventually(&format!("the kernel state of {} is restored", host.name()), PATIENCE, || {
@@ -45,20 +45,17 @@ fn removing_all_networks_restores_the_kernel_state() {
 
 #[test]
 fn leaving_the_cluster_removes_all_its_state() {
-    let lab = Lab::new("leave", 2);
-    for host in lab.hosts() {
-        host.start();
-    }
+    let lab = Lab::started("leave", 2);
     let clean: Vec<_> = lab.hosts().map(snapshot_without_cluster).collect();
-    lab.host(1).weft(&["cluster", "init", "--advertise-addr", "10.99.0.1"]).ok();
+    lab.host(1).cli("cluster init --advertise-addr 10.99.0.1").ok();
     lab.join(2, "worker");
     lab.nodes_ready(2);
     lab.network("shop", "10.20.0.0/24");
     lab.serve("web", &["--network", "shop", "--replicas", "2"]);
     // The last manager can only leave by force. The failed attempt changes nothing.
-    lab.host(1).weft(&["cluster", "leave"]).refused(1, &["manager"]);
-    assert!(lab.host(1).weft(&["service", "ls"]).ok().contains("web"));
-    lab.host(2).weft(&["cluster", "leave"]).ok();
+    lab.host(1).cli("cluster leave").refused(1, &["manager"]);
+    assert!(lab.host(1).cli("service ls").ok().contains("web"));
+    lab.host(2).cli("cluster leave").ok();
     wait_clean(&lab, 2, &clean[1]);
     eventually("the cluster reports the node as down", PATIENCE, || {
         let list =
@@ -66,23 +63,23 @@ fn leaving_the_cluster_removes_all_its_state() {
         if list.contains("n2 Down") || !list.contains("n2") { Ok(()) } else { Err(list) }
     });
     // After the removal, the node can join again as a new one.
-    lab.host(1).weft(&["node", "rm", "n2"]).ok();
+    lab.host(1).cli("node rm n2").ok();
     lab.join(2, "worker");
     eventually("the node is ready", PATIENCE, || {
         let list =
             lab.host(1).weft(&["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]).text()?;
         if list.contains("n2 Ready") { Ok(()) } else { Err(list) }
     });
-    lab.host(1).weft(&["cluster", "leave", "--force"]).ok();
+    lab.host(1).cli("cluster leave --force").ok();
     wait_clean(&lab, 1, &clean[0]);
-    lab.host(2).weft(&["cluster", "leave", "--force"]).ok();
+    lab.host(2).cli("cluster leave --force").ok();
     wait_clean(&lab, 2, &clean[1]);
     for host in lab.hosts() {
         host.stop();
     }
     // The host can create a new cluster.
     lab.host(1).start();
-    lab.host(1).weft(&["cluster", "init", "--advertise-addr", "10.99.0.1"]).ok();
+    lab.host(1).cli("cluster init --advertise-addr 10.99.0.1").ok();
 }
 
 /// Takes a snapshot of a host that is in no cluster, once the local networks exist.
@@ -130,7 +127,7 @@ fn removed_while_cut_off(name: &str) -> (Lab, String) {
         let list = list.text()?;
         if list.contains("n3 Down") { Ok(()) } else { Err(list) }
     });
-    let said = lab.host(1).weft(&["node", "rm", "n3"]);
+    let said = lab.host(1).cli("node rm n3");
     assert_eq!(said.ok(), "n3");
     assert!(said.stderr.contains("1 addresses stay reserved"), "{said}");
     assert!(said.stderr.contains("hint: "), "{said}");
@@ -151,10 +148,10 @@ fn removed_while_cut_off(name: &str) -> (Lab, String) {
         assert_ne!(container.address("shop").as_deref(), Ok(address.as_str()));
     }
     lab.host(3).container("away").sh(&format!("ip addr | grep -q {address}/")).ok();
-    lab.host(1).weft(&["service", "rm", "away", "many"]).ok();
+    lab.host(1).cli("service rm away many").ok();
     let wait = "only the removed node's task uses the network";
     eventually(wait, PATIENCE, || {
-        let said = lab.host(1).weft(&["network", "rm", "shop"]);
+        let said = lab.host(1).cli("network rm shop");
         let only = said.stderr.contains("task away.1") && !said.stderr.contains("many");
         if said.code == 1 && only { Ok(()) } else { Err(said.to_string()) }
     });
@@ -165,16 +162,14 @@ fn removed_while_cut_off(name: &str) -> (Lab, String) {
 fn removed_node_stops_its_tasks_and_releases_their_addresses() {
     let (lab, _) = removed_while_cut_off("heard");
     lab.heal();
-    eventually("the network is unused", PATIENCE, || {
-        lab.host(1).weft(&["network", "rm", "shop"]).text()
-    });
+    eventually("the network is unused", PATIENCE, || lab.host(1).cli("network rm shop").text());
     assert!(lab.host(3).containers("away").is_empty(), "the container still runs");
     let info = lab.host(3).weft(&["info"]).ok();
     assert!(info.contains("is not a member"), "{info}");
     // The tasks do not start again with the daemon, and the node can leave and join.
     lab.host(3).restart();
     assert!(lab.host(3).containers("away").is_empty());
-    lab.host(3).weft(&["cluster", "leave"]).ok();
+    lab.host(3).cli("cluster leave").ok();
     lab.join(3, "worker");
     lab.nodes_ready(3);
 }
@@ -182,14 +177,14 @@ fn removed_node_stops_its_tasks_and_releases_their_addresses() {
 #[test]
 fn forced_removal_releases_the_addresses_of_an_unreachable_node() {
     let (lab, _) = removed_while_cut_off("forced");
-    lab.host(1).weft(&["node", "rm", "n3"]).refused(1, &["n3"]);
-    lab.host(1).weft(&["node", "rm", "--force", "n3"]).ok();
-    lab.host(1).weft(&["network", "rm", "shop"]).ok();
-    lab.host(1).weft(&["node", "rm", "--force", "n3"]).refused(1, &["n3"]);
+    lab.host(1).cli("node rm n3").refused(1, &["n3"]);
+    lab.host(1).cli("node rm --force n3").ok();
+    lab.host(1).cli("network rm shop").ok();
+    lab.host(1).cli("node rm --force n3").refused(1, &["n3"]);
     // The node still stops its tasks when it is connected again.
     lab.heal();
     eventually("the container has ended", PATIENCE, || {
-        let left = lab.host(3).weft(&["ps", "-q"]).text()?;
+        let left = lab.host(3).cli("ps -q").text()?;
         if left.is_empty() { Ok(()) } else { Err(left) }
     });
 }

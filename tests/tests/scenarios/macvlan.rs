@@ -56,7 +56,7 @@ fn containers_are_on_the_segment_of_the_hosts() {
     let (host, image) = (lab.host(1), lab.image());
     let before: Vec<_> = lab.hosts().map(Host::snapshot).collect();
     host.weft(&CREATE_LAN).ok();
-    let shown = &host.weft(&["network", "inspect", "lan"]).json()[0];
+    let shown = &host.cli("network inspect lan").json()[0];
     assert_eq!(shown["Driver"], "macvlan");
     assert_eq!(shown["Scope"], "cluster");
     assert_eq!(shown["Options"].as_object().map(serde_json::Map::len), Some(1), "{shown}");
@@ -109,15 +109,13 @@ fn containers_are_on_the_segment_of_the_hosts() {
     lab.host(2).container_named("a-n2").pings("a-n1");
     one.pings("a-n2");
 
-    host.weft(&["network", "rm", "lan"]).refused(1, &["in use", "web"]);
+    host.cli("network rm lan").refused(1, &["in use", "web"]);
     for host in lab.hosts() {
         let [a, b, c] = names(host);
         host.weft(&["rm", "-f", &a, &b, &c]).ok();
     }
-    host.weft(&["service", "rm", "web"]).ok();
-    host.eventually("the network can be removed", 30, |host| {
-        host.weft(&["network", "rm", "lan"]).text()
-    });
+    host.cli("service rm web").ok();
+    host.eventually("the network can be removed", 30, |host| host.cli("network rm lan").text());
     for (host, before) in lab.hosts().zip(&before) {
         host.eventually("the kernel state is restored", 20, |host| {
             let changes = before.changes(&host.snapshot());
@@ -139,7 +137,7 @@ fn invalid_options_and_missing_devices_are_reported() {
     }
     create(&["macvlan", "--subnet", "10.99.0.0/24", "x"]).refused(1, &["parent", "hint: "]);
     create(&["ipvlan", "-o", "parent=eth0", "x"]).refused(1, &["--subnet", "hint: "]);
-    assert!(!host.weft(&["network", "ls", "--format", "{{.Name}}"]).ok().contains('x'));
+    assert!(!host.cli("network ls --format {{.Name}}").ok().contains('x'));
 
     // A device of another program has the first identifier that the cluster assigns.
     host.sh("ip link add leftover type vxlan id 65536 dstport 4789 dev eth0").ok();
@@ -159,20 +157,10 @@ fn invalid_options_and_missing_devices_are_reported() {
     // Only one of the nodes has the device.
     host.sh("ip link add eth7 type veth peer name eth8 && ip link set eth7 up").ok();
     create(&["macvlan", "--subnet", "10.97.0.0/24", "-o", "parent=eth7", "dmz"]).ok();
-    host.weft(&[
-        "service",
-        "create",
-        "-d",
-        "--name",
-        "far",
-        "--network",
-        "dmz",
-        "--constraint",
-        "node.hostname==n2",
-        &image,
-        "sleep",
-        "1000000",
-    ])
+    host.cli(&format!(
+        "service create -d --name far --network dmz --constraint node.hostname==n2 \
+         {image} sleep 1000000"
+    ))
     .ok();
     host.eventually("the error names the missing device", 40, |host| {
         let format = "{{.Node}} {{.Error}}";
@@ -182,7 +170,7 @@ fn invalid_options_and_missing_devices_are_reported() {
         if list.lines().any(told) { Ok(()) } else { Err(list) }
     });
     host.eventually("the cut-off error names the device in the way", 40, |host| {
-        let list = host.weft(&["service", "ps", "blocked"]).text()?;
+        let list = host.cli("service ps blocked").text()?;
         if list.contains("device leftover") { Ok(()) } else { Err(list) }
     });
     let near = ["--network", "dmz", "--constraint", "node.hostname==n1"];

@@ -38,14 +38,14 @@ fn cluster_survives_a_crash_of_the_leader() {
         let name = format!("net{n}");
         lab.host(*n).weft(&["network", "create", "-d", "overlay", &name]).ok();
     }
-    lab.host(others[1]).weft(&["service", "scale", "web=3"]).ok();
+    lab.host(others[1]).cli("service scale web=3").ok();
     let now: Vec<String> =
         lab.host(4).containers("web").iter().map(|c| c.id().to_owned()).collect();
     assert!(before.iter().all(|id| now.contains(id)), "a healthy task was replaced");
     // The restarted manager receives the changes that it missed.
     lab.host(first).start();
     eventually("the restarted manager has all changes", PATIENCE, || {
-        let list = lab.host(first).weft(&["network", "ls", "--format", "{{.Name}}"]).text()?;
+        let list = lab.host(first).cli("network ls --format {{.Name}}").text()?;
         let all = others.iter().all(|n| list.contains(&format!("net{n}")));
         if all { Ok(()) } else { Err(list) }
     });
@@ -55,7 +55,7 @@ fn cluster_survives_a_crash_of_the_leader() {
         lab.host(*n).kill9();
     }
     let start = Instant::now();
-    let said = lab.host(first).weft(&["network", "create", "-d", "overlay", "never"]);
+    let said = lab.host(first).cli("network create -d overlay never");
     assert_eq!(said.code, 1, "{said}");
     assert!(start.elapsed() < Duration::from_secs(20), "{:?}: {said}", start.elapsed());
     for n in &others {
@@ -121,12 +121,12 @@ fn cluster_recovers_after_a_crash_of_all_managers() {
     }
     eventually("there is a leader", PATIENCE, || lab.leader(1));
     lab.nodes_ready(3);
-    assert!(lab.host(2).weft(&["network", "ls"]).ok().contains("shop"));
+    assert!(lab.host(2).cli("network ls").ok().contains("shop"));
     stays("healthy tasks continue to run", Duration::from_secs(5), || {
         let now = ids(&lab);
         if now == before { Ok(()) } else { Err(format!("{now:?}, previously {before:?}")) }
     });
-    lab.host(3).weft(&["service", "scale", "web=4"]).ok();
+    lab.host(3).cli("service scale web=4").ok();
 
     // A new store replays memberships that have the previous stores of the others. In the third
     // round at the latest, its leader is one of those.
@@ -150,7 +150,7 @@ fn cluster_recovers_after_a_crash_of_all_managers() {
         let named = said.contains(&format!("the vote of manager {} is missing", wiped.name()));
         if named { Ok(()) } else { Err(said) }
     });
-    follower.weft(&["node", "demote", "self"]).refused(1, &["no quorum", &wiped.name()]);
+    follower.cli("node demote self").refused(1, &["no quorum", &wiped.name()]);
 }
 
 #[test]

@@ -159,9 +159,8 @@ fn metrics_of_a_cluster_follow_its_state() {
 
 #[test]
 fn metrics_port_in_use_prevents_the_start() {
-    let lab = Lab::new("metrics-port", 1);
+    let lab = Lab::alone("metrics-port", 1);
     let host = lab.host(1);
-    host.start();
     assert!(get(host, "/metrics").is_err(), "metrics are served without the option");
     host.stop();
     let mut taken = host

@@ -119,17 +119,7 @@ fn external_names_are_forwarded_to_the_hosts_dns_servers() {
     host.resolvers("nameserver 10.99.0.254\n");
     lab.network("shop", "10.20.0.0/24");
     lab.network("back", "10.21.0.0/24");
-    host.weft(&[
-        "network",
-        "create",
-        "-d",
-        "overlay",
-        "--internal",
-        "--subnet",
-        "10.22.0.0/24",
-        "closed",
-    ])
-    .ok();
+    host.cli("network create -d overlay --internal --subnet 10.22.0.0/24 closed").ok();
     lab.service("web", &["--network", "shop"], &["sleep", "1000000"]);
     lab.service("store", &["--network", "back"], &["sleep", "1000000"]);
     lab.service("shut", &["--network", "closed"], &["sleep", "1000000"]);
@@ -183,7 +173,7 @@ fn running_containers_follow_the_hosts_dns_servers() {
     let _server = lab.name_server("192.0.2.7", &log);
     // No DNS server has this address.
     host.resolvers("nameserver 10.99.0.253\n");
-    host.weft(&["network", "create", "shop"]).ok();
+    host.cli("network create shop").ok();
     let app = lab.run("app", &["--network", "shop"], SLEEP);
     let plain = lab.run("plain", &[], SLEEP);
     let joined = lab.run_joined("joined", "plain", SLEEP);
@@ -223,7 +213,7 @@ fn host_with_systemd_resolved() {
     let _server = lab.name_server("192.0.2.7", &log);
     host.resolved("nameserver 10.99.0.253\n");
     host.start();
-    host.weft(&["network", "create", "shop"]).ok();
+    host.cli("network create shop").ok();
     let app = lab.run("app", &["--network", "shop"], SLEEP);
     let plain = lab.run("plain", &[], SLEEP);
     host.resolved("nameserver 10.99.0.254\n");

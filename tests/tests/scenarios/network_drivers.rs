@@ -10,26 +10,26 @@ use weft_tests::{Host, Lab, TIMEOUT, eventually};
 use self::driver::{Driver, SCRIPT};
 use crate::{
     docker_api::{CLIENTS, start_daemon},
-    guests::{prints, weft},
+    guests::prints,
 };
 
 /// Starts the creation of a service of `peer serve 80`.
 fn create_service(lab: &Lab, flags: &str) {
     let first = "service create -d --stop-grace-period 100ms";
-    weft(lab.host(1), &format!("{first} {flags} {} peer serve 80", lab.image())).ok();
+    lab.host(1).cli(&format!("{first} {flags} {} peer serve 80", lab.image())).ok();
 }
 
 #[track_caller]
 fn runs(lab: &Lab, service: &str) {
     let list = format!("service ls -f name={service} --format {{{{.Replicas}}}}");
-    prints("1/1", || weft(lab.host(1), &list));
+    prints("1/1", || lab.host(1).cli(&list));
 }
 
 /// Removes networks as soon as their last tasks have ended.
 #[track_caller]
 fn remove_networks(host: &Host, names: &[&str]) {
     for name in names {
-        prints("", || weft(host, &format!("network rm {name}")));
+        prints("", || host.cli(&format!("network rm {name}")));
     }
 }
 
@@ -58,18 +58,18 @@ fn installed_driver_connects_services_on_two_machines() {
     let drivers = [1, 2].map(|n| Driver::new(&lab, n));
     for (host, driver) in lab.hosts().zip(&drivers) {
         let books = format!("books.source={}", driver.directory.display());
-        weft(host, &format!("plugin install --grant-all-permissions {name} {books}")).ok();
+        host.cli(&format!("plugin install --grant-all-permissions {name} {books}")).ok();
     }
     let (one, two) = (lab.host(1), lab.host(2));
     let docker = |line: &str| {
         let config = lab.dir().display();
         one.sh(&format!("DOCKER_CONFIG={config} {CLIENTS}/docker -H {} {line}", socket(one)))
     };
-    weft(one, &format!("network create -d {name} blue")).ok();
+    one.cli(&format!("network create -d {name} blue")).ok();
     docker(&format!("network create -d {name} --ipam-driver {name} green")).ok();
     let shown = docker("network inspect -f '{{.Scope}} {{.Driver}} {{.IPAM.Driver}}' green");
     assert_eq!(shown.ok(), format!("swarm {name} {name}"));
-    weft(one, &format!("plugin disable {name}")).refused(1, &["network blue"]);
+    one.cli(&format!("plugin disable {name}")).refused(1, &["network blue"]);
 
     create_service(&lab, "--name a --network blue --network green --constraint node.hostname==n1");
     create_service(&lab, "--name b --network blue --network green --constraint node.hostname==n2");
@@ -80,11 +80,11 @@ fn installed_driver_connects_services_on_two_machines() {
     }
     assert!(docker("node inspect --pretty n2").ok().contains(&name));
 
-    weft(one, "service rm a b").ok();
+    one.cli("service rm a b").ok();
     remove_networks(one, &["blue", "green"]);
     for (host, driver) in lab.hosts().zip(&drivers) {
         driver.holds("");
-        prints("", || weft(host, &format!("plugin disable {name}")));
+        prints("", || host.cli(&format!("plugin disable {name}")));
     }
 }
 
@@ -93,12 +93,12 @@ fn tasks_wait_for_their_driver_and_use_its_network_across_nodes() {
     let lab = Lab::cluster("drivers-global", 1, 1);
     let (one, two) = (lab.host(1), lab.host(2));
     let first = Driver::on_socket(&lab, 1);
-    weft(one, "network create -d mesh -o refuse=1 red").refused(1, &["refused on request", "n1"]);
-    weft(one, "network create -d mesh --scope local red").refused(1, &["scope global"]);
-    weft(one, "network create -d mash --scope swarm red").refused(1, &["mash", "plugin"]);
-    weft(one, "network create -d mesh --attachable --ipv6 blue").ok();
+    one.cli("network create -d mesh -o refuse=1 red").refused(1, &["refused on request", "n1"]);
+    one.cli("network create -d mesh --scope local red").refused(1, &["scope global"]);
+    one.cli("network create -d mash --scope swarm red").refused(1, &["mash", "plugin"]);
+    one.cli("network create -d mesh --attachable --ipv6 blue").ok();
     assert_eq!(
-        weft(one, "network ls -f driver=mesh --format {{.Name}},{{.Scope}}").ok(),
+        one.cli("network ls -f driver=mesh --format {{.Name}},{{.Scope}}").ok(),
         "blue,cluster"
     );
     first.holds("allocation");
@@ -108,7 +108,7 @@ fn tasks_wait_for_their_driver_and_use_its_network_across_nodes() {
         "--name a --network blue --constraint node.hostname==n1 --host node:host-gateway",
     );
     create_service(&lab, "--name b --network blue --constraint node.hostname==n2 -p 8080:80");
-    prints("missing plugin on 1 node: mesh", || weft(one, "service ps --no-trunc b"));
+    prints("missing plugin on 1 node: mesh", || one.cli("service ps --no-trunc b"));
     let second = Driver::on_socket(&lab, 2);
     runs(&lab, "a");
     runs(&lab, "b");
@@ -136,7 +136,7 @@ fn tasks_wait_for_their_driver_and_use_its_network_across_nodes() {
     prints("guest", || one.sh(&format!("{} tcp 127.0.0.1 8081", lab.peer())));
     let way_out = a.sh("ip -4 -o address show gw0 | grep -o '169[0-9.]*' | head -n 1").ok();
     assert!(way_out.starts_with("169.254.") && guest.ping(&way_out).is_err(), "{way_out}");
-    weft(one, "attach --tap tap0 --network blue").refused(1, &["only tasks and containers"]);
+    one.cli("attach --tap tap0 --network blue").refused(1, &["only tasks and containers"]);
 
     let before = a.sh("ip -o address; ip route").ok();
     one.kill9();
@@ -147,13 +147,13 @@ fn tasks_wait_for_their_driver_and_use_its_network_across_nodes() {
     assert_eq!(a.sh("ip -o address; ip route").ok(), before);
     first.holds("allocation endpoint endpoint join join network");
 
-    weft(one, "service rm b").ok();
+    one.cli("service rm b").ok();
     second.holds("");
-    weft(two, "cluster leave").ok();
-    weft(one, "node rm --force n2").ok();
+    two.cli("cluster leave").ok();
+    one.cli("node rm --force n2").ok();
     first.is_called(&["DiscoverDelete", "10.99.0.2"]);
-    weft(one, "rm -f guest").ok();
-    weft(one, "service rm a").ok();
+    one.cli("rm -f guest").ok();
+    one.cli("service rm a").ok();
     remove_networks(one, &["blue"]);
     first.holds("");
     one.eventually("the way out is removed", 30, |host| {
@@ -165,8 +165,8 @@ fn tasks_wait_for_their_driver_and_use_its_network_across_nodes() {
 fn calls_stay_balanced_when_daemon_or_driver_fail() {
     let lab = Lab::cluster("drivers-faults", 1, 0);
     let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
-    weft(host, "network create -d mesh --attachable -o gateway=1 --subnet 10.31.0.0/24 blue").ok();
-    weft(host, "network create -d mesh --attachable -o closed=1 shut").ok();
+    host.cli("network create -d mesh --attachable -o gateway=1 --subnet 10.31.0.0/24 blue").ok();
+    host.cli("network create -d mesh --attachable -o closed=1 shut").ok();
     let closed = lab.try_run(&["--rm", "--network", "shut"], &["ip", "route"]).ok();
     assert!(closed.contains("eth0") && !closed.contains("default"), "{closed}");
     remove_networks(host, &["shut"]);
@@ -182,7 +182,7 @@ fn calls_stay_balanced_when_daemon_or_driver_fail() {
         runs(&lab, "web");
         driver.holds("allocation connectivity endpoint join network");
         assert!(host.container("web").sh("ip route").ok().contains("default via 10.31.0.1"));
-        weft(host, "service rm web").ok();
+        host.cli("service rm web").ok();
         driver.holds("allocation");
     }
 
@@ -192,7 +192,7 @@ fn calls_stay_balanced_when_daemon_or_driver_fail() {
     guest.pings("10.99.0.254");
     driver.is_called(&["ProgramExternalConnectivity", r#""HostPort": 8081"#]);
     driver.set_away(true);
-    weft(host, "rm -f guest").ok();
+    host.cli("rm -f guest").ok();
     remove_networks(host, &["blue"]);
     host.restart();
     driver.holds("allocation connectivity endpoint join network");
@@ -204,10 +204,10 @@ fn calls_stay_balanced_when_daemon_or_driver_fail() {
 fn driver_that_hangs_holds_up_only_its_users() {
     let lab = Lab::cluster("drivers-hang", 1, 0);
     let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
-    weft(host, "network create -d mesh blue").ok();
-    weft(host, "network create -d overlay --ipam-driver mesh green").ok();
+    host.cli("network create -d mesh blue").ok();
+    host.cli("network create -d overlay --ipam-driver mesh green").ok();
     let others_work = |name: &str| {
-        weft(host, &format!("network create -d overlay {name}")).ok();
+        host.cli(&format!("network create -d overlay {name}")).ok();
         lab.serve(name, &["--network", name]);
         lab.try_run(&["--rm"], &["true"]).ok();
     };
@@ -228,7 +228,7 @@ fn driver_that_hangs_holds_up_only_its_users() {
     let argv: Vec<_> = argv.iter().map(String::as_str).collect();
     let mut slow = host.command(&argv).stdout(Stdio::null()).spawn().expect("weft can be started");
     driver.is_called(&["AllocateNetwork"]);
-    weft(host, "network create -d overlay quick").ok();
+    host.cli("network create -d overlay quick").ok();
     driver.write("hang", "");
     assert!(slow.wait().expect("weft ends").success());
     driver.is_called(&["FreeNetwork"]);
@@ -239,10 +239,10 @@ fn driver_that_hangs_holds_up_only_its_users() {
 fn driver_assigns_the_addresses_of_a_local_network() {
     let lab = Lab::alone("drivers-ipam-local", 1);
     let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
-    weft(host, "network create --ipam-driver mash blue").refused(1, &["--ipam-driver", "mash"]);
-    weft(host, "network create --ipam-driver mesh --ipam-opt zone=a --ipv6 blue").ok();
+    host.cli("network create --ipam-driver mash blue").refused(1, &["--ipam-driver", "mash"]);
+    host.cli("network create --ipam-driver mesh --ipam-opt zone=a --ipv6 blue").ok();
     driver.is_called(&["RequestPool", r#""AddressSpace": "node""#, r#""zone": "a""#]);
-    let shown = weft(host, "network inspect blue").json();
+    let shown = host.cli("network inspect blue").json();
     let ipam = &shown[0]["IPAM"];
     assert_eq!(ipam["Driver"], "mesh");
     assert_eq!(ipam["Config"][0]["Subnet"], "10.77.0.0/24");
@@ -257,7 +257,7 @@ fn driver_assigns_the_addresses_of_a_local_network() {
     assert_eq!(one.lookup("two"), Ok(vec!["10.77.0.9".to_owned()]));
     lab.try_run(&["--network", "blue", "--ip", "10.77.0.9"], &["true"]).refused(125, &["taken"]);
     lab.try_run(&["--network", "blue", "--name", "one"], &["true"]).refused(125, &["one"]);
-    weft(host, "rm -f two").ok();
+    host.cli("rm -f two").ok();
     driver.holds("address address address address pool pool");
 
     // A driver without a memory asks for a replay.
@@ -271,8 +271,8 @@ fn driver_assigns_the_addresses_of_a_local_network() {
         let held = driver.read("held");
         if held == before { Ok(()) } else { Err(held) }
     });
-    weft(host, "rm -f one").ok();
-    weft(host, "network rm blue").ok();
+    host.cli("rm -f one").ok();
+    host.cli("network rm blue").ok();
     driver.holds("");
 }
 
@@ -282,7 +282,7 @@ fn driver_may_do_what_docker_tolerates() {
     let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
     driver.write("lower", "");
     let addresses = "--ipam-driver mesh --ipam-opt placeholder=1";
-    weft(host, &format!("network create -d mesh -o tun=1 --attachable {addresses} blue")).ok();
+    host.cli(&format!("network create -d mesh -o tun=1 --attachable {addresses} blue")).ok();
     let shown = lab.try_run(&["--rm", "--network", "blue"], &["ip", "route"]).ok();
     assert!(shown.contains("src 10.77.0.253") && shown.contains("224.0.0.0/4 dev eth0"), "{shown}");
     driver.is_called(&["RequestPool", r#""AddressSpace": "all""#]);
@@ -297,27 +297,27 @@ fn driver_chooses_name_and_mac_address_of_an_interface_or_provides_none() {
     let lab = Lab::cluster("drivers-interface", 1, 0);
     let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
     let create = "network create -d mesh --attachable";
-    weft(host, &format!("{create} -o prefix=ethwe -o mac={MAC} blue")).ok();
-    weft(host, &format!("{create} -o prefix=ethwe green")).ok();
+    host.cli(&format!("{create} -o prefix=ethwe -o mac={MAC} blue")).ok();
+    host.cli(&format!("{create} -o prefix=ethwe green")).ok();
     let guest = lab.run("guest", &["--network", "blue", "--network", "green"], &["sleep", "1000"]);
     assert!(guest.sh("ip link show ethwe0").ok().contains(MAC));
     assert!(guest.sh("ip link show ethwe1").ok().contains("02:42:"));
-    let shown = || weft(host, "inspect -f {{.NetworkSettings.Networks.blue.MacAddress}} guest");
+    let shown = || host.cli("inspect -f {{.NetworkSettings.Networks.blue.MacAddress}} guest");
     assert_eq!(shown().ok(), MAC);
     host.restart();
     lab.nodes_ready(1);
     prints(MAC, shown);
-    weft(host, "network disconnect blue guest").ok();
+    host.cli("network disconnect blue guest").ok();
     guest.sh("! ip link show ethwe0 && ip link show ethwe1").ok();
 
-    let connected = weft(host, "network connect --mac-address 02:00:00:00:00:09 blue guest");
+    let connected = host.cli("network connect --mac-address 02:00:00:00:00:09 blue guest");
     assert!(connected.stderr.contains(&format!("has assigned {MAC}")), "{connected}");
     let flags = ["--rm", "--network", "green", "--mac-address", "02:00:00:00:00:09"];
     let ran = lab.try_run(&flags, &["true"]);
     assert!(ran.code == 0 && ran.stderr.contains("--mac-address is ignored"), "{ran}");
-    weft(host, "rm -f guest").ok();
+    host.cli("rm -f guest").ok();
 
-    weft(host, &format!("{create} -o inside=1 -o gateway=1 --subnet 10.31.0.0/24 red")).ok();
+    host.cli(&format!("{create} -o inside=1 -o gateway=1 --subnet 10.31.0.0/24 red")).ok();
     let routes = lab.try_run(&["--rm", "--network", "red"], &["ip", "route"]).ok();
     assert!(routes.contains("default via 10.31.0.1 dev own0"), "{routes}");
     remove_networks(host, &["blue", "green", "red"]);
@@ -329,9 +329,9 @@ fn driver_that_requires_mac_addresses_gets_those_of_the_containers() {
     let lab = Lab::cluster("drivers-ipam-mac", 1, 0);
     let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
     driver.write("macs", "");
-    weft(host, "network create -d overlay --ipam-driver mesh green")
+    host.cli("network create -d overlay --ipam-driver mesh green")
         .refused(1, &["requires MAC addresses"]);
-    weft(host, "network create --ipam-driver mesh blue").ok();
+    host.cli("network create --ipam-driver mesh blue").ok();
     let mac_of = |flags: &[&str]| {
         let flags = [&["--rm", "--network", "blue"], flags].concat();
         let mac = lab.try_run(&flags, &["cat", "/sys/class/net/eth0/address"]).ok();
@@ -362,10 +362,10 @@ fn driver_assigns_the_addresses_of_a_stack() {
     );
     fs::write(&file, text).expect("the lab's directory can be written");
     let deploy = format!("stack deploy -c {} shop", file.display());
-    weft(host, &format!("{deploy} --plan")).ok();
+    host.cli(&format!("{deploy} --plan")).ok();
     driver.holds("");
     for _ in 0..2 {
-        weft(host, &deploy).ok();
+        host.cli(&deploy).ok();
     }
     runs(&lab, "shop_web");
     runs(&lab, "shop_db");
@@ -380,15 +380,15 @@ fn driver_assigns_the_addresses_of_a_stack() {
     }
 
     lab.run("guest", &["--network", "shop_back"], &["sleep", "1000"]).pings("tasks.db");
-    weft(host, "service scale -d shop_db=2").ok();
-    prints("no free address", || weft(host, "service ps --no-trunc shop_db"));
-    weft(host, "rm -f guest").ok();
-    prints("2/2", || weft(host, "service ls"));
-    weft(host, "stack rm shop").ok();
+    host.cli("service scale -d shop_db=2").ok();
+    prints("no free address", || host.cli("service ps --no-trunc shop_db"));
+    host.cli("rm -f guest").ok();
+    prints("2/2", || host.cli("service ls"));
+    host.cli("stack rm shop").ok();
     driver.holds("");
 
     let segment = "-d macvlan --scope swarm -o parent=eth0 --subnet 10.33.0.0/24";
-    weft(host, &format!("network create {segment} --ipam-driver mesh --attachable lan")).ok();
+    host.cli(&format!("network create {segment} --ipam-driver mesh --attachable lan")).ok();
     let shown = lab.try_run(&["--rm", "--network", "lan"], &["ip", "address"]).ok();
     assert!(shown.contains("10.33.0.253/24"), "{shown}");
 }

@@ -17,33 +17,22 @@ fn exhausted_network_is_reported() {
     // The six addresses are for the gateway, the VIP and four tasks. Nodes need none.
     lab.serve("web", &["--network", "small", "--replicas", "4"]);
     let host = lab.host(1);
-    let more = host.weft(&["service", "scale", "--detach", "web=5"]);
+    let more = host.cli("service scale --detach web=5");
     more.ok();
     host.eventually("the error names the exhausted network", 10, |host| {
-        let list =
-            host.weft(&["service", "ps", "web", "--no-trunc", "--format", "{{.Error}}"]).text()?;
+        let list = host.cli("service ps web --no-trunc --format {{.Error}}").text()?;
         let told = list.lines().any(|l| l.contains("small") && l.contains('4') && l.contains('1'));
         if told { Ok(()) } else { Err(list) }
     });
-    host.weft(&["service", "scale", "web=4"]).ok();
+    host.cli("service scale web=4").ok();
     // There is no address for the VIP of another service, so it is rejected completely.
     let image = lab.image();
-    let refused = host.weft(&[
-        "service",
-        "create",
-        "--name",
-        "late",
-        "--network",
-        "small",
-        &image,
-        "sleep",
-        "9",
-    ]);
+    let refused = host.cli(&format!("service create --name late --network small {image} sleep 9"));
     refused.refused(1, &["small"]);
     assert!(refused.stderr.contains("hint: "), "{refused}");
-    assert!(!host.weft(&["service", "ls", "--format", "{{.Name}}"]).ok().contains("late"));
+    assert!(!host.cli("service ls --format {{.Name}}").ok().contains("late"));
     // Without a VIP (`dnsrr`), there are addresses for five tasks.
-    host.weft(&["service", "rm", "web"]).ok();
+    host.cli("service rm web").ok();
     lab.serve("robin", &["--network", "small", "--replicas", "5", "--endpoint-mode", "dnsrr"]);
     let found: BTreeSet<String> = lab
         .hosts()
@@ -56,16 +45,12 @@ fn exhausted_network_is_reported() {
 
 #[test]
 fn subnets_from_the_pool_do_not_overlap_and_options_apply() {
-    let lab = Lab::new("subnets", 2);
-    for host in lab.hosts() {
-        host.start();
-    }
+    let lab = Lab::started("subnets", 2);
     // The address pool contains a route of one node and the DNS server of another.
     lab.host(1).sh("ip route add 10.50.0.0/24 via 10.99.0.254");
     lab.host(2).resolvers("nameserver 10.50.2.3\n");
-    let init =
-        ["cluster", "init", "--advertise-addr", "10.99.0.1", "--default-addr-pool", "10.50.0.0/22"];
-    lab.host(1).weft(&init).ok();
+    let init = "cluster init --advertise-addr 10.99.0.1 --default-addr-pool 10.50.0.0/22";
+    lab.host(1).cli(init).ok();
     lab.join(2, "worker");
     lab.nodes_ready(2);
     let host = lab.host(1);
@@ -75,7 +60,7 @@ fn subnets_from_the_pool_do_not_overlap_and_options_apply() {
     eventually("the routes of the nodes are known", std::time::Duration::from_secs(10), || {
         let said = create("probe").text()?;
         let cut = subnets(&lab, "probe");
-        host.weft(&["network", "rm", "probe"]).text()?;
+        host.cli("network rm probe").text()?;
         if cut == ["10.50.0.0/24"] { Err(format!("{said} {cut:?}")) } else { Ok(()) }
     });
     for name in ["a", "b"] {
@@ -89,28 +74,11 @@ fn subnets_from_the_pool_do_not_overlap_and_options_apply() {
         host.weft(&["network", "create", "-d", "overlay", "--subnet", taken, "d"])
             .refused(1, &["overlap"]);
     }
-    let full = [
-        "network",
-        "create",
-        "-d",
-        "overlay",
-        "--subnet",
-        "10.60.0.0/16",
-        "--gateway",
-        "10.60.0.9",
-        "--ip-range",
-        "10.60.5.0/24",
-        "--aux-address",
-        "printer=10.60.5.1",
-        "--label",
-        "team=red",
-        "--attachable",
-        "-o",
-        "com.docker.network.driver.mtu=1300",
-        "full",
-    ];
-    host.weft(&full).ok();
-    let shown = &host.weft(&["network", "inspect", "full"]).json()[0];
+    let full = "network create -d overlay --subnet 10.60.0.0/16 --gateway 10.60.0.9 --ip-range \
+         10.60.5.0/24 --aux-address printer=10.60.5.1 --label team=red --attachable -o \
+         com.docker.network.driver.mtu=1300 full";
+    host.cli(full).ok();
+    let shown = &host.cli("network inspect full").json()[0];
     let config = &shown["IPAM"]["Config"][0];
     assert_eq!(config["Gateway"], "10.60.0.9");
     assert_eq!(config["IPRange"], "10.60.5.0/24");
@@ -126,7 +94,7 @@ fn subnets_from_the_pool_do_not_overlap_and_options_apply() {
     assert!(address.starts_with("10.60.5.") && address != "10.60.5.1", "{address}");
     assert_eq!(one.sh("ip route | grep default").ok().split(' ').nth(2), Some("10.60.0.9"));
     assert_eq!(one.sh("cat /sys/class/net/eth0/mtu").ok(), "1300");
-    let used = host.weft(&["network", "rm", "full"]);
+    let used = host.cli("network rm full");
     used.refused(1, &["one"]);
 }
 
@@ -141,11 +109,11 @@ fn broad_vpn_routes_do_not_prevent_networks() {
     host.sh(&format!("for net in {v6}; do ip route add $net via fd99::fe || exit 1; done")).ok();
     host.start();
     assert_eq!(subnets(&lab, "bridge"), ["172.17.0.0/16"]);
-    host.weft(&["network", "create", "--ipv6", "shop"]).ok();
-    host.weft(&["network", "create", "--subnet", "10.60.0.0/24", "own"]).ok();
-    host.weft(&["cluster", "init", "--advertise-addr", "10.99.0.1"]).ok();
-    host.weft(&["network", "create", "-d", "overlay", "--ipv6", "far"]).ok();
-    host.weft(&["network", "create", "-d", "overlay", "--subnet", "10.61.0.0/24", "given"]).ok();
+    host.cli("network create --ipv6 shop").ok();
+    host.cli("network create --subnet 10.60.0.0/24 own").ok();
+    host.cli("cluster init --advertise-addr 10.99.0.1").ok();
+    host.cli("network create -d overlay --ipv6 far").ok();
+    host.cli("network create -d overlay --subnet 10.61.0.0/24 given").ok();
     for driver in ["bridge", "overlay"] {
         let over = ["network", "create", "-d", driver, "--subnet", "10.99.0.0/16", "over"];
         host.weft(&over).refused(1, &["10.99.0.0/24", "route"]);
@@ -179,7 +147,7 @@ fn daemon_starts_without_a_subnet_for_the_default_bridge() {
              ip route add 192.168.0.0/17 via 10.99.0.254 && ip route add 192.168.128.0/17 via 10.99.0.254")
         .ok();
     host.start();
-    host.weft(&["network", "create", "--subnet", "10.60.0.0/24", "own"]).ok();
+    host.cli("network create --subnet 10.60.0.0/24 own").ok();
     let refused = lab.try_run(&["--rm"], &["true"]);
     refused.refused(125, &["default address pool", "--bip"]);
     lab.try_run(&["--rm", "--network", "own"], &["true"]).ok();
@@ -193,21 +161,10 @@ fn daemon_starts_without_a_subnet_for_the_default_bridge() {
 fn dual_stack_and_ipv6_only_networks() {
     let lab = Lab::cluster("families", 1, 1);
     let host = lab.host(1);
-    host.weft(&[
-        "network",
-        "create",
-        "-d",
-        "overlay",
-        "--ipv6",
-        "--subnet",
-        "10.20.0.0/24",
-        "both",
-    ])
-    .ok();
+    host.cli("network create -d overlay --ipv6 --subnet 10.20.0.0/24 both").ok();
     let cut = subnets(&lab, "both");
     assert!(cut.iter().any(|s| s.starts_with("fd")) && cut.len() == 2, "{cut:?}");
-    host.weft(&["network", "create", "-d", "overlay", "--ipv6", "--subnet", "fd55:1::/64", "six"])
-        .ok();
+    host.cli("network create -d overlay --ipv6 --subnet fd55:1::/64 six").ok();
     assert_eq!(subnets(&lab, "six"), ["fd55:1::/64"]);
     for network in ["both", "six"] {
         lab.serve(&format!("web-{network}"), &["--network", network, "--replicas", "2"]);
@@ -248,17 +205,7 @@ fn containers_have_external_access_and_networks_are_isolated() {
     let host = lab.host(1);
     lab.network("shop", "10.20.0.0/24");
     lab.network("back", "10.21.0.0/24");
-    host.weft(&[
-        "network",
-        "create",
-        "-d",
-        "overlay",
-        "--internal",
-        "--subnet",
-        "10.22.0.0/24",
-        "closed",
-    ])
-    .ok();
+    host.cli("network create -d overlay --internal --subnet 10.22.0.0/24 closed").ok();
     lab.serve("web", &["--network", "shop", "--mode", "global"]);
     lab.serve("store", &["--network", "back", "--mode", "global"]);
     lab.serve("shut", &["--network", "closed", "--mode", "global"]);
@@ -368,7 +315,7 @@ fn forged_packets_of_unknown_senders_are_rejected() {
 fn network_names_take_precedence_over_id_prefixes() {
     let lab = Lab::cluster("beginning", 1, 0);
     let host = lab.host(1);
-    let own = host.weft(&["network", "create", "shop"]).ok().to_owned();
+    let own = host.cli("network create shop").ok().to_owned();
     // The name of a cluster-wide network is a prefix of a local network's ID.
     let name = &own[..2];
     let create = ["network", "create", "-d", "overlay", "--attachable", name];
@@ -390,7 +337,7 @@ fn network_names_take_precedence_over_id_prefixes() {
     host.weft(&["network", "disconnect", name, "c"]).ok();
     assert_eq!(on(), "shop");
     host.weft(&["network", "connect", name, "c"]).ok();
-    host.weft(&["rm", "-f", "c"]).ok();
+    host.cli("rm -f c").ok();
     host.eventually("the network can be removed", 10, |host| {
         host.weft(&["network", "rm", name]).text().map(drop)
     });

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use weft_tests::{Lab, eventually, inside};
 
-use crate::publish::{weft, words};
+use crate::publish::weft;
 
 const PAGE: &str = "http://127.0.0.1:9324/";
 
@@ -35,7 +35,7 @@ fn trace_names_the_hop_at_which_a_connection_stops() {
         let hops = ["db is 10.20.0.", "on network shop", "ready tasks: 1", "VXLAN", "db.1 at"];
         shows(&hops, || trace(to).text().unwrap_or_default());
     }
-    assert!(manager.weft(&["trace", "web", "db:80"]).ok().contains("db.1 at"));
+    assert!(manager.cli("trace web db:80").ok().contains("db.1 at"));
     let trace6 = |to: &str| manager.weft(&["trace", "-6", "web.1", to]);
     for to in ["db:80", "db"] {
         let hops = ["db is fd20::", "from fd20::", "on network shop", "ready tasks: 1", "VXLAN"];
@@ -49,7 +49,7 @@ fn trace_names_the_hop_at_which_a_connection_stops() {
     trace6("nobody").refused(1, &["nobody", "a network with IPv6"]);
     trace("db:81").refused(1, &["db.1", "refuses the connection", "listens on port 81"]);
     trace("nobody:80").refused(1, &["nobody", "share a network"]);
-    manager.weft(&["trace", "nobody", "db"]).refused(1, &["no such container"]);
+    manager.cli("trace nobody db").refused(1, &["no such container"]);
 
     manager.sh("nft 'add table inet wall; add chain inet wall in { type filter hook input priority 0; }; \
                 add rule inet wall in udp dport 4789 drop'").ok();
@@ -58,10 +58,10 @@ fn trace_names_the_hop_at_which_a_connection_stops() {
     manager.sh("nft delete table inet wall").ok();
 
     let policy = "policy create --network shop --from service=web --to service=db --port 5432/tcp";
-    manager.weft(&words(policy)).ok();
+    manager.cli(policy).ok();
     stops("db:80", &["STOPS", "no policy allows"]);
     trace6("db:80").refused(1, &["no policy allows"]);
-    manager.weft(&["service", "scale", "-d", "db=0"]).ok();
+    manager.cli("service scale -d db=0").ok();
     stops("db:80", &["STOPS", "ready tasks: 0"]);
 }
 
@@ -74,7 +74,7 @@ fn web_page_is_rendered_by_a_browser() {
     manager.stop();
     manager.start_with(&["--web-addr", "127.0.0.1:9324"]);
     shows(&["are healthy"], || manager.weft(&["top"]).to_string());
-    manager.weft(&["exec", "-d", "web.1", "ping", "-i", "0.1", "-s", "1000", "db"]).ok();
+    manager.cli("exec -d web.1 ping -i 0.1 -s 1000 db").ok();
     let create = "service create -d --name stuck --constraint node.labels.disk==<b>ssd</b>";
     weft(&lab, &format!("{create} {} true", lab.image())).ok();
     let profile = format!("--user-data-dir={}", lab.dir().join("browser").display());
@@ -97,7 +97,7 @@ fn top_and_the_web_page_show_traffic_and_problems() {
     manager.start_with(&["--web-addr", "127.0.0.1:9324"]);
     let top = || manager.weft(&["top"]).to_string();
     shows(&["are healthy"], top);
-    manager.weft(&["exec", "-d", "web.1", "ping", "-i", "0.1", "-s", "1000", "db"]).ok();
+    manager.cli("exec -d web.1 ping -i 0.1 -s 1000 db").ok();
     shows(&["are healthy", "leader", "1/1", "kB/s", "10.20.0.0/24"], top);
 
     // The node of the other program has no task of the service.
@@ -106,7 +106,7 @@ fn top_and_the_web_page_show_traffic_and_problems() {
     let taken = "port 8080/tcp is in use or cannot be bound on n2";
     shows(&["problem: service edge", taken], top);
     shows(&[taken], || fetch("", "overview.json").ok());
-    shows(&[taken], || manager.weft(&["service", "update", "edge"]).stderr);
+    shows(&[taken], || manager.cli("service update edge").stderr);
     drop(program);
     shows(&["are healthy"], top);
 

@@ -11,7 +11,7 @@ use std::{
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use weft_tests::{Host, Lab, eventually};
 
-use crate::run_commands::{TIMEOUT, run, weft};
+use crate::run_commands::{TIMEOUT, run};
 
 /// A command of `weft` in the background, with both of its streams in a file.
 struct Follower {
@@ -92,12 +92,12 @@ fn service_logs_follow_new_tasks_and_wait_for_a_node() {
     say(worker, "again");
     all.hears("again", 1);
 
-    weft(manager, "service update -d --env-add V=two talk").ok();
+    manager.cli("service update -d --env-add V=two talk").ok();
     all.hears("V=two release two\n", 1);
-    weft(manager, "service scale -d talk=2").ok();
+    manager.cli("service scale -d talk=2").ok();
     all.hears("release two", 2);
     all.hears("again", 1);
-    weft(manager, "service rm talk").ok();
+    manager.cli("service rm talk").ok();
     all.succeeds();
 }
 
@@ -106,15 +106,15 @@ fn service_logs_skip_tasks_without_a_container_and_end_with_a_job() {
     let lab = Lab::cluster("job-logs", 1, 0);
     let (host, image) = (lab.host(1), lab.image());
     let mount = "--mount type=bind,source=/missing,target=/m";
-    weft(host, &format!("service create -d --name bad {mount} {image} true")).ok();
+    host.cli(&format!("service create -d --name bad {mount} {image} true")).ok();
     eventually("a task has failed", TIMEOUT, || {
-        let tasks = weft(host, "service ps --no-trunc bad").text()?;
+        let tasks = host.cli("service ps --no-trunc bad").text()?;
         if tasks.contains("/missing") { Ok(()) } else { Err(tasks) }
     });
-    assert_eq!(weft(host, "service logs bad").ok(), "");
+    assert_eq!(host.cli("service logs bad").ok(), "");
 
     let job = "--mode replicated-job --replicas 3 --max-concurrent 1";
-    weft(host, &format!("service create -d --name job {job} {image} echo done")).ok();
+    host.cli(&format!("service create -d --name job {job} {image} echo done")).ok();
     let mut follower = Follower::start(&lab, "service logs -f --raw job");
     follower.succeeds();
     assert_eq!(follower.text(), "done\n".repeat(3));
@@ -129,8 +129,8 @@ fn followers_block_neither_a_node_nor_a_container() {
     let followers: Vec<_> =
         (0..27).map(|_| Follower::start(&lab, "service logs -f talk")).collect();
     followers.iter().for_each(|follower| follower.hears("hello", 5));
-    assert_eq!(weft(host, "service logs talk").ok().lines().count(), 5);
-    weft(host, &format!("kill {}", host.containers("talk")[0].id())).ok();
+    assert_eq!(host.cli("service logs talk").ok().lines().count(), 5);
+    host.cli(&format!("kill {}", host.containers("talk")[0].id())).ok();
     host.kill9();
     followers[0].hears("lost the connection to the daemon", 1);
     host.start();
@@ -146,11 +146,11 @@ fn both_log_formats_survive_a_torn_end() {
         "test -e /seen && echo after || echo before; : >/seen",
     )
     .ok();
-    let json = weft(host, "inspect -f {{.LogPath}} talk").ok();
+    let json = host.cli("inspect -f {{.LogPath}} talk").ok();
     append(&json, b"{\"log\":\"to\0\0\0");
     append(&json.replace("json.log", "log"), &[0; 3001]);
-    weft(host, "start -a talk").ok();
-    let logs = weft(host, "logs talk");
+    host.cli("start -a talk").ok();
+    let logs = host.cli("logs talk");
     assert_eq!(logs.ok(), "before\nafter");
     assert!(logs.stderr.contains("damaged"), "{logs}");
     let line = |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["log"].clone();
@@ -166,7 +166,7 @@ fn full_disk_loses_no_attached_output_and_leaves_a_mark_in_the_log() {
     host.sh(&format!("mkdir -p {dir}; mount -t tmpfs -o size=2m weft {dir}")).ok();
     host.start();
     assert_eq!(run(&lab, "--name big", "yes | head -c 4000000").stdout.len(), 4_000_000);
-    let logs = weft(host, "logs big");
+    let logs = host.cli("logs big");
     assert!(logs.stderr.contains("the disk was full"), "{}", logs.stderr);
 }
 
@@ -183,8 +183,8 @@ fn crowded_sockets_refuse_followers_and_serve_commands() {
         (0..count).map(|_| UnixStream::connect(&path).unwrap()).collect()
     };
     let idle = crowd(host.run_dir().join("weft.sock"), 260);
-    weft(host, "events --until 0s").refused(1, &["too many clients"]);
-    weft(host, "ps").ok();
+    host.cli("events --until 0s").refused(1, &["too many clients"]);
+    host.cli("ps").ok();
 
     let get = |path: &str| {
         let (mut socket, mut status) = (UnixStream::connect(&docker).unwrap(), [0; 12]);

@@ -39,7 +39,7 @@ fn replicas_on_three_hosts_reach_each_other_by_name() {
     lab.network("shop", "10.20.0.0/24");
     lab.serve("web", &["--network", "shop", "--replicas", "6"]);
     let clients = lab.clients("shop");
-    let places = lab.host(1).weft(&["service", "ps", "web", "--format", "{{.Node}}"]).ok();
+    let places = lab.host(1).cli("service ps web --format {{.Node}}").ok();
     let mut places: Vec<&str> = places.lines().collect();
     places.sort_unstable();
     assert_eq!(places, ["n1", "n1", "n2", "n2", "n3", "n3"], "replicas are not spread evenly");

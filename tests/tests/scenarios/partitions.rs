@@ -152,7 +152,7 @@ fn addresses_of_an_unreachable_node_stay_reserved() {
     assert_eq!((near.len(), far.len()), (2, 2));
     assert!(near.iter().all(|address| !far.contains(address)), "{near:?} {far:?}");
     // Removing the node by force releases the addresses.
-    host.weft(&["node", "rm", "--force", "n2"]).ok();
+    host.cli("node rm --force n2").ok();
     eventually("the replacements run", Duration::from_secs(30), || {
         let now = addresses(host);
         if now.len() == 4 { Ok(()) } else { Err(format!("{now:?}")) }
@@ -171,7 +171,7 @@ fn node_drained_while_disconnected_stops_its_tasks() {
         let list = host.weft(&["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]).text()?;
         if list.contains("n3 Ready") { Err(list) } else { Ok(()) }
     });
-    host.weft(&["node", "update", "--availability", "drain", "n3"]).ok();
+    host.cli("node update --availability drain n3").ok();
     let here = || [lab.host(1), lab.host(2)].map(tasks);
     let count = |tasks: &[Tasks; 2]| tasks[0].len() + tasks[1].len();
     eventually("the task is replaced", Duration::from_secs(20), || match count(&here()) {

@@ -8,7 +8,7 @@ use weft_tests::{Host, Lab};
 
 use crate::{
     attach::ExternalNetns,
-    guests::{prints, shop, weft},
+    guests::{prints, shop},
 };
 
 /// Hides the sockets and files of this machine's container runtimes from a host.
@@ -33,7 +33,7 @@ fn containerd_connects_containers_by_cni() {
     let lab = shop("plugin-cni");
     let host = lab.host(2);
     private_directories(host);
-    weft(host, "network plugin cni --install /opt/cni/bin").ok();
+    host.cli("network plugin cni --install /opt/cni/bin").ok();
     let list = json!({ "cniVersion": "1.0.0", "name": "shop", "plugins": [{ "type": "weft" }] });
     host.sh(&format!(
         "mkdir /etc/cni/net.d; echo '{list}' >/etc/cni/net.d/shop.conflist; cp -a {} /opt/root; \
@@ -47,7 +47,7 @@ fn containerd_connects_containers_by_cni() {
         --rootfs /opt/root job /bin/sh -c 'nc web 80 </dev/null && ping -c 1 default-job'";
     host.sh(run).ok();
     host.eventually("the container is detached", 20, |host| {
-        let left = weft(host, "attach ls -q").text()?;
+        let left = host.cli("attach ls -q").text()?;
         if left.is_empty() { Ok(()) } else { Err(left) }
     });
 
@@ -104,7 +104,7 @@ fn netavark_requests_connect_a_namespace() {
     let lab = shop("plugin-netavark");
     let host = lab.host(2);
     let program =
-        weft(host, &format!("network plugin netavark --install {}/bin", lab.dir().display())).ok();
+        host.cli(&format!("network plugin netavark --install {}/bin", lab.dir().display())).ok();
     let plugin = |args: &str, input: &Value| call(host, &format!("{program} {args}"), input);
     let (code, error) = plugin("create", &json!({ "id": "1", "name": "nowhere" }));
     assert!(code == 1 && error["error"].to_string().contains("no such network"), "{error}");
@@ -171,7 +171,7 @@ fn docker_connects_containers_by_the_network_driver() {
     let refused = docker("run --rm --pull never -p 80:80 --network shop lab true");
     assert!(refused.stderr.contains("unsupported: published ports"), "{refused}");
     docker("network rm shop back").ok();
-    assert_eq!(weft(host, "attach ls -q").ok(), "");
+    assert_eq!(host.cli("attach ls -q").ok(), "");
 }
 
 /// Starts a host with the network driver `toy`.
@@ -189,7 +189,7 @@ fn with_driver(name: &str) -> Lab {
 fn driver_changes_neither_a_chosen_mac_address_nor_the_names_on_an_old_network() {
     let lab = with_driver("plugin-choices");
     let host = lab.host(1);
-    prints("", || weft(host, "network create -d toy -o prefix=toy -o mac=ee:00:00:00:00:07 blue"));
+    prints("", || host.cli("network create -d toy -o prefix=toy -o mac=ee:00:00:00:00:07 blue"));
     let chosen = ["--network", "blue", "--mac-address", "02:00:00:00:00:09"];
     let one = lab.run("one", &chosen, &["sleep", "1000"]);
     assert!(one.sh("ip link show toy0").ok().contains("02:00:00:00:00:09"));
@@ -198,7 +198,7 @@ fn driver_changes_neither_a_chosen_mac_address_nor_the_names_on_an_old_network()
     host.stop();
     std::fs::remove_dir_all(host.state_dir().join("local/plugin-networks")).unwrap();
     host.start();
-    weft(host, "network rm blue").refused(1, &["one"]);
+    host.cli("network rm blue").refused(1, &["one"]);
     let link = lab.try_run(&["--rm", "--network", "blue"], &["ip", "link", "show", "eth0"]).ok();
     assert!(link.contains("ee:00:00:00:00:07"), "{link}");
 }
@@ -207,27 +207,27 @@ fn driver_changes_neither_a_chosen_mac_address_nor_the_names_on_an_old_network()
 fn docker_plugin_is_the_driver_of_a_network() {
     let lab = with_driver("plugin-remote");
     let host = lab.host(1);
-    prints("", || weft(host, "network create -d toy --subnet 10.30.0.0/24 blue"));
-    weft(host, "network create -d toy -o refuse=CreateNetwork red")
+    prints("", || host.cli("network create -d toy --subnet 10.30.0.0/24 blue"));
+    host.cli("network create -d toy -o refuse=CreateNetwork red")
         .refused(1, &["refused on request"]);
-    weft(host, "network create -d ../toy red").refused(1, &["--driver", "must match"]);
-    weft(host, "network create -d toy -o refuse=Join red").ok();
-    assert_eq!(weft(host, "network ls -f driver=toy --format {{.Name}}").ok(), "blue\nred");
+    host.cli("network create -d ../toy red").refused(1, &["--driver", "must match"]);
+    host.cli("network create -d toy -o refuse=Join red").ok();
+    assert_eq!(host.cli("network ls -f driver=toy --format {{.Name}}").ok(), "blue\nred");
 
     let one = lab.run("one", &["--network", "blue"], &["sleep", "1000"]);
     let two = lab.run("two", &[], &["sleep", "1000"]);
-    weft(host, "network connect red two").refused(1, &["plugin toy", "refused on request"]);
-    weft(host, "network rm red").ok();
-    weft(host, "network connect blue two").ok();
+    host.cli("network connect red two").refused(1, &["plugin toy", "refused on request"]);
+    host.cli("network rm red").ok();
+    host.cli("network connect blue two").ok();
     one.pings("two");
     one.pings("10.99.0.1");
     assert!(one.sh("ip route").ok().contains("192.0.2.0/24 dev eth0"));
     host.restart();
-    weft(host, "restart -t 0 one").ok();
+    host.cli("restart -t 0 one").ok();
     two.pings("one");
-    weft(host, "network disconnect blue two").ok();
+    host.cli("network disconnect blue two").ok();
     assert!(!two.sh("ip link").ok().contains("eth1"));
-    weft(host, "rm -f one two").ok();
-    weft(host, "network rm blue").ok();
+    host.cli("rm -f one two").ok();
+    host.cli("network rm blue").ok();
     assert_eq!(host.sh("ip -o link | sed -n '/: t[bv]/p'; cat /run/log").ok(), "");
 }

@@ -98,7 +98,7 @@ fn address_of_an_allowed_client_gives_no_access_while_the_server_is_out_of_touch
     lab.host(1).eventually("the address is free again", 30, |host| {
         let line =
             format!("run -d --name heir --network shop --ip {old} {} sleep 1000", lab.image());
-        host.weft(&words(&line)).text()
+        host.cli(&line).text()
     });
     let heir = lab.host(1).container_named("heir");
     heir.tcp(&server, 80).expect_err("the policy denies it");

@@ -140,7 +140,7 @@ fn twin_machines_need_no_option_and_follow_a_manager_to_its_new_address() {
     }
     weft(&lab, "cluster init").ok();
     joins(&lab, 2, "worker", "198.51.100.1:2377");
-    let worker = lab.host(2).weft(&["node", "inspect", "-f", "{{.ID}}", "self"]).ok();
+    let worker = lab.host(2).cli("node inspect -f {{.ID}} self").ok();
     is_ready_at(&lab, "self", &public(1));
     is_ready_at(&lab, &worker, &public(2));
     serve_everywhere(&lab);
@@ -149,7 +149,7 @@ fn twin_machines_need_no_option_and_follow_a_manager_to_its_new_address() {
     sites[0].map(FIRST, "198.51.100.11");
     is_ready_at(&lab, "self", "198.51.100.11");
     lab.host(2).eventually("the worker has found its manager", 60, |host| {
-        host.weft(&["node", "inspect", "self"]).text()
+        host.cli("node inspect self").text()
     });
     is_ready_at(&lab, &worker, &public(2));
     eventually("both nodes run a task", TIMEOUT, || {
@@ -189,10 +189,9 @@ fn join_that_cannot_work_changes_nothing_and_homes_share_an_address() {
 
 #[test]
 fn join_keeps_another_machine_that_had_its_address() {
-    let lab = Lab::new("heir", 3);
-    lab.hosts().for_each(Host::start);
+    let lab = Lab::started("heir", 3);
     lab.found(1, 1);
-    lab.host(2).weft(&["cluster", "leave"]).ok();
+    lab.host(2).cli("cluster leave").ok();
     lab.host(2).sh("ip addr flush dev eth0").ok();
     let take = "ip addr flush dev eth0; ip addr add 10.99.0.2/24 dev eth0";
     lab.host(3).sh(take).ok();
@@ -204,8 +203,7 @@ fn join_keeps_another_machine_that_had_its_address() {
 
 #[test]
 fn join_that_fails_after_the_certificate_leaves_no_node_behind() {
-    let lab = Lab::new("undone", 2);
-    lab.hosts().for_each(Host::start);
+    let lab = Lab::started("undone", 2);
     lab.found(1, 0);
     // The membership is written to this name first, and then renamed.
     let obstacle = lab.host(2).state_dir().join("member.json.new");

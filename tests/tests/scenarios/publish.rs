@@ -22,7 +22,7 @@ pub fn words(line: &str) -> Vec<&str> {
 
 /// Runs a command line on host 1.
 pub fn weft(lab: &Lab, line: &str) -> Output {
-    lab.host(1).weft(&words(line))
+    lab.host(1).cli(line)
 }
 
 #[track_caller]

@@ -49,7 +49,7 @@ fn remaining_manager_recovers_the_cluster_and_lost_ones_return_as_workers() {
     };
     let (before, token) = (running(), lab.token("worker"));
     let alone = lab.host(1);
-    alone.weft(&["cluster", "init", "--force-new-cluster"]).refused(1, &["nothing to recover"]);
+    alone.cli("cluster init --force-new-cluster").refused(1, &["nothing to recover"]);
     lab.host(2).kill9();
     lab.host(3).kill9();
     let quick = |args: &[&str], words: &[&str]| {
@@ -58,21 +58,21 @@ fn remaining_manager_recovers_the_cluster_and_lost_ones_return_as_workers() {
         assert!(start.elapsed() < Duration::from_secs(6), "{args:?}: {:?}", start.elapsed());
     };
     eventually("the error names the missing managers", PATIENCE, || {
-        let said = alone.weft(&["network", "create", "-d", "overlay", "never"]);
+        let said = alone.cli("network create -d overlay never");
         if said.stderr.contains("the quorum is lost") { Ok(()) } else { Err(said.to_string()) }
     });
     quick(&["service", "ls"], &["the quorum is lost", &lab.host(2).ip(), &lab.host(3).ip()]);
     assert_eq!(health(alone), [NotServing, Serving, NotServing]);
     let start = Instant::now();
-    let said = lab.host(4).weft(&["cluster", "inspect"]);
+    let said = lab.host(4).cli("cluster inspect");
     said.refused(1, &["the quorum is lost", "--force-new-cluster"]);
     assert!(start.elapsed() < Duration::from_secs(6), "on a worker: {:?}", start.elapsed());
 
-    alone.weft(&["cluster", "init", "--force-new-cluster"]).ok();
+    alone.cli("cluster init --force-new-cluster").ok();
     assert_eq!(managers(alone), Ok(vec!["n1".to_owned()]));
     assert_eq!(health(alone), [Serving; 3]);
     assert_eq!(lab.token("worker"), token);
-    alone.weft(&["network", "create", "-d", "overlay", "after"]).ok();
+    alone.cli("network create -d overlay after").ok();
     eventually("the worker is connected", PATIENCE, || {
         let list = alone.weft(&["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]).text()?;
         let ready = list.to_lowercase().contains("n4 ready");
@@ -81,8 +81,8 @@ fn remaining_manager_recovers_the_cluster_and_lost_ones_return_as_workers() {
     assert_eq!(running(), before, "a healthy task was replaced");
 
     // One of the lost managers is promoted before it returns with its old store.
-    alone.weft(&["node", "update", "--role", "manager", "n2"]).ok();
-    alone.weft(&["node", "demote", "n1"]).refused(1, &["without a vote: n2"]);
+    alone.cli("node update --role manager n2").ok();
+    alone.cli("node demote n1").refused(1, &["without a vote: n2"]);
     eventually("the missing vote is reported", PATIENCE, || {
         let info = alone.weft(&["info"]).to_string();
         if info.contains("manager n2 does not vote") { Ok(()) } else { Err(info) }
@@ -97,14 +97,14 @@ fn remaining_manager_recovers_the_cluster_and_lost_ones_return_as_workers() {
         if info.contains("Is Manager: false") { Ok(()) } else { Err(info) }
     });
     assert_eq!(managers(alone), Ok(vec!["n1".to_owned(), "n2".to_owned()]));
-    let said = alone.weft(&["node", "promote", "n2", "n3"]).ok();
+    let said = alone.cli("node promote n2 n3").ok();
     assert_eq!(
         said,
         "Node n2 is already a manager.\nNode n3 promoted to a manager in the cluster."
     );
     alone.kill9();
     eventually("the cluster works without the first manager", PATIENCE, || {
-        lab.host(2).weft(&["service", "scale", "web=3"]).text()
+        lab.host(2).cli("service scale web=3").text()
     });
 }
 
@@ -135,7 +135,7 @@ fn damage_each_file(host: &Host) {
     for name in ["raft/identity", "raft/identity.twin", "member.json", "assignments"] {
         damage(&state.join(name));
         host.start();
-        eventually(name, PATIENCE, || host.weft(&["service", "ls"]).text());
+        eventually(name, PATIENCE, || host.cli("service ls").text());
         host.kill9();
     }
     let certificate = state.join("identity/identity.pem");
@@ -155,9 +155,9 @@ fn damage_each_file(host: &Host) {
 fn restore_in_place(host: &Host, backup: &str) {
     std::fs::remove_dir_all(host.state_dir().join("raft")).expect("the store can be removed");
     host.start();
-    host.weft(&["cluster", "leave", "--force"]).ok();
+    host.cli("cluster leave --force").ok();
     host.weft(&["cluster", "restore", backup, "--advertise-addr", &host.ip()]).ok();
-    assert!(host.weft(&["service", "ls"]).ok().contains("web"));
+    assert!(host.cli("service ls").ok().contains("web"));
 }
 
 #[test]
@@ -191,13 +191,13 @@ fn backup_is_restored_on_another_machine() {
     let damaged = damaged.to_str().expect("the path is UTF-8");
     new.weft(&["cluster", "restore", damaged]).refused(1, &["damaged"]);
     new.weft(&["cluster", "restore", file, "--advertise-addr", &new.ip()]).ok();
-    assert_eq!(new.weft(&["cluster", "join-token", "-q", "worker"]).ok(), token);
+    assert_eq!(new.cli("cluster join-token -q worker").ok(), token);
     eventually("the worker connects to the manager at its new address", PATIENCE, || {
-        let list = new.weft(&["node", "ls", "--format", "{{.Status}}"]).text()?;
+        let list = new.cli("node ls --format {{.Status}}").text()?;
         let ready = list.lines().filter(|line| line.eq_ignore_ascii_case("ready")).count();
         if ready == 2 { Ok(()) } else { Err(list) }
     });
-    new.weft(&["service", "scale", "web=3"]).ok();
+    new.cli("service scale web=3").ok();
     let after: Vec<String> =
         lab.host(2).containers("web").iter().map(|task| task.id().to_owned()).collect();
     assert!(before.iter().all(|task| after.contains(task)), "{before:?} {after:?}");
@@ -212,11 +212,9 @@ fn manager_without_a_connection_to_the_leader_forwards_calls() {
     lab.cut_one_way(other, leader);
     let host = lab.host(other);
     eventually("writes succeed through the third manager", PATIENCE, || {
-        host.weft(&["network", "create", "-d", "overlay", "round"]).text()
+        host.cli("network create -d overlay round").text()
     });
-    host.weft(&["cluster", "init", "--force-new-cluster"]).refused(1, &["nothing to recover"]);
+    host.cli("cluster init --force-new-cluster").refused(1, &["nothing to recover"]);
     lab.heal();
-    eventually("the manager works normally again", PATIENCE, || {
-        host.weft(&["service", "ls"]).text()
-    });
+    eventually("the manager works normally again", PATIENCE, || host.cli("service ls").text());
 }

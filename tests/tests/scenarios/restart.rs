@@ -71,7 +71,7 @@ fn daemon_crash_changes_nothing() {
         c.tcp("web", 80).expect("the service responds");
     }
     // Restarted daemons receive changes of the cluster.
-    lab.host(1).weft(&["service", "scale", "web=4"]).ok();
+    lab.host(1).cli("service scale web=4").ok();
     far.eventually("the name has the new tasks", 5, |c| {
         let found = c.lookup("tasks.web")?;
         if found.len() == 4 { Ok(()) } else { Err(format!("{found:?}")) }
@@ -291,7 +291,7 @@ fn tasks_survive_a_crash_at_any_moment_of_their_start() {
                 if links == "1" { Ok(()) } else { Err(format!("{links} links")) }
             },
         );
-        lab.host(1).weft(&["service", "rm", "far"]).ok();
+        lab.host(1).cli("service rm far").ok();
         // The daemon is also killed while the task is removed.
         std::thread::sleep(CRASH_INTERVAL * step / 4);
         far.restart();
@@ -300,7 +300,7 @@ fn tasks_survive_a_crash_at_any_moment_of_their_start() {
             30,
             |far| {
                 let left = far.sh("ip -o link | grep -E ': w[bxv]' || true").ok();
-                let containers = far.weft(&["ps", "-aq"]).text()?;
+                let containers = far.cli("ps -aq").text()?;
                 let dirs =
                     far.sh(&format!("ls -A {}/containers", far.state_dir().display())).text()?;
                 let cgroups = far.container_cgroups();

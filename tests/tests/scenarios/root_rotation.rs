@@ -72,7 +72,7 @@ fn root_certificate_is_rotated_without_interrupting_connections() {
     let flows =
         [("web.1", "web.2"), ("web.2", "web.1")].map(|(from, to)| Flow::start(manager, from, to));
     let old_token = lab.token("worker");
-    let old_root = manager.weft(&["cluster", "ca"]).ok();
+    let old_root = manager.cli("cluster ca").ok();
 
     lab.host(3).stop();
     let mut rotation = start(manager, &["cluster", "ca", "--rotate"]);
@@ -92,7 +92,7 @@ fn root_certificate_is_rotated_without_interrupting_connections() {
     let new_root = String::from_utf8(output.stdout).expect("PEM").trim().to_owned();
     assert_ne!(new_root, old_root);
     for host in lab.hosts() {
-        assert_eq!(host.weft(&["cluster", "ca"]).ok(), new_root);
+        assert_eq!(host.cli("cluster ca").ok(), new_root);
     }
     lab.nodes_ready(3);
     flows.iter().for_each(Flow::expect_progress);

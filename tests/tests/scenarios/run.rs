@@ -4,13 +4,6 @@ use std::time::Duration;
 
 use weft_tests::{Host, Lab, Output, stays, weft_binary};
 
-/// Creates a host without a cluster and starts its daemon.
-fn alone(name: &str) -> Lab {
-    let lab = Lab::new(name, 1);
-    lab.host(1).start();
-    lab
-}
-
 /// Runs `peer serve 80` in a named container.
 fn serve(lab: &Lab, name: &str, flags: &[&str]) {
     let image = lab.image();
@@ -47,9 +40,9 @@ fn leftovers(host: &Host) -> String {
 
 #[test]
 fn names_ports_and_addresses_of_containers() {
-    let lab = alone("run-names");
+    let lab = Lab::alone("run-names", 1);
     let host = lab.host(1);
-    let id = host.weft(&["network", "create", "shop"]).ok();
+    let id = host.cli("network create shop").ok();
     let device = format!("br-{}", &id[..12]);
     host.sh(&format!("ip link show {device}")).ok();
     serve(&lab, "web", &["--network", "shop", "--network-alias", "www", "-p", "8080:80"]);
@@ -68,7 +61,7 @@ fn names_ports_and_addresses_of_containers() {
         host.run(&[&peer, "tcp", address, "8080"]).ok();
     }
     lab.outside(&format!("{peer} tcp {own} 8080")).ok();
-    let port = host.weft(&["port", "web"]).ok();
+    let port = host.cli("port web").ok();
     assert!(port.contains("80/tcp -> 0.0.0.0:8080"), "{port}");
 
     // A port that a container or another program uses prevents the start.
@@ -84,23 +77,23 @@ fn names_ports_and_addresses_of_containers() {
     assert_eq!(status(host, "busy"), "Created");
     other.kill().expect("child process");
     other.wait().expect("child process");
-    host.weft(&["start", "busy"]).ok();
+    host.cli("start busy").ok();
 
     // The address remains the same after a restart.
     let address = host.weft(&["inspect", "--format", NETWORK_ADDRESS, "web"]).ok();
-    host.weft(&["stop", "-t", "0", "web"]).ok();
+    host.cli("stop -t 0 web").ok();
     assert!(status(host, "web").starts_with("Exited (137)"), "{}", status(host, "web"));
-    host.weft(&["start", "web"]).ok();
+    host.cli("start web").ok();
     assert_eq!(host.weft(&["inspect", "--format", NETWORK_ADDRESS, "web"]).ok(), address);
     host.run(&[&peer, "tcp", "127.0.0.1", "8080"]).ok();
 
     // Objects in use cannot be removed. At the end, nothing is left.
-    host.weft(&["network", "rm", "shop"]).refused(1, &["in use", "web"]);
-    host.weft(&["rm", "web"]).refused(1, &["running"]);
-    host.weft(&["rm", "-f", "web", "busy"]).ok();
-    host.weft(&["network", "rm", "shop"]).ok();
+    host.cli("network rm shop").refused(1, &["in use", "web"]);
+    host.cli("rm web").refused(1, &["running"]);
+    host.cli("rm -f web busy").ok();
+    host.cli("network rm shop").ok();
     assert_eq!(leftovers(host), "");
-    host.weft(&["network", "rm", "bridge"]).refused(1, &["pre-defined"]);
+    host.cli("network rm bridge").refused(1, &["pre-defined"]);
 }
 
 /// Template for the address on the only network.
@@ -108,7 +101,7 @@ const NETWORK_ADDRESS: &str = "{{range .NetworkSettings.Networks}}{{.IPAddress}}
 
 #[test]
 fn exit_codes_restarts_and_health() {
-    let lab = alone("run-ends");
+    let lab = Lab::alone("run-ends", 1);
     let host = lab.host(1);
     let image = lab.image();
     assert_eq!(ask(&lab, &[], &["sh", "-c", "echo out; echo err >&2; exit 7"]).code, 7);
@@ -116,21 +109,21 @@ fn exit_codes_restarts_and_health() {
     assert_eq!((said.stdout.as_str(), said.stderr.as_str()), ("out\n", "err\n"));
     ask(&lab, &[], &["no-such-command"]).refused(127, &["no-such-command"]);
     ask(&lab, &[], &["/etc"]).refused(126, &["/etc"]);
-    assert_eq!(host.weft(&["ps", "-aq"]).ok(), "", "containers with --rm remain");
+    assert_eq!(host.cli("ps -aq").ok(), "", "containers with --rm remain");
 
     let run = |name: &str, restart: &str, script: &str| {
         let args = ["run", "-d", "--name", name, "--restart", restart, &image, "sh", "-c", script];
         host.weft(&args).ok();
     };
     run("thrice", "on-failure:3", "echo run; exit 3");
-    assert_eq!(host.weft(&["wait", "thrice"]).ok(), "3");
-    assert_eq!(host.weft(&["logs", "thrice"]).ok().lines().count(), 4);
+    assert_eq!(host.cli("wait thrice").ok(), "3");
+    assert_eq!(host.cli("logs thrice").ok().lines().count(), 4);
     run("again", "always", "echo run; sleep 0.2");
     host.eventually("the container is restarted", 10, |host| {
-        let runs = host.weft(&["logs", "again"]).text()?.lines().count();
+        let runs = host.cli("logs again").text()?.lines().count();
         if runs >= 2 { Ok(()) } else { Err(format!("{runs} runs")) }
     });
-    host.weft(&["kill", "again"]).ok();
+    host.cli("kill again").ok();
     stays("a killed container is not restarted", Duration::from_secs(1), || {
         let now = status(host, "again");
         if now.starts_with("Exited") { Ok(()) } else { Err(now) }
@@ -147,16 +140,16 @@ fn exit_codes_restarts_and_health() {
         if now.contains(wanted) { Ok(()) } else { Err(now) }
     };
     host.eventually("the container is unhealthy", 10, |host| health(host, "(unhealthy)"));
-    host.weft(&["exec", "sick", "touch", "/tmp/well"]).ok();
+    host.cli("exec sick touch /tmp/well").ok();
     host.eventually("the container is healthy", 10, |host| health(host, "(healthy)"));
-    host.weft(&["system", "prune", "-f"]).ok();
-    let names = host.weft(&["ps", "-a", "--format", "{{.Names}}"]).ok();
+    host.cli("system prune -f").ok();
+    let names = host.cli("ps -a --format {{.Names}}").ok();
     assert_eq!(names, "sick");
 }
 
 #[test]
 fn running_container_joins_and_leaves_networks() {
-    let lab = alone("run-connect");
+    let lab = Lab::alone("run-connect", 1);
     let host = lab.host(1);
     for network in ["front", "back"] {
         host.weft(&["network", "create", network]).ok();
@@ -170,22 +163,22 @@ fn running_container_joins_and_leaves_networks() {
         host.weft(&all)
     };
     assert_ne!(app(&["peer", "tcp", "db", "80"]).code, 0);
-    host.weft(&["network", "connect", "--alias", "data", "back", "app"]).ok();
+    host.cli("network connect --alias data back app").ok();
     app(&["peer", "tcp", "db", "80"]).ok();
     ask(&lab, &["--network", "back"], &["peer", "tcp", "data", "80"]).ok();
     assert_eq!(app(&["sh", "-c", "ip -o -4 addr | grep -c eth"]).ok(), "2");
 
     // The published port moves to the remaining network.
-    host.weft(&["network", "disconnect", "front", "app"]).ok();
+    host.cli("network disconnect front app").ok();
     host.eventually("the published port works on the other network", 5, |host| {
         host.run(&[&peer, "tcp", "127.0.0.1", "8080"]).text()?;
         host.run(&[&peer, "tcp", &host.ip(), "8080"]).text()
     });
-    host.weft(&["network", "disconnect", "back", "app"]).ok();
+    host.cli("network disconnect back app").ok();
     assert_eq!(app(&["sh", "-c", "ip -o link | grep -c eth; true"]).ok(), "0");
 
     // Other network modes.
-    host.weft(&["network", "connect", "front", "app"]).ok();
+    host.cli("network connect front app").ok();
     let joined = ask(&lab, &["--network", "container:db"], &["peer", "tcp", "127.0.0.1", "80"]);
     joined.ok();
     let image = lab.image();
@@ -203,21 +196,21 @@ fn running_container_joins_and_leaves_networks() {
 
 #[test]
 fn containers_survive_a_daemon_crash_and_restart_after_a_power_failure() {
-    let lab = alone("run-kill9");
+    let lab = Lab::alone("run-kill9", 1);
     let host = lab.host(1);
     serve(&lab, "web", &["-p", "8080:80", "--restart", "unless-stopped"]);
     serve(&lab, "once", &[]);
     serve(&lab, "off", &["--restart", "unless-stopped"]);
     serve(&lab, "always", &["--restart", "always"]);
-    host.weft(&["stop", "-t", "0", "off", "always"]).ok();
+    host.cli("stop -t 0 off always").ok();
     let peer = lab.peer();
-    let pid = host.weft(&["inspect", "--format", "{{.State.Pid}}", "web"]).ok();
+    let pid = host.cli("inspect --format {{.State.Pid}} web").ok();
     host.kill9();
     for address in ["127.0.0.1".to_owned(), host.ip()] {
         host.run(&[&peer, "tcp", &address, "8080"]).ok();
     }
     host.start();
-    assert_eq!(host.weft(&["inspect", "--format", "{{.State.Pid}}", "web"]).ok(), pid);
+    assert_eq!(host.cli("inspect --format {{.State.Pid}} web").ok(), pid);
     host.run(&[&peer, "tcp", "127.0.0.1", "8080"]).ok();
     assert!(status(host, "off").starts_with("Exited"));
     host.eventually("a container with restart policy `always` runs", 10, |host| {
@@ -226,7 +219,7 @@ fn containers_survive_a_daemon_crash_and_restart_after_a_power_failure() {
     });
 
     // All processes are killed at once, as in a power failure.
-    let holders = host.weft(&["inspect", "--format", "{{.State.Pid}}", "web", "once", "always"]);
+    let holders = host.cli("inspect --format {{.State.Pid}} web once always");
     let pids: Vec<String> = holders.ok().lines().map(ToOwned::to_owned).collect();
     host.kill9();
     for pid in &pids {
@@ -245,8 +238,8 @@ fn containers_survive_a_daemon_crash_and_restart_after_a_power_failure() {
     });
     assert!(status(host, "once").starts_with("Exited (255)"), "{}", status(host, "once"));
     assert!(status(host, "off").starts_with("Exited (137)"), "{}", status(host, "off"));
-    host.weft(&["start", "once"]).ok();
-    host.weft(&["rm", "-f", "web", "once", "off", "always"]).ok();
+    host.cli("start once").ok();
+    host.cli("rm -f web once off always").ok();
     assert_eq!(leftovers(host), "");
 }
 
@@ -288,7 +281,7 @@ fn daemon_crash_at_any_point_leaves_a_consistent_state() {
     let list = lab.dir().join("points");
     host.start_listing(&list);
     lifecycle(host, &image);
-    host.weft(&["network", "rm", "shop"]).ok();
+    host.cli("network rm shop").ok();
     host.stop();
     let text = std::fs::read_to_string(&list).expect("the file with crash points exists");
     let mut points: Vec<&str> = text.lines().filter(|point| point.starts_with("local.")).collect();
@@ -303,7 +296,7 @@ fn daemon_crash_at_any_point_leaves_a_consistent_state() {
         });
         host.start();
         // Existing objects work: they can be started, used and removed.
-        let known = host.weft(&["ps", "-a", "--format", "{{.Names}}"]).ok();
+        let known = host.cli("ps -a --format {{.Names}}").ok();
         for name in known.lines() {
             if name == "web" {
                 host.weft(&["start", name]).ok();
@@ -311,8 +304,8 @@ fn daemon_crash_at_any_point_leaves_a_consistent_state() {
             }
             host.weft(&["rm", "-f", name]).ok();
         }
-        if host.weft(&["network", "inspect", "shop"]).code == 0 {
-            host.weft(&["network", "rm", "shop"]).ok();
+        if host.cli("network inspect shop").code == 0 {
+            host.cli("network rm shop").ok();
         }
         assert_eq!(leftovers(host), "", "after {point}");
         host.stop();
@@ -323,8 +316,8 @@ fn daemon_crash_at_any_point_leaves_a_consistent_state() {
 fn containers_of_two_hosts_reach_each_other_on_an_overlay() {
     let lab = Lab::cluster("run-overlay", 1, 1);
     let (one, two) = (lab.host(1), lab.host(2));
-    one.weft(&["network", "create", "-d", "overlay", "--attachable", "shop"]).ok();
-    one.weft(&["network", "create", "-d", "overlay", "closed"]).ok();
+    one.cli("network create -d overlay --attachable shop").ok();
+    one.cli("network create -d overlay closed").ok();
     let image = lab.image();
     let run = |host: &Host, name: &str, network: &[&str]| {
         let mut args = vec!["run", "-d", "--name", name, "--stop-timeout", "1"];
@@ -344,22 +337,20 @@ fn containers_of_two_hosts_reach_each_other_on_an_overlay() {
 
     // A container on the default bridge joins and leaves the network.
     run(two, "late", &[]).ok();
-    two.weft(&["network", "connect", "shop", "late"]).ok();
+    two.cli("network connect shop late").ok();
     two.container_named("late").pings("left");
-    two.weft(&["network", "disconnect", "shop", "late"]).ok();
+    two.cli("network disconnect shop late").ok();
     assert_ne!(two.container_named("late").exec(&["ping", "-c1", "-W1", "left"]).code, 0);
 
     // Other networks are only available to services.
     run(two, "stranger", &["--network", "closed"]).refused(125, &["closed", "attachable"]);
-    assert_eq!(two.weft(&["ps", "-aq", "--filter", "name=stranger"]).ok(), "");
+    assert_eq!(two.cli("ps -aq --filter name=stranger").ok(), "");
 
     // The addresses are released with the containers.
-    one.weft(&["service", "rm", "web"]).ok();
-    one.weft(&["rm", "-f", "left"]).ok();
-    two.weft(&["rm", "-f", "right", "late"]).ok();
-    one.eventually("the network can be removed", 30, |one| {
-        one.weft(&["network", "rm", "shop"]).text()
-    });
+    one.cli("service rm web").ok();
+    one.cli("rm -f left").ok();
+    two.cli("rm -f right late").ok();
+    one.eventually("the network can be removed", 30, |one| one.cli("network rm shop").text());
 }
 
 #[test]

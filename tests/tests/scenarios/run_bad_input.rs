@@ -258,7 +258,7 @@ const DAEMON: &[(&str, i32, &[&str])] = &[
 /// on the default one.
 fn host_with_containers(name: &str) -> Lab {
     let lab = Lab::alone(name, 1);
-    lab.host(1).weft(&["network", "create", "--subnet", "10.20.0.0/24", "shop"]).ok();
+    lab.host(1).cli("network create --subnet 10.20.0.0/24 shop").ok();
     lab.run("web", &["--network", "shop"], &["sleep", "1000000"]);
     lab.run("plain", &["-p", "8080:80"], &["peer", "serve", "80"]);
     lab
@@ -324,7 +324,7 @@ fn failed_start_leaves_a_removable_container_or_nothing() {
         let said = host.weft(&line.split_whitespace().map(word).collect::<Vec<_>>());
         said.refused(*code, says);
         assert_eq!(host.status("failed").as_deref(), Ok("Created"), "{said}");
-        host.weft(&["rm", "failed"]).ok();
+        host.cli("rm failed").ok();
     }
     assert_eq!(listed_objects(host), before);
     assert_eq!(kernel.changes(&host.snapshot()), Vec::<String>::new());

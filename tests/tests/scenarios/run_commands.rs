@@ -4,15 +4,9 @@ use std::time::Duration;
 
 use weft_tests::{Container, Host, Lab, Output, eventually};
 
+use crate::publish::words;
+
 pub const TIMEOUT: Duration = Duration::from_secs(30);
-
-fn words(line: &str) -> Vec<&str> {
-    line.split_whitespace().collect()
-}
-
-pub fn weft(host: &Host, line: &str) -> Output {
-    host.weft(&words(line))
-}
 
 pub fn run(lab: &Lab, flags: &str, script: &str) -> Output {
     lab.try_run(&words(flags), &["sh", "-c", script])
@@ -37,23 +31,23 @@ fn script(lab: &Lab, text: &str) {
 
 fn actions(host: &Host, filters: &str) -> String {
     let line = format!("events --until 0s --format {{{{.Action}}}} {filters}");
-    words(&weft(host, &line).ok()).join(" ")
+    words(&host.cli(&line).ok()).join(" ")
 }
 
 #[test]
 fn container_is_paused_renamed_and_measured() {
     let lab = Lab::alone("pause", 1);
     let host = lab.host(1);
-    weft(host, "network create shop").ok();
+    host.cli("network create shop").ok();
     let flags = words("--network shop -m 64m -l app=web");
     lab.run("web", &flags, &["sh", "-c", "while :; do sleep 0.01; done"]);
     let peer = sleeper(&lab, "peer", "--network shop");
     for line in ["top peer", "container top peer -eo pid,args"] {
-        let table = weft(host, line).ok();
+        let table = host.cli(line).ok();
         assert!(table.lines().count() == 2 && table.contains("sleep 1000"), "{table}");
     }
     peer.pings("web");
-    let stats = || weft(host, "stats --no-stream --format json web").json();
+    let stats = || host.cli("stats --no-stream --format json web").json();
     let busy = stats();
     assert!(
         busy["CPUPerc"] != "0.00%" && busy["NetIO"] != "0B / 0B" && busy["PIDs"] != "0",
@@ -61,26 +55,26 @@ fn container_is_paused_renamed_and_measured() {
     );
     assert!(busy["MemUsage"].as_str().unwrap().ends_with("iB / 64MiB"), "{busy}");
 
-    weft(host, "pause web peer").ok();
+    host.cli("pause web peer").ok();
     assert_eq!(actions(host, "-f container=web"), "create start pause");
     host.restart();
     assert_eq!(stats()["CPUPerc"], "0.00%");
     assert!(host.status("web").unwrap().ends_with("(Paused)"));
-    weft(host, "exec web true").refused(125, &["paused", "weft unpause"]);
-    weft(host, "unpause peer").ok();
-    weft(host, "unpause peer").refused(1, &["not paused"]);
-    weft(host, "rename web peer").refused(1, &["in use"]);
-    weft(host, "rename web site").ok();
+    host.cli("exec web true").refused(125, &["paused", "weft unpause"]);
+    host.cli("unpause peer").ok();
+    host.cli("unpause peer").refused(1, &["not paused"]);
+    host.cli("rename web peer").refused(1, &["in use"]);
+    host.cli("rename web site").ok();
     peer.pings("site");
     assert!(peer.ping("web").is_err());
     for line in ["stop site", "start site", "pause site", "rm -f site peer"] {
-        weft(host, line).ok();
+        host.cli(line).ok();
     }
     assert_eq!(
         actions(host, "-f label=app=web"),
         "rename kill kill die stop start pause die destroy"
     );
-    weft(host, "events -f kind=container").refused(1, &["--filter", "label"]);
+    host.cli("events -f kind=container").refused(1, &["--filter", "label"]);
     host.has_nothing_left("rm -f of a paused container");
 }
 
@@ -179,7 +173,7 @@ fn tasks_are_reached_through_a_manager() {
         "#,
     );
     sleeper(&lab, "peer", "--network front").pings("new");
-    weft(lab.host(2), "service ps web").refused(1, &["this node is not a manager"]);
+    lab.host(2).cli("service ps web").refused(1, &["this node is not a manager"]);
     assert!(actions(manager, "-f type=node").contains("create"));
     eventually("the task is gone", TIMEOUT, || {
         let seen =

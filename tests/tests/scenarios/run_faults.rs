@@ -113,7 +113,7 @@ impl Shop {
         self.host().eventually("the server responds", SOON, |host| {
             let status = host.status("web")?;
             if status.starts_with("Created") || status.starts_with("Exited") {
-                host.weft(&["start", "web"]).text()?;
+                host.cli("start web").text()?;
             } else if !status.starts_with("Up") {
                 return Err(format!("the status is {status:?}"));
             }
@@ -277,7 +277,7 @@ fn containers_run_without_the_daemon_and_ended_ones_are_detected() {
         let count = host.weft(&["inspect", "--format", "{{.RestartCount}}", name]).ok();
         assert_eq!(count, "1", "{name}");
     }
-    let logs = host.weft(&["logs", "counter"]).ok();
+    let logs = host.cli("logs counter").ok();
     let numbers: Vec<u32> = logs.lines().map(|line| line.parse().expect("a number")).collect();
     assert!(numbers.len() > 5, "{logs}");
     assert!(numbers.iter().zip(1..).all(|(number, nth)| *number == nth), "{logs}");
@@ -285,7 +285,7 @@ fn containers_run_without_the_daemon_and_ended_ones_are_detected() {
     assert!(lines.next().is_some());
     flow.kill().expect("child process");
     flow.wait().expect("child process");
-    host.weft(&["rm", "-f", "web", "counter", "plain", "again", "always"]).ok();
+    host.cli("rm -f web counter plain again always").ok();
     host.has_nothing_left("all containers");
 }
 
@@ -326,7 +326,7 @@ fn restart_policies_apply_after_a_power_failure() {
     // Files of the container remain.
     let starts = host.container_named("kept").sh("cat /root/starts").ok();
     assert_eq!(starts, "x\nx");
-    let all = host.weft(&["ps", "-aq"]).ok();
+    let all = host.cli("ps -aq").ok();
     host.weft(&[&["rm", "-f"], &all.lines().collect::<Vec<_>>()[..]].concat()).ok();
     host.has_nothing_left("all containers");
 }

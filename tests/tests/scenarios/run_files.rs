@@ -18,7 +18,7 @@ fn resolv(lab: &Lab, flags: &[&str]) -> Vec<String> {
 fn resolv_conf_follows_the_host_and_the_flags() {
     let lab = Lab::alone("files-resolv", 1);
     let host = lab.host(1);
-    host.weft(&["network", "create", "shop"]).ok();
+    host.cli("network create shop").ok();
     let text =
         "nameserver 127.0.0.53\nnameserver 9.9.9.9\nsearch lan.example\noptions ndots:3 edns0\n";
     host.resolvers(text);
@@ -83,7 +83,7 @@ fn resolv_conf_follows_the_host_and_the_flags() {
 fn hosts_and_hostname_files() {
     let lab = Lab::alone("files-hosts", 1);
     let host = lab.host(1);
-    host.weft(&["network", "create", "--subnet", "10.20.0.0/24", "shop"]).ok();
+    host.cli("network create --subnet 10.20.0.0/24 shop").ok();
     let flags = ["--network", "shop", "--ip", "10.20.0.9", "--add-host", "db.example:10.9.9.9"];
     let web = lab.run("web", &flags, SLEEP);
     let hosts = web.exec(&["cat", "/etc/hosts"]).ok();
@@ -92,14 +92,14 @@ fn hosts_and_hostname_files() {
     }
     assert_eq!(web.exec(&["cat", "/etc/hostname"]).ok(), "web");
     assert_eq!(web.exec(&["hostname"]).ok(), "web");
-    let id = host.weft(&["inspect", "--format", "{{.Id}}", "web"]).ok();
-    host.weft(&["rm", "-f", "web"]).ok();
+    let id = host.cli("inspect --format {{.Id}} web").ok();
+    host.cli("rm -f web").ok();
     // The default hostname is the short ID.
     let other = lab.try_run(&["-d", "--name", "other"], SLEEP).ok();
     assert_ne!(other, id);
     assert_eq!(host.container_named("other").exec(&["hostname"]).ok(), other[..12]);
     // The address on a second network gets its own line.
-    host.weft(&["network", "connect", "--ip", "10.20.0.10", "shop", "other"]).ok();
+    host.cli("network connect --ip 10.20.0.10 shop other").ok();
     let line = format!("10.20.0.10\t{}", &other[..12]);
     host.eventually("the hosts file has the second address", SOON, |host| {
         let hosts = host.container_named("other").exec(&["cat", "/etc/hosts"]).text()?;
@@ -116,18 +116,18 @@ fn append(container: &Container<'_>, file: &str) {
 fn files_edited_in_a_container_are_kept() {
     let lab = Lab::alone("files-edited", 1);
     let host = lab.host(1);
-    host.weft(&["network", "create", "shop"]).ok();
+    host.cli("network create shop").ok();
     let db = lab.run("db", &[], SLEEP);
     let app = lab.run("app", &["--link", "db"], SLEEP);
     let plain = lab.run("plain", &["--link", "db"], SLEEP);
     append(&app, "hosts");
     append(&app, "resolv.conf");
-    host.weft(&["restart", "-t", "0", "db"]).ok();
+    host.cli("restart -t 0 db").ok();
     // The container stops, so that its address may change.
-    host.weft(&["stop", "-t", "0", "db"]).ok();
-    host.weft(&["start", "db"]).ok();
-    host.weft(&["network", "connect", "shop", "plain"]).ok();
-    host.weft(&["network", "connect", "shop", "app"]).ok();
+    host.cli("stop -t 0 db").ok();
+    host.cli("start db").ok();
+    host.cli("network connect shop plain").ok();
+    host.cli("network connect shop app").ok();
     let now = db.address("bridge").expect("address");
     plain.eventually("files without manual changes are updated", SOON, |plain| {
         let hosts = plain.exec(&["cat", "/etc/hosts"]).text()?;
@@ -142,7 +142,7 @@ fn files_edited_in_a_container_are_kept() {
     }
     // The edited files are also kept after a crash of the daemon.
     host.restart();
-    host.weft(&["network", "disconnect", "shop", "app"]).ok();
+    host.cli("network disconnect shop app").ok();
     for file in ["hosts", "resolv.conf"] {
         let text = app.exec(&["cat", &format!("/etc/{file}")]).ok();
         assert!(text.ends_with("# by hand"), "{text}");
@@ -164,7 +164,7 @@ fn symlinks_in_an_image_do_not_reach_files_of_the_host() {
     });
     // A symlink that leads out of the root directory.
     symlink("../../../../../../../..", format!("{root}/out")).expect("the file can be written");
-    host.weft(&["network", "create", "shop"]).ok();
+    host.cli("network create shop").ok();
     let unharmed = |after: &str| {
         for victim in &victims {
             assert_eq!(
@@ -182,17 +182,17 @@ fn symlinks_in_an_image_do_not_reach_files_of_the_host() {
         "umount /etc/hosts; rm -f /etc/hosts; ln -s {} /etc/hosts; echo mine >/etc/hosts",
         victims[0].display()
     ));
-    host.weft(&["network", "connect", "shop", "a"]).ok();
+    host.cli("network connect shop a").ok();
     host.restart();
-    host.weft(&["network", "disconnect", "shop", "a"]).ok();
-    host.weft(&["restart", "-t", "0", "a"]);
+    host.cli("network disconnect shop a").ok();
+    host.cli("restart -t 0 a");
     unharmed("changes");
     let source = lab.dir().join("source");
     fs::create_dir(&source).expect("the directory can be created");
     let inside = format!("{}:/out{}/planted", source.display(), lab.dir().display());
     lab.try_run(&["--rm", "-v", &inside], &["true"]);
     assert!(!lab.dir().join("planted").exists(), "a mount point was created on the host");
-    host.weft(&["rm", "-f", "a"]);
+    host.cli("rm -f a");
     unharmed("the end");
     host.has_nothing_left("all containers");
 }

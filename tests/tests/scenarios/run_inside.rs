@@ -129,11 +129,11 @@ fn exit_codes_limits_and_init() {
     // Exit codes of containers that handle SIGTERM and that are killed.
     lab.run("kind", &[], &["sh", "-c", "trap 'exit 3' TERM; while true; do sleep 0.05; done"]);
     lab.run("deaf", &[], SLEEP);
-    host.weft(&["stop", "kind"]).ok();
-    host.weft(&["stop", "-t", "0", "deaf"]).ok();
+    host.cli("stop kind").ok();
+    host.cli("stop -t 0 deaf").ok();
     host.comes_to("kind", "Exited (3)");
     host.comes_to("deaf", "Exited (137)");
-    assert_eq!(host.weft(&["wait", "kind", "deaf"]).ok(), "3\n137");
+    assert_eq!(host.cli("wait kind deaf").ok(), "3\n137");
 }
 
 #[test]
@@ -151,14 +151,14 @@ fn restarts_are_counted_and_delayed() {
     host.eventually("the container is restarted three times", SOON, |host| {
         let shown =
             inspect(&lab, "three", "{{.RestartCount}} {{.State.Status}} {{.State.ExitCode}}")?;
-        let starts = host.weft(&["logs", "three"]).text()?.lines().count();
+        let starts = host.cli("logs three").text()?.lines().count();
         if (shown.as_str(), starts) == ("3 exited 5", 4) { Ok(()) } else { Err(shown) }
     });
     for (name, count) in [("fine", "0"), ("never", "0")] {
         assert_eq!(inspect(&lab, name, "{{.RestartCount}}").as_deref(), Ok(count), "{name}");
     }
     let starts = host.eventually("the container has started five times", SOON, |host| {
-        let logs = host.weft(&["logs", "always"]).text()?;
+        let logs = host.cli("logs always").text()?;
         let starts: Vec<f64> = logs.lines().map(|line| line.parse().expect("seconds")).collect();
         if starts.len() > 4 { Ok(starts) } else { Err(logs) }
     });
@@ -168,16 +168,16 @@ fn restarts_are_counted_and_delayed() {
         assert!(pair[1] - pair[0] >= least, "restart {nth}: {starts:?}");
     }
     // A stopped container is not restarted. A manual start resets the count.
-    host.weft(&["stop", "-t", "0", "always"]).ok();
+    host.cli("stop -t 0 always").ok();
     host.comes_to("always", "Exited");
     weft_tests::stays("the container stays stopped", std::time::Duration::from_secs(1), || {
         let now = host.status("always")?;
         if now.starts_with("Exited") { Ok(()) } else { Err(now) }
     });
-    host.weft(&["start", "three"]).ok();
+    host.cli("start three").ok();
     host.eventually("the restart count starts again", SOON, |host| {
         let shown = inspect(&lab, "three", "{{.RestartCount}} {{.State.Status}}")?;
-        let starts = host.weft(&["logs", "three"]).text()?.lines().count();
+        let starts = host.cli("logs three").text()?.lines().count();
         if (shown.as_str(), starts) == ("3 exited", 8) { Ok(()) } else { Err(shown) }
     });
 }
@@ -253,7 +253,7 @@ fn health_checks_determine_the_health_status() {
         if log.parse::<u32>().is_ok_and(|count| count >= 3) { Ok(()) } else { Err(log) }
     });
     health("young", "starting");
-    host.weft(&["rm", "-f", "web", "slow", "young", "hung"]).ok();
+    host.cli("rm -f web slow young hung").ok();
     host.has_nothing_left("all containers");
 }
 
@@ -265,18 +265,18 @@ fn logs_keep_lines_of_partial_writes() {
                   head -c 100000 /dev/zero | tr '\\0' x; echo; printf last";
     lab.run("talk", &[], &["sh", "-c", script]);
     host.comes_to("talk", "Exited (0)");
-    let plain = host.weft(&["logs", "talk"]);
+    let plain = host.cli("logs talk");
     let long = "x".repeat(100_000);
     assert_eq!(plain.stdout, format!("one\ntwo\n50%...100%\n{long}\nlast"));
     assert_eq!(plain.stderr, "oops\n");
-    let timed = host.weft(&["logs", "-t", "talk"]).stdout;
+    let timed = host.cli("logs -t talk").stdout;
     assert_eq!(timed.lines().count(), 5, "{timed:.300}");
     assert!(timed.lines().all(|line| line.starts_with("20") && line.matches("Z ").count() == 1));
-    assert_eq!(host.weft(&["logs", "--tail", "1", "talk"]).stdout, "last");
+    assert_eq!(host.cli("logs --tail 1 talk").stdout, "last");
     // The output of the next run starts on a new line.
-    host.weft(&["start", "talk"]).ok();
+    host.cli("start talk").ok();
     host.eventually("the log has the second run", SOON, |host| {
-        let said = host.weft(&["logs", "talk"]).stdout;
+        let said = host.cli("logs talk").stdout;
         if said.contains("last\none\n") && said.ends_with("\nlast") {
             Ok(())
         } else {

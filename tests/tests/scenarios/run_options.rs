@@ -4,7 +4,7 @@ use std::{fs, os::unix::net::UnixDatagram};
 
 use weft_tests::{Lab, eventually};
 
-use crate::run_commands::{TIMEOUT, run, sleeper, weft};
+use crate::run_commands::{TIMEOUT, run, sleeper};
 
 #[test]
 fn limits_are_set_and_updated() {
@@ -29,9 +29,8 @@ fn limits_are_set_and_updated() {
     assert_eq!(read("cpu/cpu.cfs_quota_us cpu.max"), "50000");
     assert_eq!(read("/proc/1/oom_score_adj"), "300");
 
-    weft(host, "update -m 8m web").refused(1, &["--memory-reservation"]);
-    weft(
-        host,
+    host.cli("update -m 8m web").refused(1, &["--memory-reservation"]);
+    host.cli(
         "update -m 128m --memory-swap -1 --cpuset-cpus 0 --pids-limit -1 --restart always web",
     )
     .ok();
@@ -42,13 +41,13 @@ fn limits_are_set_and_updated() {
     };
     is_updated();
     host.restart();
-    weft(host, "restart -t 0 web").ok();
+    host.cli("restart -t 0 web").ok();
     is_updated();
-    let config = &weft(host, "inspect web").json()[0]["HostConfig"];
+    let config = &host.cli("inspect web").json()[0]["HostConfig"];
     assert_eq!(config["RestartPolicy"]["Name"], "always");
     assert_eq!(config["CpuShares"], 512);
     assert_eq!(config["MemorySwap"], -1);
-    weft(host, "rm -f web").ok();
+    host.cli("rm -f web").ok();
     host.has_nothing_left("rm");
 }
 
@@ -71,7 +70,7 @@ fn namespaces_and_mounts_are_shared() {
     eventually("processes end with their container", TIMEOUT, || {
         owner.sh("! ps | grep '[s]leep 77777'").text()
     });
-    weft(host, "kill owner").ok();
+    host.cli("kill owner").ok();
     run(&lab, joined, "true").refused(125, &["not running"]);
 
     let dir = lab.dir().join("mounts").display().to_string();
@@ -137,8 +136,8 @@ fn log_drivers_and_reloaded_defaults() {
     host.wait_until_ready();
     for (name, files) in [("one", 1), ("five", 5)] {
         run(&lab, &format!("-d --name {name} --log-opt max-file={files}"), "seq 100000").ok();
-        weft(host, &format!("wait {name}")).ok();
-        let log = weft(host, &format!("logs {name}")).ok();
+        host.cli(&format!("wait {name}")).ok();
+        let log = host.cli(&format!("logs {name}")).ok();
         assert!(
             log.trim().ends_with("100000")
                 && (files / 2 * 15_000..files * 20_000).contains(&log.len()),
@@ -146,13 +145,13 @@ fn log_drivers_and_reloaded_defaults() {
             log.len()
         );
     }
-    assert_eq!(weft(host, "logs --until 1h five").ok(), "");
+    assert_eq!(host.cli("logs --until 1h five").ok(), "");
     assert_eq!(run(&lab, "--name quiet --log-driver none", "echo seen").ok().trim(), "seen");
-    weft(host, "logs quiet").refused(1, &["does not support reading"]);
+    host.cli("logs quiet").refused(1, &["does not support reading"]);
 
     run(&lab, "--name json --log-driver json-file", r#"printf 'é"\\\t\377\n'; printf end >&2"#)
         .ok();
-    let text = fs::read_to_string(weft(host, "inspect -f {{.LogPath}} json").ok()).unwrap();
+    let text = fs::read_to_string(host.cli("inspect -f {{.LogPath}} json").ok()).unwrap();
     let entries = text.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
     let entries: Vec<_> = entries.map(|it| [it["stream"].clone(), it["log"].clone()]).collect();
     assert_eq!(entries, [["stdout", "é\"\\\t\u{fffd}\n"], ["stderr", "end"]]);
@@ -178,7 +177,7 @@ fn log_drivers_and_reloaded_defaults() {
     fs::write(&file, "default-ulimit = ['nofile=99']\nlabel = ['zone=a']").unwrap();
     host.sh(&format!("kill -HUP {}", host.pid())).ok();
     eventually("the settings are reloaded", TIMEOUT, || {
-        let labels = weft(host, "info --format {{.Labels}}").text()?;
+        let labels = host.cli("info --format {{.Labels}}").text()?;
         labels.contains("zone=a").then_some(()).ok_or(labels)
     });
     assert_eq!(run(&lab, "", "ulimit -n").ok().trim(), "99");
@@ -198,7 +197,7 @@ fn read_only_tmpfs_cannot_be_written() {
 fn port_is_published_from_an_overlay_network() {
     let lab = Lab::cluster("overlay-port", 1, 0);
     let host = lab.host(1);
-    weft(host, "network create -d overlay --attachable shop").ok();
+    host.cli("network create -d overlay --attachable shop").ok();
     run(&lab, "-d --network shop -p 8080:80", "peer serve 80").ok();
     let call = |address: &str| format!("{} tcp {address} 8080", lab.peer());
     let answer = eventually("the port answers", TIMEOUT, || lab.outside(&call(&host.ip())).text());
@@ -228,7 +227,7 @@ fn host_and_none_are_listed_as_networks() {
     sleeper(&lab, "closed", "--network none");
     let task = host.container("web");
     for (name, network) in [(task.id(), "host"), ("open", "host"), ("closed", "none")] {
-        let shown = &weft(host, &format!("inspect {name}")).json()[0];
+        let shown = &host.cli(&format!("inspect {name}")).json()[0];
         assert!(shown["NetworkSettings"]["Networks"][network].is_object(), "{shown}");
         assert_eq!(shown["HostConfig"]["NetworkMode"], network);
     }

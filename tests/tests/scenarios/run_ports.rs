@@ -80,7 +80,7 @@ fn port_ranges_random_ports_protocols_and_addresses() {
         assert_ne!(tcp(&lab, other, address, port).code, 0, "{address} {port}");
     }
     // Random ports are in the dynamic range and unique per protocol.
-    let ports = host.weft(&["port", "web"]).ok();
+    let ports = host.cli("port web").ok();
     let chosen: Vec<u16> = ports
         .lines()
         .filter(|line| ["90/", "91/", "92/"].iter().any(|port| line.starts_with(port)))
@@ -97,7 +97,7 @@ fn port_ranges_random_ports_protocols_and_addresses() {
     }
     let localnet = host.sh("cat /proc/sys/net/ipv4/conf/*/route_localnet | sort -u").ok();
     assert_eq!(localnet, "0");
-    host.weft(&["rm", "-f", "web"]).ok();
+    host.cli("rm -f web").ok();
     assert_eq!(host.sh("ss -Hltn | grep -cE ':(70|71|49)' || true").ok(), "0");
 }
 
@@ -118,12 +118,12 @@ fn port_in_use_is_rejected_before_the_start() {
     reaches(&lab, host, "127.0.0.1", "8081");
     for port in ["8081:80", "8081:80/udp"] {
         take("foreign", port).refused(125, &["8081", "already allocated"]);
-        host.weft(&["rm", "foreign"]).ok();
+        host.cli("rm foreign").ok();
     }
     // A range skips ports in use.
     lab.run("around", &["-p", "8080-8083:80"], SERVE);
-    assert!(host.weft(&["port", "around"]).ok().contains(":8082"));
-    host.weft(&["rm", "-f", "around", "second", "third"]).ok();
+    assert!(host.cli("port around").ok().contains(":8082"));
+    host.cli("rm -f around second third").ok();
     assert!(!lab.dir().join("started").exists(), "a container with a port in use was started");
     host.eventually("the kernel state is restored", SOON, |host| {
         let changes = before.changes(&host.snapshot());
@@ -135,9 +135,9 @@ fn port_in_use_is_rejected_before_the_start() {
     listener.wait().expect("child process");
     // The same container starts once the port is free.
     lab.try_run(&["-d", "--name", "late", "-p", "8080:80"], SERVE).refused(125, &["8080"]);
-    host.weft(&["stop", "-t", "0", "first"]).ok();
-    host.weft(&["start", "late"]).ok();
-    host.weft(&["start", "first"]).refused(1, &["8080", "late"]);
+    host.cli("stop -t 0 first").ok();
+    host.cli("start late").ok();
+    host.cli("start first").refused(1, &["8080", "late"]);
 }
 
 #[test]
@@ -160,13 +160,13 @@ fn udp_client_reaches_the_container_after_a_restart() {
         "the container does not respond"
     );
     let before = host.container_named("dns").address("bridge").expect("address");
-    host.weft(&["restart", "-t", "0", "dns"]).ok();
+    host.cli("restart -t 0 dns").ok();
     assert!(
         lines.by_ref().take(100).any(|line| line.starts_with("dns ")),
         "the container does not respond after a restart"
     );
     // Another container with a new address uses the port, so the old entry is wrong.
-    host.weft(&["rm", "-f", "dns"]).ok();
+    host.cli("rm -f dns").ok();
     lab.run("new", &["-p", "7053:80/udp"], SERVE);
     assert_ne!(host.container_named("new").address("bridge"), Ok(before));
     assert!(
@@ -210,10 +210,10 @@ fn sctp_ports_are_published() {
     let lab = Lab::alone("ports-sctp", 1);
     let host = lab.host(1);
     let web = lab.run("web", &["-p", "9000:91/sctp"], &["sleep", "1000000"]);
-    assert!(host.weft(&["port", "web"]).ok().contains("91/sctp -> 0.0.0.0:9000"));
+    assert!(host.cli("port web").ok().contains("91/sctp -> 0.0.0.0:9000"));
     let led = || host.sh("nft list map inet weft everywhere_sctp4").ok();
     let address = web.address("bridge").expect("address");
     assert!(led().contains(&format!("9000 : {address} . 91")), "{}", led());
-    host.weft(&["rm", "-f", "web"]).ok();
+    host.cli("rm -f web").ok();
     assert!(!led().contains("9000"), "{}", led());
 }

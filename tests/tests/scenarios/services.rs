@@ -64,29 +64,29 @@ fn services_are_scaled_updated_and_placed() {
     assert!(said.contains("overall progress: 3 out of 3 tasks"), "{created}");
     assert!(said.contains("verify: Service converged") && !said.contains('\u{1b}'), "{created}");
 
-    host.weft(&["service", "scale", "web=6"]).ok();
+    host.cli("service scale web=6").ok();
     let found = running_tasks(host, "web", 6).expect("service scale waits until all tasks run");
     let spread = per_node(&found);
     assert!(spread.len() == 3 && spread.values().all(|count| *count == 2), "{spread:?}");
-    host.weft(&["service", "scale", "web=3"]).ok();
+    host.cli("service scale web=3").ok();
     eventually("three tasks are removed", Duration::from_secs(20), || {
         running_tasks(host, "web", 3)
     });
 
     // A rolling update changes the environment of every task and keeps the slots.
-    host.weft(&["service", "update", "--env-add", "COLOUR=red", "--label-add", "a=b", "web"]).ok();
+    host.cli("service update --env-add COLOUR=red --label-add a=b web").ok();
     let found = running_tasks(host, "web", 3).expect("service update waits until all tasks run");
     let slots: BTreeSet<&str> = found.iter().map(|task| task.0.as_str()).collect();
     assert_eq!(slots, BTreeSet::from(["web.1", "web.2", "web.3"]));
     for task in lab.hosts().flat_map(|host| host.containers("web")) {
         assert_eq!(task.sh("echo $COLOUR").ok(), "red");
     }
-    let shown = &host.weft(&["service", "inspect", "web"]).json()[0];
+    let shown = &host.cli("service inspect web").json()[0];
     assert_eq!(shown["Spec"]["Labels"]["a"], "b");
     assert_eq!(shown["ID"], id.as_str());
 
     // Constraints select nodes by label. A task without a matching node shows the reason.
-    host.weft(&["node", "update", "--label-add", "zone=east", "n2"]).ok();
+    host.cli("node update --label-add zone=east n2").ok();
     lab.service(
         "east",
         &["--network", "shop", "--replicas", "2", "--constraint", "node.labels.zone==east"],
@@ -122,7 +122,7 @@ fn services_are_scaled_updated_and_placed() {
         let text = list.text()?;
         if text.contains("3 nodes") || text.contains("constraint") { Ok(()) } else { Err(text) }
     });
-    host.weft(&["node", "update", "--label-add", "zone=west", "n3"]).ok();
+    host.cli("node update --label-add zone=west n3").ok();
     let west = eventually("the task runs after a node matches", Duration::from_secs(15), || {
         running_tasks(host, "west", 1)
     });
@@ -132,9 +132,9 @@ fn services_are_scaled_updated_and_placed() {
     lab.service("all", &["--mode", "global", "--network", "shop"], &["sleep", "1000000"]);
     let all = running_tasks(host, "all", 3).expect("a task runs on each node");
     assert_eq!(per_node(&all).len(), 3);
-    host.weft(&["node", "update", "--availability", "drain", "n3"]).ok();
+    host.cli("node update --availability drain n3").ok();
     eventually("the drained node has no tasks", Duration::from_secs(30), || {
-        let left = lab.host(3).weft(&["ps", "-q"]).text()?;
+        let left = lab.host(3).cli("ps -q").text()?;
         if left.is_empty() { Ok(()) } else { Err(left) }
     });
     let web =
@@ -142,25 +142,25 @@ fn services_are_scaled_updated_and_placed() {
             running_tasks(host, "web", 3)
         });
     assert!(web.iter().all(|task| task.1 != "n3"), "{web:?}");
-    host.weft(&["node", "update", "--availability", "active", "n3"]).ok();
+    host.cli("node update --availability active n3").ok();
     eventually("the global service has a task on the node again", Duration::from_secs(20), || {
         running_tasks(host, "all", 3)
     });
     let ls = host.weft(&["node", "ls", "--format", "{{.Hostname}} {{.Availability}}"]).ok();
     assert!(ls.to_lowercase().contains("n3 active"), "{ls}");
 
-    let ps = host.weft(&["node", "ps", "n2", "--format", "{{.Name}}"]).ok();
+    let ps = host.cli("node ps n2 --format {{.Name}}").ok();
     assert!(ps.contains("east.1") && ps.contains("east.2"), "{ps}");
-    host.weft(&["service", "rm", "web", "east", "west", "all"]).ok();
+    host.cli("service rm web east west all").ok();
     eventually("all containers are removed", Duration::from_secs(20), || {
         let left: String = lab
             .hosts()
-            .map(|host| host.weft(&["ps", "-aq"]).text())
+            .map(|host| host.cli("ps -aq").text())
             .collect::<Result<Vec<_>, _>>()?
             .concat();
         if left.is_empty() { Ok(()) } else { Err(left) }
     });
-    assert_eq!(host.weft(&["service", "ls", "-q"]).ok(), "");
+    assert_eq!(host.cli("service ls -q").ok(), "");
 }
 
 #[test]
@@ -214,9 +214,8 @@ fn ended_tasks_are_replaced_with_backoff_and_a_limited_history() {
         "exit 7",
     ];
     host.weft(&create).ok();
-    let count = || -> Result<usize, String> {
-        Ok(host.weft(&["service", "ps", "bad", "-q"]).text()?.lines().count())
-    };
+    let count =
+        || -> Result<usize, String> { Ok(host.cli("service ps bad -q").text()?.lines().count()) };
     eventually("the history has five tasks", Duration::from_secs(40), || match count()? {
         5.. => Ok(()),
         few => Err(format!("{few} tasks")),
@@ -245,17 +244,8 @@ fn ended_tasks_are_replaced_with_backoff_and_a_limited_history() {
     ];
     let said = host.weft(&never);
     said.refused(1, &["7"]);
-    let cannot = [
-        "service",
-        "create",
-        "--name",
-        "no",
-        "--network",
-        "shop",
-        "rootfs:/does/not/exist",
-        "true",
-    ];
-    host.weft(&cannot).refused(1, &["/does/not/exist"]);
+    let cannot = "service create --name no --network shop rootfs:/does/not/exist true";
+    host.cli(cannot).refused(1, &["/does/not/exist"]);
 }
 
 #[test]
@@ -268,7 +258,7 @@ fn service_logs_and_tasks_without_a_network() {
         &["sh", "-c", "echo hello from $(hostname); sleep 1000000"],
     );
     eventually("the logs have the output of both tasks", Duration::from_secs(10), || {
-        let logs = host.weft(&["service", "logs", "talk"]).text()?;
+        let logs = host.cli("service logs talk").text()?;
         let heard = logs.matches("hello from").count();
         if heard == 2 && logs.contains("talk.1") && logs.contains("talk.2") {
             Ok(())

@@ -22,7 +22,7 @@ fn write(lab: &Lab, name: &str, text: &str) -> String {
 /// Runs `weft` with arguments that contain no spaces.
 #[track_caller]
 fn weft(host: &Host, line: &str) -> String {
-    host.weft(&line.split(' ').collect::<Vec<_>>()).ok()
+    host.cli(line).ok()
 }
 
 /// Returns the names of all objects of the stack `shop`.
@@ -58,9 +58,7 @@ fn stack_is_deployed_in_order_updated_pruned_and_removed() {
     assert_eq!(objects(host), "");
 
     deploy(&["--detach"]).ok();
-    eventually("the database has started", TIMEOUT, || {
-        host.weft(&["exec", "shop_db.1", "true"]).text()
-    });
+    eventually("the database has started", TIMEOUT, || host.cli("exec shop_db.1 true").text());
     let tasks = weft(host, "stack ps shop --no-trunc");
     assert!(tasks.contains("waiting for service shop_db to become healthy"), "{tasks}");
     assert!(tasks.contains("waiting for service shop_migrate to complete"), "{tasks}");
@@ -94,13 +92,13 @@ fn stack_is_deployed_in_order_updated_pruned_and_removed() {
 
     // What another service uses is left, and reported.
     lab.serve("guest", &["--network", "shop_default", "--replicas", "0"]);
-    host.weft(&["stack", "rm", "shop"]).refused(1, &["shop_default is in use by service guest"]);
+    host.cli("stack rm shop").refused(1, &["shop_default is in use by service guest"]);
     assert!(lab.hosts().all(|host| weft(host, "ps -q").is_empty()));
     weft(host, "service rm guest");
     weft(host, "stack rm shop");
     assert_eq!(objects(host), "");
     assert_eq!(weft(host, "volume ls -q"), "shop_data");
-    host.weft(&["stack", "ps", "shop"]).refused(1, &["nothing found in stack: shop"]);
+    host.cli("stack ps shop").refused(1, &["nothing found in stack: shop"]);
 }
 
 /// Serves answers that were recorded from a Swarm of Docker 20.10, and returns the socket.

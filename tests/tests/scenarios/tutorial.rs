@@ -72,10 +72,10 @@ fn publish_nginx(lab: &Lab, mirror: &Registry, tag: &str) {
     let serve = "CMD trap exit TERM; httpd -f -h /usr/share/nginx/html & wait";
     let host = lab.host(1);
     host.weft(&["load", "-i", &archive.display().to_string()]).ok();
-    host.weft(&["create", "--name", "base", "busybox"]).ok();
+    host.cli("create --name base busybox").ok();
     host.weft(&["commit", "--change", serve, "base", &name]).ok();
     host.weft(&["push", &name]).ok();
-    host.weft(&["rm", "-v", "base"]).ok();
+    host.cli("rm -v base").ok();
     host.weft(&["rmi", &name, "busybox"]).ok();
 }
 

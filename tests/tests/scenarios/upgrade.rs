@@ -98,7 +98,7 @@ fn upgrade(release: &str, newer: &[&str]) {
         assert_eq!(fs::read_to_string(lab.dir().join("refused")).unwrap_or_default(), "");
         let written =
             fs::read_to_string(lab.dir().join("made")).expect("the script has created networks");
-        let list = lab.host(1).weft(&["network", "ls", "--format", "{{.Name}}"]).ok();
+        let list = lab.host(1).cli("network ls --format {{.Name}}").ok();
         for name in written.lines() {
             assert!(list.lines().any(|line| line == name), "{name} was lost: {list}");
             lab.host(1).weft(&["network", "rm", name]).ok();
@@ -134,7 +134,5 @@ fn upgrade(release: &str, newer: &[&str]) {
     joiner
         .weft(&["cluster", "join", "--token", &token, &manager])
         .refused(1, &[&format!("runs Weft {release}"), "install"]);
-    eventually("the service is listed", PATIENCE, || {
-        lab.host(1).weft(&["service", "ps", "web"]).text()
-    });
+    eventually("the service is listed", PATIENCE, || lab.host(1).cli("service ps web").text());
 }

@@ -64,8 +64,8 @@ fn unprivileged_host_has_images_devices_and_limits() {
     };
     let first = run("--name c base", "stat -c %u:%g gone; rm -r gone etc/passwd; mkdir gone");
     assert_eq!((first.ok().as_str(), first.stderr.as_str()), ("33:34", ""));
-    assert_eq!(guest.weft(&["diff", "c"]).ok().matches("D /").count(), 2);
-    guest.weft(&["commit", "c", "changed"]).ok();
+    assert_eq!(guest.cli("diff c").ok().matches("D /").count(), 2);
+    guest.cli("commit c changed").ok();
     assert_eq!(run("changed", "ls gone; test ! -e etc/passwd; touch etc/new").ok(), "");
     for (options, script, output) in [
         ("-t", "tty", "/dev/pts/0"),
@@ -83,7 +83,7 @@ fn unprivileged_host_has_images_devices_and_limits() {
     for options in ["-u 70000", "--oom-score-adj -1000"] {
         run(&format!("--rm {options} base"), "true").refused(125, &["user namespace"]);
     }
-    guest.weft(&words("run -d --name web -p 8080:80 base peer serve 80")).ok();
+    guest.cli("run -d --name web -p 8080:80 base peer serve 80").ok();
     connect(lab.outside_pid(), "10.99.0.2:8080").echo("hello").expect("the container answers");
 }
 
@@ -92,9 +92,9 @@ fn host_with_only_the_id_of_root_runs_containers() {
     let lab = Lab::new("userns-root", 0);
     let guest = lab.unprivileged_host(1, "0 0 1");
     guest.start();
-    guest.weft(&["network", "create", "own"]).ok();
+    guest.cli("network create own").ok();
     let line = format!("run --rm -t --name me --network own {} ping -c 1 me", lab.image());
-    guest.weft(&words(&line)).ok();
+    guest.cli(&line).ok();
 }
 
 #[test]

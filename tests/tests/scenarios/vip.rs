@@ -94,7 +94,7 @@ fn ended_task_is_removed_from_the_vip_within_a_second() {
     let _ = flow.wait();
 
     // Without backends, connections are refused immediately instead of timing out.
-    lab.host(1).weft(&["service", "scale", "web=0"]).ok();
+    lab.host(1).cli("service scale web=0").ok();
     client.eventually("the connection is refused immediately", 10, |c| {
         let start = Instant::now();
         let said = c.exec(&["peer", "tcp", "web", "80"]);
@@ -114,12 +114,12 @@ fn connections_survive_changes_of_other_backends() {
     let mut lines =
         BufReader::new(flow.stdout.take().expect("stdout is piped")).lines().map_while(Result::ok);
     assert!(lines.next().is_some(), "the connection was not established");
-    lab.host(1).weft(&["service", "scale", "web=4"]).ok();
+    lab.host(1).cli("service scale web=4").ok();
     client.eventually("all four tasks respond", 10, |c| {
         let found = responses(c, 16);
         if found.len() == 4 { Ok(()) } else { Err(format!("{found:?}")) }
     });
-    lab.host(1).weft(&["service", "scale", "web=1"]).ok();
+    lab.host(1).cli("service scale web=1").ok();
     client.eventually("only one task responds", 10, |c| {
         let found = responses(c, 8);
         if found.len() == 1 { Ok(()) } else { Err(format!("{found:?}")) }
@@ -173,7 +173,7 @@ fn containers_on_large_networks_get_only_the_vips_that_they_use() {
     host.restart();
     client.eventually("a new VIP is loaded", 20, |c| c.udp("a", 80));
     assert_used(2);
-    host.weft(&["service", "scale", "web=3"]).ok();
+    host.cli("service scale web=3").ok();
     client.eventually("the new task responds", 10, |c| {
         let found = responses(c, 6);
         if found.len() == 3 { Ok(()) } else { Err(format!("{found:?}")) }

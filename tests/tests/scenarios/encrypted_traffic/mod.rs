@@ -255,7 +255,7 @@ fn all_traffic_stays_encrypted_during_failures() {
     }
     // A removed node continues to send, but nobody sends to it.
     lab.host(3).freeze(true);
-    lab.host(1).weft(&["node", "rm", "--force", "n3"]).ok();
+    lab.host(1).cli("node rm --force n3").ok();
     all_receive_each_other(&hosts[..2], "encrypted-sender", "the removal of a node");
     stays("no data is sent unencrypted", WATCH, || {
         capture.assert_no_match("the removal of a node");
@@ -265,7 +265,7 @@ fn all_traffic_stays_encrypted_during_failures() {
     // The node joins as a new one. The others do not know its key before its containers send.
     eventually("the node joins again", PATIENCE, || {
         // The node may already have noticed that it was removed.
-        let _ = lab.host(3).weft(&["cluster", "leave", "--force"]);
+        let _ = lab.host(3).cli("cluster leave --force");
         let join = ["cluster", "join", "--token", &lab.token("worker"), "10.99.0.1:2377"];
         lab.host(3).weft(&join).text()
     });

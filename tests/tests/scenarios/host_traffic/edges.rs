@@ -53,11 +53,11 @@ fn host_does_not_join_a_network_that_would_hide_a_node() {
     let (n1, n2) = (site.host("n1"), site.host("n2"));
     n1.start();
     n2.start();
-    n1.weft(&["cluster", "init", "--advertise-addr", "10.99.0.1"]).ok();
+    n1.cli("cluster init --advertise-addr 10.99.0.1").ok();
     let create = ["network", "create", "-d", "overlay", "--attachable"];
     n1.weft(&[&create[..], &["--subnet", "10.0.0.0/24", "lab"]].concat()).ok();
     n2.weft(&["cluster", "join", "--token", &site.lab.token("worker"), "10.99.0.1"]).ok();
-    let refused = n1.weft(&["network", "expose", "lab"]);
+    let refused = n1.cli("network expose lab");
     assert!(refused.code != 0 && refused.stderr.contains("contains 10.0.0.6"), "{refused}");
     site.shows("afterwards", &[("n1", "10.0.0.6", "n2 10.99.0.1")]);
 }
@@ -74,7 +74,7 @@ fn reset_restores_the_parameters_that_changed_with_forwarding() {
     n1.sh("cd /proc/sys/net/ipv6/conf; echo 0 >all/forwarding; echo 1 >eth0/accept_ra").ok();
     let before = read();
     n1.start();
-    n1.weft(&["network", "create", "--ipv6", "--subnet", "fd00:6::/64", "six"]).ok();
+    n1.cli("network create --ipv6 --subnet fd00:6::/64 six").ok();
     eventually("IPv6 is forwarded", TIMEOUT, || {
         let now = read();
         if now.contains("eth0/accept_ra:2") { Ok(()) } else { Err(now) }

@@ -22,7 +22,7 @@ fn publish(lab: &Lab, name: &str, layers: usize) -> (String, String) {
 }
 
 fn ids(host: &Host) -> String {
-    host.weft(&["images", "-q", "--no-trunc"]).ok()
+    host.cli("images -q --no-trunc").ok()
 }
 
 #[test]
@@ -64,9 +64,9 @@ fn unused_images_go_when_the_disk_fills_and_a_full_disk_leaves_no_half_image() {
     host.weft(&["pull", &stale.0]).refused(1, &["left"]);
     host.weft(&["service", "create", "-d", "--name", "full", &stale.0]).ok();
     shows(host, &["service", "ps", "--no-trunc", "full"], "left");
-    host.weft(&["service", "rm", "full"]).ok();
+    host.cli("service rm full").ok();
     assert!(!ids(host).contains(&stale.1));
-    host.weft(&["rmi", "loaded:1"]).ok();
+    host.cli("rmi loaded:1").ok();
     in_store(host, "rm $D/fill $D/rest");
     host.weft(&["run", "--rm", &stale.0, "test", "-s", "/4"]).ok();
 }
@@ -136,9 +136,9 @@ fn image_that_does_not_fit_leaves_a_manager_its_reserve_and_no_layers() {
     let place = format!("--constraint=node.hostname=={}", manager.name());
     manager.weft(&["service", "create", "-d", "--name", "large", &place, "large:1"]).ok();
     shows(manager, &["service", "ps", "--no-trunc", "large"], "no space left");
-    manager.weft(&["service", "rm", "large"]).ok();
+    manager.cli("service rm large").ok();
     eventually("no layer is left", TIMEOUT, || {
-        manager.weft(&["image", "prune", "-f"]).text()?;
+        manager.cli("image prune -f").text()?;
         let left = in_store(manager, "ls -A $D/layers");
         if left.is_empty() { Ok(()) } else { Err(left) }
     });

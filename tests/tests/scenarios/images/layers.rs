@@ -18,18 +18,18 @@ fn changes_of_a_container_are_listed_exported_and_committed() {
     };
     let run =
         |image, script| host.weft(&["run", "--rm", "--pull", "never", image, "sh", "-c", script]);
-    host.weft(&["create", "--name", "c", "-e", "A=1", "base:1"]).ok();
-    assert_eq!(host.weft(&["diff", "c"]).ok(), "");
+    host.cli("create --name c -e A=1 base:1").ok();
+    assert_eq!(host.cli("diff c").ok(), "");
     assert!(exported().contains(&"1".into()));
-    host.weft(&["start", "c"]).ok();
+    host.cli("start c").ok();
     host.weft(&["exec", "c", "sh", "-ec", CHANGE]).ok();
     let seen = host.weft(&["exec", "c", "sh", "-c", LOOK]).ok();
     host.weft(&["commit", "-c", "RUN true", "c"]).refused(1, &["invalid change", "ENV"]);
-    host.weft(&["commit", "c", "Upper"]).refused(1, &["lowercase"]);
-    host.weft(&["diff", "missing"]).refused(1, &["missing"]);
+    host.cli("commit c Upper").refused(1, &["lowercase"]);
+    host.cli("diff missing").refused(1, &["missing"]);
 
     for state in ["running", "exited"] {
-        let diff = host.weft(&["diff", "c"]).ok().replace('\n', ", ");
+        let diff = host.cli("diff c").ok().replace('\n', ", ");
         let added = "A /2/f, A /2/hard, A /2/link, A /2/pipe";
         assert_eq!(diff, format!("D /1, C /2, {added}, C /bin, D /bin/vi, A /data"), "{state}");
         let files = exported();
@@ -37,21 +37,21 @@ fn changes_of_a_container_are_listed_exported_and_committed() {
             ["bin/sh", "2/f", "1", "data/v", "proc/1"].map(|path| files.contains(&path.into()));
         assert_eq!(has, [true, true, false, false, false], "{state}");
         host.weft(&["commit", "-m", "by hand", "-c", "ENV B=2", "c", state]).ok();
-        assert_eq!(host.weft(&["inspect", "-f", "{{.State.Status}}", "c"]).ok(), state);
+        assert_eq!(host.cli("inspect -f {{.State.Status}} c").ok(), state);
         assert_eq!(run(state, LOOK).ok(), seen);
         assert_eq!(run(state, "echo $B; ls /data").ok(), "2");
         let history = host.weft(&["history", "--format", "{{.Comment}}{{.Size}}", state]).ok();
         assert!(history.starts_with("by hand4B\n1.05MB\n"), "{history}");
-        host.weft(&["stop", "-t", "0", "c"]).ok();
+        host.cli("stop -t 0 c").ok();
     }
 
     let format = "{{.Type}} {{.TotalCount}} {{.Active}} {{.Reclaimable}}";
     let usage = host.weft(&["system", "df", "--format", format]).ok();
     assert_eq!(usage, "Images 3 1 4B (0%)\nContainers 1 0 8B (100%)\nLocal Volumes 1 1 0B (0%)");
-    assert!(host.weft(&["system", "df", "-v"]).ok().contains("SHARED SIZE"));
+    assert!(host.cli("system df -v").ok().contains("SHARED SIZE"));
 
     host.weft(&["run", "--name", "plain", &lab.image(), "sh", "-c", "echo kept >/note"]).ok();
-    host.weft(&["commit", "plain", "plain"]).ok();
+    host.cli("commit plain plain").ok();
     assert_eq!(run("plain", "cat /note").ok(), "kept");
 
     super::settings::check(&lab, host);

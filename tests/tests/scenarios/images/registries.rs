@@ -26,9 +26,9 @@ fn mirror_with_a_path_and_name_in_an_insecure_range_are_used() {
         &[&REGISTRY[..], &["--registry-mirror=http://10.99.0.254:5000/cache"]].concat(),
     );
     host.wait_until_ready();
-    host.weft(&["pull", "web:1"]).ok();
-    host.weft(&["tag", "web:1", "registry.test/web:1"]).ok();
-    host.weft(&["push", "registry.test/web:1"]).ok();
+    host.cli("pull web:1").ok();
+    host.cli("tag web:1 registry.test/web:1").ok();
+    host.cli("push registry.test/web:1").ok();
     assert!(target.state().manifests.contains_key(&("web".to_owned(), "1".to_owned())));
 }
 

@@ -37,7 +37,7 @@ fn one_download_serves_the_cluster_and_outlasts_tag_and_registry() {
     stall(&lab, 3500);
     assert_eq!(create(manager, "web", &["-d", &name]).stderr, "");
     eventually("all nodes show their progress", TIMEOUT, || {
-        let list = manager.weft(&["service", "ps", "web"]).text()?;
+        let list = manager.cli("service ps web").text()?;
         let all = list.matches("(pulling ").count() == 3 && !list.contains("pulling 0 %");
         if all { Ok(()) } else { Err(list) }
     });
@@ -50,7 +50,7 @@ fn one_download_serves_the_cluster_and_outlasts_tag_and_registry() {
 
     // The service follows a moved tag with --image only.
     let second = publish();
-    manager.weft(&["service", "update", "--env-add", "A=1", "web"]).ok();
+    manager.cli("service update --env-add A=1 web").ok();
     runs(manager, "web", &first);
     manager.weft(&["service", "update", "--image", &name, "web"]).ok();
     runs(manager, "web", &second);
@@ -58,7 +58,7 @@ fn one_download_serves_the_cluster_and_outlasts_tag_and_registry() {
     drop(registry);
     lab.join(4, "worker");
     runs(late, "web", &second);
-    manager.weft(&["service", "rollback", "web"]).ok();
+    manager.cli("service rollback web").ok();
     runs(late, "web", &first);
     let again = create(manager, "again", &[&name]);
     assert!(again.code == 0 && again.stderr.contains("using the image of service web"), "{again}");

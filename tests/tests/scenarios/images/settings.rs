@@ -74,7 +74,7 @@ pub(super) fn check(lab: &Lab, host: &Host) {
     assert_eq!((binds, &shown["HostConfig"]["Tmpfs"]), (&json!(["short:/short"]), &json!({})));
     assert_eq!([&mounts[0]["Source"], &mounts[1]["Target"]], ["long", "/memory"]);
 
-    host.weft(&["commit", "oci", "again"]).ok();
+    host.cli("commit oci again").ok();
     for health in [shown, inspect("again")].map(|mut it| it["Config"]["Healthcheck"].take()) {
         assert_eq!(health["Test"], json!(["CMD", "true"]));
         let numbers = ["Interval", "StartInterval", "Retries"].map(|key| health[key].as_u64());

@@ -141,7 +141,7 @@ fn networks_of_a_node_and_of_the_cluster_cannot_share_a_name() {
     let lab = Lab::cluster("names-networks", 1, 1);
     lab.network("shared", "10.20.0.0/24");
     for (host, name) in lab.hosts().zip(["near", "shop_default"]) {
-        host.weft(&words("network create Shared")).refused(1, &["already exists"]);
+        host.cli("network create Shared").refused(1, &["already exists"]);
         host.weft(&["network", "create", name]).ok();
         let create = format!("network create -d overlay {}", name.to_uppercase());
         weft(&lab, &create).refused(1, &["already exists", &host.name()]);
@@ -151,7 +151,7 @@ fn networks_of_a_node_and_of_the_cluster_cannot_share_a_name() {
 
     // A node's own networks need no manager.
     lab.host(1).stop();
-    lab.host(2).weft(&words("network create alone")).ok();
+    lab.host(2).cli("network create alone").ok();
 }
 
 #[test]

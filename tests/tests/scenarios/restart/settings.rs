@@ -35,7 +35,7 @@ fn subnet_of_the_default_bridge_changes() {
     let lab = Lab::alone("set-bip", 1);
     let host = lab.host(1);
     lab.run("box", &[], SLEEP);
-    host.weft(&["stop", "box"]).ok();
+    host.cli("stop box").ok();
 
     // A part of the LAN would cut the host off from its gateway.
     restart_with(host, &["--bip", "10.99.0.129/25"]);
@@ -47,7 +47,7 @@ fn subnet_of_the_default_bridge_changes() {
     // The route of a VPN for a whole private range is no obstacle.
     host.sh("ip route add 10.0.0.0/8 via 10.99.0.254").ok();
     restart_with(host, &["--bip", "10.7.0.1/24"]);
-    host.weft(&["start", "box"]).ok();
+    host.cli("start box").ok();
     let address = || host.container_named("box").address("bridge").expect("address");
     assert!(address().starts_with("10.7.0."), "{}", address());
     host.container_named("box").pings("10.7.0.1");
@@ -57,14 +57,14 @@ fn subnet_of_the_default_bridge_changes() {
     assert!(address().starts_with("10.7.0."), "{}", address());
     host.container_named("box").pings("10.7.0.1");
     doctor_says(host, "--bip 10.8.0.1/24", true);
-    host.weft(&["stop", "box"]).ok();
+    host.cli("stop box").ok();
     doctor_says(host, "--bip 10.8.0.1/24", false);
-    host.weft(&["start", "box"]).ok();
+    host.cli("start box").ok();
     assert!(address().starts_with("10.8.0."), "{}", address());
     host.container_named("box").pings("10.8.0.1");
 
     // The daemon assigns addresses from a part of the subnet.
-    host.weft(&["rm", "-f", "box"]).ok();
+    host.cli("rm -f box").ok();
     restart_with(host, &["--fixed-cidr", "10.8.0.128/28"]);
     let last: u8 = lab
         .run("box", &[], SLEEP)
@@ -74,7 +74,7 @@ fn subnet_of_the_default_bridge_changes() {
         .and_then(|last| last.parse().ok())
         .expect("the address is in the same subnet");
     assert!((128..144).contains(&last), "{last}");
-    host.weft(&["rm", "-f", "box"]).ok();
+    host.cli("rm -f box").ok();
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn daemon_starts_before_its_bridge_exists() {
     let on_it = lab.run("box", &[], SLEEP);
     assert!(on_it.address("bridge").expect("address").starts_with("192.168.5."));
     on_it.pings("192.168.5.1");
-    host.weft(&["rm", "-f", "box"]).ok();
+    host.cli("rm -f box").ok();
 }
 
 /// Starts a daemon whose options are all given explicitly.
@@ -129,7 +129,7 @@ fn daemon_starts_before_its_address_exists() {
     early.refused(1, &["10.88.0.1:2377", "hint: add the address to this host"]);
     host.sh("ip addr add 10.88.0.1/24 dev eth0").ok();
     doctor_says(host, "--ip 10.88.0.1", false);
-    host.weft(&["cluster", "init", "--advertise-addr", "10.88.0.1"]).ok();
+    host.cli("cluster init --advertise-addr 10.88.0.1").ok();
     lab.run("box", &[], SLEEP);
     kill_daemon(first);
     host.sh("ip addr del 10.88.0.1/24 dev eth0").ok();
@@ -143,10 +143,10 @@ fn daemon_starts_before_its_address_exists() {
     doctor_says(host, "--listen-addr 10.88.0.1:2377", false);
     doctor_says(host, "--metrics-addr 10.88.0.1:9323", false);
     eventually("the node is ready", PATIENCE, || {
-        let list = host.weft(&["node", "ls", "--format", "{{.Status}}"]).text()?;
+        let list = host.cli("node ls --format {{.Status}}").text()?;
         if list == "Ready" { Ok(()) } else { Err(list) }
     });
-    host.weft(&["rm", "-f", "box"]).ok();
+    host.cli("rm -f box").ok();
     kill_daemon(second);
 }
 
@@ -162,11 +162,11 @@ fn file_modes_do_not_depend_on_the_umask() {
         assert_eq!(modes.ok(), "700\n700\n660", "umask {umask}");
         let read =
             "cat /etc/resolv.conf /etc/hosts /etc/hostname >/dev/null && stat -c %a /etc/hosts";
-        let network = ["network", "create", "shop"];
-        host.weft(&network).ok();
+        let network = "network create shop";
+        host.cli(network).ok();
         let as_user = ["--rm", "-u", "1000", "--network", "shop"];
         assert_eq!(lab.try_run(&as_user, &["sh", "-c", read]).ok(), "644", "umask {umask}");
-        host.weft(&["network", "rm", "shop"]).ok();
+        host.cli("network rm shop").ok();
         kill_daemon(daemon);
     }
 }
