@@ -14,21 +14,40 @@ type Schema = BTreeMap<String, BTreeSet<String>>;
 
 /// Collects the types that are stored or sent.
 #[derive(Default)]
-struct Types(Schema);
+struct Types {
+    parts: Schema,
+    /// The fields that must be present when they are read, or are written with their default.
+    always_there: Schema,
+}
+
+impl Types {
+    fn add(&mut self, name: &str, attributes: &[Attribute], fields: &Fields, prefix: &str) {
+        let parts = self.parts.entry(name.to_owned()).or_default();
+        for field in fields {
+            let Some(ident) = &field.ident else { continue };
+            let part = format!("{prefix}{}", encoded_name(ident, &field.attrs));
+            let has = |key| options(&field.attrs).contains_key(key);
+            let has_default = has("default") || options(attributes).contains_key("default");
+            if !(has_default && has("skip_serializing_if")) {
+                self.always_there.entry(name.to_owned()).or_default().insert(part.clone());
+            }
+            parts.insert(part);
+        }
+    }
+}
 
 impl<'ast> Visit<'ast> for Types {
     fn visit_item(&mut self, item: &'ast Item) {
         match item {
             Item::Struct(item) if is_encoded(&item.attrs) => {
-                let name = encoded_name(&item.ident, &item.attrs);
-                self.0.entry(name).or_default().extend(names(&item.fields, ""));
+                self.add(&encoded_name(&item.ident, &item.attrs), &item.attrs, &item.fields, "");
             }
             Item::Enum(item) if is_encoded(&item.attrs) => {
-                let parts = self.0.entry(encoded_name(&item.ident, &item.attrs)).or_default();
+                let name = encoded_name(&item.ident, &item.attrs);
                 for variant in &item.variants {
-                    let name = encoded_name(&variant.ident, &variant.attrs);
-                    parts.extend(names(&variant.fields, &format!("{name}.")));
-                    parts.insert(name);
+                    let part = encoded_name(&variant.ident, &variant.attrs);
+                    self.add(&name, &[], &variant.fields, &format!("{part}."));
+                    self.parts.entry(name.clone()).or_default().insert(part);
                 }
             }
             _ => {}
@@ -39,22 +58,24 @@ impl<'ast> Visit<'ast> for Types {
 
 /// Returns the name that serde gives to a type, variant or field: `#[serde(rename = "...")]`, or its own.
 fn encoded_name(ident: &syn::Ident, attributes: &[Attribute]) -> String {
-    let mut name = ident.to_string();
+    options(attributes).remove("rename").unwrap_or_else(|| ident.to_string())
+}
+
+/// Returns the options in `#[serde(...)]` with their values.
+fn options(attributes: &[Attribute]) -> BTreeMap<String, String> {
+    let mut options = BTreeMap::new();
     for attribute in attributes.iter().filter(|attribute| attribute.path().is_ident("serde")) {
         attribute
             .parse_nested_meta(|meta| {
-                let renamed = meta.path.is_ident("rename");
-                if let Ok(value) = meta.value() {
-                    let text: syn::LitStr = value.parse()?;
-                    if renamed {
-                        name = text.value();
-                    }
-                }
+                let text =
+                    meta.value().ok().map(|value| value.parse::<syn::LitStr>()).transpose()?;
+                let text = text.map(|text| text.value()).unwrap_or_default();
+                options.insert(meta.path.require_ident()?.to_string(), text);
                 Ok(())
             })
             .unwrap();
     }
-    name
+    options
 }
 
 fn is_encoded(attributes: &[Attribute]) -> bool {
@@ -70,12 +91,6 @@ fn is_encoded(attributes: &[Attribute]) -> bool {
     found
 }
 
-fn names(fields: &Fields, prefix: &str) -> Vec<String> {
-    let named =
-        fields.iter().filter_map(|field| Some(encoded_name(field.ident.as_ref()?, &field.attrs)));
-    named.map(|name| format!("{prefix}{name}")).collect()
-}
-
 fn sources(dir: &Path, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
@@ -87,15 +102,15 @@ fn sources(dir: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// Returns the schema of the source files below `dir`.
-fn written(dir: &Path) -> Schema {
+/// Returns the types in the source files below `dir`.
+fn written(dir: &Path) -> Types {
     let mut files = Vec::new();
     sources(dir, &mut files);
     let mut types = Types::default();
     for file in files {
         types.visit_file(&syn::parse_file(&fs::read_to_string(file).unwrap()).unwrap());
     }
-    types.0
+    types
 }
 
 fn parse(text: &str) -> Schema {
@@ -110,7 +125,7 @@ fn parse(text: &str) -> Schema {
 #[test]
 fn all_recorded_parts_still_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let now = written(&root.join("src"));
+    let now = written(&root.join("src")).parts;
     if let Some(file) = std::env::var_os("RECORD") {
         let lines = now.iter().map(|(name, parts)| {
             let parts: Vec<_> = parts.iter().map(String::as_str).collect();
@@ -129,4 +144,24 @@ fn all_recorded_parts_still_exist() {
         }
     }
     assert!(recorded > 500, "only {recorded} parts are recorded");
+}
+
+#[test]
+fn new_fields_have_a_default_and_are_not_written_with_it() {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let files = fs::read_dir(source.join("schema")).unwrap().map(|entry| entry.unwrap().path());
+    let mut recorded = Schema::new();
+    for (name, parts) in files.flat_map(|file| parse(&fs::read_to_string(file).unwrap())) {
+        recorded.entry(name).or_default().extend(parts);
+    }
+    let mut wrong = Vec::new();
+    for (name, fields) in written(&source).always_there {
+        // Earlier releases have stored no value of a new type or variant.
+        let Some(known) = recorded.get(&name) else { continue };
+        let is_stored =
+            |field: &&String| field.split_once('.').is_none_or(|it| known.contains(it.0));
+        wrong.extend(fields.difference(known).filter(is_stored).map(|it| format!("{name}.{it}")));
+    }
+    let attribute = r#"#[serde(default, skip_serializing_if = "is_default")]"#;
+    assert!(wrong.is_empty(), "earlier releases do not know {wrong:?}: add {attribute}");
 }
