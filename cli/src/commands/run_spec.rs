@@ -51,9 +51,10 @@ pub fn discards_ports(args: &SpecArgs) -> bool {
     flags.network.contains(&host) && (flags.publish_all || !flags.publish.is_empty())
 }
 
+/// Starts from no default, so that a new option does not compile until it has a place here.
 fn container(args: &SpecArgs) -> Result<v1::ContainerSpec, CliError> {
     let (image, command) = args.image_and_args.split_first().map_or(("", &[][..]), |(i, c)| (i, c));
-    let (process, network, security) = (&args.process, &args.network, &args.security);
+    let SpecArgs { process, network, security, sharing, .. } = args;
     let mut volumes = args.files.volume.clone();
     let driver = args.files.volume_driver.as_deref().unwrap_or_default();
     weft_docker_types::values::mount::set_driver(&mut volumes, driver);
@@ -96,11 +97,24 @@ fn container(args: &SpecArgs) -> Result<v1::ContainerSpec, CliError> {
         ulimits: process.ulimit.clone(),
         devices: args.files.device.clone(),
         groups: process.group_add.clone(),
-        ..Default::default()
+        pid_mode: sharing.pid.clone().unwrap_or_default(),
+        ipc_mode: sharing.ipc.clone().unwrap_or_default(),
+        gpus: sharing.gpus.iter().flat_map(|gpus| gpus.0.clone()).collect(),
+        oom_score_adj: sharing.oom_score_adj.unwrap_or(0),
+        // Set below.
+        log: None,
+        no_new_privileges: false,
+        seccomp_unconfined: false,
+        seccomp_profile: String::new(),
+        system_paths_unconfined: false,
+        apparmor_profile: String::new(),
+        // No flag sets these.
+        init_declined: false,
+        image_pin: None,
+        image_id: String::new(),
     };
     weft_docker_types::values::mount::set_image_driver(&mut spec, driver);
     args.log.apply(&mut spec);
-    args.sharing.apply(&mut spec);
     security.security_opt.iter().try_for_each(|option| secure(&mut spec, option))?;
     Ok(spec)
 }

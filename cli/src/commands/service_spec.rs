@@ -39,56 +39,93 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec, C
             max_concurrent: 0,
         }),
     };
+    let is_placed = !(args.constraint.is_empty() && args.placement_pref.is_empty());
+    let mut spec = v1::ServiceSpec {
+        name: args.name.clone().unwrap_or_else(|| name.to_owned()),
+        labels: args.label.iter().cloned().collect(),
+        container: Some(container(args)?),
+        mode: Some(v1::ServiceMode { mode: Some(mode) }),
+        networks: args.network.clone(),
+        ports: publish::all(&args.publish),
+        placement: is_placed.then(|| v1::Placement {
+            constraints: args.constraint.clone(),
+            max_replicas_per_node: 0,
+            preferences: args.placement_pref.clone(),
+        }),
+        // `settings` sets these, for `update` too.
+        endpoint_mode: 0,
+        drain_timeout: None,
+        restart: None,
+        reservations: None,
+        update: None,
+        rollback: None,
+        // The caller adds these when it looks up the image.
+        registry_credentials: None,
+    };
+    settings(&mut spec, &args.settings)?;
+    Ok(spec)
+}
+
+/// Starts from no default, so that a new option does not compile until it has a place here.
+fn container(args: &ServiceCreateArgs) -> Result<v1::ContainerSpec, CliError> {
     let (image, command) = match args.image_and_args.split_first() {
         Some((image, command)) => (run_spec::image(image)?, command.to_vec()),
         None => return Err(CliError::usage("IMAGE", "missing")),
     };
-    let mut spec = v1::ServiceSpec {
-        name: args.name.clone().unwrap_or_else(|| name.to_owned()),
-        labels: args.label.iter().cloned().collect(),
-        container: Some(v1::ContainerSpec {
-            image: image.clone(),
-            args: command,
-            entrypoint: args.entrypoint.clone().unwrap_or_default().0,
-            groups: args.group.clone(),
-            ulimits: args.ulimit.clone(),
-            env: environment(
-                Vec::new(),
-                &run_spec::environment(&args.env_file, &args.env)?,
-                &[],
-                &image,
-            ),
-            secrets: args.secrets.secret.clone(),
-            configs: args.secrets.config.clone(),
-            labels: args.container_label.iter().cloned().collect(),
-            mounts: args.mount.clone(),
-            hosts: args.host.clone(),
-            dns: args.dns.iter().map(ToString::to_string).collect(),
-            dns_search: args.dns_search.clone(),
-            dns_options: args.dns_option.clone(),
-            cap_add: args.cap_add.clone(),
-            cap_drop: args.cap_drop.clone(),
-            init: args.init,
-            read_only: args.read_only,
-            stop_signal: args.stop_signal.unwrap_or(0),
-            sysctls: args.sysctl.iter().cloned().collect(),
-            health: health::apply(None, &args.health, &image)?,
-            ..Default::default()
-        }),
-        mode: Some(v1::ServiceMode { mode: Some(mode) }),
-        networks: args.network.clone(),
-        ports: publish::all(&args.publish),
-        ..Default::default()
-    };
-    if !(args.constraint.is_empty() && args.placement_pref.is_empty()) {
-        spec.placement = Some(v1::Placement {
-            constraints: args.constraint.clone(),
-            max_replicas_per_node: 0,
-            preferences: args.placement_pref.clone(),
-        });
-    }
-    settings(&mut spec, &args.settings)?;
-    Ok(spec)
+    Ok(v1::ContainerSpec {
+        image: image.clone(),
+        args: command,
+        entrypoint: args.entrypoint.clone().unwrap_or_default().0,
+        groups: args.group.clone(),
+        ulimits: args.ulimit.clone(),
+        env: environment(
+            Vec::new(),
+            &run_spec::environment(&args.env_file, &args.env)?,
+            &[],
+            &image,
+        ),
+        secrets: args.secrets.secret.clone(),
+        configs: args.secrets.config.clone(),
+        labels: args.container_label.iter().cloned().collect(),
+        mounts: args.mount.clone(),
+        hosts: args.host.clone(),
+        dns: args.dns.iter().map(ToString::to_string).collect(),
+        dns_search: args.dns_search.clone(),
+        dns_options: args.dns_option.clone(),
+        cap_add: args.cap_add.clone(),
+        cap_drop: args.cap_drop.clone(),
+        init: args.init,
+        read_only: args.read_only,
+        stop_signal: args.stop_signal.unwrap_or(0),
+        sysctls: args.sysctl.iter().cloned().collect(),
+        health: health::apply(None, &args.health, &image)?,
+        // `container_settings` sets these, for `update` too.
+        hostname: String::new(),
+        workdir: String::new(),
+        user: String::new(),
+        tty: false,
+        stop_grace_period: None,
+        limits: None,
+        cgroup: None,
+        oom_score_adj: 0,
+        log: None,
+        // No flag sets these.
+        image_pin: None,
+        image_id: String::new(),
+        init_declined: false,
+        open_stdin: false,
+        privileged: false,
+        shm_size: 0,
+        devices: Vec::new(),
+        gpus: Vec::new(),
+        pid_mode: String::new(),
+        ipc_mode: String::new(),
+        no_new_privileges: false,
+        seccomp_unconfined: false,
+        seccomp_profile: String::new(),
+        system_paths_unconfined: false,
+        apparmor_profile: String::new(),
+    })
 }
 
 fn replicated(replicas: u32) -> Mode {

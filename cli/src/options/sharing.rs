@@ -2,38 +2,28 @@
 
 use clap::Args;
 use weft_docker_types::{text::escape::shown, values::run::RUNTIME};
-use weft_proto::v1;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Host")]
 pub struct SharingFlags {
     /// Share a process namespace: host or container:NAME
     #[arg(long, value_name = "MODE")]
-    pid: Option<String>,
+    pub pid: Option<String>,
     /// IPC namespace: private, shareable, none, host or container:NAME
     #[arg(long, value_name = "MODE")]
-    ipc: Option<String>,
+    pub ipc: Option<String>,
     /// GPUs to add to the container: all, a number, or device=0,2
     #[arg(long, value_parser = gpus)]
-    gpus: Vec<Gpus>,
+    pub gpus: Vec<Gpus>,
     /// Preference of the kernel's out-of-memory killer, from -1000 to 1000
     #[arg(long, value_name = "N")]
-    oom_score_adj: Option<i32>,
+    pub oom_score_adj: Option<i32>,
     /// User namespace; only host is available
     #[arg(long = "userns", value_name = "MODE", value_parser = |text: &str| only("--userns", "host", text))]
     _userns: Option<String>,
     /// Container runtime; runc means the built-in one, and no other is available
     #[arg(long = "runtime", value_name = "NAME", value_parser = |text: &str| only("--runtime", RUNTIME, text))]
     _runtime: Option<String>,
-}
-
-impl SharingFlags {
-    pub fn apply(&self, spec: &mut v1::ContainerSpec) {
-        spec.pid_mode = self.pid.clone().unwrap_or_default();
-        spec.ipc_mode = self.ipc.clone().unwrap_or_default();
-        spec.gpus = self.gpus.iter().flat_map(|gpus| gpus.0.clone()).collect();
-        spec.oom_score_adj = self.oom_score_adj.unwrap_or(0);
-    }
 }
 
 fn only(flag: &str, available: &str, text: &str) -> Result<String, String> {
@@ -45,7 +35,7 @@ fn only(flag: &str, available: &str, text: &str) -> Result<String, String> {
 }
 
 #[derive(Debug, Clone)]
-struct Gpus(Vec<String>);
+pub struct Gpus(pub Vec<String>);
 
 /// Parses `--gpus`. A value without a key continues the list before it, so the quotes that Docker
 /// requires around `device=0,2` are optional.

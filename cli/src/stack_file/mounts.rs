@@ -30,7 +30,11 @@ impl Converter<'_> {
             volume_nocopy: options.flag("nocopy"),
             volume_labels: pairs(options, "labels"),
             volume_scope: options.parse_key(SCOPE, values::mount::scope)?.unwrap_or_default(),
-            ..Default::default()
+            // The definition of a volume has these.
+            volume_driver: String::new(),
+            volume_options: Default::default(),
+            // Only the key `tmpfs` of a service has these.
+            tmpfs_options: Vec::new(),
         };
         if let Some(volume) = self.definition("volumes", &mount.source).filter(|_| kind == "volume")
         {

@@ -66,7 +66,8 @@ impl Converter<'_> {
                 uid: node.parse_key("uid", number)?.unwrap_or(0),
                 gid: node.parse_key("gid", number)?.unwrap_or(0),
                 mode: node.parse_key("mode", values::mount::mode)?,
-                ..Default::default()
+                id: String::new(),
+                content_version: 0,
             })
         };
         let mut all = list.items().iter().map(reference).collect::<Result<Vec<_>>>()?;
