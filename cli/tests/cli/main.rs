@@ -6,4 +6,5 @@ mod condition;
 mod converge;
 mod fake;
 mod images;
+mod round_trip;
 mod run;

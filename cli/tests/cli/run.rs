@@ -9,7 +9,7 @@ use tonic::{
     metadata::{MetadataMap, MetadataValue},
 };
 use weft_proto::v1::{attach_container_response::Response as Answer, *};
-use weft_proto::well_known::{Duration, Timestamp};
+use weft_proto::well_known::Timestamp;
 
 fn at(seconds: i64) -> Option<Timestamp> {
     Some(Timestamp { seconds: NOW + seconds, nanos: 0 })
@@ -175,75 +175,41 @@ async fn network_flags() {
 }
 
 #[tokio::test]
-async fn process_flags() {
+async fn files_come_before_the_flags_for_variables_and_labels() {
     let dir = tempfile::tempdir().unwrap();
     let (env, labels) = (dir.path().join("env"), dir.path().join("labels"));
     std::fs::write(&env, "# a comment\nA=1\n\nWEFT_TEST_UNSET_VARIABLE\n  B=x y\n").unwrap();
     std::fs::write(&labels, "k=v\n").unwrap();
-    let line = format!(
-        "run -d --env-file {} -e C=3 --label-file {} -l x=y -w /tmp -u 1000:1000 --entrypoint /bin/sh \
-         --init --stop-signal INT --stop-timeout 3 -m 64m --cpus 0.5 --pids-limit 20 -v /a:/b:ro \
-         --mount type=bind,source=/c,target=/d --tmpfs /run:size=1m --read-only --cap-add NET_ADMIN \
-         --cap-drop ALL --sysctl net.core.somaxconn=9 --privileged --health-cmd 'true || false' \
-         --health-interval 5s --health-retries 2 -h box --add-host db:10.0.0.9 --dns 1.1.1.1 \
-         --dns-search ex.com --dns-opt ndots:2 --restart on-failure:3 -i -t \
-         --security-opt no-new-privileges --security-opt seccomp=unconfined rootfs:/srv -c 'echo hi'",
-        env.display(),
-        labels.display()
-    );
-    let run = asked(&line).await;
-    assert_eq!(run.restart, "on-failure:3");
-    let spec = run.container.unwrap();
-    assert_eq!(spec.args, ["/bin/sh", "-c", "echo hi"]);
+    let (env, labels) = (env.display(), labels.display());
+    let line = format!("run -d --env-file {env} -e C=3 --label-file {labels} -l x=y app");
+    let spec = asked(&line).await.container.unwrap();
     assert_eq!(spec.env, ["A=1", "B=x y", "C=3"]);
-    let label = |key: &str, value: &str| (key.to_owned(), value.to_owned());
-    assert_eq!(spec.labels, BTreeMap::from([label("k", "v"), label("x", "y")]));
-    assert_eq!((spec.workdir.as_str(), spec.user.as_str()), ("/tmp", "1000:1000"));
-    assert_eq!(spec.stop_grace_period, Some(Duration { seconds: 3, nanos: 0 }));
-    let limits = Limits { memory_bytes: 64 << 20, nano_cpus: 500_000_000, pids: 20 };
-    assert_eq!((spec.stop_signal, spec.limits), (2, Some(limits)));
-    assert!(spec.init && spec.read_only && spec.privileged && spec.tty && spec.open_stdin);
-    assert!(spec.no_new_privileges && spec.seccomp_unconfined);
-    let mounts: Vec<_> =
-        spec.mounts.iter().map(|m| (m.target.as_str(), m.read_only, m.make_source)).collect();
-    assert_eq!(mounts, [("/b", true, true), ("/d", false, false), ("/run", false, false)]);
-    assert_eq!((spec.cap_add, spec.cap_drop), (vec!["NET_ADMIN".into()], vec!["ALL".to_owned()]));
-    let health = spec.health.unwrap();
-    assert_eq!(
-        (health.test, health.retries),
-        (vec!["CMD-SHELL".to_owned(), "true || false".to_owned()], 2)
-    );
-    let off = asked("run -d --no-healthcheck rootfs:/srv sh").await.container.unwrap();
-    assert_eq!(off.health.unwrap().test, ["NONE"]);
+    assert_eq!(spec.labels, BTreeMap::from([("k".into(), "v".into()), ("x".into(), "y".into())]));
 }
 
 #[tokio::test]
-async fn image_flags() {
-    let line = "run -d --entrypoint sh --ulimit nofile=64:128 --shm-size 1g --device /dev/fuse \
-                --group-add audio -v data:/data:nocopy -v /cache --mount source=db,target=/db nginx -c ls";
+async fn short_forms_and_aliases_of_flags() {
+    let line = "run -d -w /tmp -u 7 -m 64m -h box -i -t --dns-opt a -v /cache --no-healthcheck app";
     let spec = asked(line).await.container.unwrap();
-    assert_eq!((spec.image.as_str(), &spec.entrypoint[..]), ("nginx", &["sh".to_owned()][..]));
-    assert_eq!(spec.args, ["-c", "ls"]);
-    assert_eq!(spec.ulimits, [Ulimit { name: "nofile".into(), soft: 64, hard: 128 }]);
-    assert_eq!((spec.shm_size, &spec.groups[..]), (1 << 30, &["audio".to_owned()][..]));
-    assert_eq!(spec.devices, ["/dev/fuse:/dev/fuse:rwm"]);
-    let mounts: Vec<_> = spec
-        .mounts
-        .iter()
-        .map(|m| (m.r#type.as_str(), m.source.as_str(), m.target.as_str(), m.volume_nocopy))
-        .collect();
-    assert_eq!(
-        mounts,
-        [
-            ("volume", "data", "/data", true),
-            ("volume", "", "/cache", false),
-            ("volume", "db", "/db", false)
-        ]
-    );
-    let spec = asked("run -d nginx").await.container.unwrap();
-    assert!(spec.args.is_empty() && spec.entrypoint.is_empty());
-    let spec = asked("run -d --entrypoint '' nginx sh").await.container.unwrap();
-    assert_eq!((spec.args, spec.entrypoint), (vec!["sh".to_owned()], vec![String::new()]));
+    assert_eq!([spec.workdir, spec.user, spec.hostname], ["/tmp", "7", "box"]);
+    assert!(spec.tty && spec.open_stdin && spec.dns_options == ["a"]);
+    assert_eq!(spec.limits.unwrap().memory_bytes, 64 << 20);
+    assert_eq!((&*spec.mounts[0].r#type, &*spec.mounts[0].source), ("volume", ""));
+    assert_eq!(spec.health.unwrap().test, ["NONE"]);
+}
+
+#[tokio::test]
+async fn entrypoint_is_replaced_or_removed() {
+    let cases: [(&str, &[&str], &[&str]); 4] = [
+        ("nginx", &[], &[]),
+        ("--entrypoint sh nginx -c ls", &["sh"], &["-c", "ls"]),
+        ("--entrypoint '' nginx sh", &[""], &["sh"]),
+        ("--entrypoint sh rootfs:/srv -c 'echo hi'", &[], &["sh", "-c", "echo hi"]),
+    ];
+    for (line, entrypoint, args) in cases {
+        let spec = asked(&format!("run -d {line}")).await.container.unwrap();
+        assert!(spec.entrypoint == entrypoint && spec.args == args, "{line}: {spec:?}");
+    }
 }
 
 #[tokio::test]
