@@ -32,7 +32,6 @@ pub use weft_overlay::kernel::router::{Device, DeviceKind};
 /// A request to attach a namespace or a guest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AttachmentRequest {
-    /// Path of the namespace.
     pub netns: PathBuf,
     /// Name or ID of the network.
     pub network: String,
@@ -42,7 +41,6 @@ pub struct AttachmentRequest {
     pub aliases: Vec<String>,
     /// Service to answer for; none if empty.
     pub service: String,
-    /// Requested addresses.
     pub addresses: Vec<String>,
     /// Name of the interface in the namespace; `eth` and its position if empty.
     pub ifname: String,

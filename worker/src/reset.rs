@@ -27,7 +27,6 @@ pub enum Containers {
     Keep,
 }
 
-/// Error that prevents a reset.
 #[derive(Debug, thiserror::Error)]
 pub enum ResetError {
     /// The containers cannot be listed.

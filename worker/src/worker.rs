@@ -57,7 +57,6 @@ impl Worker {
         self.firewalls.as_ref()
     }
 
-    /// Returns the images of this node.
     pub fn images(&self) -> Arc<Images> {
         Arc::clone(&self.context.images)
     }
@@ -82,7 +81,6 @@ impl Worker {
         Ok(())
     }
 
-    /// Subscribes to the status of the session.
     pub fn session_status(&self) -> watch::Receiver<SessionStatus> {
         self.session_status.subscribe()
     }
@@ -125,12 +123,10 @@ impl Worker {
             .collect()
     }
 
-    /// Subscribes to the assignments.
     pub fn assigned(&self) -> watch::Receiver<Assigned> {
         self.assigned.subscribe()
     }
 
-    /// Returns the container runtime.
     pub fn runtime(&self) -> Arc<dyn Runtime> {
         Arc::clone(&self.context.runtime)
     }
@@ -165,7 +161,6 @@ impl Worker {
         self.links.clone()
     }
 
-    /// Returns the state directory.
     pub fn state_dir(&self) -> &Path {
         &self.state_dir
     }

@@ -24,7 +24,6 @@ pub fn frames<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> io::Result<Vec<
     Ok(all)
 }
 
-/// Encodes a frame.
 pub fn frame(fields: &[&[u8]]) -> Vec<u8> {
     codec::frame(fields)
 }

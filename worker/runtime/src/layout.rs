@@ -21,7 +21,6 @@ impl Layout {
         }
     }
 
-    /// State directory of the node.
     pub fn node_state(&self) -> &Path {
         // `new` has added two components.
         self.state.parent().and_then(Path::parent).unwrap_or(&self.state)

@@ -168,7 +168,6 @@ impl Shim {
         self.ask_with_deadline("resize", &request, &[]).await.map(drop)
     }
 
-    /// Returns the published ports.
     pub(super) async fn ports(&mut self) -> Result<Vec<HostPort>, Error> {
         let mut ports = Vec::new();
         loop {

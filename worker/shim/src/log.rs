@@ -70,7 +70,6 @@ enum Gap {
     Marked,
 }
 
-/// Returns the header of a new record.
 pub fn header(time_ns: u64, stream: u8, data: &[u8]) -> Header {
     let mut header = [0u8; HEADER];
     header[..8].copy_from_slice(&time_ns.to_le_bytes());

@@ -136,7 +136,6 @@ impl Proxy {
         ports.map(words).collect()
     }
 
-    /// Accepts connections.
     pub fn accept(&mut self) {
         for token in self.listening.ready() {
             let Some(port) = self.keys.get(&token).and_then(|key| self.ports.get(key)) else {

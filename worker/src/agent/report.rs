@@ -38,7 +38,6 @@ impl Default for ReportQueue {
 }
 
 impl ReportQueue {
-    /// Adds a report.
     pub fn note(&self, mut report: TaskReport) {
         for text in [&mut report.message, &mut report.error] {
             *text = text.chars().take(TEXT_MAX).collect();

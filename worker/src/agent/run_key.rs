@@ -49,12 +49,10 @@ impl RunKey {
         self.path.as_ref()?.parent()
     }
 
-    /// Returns the cipher of the files.
     pub fn cipher(&self) -> Cipher {
         self.cipher.clone()
     }
 
-    /// Whether files are encrypted.
     pub fn encrypts(&self) -> bool {
         self.cipher.encrypts()
     }

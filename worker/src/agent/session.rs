@@ -93,7 +93,6 @@ pub struct Session<D> {
     pub assigned: watch::Sender<Assigned>,
     /// Saves the assignments.
     pub cache: Cache,
-    /// Receives the status of the session.
     pub session_status: watch::Sender<SessionStatus>,
     /// Seed for the order of managers and the delays.
     pub seed: [u8; 32],
@@ -327,7 +326,6 @@ impl DialAttempts {
     }
 }
 
-/// Reports sent in a session.
 #[derive(Default)]
 struct SentReports {
     /// Number of the newest report.

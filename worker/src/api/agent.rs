@@ -26,7 +26,6 @@ use crate::{network::desired::AssignmentIndex, worker::Worker};
 /// Collects the facts of this node, including those of the cluster.
 pub type Gather = Box<dyn Fn() -> BoxFuture<'static, Result<Facts, Status>> + Send + Sync>;
 
-/// The service.
 pub struct AgentApi {
     sources: Sources,
     actions: Actions,
@@ -35,7 +34,6 @@ pub struct AgentApi {
 }
 
 impl AgentApi {
-    /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self::over(worker.into())
     }

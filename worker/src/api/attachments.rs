@@ -32,14 +32,12 @@ const DEVICES: [(AttachmentDevice, DeviceKind); 4] = [
 /// Maximum length of a request ID.
 const REQUEST_MAX: usize = 64;
 
-/// The service.
 pub struct AttachmentApi {
     manager: Arc<AttachmentManager>,
     retries: RetryCache,
 }
 
 impl AttachmentApi {
-    /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self { manager: worker.attachments(), retries: RetryCache::default() }
     }

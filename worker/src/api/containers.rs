@@ -27,7 +27,6 @@ use crate::{
 /// Statuses of this node's containers that `ps` shows without `-a`.
 const IS_UP: [&str; 4] = ["running", "paused", "restarting", "removing"];
 
-/// The service.
 pub struct ContainerApi {
     sources: Sources,
     actions: Actions,
@@ -35,7 +34,6 @@ pub struct ContainerApi {
 }
 
 impl ContainerApi {
-    /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self::over(worker.into())
     }

@@ -96,7 +96,7 @@ fn add_paths(found: &Found, state_dir: &Path, out: &mut v1::Container) {
     add_own_paths(found.id.as_str(), Some(found), state_dir, out);
 }
 
-/// Adds the paths of the container's files, as in `container/layout.rs`.
+/// Adds the paths of the container's files, as in the runtime's `layout.rs`.
 pub(super) fn add_own_paths(
     id: &str,
     found: Option<&Found>,

@@ -23,7 +23,6 @@ use weft_worker_runtime::events;
 
 use filter::Filter;
 
-/// The service.
 pub struct EventApi;
 
 #[tonic::async_trait]

@@ -28,11 +28,9 @@ const POLL: Duration = Duration::from_millis(20);
 /// The fastest level of zstd, which keeps up with links of about 2 Gbit/s.
 const LEVEL: i32 = 1;
 
-/// The service.
 pub struct ImagePeerApi(Arc<Images>);
 
 impl ImagePeerApi {
-    /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self(worker.images())
     }

@@ -37,14 +37,12 @@ use crate::{
 /// Digits of a layer's digest in progress messages (Docker's).
 const SHORT: usize = 12;
 
-/// The service.
 pub struct ImageApi {
     sources: Sources,
     retries: RetryCache,
 }
 
 impl ImageApi {
-    /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self { sources: worker.into(), retries: RetryCache::default() }
     }

@@ -20,7 +20,6 @@ use super::refusal::{image_status, status};
 use super::{RetryCache, Sources, images::parse_tag};
 use crate::{images::Error, worker::Worker};
 
-/// The service.
 #[derive(Clone)]
 pub struct LayerApi {
     sources: Sources,
@@ -28,7 +27,6 @@ pub struct LayerApi {
 }
 
 impl LayerApi {
-    /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self { sources: worker.into(), retries: Arc::default() }
     }

@@ -24,14 +24,12 @@ use super::{RetryCache, Sources};
 use crate::local::{CallError, LocalEngine, of_container};
 use crate::{network::desired::AssignmentIndex, worker::Worker};
 
-/// The service.
 pub struct NetworkApi {
     sources: Sources,
     retries: RetryCache,
 }
 
 impl NetworkApi {
-    /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self { sources: worker.into(), retries: RetryCache::default() }
     }

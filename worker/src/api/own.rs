@@ -80,7 +80,6 @@ impl Names for Namer<'_> {
     }
 }
 
-/// Converts an error to a status.
 pub(super) fn status(error: CallError) -> Status {
     match error {
         CallError::Propose(ProposeError::Rejected(rejected)) => refused(&rejected),

@@ -20,7 +20,6 @@ use crate::{
     worker::Worker,
 };
 
-/// The service.
 pub struct PluginApi {
     plugins: Plugins,
     retries: RetryCache,
@@ -29,7 +28,6 @@ pub struct PluginApi {
 type Progress = Box<dyn Fn(LayerEvent) + Send + Sync>;
 
 impl PluginApi {
-    /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         Self { plugins: worker.plugins(), retries: RetryCache::default() }
     }

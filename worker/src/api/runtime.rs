@@ -24,7 +24,6 @@ const PART: usize = 64 << 10;
 
 type Answer<T> = Result<Response<T>, Status>;
 
-/// The service.
 pub struct RuntimeApi {
     sources: Sources,
     volume_drivers: VolumeDrivers,

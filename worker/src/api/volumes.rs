@@ -20,7 +20,6 @@ use crate::plugins::volumes::{Details, Error as DriverError, Listed, VolumeDrive
 use crate::usage::{Usage, Use};
 use crate::worker::Worker;
 
-/// The service.
 pub struct VolumeApi {
     sources: Sources,
     drivers: VolumeDrivers,
@@ -35,7 +34,6 @@ enum Sizes {
 }
 
 impl VolumeApi {
-    /// Creates the service for a worker.
     pub fn new(worker: &Worker) -> Self {
         let drivers = worker.volume_drivers();
         Self { sources: worker.into(), drivers, retries: RetryCache::default() }

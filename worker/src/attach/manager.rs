@@ -118,7 +118,6 @@ impl AttachmentManager {
         let _ = self.store.read().wait_for(Intents::is_empty).await;
     }
 
-    /// Returns the assignments of this node.
     pub fn assigned(&self) -> watch::Receiver<Assigned> {
         self.context.assigned.clone()
     }

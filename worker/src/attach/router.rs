@@ -47,7 +47,6 @@ pub(super) enum RouterError {
     HidesNode { network: String, node: IpAddr },
 }
 
-/// The routers of this node.
 pub struct Routers {
     directory: PathBuf,
     holders: Holders,

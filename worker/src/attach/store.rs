@@ -41,7 +41,6 @@ pub struct Intent {
     pub request: String,
     /// Name in DNS.
     pub name: String,
-    /// Path of the namespace.
     pub netns: PathBuf,
     /// Namespace that the path referred to.
     pub identity: Identity,
@@ -70,7 +69,6 @@ pub struct Intent {
 /// Attachments by ID.
 pub type Intents = BTreeMap<AttachmentId, Intent>;
 
-/// Error of saving the attachments.
 #[derive(Debug, thiserror::Error)]
 #[error("failed to save {path}: {source}")]
 pub struct AttachmentStoreError {
@@ -105,12 +103,10 @@ impl AttachmentStore {
         Ok(Self { path, intents: watch::Sender::new(by_id), writing: std::sync::Mutex::default() })
     }
 
-    /// Subscribes to the attachments.
     pub fn read(&self) -> watch::Receiver<Intents> {
         self.intents.subscribe()
     }
 
-    /// Returns an attachment.
     pub fn get(&self, id: AttachmentId) -> Option<Intent> {
         self.intents.borrow().get(&id).cloned()
     }

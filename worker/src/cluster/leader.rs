@@ -25,7 +25,6 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 type Client = DispatcherServiceClient<Channel>;
 
-/// A request to the managers.
 #[derive(Clone, Debug)]
 pub enum LeaderRequest {
     /// Attach to a network.

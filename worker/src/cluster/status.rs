@@ -7,7 +7,6 @@ use weft_model::spec::Role;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionStatus {
-    /// Manager of the session.
     pub manager: Option<SocketAddr>,
     /// Reason why there is no session, if so.
     pub error: String,

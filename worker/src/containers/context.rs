@@ -20,7 +20,6 @@ pub struct Context {
     pub names: Arc<weft_dns::Server>,
     /// Resolver configuration of the host.
     pub host: Arc<HostResolver>,
-    /// Images of the containers.
     pub images: Arc<Images>,
     pub volumes: Volumes,
     pub volume_drivers: VolumeDrivers,
@@ -28,6 +27,5 @@ pub struct Context {
     pub drivers: Arc<NetworkDrivers>,
     /// Health of the tasks' containers.
     pub health: Arc<HealthRegistry>,
-    /// Assignments of this node.
     pub assigned: watch::Receiver<Assigned>,
 }

@@ -43,7 +43,6 @@ pub struct Probe {
     pub output: String,
 }
 
-/// Health of a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
     /// Overall state.
@@ -76,7 +75,6 @@ impl HealthRegistry {
         self.lock().remove(&task);
     }
 
-    /// Returns the current health.
     pub fn of(&self, task: TaskId) -> Option<Health> {
         self.lock().get(&task).cloned()
     }

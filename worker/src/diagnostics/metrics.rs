@@ -34,7 +34,6 @@ const PATIENCE: Duration = Duration::from_millis(700);
 /// The worker's values at one moment.
 pub struct Reading {
     pub session_status: SessionStatus,
-    /// Assignments of the managers.
     pub assigned: Assigned,
     /// Status of the data plane.
     pub reconcile_status: ReconcileStatus,
@@ -61,7 +60,6 @@ pub struct Reading {
 pub struct DiskSpace {
     /// Available space.
     pub free: u64,
-    /// Total space.
     pub size: u64,
 }
 

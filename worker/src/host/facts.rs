@@ -11,7 +11,6 @@ pub use links::{addresses, is_guest_bridge, machine};
 pub use routes::{Used, used};
 pub(crate) use routes::{by_route, routes, routes_v6};
 
-/// Error of reading a fact.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot read {path}")]
 pub struct FactError {

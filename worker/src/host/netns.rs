@@ -26,10 +26,8 @@ pub struct Identity {
 /// Reason why a namespace cannot be attached.
 #[derive(Debug, thiserror::Error)]
 pub enum NetnsError {
-    /// The path is relative.
     #[error("{path} is not an absolute path")]
     Relative { path: PathBuf },
-    /// The path cannot be opened.
     #[error("cannot open {path}: {source}")]
     Open { path: PathBuf, source: io::Error },
     /// The path is not a network namespace.
@@ -38,7 +36,6 @@ pub enum NetnsError {
     /// The path is the daemon's own namespace.
     #[error("{path} is the host's own network namespace")]
     Host { path: PathBuf },
-    /// The interface name is invalid.
     #[error(
         "invalid --ifname {name:?}: must have 1 to {IFNAME_MAX} printable characters, no / and no :"
     )]

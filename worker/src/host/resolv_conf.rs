@@ -84,7 +84,6 @@ impl HostConf {
     }
 }
 
-/// Paths of the files.
 #[derive(Debug)]
 struct Files {
     resolv_conf: PathBuf,

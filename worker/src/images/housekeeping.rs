@@ -71,7 +71,6 @@ impl Housekeeping {
 }
 
 impl Images {
-    /// Syncs new images to the disk.
     pub(crate) async fn sync(&self) {
         if !self.store.unsynced().is_empty()
             && let Err(error) = self.blocking(|store| Ok(store.sync()?)).await

@@ -48,7 +48,6 @@ use crate::mutex::lock;
 
 const DIRECTORY: &str = "images";
 
-/// The images.
 pub struct Images {
     store: Arc<Store>,
     state_dir: PathBuf,

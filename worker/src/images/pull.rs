@@ -44,7 +44,6 @@ impl Reporter {
     }
 }
 
-/// Progress of a pull.
 #[derive(Clone, Debug, Default)]
 pub struct Progress {
     /// The newest state of each layer, in the image's order.

@@ -17,7 +17,6 @@ use weft_worker_runtime::{Image, volumes};
 use super::{LocalEngine, choose, error::CallError, shared, store::Done};
 use crate::images::Prepared;
 
-/// A created container.
 pub struct CreatedContainer {
     pub id: ContainerId,
     pub name: String,

@@ -7,7 +7,6 @@ use weft_worker_runtime::Error;
 use super::{ProposeError, live::Failure};
 use crate::images;
 
-/// Error of an operation.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     /// The change was rejected or could not be saved.

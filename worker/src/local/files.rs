@@ -126,7 +126,6 @@ pub(super) fn overrides(container: &Container, defaults: &Defaults) -> Overrides
     }
 }
 
-/// Returns the container's hostname.
 pub(super) fn hostname(container: &Container) -> String {
     match container.spec.container.hostname.as_str() {
         "" if container.spec.network == NetworkMode::Host => etc_files::hostname(),

@@ -25,7 +25,6 @@ pub enum Activity {
     Up {
         /// Pid of its first process on the host.
         pid: i32,
-        /// Start time.
         since: SystemTime,
     },
     /// Ended, and about to be restarted.
@@ -102,7 +101,6 @@ pub struct ContainerHandle {
 }
 
 impl ContainerHandle {
-    /// Changes the status.
     pub fn update(&self, change: impl FnOnce(&mut Live)) {
         self.live.send_modify(change);
     }

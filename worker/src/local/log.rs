@@ -38,7 +38,6 @@ const REWRITE_GROWTH: u64 = 4;
 /// Maximum length of a record, so that a damaged length cannot request more memory.
 const RECORD_MAX: usize = 256 * 1024 * 1024;
 
-/// Error of the log.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// An input/output error.

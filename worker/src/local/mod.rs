@@ -64,7 +64,6 @@ use crate::{
 /// Directory of the engine, below the state directory.
 const DIRECTORY: &str = "local";
 
-/// Error of the engine's start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("failed to read this node's state")]
@@ -84,7 +83,6 @@ pub struct Opened {
     state_dir: PathBuf,
 }
 
-/// The local engine.
 pub struct LocalEngine {
     pub(crate) store: LocalStore,
     pub(crate) table: live::Table,
@@ -200,7 +198,6 @@ impl Opened {
 }
 
 impl LocalEngine {
-    /// Returns the newest state.
     pub fn state(&self) -> Arc<State> {
         self.store.state()
     }

@@ -17,7 +17,6 @@ use weft_model::{
 
 use super::log::{Log, LogError};
 
-/// Error of a change.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ProposeError {
     /// The state does not allow the change.
@@ -26,7 +25,6 @@ pub enum ProposeError {
     /// The disk failed. The change may or may not exist after a restart.
     #[error("failed to save this node's state")]
     Log(#[source] Arc<LogError>),
-    /// The daemon is shutting down.
     #[error("the daemon is shutting down")]
     Ending,
 }
@@ -79,7 +77,6 @@ impl LocalStore {
         Arc::clone(&self.inner.state.borrow())
     }
 
-    /// Subscribes to the state.
     pub fn watch(&self) -> watch::Receiver<Arc<State>> {
         self.inner.state.subscribe()
     }

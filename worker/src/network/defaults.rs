@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use weft_ipam::AddressPool;
 
-/// Device of the default bridge.
 pub const DEFAULT_BRIDGE: &str = "weft0";
 
 /// Daemon settings for networks and containers.

@@ -67,7 +67,6 @@ impl LocalSandbox {
     }
 }
 
-/// Sandboxes of this node.
 pub type LocalSandboxes = BTreeMap<Holder, LocalSandbox>;
 
 /// Prefix in [`key_of`] for external namespaces.
@@ -102,13 +101,11 @@ pub struct AssignmentIndex<'a> {
     pub cluster: Option<&'a ClusterItem>,
     /// This node.
     pub node: Option<&'a NodeItem>,
-    /// Networks of this node.
     pub networks: BTreeMap<NetworkId, &'a NetworkItem>,
     /// Members of these networks.
     pub endpoints: BTreeMap<AttachmentId, &'a EndpointItem>,
     /// Nodes that share an encrypted network with this one.
     pub peers: BTreeMap<NodeId, &'a PeerItem>,
-    /// Tasks of this node.
     pub tasks: BTreeMap<TaskId, &'a Task>,
     /// External namespaces on this node.
     pub externals: BTreeMap<AttachmentId, &'a ExternalAttachment>,

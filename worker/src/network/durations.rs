@@ -15,7 +15,6 @@ const ENDS: [Duration; 8] = [
     Duration::from_secs(60),
 ];
 
-/// Counted durations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DurationCounts {
     counts: [u64; ENDS.len() + 1],
@@ -23,14 +22,12 @@ pub struct DurationCounts {
 }
 
 impl DurationCounts {
-    /// Adds a duration.
     pub fn record(&mut self, time: Duration) {
         let class = ENDS.iter().position(|end| time <= *end).unwrap_or(ENDS.len());
         self.counts[class] += 1;
         self.sum += time;
     }
 
-    /// Returns the histogram.
     pub fn histogram(&self) -> Histogram {
         Histogram::new(&ENDS, &self.counts, self.sum)
     }
@@ -52,7 +49,6 @@ impl Histogram {
         Self { buckets: ends.zip(counts.iter().copied()).collect(), sum: sum.as_secs_f64() }
     }
 
-    /// Returns the total count.
     pub fn count(&self) -> u64 {
         self.buckets.iter().map(|(_, count)| count).sum()
     }

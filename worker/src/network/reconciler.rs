@@ -28,7 +28,6 @@ use repairs::Repairs;
 use rounds::Loop;
 pub use status::ReconcileStatus;
 
-/// Configuration of a sandbox on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SandboxConfig {
     /// Namespace and attachments.
@@ -119,7 +118,6 @@ impl DataplaneReconciler {
         self.sandboxes.send_modify(|_| {});
     }
 
-    /// Subscribes to the status.
     pub fn status(&self) -> watch::Receiver<ReconcileStatus> {
         self.status.clone()
     }

@@ -27,7 +27,6 @@ const LEAVE_POLL: Duration = Duration::from_millis(50);
 /// Configuration of a worker in a cluster.
 pub struct Membership {
     pub identity: LiveIdentity,
-    /// Description of the node.
     pub description: watch::Receiver<NodeDescription>,
     /// Incarnation of the Raft store, on a manager.
     pub raft_incarnation: watch::Receiver<Option<String>>,

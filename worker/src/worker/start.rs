@@ -31,7 +31,6 @@ use crate::{
     plugins::{Plugins, volumes::VolumeDrivers},
 };
 
-/// Configuration of a worker.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// State directory, kept across reboots.
@@ -51,7 +50,6 @@ pub struct Config {
     pub encrypt: bool,
 }
 
-/// Error of a worker's start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("failed to start the container runtime")]

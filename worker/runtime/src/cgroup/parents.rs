@@ -340,7 +340,6 @@ fn enable(parent: &Path, controller: &str) -> io::Result<()> {
     fs::write(parent.join("cgroup.subtree_control"), format!("+{controller}"))
 }
 
-/// Returns the processes in a cgroup.
 pub(super) fn processes(dir: &Path) -> Vec<i32> {
     let text = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
     // 0 stands for a process outside of this pid namespace.

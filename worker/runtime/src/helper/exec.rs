@@ -1,4 +1,4 @@
-//! `__container-exec`: enters a container and runs one command there. `container/exec.rs` describes
+//! `__container-exec`: enters a container and runs one command there. `../exec.rs` describes
 //! the protocol on descriptor 0.
 //!
 //! There are two processes: this one enters all namespaces except the pid namespace, which only its

@@ -97,7 +97,6 @@ pub fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Er
     move |source| Error::Io { action, path: path.to_owned(), source }
 }
 
-/// A volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Volume {
     pub name: String,
@@ -276,7 +275,6 @@ impl Volumes {
     }
 }
 
-/// A locked volume.
 pub struct Locked {
     volume: Volume,
     path: PathBuf,

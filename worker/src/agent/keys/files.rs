@@ -20,7 +20,6 @@ const UNFINISHED: &str = "new";
 /// Magic bytes of a file, which change with the format.
 const MAGIC: &[u8; 8] = b"weftkey1";
 
-/// Error of storing a key.
 #[derive(Debug, thiserror::Error)]
 #[error("failed to store WireGuard keys in {path}")]
 pub struct KeyError {

@@ -3,7 +3,6 @@
 use weft_model::TaskState;
 use weft_worker_runtime::Exit;
 
-/// Result of a task.
 pub(super) struct TaskOutcome {
     pub state: TaskState,
     pub message: &'static str,

@@ -33,7 +33,6 @@ impl Kind {
     }
 }
 
-/// Source of output.
 pub(super) enum Source {
     Pipe(pipe::Receiver),
     Terminal(Pty),

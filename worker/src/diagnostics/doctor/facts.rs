@@ -15,7 +15,6 @@ use super::platform::Platform;
 use crate::network::firewall::{FirewallStatus, Ports};
 use crate::{diagnostics::metrics::DiskSpace, local::Pending};
 
-/// All facts.
 #[derive(Clone, Debug)]
 pub struct Facts {
     pub host: Host,
@@ -45,7 +44,6 @@ pub struct Host {
     pub policy: Policy,
     /// Required ports that other processes use.
     pub taken: Vec<TakenPort>,
-    /// Directories of the daemon.
     pub directories: Vec<Directory>,
     /// Number of DNS servers of the host.
     pub resolvers: usize,
@@ -70,13 +68,11 @@ pub struct TakenPort {
     /// "tcp" or "udp".
     pub protocol: &'static str,
     pub port: u16,
-    /// Purpose of the port.
     pub purpose: &'static str,
     /// Process ID and name of its owner.
     pub holder: String,
 }
 
-/// A directory of the daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directory {
     /// "state" or "run".
@@ -88,7 +84,6 @@ pub struct Directory {
     pub needed: u64,
 }
 
-/// Properties of a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundDirectory {
     /// User ID of its owner.
@@ -99,7 +94,6 @@ pub struct FoundDirectory {
     pub room: Option<DiskSpace>,
 }
 
-/// Status of the daemon.
 #[derive(Clone, Debug, Default)]
 pub struct Daemon {
     /// Changes that the kernel rejected in the last reconciliation.
@@ -157,7 +151,6 @@ pub struct AilingService {
     pub is_fault: bool,
 }
 
-/// A failed container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failed {
     pub name: String,
@@ -171,7 +164,6 @@ pub struct Failed {
 /// The node as a member of a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Member {
-    /// The session with the managers.
     pub session: Session,
     /// Managers, with the result of a call to each.
     pub managers: Vec<Called>,
@@ -197,10 +189,8 @@ pub struct Member {
     pub quorum: Option<Quorum>,
 }
 
-/// The session with the managers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Session {
-    /// Manager of the session.
     pub manager: Option<SocketAddr>,
     /// Reason why there is no session.
     pub error: String,
@@ -307,5 +297,4 @@ pub struct Quorum {
     pub full: Vec<(String, u128, u128)>,
 }
 
-/// Names of nodes by address.
 pub type Names = BTreeMap<IpAddr, String>;

@@ -47,7 +47,6 @@ const CAPABILITIES: [(caps::Capability, &str); 4] = [
 pub struct Query {
     /// State directory, if known.
     pub state_dir: Option<PathBuf>,
-    /// Run directory.
     pub run_dir: PathBuf,
     /// Daemon settings for the host.
     pub policy: Policy,

@@ -27,7 +27,6 @@ pub type Labels = Vec<(&'static str, String)>;
 pub struct Family {
     /// Name without prefix, unit and `_total`.
     pub name: &'static str,
-    /// Description.
     pub help: &'static str,
     pub unit: Option<Unit>,
     pub series: Series,
@@ -75,7 +74,6 @@ impl Series {
     }
 }
 
-/// Creates a gauge with one value.
 pub fn gauge(name: &'static str, help: &'static str, value: impl Into<Amount>) -> Family {
     gauges(name, help, [(Labels::new(), value.into().0)])
 }
@@ -89,7 +87,6 @@ pub fn gauges(
     Family { name, help, unit: None, series: Series::Gauge(series.into_iter().collect()) }
 }
 
-/// Creates a counter with one value.
 pub fn counter(name: &'static str, help: &'static str, value: u64) -> Family {
     counters(name, help, [(Labels::new(), value)])
 }
@@ -110,7 +107,6 @@ pub fn histogram(name: &'static str, help: &'static str, histogram: Histogram) -
 }
 
 impl Family {
-    /// Sets the unit.
     #[must_use]
     pub fn in_unit(mut self, unit: Unit) -> Self {
         self.unit = Some(unit);

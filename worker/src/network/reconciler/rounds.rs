@@ -167,7 +167,6 @@ impl<K: HostKernel> Loop<K> {
         }
     }
 
-    /// Reads the current inputs.
     fn read_inputs(&mut self) -> Inputs {
         let (source, assignments) = self.assigned.borrow_and_update().clone();
         let own = self.own.as_mut().map(|own| {
@@ -320,7 +319,6 @@ struct Settled {
     report: Report,
 }
 
-/// Inputs of a reconciliation.
 struct Inputs {
     source: Source,
     assignments: Arc<Assignments>,

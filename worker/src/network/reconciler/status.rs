@@ -7,7 +7,6 @@ use weft_model::object::Holder;
 use super::ports::UnavailablePorts;
 use crate::network::durations::DurationCounts;
 
-/// Status of the reconciliation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReconcileStatus {
     /// Number of finished reconciliations.

@@ -20,7 +20,6 @@ const LANES: usize = 8;
 pub struct Choice {
     /// The kernel, or the userspace process.
     pub engine: Engine,
-    /// Reason for the selection.
     pub reason: String,
     /// Parallel links to each other node.
     pub lanes: u16,

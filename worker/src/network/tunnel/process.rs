@@ -53,7 +53,6 @@ pub enum ProcessError {
     Waiting,
 }
 
-/// The program to run.
 #[derive(Clone, Debug)]
 pub struct Program {
     pub path: PathBuf,
