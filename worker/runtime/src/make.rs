@@ -291,10 +291,10 @@ pub(super) fn kill_leftovers(layout: &Layout) -> Result<(), Error> {
             }
         }
     }
-    match StoredContainer::load(layout)? {
-        Some(kept) => cgroup::kill(&kept.applied.dirs),
-        None => Ok(()),
+    if let Some(kept) = StoredContainer::load(layout)? {
+        cgroup::kill(&kept.applied.dirs);
     }
+    Ok(())
 }
 
 /// Removes cgroups and directories. The configuration is removed last, in one step.

@@ -9,7 +9,7 @@ use std::{
     borrow::Cow,
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,7 @@ use weft_model::{Assignments, Change, assignments::Item};
 use weft_proto::file;
 
 use self::environments::Environments;
+use crate::mutex::lock;
 
 /// Name of the file. A new version is written to a second file and renamed, so that a crash leaves
 /// either the old or the new one.
@@ -81,7 +82,7 @@ impl Cache {
     /// Keeps the variables of tasks in a run directory.
     #[must_use]
     pub fn with_run_dir(self, run_dir: Option<&Path>) -> Self {
-        *self.environments() = run_dir.map(Environments::open);
+        *lock(&self.environments) = run_dir.map(Environments::open);
         self
     }
 
@@ -97,7 +98,7 @@ impl Cache {
                 assignments.take(saved.changes, saved.revision);
             }
         }
-        if let Some(environments) = self.environments().as_ref() {
+        if let Some(environments) = lock(&self.environments).as_ref() {
             environments.restore(&mut assignments);
         }
         Some(assignments)
@@ -124,7 +125,7 @@ impl Cache {
     /// # Errors
     /// If the disk fails; the previous assignments are then kept.
     pub fn save(&self, assignments: &Assignments) -> Result<(), CacheError> {
-        let mut revision = self.revision.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut revision = lock(&self.revision);
         *revision = Some(assignments.revision);
         self.save_any(assignments)
     }
@@ -134,7 +135,7 @@ impl Cache {
     /// # Errors
     /// If the disk fails; the previous assignments are then kept.
     pub fn amend(&self, assignments: &Assignments) -> Result<(), CacheError> {
-        let revision = self.revision.lock().unwrap_or_else(PoisonError::into_inner);
+        let revision = lock(&self.revision);
         match revision.is_none_or(|saved| saved == assignments.revision) {
             true => self.save_any(assignments),
             false => Ok(()),
@@ -143,7 +144,7 @@ impl Cache {
 
     fn save_any(&self, assignments: &Assignments) -> Result<(), CacheError> {
         let failed = |source| CacheError { path: self.directory.join(FILE), source };
-        let (kept, mut environments) = (without_secrets(assignments), self.environments());
+        let (kept, mut environments) = (without_secrets(assignments), lock(&self.environments));
         let Some(environments) = environments.as_mut() else {
             return self.save_all_or_changes(kept).map_err(failed);
         };
@@ -154,7 +155,7 @@ impl Cache {
     }
 
     fn save_all_or_changes(&self, assignments: Cow<'_, Assignments>) -> io::Result<()> {
-        let mut base = self.lock();
+        let mut base = lock(&self.base);
         if let Some(base) = base.as_mut().filter(|_| self.directory.join(FILE).exists()) {
             let body = encode(&base.changes_to(&assignments))?;
             if let Some(left) = base.budget.checked_sub(body.len()) {
@@ -188,7 +189,7 @@ impl Cache {
     /// # Errors
     /// If the disk fails; the previous file is then kept.
     pub fn encrypt(&self) -> io::Result<()> {
-        let mut base = self.lock();
+        let mut base = lock(&self.base);
         // If this fails, the next save replaces both files.
         *base = None;
         [FILE, CHANGES_FILE].into_iter().try_for_each(|name| {
@@ -200,10 +201,10 @@ impl Cache {
 
     /// Deletes the assignments after the node has left its cluster.
     pub fn erase(&self) {
-        if let Some(environments) = self.environments().as_mut() {
+        if let Some(environments) = lock(&self.environments).as_mut() {
             environments.keep_for(&Assignments::default());
         }
-        let mut base = self.lock();
+        let mut base = lock(&self.base);
         *base = None;
         self.remove(FILE);
         self.remove(CHANGES_FILE);
@@ -212,14 +213,6 @@ impl Cache {
     fn remove(&self, name: &str) {
         // Fails if there is no file. Any other file is replaced by the next save.
         let _ = fs::remove_file(self.directory.join(name));
-    }
-
-    fn environments(&self) -> MutexGuard<'_, Option<Environments>> {
-        self.environments.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Base>> {
-        self.base.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,12 +1,11 @@
 //! Reports about this node's tasks that the managers have not confirmed yet.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Mutex};
 
 use tokio::sync::watch;
 use weft_model::{TaskId, command::TaskReport};
+
+use crate::mutex::lock;
 
 /// Maximum length of a text in characters, as in the state. An error may quote a whole argument.
 const TEXT_MAX: usize = 1_000;
@@ -42,7 +41,7 @@ impl ReportQueue {
         for text in [&mut report.message, &mut report.error] {
             *text = text.chars().take(TEXT_MAX).collect();
         }
-        let mut queue = self.lock();
+        let mut queue = lock(&self.queue);
         queue.next += 1;
         let number = queue.next;
         queue.reports.insert(report.task, Entry { number, report });
@@ -52,12 +51,12 @@ impl ReportQueue {
 
     /// Removes a task that is no longer assigned to this node.
     pub fn forget(&self, task: TaskId) {
-        self.lock().reports.remove(&task);
+        lock(&self.queue).reports.remove(&task);
     }
 
     /// Returns the reports after number `after`, and the number of the newest.
     pub fn since(&self, after: u64) -> (Vec<TaskReport>, u64) {
-        let queue = self.lock();
+        let queue = lock(&self.queue);
         let mut newer: Vec<_> =
             queue.reports.values().filter(|entry| entry.number > after).cloned().collect();
         newer.sort_by_key(|entry| entry.number);
@@ -68,11 +67,6 @@ impl ReportQueue {
     /// Subscribes to the number of the newest report.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
-    }
-
-    /// Locks the queue. Each change is one call, so it is consistent even after a panic.
-    fn lock(&self) -> MutexGuard<'_, StatusQueue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

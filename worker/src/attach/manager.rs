@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -20,6 +20,7 @@ use super::{
 };
 use crate::cluster::{Assigned, LeaderRequest};
 use crate::host::netns::{Identity, RouteOwner};
+use crate::mutex::lock;
 use crate::{containers::context::Context, network::desired::AssignmentIndex};
 
 /// How long the managers and the kernel may take until an attachment is ready.
@@ -123,8 +124,7 @@ impl AttachmentManager {
     }
 
     pub(super) fn calls(&self) -> std::sync::MutexGuard<'_, BTreeSet<AttachmentId>> {
-        // Each change is one call, so the set is consistent even after a panic.
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.calls)
     }
 
     /// Attaches a namespace to a network and returns when its name resolves. A retry with the same

@@ -13,6 +13,7 @@ use weft_model::AttachmentId;
 
 use super::Device;
 use crate::host::netns::{Identity, RouteOwner};
+use crate::mutex::lock;
 use weft_proto::file;
 
 /// File with all attachments. A new version is written to a second file and renamed.
@@ -121,7 +122,7 @@ impl AttachmentStore {
         change: impl FnOnce(&mut Intents) -> Result<T, E>,
     ) -> Result<T, E> {
         // The file is consistent even after a panic.
-        let _writing = self.writing.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let _writing = lock(&self.writing);
         let mut next = self.intents.borrow().clone();
         let answer = change(&mut next)?;
         if next != *self.intents.borrow() {

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::{Duration, SystemTime},
 };
 
@@ -18,6 +18,8 @@ use weft_model::{
     spec::{Health as Spec, HealthTest},
 };
 use weft_worker_runtime::{ContainerId, Error, ExecConfig, ExecIo, Runtime, Terminal};
+
+use crate::mutex::lock;
 
 /// Number of probes that are kept (Docker's).
 pub const PROBES_KEPT: usize = 5;
@@ -67,21 +69,16 @@ pub struct HealthRegistry(Mutex<BTreeMap<TaskId, Health>>);
 impl HealthRegistry {
     /// Saves the current health.
     pub fn note(&self, task: TaskId, health: Health) {
-        self.lock().insert(task, health);
+        lock(&self.0).insert(task, health);
     }
 
     /// Removes a container that has ended.
     pub fn forget(&self, task: TaskId) {
-        self.lock().remove(&task);
+        lock(&self.0).remove(&task);
     }
 
     pub fn of(&self, task: TaskId) -> Option<Health> {
-        self.lock().get(&task).cloned()
-    }
-
-    /// Locks the map. Each change is one call, so it is consistent even after a panic.
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, Health>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).get(&task).cloned()
     }
 }
 

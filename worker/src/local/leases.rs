@@ -6,7 +6,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -15,6 +15,7 @@ use weft_proto::v1::{AttachForeignRequest, EndpointSpec};
 
 use super::named::{ambiguous, is_exact_match, prefers_local};
 use super::{LocalEngine, error::CallError};
+use crate::mutex::lock;
 use crate::{cluster::LeaderRequest, network::desired::AssignmentIndex};
 
 /// How long the managers may take to assign addresses.
@@ -26,12 +27,11 @@ pub(super) struct Leases(Mutex<BTreeSet<AttachmentId>>);
 
 impl Leases {
     fn change(&self, change: impl FnOnce(&mut BTreeSet<AttachmentId>)) {
-        // Each change is one call, so the set is consistent even after a panic.
-        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut lock(&self.0));
     }
 
     fn holds(&self, id: AttachmentId) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&id)
+        lock(&self.0).contains(&id)
     }
 }
 

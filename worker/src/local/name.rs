@@ -2,10 +2,12 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use weft_model::State;
+
+use crate::mutex::lock;
 
 /// Words that are combined in pairs; no word is a prefix of another.
 const FIRST: [&str; 40] = [
@@ -37,7 +39,7 @@ pub(super) struct Reserved<'a> {
 impl Names {
     /// Reserves a name that no container has or is about to get. `state` returns the newest state.
     pub(super) fn reserve(&self, state: impl FnOnce() -> Arc<State>) -> Reserved<'_> {
-        let mut reserved = self.reserved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reserved = lock(&self.reserved);
         // Read under the lock, so that the state has the names whose reservation has ended.
         let state = state();
         let taken = |name: &str| {
@@ -57,7 +59,7 @@ impl Reserved<'_> {
 
 impl Drop for Reserved<'_> {
     fn drop(&mut self) {
-        let mut reserved = self.names.reserved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reserved = lock(&self.names.reserved);
         reserved.remove(&self.name);
     }
 }

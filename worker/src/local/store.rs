@@ -5,7 +5,7 @@
 
 use std::{
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::SystemTime,
 };
 
@@ -16,6 +16,7 @@ use weft_model::{
 };
 
 use super::log::{Log, LogError};
+use crate::mutex::lock;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ProposeError {
@@ -129,6 +130,7 @@ impl Inner {
     /// Writes all queued changes. If another caller is writing, the changes are either part of its
     /// write or written here.
     fn write(&self) {
+        // A choice that panics loses only its own change; the log and the queue stay consistent.
         let mut log = lock(&self.log);
         let waiting = std::mem::take(&mut *lock(&self.waiting));
         if waiting.is_empty() {
@@ -192,11 +194,6 @@ fn decide(
     let (next, applied) = state.attempt(&entry)?;
     *state = next;
     Ok((applied, Some(entry)))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // A choice that panics loses only its own change; the log and the queue stay consistent.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Converts a time of the node's clock. The state never lets time go backwards.

@@ -18,10 +18,7 @@ use std::{
     collections::BTreeSet,
     fmt::{self, Display},
     path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -173,7 +170,6 @@ struct Inner {
     external: External,
     managed: Managed,
     available: Available,
-    has_scanned: AtomicBool,
     users: Mutex<Vec<Users>>,
 }
 
@@ -214,11 +210,6 @@ impl Plugins {
         self.0.available.subscribe()
     }
 
-    /// Whether [`Self::available`] has its first result.
-    pub fn has_scanned(&self) -> bool {
-        self.0.has_scanned.load(Ordering::Acquire)
-    }
-
     /// Adds a source of users, which keep a plugin from being disabled or removed. `users` returns
     /// pairs of a plugin's name and a user such as `network blue`.
     pub fn add_users(&self, users: impl Fn() -> Vec<(String, String)> + Send + Sync + 'static) {
@@ -237,13 +228,13 @@ impl Plugins {
     }
 
     async fn follow_external(&self) {
-        let mut known = BTreeSet::new();
+        let (mut known, mut is_first) = (BTreeSet::new(), true);
         loop {
             let now = self.0.external.scan().await;
             self.0.available.send_if_modified(|all| {
                 all.retain(|plugin| !known.contains(plugin));
                 all.extend(now.iter().cloned());
-                !self.0.has_scanned.swap(true, Ordering::AcqRel) || known != now
+                std::mem::take(&mut is_first) || known != now
             });
             known = now;
             tokio::time::sleep(SCAN_EVERY).await;

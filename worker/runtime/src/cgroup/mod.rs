@@ -158,9 +158,8 @@ pub(crate) fn remove(dirs: &[PathBuf]) -> Result<(), Error> {
 }
 
 /// Kills the processes in the cgroups without waiting.
-pub(crate) fn kill(dirs: &[PathBuf]) -> Result<(), Error> {
+pub(crate) fn kill(dirs: &[PathBuf]) {
     dirs.iter().for_each(|dir| kill_all(dir));
-    Ok(())
 }
 
 fn kill_all(dir: &Path) {

@@ -232,7 +232,7 @@ impl Runtime for Embedded {
         if let Some(kept) =
             StoredContainer::load(&self.layout(id))?.filter(|kept| kept.config.spec.pid.is_shared())
         {
-            cgroup::kill(&kept.applied.dirs)?;
+            cgroup::kill(&kept.applied.dirs);
         }
         crate::failpoint!("container.release.done");
         Ok(())

@@ -4,7 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use weft_dns::{SharedNames, in_stack};
@@ -16,6 +16,7 @@ use weft_model::{
 use weft_overlay::Vips;
 
 use super::{AssignmentIndex, services_in};
+use crate::mutex::lock;
 
 /// The services of all networks of a node.
 #[derive(Debug, Default)]
@@ -96,7 +97,7 @@ impl ServiceTables {
             several => {
                 let merge =
                     || Arc::new(several.iter().flat_map(|(_, vips)| Vips::clone(vips)).collect());
-                let mut merged = self.merged.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut merged = lock(&self.merged);
                 Arc::clone(
                     merged.entry(several.iter().map(|(id, _)| *id).collect()).or_insert_with(merge),
                 )
