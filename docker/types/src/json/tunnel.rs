@@ -50,17 +50,29 @@ objects! {
 impl Tunnel {
     /// `links` is `None` if the node did not report them.
     pub fn new(tunnel: &v1::NodeTunnel, links: Option<&v1::NodeLinksResponse>) -> Self {
+        let v1::NodeTunnel {
+            engine: _,
+            reason,
+            public_key,
+            generation,
+            since,
+            rotation: _,
+            waiting_for,
+            address,
+            port,
+            lanes,
+        } = tunnel.clone();
         Self {
             engine: engine(tunnel.engine()),
-            reason: tunnel.reason.clone(),
-            public_key: STANDARD.encode(&tunnel.public_key),
-            generation: tunnel.generation,
-            since: rfc3339(tunnel.since.as_ref()),
+            reason,
+            public_key: STANDARD.encode(public_key),
+            generation,
+            since: rfc3339(since.as_ref()),
             rotation: rotation(tunnel.rotation()),
-            waiting_for: tunnel.waiting_for.clone(),
-            address: tunnel.address.clone(),
-            port: tunnel.port,
-            lanes: tunnel.lanes,
+            waiting_for,
+            address,
+            port,
+            lanes,
             ports: ports(tunnel),
             links: links.map(|links| links.peers.iter().map(Link::new).collect()),
             drops: links.map(|links| links.drops.clone()),
