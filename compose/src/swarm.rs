@@ -10,8 +10,18 @@ use std::{
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
+use weft_docker_types::{
+    json::{
+        network::Network,
+        node::Node,
+        secret::{Secret, SecretSpec},
+        service::Service,
+        service_spec::ServiceSpec,
+    },
+    object::Labels,
+};
 
-use self::fields::{Field, items, same, text, transfer};
+use self::fields::{mapping, set};
 use crate::{BASE64, STANDALONE, print};
 
 const STACK_LABEL: &str = "com.docker.stack.namespace";
@@ -23,11 +33,12 @@ const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
 /// The answers to `GET /services`, `/networks`, `/secrets`, `/configs` and `/nodes`.
 #[derive(Default)]
 pub struct Swarm {
-    pub services: Vec<Value>,
-    pub networks: Vec<Value>,
-    pub secrets: Vec<Value>,
-    pub configs: Vec<Value>,
-    pub nodes: Vec<Value>,
+    /// Each service with the settings that no field has taken, by their paths.
+    pub services: Vec<(Service, Vec<(String, Value)>)>,
+    pub networks: Vec<Network>,
+    pub secrets: Vec<Secret>,
+    pub configs: Vec<Secret>,
+    pub nodes: Vec<Node>,
 }
 
 pub struct Options<'a> {
@@ -56,16 +67,17 @@ pub struct Export {
 /// # Errors
 /// A name in `options.only` that is neither a stack nor a service.
 pub fn export<'a>(swarm: &Swarm, options: &Options<'a>) -> Result<Export, &'a str> {
-    let matches = |spec: &Value, name: &str| spec["Name"] == name || stack_of(spec) == name;
-    let specs = || swarm.services.iter().map(|service| &service["Spec"]);
-    if let Some(name) = options.only.iter().find(|name| !specs().any(|spec| matches(spec, name))) {
+    let matches =
+        |spec: &ServiceSpec, name: &str| spec.name == name || stack_of(&spec.labels) == name;
+    let specs = || swarm.services.iter().map(|(service, unread)| (&service.spec, unread));
+    if let Some(name) = options.only.iter().find(|name| !specs().any(|it| matches(it.0, name))) {
         return Err(name);
     }
     let mut writer = Writer { swarm, options, files: BTreeMap::new(), export: Export::default() };
     let everything = options.only.is_empty();
     specs()
-        .filter(|spec| everything || options.only.iter().any(|name| matches(spec, name)))
-        .for_each(|spec| writer.service(spec));
+        .filter(|(spec, _)| everything || options.only.iter().any(|name| matches(spec, name)))
+        .for_each(|(spec, unread)| writer.service(spec, unread));
     if everything {
         writer.unused_objects();
     }
@@ -80,38 +92,24 @@ pub fn export<'a>(swarm: &Swarm, options: &Options<'a>) -> Result<Export, &'a st
     Ok(export)
 }
 
-fn stack_of(spec: &Value) -> &str {
-    text(&spec["Labels"][STACK_LABEL])
+fn stack_of(labels: &Labels) -> &str {
+    labels.get(STACK_LABEL).map_or("", String::as_str)
 }
 
 /// Drops the labels that a deployment adds.
-fn labels(mut labels: Value) -> Value {
-    if let Some(map) = labels.as_object_mut() {
-        map.retain(|key, _| !key.starts_with("com.docker.stack."));
-    }
-    labels
+fn labels(labels: Labels) -> Value {
+    labels.into_iter().filter(|(key, _)| !key.starts_with("com.docker.stack.")).collect()
 }
 
-const NETWORK: &[Field] = &[
-    ("Name", "name", same),
-    ("Driver", "driver", same),
-    ("Labels", "labels", labels),
-    ("Options", "driver_opts", same),
-    ("Internal", "internal", same),
-    ("Attachable", "attachable", same),
-    ("EnableIPv6", "enable_ipv6", same),
-];
-const SUBNET: &[Field] = &[
-    ("Subnet", "subnet", same),
-    ("IPRange", "ip_range", same),
-    ("Gateway", "gateway", same),
-    ("AuxiliaryAddresses", "aux_addresses", same),
-];
-const SECRET: &[Field] = &[
-    ("Name", "name", same),
-    ("Labels", "labels", labels),
-    ("Templating/Name", "template_driver", same),
-];
+/// Converts a secret or config without its content.
+fn definition(spec: &SecretSpec) -> Value {
+    let SecretSpec { name, labels: all, data: _, templating } = spec.clone();
+    mapping([
+        ("name", name.into()),
+        ("labels", labels(all)),
+        ("template_driver", templating.name.into()),
+    ])
+}
 
 struct Writer<'a> {
     swarm: &'a Swarm,
@@ -141,16 +139,16 @@ impl Writer<'_> {
 
     fn unused_objects(&mut self) {
         let swarm = self.swarm;
-        let own = |network: &&Value| network["Scope"] == "swarm" && network["Ingress"] != true;
+        let own = |network: &&Network| network.scope == "swarm" && !network.ingress;
         swarm.networks.iter().filter(own).for_each(|network| self.network(network));
-        swarm.configs.iter().for_each(|config| self.config(&config["Spec"]));
+        swarm.configs.iter().for_each(|config| self.config(&config.spec));
         for secret in &swarm.secrets {
-            self.secret(&secret["Spec"]);
+            self.secret(&secret.spec);
         }
     }
 
-    fn network(&mut self, network: &Value) {
-        let (name, driver) = (text(&network["Name"]), text(&network["Driver"]));
+    fn network(&mut self, network: &Network) {
+        let (name, driver) = (network.name.as_str(), network.driver.as_str());
         if driver == "host" || name == BRIDGE {
             return;
         } else if driver != "overlay" {
@@ -159,46 +157,58 @@ impl Writer<'_> {
                  {driver}; create it with weft network create"
             ));
         }
-        let mut source = network.clone();
-        if let Some(options) = source["Options"].as_object_mut() {
-            options.remove(VNI_OPTION);
-            // Swarm encrypts whatever the value is.
-            options.entry("encrypted").and_modify(|value| *value = "true".into());
+        let (mut options, ipam) = (network.options.clone(), &network.ipam);
+        options.remove(VNI_OPTION);
+        // Swarm encrypts whatever the value is.
+        options.entry("encrypted".into()).and_modify(|value| *value = "true".into());
+        let mut entry = mapping([
+            ("name", name.into()),
+            ("driver", driver.into()),
+            ("labels", labels(network.labels.clone())),
+            ("driver_opts", json!(options)),
+            ("internal", network.internal.into()),
+            ("attachable", network.attachable.into()),
+            ("enable_ipv6", network.enable_ipv6.into()),
+        ]);
+        if !matches!(ipam.driver.as_str(), "" | "default") {
+            set(&mut entry, "ipam/driver", json!(ipam.driver));
+            set(&mut entry, "ipam/options", json!(ipam.options));
         }
-        let mut entry = transfer(&mut source, NETWORK);
-        if !matches!(text(&network["IPAM"]["Driver"]), "" | "default") {
-            fields::set(&mut entry, "ipam/driver", network["IPAM"]["Driver"].clone());
-            fields::set(&mut entry, "ipam/options", network["IPAM"]["Options"].clone());
-        }
-        let subnets = items(&network["IPAM"]["Config"]).iter();
-        if subnets.clone().all(|pool| (self.options.keeps_subnet)(name, text(&pool["Subnet"]))) {
-            let pools = subnets.map(|pool| transfer(&mut pool.clone(), SUBNET));
-            fields::set(&mut entry, "ipam/config", pools.collect());
+        if ipam.config.iter().all(|pool| (self.options.keeps_subnet)(name, &pool.subnet)) {
+            let pools = ipam.config.iter().map(|pool| {
+                mapping([
+                    ("subnet", json!(pool.subnet)),
+                    ("ip_range", json!(pool.ip_range)),
+                    ("gateway", json!(pool.gateway)),
+                    ("aux_addresses", json!(pool.aux_addresses)),
+                ])
+            });
+            set(&mut entry, "ipam/config", pools.collect());
         } else {
             self.warn(format!("network {name}: has another subnet, because its own is taken"));
         }
-        *self.entry(stack_of(network), "networks", name) = entry;
+        *self.entry(stack_of(&network.labels), "networks", name) = entry;
     }
 
-    fn config(&mut self, spec: &Value) {
-        let mut entry = transfer(&mut spec.clone(), SECRET);
-        let bytes = BASE64_STANDARD.decode(text(&spec["Data"])).ok();
+    fn config(&mut self, spec: &SecretSpec) {
+        let mut entry = definition(spec);
+        let bytes = BASE64_STANDARD.decode(&spec.data).ok();
         match bytes.and_then(|bytes| String::from_utf8(bytes).ok()) {
             Some(content) => entry["content"] = content.into(),
-            None => entry[BASE64] = spec["Data"].clone(),
+            None => entry[BASE64] = spec.data.as_str().into(),
         }
-        *self.entry(stack_of(spec), "configs", text(&spec["Name"])) = entry;
+        *self.entry(stack_of(&spec.labels), "configs", &spec.name) = entry;
     }
 
     /// Returns whether the content of the secret is known.
-    fn secret(&mut self, spec: &Value) -> bool {
-        let (stack, name) = (stack_of(spec), text(&spec["Name"]));
+    fn secret(&mut self, spec: &SecretSpec) -> bool {
+        let (stack, name) = (stack_of(&spec.labels), &spec.name);
         let Some(file) = (self.options.secret_file)(name) else {
             self.warn(format!("secret {name}: only its name, because Swarm keeps the content"));
             self.refer(stack, "secrets", name);
             return false;
         };
-        let mut entry = transfer(&mut spec.clone(), SECRET);
+        let mut entry = definition(spec);
         entry["file"] = file.to_string_lossy().into();
         *self.entry(stack, "secrets", name) = entry;
         true

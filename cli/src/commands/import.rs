@@ -191,7 +191,7 @@ async fn copy_node_labels(
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
     for source in &swarm.nodes {
-        let hostname = source["Description"]["Hostname"].as_str().unwrap_or_default();
+        let hostname = &source.description.hostname;
         let Some(node) = nodes.iter().find(|node| node.hostname.eq_ignore_ascii_case(hostname))
         else {
             warn(
@@ -200,8 +200,7 @@ async fn copy_node_labels(
             )?;
             continue;
         };
-        let mut label_add: BTreeMap<String, String> =
-            serde_json::from_value(source["Spec"]["Labels"].clone()).unwrap_or_default();
+        let mut label_add = source.spec.labels.clone();
         label_add
             .retain(|key, value| node.spec.iter().all(|spec| spec.labels.get(key) != Some(value)));
         if label_add.is_empty() {

@@ -1,32 +1,19 @@
-//! Moves fields from Docker's JSON to the keys of a stack file. What stays behind is reported.
+//! Builds the values of a stack file, and finds the settings of Docker that stayed behind.
 
 use serde_json::{Value, json};
 
 use crate::node::{self, Node};
 
-/// Path in Docker's object, path in the stack file, and the conversion of the value.
-pub(super) type Field = (&'static str, &'static str, fn(Value) -> Value);
-
-pub(super) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+/// Returns a mapping with the values that are not empty. A key may be a path, such as `a/b`.
+pub(super) fn mapping<const N: usize>(entries: [(&str, Value); N]) -> Value {
+    let mut target = json!({});
+    entries.into_iter().for_each(|(path, value)| set(&mut target, path, value));
+    target
 }
 
-pub(super) fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
-pub(super) fn take(source: &mut Value, path: &str) -> Value {
-    source.pointer_mut(&format!("/{path}")).map(Value::take).unwrap_or_default()
-}
-
-/// Converts each item of the list at `path`.
-pub(super) fn each(
-    source: &mut Value,
-    path: &str,
-    convert: impl FnMut(&mut Value) -> Value,
-) -> Value {
-    let list = source.pointer_mut(&format!("/{path}")).and_then(Value::as_array_mut);
-    list.into_iter().flatten().map(convert).collect()
+/// Moves a setting out of Docker's object.
+pub(super) fn moved<T: Default + Into<Value>>(field: &mut T) -> Value {
+    std::mem::take(field).into()
 }
 
 /// Sets the value at `path`, unless it is empty.
@@ -40,15 +27,7 @@ fn is_empty(value: &Value) -> bool {
     [json!(null), json!(false), json!(""), json!([]), json!({})].contains(value)
 }
 
-pub(super) fn transfer(source: &mut Value, fields: &[Field]) -> Value {
-    let mut target = json!({});
-    for (from, to, convert) in fields {
-        set(&mut target, to, convert(take(source, from)));
-    }
-    target
-}
-
-/// Returns the paths of the values that were not taken and are not defaults.
+/// Returns the paths of the values that are not defaults, without the indices of lists.
 pub(super) fn remaining(value: &Value, path: &str) -> Vec<String> {
     match value {
         Value::Object(map) => {
@@ -56,26 +35,20 @@ pub(super) fn remaining(value: &Value, path: &str) -> Vec<String> {
         }
         Value::Array(items) => items.iter().flat_map(|item| remaining(item, path)).collect(),
         _ if is_empty(value) || *value == 0 || *value == "default" => Vec::new(),
-        _ => vec![path.to_owned()],
+        _ => vec![path.split(['[', ']']).step_by(2).collect()],
     }
 }
 
-pub(super) fn same(value: Value) -> Value {
-    value
+pub(super) fn duration(nanos: Option<u64>) -> Value {
+    in_units(nanos, &[(1_000_000_000, "s"), (1_000_000, "ms"), (1, "ns")])
 }
 
-/// Converts nanoseconds.
-pub(super) fn duration(value: Value) -> Value {
-    in_units(&value, &[(1_000_000_000, "s"), (1_000_000, "ms"), (1, "ns")])
+pub(super) fn size(bytes: Option<u64>) -> Value {
+    in_units(bytes, &[(1 << 20, "M"), (1, "")])
 }
 
-/// Converts bytes.
-pub(super) fn size(value: Value) -> Value {
-    in_units(&value, &[(1 << 20, "M"), (1, "")])
-}
-
-fn in_units(value: &Value, units: &[(u64, &str)]) -> Value {
-    let text = value.as_u64().and_then(|number| {
+fn in_units(number: Option<u64>, units: &[(u64, &str)]) -> Value {
+    let text = number.and_then(|number| {
         let (factor, unit) = units.iter().find(|(factor, _)| number.is_multiple_of(*factor))?;
         Some(format!("{}{unit}", number / factor))
     });
@@ -83,12 +56,17 @@ fn in_units(value: &Value, units: &[(u64, &str)]) -> Value {
 }
 
 /// Converts billionths of a CPU.
-pub(super) fn cpus(value: Value) -> Value {
-    value.as_f64().map(|nano| (nano / 1e9).to_string()).into()
+pub(super) fn cpus(nano: Option<u64>) -> Value {
+    nano.map(|nano| (nano as f64 / 1e9).to_string()).into()
 }
 
-pub(super) fn octal(value: Value) -> Value {
-    value.as_u64().map(|mode| format!("0{mode:o}")).into()
+pub(super) fn octal(mode: Option<u32>) -> Value {
+    mode.map(|mode| format!("0{mode:o}")).into()
+}
+
+/// Writes a whole number without a fraction, as Go does.
+pub(super) fn ratio(ratio: f64) -> Value {
+    if ratio.fract() == 0.0 { (ratio as i64).into() } else { ratio.into() }
 }
 
 pub(super) fn node(value: &Value) -> Node {

@@ -1,270 +1,283 @@
-//! Converts the spec of a Swarm service.
+//! Converts the spec of a Swarm service. Each setting is moved out of the spec, so that those which
+//! stay behind can be reported.
+
+use std::mem::take;
 
 use serde_json::{Value, json};
+use weft_docker_types::json::{
+    container_spec::{ContainerSpec, DnsConfig, host_entries},
+    mount::{Mount, VolumeOptions},
+    port::PortConfig,
+    process::{HealthConfig, Ulimit},
+    rollout::UpdateConfig,
+    secret::File,
+    service_spec::ServiceSpec,
+    task_spec::{Limits, RestartPolicy},
+};
 
 use super::{
     BRIDGE, Writer,
-    fields::{
-        Field, cpus, duration, each, items, octal, remaining, same, set, size, take, text, transfer,
-    },
+    fields::{cpus, duration, mapping, moved, octal, ratio, remaining, set, size},
     labels, stack_of,
 };
 
-const MODES: [(&str, &str); 3] =
-    [("Global", "global"), ("ReplicatedJob", "replicated-job"), ("GlobalJob", "global-job")];
-
-const CONTAINER: &[Field] = &[
-    ("Image", "image", same),
-    ("Command", "entrypoint", same),
-    ("Args", "command", same),
-    ("Env", "environment", environment),
-    ("Labels", "labels", labels),
-    ("Hostname", "hostname", same),
-    ("Dir", "working_dir", same),
-    ("User", "user", same),
-    ("Groups", "group_add", same),
-    ("Init", "init", same),
-    ("TTY", "tty", same),
-    ("OpenStdin", "stdin_open", same),
-    ("ReadOnly", "read_only", same),
-    ("StopSignal", "stop_signal", same),
-    ("StopGracePeriod", "stop_grace_period", duration),
-    ("Hosts", "extra_hosts", hosts),
-    ("DNSConfig/Nameservers", "dns", same),
-    ("DNSConfig/Search", "dns_search", same),
-    ("DNSConfig/Options", "dns_opt", same),
-    ("Sysctls", "sysctls", same),
-    ("CapabilityAdd", "cap_add", same),
-    ("CapabilityDrop", "cap_drop", same),
-    ("Ulimits", "ulimits", ulimits),
-    ("OomScoreAdj", "oom_score_adj", same),
-    ("Privileges/NoNewPrivileges", "security_opt", |on| {
-        json!((on == true).then_some(["no-new-privileges"]))
-    }),
-    ("Healthcheck/Test", "healthcheck/test", same),
-    ("Healthcheck/Interval", "healthcheck/interval", duration),
-    ("Healthcheck/Timeout", "healthcheck/timeout", duration),
-    ("Healthcheck/StartPeriod", "healthcheck/start_period", duration),
-    ("Healthcheck/StartInterval", "healthcheck/start_interval", duration),
-    ("Healthcheck/Retries", "healthcheck/retries", same),
-];
-const DEPLOY: &[Field] = &[
-    ("Labels", "labels", labels),
-    ("Mode/Replicated/Replicas", "replicas", same),
-    ("Mode/ReplicatedJob/TotalCompletions", "replicas", same),
-    ("EndpointSpec/Mode", "endpoint_mode", same),
-    ("TaskTemplate/Resources/Limits/NanoCPUs", "resources/limits/cpus", cpus),
-    ("TaskTemplate/Resources/Limits/MemoryBytes", "resources/limits/memory", size),
-    ("TaskTemplate/Resources/Limits/Pids", "resources/limits/pids", same),
-    ("TaskTemplate/Resources/Reservations/NanoCPUs", "resources/reservations/cpus", cpus),
-    ("TaskTemplate/Resources/Reservations/MemoryBytes", "resources/reservations/memory", size),
-    ("TaskTemplate/RestartPolicy/Condition", "restart_policy/condition", same),
-    ("TaskTemplate/RestartPolicy/Delay", "restart_policy/delay", duration),
-    ("TaskTemplate/RestartPolicy/MaxAttempts", "restart_policy/max_attempts", same),
-    ("TaskTemplate/RestartPolicy/Window", "restart_policy/window", duration),
-    ("TaskTemplate/Placement/MaxReplicas", "placement/max_replicas_per_node", same),
-    ("TaskTemplate/Placement/Preferences", "placement/preferences", |all| {
-        items(&all).iter().map(|one| json!({"spread": one["Spread"]["SpreadDescriptor"]})).collect()
-    }),
-    ("UpdateConfig", "update_config", |mut config| transfer(&mut config, UPDATE)),
-    ("RollbackConfig", "rollback_config", |mut config| transfer(&mut config, UPDATE)),
-];
-const UPDATE: &[Field] = &[
-    ("Parallelism", "parallelism", same),
-    ("Delay", "delay", duration),
-    ("Monitor", "monitor", duration),
-    ("FailureAction", "failure_action", same),
-    ("MaxFailureRatio", "max_failure_ratio", same),
-    ("Order", "order", same),
-];
-const LOGGING: &[Field] = &[
-    ("TaskTemplate/LogDriver/Name", "driver", same),
-    ("TaskTemplate/LogDriver/Options", "options", same),
-];
-const PORT: &[Field] = &[
-    ("Name", "name", same),
-    ("TargetPort", "target", same),
-    ("Protocol", "protocol", same),
-    ("PublishMode", "mode", same),
-];
-const MOUNT: &[Field] = &[
-    ("Type", "type", same),
-    ("Source", "source", same),
-    ("Target", "target", same),
-    ("ReadOnly", "read_only", same),
-    ("BindOptions/Propagation", "bind/propagation", same),
-    ("BindOptions/CreateMountpoint", "bind/create_host_path", same),
-    ("VolumeOptions/NoCopy", "volume/nocopy", same),
-    ("VolumeOptions/Subpath", "volume/subpath", same),
-    ("TmpfsOptions/SizeBytes", "tmpfs/size", size),
-    ("TmpfsOptions/Mode", "tmpfs/mode", octal),
-];
-const VOLUME: &[Field] = &[
-    ("VolumeOptions/Labels", "labels", labels),
-    ("VolumeOptions/DriverConfig/Name", "driver", same),
-    ("VolumeOptions/DriverConfig/Options", "driver_opts", same),
-];
-const FILE: &[Field] = &[
-    ("SecretName", "source", same),
-    ("ConfigName", "source", same),
-    ("File/Name", "target", same),
-    ("File/UID", "uid", same),
-    ("File/GID", "gid", same),
-    ("File/Mode", "mode", octal),
-];
-/// Fields that Docker sets itself.
-const GENERATED: [&str; 3] =
-    ["TaskTemplate/ForceUpdate", "TaskTemplate/Runtime", "TaskTemplate/Placement/Platforms"];
-
-fn environment(all: Value) -> Value {
-    items(&all).iter().filter_map(|entry| text(entry).split_once('=')).collect()
-}
-
-/// Converts lines of /etc/hosts.
-fn hosts(lines: Value) -> Value {
-    let lines = items(&lines).iter().filter_map(|line| text(line).split_once(' '));
-    lines
-        .flat_map(|(ip, names)| names.split_whitespace().map(move |name| format!("{name}:{ip}")))
-        .collect()
-}
-
-fn ulimits(all: Value) -> Value {
-    let limits = items(&all).iter();
-    limits
-        .map(|one| (text(&one["Name"]), json!({"soft": one["Soft"], "hard": one["Hard"]})))
-        .collect()
-}
-
 impl Writer<'_> {
-    pub(super) fn service(&mut self, original: &Value) {
-        let name = text(&original["Name"]);
-        let mode = MODES.iter().find(|(key, _)| original["Mode"][key].is_object());
-        let mode = mode.map_or("", |(_, word)| word);
+    /// `unread` are the settings that Docker's objects in Weft have no field for.
+    pub(super) fn service(&mut self, original: &ServiceSpec, unread: &[(String, Value)]) {
+        let (name, mode) = (original.name.as_str(), original.mode.word());
         if mode.ends_with("job") && !self.options.only.iter().any(|only| only == name) {
             let why = "the job would run again; name it to import it";
             return self.warn(format!("service {name}: left out, because {why}"));
         }
-        let stack = stack_of(original);
+        let stack = stack_of(&original.labels);
         let short = name.strip_prefix(&format!("{stack}_"));
         let (stack, key) = short.map_or(("", name), |key| (stack, key));
-        let spec = &mut original.clone();
-        let Some(container) = spec.pointer_mut("/TaskTemplate/ContainerSpec") else {
+        let mut spec = original.clone();
+        let Some(container) = &mut spec.template.container else {
             return self.warn(format!("service {name}: left out, because it runs no containers"));
         };
-        let mut entry = self.container(stack, container);
         // Docker adds the default tag. With it, deploying the original file would replace the tasks.
-        let written = text(&original["Labels"]["com.docker.stack.image"]);
-        if text(&entry["image"]).strip_suffix(":latest") == Some(written) {
-            entry["image"] = written.into();
+        if let Some(written) = original.labels.get("com.docker.stack.image")
+            && container.image.strip_suffix(":latest") == Some(written)
+        {
+            container.image.clone_from(written);
         }
-        let constraints =
-            each(spec, "TaskTemplate/Placement/Constraints", |one| self.constraint(one));
-        set(&mut entry, "deploy", transfer(spec, DEPLOY));
-        set(&mut entry, "deploy/mode", mode.into());
-        set(&mut entry, "deploy/placement/constraints", constraints);
-        set(&mut entry, "logging", transfer(spec, LOGGING));
-        set(&mut entry, "ports", each(spec, "EndpointSpec/Ports", |port| self.port(port)));
-        // Clients before API 1.25 put them at the top.
-        for path in ["Networks", "TaskTemplate/Networks"] {
-            let networks =
-                each(spec, path, |attachment| self.attach(stack, &mut entry, attachment));
-            if items(&networks).iter().any(|network| network == BRIDGE) {
-                self.warn(format!(
+        let mut entry = self.container(stack, container);
+        set(&mut entry, "deploy", self.deploy(&mut spec));
+        let log = spec.template.log.take().unwrap_or_default();
+        set(&mut entry, "logging/driver", log.name.into());
+        set(&mut entry, "logging/options", json!(log.options));
+        set(&mut entry, "ports", spec.endpoint.ports.iter_mut().map(|it| self.port(it)).collect());
+        let networks = spec.template.networks.take().unwrap_or_default();
+        for attachment in take(&mut spec.networks).into_iter().chain(networks) {
+            match self.use_network(stack, &attachment.target) {
+                Some(network) => {
+                    entry["networks"][network] = mapping([("aliases", attachment.aliases.into())]);
+                }
+                None => self.warn(format!(
                     "service {name}: the network bridge is left out, because tasks cannot join it; \
                      to reach them from its containers, publish a port or use an attachable overlay"
-                ));
+                )),
             }
         }
         *self.entry(stack, "services", key) = entry;
-        for path in GENERATED.into_iter().chain(["Name"]) {
-            take(spec, path);
-        }
-        for path in remaining(spec, "Spec") {
+        // The name is in the key, and Docker sets the others itself.
+        (spec.name, spec.template.force_update, spec.template.runtime) = Default::default();
+        let unread = unread.iter().filter(|(path, _)| path.starts_with("Spec."));
+        let unread = unread.flat_map(|(path, value)| remaining(value, path));
+        for path in remaining(&spec.into(), "Spec").into_iter().chain(unread) {
             self.warn(format!("service {name}: {path} is left out"));
         }
     }
 
-    fn container(&mut self, stack: &str, spec: &mut Value) -> Value {
-        let mut entry = transfer(spec, CONTAINER);
-        set(&mut entry, "volumes", each(spec, "Mounts", |mount| self.mount(stack, mount)));
-        for (field, section) in [("Secrets", "secrets"), ("Configs", "configs")] {
-            set(&mut entry, section, each(spec, field, |file| self.file(stack, section, file)));
+    fn container(&mut self, stack: &str, spec: &mut ContainerSpec) -> Value {
+        let DnsConfig { nameservers, search, options } = take(&mut spec.dns);
+        let no_new_privileges = spec.privileges.no_new_privileges.take() == Some(true);
+        let limit = |Ulimit { name, soft, hard }| (name, json!({"soft": soft, "hard": hard}));
+        let mut entry = mapping([
+            ("image", moved(&mut spec.image)),
+            ("entrypoint", moved(&mut spec.entrypoint)),
+            ("command", moved(&mut spec.args)),
+            (
+                "environment",
+                take(&mut spec.env).iter().filter_map(|it| it.split_once('=')).collect(),
+            ),
+            ("labels", labels(take(&mut spec.labels))),
+            ("hostname", moved(&mut spec.hostname)),
+            ("working_dir", moved(&mut spec.workdir)),
+            ("user", moved(&mut spec.user)),
+            ("group_add", moved(&mut spec.groups)),
+            ("init", moved(&mut spec.init)),
+            ("tty", moved(&mut spec.tty)),
+            ("stdin_open", moved(&mut spec.open_stdin)),
+            ("read_only", moved(&mut spec.read_only)),
+            ("stop_signal", moved(&mut spec.stop_signal)),
+            ("stop_grace_period", duration(spec.stop_grace_period.take())),
+            (
+                "extra_hosts",
+                spec.hosts.drain(..).flat_map(|it| host_entries(&it)).flatten().collect(),
+            ),
+            ("dns", nameservers.into()),
+            ("dns_search", search.into()),
+            ("dns_opt", options.into()),
+            ("sysctls", json!(take(&mut spec.sysctls))),
+            ("cap_add", moved(&mut spec.cap_add)),
+            ("cap_drop", moved(&mut spec.cap_drop)),
+            ("ulimits", spec.ulimits.drain(..).map(limit).collect()),
+            ("oom_score_adj", moved(&mut spec.oom_score_adj)),
+            ("security_opt", no_new_privileges.then_some(["no-new-privileges"]).into()),
+            ("healthcheck", health(take(&mut spec.health))),
+            ("volumes", spec.mounts.iter_mut().map(|mount| self.mount(stack, mount)).collect()),
+        ]);
+        let swarm = self.swarm;
+        let secrets = spec.secrets.drain(..).map(|it| {
+            if let Some(found) = swarm.secrets.iter().find(|secret| secret.id == it.id)
+                && !self.secret(&found.spec)
+            {
+                self.export.external_secrets.insert(it.name.clone());
+            }
+            self.file(stack, "secrets", it.name, it.file)
+        });
+        set(&mut entry, "secrets", secrets.collect());
+        let configs = spec.configs.drain(..).map(|it| {
+            if let Some(found) = swarm.configs.iter().find(|config| config.id == it.id) {
+                self.config(&found.spec);
+            }
+            self.file(stack, "configs", it.name, it.file)
+        });
+        set(&mut entry, "configs", configs.collect());
+        entry
+    }
+
+    fn deploy(&self, spec: &mut ServiceSpec) -> Value {
+        let (mode, task) = (spec.mode.word(), &mut spec.template);
+        let replicas = spec.mode.replicated.take().and_then(|it| it.replicas);
+        let completions =
+            spec.mode.replicated_job.as_mut().and_then(|it| it.total_completions.take());
+        let Limits { nano_cpus, memory_bytes, pids } =
+            task.resources.limits.take().unwrap_or_default();
+        let reserved = task.resources.reservations.take().unwrap_or_default();
+        let RestartPolicy { condition, delay, max_attempts, window } =
+            task.restart.take().unwrap_or_default();
+        let placement = task.placement.get_or_insert_default();
+        let preferences = placement.preferences.take().into_iter().flatten();
+        let preferences = preferences.map(|it| json!({"spread": it.spread.descriptor}));
+        let constraints = placement.constraints.take().into_iter().flatten();
+        mapping([
+            ("labels", labels(take(&mut spec.labels))),
+            ("replicas", completions.or(replicas).into()),
+            ("endpoint_mode", moved(&mut spec.endpoint.mode)),
+            ("resources/limits/cpus", cpus(nano_cpus)),
+            ("resources/limits/memory", size(memory_bytes)),
+            ("resources/limits/pids", pids.into()),
+            ("resources/reservations/cpus", cpus(reserved.nano_cpus)),
+            ("resources/reservations/memory", size(reserved.memory_bytes)),
+            ("restart_policy/condition", condition.into()),
+            ("restart_policy/delay", duration(delay)),
+            ("restart_policy/max_attempts", max_attempts.into()),
+            ("restart_policy/window", duration(window)),
+            ("placement/max_replicas_per_node", moved(&mut placement.max_replicas)),
+            ("placement/preferences", preferences.collect()),
+            ("update_config", spec.update.take().map(update).into()),
+            ("rollback_config", spec.rollback.take().map(update).into()),
+            ("mode", (mode != "replicated").then_some(mode).into()),
+            ("placement/constraints", constraints.map(|it| self.constraint(it)).collect()),
+        ])
+    }
+
+    fn mount(&mut self, stack: &str, mount: &mut Mount) -> Value {
+        let named_volume =
+            (mount.kind == "volume" && !mount.source.is_empty()).then(|| mount.source.clone());
+        let entry = mapping([
+            ("type", moved(&mut mount.kind)),
+            ("source", moved(&mut mount.source)),
+            ("target", moved(&mut mount.target)),
+            ("read_only", moved(&mut mount.read_only)),
+            ("bind/propagation", moved(&mut mount.bind.propagation)),
+            ("bind/create_host_path", moved(&mut mount.bind.create_mountpoint)),
+            ("volume/nocopy", moved(&mut mount.volume.no_copy)),
+            ("volume/subpath", moved(&mut mount.volume.subpath)),
+            ("tmpfs/size", size(mount.tmpfs.size_bytes.take())),
+            ("tmpfs/mode", octal(mount.tmpfs.mode.take())),
+        ]);
+        if let Some(name) = named_volume {
+            self.volume(stack, &name, &mut mount.volume);
         }
         entry
     }
 
-    fn mount(&mut self, stack: &str, mount: &mut Value) -> Value {
-        let entry = transfer(mount, MOUNT);
-        let name = text(&entry["source"]);
-        if entry["type"] == "volume" && !name.is_empty() {
-            let is_own = stack_of(&mount["VolumeOptions"]) == stack;
-            let mut volume = transfer(mount, VOLUME);
-            if !is_own && volume == json!({}) {
-                volume["external"] = true.into();
-            }
-            volume["name"] = name.into();
-            if volume["driver_opts"].is_null() {
-                self.warn(format!("volume {name}: its data is not copied"));
-            }
-            // One service may have the options, and others only the name.
-            let known = self.entry(stack, "volumes", name);
-            if known.get("driver_opts").is_none() {
-                *known = volume;
-            }
+    fn volume(&mut self, stack: &str, name: &str, options: &mut VolumeOptions) {
+        let is_own = stack_of(&options.labels) == stack;
+        let mut volume = mapping([
+            ("labels", labels(take(&mut options.labels))),
+            ("driver", moved(&mut options.driver.name)),
+            ("driver_opts", json!(take(&mut options.driver.options))),
+        ]);
+        if !is_own && volume == json!({}) {
+            volume["external"] = true.into();
         }
-        entry
+        volume["name"] = name.into();
+        if volume["driver_opts"].is_null() {
+            self.warn(format!("volume {name}: its data is not copied"));
+        }
+        // One service may have the options, and others only the name.
+        let known = self.entry(stack, "volumes", name);
+        if known.get("driver_opts").is_none() {
+            *known = volume;
+        }
     }
 
-    /// Converts the use of a secret or config, and adds its definition.
-    fn file(&mut self, stack: &str, section: &str, file: &mut Value) -> Value {
-        let (swarm, entry) = (self.swarm, transfer(file, FILE));
-        let name = text(&entry["source"]);
-        let (secret, config) = (take(file, "SecretID"), take(file, "ConfigID"));
-        if let Some(found) = swarm.configs.iter().find(|one| one["ID"] == config) {
-            self.config(&found["Spec"]);
-        } else if let Some(found) = swarm.secrets.iter().find(|one| one["ID"] == secret)
-            && !self.secret(&found["Spec"])
-        {
-            self.export.external_secrets.insert(name.to_owned());
-        }
-        self.refer(stack, section, name);
-        entry
+    /// Converts the use of a secret or config.
+    fn file(&mut self, stack: &str, section: &str, source: String, file: File) -> Value {
+        self.refer(stack, section, &source);
+        let File { name, uid, gid, mode } = file;
+        mapping([
+            ("source", source.into()),
+            ("target", name.into()),
+            ("uid", uid.into()),
+            ("gid", gid.into()),
+            ("mode", octal(mode)),
+        ])
     }
 
-    /// Adds a network to a service, and returns its name.
-    fn attach(&mut self, stack: &str, service: &mut Value, attachment: &mut Value) -> Value {
-        let target = take(attachment, "Target");
-        let found = self.swarm.networks.iter().find(|network| network["Id"] == target);
-        let name = text(found.map_or(&target, |network| &network["Name"]));
-        if name == BRIDGE {
-            return name.into();
-        }
+    /// Adds a network to a stack and returns its name, unless it is the default network.
+    fn use_network(&mut self, stack: &str, target: &str) -> Option<String> {
+        let found = self.swarm.networks.iter().find(|network| network.id == target);
+        let name =
+            Some(found.map_or(target, |network| &network.name)).filter(|it| *it != BRIDGE)?;
         if let Some(network) = found {
             self.network(network);
         }
         self.refer(stack, "networks", name);
-        service["networks"][name] = transfer(attachment, &[("Aliases", "aliases", same)]);
-        name.into()
+        Some(name.to_owned())
     }
 
-    fn port(&self, port: &mut Value) -> Value {
-        let mut entry = transfer(port, PORT);
-        let published = take(port, "PublishedPort").as_u64().filter(|port| *port != 0);
+    fn port(&self, port: &mut PortConfig) -> Value {
+        let [target, published] = [&mut port.target_port, &mut port.published_port]
+            .map(|number| Some(take(number)).filter(|number| *number != 0));
         let offset = self.options.port_offset.into();
-        set(&mut entry, "published", published.map(|port| port.saturating_add(offset)).into());
-        entry
+        mapping([
+            ("name", moved(&mut port.name)),
+            ("target", target.into()),
+            ("protocol", moved(&mut port.protocol)),
+            ("mode", moved(&mut port.mode)),
+            ("published", published.map(|port| port.saturating_add(offset)).into()),
+        ])
     }
 
     /// Replaces the ID of a node by its host name, because it gets another ID.
-    fn constraint(&self, constraint: &mut Value) -> Value {
-        let constraint = constraint.take();
+    fn constraint(&self, constraint: String) -> String {
         let by_name = ["==", "!="].into_iter().find_map(|operator| {
-            let (key, id) = text(&constraint).split_once(operator)?;
-            let node = self.swarm.nodes.iter().find(|node| node["ID"] == id.trim())?;
-            let hostname = text(&node["Description"]["Hostname"]);
+            let (key, id) = constraint.split_once(operator)?;
+            let node = self.swarm.nodes.iter().find(|node| node.id == id.trim())?;
             let is_id = key.trim().eq_ignore_ascii_case("node.id");
-            is_id.then(|| format!("node.hostname{operator}{hostname}"))
+            is_id.then(|| format!("node.hostname{operator}{}", node.description.hostname))
         });
-        by_name.map_or(constraint, Value::from)
+        by_name.unwrap_or(constraint)
     }
+}
+
+fn health(check: HealthConfig) -> Value {
+    let HealthConfig { test, interval, timeout, start_period, retries, start_interval } = check;
+    mapping([
+        ("test", test.into()),
+        ("interval", duration(interval)),
+        ("timeout", duration(timeout)),
+        ("start_period", duration(start_period)),
+        ("start_interval", duration(start_interval)),
+        ("retries", retries.into()),
+    ])
+}
+
+fn update(all: UpdateConfig) -> Value {
+    let UpdateConfig { parallelism, delay, failure_action, monitor, max_failure_ratio, order } =
+        all;
+    mapping([
+        ("parallelism", parallelism.into()),
+        ("delay", duration(delay)),
+        ("monitor", duration(monitor)),
+        ("failure_action", failure_action.into()),
+        ("max_failure_ratio", max_failure_ratio.map(ratio).into()),
+        ("order", order.into()),
+    ])
 }

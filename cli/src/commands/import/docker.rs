@@ -8,6 +8,10 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::net::UnixStream;
 use weft_compose::swarm::Swarm;
+use weft_docker_types::{
+    json::network::Network,
+    read::{Read, answer},
+};
 
 use crate::error::CliError;
 
@@ -36,30 +40,32 @@ pub(super) async fn read(uri: &str) -> Result<Swarm, CliError> {
         }
     };
     let mut swarm = Swarm {
-        services: list("/services").await?,
-        networks: list("/networks").await?,
-        secrets: list("/secrets").await?,
-        configs: list("/configs").await?,
-        nodes: list("/nodes").await?,
+        services: list("/services").await?.into_iter().map(answer).collect(),
+        networks: all(list("/networks").await?),
+        secrets: all(list("/secrets").await?),
+        configs: all(list("/configs").await?),
+        nodes: all(list("/nodes").await?),
     };
     for id in unlisted_networks(&swarm) {
         let (_, network) = fetch(&format!("/networks/{id}")).await?;
-        swarm.networks.extend(network.filter(|network| network["Id"] == id));
+        swarm.networks.extend(all::<Network>(network).into_iter().filter(|it| it.id == id));
     }
     Ok(swarm)
+}
+
+fn all<T: Read>(objects: impl IntoIterator<Item = Value>) -> Vec<T> {
+    objects.into_iter().map(|object| answer(object).0).collect()
 }
 
 /// Returns the networks of services that are not in the list. Swarm has IDs of its own for `host` and
 /// `bridge`, and hides them.
 fn unlisted_networks(swarm: &Swarm) -> BTreeSet<String> {
-    let specs = swarm.services.iter().map(|service| &service["Spec"]);
+    let specs = swarm.services.iter().map(|(service, _)| &service.spec);
     specs
-        .flat_map(|spec| [&spec["Networks"], &spec["TaskTemplate"]["Networks"]])
-        .filter_map(Value::as_array)
-        .flatten()
-        .filter_map(|attachment| attachment["Target"].as_str())
+        .flat_map(|spec| spec.networks.iter().chain(spec.template.networks.iter().flatten()))
+        .map(|attachment| attachment.target.as_str())
         .filter(|id| id.bytes().all(|byte| byte.is_ascii_alphanumeric()))
-        .filter(|id| !swarm.networks.iter().any(|network| network["Id"] == *id))
+        .filter(|id| !swarm.networks.iter().any(|network| network.id == *id))
         .map(str::to_owned)
         .collect()
 }
