@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 
 use weft_worker_runtime::{Limits, NetNamespace, Runtime};
 
@@ -30,16 +29,10 @@ fn container_has_its_own_namespaces() {
             assert_ne!(ns(pid, kind), ns(std::process::id() as i32, kind), "{kind}");
         }
         assert_eq!(ns(pid, "net"), ns(created.shim_pid, "net"));
-        crate::lab::eventually("there is output", || {
-            Path::new(&format!("/proc/{pid}")).exists()
-                && std::fs::metadata(
-                    lab.state_dir().join("containers").join(id.as_str()).join("log"),
-                )
-                .is_ok_and(|m| m.len() >= 10)
-        })
-        .await;
-        let (out, err) = lab.output(&id).await;
-        assert!(out.starts_with("1\nweb\n"), "{out} {err}");
+        while lab.output(&id).await.0.lines().count() < 3 {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(lab.output(&id).await.0, "1\nweb\nweb\n");
     });
 }
 
