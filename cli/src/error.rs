@@ -135,15 +135,13 @@ mod tests {
             2
         );
         assert_eq!(CliError::unsupported("service create", "--secret").exit_code(), 125);
-        let gone = CliError::from(Error::Unreachable {
-            uri: "unix:///x".into(),
-            why: "no such file".into(),
-        });
+        let gone = CliError::from(Error::unreachable("unix:///x", "no such file"));
         assert_eq!(gone.exit_code(), 125);
         assert!(reported(&gone).contains("hint: start it with `weft daemon`"));
         let closed = CliError::from(Error::Unreachable {
             uri: "unix:///x".into(),
             why: "permission denied".into(),
+            is_denied: true,
         });
         assert!(
             reported(&closed)

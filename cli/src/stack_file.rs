@@ -33,8 +33,8 @@ pub struct Deployment {
 
 impl Deployment {
     /// Returns the place of the object that an error of the API is about.
-    pub fn origin(&self, message: &str) -> Option<&str> {
-        self.origins.get(message.split_once(": ")?.0).map(String::as_str)
+    pub fn origin(&self, status: &tonic::Status) -> Option<&str> {
+        self.origins.get(&convert::details::subject_of(status)?).map(String::as_str)
     }
 }
 

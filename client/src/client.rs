@@ -10,7 +10,7 @@ use tonic::{
     transport::Channel,
 };
 use weft_proto::{
-    convert::status::{is_no_quorum, is_outcome_unknown, place_of},
+    convert::status::{is_no_quorum, is_outcome_unknown, place_of, relayed},
     v1::{
         agent_service_client::AgentServiceClient,
         attachment_service_client::AttachmentServiceClient,
@@ -197,11 +197,9 @@ impl Client {
                 {
                     let message =
                         format!("{}; an earlier attempt may have succeeded", status.message());
-                    return Err(Status::with_metadata(
-                        status.code(),
-                        message,
-                        status.metadata().clone(),
-                    ));
+                    let mut longer = relayed(&status, message);
+                    *longer.metadata_mut() = status.metadata().clone();
+                    return Err(longer);
                 }
                 // The daemon has already waited for a leader.
                 Err(status) if is_no_quorum(&status) => return Err(status),
@@ -220,7 +218,7 @@ impl Client {
     /// Converts a status into an error, distinguishing a lost connection.
     pub fn refused(&self, what: &str, status: &Status) -> Error {
         match transport_reason(status) {
-            Some(why) => Error::Unreachable { uri: self.uri.clone(), why },
+            Some(why) => Error::unreachable(&self.uri, why),
             // A status that the daemon has sent has no source.
             None if std::error::Error::source(status).is_some() => {
                 Error::refused(what, "lost the connection to the daemon")
@@ -252,6 +250,7 @@ async fn unix(uri: &str, path: &str) -> Result<Channel, Error> {
     let unreachable = |error: std::io::Error| Error::Unreachable {
         uri: uri.to_owned(),
         why: short_message(&error),
+        is_denied: error.kind() == std::io::ErrorKind::PermissionDenied,
     };
     UnixStream::connect(path).await.map_err(unreachable)?;
     Ok(weft_identity::unix_channel(Path::new(path)))

@@ -16,7 +16,7 @@ pub enum Error {
     Unsupported { what: String, flag: String, hint: Option<String> },
     /// The daemon cannot be reached.
     #[error("{uri}: cannot reach the daemon: {why}")]
-    Unreachable { uri: String, why: String },
+    Unreachable { uri: String, why: String, is_denied: bool },
     /// A daemon answers, but it or this client does not accept the other's certificate.
     #[error("{uri}: {why}")]
     Untrusted { uri: String, why: String, hint: &'static str },
@@ -37,6 +37,11 @@ impl Error {
     /// Creates an error detected by the client.
     pub fn refused(what: impl Into<String>, why: impl fmt::Display) -> Self {
         Self::Refused { what: what.into(), why: why.to_string(), hint: None }
+    }
+
+    /// Creates an error for a daemon that is not there.
+    pub fn unreachable(uri: &str, why: impl fmt::Display) -> Self {
+        Self::Unreachable { uri: uri.to_owned(), why: why.to_string(), is_denied: false }
     }
 
     /// Creates an error for an unsupported flag, mode or command.
@@ -75,7 +80,7 @@ impl Error {
             Self::Unreachable { uri, .. } if uri.starts_with("tcp://") => Some(
                 "check that the daemon runs there, that it is in a cluster, and that its port is open".into(),
             ),
-            Self::Unreachable { why, .. } if why.contains("permission denied") => {
+            Self::Unreachable { is_denied: true, .. } => {
                 Some("the daemon only accepts connections from root: use sudo".into())
             }
             Self::Unreachable { .. } => Some(

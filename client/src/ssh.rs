@@ -15,7 +15,7 @@ pub(crate) async fn connect(uri: &str, address: &str) -> Result<Channel, Error> 
     let args = arguments(address).ok_or_else(|| {
         Error::usage("--host", format!("{uri:?}: expected ssh://[USER@]HOST[:PORT][/SOCKET]"))
     })?;
-    let unreachable = |why: String| Error::Unreachable { uri: uri.to_owned(), why };
+    let unreachable = |why: String| Error::unreachable(uri, why);
     let mut stream =
         Some(start(&args).map_err(|error| unreachable(format!("cannot run ssh: {error}")))?);
     // A second login could ask for a password in the middle of the output.

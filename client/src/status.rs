@@ -5,15 +5,6 @@ use tonic::{Code, Status};
 /// Metadata key with the exit code for a command that could not be started.
 const EXIT_KEY: &str = "weft-exit-code";
 
-pub fn is_not_manager(status: &Status) -> bool {
-    status.message().starts_with("this node is not a manager")
-}
-
-/// Returns whether the status of a cluster call means that there is no cluster.
-pub fn has_no_cluster(status: &Status) -> bool {
-    status.code() == Code::FailedPrecondition && status.message().contains("not part of a cluster")
-}
-
 /// Returns whether the node's own networks are not available to this client.
 pub fn is_forbidden(status: &Status) -> bool {
     matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated | Code::Unimplemented)

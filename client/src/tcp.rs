@@ -35,10 +35,10 @@ fn explain(uri: &str, error: &TrialError) -> Error {
     let uri = uri.to_owned();
     let (why, hint) = match error {
         TrialError::Connect(ConnectError::Tcp { source, .. }) => {
-            return Error::Unreachable { uri, why: short_message(source) };
+            return Error::unreachable(&uri, short_message(source));
         }
         TrialError::Connect(ConnectError::Timeout { .. }) | TrialError::Closed(_) => {
-            return Error::Unreachable { uri, why: chain(error) };
+            return Error::unreachable(&uri, chain(error));
         }
         TrialError::Expired(end) => {
             (format!("the client certificate expired at {}", date(*end)), NEW_CERTIFICATE)

@@ -12,6 +12,7 @@ use weft_model::{
 use weft_proto::{
     convert::{
         self,
+        cluster::{BACKUP_PART_BYTES, ONLY_NODE},
         status::{COPY_HINT, LOCKED},
         value,
     },
@@ -33,7 +34,6 @@ use super::{
     recovery,
     refusal::{failed, not_a_member},
 };
-use weft_docker_types::{json::cluster::ONLY_NODE, protobuf::BACKUP_PART_BYTES};
 use weft_worker::runtime::{AppArmor, Phase};
 use weft_worker::{api::RetryCache, host::facts};
 

@@ -20,7 +20,9 @@ use weft_proto::v1::{
     GetNodeRequest, ProbeNodesRequest, ProbeNodesResponse, ProbeTarget,
     dispatcher_service_client::DispatcherServiceClient, node_service_client::NodeServiceClient,
 };
-use weft_worker::diagnostics::doctor::facts::{Called, Member, Names, Policy, Port, Quorum};
+use weft_worker::diagnostics::doctor::facts::{
+    Called, Member, Names, Policy, Port, Quorum, Unanswered,
+};
 use weft_worker::diagnostics::doctor::gather::{self, Query};
 use weft_worker::diagnostics::doctor::ports::{self, Plan};
 use weft_worker::diagnostics::doctor::{Facts, firewall, fragments, resolvers};
@@ -197,18 +199,22 @@ fn seconds_until(end: SystemTime) -> i64 {
 
 /// Returns how many seconds a manager's clock is ahead. Responses have a date in whole seconds (RFC
 /// 9110, section 6.6.1), so half a second is added.
-async fn clock_offset(identity: &LiveIdentity, address: SocketAddr) -> Result<f64, String> {
-    let target: HostPort = address.to_string().parse().map_err(|error| format!("{error}"))?;
+async fn clock_offset(identity: &LiveIdentity, address: SocketAddr) -> Result<f64, Unanswered> {
+    let other = |why: &dyn std::fmt::Display| Unanswered::Other(why.to_string());
+    let target: HostPort = address.to_string().parse().map_err(|error| other(&error))?;
     let mut health = tonic_health::pb::health_client::HealthClient::new(weft_identity::channel(
         identity, &target,
     ));
     let asked = health.check(tonic_health::pb::HealthCheckRequest::default());
-    let answer = tokio::time::timeout(CALL, asked).await.map_err(|_| "no answer".to_owned())?;
-    let answer = answer.map_err(|status| super::refusal::causes(&status))?;
+    let answer = tokio::time::timeout(CALL, asked).await.map_err(|_| other(&"no answer"))?;
+    let answer = answer.map_err(|status| match weft_identity::is_clock_error(&status) {
+        true => Unanswered::Clock(super::refusal::causes(&status)),
+        false => Unanswered::Other(super::refusal::causes(&status)),
+    })?;
     let now = jiff::Timestamp::now();
     let date = answer.metadata().get("date").and_then(|date| date.to_str().ok());
-    let date = date.ok_or_else(|| "the response has no date".to_owned())?;
-    let date = jiff::fmt::rfc2822::parse(date).map_err(|error| error.to_string())?.timestamp();
+    let date = date.ok_or_else(|| other(&"the response has no date"))?;
+    let date = jiff::fmt::rfc2822::parse(date).map_err(|error| other(&error))?.timestamp();
     Ok(date.duration_since(now).as_secs_f64() + 0.5)
 }
 

@@ -30,6 +30,7 @@ use weft_model::{
 use weft_proto::{
     convert::{
         self,
+        reason::Reason,
         status::{self, hinted},
     },
     v1::{InitRequest, InitResponse},
@@ -218,7 +219,9 @@ fn cannot_listen(address: SocketAddr, error: &std::io::Error) -> Status {
         Some(&format!("{remedy}, or give another --listen-addr")),
     );
     match error.kind() {
-        std::io::ErrorKind::AddrInUse => convert::details::with_reason(status, "ADDRESS_IN_USE"),
+        std::io::ErrorKind::AddrInUse => {
+            convert::details::with_reason(status, Reason::AddressInUse)
+        }
         _ => status,
     }
 }

@@ -1,15 +1,15 @@
 //! Errors of the daemon with hints for the user.
 
 use tonic::{Code, Status};
-use weft_proto::convert::{details::with_reason, status::hinted};
+use weft_proto::convert::{
+    details::with_reason,
+    reason::Reason,
+    status::{hinted, no_cluster},
+};
 
 /// Error for a node outside a cluster.
 pub fn not_a_member() -> Status {
-    hinted(
-        Code::FailedPrecondition,
-        "this node is not part of a cluster",
-        Some("weft cluster init, or weft cluster join --token TOKEN HOST:2377"),
-    )
+    no_cluster("weft cluster init, or weft cluster join --token TOKEN HOST:2377")
 }
 
 /// Error for a node that is already in a cluster.
@@ -19,7 +19,7 @@ pub fn already_a_member() -> Status {
         "this node is already part of a cluster",
         Some("leave it first: weft cluster leave"),
     );
-    with_reason(status, "ALREADY_A_MEMBER")
+    with_reason(status, Reason::AlreadyAMember)
 }
 
 /// Error for an invalid value.

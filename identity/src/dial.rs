@@ -13,8 +13,8 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tracing::debug;
 
-use super::address::HostPort;
 use super::peer::Role;
+use super::{address::HostPort, trust::Refused};
 
 /// Timeout of a connection attempt, including name resolution, TCP and TLS.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,9 +22,6 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_ADDRESSES: usize = 4;
 /// Largest TCP segment of a control connection. It fits a path of 1280 bytes over IPv6.
 const MAX_SEGMENT: u32 = 1200;
-
-/// Part of an error that is caused by a wrong clock.
-pub const CHECK_CLOCKS: &str = "compare the clocks of both hosts";
 
 /// Error of a connection attempt.
 #[derive(Debug, Error)]
@@ -46,7 +43,7 @@ pub enum ConnectError {
     },
     /// The server's certificate has expired or is not valid yet, usually because a clock is wrong.
     #[error(
-        "connected to {address}, but its certificate is not valid at this host's time ({now}): {CHECK_CLOCKS}"
+        "connected to {address}, but its certificate is not valid at this host's time ({now}): compare the clocks of both hosts"
     )]
     Clock {
         /// Target address.
@@ -66,6 +63,17 @@ pub enum ConnectError {
 pub fn connect_error<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a ConnectError> {
     std::iter::successors(Some(error), |&error| error.source())
         .find_map(|cause| cause.downcast_ref())
+}
+
+/// Returns whether a wrong clock has caused an error.
+pub fn is_clock_error(error: &(dyn std::error::Error + 'static)) -> bool {
+    matches!(connect_error(error), Some(ConnectError::Clock { .. }))
+}
+
+/// Returns whether the server lacks the root certificate that the join token names.
+pub fn is_other_root(error: &(dyn std::error::Error + 'static)) -> bool {
+    let Some(ConnectError::Tls { source, .. }) = connect_error(error) else { return false };
+    source.get_ref().and_then(|inner| inner.downcast_ref()) == Some(&Refused::OtherRoot)
 }
 
 pub(super) async fn dial(
@@ -131,7 +139,11 @@ fn handshake_failed(address: HostPort, error: io::Error) -> ConnectError {
     let reason = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     match reason {
         Some(rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(refused)))) => {
-            ConnectError::Tls { address, source: io::Error::new(error.kind(), refused.to_string()) }
+            let source = match refused.downcast_ref::<Refused>() {
+                Some(refused) => io::Error::new(error.kind(), refused.clone()),
+                None => io::Error::new(error.kind(), refused.to_string()),
+            };
+            ConnectError::Tls { address, source }
         }
         Some(rustls::Error::InvalidCertificate(
             CertificateError::NotValidYet

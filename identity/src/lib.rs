@@ -62,7 +62,7 @@ pub use connect::{
     anonymous_channel, bootstrap_channel, channel, channel_to_node, session_channel,
 };
 pub use connection::{Connection, peer_of};
-pub use dial::{CHECK_CLOCKS, ConnectError, connect_error, limit_segments};
+pub use dial::{ConnectError, connect_error, is_clock_error, is_other_root, limit_segments};
 pub use identity::{Identity, IdentityError};
 pub use live::{LiveIdentity, PrivatePaths};
 pub use member::{member_channel, member_client_config};
@@ -75,7 +75,7 @@ pub use roots::{Signer, root_id};
 pub use seal::{Cipher, NotOpened};
 pub use token::{JoinToken, TokenFormatError, ca_digest};
 pub use trial::{TrialError, try_connection};
-pub use trust::{IssuedError, OTHER_ROOT, issued_by};
+pub use trust::{IssuedError, issued_by};
 pub use unix::{
     UnixConnected, bind_unix, inner_channel, stream_channel, unix_channel, unix_incoming,
 };

@@ -131,10 +131,6 @@ pub enum IssuedError {
     Trust(#[from] TrustError),
 }
 
-/// Error for a manager whose cluster does not have the root certificate in the join token.
-pub const OTHER_ROOT: &str =
-    "the server did not present the root certificate that the join token names";
-
 /// Error for a chain that is signed correctly, but rejected for another reason.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(super) enum Refused {
@@ -144,7 +140,7 @@ pub(super) enum Refused {
     NotManager { role: Role },
     #[error("the server is node {found}, not {wanted}")]
     OtherNode { wanted: String, found: String },
-    #[error("{OTHER_ROOT}")]
+    #[error("the server did not present the root certificate that the join token names")]
     OtherRoot,
 }
 

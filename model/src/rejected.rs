@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 /// Kind of object in errors; its list is an option, not a command.
 pub(crate) const CLIENT_CERTIFICATE: &str = "client certificate";
 
+pub const NO_CLUSTER: &str = "this node is not part of a cluster";
+
 /// Error for a command that was rejected and changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejected {
@@ -116,6 +118,15 @@ pub enum Rejected {
 }
 
 impl Rejected {
+    /// Returns the error for a command that needs a cluster.
+    pub fn no_cluster() -> Self {
+        Self::Forbidden {
+            what: NO_CLUSTER.to_owned(),
+            why: "there is nothing to manage yet".to_owned(),
+            hint: "weft cluster init".to_owned(),
+        }
+    }
+
     /// Returns the error for a network with IPv6 on nodes whose kernel lacks it.
     pub fn no_ipv6(network: &str, why: &str) -> Self {
         Self::Forbidden {

@@ -1,7 +1,6 @@
 //! Images of the connected node, and the filters of their lists.
 
 use regex::Regex;
-use tonic::{Code, Status};
 use weft_client::{Client, Error};
 use weft_docker_types::{
     filter::Filters, protobuf::ProtoTimestamp, text::escape::what, values::boolean,
@@ -12,9 +11,6 @@ use weft_proto::v1;
 use crate::invalid_filter;
 
 const KEYS: [&str; 5] = ["before", "dangling", "label", "reference", "since"];
-
-/// Start of the daemon's message for an image that the node does not have.
-const NO_SUCH_IMAGE: &str = "No such image: ";
 
 /// Returns all images of the node.
 pub async fn all(client: &Client, what: &str) -> Result<Vec<v1::Image>, Error> {
@@ -50,10 +46,6 @@ pub async fn lookup(
 pub fn parse_config(what: &str, config: &str) -> Result<ImageConfig, Error> {
     weft_image::json::from_slice(config.as_bytes())
         .map_err(|error| Error::refused(what, format!("invalid image config: {error}")))
-}
-
-pub fn is_missing(status: &Status) -> bool {
-    status.code() == Code::NotFound && status.message().starts_with(NO_SUCH_IMAGE)
 }
 
 /// Returns the platform of the node's image if it is not the wanted one.

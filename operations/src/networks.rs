@@ -1,12 +1,12 @@
 //! Creates and finds networks, which may belong to the node or to the cluster.
 
 use tonic::{Code, Status};
-use weft_client::{
-    Client, request_id,
-    status::{has_no_cluster, is_forbidden},
-};
+use weft_client::{Client, request_id, status::is_forbidden};
 use weft_docker_types::json::{self as docker, SHORT_ID, Trunc};
-use weft_proto::{convert::network::is_for_managers, v1};
+use weft_proto::{
+    convert::{network::is_for_managers, status::has_no_cluster},
+    v1,
+};
 
 /// Where a network is managed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

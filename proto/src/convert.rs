@@ -16,6 +16,7 @@ pub mod network;
 pub mod node;
 pub mod pin;
 pub mod port;
+pub mod reason;
 pub mod run;
 pub mod secret;
 pub mod seen;

@@ -6,9 +6,8 @@ use std::{
 };
 
 use weft_client::{Client, text_file};
-use weft_docker_types::protobuf::BACKUP_PART_BYTES;
 use weft_identity::seal;
-use weft_proto::v1;
+use weft_proto::{convert::cluster::BACKUP_PART_BYTES, v1};
 
 use super::{Context, autolock};
 use crate::{

@@ -85,7 +85,7 @@ async fn init(client: &Client, args: InitArgs, context: &mut Context<'_>) -> Res
     let mut text =
         format!("Cluster initialized: current node ({}) is now a manager.\n", answer.node_id);
     if answer.addr.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback()) {
-        writeln!(context.err, "warning: {}", docker::cluster::ONLY_NODE)?;
+        writeln!(context.err, "warning: {}", weft_proto::convert::cluster::ONLY_NODE)?;
     } else {
         text += &format!(
             "\nTo add a worker to this cluster, run the following command:\n\n    {}\n\n\

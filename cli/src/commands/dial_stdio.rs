@@ -15,8 +15,7 @@ pub fn dial_stdio(uri: &str) -> Result<(), CliError> {
     let path = uri
         .strip_prefix("unix://")
         .ok_or_else(|| CliError::usage("--host", "expected unix:///PATH"))?;
-    let socket = UnixStream::connect(path)
-        .map_err(|error| Error::Unreachable { uri: uri.to_owned(), why: error.to_string() })?;
+    let socket = UnixStream::connect(path).map_err(|error| Error::unreachable(uri, error))?;
     let sending = socket.try_clone()?;
     std::thread::spawn(move || relay(io::stdin(), &sending).and(sending.shutdown(Shutdown::Both)));
     // Standard output itself waits for the end of a line.

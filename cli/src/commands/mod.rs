@@ -64,7 +64,7 @@ use weft_proto::v1;
 use crate::{
     args::{
         Command, ListArgs,
-        cluster::{AvailabilityArg, ClusterCommand, RoleArg},
+        cluster::{AvailabilityArg, RoleArg},
         container::{ContainerCommand, Verb},
         stack::ImportCommand,
         system::SystemCommand,

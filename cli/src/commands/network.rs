@@ -7,7 +7,7 @@ use std::{cell::RefCell, collections::HashMap};
 use serde_json::Value;
 use tonic::{Code, Status};
 use weft_operations::networks::{NetworkScope, create_in, find};
-use weft_proto::v1;
+use weft_proto::{convert::status::has_no_cluster, v1};
 
 pub use options::spec;
 
@@ -28,10 +28,7 @@ use crate::{
     output::list,
 };
 use options::missing_parent;
-use weft_client::{
-    Client, request_id,
-    status::{has_no_cluster, is_forbidden},
-};
+use weft_client::{Client, request_id, status::is_forbidden};
 use weft_docker_types::{
     filter::Filters,
     json::{self as docker, Trunc},

@@ -4,12 +4,13 @@
 use std::time::Duration;
 
 use tonic::{Code, Status};
-use weft_client::{
-    Client,
-    status::{has_no_cluster, is_forbidden, is_not_manager},
-};
+use weft_client::{Client, status::is_forbidden};
 use weft_proto::{
-    convert::status::{elsewhere, hinted, place_of, with_place},
+    convert::{
+        details::reason_of,
+        reason::Reason,
+        status::{elsewhere, has_no_cluster, hinted, is_not_manager, place_of, with_place},
+    },
     v1,
 };
 
@@ -135,9 +136,9 @@ pub async fn running_task(client: &Client, pattern: &str) -> Option<v1::Task> {
     runs.then_some(task)
 }
 
-/// Returns whether the status was created by [`task_elsewhere`].
+/// Returns whether only the node of a task, or a manager, answers the call.
 pub fn is_task_elsewhere(status: &Status) -> bool {
-    status.code() == Code::FailedPrecondition && status.message().contains(" runs on node ")
+    reason_of(status) == Some(Reason::OtherNode) && !is_not_manager(status)
 }
 
 /// Explains why a command that only works on this node's own containers failed: if the name is that

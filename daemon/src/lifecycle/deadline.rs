@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tonic::{Code, Status};
-use weft_identity::{ConnectError, HostPort, OTHER_ROOT};
-use weft_proto::convert::{details::with_reason, status::hinted};
+use weft_identity::HostPort;
+use weft_proto::convert::{details::with_reason, reason::Reason, status::hinted};
 
 use crate::refusal::{causes, invalid};
 
@@ -26,7 +26,7 @@ pub(super) async fn with_deadline<T>(
         )
     };
     match tokio::time::timeout(JOIN_DEADLINE, call).await {
-        Ok(Err(status)) if causes(&status) == OTHER_ROOT => Err(with_reason(
+        Ok(Err(status)) if weft_identity::is_other_root(&status) => Err(with_reason(
             invalid(
                 format!(
                     "the root certificate of the cluster at {remote} does not match the join token"
@@ -34,14 +34,9 @@ pub(super) async fn with_deadline<T>(
                 "the token belongs to another cluster or is older than the last root certificate rotation; get a new one on \
              a manager: weft cluster join-token worker|manager",
             ),
-            "OTHER_ROOT",
+            Reason::OtherRoot,
         )),
-        Ok(Err(status))
-            if matches!(
-                weft_identity::connect_error(&status),
-                Some(ConnectError::Clock { .. })
-            ) =>
-        {
+        Ok(Err(status)) if weft_identity::is_clock_error(&status) => {
             let why =
                 weft_identity::connect_error(&status).map(ToString::to_string).unwrap_or_default();
             Err(hinted(

@@ -7,7 +7,7 @@ use weft_identity::HostPort;
 use weft_manager::manager::Manager;
 use weft_model::spec::Role;
 use weft_proto::{
-    convert::status::{LOCKED, hinted},
+    convert::status::{hinted, locked_with_hint},
     v1::{
         self, UpdateNodeRequest, dispatcher_service_client::DispatcherServiceClient,
         node_service_client::NodeServiceClient,
@@ -70,7 +70,7 @@ async fn leave_locked(node: &Arc<Node>, force: bool) -> Result<(), Status> {
     }
     if !force {
         let hint = "if the key is lost: weft cluster leave --force, then weft node rm --force on another manager";
-        return Err(hinted(Code::FailedPrecondition, LOCKED, Some(hint)));
+        return Err(locked_with_hint(hint));
     }
     node.worker().leave().await;
     node.membership().erase().map_err(disk_error)?;

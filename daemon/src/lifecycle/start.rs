@@ -8,7 +8,7 @@ use tonic::Status;
 use weft_identity::{Identity, LiveIdentity, seal::key_of_text};
 use weft_manager::manager::Manager;
 use weft_model::spec::Role;
-use weft_proto::convert::{details::with_reason, status::LOCKED};
+use weft_proto::convert::{details::with_reason, reason::Reason, status::LOCKED};
 use weft_worker::host::facts::FactError;
 
 use crate::{
@@ -55,17 +55,17 @@ pub async fn unlock(node: &Arc<Node>, key: &str) -> Result<(), Status> {
     if !node.is_locked() {
         return Err(with_reason(
             Status::failed_precondition("this node is not locked"),
-            "NOT_LOCKED",
+            Reason::NotLocked,
         ));
     }
     let key = key_of_text(key).ok_or_else(|| {
         let hint = "unlock keys begin with WFTKEY-1-; show it on another manager with weft cluster unlock-key";
-        with_reason(invalid("invalid unlock key", hint), "INVALID_UNLOCK_KEY")
+        with_reason(invalid("invalid unlock key", hint), Reason::InvalidUnlockKey)
     })?;
     let found = node.membership().load(Some(key)).map_err(|error| {
         if let Some(KeysError::Wrong(_)) = error.downcast_ref() {
             let hint = "if the key was rotated while this manager was down, use the previous key";
-            return with_reason(invalid("wrong unlock key", hint), "INVALID_UNLOCK_KEY");
+            return with_reason(invalid("wrong unlock key", hint), Reason::InvalidUnlockKey);
         }
         failed("failed to unlock this manager", error.as_ref())
     })?;

@@ -15,7 +15,10 @@ use weft_manager::{
 };
 use weft_model::{object::PUBLIC_ADDRESSES, schema::release};
 use weft_proto::{
-    convert::{node::role, status::hinted},
+    convert::{
+        node::role,
+        status::{hinted, needs_manager},
+    },
     v1::{
         AdoptAddressRequest, AdoptAddressResponse, GreetRequest, GreetResponse, ReflectRequest,
         ReflectResponse, address_service_server::AddressService,
@@ -42,7 +45,7 @@ impl AddressApi {
     }
 
     fn manager(&self) -> Result<Arc<Manager>, Status> {
-        self.node()?.manager().ok_or_else(|| Status::unavailable("this node is not a manager"))
+        self.node()?.manager().ok_or_else(|| needs_manager(tonic::Code::Unavailable, None))
     }
 }
 

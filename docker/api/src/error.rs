@@ -2,9 +2,12 @@
 
 use http::StatusCode;
 use tonic::{Code, Status};
-use weft_client::status::{has_no_cluster, is_not_manager};
 use weft_docker_types::filter::FilterError;
-use weft_proto::convert::status::{LOCKED, RETRY, hint_of};
+use weft_proto::convert::{
+    details::reason_of,
+    reason::Reason,
+    status::{RETRY, has_no_cluster, hint_of, is_not_manager},
+};
 
 use crate::words;
 
@@ -59,10 +62,7 @@ impl Error {
 
 impl From<Status> for Error {
     fn from(status: Status) -> Self {
-        let message = match hint_of(&status).filter(|hint| hint != RETRY) {
-            Some(hint) => format!("{} (hint: {hint})", status.message()),
-            None => status.message().to_owned(),
-        };
+        let message = message(&status);
         let code = match status.code() {
             _ if needs_manager(&status) => StatusCode::SERVICE_UNAVAILABLE,
             Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
@@ -104,7 +104,15 @@ impl From<FilterError> for Error {
     }
 }
 
+/// Returns Weft's own message, with its hint.
+pub fn message(status: &Status) -> String {
+    match hint_of(status).filter(|hint| hint != RETRY) {
+        Some(hint) => format!("{} (hint: {hint})", status.message()),
+        None => status.message().to_owned(),
+    }
+}
+
 /// Returns whether a call failed because this node is not an active manager.
 pub fn needs_manager(status: &Status) -> bool {
-    has_no_cluster(status) || is_not_manager(status) || status.message() == LOCKED
+    has_no_cluster(status) || is_not_manager(status) || reason_of(status) == Some(Reason::Locked)
 }

@@ -1,4 +1,4 @@
-//! Protobuf types and limits shared by the commands and the daemon.
+//! Protobuf's times and durations.
 
 pub use weft_proto::convert::value::duration;
 
@@ -6,9 +6,6 @@ pub use weft_proto::convert::value::duration;
 pub type ProtoTimestamp = weft_proto::well_known::Timestamp;
 /// Protobuf duration.
 pub type ProtoDuration = weft_proto::well_known::Duration;
-
-/// Bytes of a backup per message. gRPC implementations accept 4 MiB by default.
-pub const BACKUP_PART_BYTES: usize = 1024 * 1024;
 
 /// Returns a duration in nanoseconds; `None` counts as zero.
 pub fn nanos(span: Option<&ProtoDuration>) -> i128 {

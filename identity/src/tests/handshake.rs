@@ -14,8 +14,8 @@ use crate::accept::AcceptLimits;
 use crate::bootstrap::{bootstrap_client_config, bootstrap_client_config_with_clock};
 use crate::config::{anonymous_client_config, client_config, client_config_to_node, server_config};
 use crate::connect::channel;
-use crate::dial::CHECK_CLOCKS;
 use crate::identity::Identity;
+use crate::is_clock_error;
 use crate::live::LiveIdentity;
 use crate::peer::{Peer, Role};
 use crate::testing::{LIFE, Stopped, TestCa};
@@ -178,8 +178,11 @@ async fn wrong_clock_is_reported() {
     let server = TestServer::start(&live(ca.manager("m1")), AcceptLimits::default()).await;
     for now in [SystemTime::now() + LIFE, SystemTime::now() - Duration::from_secs(2 * 3600)] {
         let client = channel(&live_at(ca.worker("w1"), now), &server.host_port());
-        let error = full_message(&call(&client).await.unwrap_err());
-        assert!(error.contains(CHECK_CLOCKS), "{error}");
+        let error = call(&client).await.unwrap_err();
+        assert!(
+            is_clock_error(&error) && full_message(&error).contains("compare the clocks"),
+            "{error}"
+        );
     }
 }
 

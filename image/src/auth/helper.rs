@@ -15,8 +15,6 @@ use crate::{json, text::without_secrets};
 
 /// User name that marks an identity token.
 const TOKEN_USER: &str = "<token>";
-/// Output of all helpers if they have no credentials for a host.
-const NOT_FOUND: &str = "credentials not found in native keychain";
 
 pub(super) struct Helper {
     program: String,
@@ -32,6 +30,11 @@ struct Entry {
     secret: String,
 }
 
+/// Helpers exit with 1 for every failure, and all print this text if they do not know a host.
+fn has_no_credentials(output: &str) -> bool {
+    output == "credentials not found in native keychain"
+}
+
 impl Helper {
     pub(super) fn new(name: &str, timeout: Duration) -> Helper {
         Helper { program: format!("docker-credential-{name}"), timeout }
@@ -40,7 +43,7 @@ impl Helper {
     pub(super) fn get(&self, server: &str) -> Result<Option<Credentials>, AuthError> {
         let output = match self.run("get", server)? {
             Ok(output) => output,
-            Err(reason) if reason == NOT_FOUND => return Ok(None),
+            Err(reason) if has_no_credentials(&reason) => return Ok(None),
             Err(reason) => return Err(self.failed(reason)),
         };
         // The parser's error could quote the secret.
@@ -72,7 +75,7 @@ impl Helper {
     pub(super) fn erase(&self, server: &str) -> Result<bool, AuthError> {
         match self.run("erase", server)? {
             Ok(_) => Ok(true),
-            Err(reason) if reason == NOT_FOUND => Ok(false),
+            Err(reason) if has_no_credentials(&reason) => Ok(false),
             Err(reason) => Err(self.failed(reason)),
         }
     }

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{FutureExt, future::BoxFuture};
+use futures::{FutureExt, TryFutureExt as _, future::BoxFuture};
 use http::Uri;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
@@ -18,6 +18,7 @@ use hyper_util::{
     client::{
         legacy::connect::{
             Connected, Connection, HttpConnector,
+            dns::{GaiAddrs, GaiResolver, Name},
             proxy::{SocksV5, Tunnel},
         },
         proxy::matcher::Intercept,
@@ -28,7 +29,11 @@ use rustls::ClientConfig;
 use tokio::net::TcpStream;
 use tower_service::Service;
 
-use super::{error::ProxyFailure, proxy::Proxies, url};
+use super::{
+    error::{LookupFailure, ProxyFailure},
+    proxy::Proxies,
+    url,
+};
 
 type BoxError = Box<dyn StdError + Send + Sync>;
 
@@ -38,7 +43,7 @@ const SOCKS_PORT: u16 = 1080;
 #[derive(Clone)]
 pub(super) struct Dialer {
     /// Connector with TLS for proxies with an `https` address, and plain TCP otherwise.
-    tcp: HttpsConnector<HttpConnector>,
+    tcp: HttpsConnector<HttpConnector<Resolver>>,
     proxies: Proxies,
     /// Addresses to use instead of looking up the host's name, if there are any.
     addresses: Vec<IpAddr>,
@@ -46,7 +51,7 @@ pub(super) struct Dialer {
 
 impl Dialer {
     pub(super) fn new(proxies: Proxies, tls: Arc<ClientConfig>, addresses: Vec<IpAddr>) -> Dialer {
-        let mut tcp = HttpConnector::new();
+        let mut tcp = HttpConnector::new_with_resolver(Resolver);
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(Duration::from_secs(15)));
@@ -112,6 +117,24 @@ impl Service<Uri> for Dialer {
     }
 }
 
+/// The system's resolver, with an error that has a type.
+#[derive(Clone)]
+struct Resolver;
+
+impl Service<Name> for Resolver {
+    type Response = GaiAddrs;
+    type Error = LookupFailure;
+    type Future = BoxFuture<'static, Result<GaiAddrs, LookupFailure>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), LookupFailure>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, name: Name) -> Self::Future {
+        GaiResolver::new().call(name).map_err(LookupFailure).boxed()
+    }
+}
+
 /// Returns the same host and port as an `http` address, because the layer above adds TLS.
 fn without_tls(to: &Uri, default_port: u16) -> Result<Uri, BoxError> {
     let host = to.host().ok_or_else(|| io::Error::other("no host"))?;
@@ -167,5 +190,23 @@ impl Write for Stream {
         buffers: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.io).poll_write_vectored(context, buffers)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::registry::Error;
+
+    #[tokio::test]
+    async fn failed_name_resolution_is_an_unknown_host() {
+        // The resolver refuses an empty label without asking a server.
+        let host = "registry..invalid";
+        let to = format!("http://{host}").parse().unwrap();
+        let error = HttpConnector::new_with_resolver(Resolver).call(to).await.unwrap_err();
+        assert_eq!(
+            Error::from_transport(host, "", &error),
+            Error::UnknownHost { host: host.into() }
+        );
     }
 }

@@ -131,8 +131,7 @@ impl Error {
                 );
                 Error::Tls { host, reason, hint }
             }
-            // The type of this error is private to hyper-util.
-            _ if chain.iter().any(|cause| cause.to_string().starts_with("dns error")) => {
+            _ if chain.iter().any(|cause| cause.is::<LookupFailure>()) => {
                 Error::UnknownHost { host }
             }
             _ => Error::Connect { host, reason },
@@ -200,46 +199,12 @@ pub(super) struct ProxyFailure {
     pub(super) source: Box<dyn std::error::Error + Send + Sync>,
 }
 
+/// A name that cannot be resolved. hyper-util's own type for this is private.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub(super) struct LookupFailure(pub(super) io::Error);
+
 /// A certificate before version 3 of X.509, which cannot name its host.
 #[derive(Debug, thiserror::Error)]
 #[error("it has version {0} of X.509, which has no host names")]
 pub(super) struct OldVersion(pub(super) u32);
-
-#[cfg(test)]
-mod tests {
-    use std::{
-        future::{Ready, ready},
-        net::SocketAddr,
-        task::{Context, Poll},
-    };
-
-    use hyper_util::client::legacy::connect::{HttpConnector, dns::Name};
-    use tower_service::Service;
-
-    use super::*;
-
-    #[derive(Clone)]
-    struct FailingResolver;
-
-    impl Service<Name> for FailingResolver {
-        type Response = std::vec::IntoIter<SocketAddr>;
-        type Error = io::Error;
-        type Future = Ready<io::Result<Self::Response>>;
-
-        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-            Poll::Ready(Ok(()))
-        }
-
-        fn call(&mut self, _: Name) -> Self::Future {
-            ready(Err(io::Error::other("no such name")))
-        }
-    }
-
-    #[tokio::test]
-    async fn failed_name_resolution_is_an_unknown_host() {
-        let to = "http://registry.invalid".parse().unwrap();
-        let error = HttpConnector::new_with_resolver(FailingResolver).call(to).await.unwrap_err();
-        let error = Error::from_transport("registry.invalid", "", &error);
-        assert_eq!(error, Error::UnknownHost { host: "registry.invalid".to_owned() });
-    }
-}

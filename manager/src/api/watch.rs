@@ -13,7 +13,9 @@ use weft_proto::{
     convert::{
         details::with_reason,
         environment::shown_to,
-        network, service,
+        network,
+        reason::Reason,
+        service,
         status::{hinted, invalid},
         task,
     },
@@ -252,10 +254,10 @@ impl OpenWatch {
 fn lost(revision: u64) -> Status {
     let message = format!("the changes after revision {revision} are no longer kept");
     let status = hinted(Code::OutOfRange, message, Some(START_AGAIN));
-    with_reason(status, "REVISION_NOT_KEPT")
+    with_reason(status, Reason::RevisionNotKept)
 }
 
 fn future(revision: u64, newest: u64) -> Status {
     let message = format!("revision {revision} is in the future: the newest is {newest}");
-    with_reason(hinted(Code::OutOfRange, message, Some(START_AGAIN)), "REVISION_IN_FUTURE")
+    with_reason(hinted(Code::OutOfRange, message, Some(START_AGAIN)), Reason::RevisionInFuture)
 }

@@ -10,7 +10,7 @@ use weft_model::{Network, NodeId, Rejected, State, Task, id::SHORT, spec::escape
 use weft_proto::{
     convert::{
         network,
-        status::{elsewhere, refused},
+        status::{ask_manager, refused},
         task,
     },
     v1::{
@@ -103,8 +103,7 @@ fn check_own_node(
         || "a manager".to_owned(),
         |own| format!("manager {} ({})", own.description.hostname, own.description.address),
     );
-    let message = "this node is not a manager, and sees only itself and its own tasks";
-    Err(elsewhere(Code::PermissionDenied, message, &place))
+    Err(ask_manager(Code::PermissionDenied, "sees only itself and its own tasks", &place))
 }
 
 fn network_for(state: &State, node: NodeId, found: &Network) -> v1::Network {

@@ -8,6 +8,7 @@ use weft_identity::{ConnectionInfo, Peer, UnixConnected};
 use weft_model::{NodeId, State, Time, spec::Role};
 use weft_proto::convert::{
     details::with_reason,
+    reason::Reason,
     status::{hinted, not_member},
 };
 
@@ -295,29 +296,31 @@ impl From<Denied> for Status {
         let (code, reason, hint) = match &denied {
             Denied::NoCertificate => (
                 Code::Unauthenticated,
-                "NO_CERTIFICATE",
+                Reason::NoCertificate,
                 "use the unix socket, or weft cluster client-cert NAME".to_owned(),
             ),
             Denied::OtherCluster => (
                 Code::PermissionDenied,
-                "OTHER_CLUSTER",
+                Reason::OtherCluster,
                 "this address belongs to another cluster".to_owned(),
             ),
             Denied::NotMember { .. } => return not_member(denied.to_string()),
             Denied::NotManager { .. } => (
                 Code::FailedPrecondition,
-                "NOT_A_MANAGER",
+                Reason::NotAManager,
                 "it was demoted or removed; run the command on a manager".to_owned(),
             ),
             Denied::Revoked { name, .. } => {
-                (Code::PermissionDenied, "CERTIFICATE_REVOKED", revoked(name))
+                (Code::PermissionDenied, Reason::CertificateRevoked, revoked(name))
             }
             Denied::FormerRoot { holder, name } => {
                 let command = format!("on a manager: weft cluster client-cert {name}");
                 let hint = if holder.is_client() { command } else { String::new() };
-                (Code::PermissionDenied, "FORMER_ROOT", hint)
+                (Code::PermissionDenied, Reason::FormerRoot, hint)
             }
-            Denied::NotAllowed { .. } => (Code::PermissionDenied, "NOT_ALLOWED", String::new()),
+            Denied::NotAllowed { .. } => {
+                (Code::PermissionDenied, Reason::NotAllowed, String::new())
+            }
         };
         with_reason(hinted(code, denied.to_string(), Some(&hint)), reason)
     }

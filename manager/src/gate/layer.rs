@@ -17,7 +17,7 @@ use tower::{Layer, Service};
 use weft_identity::{ConnectionInfo, LiveIdentity};
 use weft_model::{Node, State};
 use weft_proto::convert::{
-    details::{self, reason_of_code, with_reason},
+    details,
     environment::HideEnvironment,
     status::{self, RETRY, hinted, with_place},
 };
@@ -393,24 +393,18 @@ impl AuthorizationLayer {
         if locked {
             return status::locked();
         }
-        let place = managers.first().map(|address| format!("a manager ({address})"));
-        let (message, hint) = match (cluster, managers.is_empty()) {
-            (None, _) => (
-                "this node is not part of a cluster",
-                "create a cluster with weft cluster init, or join one with weft cluster join"
-                    .to_owned(),
+        let worker = |hint: &str| status::needs_manager(Code::FailedPrecondition, Some(hint));
+        let status = match (cluster, managers.is_empty()) {
+            (None, _) => status::no_cluster(
+                "create a cluster with weft cluster init, or join one with weft cluster join",
             ),
-            (Some(_), true) => {
-                ("this node is not a manager", "ask a manager of the cluster".to_owned())
+            (Some(_), true) => worker("ask a manager of the cluster"),
+            (Some(_), false) => {
+                worker(&format!("ask one of the managers: {}", managers.join(", ")))
             }
-            (Some(_), false) => (
-                "this node is not a manager",
-                format!("ask one of the managers: {}", managers.join(", ")),
-            ),
         };
-        let status = hinted(Code::FailedPrecondition, message, Some(&hint));
-        match place {
-            Some(place) => with_place(status, &place),
+        match managers.first() {
+            Some(address) => with_place(status, &format!("a manager ({address})")),
             None => status,
         }
     }
@@ -461,7 +455,7 @@ fn with_some_reason(mut response: Response<Body>) -> Response<Body> {
     let bare = |status: &Status| status.code() != Code::Ok && status.details().is_empty();
     if let Some(status) = status.filter(bare) {
         let code = status.code();
-        let explained = with_reason(Status::new(code, ""), reason_of_code(code));
+        let explained = details::with_default_reason(Status::new(code, ""));
         let short = hinted(code, status.message(), None);
         for (status, header) in [(explained, details::HEADER), (short, "grpc-message")] {
             if let Some(value) = status.into_http::<Body>().headers().get(header) {

@@ -10,7 +10,7 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use tonic::{Code, Status, body::Body};
 use tower::{Service as _, ServiceExt as _};
 use weft_identity::{HostPort, LiveIdentity, channel};
-use weft_proto::convert::status::{elsewhere, hinted, is_no_quorum};
+use weft_proto::convert::status::{ask_manager, hinted, is_no_quorum};
 
 /// Maximum size of a request; they contain little more than names.
 const REQUEST_MAX: usize = 64 << 10;
@@ -97,10 +97,8 @@ async fn ask_one(
 fn no_answer(managers: &[String], refused: &[(&String, Refused)]) -> Status {
     let outdated = refused.iter().find(|(_, why)| matches!(why, Refused::Outdated));
     if let Some((manager, _)) = outdated {
-        let message = format!(
-            "this node is not a manager, and manager {manager} runs a version that is too old to answer"
-        );
-        return elsewhere(Code::FailedPrecondition, message, &format!("manager {manager}"));
+        let more = format!("manager {manager} runs a version that is too old to answer");
+        return ask_manager(Code::FailedPrecondition, &more, &format!("manager {manager}"));
     }
     let whys = managers.iter().map(|manager| {
         let why = refused.iter().find(|(asked, _)| *asked == manager);

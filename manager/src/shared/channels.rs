@@ -6,9 +6,7 @@ use std::{
 };
 
 use tonic::{Status, transport::Channel};
-use weft_identity::{
-    CHECK_CLOCKS, HostPort, LiveIdentity, address::HostPortError, channel, member_channel,
-};
+use weft_identity::{HostPort, LiveIdentity, address::HostPortError, channel, member_channel};
 use weft_model::NodeId;
 
 use super::raft_line::RaftLine;
@@ -88,10 +86,10 @@ impl Channels {
     }
 
     /// Records the error of the last Raft message to `address`, if it had one.
-    pub(crate) fn note_raft_error(&self, address: &str, error: Option<&str>) {
+    pub(crate) fn note_raft_error(&self, address: &str, error: Option<&tonic::Status>) {
         let mut wrong = self.0.wrong_clocks.lock().expect("lock is not poisoned");
-        match error.filter(|error| error.contains(CHECK_CLOCKS)) {
-            Some(error) => wrong.insert(address.to_owned(), error.to_owned()),
+        match error.filter(|error| weft_identity::is_clock_error(*error)) {
+            Some(error) => wrong.insert(address.to_owned(), error.message().to_owned()),
             None => wrong.remove(address),
         };
     }

@@ -40,7 +40,7 @@ impl Transport for RaftTransport {
             let call = line.call(RaftCallRequest { message: request, from: own });
             let answer = tokio::time::timeout(deadline, call).await;
             if let Ok(answer) = &answer {
-                channels.note_raft_error(&address, answer.as_ref().err().map(Status::message));
+                channels.note_raft_error(&address, answer.as_ref().err());
             }
             match answer {
                 Ok(Ok(response)) => Ok(response.message),

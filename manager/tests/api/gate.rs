@@ -30,7 +30,7 @@ use weft_model::{
 };
 use weft_proto::Message as _;
 use weft_proto::{
-    convert::{details::reason_of, status::hint_of},
+    convert::{details::sent, status::hint_of},
     v1,
 };
 
@@ -348,16 +348,16 @@ async fn a_worker_names_its_managers() {
         }
         let status = reach(&gate, "/weft.v1.NodeService/List", 'L', None).await.unwrap_err();
         assert_eq!(status.code(), Code::FailedPrecondition);
-        (status.message().to_owned(), hint_of(&status).unwrap())
+        (format!("{}: {}", sent(&status).reason, status.message()), hint_of(&status).unwrap())
     };
     let (what, hint) = ask(ClusterFacts::default()).await;
-    assert_eq!(what, "this node is not part of a cluster");
+    assert_eq!(what, "NO_CLUSTER: this node is not part of a cluster");
     assert!(hint.contains("weft cluster init"), "{hint}");
     let cluster = Some("c".to_owned());
     let managers = vec!["10.0.0.1:2377".into()];
     let cluster_facts = ClusterFacts { cluster, managers, ..ClusterFacts::default() };
     let (what, hint) = ask(cluster_facts).await;
-    assert_eq!(what, "this node is not a manager");
+    assert_eq!(what, "NEEDS_MANAGER: this node is not a manager");
     assert!(hint.contains("10.0.0.1:2377"), "{hint}");
 }
 
@@ -394,14 +394,14 @@ async fn a_worker_accepts_container_calls_forwarded_by_managers() {
     forwarded(list, "Client").await.unwrap();
     forwarded(list, "Reader").await.unwrap();
     let status = forwarded("/weft.v1.ContainerService/Exec", "Reader").await.unwrap_err();
-    assert_eq!(reason_of(&status).as_deref(), Some("NOT_ALLOWED"), "{status:?}");
+    assert_eq!(sent(&status).reason, "NOT_ALLOWED", "{status:?}");
 
     // Revoked certificates are refused even for calls that the worker answers itself.
     let info = "/weft.v1.ClusterService/Info";
     reach(&gate, info, 'C', Some(client.clone())).await.unwrap();
     let revoked = Peer { serial: REVOKED.into(), ..client };
     let status = reach(&gate, info, 'C', Some(revoked)).await.unwrap_err();
-    assert_eq!(reason_of(&status).as_deref(), Some("CERTIFICATE_REVOKED"), "{status:?}");
+    assert_eq!(sent(&status).reason, "CERTIFICATE_REVOKED", "{status:?}");
 
     let request = Request::builder().uri(list).header("weft-node", "n2").body(Body::empty());
     let status = send(&gate, request.unwrap(), 'L', None).await.unwrap_err();
@@ -455,7 +455,7 @@ async fn a_removed_forwarder_does_not_make_a_worker_think_that_it_was_removed() 
         .header("weft-origin", note.to_string());
     let gone = members.certificate(weft_identity::Role::Manager, NodeId::from_bytes([99; 32]));
     let status = send(&gate, request.body(Body::empty()).unwrap(), 'M', Some(gone)).await;
-    assert_eq!(reason_of(&status.unwrap_err()).as_deref(), Some("NOT_A_MANAGER"));
+    assert_eq!(sent(&status.unwrap_err()).reason, "NOT_A_MANAGER");
 }
 
 #[tokio::test]

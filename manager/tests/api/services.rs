@@ -10,7 +10,7 @@ use weft_model::{
     spec::Role,
 };
 use weft_proto::{
-    convert::{details::reason_of, session::Reports},
+    convert::{details::sent, session::Reports},
     v1::{
         ContainerSpec, CreateNetworkRequest, CreateServiceRequest, GetServiceRequest,
         ListServicesRequest, ListTasksRequest, NetworkAttachmentSpec, NetworkSpec,
@@ -205,14 +205,14 @@ async fn masked_updates_keep_other_fields_and_lists_filter_by_label() {
     assert_eq!(changed.spec, Some(expected));
     let wrong = UpdateServiceRequest { update_mask: mask("replicas"), ..update };
     let status = client.update(wrong).await.unwrap_err();
-    assert_eq!(reason_of(&status).as_deref(), Some("INVALID_FIELD"), "{status:?}");
+    assert_eq!(sent(&status).reason, "INVALID_FIELD", "{status:?}");
     for (wanted, count) in [(("tier", "front"), 1), (("tier", ""), 1), (("tier", "back"), 0)] {
         let labels = [(wanted.0.to_owned(), wanted.1.to_owned())].into();
         let request = ListServicesRequest { labels, ..Default::default() };
         assert_eq!(client.list(request).await.unwrap().into_inner().services.len(), count);
     }
     let missing = client.get(GetServiceRequest { service: "api".into() }).await.unwrap_err();
-    assert_eq!(reason_of(&missing).as_deref(), Some("NOT_FOUND"));
+    assert_eq!(sent(&missing).reason, "NOT_FOUND");
 }
 
 #[tokio::test]

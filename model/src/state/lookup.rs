@@ -179,10 +179,6 @@ impl State {
 
     /// Returns the cluster, or an error if there is none.
     pub(crate) fn require_cluster(&self) -> Result<&Arc<Cluster>, Rejected> {
-        self.cluster.as_ref().ok_or_else(|| Rejected::Forbidden {
-            what: "this node is not part of a cluster".to_owned(),
-            why: "there is nothing to manage yet".to_owned(),
-            hint: "weft cluster init".to_owned(),
-        })
+        self.cluster.as_ref().ok_or_else(Rejected::no_cluster)
     }
 }

@@ -160,6 +160,11 @@ fn run(commands: &[Vec<String>]) -> Result<String, KernelError> {
         std::io::ErrorKind::NotFound => not_running(),
         _ => KernelError::io("running ovs-vsctl", &error),
     })?;
+    outcome(&output)
+}
+
+/// Returns the output of ovs-vsctl, or its error. Only its messages tell its failures apart.
+fn outcome(output: &std::process::Output) -> Result<String, KernelError> {
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     // Status 0 means that the database has the change; an error of the daemon is only printed.
     let told = errors.contains("Error detected while setting up");

@@ -11,6 +11,12 @@ use weft_model::{
 use super::value;
 use crate::v1;
 
+/// Bytes of a backup per message. gRPC implementations accept 4 MiB by default.
+pub const BACKUP_PART_BYTES: usize = 1024 * 1024;
+/// Warning for a cluster that was created with `--advertise-addr 127.0.0.1`.
+pub const ONLY_NODE: &str =
+    "the advertised address is a loopback address, so no other node can join";
+
 /// Maximum size of the settings for Swarm in bytes.
 const TUNING_MAX: usize = 64 * 1024;
 

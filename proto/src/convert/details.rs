@@ -1,11 +1,13 @@
 //! Error details for programs: `google.rpc.ErrorInfo`, and `google.rpc.BadRequest` for an invalid
 //! field.
 
+use std::collections::HashMap;
+
 use tonic::{Code, Status};
-use tonic_types::{ErrorDetails, StatusExt as _};
+use tonic_types::{ErrorDetails, ErrorInfo, StatusExt as _};
 use weft_model::{Rejected, spec::Invalid};
 
-use super::field;
+use super::{field, reason::Reason};
 
 /// Header or trailer with the details.
 pub const HEADER: &str = "grpc-status-details-bin";
@@ -13,10 +15,21 @@ pub const HEADER: &str = "grpc-status-details-bin";
 const DOMAIN: &str = "weft";
 /// Maximum length of a hint or detail in bytes.
 pub(super) const DETAIL_MAX: usize = 1_000;
+/// Key for the object of a stack that an error concerns, as `KIND NAME`.
+const SUBJECT: &str = "subject";
+/// Key for the role that the other node of [`Reason::OtherNode`] must have.
+pub(super) const ROLE: &str = "role";
+pub(super) const MANAGER: &str = "manager";
 
 /// Adds a reason to a status without details.
-pub fn with_reason(status: Status, reason: &str) -> Status {
+pub fn with_reason(status: Status, reason: Reason) -> Status {
     with_info(status, reason, &[])
+}
+
+/// Gives a status without details the name of its code as the reason.
+pub fn with_default_reason(status: Status) -> Status {
+    let info = ErrorDetails::with_error_info(reason_of_code(status.code()), DOMAIN, HashMap::new());
+    with_details(status, info)
 }
 
 /// Replaces the message, of which the details have a copy.
@@ -28,17 +41,20 @@ pub fn with_message(status: &Status, message: String) -> Status {
     }
 }
 
+/// Names the object of a stack that an error concerns, in the message and for [`subject_of`].
+pub fn with_subject(status: &Status, subject: String) -> Status {
+    let message = format!("{subject}: {}", status.message());
+    let (mut details, mut info) = (status.get_error_details(), sent(status));
+    info.metadata.insert(SUBJECT.to_owned(), subject);
+    details.set_error_info(info.reason, DOMAIN, info.metadata);
+    with_details(Status::with_metadata(status.code(), message, status.metadata().clone()), details)
+}
+
 /// Adds a reason with its metadata.
-fn with_info(status: Status, reason: &str, about: &[(&str, String)]) -> Status {
+pub(super) fn with_info(status: Status, reason: Reason, about: &[(&str, String)]) -> Status {
     let about = about.iter().map(|(key, value)| ((*key).to_owned(), shortened(value, DETAIL_MAX)));
-    with_details(
-        status,
-        ErrorDetails::with_error_info(
-            reason,
-            DOMAIN,
-            about.collect::<std::collections::HashMap<_, _>>(),
-        ),
-    )
+    let about: HashMap<_, _> = about.collect();
+    with_details(status, ErrorDetails::with_error_info(reason.word(), DOMAIN, about))
 }
 
 fn with_details(status: Status, details: ErrorDetails) -> Status {
@@ -65,7 +81,7 @@ pub(super) fn shortened(text: &str, most: usize) -> String {
 pub(super) fn with_field(status: Status, invalid: &Invalid) -> Status {
     let reason = shortened(&invalid.reason, DETAIL_MAX);
     let mut details = ErrorDetails::with_bad_request_violation(field::path(&invalid.field), reason);
-    details.set_error_info("INVALID_FIELD", DOMAIN, std::collections::HashMap::new());
+    details.set_error_info(Reason::InvalidField.word(), DOMAIN, HashMap::new());
     with_details(status, details)
 }
 
@@ -75,40 +91,92 @@ pub(super) fn with_rejection(status: Status, rejected: &Rejected) -> Status {
         |kind: &str, name: &str| vec![("kind", kind.to_owned()), ("name", name.to_owned())];
     let (reason, about) = match rejected {
         Rejected::Invalid(invalid) => return with_field(status, invalid),
-        Rejected::NotFound { kind, name } => ("NOT_FOUND", object(kind, name)),
-        Rejected::Exists { kind, name, .. } => ("ALREADY_EXISTS", object(kind, name)),
-        Rejected::OtherEncryption { name, .. } => ("ALREADY_EXISTS", object("network", name)),
-        Rejected::NameInUse { name, .. } => ("ALREADY_EXISTS", object("container", name)),
+        Rejected::NotFound { kind, name } => (Reason::NotFound, object(kind, name)),
+        Rejected::Exists { kind, name, .. } => (Reason::AlreadyExists, object(kind, name)),
+        Rejected::OtherEncryption { name, .. } => (Reason::AlreadyExists, object("network", name)),
+        Rejected::NameInUse { name, .. } => (Reason::AlreadyExists, object("container", name)),
         Rejected::Stale { kind, name, found, .. } => {
             let mut about = object(kind, name);
             about.push(("version", found.to_string()));
-            ("VERSION_CHANGED", about)
+            (Reason::VersionChanged, about)
         }
-        Rejected::InUse { kind, name, .. } => ("IN_USE", object(kind, name)),
+        Rejected::InUse { kind, name, .. } => (Reason::InUse, object(kind, name)),
         Rejected::Overlap { subnet, .. } => {
-            ("SUBNET_OVERLAPS", vec![("subnet", subnet.to_string())])
+            (Reason::SubnetOverlaps, vec![("subnet", subnet.to_string())])
         }
         Rejected::Address { address, network, .. } => (
-            "ADDRESS_UNAVAILABLE",
+            Reason::AddressUnavailable,
             vec![("address", address.to_string()), ("network", network.clone())],
         ),
-        Rejected::Exhausted { pool, .. } => ("POOL_EXHAUSTED", vec![("pool", pool.clone())]),
-        Rejected::Forbidden { .. } => ("FAILED_PRECONDITION", Vec::new()),
-        Rejected::OtherRequest => ("REQUEST_ID_REUSED", Vec::new()),
-        Rejected::Token => ("INVALID_TOKEN", Vec::new()),
+        Rejected::Exhausted { pool, .. } => (Reason::PoolExhausted, vec![("pool", pool.clone())]),
+        Rejected::Forbidden { .. } if *rejected == Rejected::no_cluster() => {
+            (Reason::NoCluster, Vec::new())
+        }
+        Rejected::Forbidden { .. } => return with_default_reason(status),
+        Rejected::OtherRequest => (Reason::RequestIdReused, Vec::new()),
+        Rejected::Token => (Reason::InvalidToken, Vec::new()),
     };
     with_info(status, reason, &about)
 }
 
-/// Returns the reason of a status, if it has one.
-pub fn reason_of(status: &Status) -> Option<String> {
-    status.get_details_error_info().map(|info| info.reason)
+/// Returns the reason of a status, unless it has only its code.
+pub fn reason_of(status: &Status) -> Option<Reason> {
+    let word = info(status).reason;
+    Reason::ALL.iter().copied().find(|reason| reason.word() == word)
 }
 
 /// Returns the kind and name of the object that a status concerns, if it names one.
 pub fn object_of(status: &Status) -> Option<(String, String)> {
-    let mut about = status.get_details_error_info()?.metadata;
+    let mut about = info(status).metadata;
     about.remove("kind").zip(about.remove("name"))
+}
+
+/// Returns the object of a stack that the error of a deployment concerns, as `KIND NAME`.
+pub fn subject_of(status: &Status) -> Option<String> {
+    info(status).metadata.remove(SUBJECT)
+}
+
+/// Returns the reason and metadata of a status, whichever release has sent it.
+pub(super) fn info(status: &Status) -> ErrorInfo {
+    let mut info = sent(status);
+    add_from_old_message(&mut info, status.code(), status.message());
+    info
+}
+
+/// Returns the reason and metadata as they were sent.
+pub fn sent(status: &Status) -> ErrorInfo {
+    let default = || ErrorInfo::new(reason_of_code(status.code()), DOMAIN, HashMap::new());
+    status.get_details_error_info().unwrap_or_else(default)
+}
+
+/// Adds what the daemons of 0.1.0 and 0.2.0 say only in their messages. The texts are theirs, so they
+/// stay when a message changes. Only the start of a message counts: later parts quote user input.
+fn add_from_old_message(info: &mut ErrorInfo, code: Code, message: &str) {
+    let mut add = |key: &str, value: &str| {
+        info.metadata.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+    };
+    if let Some((subject, _)) = message.split_once(": ") {
+        add(SUBJECT, subject);
+    }
+    if let Some(name) = message.strip_prefix("No such image: ").filter(|_| code == Code::NotFound) {
+        add("kind", "image");
+        add("name", name);
+    }
+    let reason = if message.starts_with("this node is not a manager") {
+        add(ROLE, MANAGER);
+        Reason::NeedsManager
+    } else if message.starts_with("this node is not part of a cluster") {
+        Reason::NoCluster
+    } else if message.starts_with("this node is already part of a cluster") {
+        Reason::AlreadyAMember
+    } else if message.starts_with("this manager is locked") {
+        Reason::Locked
+    } else {
+        return;
+    };
+    if info.reason == reason_of_code(code) {
+        reason.word().clone_into(&mut info.reason);
+    }
 }
 
 /// Returns the path of the field that a status rejects, if it names one.
@@ -118,7 +186,7 @@ pub fn field_of(status: &Status) -> Option<String> {
 }
 
 /// Returns the default reason for an error code: its name.
-pub fn reason_of_code(code: Code) -> &'static str {
+fn reason_of_code(code: Code) -> &'static str {
     match code {
         Code::Ok => "OK",
         Code::Cancelled => "CANCELLED",

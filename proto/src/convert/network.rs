@@ -10,23 +10,20 @@ use weft_model::{
     spec::{Driver, Field, Invalid, NetworkMode, NetworkSpec, PoolSpec, Scope},
 };
 
-use super::{details, status::hinted, value};
+use super::{details, reason::Reason, status::hinted, value};
 use crate::v1;
-
-/// Reason of [`global_driver`].
-const GLOBAL_DRIVER: &str = "GLOBAL_DRIVER";
 
 /// Returns the error of a node that is asked for a network whose driver has scope global.
 pub fn global_driver(plugin: &str) -> Status {
     let message =
         format!("driver {plugin} has scope global, so its networks belong to the cluster");
     let status = hinted(Code::InvalidArgument, message, Some("give --scope cluster"));
-    details::with_reason(status, GLOBAL_DRIVER)
+    details::with_reason(status, Reason::GlobalDriver)
 }
 
 /// Returns whether a node has left the creation of a network without a scope to the managers.
 pub fn is_for_managers(spec: &v1::NetworkSpec, status: &Status) -> bool {
-    spec.scope.is_empty() && details::reason_of(status).as_deref() == Some(GLOBAL_DRIVER)
+    spec.scope.is_empty() && details::reason_of(status) == Some(Reason::GlobalDriver)
 }
 
 /// Converts a spec to its message.

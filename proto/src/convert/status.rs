@@ -1,9 +1,15 @@
 //! Errors as gRPC statuses: a code, a message, and a hint in the metadata.
 
 use tonic::{Code, Status, metadata::MetadataValue};
-use weft_model::{Rejected, spec::Invalid};
+use weft_model::{Rejected, rejected::NO_CLUSTER, spec::Invalid};
 
-use super::details::{DETAIL_MAX, shortened, with_field, with_reason, with_rejection};
+use super::{
+    details::{
+        DETAIL_MAX, MANAGER, ROLE, info, object_of, reason_of, shortened, with_field, with_info,
+        with_reason, with_rejection,
+    },
+    reason::Reason,
+};
 
 /// Metadata entry with the hint, in UTF-8.
 pub const HINT: &str = "weft-hint-bin";
@@ -18,6 +24,7 @@ const UNKNOWN: &str = "unknown";
 
 /// Hint for programs: a write with a request id is applied once, however often it is sent.
 pub const RETRY: &str = "retry with the same request id";
+const NOT_A_MANAGER: &str = "this node is not a manager";
 const COPY: &str = "copy";
 const NO_QUORUM: &str = "no-quorum";
 
@@ -44,7 +51,7 @@ pub fn with_hint(mut status: Status, hint: &str) -> Status {
 pub fn outcome_unknown(message: impl Into<String>) -> Status {
     let mut status = hinted(Code::Unavailable, message, Some(RETRY));
     status.metadata_mut().insert(OUTCOME, MetadataValue::from_static(UNKNOWN));
-    with_reason(status, "OUTCOME_UNKNOWN")
+    with_reason(status, Reason::OutcomeUnknown)
 }
 
 /// Returns the error for a cluster without a quorum, where an immediate retry does not help.
@@ -58,7 +65,7 @@ pub fn no_quorum(message: impl Into<String>) -> Status {
 pub fn no_quorum_with_hint(message: impl Into<String>, hint: &str) -> Status {
     let mut status = hinted(Code::Unavailable, message, Some(hint));
     status.metadata_mut().insert(REFUSED, MetadataValue::from_static(NO_QUORUM));
-    with_reason(status, "NO_QUORUM")
+    with_reason(status, Reason::NoQuorum)
 }
 
 /// Returns whether the error is a missing quorum.
@@ -83,8 +90,60 @@ fn text_of(status: &Status, key: &'static str) -> Option<String> {
 
 /// Returns the error for a command that another node answers; `place` names it, as in "node n2".
 pub fn elsewhere(code: Code, message: impl Into<String>, place: &str) -> Status {
-    let status = with_reason(hinted(code, message, Some(&format!("ask {place}"))), "OTHER_NODE");
-    with_place(status, place)
+    with_reason(ask(code, message, place), Reason::OtherNode)
+}
+
+/// Returns the error of a worker for a command that the manager at `place` answers. `more` continues
+/// the message.
+pub fn ask_manager(code: Code, more: &str, place: &str) -> Status {
+    let status = ask(code, format!("{NOT_A_MANAGER}, and {more}"), place);
+    with_info(status, Reason::OtherNode, &[(ROLE, MANAGER.to_owned())])
+}
+
+fn ask(code: Code, message: impl Into<String>, place: &str) -> Status {
+    with_place(hinted(code, message, Some(&format!("ask {place}"))), place)
+}
+
+/// Returns the error of a worker for a call that only managers answer.
+pub fn needs_manager(code: Code, hint: Option<&str>) -> Status {
+    with_reason(hinted(code, NOT_A_MANAGER, hint), Reason::NeedsManager)
+}
+
+/// Returns whether a call has failed because the node is a worker.
+pub fn is_not_manager(status: &Status) -> bool {
+    reason_of(status) == Some(Reason::NeedsManager)
+        || info(status).metadata.get(ROLE).is_some_and(|role| role == MANAGER)
+}
+
+/// Returns the error of a node outside a cluster.
+pub fn no_cluster(hint: &str) -> Status {
+    with_reason(hinted(Code::FailedPrecondition, NO_CLUSTER, Some(hint)), Reason::NoCluster)
+}
+
+/// Returns whether a call has failed because the node is in no cluster.
+pub fn has_no_cluster(status: &Status) -> bool {
+    reason_of(status) == Some(Reason::NoCluster)
+}
+
+/// Marks an error as that of an image which the node does not have.
+pub fn missing_image(status: Status, name: &str) -> Status {
+    with_info(status, Reason::NotFound, &[("kind", "image".to_owned()), ("name", name.to_owned())])
+}
+
+/// Returns whether pulling an image would help.
+pub fn is_missing_image(status: &Status) -> bool {
+    status.code() == Code::NotFound && object_of(status).is_some_and(|(kind, _)| kind == "image")
+}
+
+/// Passes on the error of another call with a new message. Keeps the hint, and a reason that says why
+/// no manager could be asked; the other details and metadata belong to that call.
+pub fn relayed(status: &Status, message: impl Into<String>) -> Status {
+    let relayed = hinted(status.code(), message, hint_of(status).as_deref());
+    match reason_of(status) {
+        Some(reason @ (Reason::NoCluster | Reason::Locked)) => with_reason(relayed, reason),
+        _ if is_not_manager(status) => with_reason(relayed, Reason::NeedsManager),
+        _ => relayed,
+    }
 }
 
 /// Adds the node that answers the same command.
@@ -103,7 +162,7 @@ pub fn not_member(message: impl Into<String>) -> Status {
     let hint = "the node was removed: weft cluster leave, then join again";
     let mut status = hinted(Code::PermissionDenied, message, Some(hint));
     status.metadata_mut().insert(REFUSED, MetadataValue::from_static(NOT_MEMBER));
-    with_reason(status, "NOT_A_MEMBER")
+    with_reason(status, Reason::NotAMember)
 }
 
 /// Returns whether a manager has reported that the caller's node is not a member.
@@ -120,7 +179,7 @@ pub const COPY_HINT: &str =
 pub fn copy(message: impl Into<String>) -> Status {
     let mut status = hinted(Code::FailedPrecondition, message, Some(COPY_HINT));
     status.metadata_mut().insert(REFUSED, MetadataValue::from_static(COPY));
-    with_reason(status, "MACHINE_COPIED")
+    with_reason(status, Reason::MachineCopied)
 }
 
 /// Returns whether a manager has reported that the state directory is a copy.
@@ -132,8 +191,12 @@ pub fn is_copy(status: &Status) -> bool {
 /// Returns the error of a locked manager, which has not received the key for its encrypted files
 /// yet.
 pub fn locked() -> Status {
-    let hint = "on another manager, weft cluster unlock-key shows the key";
-    with_reason(hinted(Code::FailedPrecondition, LOCKED, Some(hint)), "LOCKED")
+    locked_with_hint("on another manager, weft cluster unlock-key shows the key")
+}
+
+/// Like [`locked`], for a command that has another way out.
+pub fn locked_with_hint(hint: &str) -> Status {
+    with_reason(hinted(Code::FailedPrecondition, LOCKED, Some(hint)), Reason::Locked)
 }
 
 /// Message of a locked manager.
@@ -173,7 +236,68 @@ mod tests {
     use tonic_types::StatusExt as _;
 
     use super::*;
-    use crate::convert::details::reason_of;
+    use crate::convert::details::{
+        sent, subject_of, with_default_reason, with_message, with_subject,
+    };
+
+    /// Returns what a client can tell about a status.
+    fn known(status: &Status) -> (Option<Reason>, bool, bool) {
+        (reason_of(status), is_not_manager(status), is_missing_image(status))
+    }
+
+    #[test]
+    fn errors_are_known_whatever_their_message() {
+        let denied = Code::PermissionDenied;
+        for (status, wanted) in [
+            (no_cluster(""), (Some(Reason::NoCluster), false, false)),
+            (refused(&Rejected::no_cluster()), (Some(Reason::NoCluster), false, false)),
+            (relayed(&no_cluster(""), ""), (Some(Reason::NoCluster), false, false)),
+            (relayed(&locked(), ""), (Some(Reason::Locked), false, false)),
+            (relayed(&not_member(""), ""), (None, false, false)),
+            (needs_manager(denied, None), (Some(Reason::NeedsManager), true, false)),
+            (ask_manager(denied, "", "m"), (Some(Reason::OtherNode), true, false)),
+            (elsewhere(denied, "", "n"), (Some(Reason::OtherNode), false, false)),
+            (missing_image(Status::not_found(""), "a"), (Some(Reason::NotFound), false, true)),
+        ] {
+            assert_eq!(known(&with_message(&status, "other words".into())), wanted, "{status:?}");
+        }
+        let about = with_subject(&no_cluster(""), "service web".into());
+        let about = with_message(&about, "other: words".into());
+        assert_eq!(subject_of(&about).as_deref(), Some("service web"));
+        assert_eq!(sent(&about).reason, "NO_CLUSTER");
+    }
+
+    #[test]
+    fn errors_of_older_daemons_are_known_by_the_start_of_their_message() {
+        let (state, absent) = (Code::FailedPrecondition, Code::NotFound);
+        for (code, message, wanted) in [
+            (state, "this node is not part of a cluster", (Some(Reason::NoCluster), false, false)),
+            (state, "this node is not a manager", (Some(Reason::NeedsManager), true, false)),
+            (
+                state,
+                "this node is already part of a cluster",
+                (Some(Reason::AlreadyAMember), false, false),
+            ),
+            (
+                state,
+                "this manager is locked: run weft cluster unlock",
+                (Some(Reason::Locked), false, false),
+            ),
+            (absent, "No such image: nginx:latest", (Some(Reason::NotFound), false, true)),
+            (absent, "no such container: No such image: x", (Some(Reason::NotFound), false, false)),
+            (state, "cannot mount /this node is not part of a cluster", (None, false, false)),
+        ] {
+            // 0.1.0 sends no details, and 0.2.0 the name of the code.
+            let bare = Status::new(code, message);
+            for status in [bare.clone(), with_default_reason(bare)] {
+                assert_eq!(known(&status), wanted, "{status:?}");
+            }
+        }
+        let limited = elsewhere(state, "this node is not a manager, and sees only itself", "m");
+        assert_eq!(known(&limited), (Some(Reason::OtherNode), true, false));
+        let about = Status::invalid_argument("service web: invalid --user: empty");
+        assert_eq!(subject_of(&about).as_deref(), Some("service web"));
+    }
 
     #[test]
     fn hint_is_in_the_metadata() {
@@ -181,7 +305,7 @@ mod tests {
         assert_eq!(status.code(), Code::Unauthenticated);
         assert_eq!(status.message(), "the join token is not valid for this cluster");
         assert!(hint_of(&status).unwrap().contains("weft cluster join-token"));
-        assert_eq!(reason_of(&status).as_deref(), Some("INVALID_TOKEN"));
+        assert_eq!(reason_of(&status), Some(Reason::InvalidToken));
         let bare = hinted(Code::Internal, "x", Some(""));
         assert_eq!(hint_of(&bare), None);
     }
@@ -194,7 +318,7 @@ mod tests {
         let violations = status.get_details_bad_request().unwrap().field_violations;
         assert_eq!(violations[0].field, "spec.update.delay");
         assert_eq!(violations[0].description, "at most 24h");
-        assert_eq!(reason_of(&status).as_deref(), Some("INVALID_FIELD"));
+        assert_eq!(reason_of(&status), Some(Reason::InvalidField));
     }
 
     #[test]

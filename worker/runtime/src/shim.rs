@@ -118,12 +118,7 @@ impl Shim {
 
     pub(super) async fn kill(&mut self, signal: i32) -> Result<(), Error> {
         let number = signal.to_string();
-        match self.ask_with_deadline("kill", &[b"kill", number.as_bytes()], &[]).await {
-            Err(Error::ShimRefused { reason, .. }) if reason == "not running" => {
-                Err(Error::NotRunning { id: self.id.clone() })
-            }
-            other => other.map(drop),
-        }
+        self.ask_with_deadline("kill", &[b"kill", number.as_bytes()], &[]).await.map(drop)
     }
 
     /// Stops the container and the shim. Returns when both have ended.
@@ -153,12 +148,9 @@ impl Shim {
         feeding: bool,
     ) -> Result<bool, Error> {
         let feeding: &[u8] = if feeding { b"1" } else { b"0" };
-        match self.ask_with_deadline("attach", &[b"attach", feeding, b"end"], &[socket]).await {
-            Err(Error::ShimRefused { reason, .. }) if reason == "not running" => {
-                Err(Error::NotRunning { id: self.id.clone() })
-            }
-            other => other.map(|(fields, _)| fields.get(1).is_some_and(|word| word == b"end")),
-        }
+        let (fields, _) =
+            self.ask_with_deadline("attach", &[b"attach", feeding, b"end"], &[socket]).await?;
+        Ok(fields.get(1).is_some_and(|word| word == b"end"))
     }
 
     /// Resizes the terminal. Before the start, sets its initial size.
@@ -234,9 +226,7 @@ impl Shim {
             [ok, pid] if ok == "ok" => pid.parse().map_err(|_| {
                 failed(super::EXIT_NOT_STARTED, format!("the shim sent invalid pid {pid:?}"))
             }),
-            [_, code, reason]
-                if code == &libc::EALREADY.to_string() && reason == "already started" =>
-            {
+            [_, code, _] if code == &libc::EALREADY.to_string() => {
                 Err(Error::AlreadyStarted { id: self.id.clone() })
             }
             [_, code, reason] => {
@@ -276,7 +266,11 @@ impl Shim {
         if fields.first().is_some_and(|f| f == b"ok") {
             return Ok((fields, fds));
         }
-        let reason = text(&fields).pop().unwrap_or_default();
+        let mut words = text(&fields);
+        if words.get(1) == Some(&libc::ESRCH.to_string()) {
+            return Err(Error::NotRunning { id: self.id.clone() });
+        }
+        let reason = words.pop().unwrap_or_default();
         Err(Error::ShimRefused { id: self.id.clone(), request: verb, reason })
     }
 

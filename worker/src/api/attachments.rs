@@ -5,7 +5,7 @@ use std::{path::PathBuf, sync::Arc};
 use tonic::{Code, Request, Response, Status};
 use weft_overlay::{kernel::router::GUEST_LINK, names};
 use weft_proto::{
-    convert::status::{hint_of, hinted},
+    convert::status::{hinted, relayed},
     v1::{
         AttachRequest, AttachResponse, Attachment, AttachmentDevice, AttachmentState,
         DetachRequest, DetachResponse, ListAttachmentsRequest, ListAttachmentsResponse,
@@ -167,10 +167,7 @@ fn shown(manager: &AttachmentManager, intent: &Intent) -> Attachment {
 
 fn status(error: AttachError) -> Status {
     let (code, hint) = match &error {
-        // Without the other metadata, which belongs to another connection.
-        AttachError::Managers(status) => {
-            return hinted(status.code(), status.message(), hint_of(status).as_deref());
-        }
+        AttachError::Managers(status) => return relayed(status, status.message()),
         AttachError::Netns(NetnsError::Interface { .. }) => {
             (Code::FailedPrecondition, "choose another name with --ifname")
         }

@@ -19,7 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 use weft_proto::{
-    convert::details::with_reason,
+    convert::{details::with_reason, reason::Reason},
     v1::{
         ExecRequest, ExecResponse,
         exec_request::{self, Start},
@@ -84,7 +84,7 @@ pub(super) async fn once(
         None if start.detach => Ok(only_started()),
         None => {
             let text = "an earlier call with this request ID has already started the command";
-            Err(with_reason(Status::already_exists(text), "REQUEST_ID_REUSED"))
+            Err(with_reason(Status::already_exists(text), Reason::RequestIdReused))
         }
     }
 }

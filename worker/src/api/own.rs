@@ -16,7 +16,7 @@ use weft_proto::{
         self,
         container::mount,
         run::{self, Names, Resolve},
-        status::{hint_of, hinted, refused},
+        status::{refused, relayed},
         value,
     },
     v1,
@@ -94,10 +94,7 @@ pub(super) fn status(error: CallError) -> Status {
         CallError::Runtime(error) => refusal::status(error),
         CallError::Image(error) => refusal::image_status(error),
         error @ CallError::NotReady { .. } => Status::deadline_exceeded(error.to_string()),
-        // Without the other metadata, which belongs to another connection.
-        CallError::Managers(status) => {
-            hinted(status.code(), status.message(), hint_of(&status).as_deref())
-        }
+        CallError::Managers(status) => relayed(&status, status.message()),
         CallError::GlobalDriver(name) => weft_proto::convert::network::global_driver(&name),
         error @ CallError::Facts(_) => Status::internal(error.to_string()),
     }

@@ -2,7 +2,7 @@
 
 use tonic::{Code, Status};
 use weft_image::{archive, pull, push, registry, store};
-use weft_proto::convert::status::hinted;
+use weft_proto::convert::status::{hinted, missing_image};
 use weft_worker_runtime::{Error, chain};
 
 use crate::images::Error as ImageError;
@@ -68,7 +68,15 @@ fn code(error: &Error) -> Code {
 
 /// Converts an error of an operation on images.
 pub(super) fn image_status(error: ImageError) -> Status {
-    hinted(image_code(&error), chain(&error), None)
+    let status = hinted(image_code(&error), chain(&error), None);
+    match &error {
+        ImageError::NotFound(name) => missing_image(status, name),
+        ImageError::Store(error) => match &**error {
+            store::Error::NotFound(name) => missing_image(status, name),
+            _ => status,
+        },
+        _ => status,
+    }
 }
 
 fn image_code(error: &ImageError) -> Code {

@@ -7,7 +7,7 @@ use tonic::{Code, Status, transport::Channel};
 use weft_identity::{HostPort, LiveIdentity, channel};
 use weft_model::AttachmentId;
 use weft_proto::{
-    convert::status::{hinted, locked},
+    convert::status::{locked, no_cluster},
     v1::{
         AttachForeignRequest, DetachForeignRequest, ForeignReadyRequest, GetNetworkRequest,
         GetSecretRequest, Network, SecretSpec, dispatcher_service_client::DispatcherServiceClient,
@@ -98,9 +98,7 @@ impl Leader {
             if self.session_status.borrow().locked {
                 return Err(locked());
             }
-            let hint = "weft cluster init, or weft cluster join";
-            let message = "this node is not part of a cluster";
-            return Err(hinted(Code::FailedPrecondition, message, Some(hint)));
+            return Err(no_cluster("weft cluster init, or weft cluster join"));
         };
         let mut last = "no manager's address is known".to_owned();
         let rounds = async {

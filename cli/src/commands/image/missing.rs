@@ -7,8 +7,8 @@ use tonic::Status;
 use weft_client::{Client, request_id};
 use weft_docker_types::{json::image::familiar, text::escape::one_line};
 use weft_model::spec::ROOTFS;
-use weft_operations::images::{is_missing, other_platform};
-use weft_proto::v1;
+use weft_operations::images::other_platform;
+use weft_proto::{convert::status::is_missing_image, v1};
 
 use super::{credentials, transfer};
 use crate::{
@@ -52,7 +52,7 @@ pub async fn create_container(
         }
         (Some(_), _) => {}
         (None, policy) => match create(client, &request).await {
-            Err(status) if policy == PullPolicy::Missing && is_missing(&status) => {}
+            Err(status) if policy == PullPolicy::Missing && is_missing_image(&status) => {}
             answer => return answer.map_err(refused),
         },
     }

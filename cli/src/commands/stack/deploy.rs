@@ -43,7 +43,7 @@ pub async fn deploy(
         async move { stub.deploy(request).await }
     });
     let refused = |status: tonic::Status| {
-        CliError::from(client.refused(deployment.origin(status.message()).unwrap_or(what), &status))
+        CliError::from(client.refused(deployment.origin(&status).unwrap_or(what), &status))
     };
     let changes = answer.await.map_err(refused)?.changes;
     if changes.is_empty() {

@@ -13,11 +13,8 @@ use weft_docker_types::{
     protobuf::{ProtoDuration, duration},
     values,
 };
-use weft_operations::{
-    images::{is_missing, other_platform},
-    volumes,
-};
-use weft_proto::v1;
+use weft_operations::{images::other_platform, volumes};
+use weft_proto::{convert::status::is_missing_image, v1};
 
 use super::containers::{self, get};
 use crate::{
@@ -50,7 +47,7 @@ pub async fn create(call: &Call) -> Reply {
     .await;
     let answer = answer.map_err(|status| match status.code() {
         // Clients take 404 for a missing image, and pull it.
-        Code::NotFound if !is_missing(&status) => Error::invalid(Error::from(status).message),
+        Code::NotFound if !is_missing_image(&status) => Error::invalid(Error::from(status).message),
         _ => status.into(),
     })?;
     warnings.extend(answer.warnings);

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use http::StatusCode;
 use tonic::{Code, Status};
-use weft_client::{request_id, status::has_no_cluster};
+use weft_client::request_id;
 use weft_docker_types::{
     json::{
         node::parse_availability,
@@ -15,13 +15,13 @@ use weft_docker_types::{
     values,
 };
 use weft_proto::{
-    convert::{details::reason_of, status::LOCKED},
+    convert::{details::reason_of, reason::Reason, status::has_no_cluster},
     v1::{self, Role},
 };
 
 use crate::{
     call::Call,
-    error::{Error, Result, needs_manager},
+    error::{Error, Result, message, needs_manager},
     reply::{self, Reply},
     words,
 };
@@ -162,9 +162,11 @@ pub async fn inspect(call: &Call) -> Reply {
 
 /// Converts the error of `init` or `join`.
 fn not_joined(status: Status) -> Error {
-    match reason_of(&status).as_deref() {
-        Some("ALREADY_A_MEMBER") => unavailable(status),
-        Some("ADDRESS_IN_USE") => Error::from(status).begin_with("bind: address already in use"),
+    match reason_of(&status) {
+        Some(Reason::AlreadyAMember) => unavailable(status),
+        Some(Reason::AddressInUse) => {
+            Error::from(status).begin_with("bind: address already in use")
+        }
         _ => status.into(),
     }
 }
@@ -206,8 +208,9 @@ pub async fn leave(call: &Call) -> Reply {
         _ if has_no_cluster(&status) => {
             Error::new(StatusCode::SERVICE_UNAVAILABLE, "This node is not part of a swarm")
         }
-        _ if status.message() == LOCKED => {
-            unavailable(status).begin_with("Swarm is encrypted and locked.")
+        _ if reason_of(&status) == Some(Reason::Locked) => {
+            Error::new(StatusCode::SERVICE_UNAVAILABLE, message(&status))
+                .begin_with("Swarm is encrypted and locked.")
         }
         // A manager needs `force`.
         Code::FailedPrecondition => unavailable(status),

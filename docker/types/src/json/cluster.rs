@@ -8,10 +8,6 @@ use crate::{
     text::time::{ago, rfc3339},
 };
 
-/// Warning for a cluster that was created with `--advertise-addr 127.0.0.1`.
-pub const ONLY_NODE: &str =
-    "the advertised address is a loopback address, so no other node can join";
-
 /// `weft cluster client-cert --ls`
 pub const CLIENT_COLUMNS: Columns = Columns {
     shown: &[

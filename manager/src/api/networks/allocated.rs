@@ -10,6 +10,7 @@ use weft_model::{
 };
 use weft_proto::convert::{
     details::reason_of,
+    reason::Reason,
     status::{is_outcome_unknown, refused},
 };
 
@@ -136,7 +137,7 @@ async fn allocate_and_decide<T, F: Future<Output = Result<T, Status>>>(
         if !result.as_ref().is_err_and(is_outcome_unknown) {
             allocated.undo_unused(manager).await;
         }
-        let overlaps = |status: &Status| reason_of(status).as_deref() == Some("SUBNET_OVERLAPS");
+        let overlaps = |status: &Status| reason_of(status) == Some(Reason::SubnetOverlaps);
         if attempt == ATTEMPTS || !result.as_ref().is_err_and(overlaps) {
             return result;
         }

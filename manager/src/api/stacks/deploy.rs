@@ -253,10 +253,7 @@ fn names(request: &v1::DeployStackRequest) -> Result<BTreeSet<String>, Status> {
 
 /// Puts the object in front of the message of an error.
 fn about(kind: &str, name: &str) -> impl Fn(Status) -> Status {
-    move |status| {
-        let message = format!("{kind} {name:.100}: {}", status.message());
-        convert::details::with_message(&status, message)
-    }
+    move |status| convert::details::with_subject(&status, format!("{kind} {name:.100}"))
 }
 
 fn check_owner(

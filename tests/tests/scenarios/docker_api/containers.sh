@@ -16,6 +16,8 @@ prints '/dev/*' docker run --rm -t "$IMAGE" tty
 gives 127 '*missing*' docker run --rm "$IMAGE" missing
 gives 126 '*passwd*' docker run --rm "$IMAGE" /etc/passwd
 gives 125 '*HostConfig.BlkioWeight: not supported*' docker run --blkio-weight 10 "$IMAGE"
+# Only a missing image starts a pull.
+gives 125 'docker: *container*absent*' docker run --ipc container:absent "$IMAGE"
 prints '' docker ps -aq
 
 # Networks.

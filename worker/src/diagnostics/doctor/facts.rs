@@ -207,7 +207,15 @@ pub struct Called {
     /// Whether the manager is this node.
     pub own: bool,
     /// Seconds by which its clock is ahead, or the error of the call.
-    pub clock: Result<f64, String>,
+    pub clock: Result<f64, Unanswered>,
+}
+
+/// Why a call to a manager has failed.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Unanswered {
+    /// The certificate of the manager is not valid at the time of this host.
+    Clock(String),
+    Other(String),
 }
 
 /// The path to another node.

@@ -5,12 +5,11 @@ mod quorum;
 
 use std::{net::IpAddr, time::Duration};
 
-use weft_identity::CHECK_CLOCKS;
 use weft_proto::convert::status::{COPY_HINT, LOCKED};
 
 use super::{
     Finding, closed,
-    facts::{Called, Daemon, Failed, Member, Session},
+    facts::{Called, Daemon, Failed, Member, Session, Unanswered},
     offload, span,
 };
 use links::{links, paths};
@@ -163,12 +162,19 @@ fn gone(address: &IpAddr) -> Finding {
 fn clocks(managers: &[Called]) -> Vec<Finding> {
     let others = || managers.iter().filter(|manager| !manager.own);
     let silent = others().filter_map(|manager| {
-        let why = manager.clock.as_ref().err()?;
         let address = manager.address;
         let text = format!("manager {address} does not respond");
-        if why.contains(CHECK_CLOCKS) {
-            return Some(Finding::problem("clock", text, why, "on both: timedatectl set-ntp true"));
-        }
+        let why = match manager.clock.as_ref().err()? {
+            Unanswered::Clock(why) => {
+                return Some(Finding::problem(
+                    "clock",
+                    text,
+                    why,
+                    "on both: timedatectl set-ntp true",
+                ));
+            }
+            Unanswered::Other(why) => why,
+        };
         let (ip, port) = (address.ip(), address.port());
         let fix =
             format!("on that node: systemctl status weft; from this node: nc -vz {ip} {port}");

@@ -283,7 +283,11 @@ const TABLE: &[Row] = {
             member(f).gone.push([10, 0, 0, 9].into());
         }),
         (Problem, "managers", "manager 10.0.0.2:2377 does not respond", |f| {
-            member(f).managers[1].clock = Err("connection refused".into());
+            member(f).managers[1].clock =
+                Err(super::facts::Unanswered::Other("connection refused".into()));
+        }),
+        (Problem, "clock", "manager 10.0.0.2:2377 does not respond", |f| {
+            member(f).managers[1].clock = Err(super::facts::Unanswered::Clock("expired".into()));
         }),
         (Problem, "clock", "clock is 60 s behind that of manager 10.0.0.2:2377", |f| {
             member(f).managers[1].clock = Ok(60.0);
