@@ -15,7 +15,7 @@ use std::{
 
 use anyhow::Context as _;
 use tracing_subscriber::EnvFilter;
-use weft_model::Engine;
+use weft_model::WireguardBackend;
 
 use weft_docker_types::values;
 
@@ -251,8 +251,10 @@ fn log_filter(level: &str) -> String {
 /// environment.
 fn wireguard(flag: Option<WireguardKind>, key: Option<&str>) -> anyhow::Result<WireguardConfig> {
     let engine = match (flag, key) {
-        (Some(WireguardKind::Kernel), _) | (None, Some("kernel")) => Some(Engine::Kernel),
-        (Some(WireguardKind::Userspace), _) | (None, Some("userspace")) => Some(Engine::Userspace),
+        (Some(WireguardKind::Kernel), _) | (None, Some("kernel")) => Some(WireguardBackend::Kernel),
+        (Some(WireguardKind::Userspace), _) | (None, Some("userspace")) => {
+            Some(WireguardBackend::Userspace)
+        }
         (None, None) => None,
         (None, Some(other)) => {
             anyhow::bail!("wireguard {other:?}: must be kernel or userspace")

@@ -42,4 +42,4 @@ pub use rejected::Rejected;
 pub use state::{Concerned, State};
 pub use task_state::{Desired, TaskState};
 pub use time::Time;
-pub use tunnel::{Engine, NodeKey, PublicKey, Rotation, Tunnel, TunnelReport};
+pub use tunnel::{NodeKey, PublicKey, Rotation, Tunnel, TunnelReport, WireguardBackend};

@@ -21,14 +21,15 @@ const NUMBERS: u64 = 1 << 21;
 
 /// WireGuard implementation of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Engine {
+#[serde(rename = "Engine")]
+pub enum WireguardBackend {
     /// The kernel's WireGuard.
     Kernel,
     /// A separate process of Weft.
     Userspace,
 }
 
-impl Engine {
+impl WireguardBackend {
     /// Returns "kernel" or "userspace".
     pub fn word(self) -> &'static str {
         match self {
@@ -60,7 +61,7 @@ pub struct NodeKey {
 /// A node's report about its WireGuard engine and keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TunnelReport {
-    pub engine: Engine,
+    pub engine: WireguardBackend,
     /// Reason for the choice of `engine`.
     pub reason: String,
     /// Number of parallel tunnels to each node that has as many; 1 for the kernel.
@@ -72,7 +73,7 @@ pub struct TunnelReport {
 /// WireGuard engine and keys of a node, as decided.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tunnel {
-    pub engine: Engine,
+    pub engine: WireguardBackend,
     /// Reason for the choice of `engine`.
     pub reason: String,
     /// Number of parallel tunnels.

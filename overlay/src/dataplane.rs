@@ -18,7 +18,8 @@ pub use kind::{
     Remote,
 };
 pub use service::{Allowed, BalancedPort, Ingress, IngressNetwork, OnDemand, SilentTask};
-pub use tunnel::{Engine, Tunnel};
+pub use tunnel::Tunnel;
+pub use weft_model::WireguardBackend;
 
 mod host;
 mod kind;

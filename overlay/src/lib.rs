@@ -24,10 +24,10 @@ pub mod plan;
 pub mod reconcile;
 
 pub use dataplane::{
-    Allowed, BalancedPort, Bridge, Dataplane, Engine, HostPolicy, Ingress, IngressNetwork, Ipvlan,
+    Allowed, BalancedPort, Bridge, Dataplane, HostPolicy, Ingress, IngressNetwork, Ipvlan,
     IpvlanMode, Kind, Macvlan, MacvlanMode, NetnsRef, Network, NetworkKey, Opening, Overlay, Ovs,
     Plain, PointToPointEnd, PointToPointLink, Port, Protocol, Publish, Remote, Sandbox, SilentTask,
-    Subnet, Tunnel, Underlay, Vips,
+    Subnet, Tunnel, Underlay, Vips, WireguardBackend,
 };
 pub use kernel::state::{KernelState, Netns, Object, Op, Verb};
 pub use kernel::{Kernel, linux::LinuxKernel};

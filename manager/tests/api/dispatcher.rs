@@ -24,8 +24,8 @@ use weft_manager::{
     store::ProposeError,
 };
 use weft_model::{
-    Assignments, ClusterId, Command, Engine, NodeId, Outcome, Proposal, PublicKey, Rotation, State,
-    TaskState, Time, TunnelReport,
+    Assignments, ClusterId, Command, NodeId, Outcome, Proposal, PublicKey, Rotation, State,
+    TaskState, Time, TunnelReport, WireguardBackend,
     assignments::{Item, Key},
     command::{Force, NewNode, TaskReport},
     object::{ClusterSpec, NodeDescription, NodeState},
@@ -490,7 +490,7 @@ async fn reported_keys_are_written_only_if_needed() {
     let (worker, _, _) = fixture.connected().await;
     let key = |generation: u64| (generation, PublicKey([u8::try_from(generation).unwrap(); 32]));
     let report = |generations: &[u64]| TunnelReport {
-        engine: Engine::Userspace,
+        engine: WireguardBackend::Userspace,
         reason: String::new(),
         lanes: 1,
         keys: generations.iter().map(|generation| key(*generation)).collect(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tonic::{Code, Status};
 use weft_manager::clock::{Clock as _, SystemClock};
 use weft_model::{
-    AttachmentId, Command, Engine, NetworkId, Proposal, PublicKey, TunnelReport,
+    AttachmentId, Command, NetworkId, Proposal, PublicKey, TunnelReport, WireguardBackend,
     assignments::{Item, Key},
     command::NewExternalAttachment,
     spec::Role,
@@ -31,7 +31,7 @@ fn key(name: u8, generation: u64) -> PublicKey {
 async fn say(session: &Session, name: u8, generations: &[u64]) {
     let keys = generations.iter().map(|generation| (*generation, key(name, *generation)));
     let report = TunnelReport {
-        engine: Engine::Userspace,
+        engine: WireguardBackend::Userspace,
         reason: "the kernel has no WireGuard".into(),
         lanes: 2,
         keys: keys.collect(),

@@ -5,8 +5,9 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use proptest::prelude::*;
 use weft_model::{
-    AttachmentId, Command, Desired, Digest, Engine, Named, NetworkId, NodeId, Proposal, PublicKey,
+    AttachmentId, Command, Desired, Digest, Named, NetworkId, NodeId, Proposal, PublicKey,
     Rejected, RequestId, Rotation, ServiceId, State, TaskId, TaskState, Time, TunnelReport,
+    WireguardBackend,
     assignments::{Item, Key, Segment},
     command::{Force, NewAttachment, NewExternalAttachment, NewNode, TaskReport, UpdateKind},
     object::{
@@ -180,7 +181,8 @@ fn tunnels() -> impl Strategy<Value = Try> {
     let keys = prop::collection::btree_map(1u64..6, 0u8..12, 0..4);
     let report = (few(), keys, 1u16..3).prop_map(|(id, keys, lanes)| {
         let keys = keys.into_iter().map(|(at, key)| (at, PublicKey([key; 32]))).collect();
-        let report = TunnelReport { engine: Engine::Kernel, reason: String::new(), lanes, keys };
+        let report =
+            TunnelReport { engine: WireguardBackend::Kernel, reason: String::new(), lanes, keys };
         Try::Command(Command::ReportTunnel { id: node(id), report })
     });
     let stale = (few(), 1u64..4).prop_map(|(id, generation)| {

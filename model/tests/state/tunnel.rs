@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, time::Duration};
 
 use proptest::prelude::*;
 use weft_model::{
-    AttachmentId, Command, Engine, NetworkId, NodeId, NodeKey, Proposal, PublicKey, Rejected,
-    Rotation, State, Time, Tunnel, TunnelReport,
+    AttachmentId, Command, NetworkId, NodeId, NodeKey, Proposal, PublicKey, Rejected, Rotation,
+    State, Time, Tunnel, TunnelReport, WireguardBackend,
     assignments::{Item, Key},
     command::{Force, NewExternalAttachment, NewNode},
     object::{ClusterSpec, Subnet},
@@ -41,7 +41,7 @@ fn key(node: u8, generation: u64, made: u8) -> PublicKey {
 
 fn report(keys: impl IntoIterator<Item = (u64, PublicKey)>) -> TunnelReport {
     TunnelReport {
-        engine: Engine::Userspace,
+        engine: WireguardBackend::Userspace,
         reason: "the kernel has no WireGuard".into(),
         lanes: 2,
         keys: keys.into_iter().collect(),

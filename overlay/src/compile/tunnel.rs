@@ -11,7 +11,7 @@ use ipnet::{IpNet, Ipv4Net};
 use weft_wireguard::{Config, Identity, Member};
 
 use super::{Facts, element, put_all};
-use crate::dataplane::{Dataplane, Engine, Network, NetworkKey, Overlay, Tunnel};
+use crate::dataplane::{Dataplane, Network, NetworkKey, Overlay, Tunnel, WireguardBackend};
 use crate::kernel::state::{
     Fdb, Field, Integrity, Link, LinkKind, Object, Objects, Peer, Route, Secret, Set, Setting,
     Table, put,
@@ -30,14 +30,14 @@ const PARAMETERS: &[(&str, &str)] = &[
 /// Returns the kind of the device that connects the bridge of an encrypted network to the tunnel.
 pub(super) fn port(vni: u32, tunnel: &Tunnel) -> LinkKind {
     match tunnel.engine {
-        Engine::Kernel => LinkKind::Tunnelled { vni, port: VXLAN_PORT },
-        Engine::Userspace => LinkKind::Tap,
+        WireguardBackend::Kernel => LinkKind::Tunnelled { vni, port: VXLAN_PORT },
+        WireguardBackend::Userspace => LinkKind::Tap,
     }
 }
 
 /// Returns the FDB entries of that device. Interfaces on nodes that are not known yet get none.
 pub(super) fn rows(device: &str, members: &BTreeMap<Mac, Member>, tunnel: &Tunnel) -> Vec<Object> {
-    if tunnel.engine == Engine::Userspace {
+    if tunnel.engine == WireguardBackend::Userspace {
         return vec![];
     }
     let link = || device.to_owned();
@@ -61,11 +61,11 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) -
         return None;
     }
     match tunnel.engine {
-        Engine::Userspace => {
+        WireguardBackend::Userspace => {
             put(host, Object::Wire(config(tunnel, &networks)));
             None
         }
-        Engine::Kernel => {
+        WireguardBackend::Kernel => {
             put(host, Object::Namespace);
             let vtep = dataplane.underlay.as_ref().map(|underlay| underlay.vtep);
             Some(namespace(tunnel, &networks, mtu::tunnel(facts.underlay_mtu, vtep)))

@@ -203,7 +203,7 @@ fn encrypted() -> Dataplane {
     let identity =
         Identity { private_key: WireKey([2; 32]), address: address(2), ports: vec![51820] };
     state.tunnel = Some(Tunnel {
-        engine: Engine::Kernel,
+        engine: WireguardBackend::Kernel,
         identities: vec![identity],
         nodes: [(2, node)].into(),
     });
@@ -311,7 +311,7 @@ fn active_peer_only_gets_changes() {
 #[test]
 fn incomplete_state_keeps_the_engine_configuration() {
     let mut desired_state = encrypted();
-    desired_state.tunnel.as_mut().unwrap().engine = Engine::Userspace;
+    desired_state.tunnel.as_mut().unwrap().engine = WireguardBackend::Userspace;
     let facts = Facts { underlay_mtu: Some(1500), ..Facts::default() };
     let all = compile(&desired_state, facts);
     let mut seen = all.state.clone();

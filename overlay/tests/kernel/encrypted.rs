@@ -24,12 +24,12 @@ macro_rules! with_each_engine {
         mod userspace {
             $(#[test]
             fn $test() {
-                super::$test([super::Engine::Userspace; 2]);
+                super::$test([super::WireguardBackend::Userspace; 2]);
             })*
         }
 
         mod kernel {
-            use super::Engine::{Kernel, Userspace};
+            use super::WireguardBackend::{Kernel, Userspace};
 
             $(#[test]
             #[ignore = "kernel: needs WireGuard; the soak runs it in a virtual machine"]
@@ -85,7 +85,7 @@ fn number(index: usize) -> u64 {
 
 /// Configures the tunnel on every node: engines, and by node the generations of its keys, the
 /// current one first.
-fn tunnels(lab: &mut Lab, engines: &[Engine], generations: &[&[u8]]) {
+fn tunnels(lab: &mut Lab, engines: &[WireguardBackend], generations: &[&[u8]]) {
     let vteps: Vec<_> =
         lab.nodes.iter().map(|node| node.desired.underlay.as_ref().unwrap().vtep).collect();
     for (index, node) in lab.nodes.iter_mut().enumerate() {
@@ -162,14 +162,14 @@ impl Drop for Process {
     }
 }
 
-fn processes(lab: &Lab, engines: &[Engine]) -> Vec<Process> {
+fn processes(lab: &Lab, engines: &[WireguardBackend]) -> Vec<Process> {
     let nodes = lab.nodes.iter().zip(engines);
-    let own = nodes.filter(|(_, engine)| **engine == Engine::Userspace);
+    let own = nodes.filter(|(_, engine)| **engine == WireguardBackend::Userspace);
     own.map(|(node, _)| Process::start(node)).collect()
 }
 
 /// Returns two nodes with a container each on an encrypted network.
-fn pair(engines: [Engine; 2], v6: bool) -> (Lab, Space, Space) {
+fn pair(engines: [WireguardBackend; 2], v6: bool) -> (Lab, Space, Space) {
     let mut lab = Lab::new(2, v6);
     lab.network(VNI, SUBNETS, false);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
@@ -222,7 +222,7 @@ fn send(from: &Space, to: &Space, address: &str, bytes: usize) -> std::io::Resul
     receiver.join().unwrap()
 }
 
-fn members_reach_each_other_without_plain_text_on_the_underlay(engines: [Engine; 2]) {
+fn members_reach_each_other_without_plain_text_on_the_underlay(engines: [WireguardBackend; 2]) {
     for v6 in [false, true] {
         let (lab, a, b) = pair(engines, v6);
         let _processes = processes(&lab, &engines);
@@ -258,7 +258,7 @@ fn members_reach_each_other_without_plain_text_on_the_underlay(engines: [Engine;
     }
 }
 
-fn teardown_leaves_nothing(engines: [Engine; 2]) {
+fn teardown_leaves_nothing(engines: [WireguardBackend; 2]) {
     const STATE: &str = "ip -o link | sed 's/@.*//' | cut -d' ' -f2; ip rule; ip -6 rule; \
         ip -4 route show table all; nft list ruleset; bridge fdb | grep -v -e 33:33 -e 01:00:5e || true";
     let (mut lab, a, _b) = pair(engines, false);
@@ -281,7 +281,7 @@ fn teardown_leaves_nothing(engines: [Engine; 2]) {
 
 /// Two devices or two sets of sessions exist while keys are rotated; a connection survives all
 /// phases.
-fn connection_survives_key_rotation(engines: [Engine; 2]) {
+fn connection_survives_key_rotation(engines: [WireguardBackend; 2]) {
     let (mut lab, a, b) = pair(engines, false);
     let _processes = processes(&lab, &engines);
     lab.settle();
@@ -313,7 +313,7 @@ fn connection_survives_key_rotation(engines: [Engine; 2]) {
 
 #[test]
 fn nothing_leaves_without_a_running_engine() {
-    let engines = [Engine::Userspace; 2];
+    let engines = [WireguardBackend::Userspace; 2];
     let (lab, a, _b) = pair(engines, false);
     count(&lab);
     let report = lab.nodes[0].look(Completeness::Complete, Scope::Full);
@@ -348,7 +348,7 @@ fn nothing_leaves_without_a_running_engine() {
 }
 
 /// A restarted daemon adopts everything without changes, and the containers are not affected.
-fn tunnel_is_adopted_after_restart(engines: [Engine; 2]) {
+fn tunnel_is_adopted_after_restart(engines: [WireguardBackend; 2]) {
     let (lab, a, _b) = pair(engines, false);
     let _processes = processes(&lab, &engines);
     lab.settle();
@@ -369,7 +369,7 @@ fn tunnel_is_adopted_after_restart(engines: [Engine; 2]) {
 /// Manual changes to a TAP device, or a different device with its name.
 #[test]
 fn wrong_tap_device_is_replaced() {
-    let engines = [Engine::Userspace; 2];
+    let engines = [WireguardBackend::Userspace; 2];
     let (lab, a, _b) = pair(engines, false);
     let _processes = processes(&lab, &engines);
     lab.settle();
@@ -398,7 +398,7 @@ fn wrong_tap_device_is_replaced() {
 
 #[test]
 fn newly_encrypted_network_loses_its_plain_device_first() {
-    let engines = [Engine::Userspace; 2];
+    let engines = [WireguardBackend::Userspace; 2];
     let (mut lab, a, _b) = pair(engines, false);
     let _processes = processes(&lab, &engines);
     let encrypted: Vec<Dataplane> = lab.nodes.iter().map(|node| node.desired.clone()).collect();
@@ -425,7 +425,7 @@ fn newly_encrypted_network_loses_its_plain_device_first() {
 /// kernel supports WireGuard, a VXLAN device of an encrypted network has no socket in the host.
 #[test]
 fn encrypted_vxlan_device_sends_only_through_the_tunnel() {
-    let (lab, a, b) = pair([Engine::Kernel; 2], false);
+    let (lab, a, b) = pair([WireguardBackend::Kernel; 2], false);
     count(&lab);
     let without = wireguard_available().is_err();
     for node in &lab.nodes {
@@ -505,7 +505,7 @@ fn replace_wireguard(lab: &Lab) -> Space {
 }
 
 /// The path MTU shrinks without notice: outer packets may be fragmented on the way.
-fn traffic_survives_an_unreported_smaller_path_mtu(engines: [Engine; 2]) {
+fn traffic_survives_an_unreported_smaller_path_mtu(engines: [WireguardBackend; 2]) {
     let all = [false, true].map(|v6| [false, true].map(|encrypted| (v6, encrypted)));
     for (v6, encrypted) in all.into_iter().flatten() {
         let (mut lab, a, b) = pair(engines, v6);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use weft_model::{
-    Engine, Node, Rotation, Tunnel,
+    Node, Rotation, Tunnel, WireguardBackend,
     object::{NodeAddresses, NodeDescription, NodePlugin, NodeState, NodeVolumes},
     spec::{Availability, Field, Invalid, NodeSpec, Role, check_volume_name},
     tunnel::tunnel_address,
@@ -126,8 +126,8 @@ pub fn node(node: &Node, manager: Option<v1::ManagerStatus>) -> v1::Node {
 /// which nodes a key rotation waits for.
 fn tunnel(number: u64, tunnel: &Tunnel) -> v1::NodeTunnel {
     let engine = match tunnel.engine {
-        Engine::Kernel => v1::TunnelEngine::Kernel,
-        Engine::Userspace => v1::TunnelEngine::Userspace,
+        WireguardBackend::Kernel => v1::TunnelEngine::Kernel,
+        WireguardBackend::Userspace => v1::TunnelEngine::Userspace,
     };
     let rotation = match tunnel.rotation {
         Rotation::Idle => v1::KeyRotation::Idle,

@@ -13,7 +13,7 @@ mod of_local;
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use weft_dns::server::{Origin, Outcome, Totals, WAITS};
-use weft_model::{Assignments, Engine, State};
+use weft_model::{Assignments, State};
 use weft_proto::v1::NodeLinksResponse;
 use weft_worker_runtime::{Found, Phase};
 
@@ -283,11 +283,7 @@ fn outcome_word(outcome: Outcome) -> &'static str {
 
 fn links(reading: &Reading) -> Vec<Family> {
     let Choice { engine, lanes, .. } = &reading.wireguard;
-    let engine = match engine {
-        Engine::Kernel => "kernel",
-        Engine::Userspace => "userspace",
-    };
-    let about = vec![("engine", engine.to_owned()), ("lanes", lanes.to_string())];
+    let about = vec![("engine", engine.word().to_owned()), ("lanes", lanes.to_string())];
     let help = "WireGuard implementation of this node";
     let mut all = vec![Family { name: "wireguard", help, unit: None, series: Series::Info(about) }];
     let Some(links) = &reading.links else { return all };

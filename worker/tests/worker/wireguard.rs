@@ -8,7 +8,7 @@ use nix::{
     unistd::Pid,
 };
 use tokio::time::timeout;
-use weft_model::Engine;
+use weft_model::WireguardBackend;
 use weft_overlay::wireguard::{Client, Config, Identity, Key, SOCKET};
 use weft_worker::network::tunnel::process::{Process, ProcessError, Program};
 use weft_worker::network::tunnel::{Choice, WireguardConfig};
@@ -112,7 +112,7 @@ async fn lanes_of_a_running_process_are_kept() {
     let run = tempfile::tempdir().expect("tempdir");
     let mut process = Process::new(program(), run.path());
     process.ensure().await.expect("start");
-    let settings = WireguardConfig { engine: Some(Engine::Userspace), lanes: Some(1) };
+    let settings = WireguardConfig { engine: Some(WireguardBackend::Userspace), lanes: Some(1) };
     let chosen = || Choice::new(settings).expect("choice").keeping_lanes(run.path()).lanes;
     assert_eq!(chosen(), 1, "no settings yet");
     let ports = vec![51_820, 51_822, 51_824];

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use weft_model::{
-    AttachmentId, Engine, Proposal, PublicKey, TunnelReport,
+    AttachmentId, Proposal, PublicKey, TunnelReport, WireguardBackend,
     command::{Force, NewExternalAttachment},
     object::{ClusterSpec, NodeState, Subnet},
     spec::{NetworkSpec, Role},
@@ -80,7 +80,12 @@ impl World {
             (u64::from(*generation), PublicKey(key))
         };
         let keys = generations.iter().map(key).collect();
-        let report = TunnelReport { engine: Engine::Kernel, reason: String::new(), lanes: 1, keys };
+        let report = TunnelReport {
+            engine: WireguardBackend::Kernel,
+            reason: String::new(),
+            lanes: 1,
+            keys,
+        };
         self.apply(Command::ReportTunnel { id: id(number), report });
     }
 

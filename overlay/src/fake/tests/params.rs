@@ -21,13 +21,13 @@ pub(super) struct Params {
 pub(super) struct Secret {
     /// Whether the first network is encrypted.
     pub(super) encrypted: bool,
-    pub(super) engine: Option<Engine>,
+    pub(super) engine: Option<WireguardBackend>,
     /// Progress of a rotation of all keys: the old one, both, both in the other order, the new one.
     pub(super) rotation: u8,
 }
 
 fn secret() -> impl Strategy<Value = Secret> {
-    let engine = prop_oneof![Just(Engine::Kernel), Just(Engine::Userspace)];
+    let engine = prop_oneof![Just(WireguardBackend::Kernel), Just(WireguardBackend::Userspace)];
     let engine = prop::option::weighted(0.9, engine);
     (any::<bool>(), engine, 0u8..4).prop_map(|(encrypted, engine, rotation)| Secret {
         encrypted,

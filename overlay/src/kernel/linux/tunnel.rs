@@ -138,8 +138,8 @@ impl LinuxKernel {
     /// Fails if the engine or the kernel does not answer.
     pub fn tunnel_status(&mut self, tunnel: &Tunnel) -> Result<Status, KernelError> {
         match tunnel.engine {
-            crate::dataplane::Engine::Userspace => self.wire.status(),
-            crate::dataplane::Engine::Kernel => {
+            crate::dataplane::WireguardBackend::Userspace => self.wire.status(),
+            crate::dataplane::WireguardBackend::Kernel => {
                 let path = self.tunnel_file();
                 reopen(&mut self.tunnel, &path, &self.home, &mut self.host)?;
                 let space = self.tunnel.as_mut().ok_or(KernelError::NoTunnel)?;

@@ -1,12 +1,12 @@
 //! Encrypted networks, and the tunnel that they share.
 
 use weft_model::{
-    Engine as Chosen, NetworkId, NodeKey,
+    NetworkId, NodeKey,
     assignments::{EndpointItem, NodeItem, PeerItem},
     tunnel::{tunnel_address, tunnel_ports},
 };
 use weft_overlay::{
-    Engine, Mac, Overlay, Tunnel,
+    Mac, Overlay, Tunnel,
     wireguard::{Identity, Key, Member, Node, PeerIdentity},
 };
 
@@ -38,10 +38,7 @@ impl AssignmentIndex<'_> {
             |peer: &PeerItem| (peer.number, Node { keepalive, ..at(cluster.wireguard_port, peer) });
         let needed = self.networks.values().any(|network| network.encrypted);
         (needed && !identities.is_empty()).then(|| Tunnel {
-            engine: match end.choice.engine {
-                Chosen::Kernel => Engine::Kernel,
-                Chosen::Userspace => Engine::Userspace,
-            },
+            engine: end.choice.engine,
             identities,
             nodes: self.peers.values().copied().map(peer).collect(),
         })
@@ -186,7 +183,7 @@ mod tests {
     fn keys_are_in_requested_order_with_addresses_and_ports() {
         let assignments = assignments(true, &[6, 5]);
         let tunnel = AssignmentIndex::new(&assignments).tunnel(&end(&[4, 5, 6])).unwrap();
-        assert_eq!(tunnel.engine, Engine::Userspace);
+        assert_eq!(tunnel.engine, weft_model::WireguardBackend::Userspace);
         let own: Vec<_> = tunnel
             .identities
             .iter()

@@ -5,8 +5,8 @@ use std::{
 };
 
 use weft_overlay::{
-    Changes, Completeness, Dataplane, Engine, Ingress, Reconciler, ReconcilerError, Report, Scope,
-    kernel::probe::PathMtus,
+    Changes, Completeness, Dataplane, Ingress, Reconciler, ReconcilerError, Report, Scope,
+    WireguardBackend, kernel::probe::PathMtus,
 };
 use weft_worker_runtime::Holders;
 
@@ -103,7 +103,7 @@ impl HostKernel for LiveKernel {
         scope: Scope,
     ) -> Result<Report, Gone> {
         let tunnel = desired.tunnel.as_ref();
-        let needed = tunnel.is_some_and(|tunnel| tunnel.engine == Engine::Userspace);
+        let needed = tunnel.is_some_and(|tunnel| tunnel.engine == WireguardBackend::Userspace);
         if needed && let Err(error) = self.process.ensure().await {
             tracing::error!(%error, source = ?std::error::Error::source(&error), "failed to run the userspace WireGuard process");
         }

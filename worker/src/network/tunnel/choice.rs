@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use weft_model::{Engine, tunnel::LANES_MAX};
+use weft_model::{WireguardBackend, tunnel::LANES_MAX};
 use weft_overlay::{
     kernel::{KernelError, wireguard_available},
     wireguard::Client,
@@ -19,7 +19,7 @@ const LANES: usize = 8;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Choice {
     /// The kernel, or the userspace process.
-    pub engine: Engine,
+    pub engine: WireguardBackend,
     pub reason: String,
     /// Parallel links to each other node.
     pub lanes: u16,
@@ -34,7 +34,7 @@ pub struct NoWireguard(#[source] KernelError);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WireguardConfig {
     /// Requested implementation; `None`: select automatically.
-    pub engine: Option<Engine>,
+    pub engine: Option<WireguardBackend>,
     /// Parallel links; `None`: according to the number of CPUs.
     pub lanes: Option<u16>,
 }
@@ -47,14 +47,16 @@ impl Choice {
     /// If the kernel is requested and has no WireGuard.
     pub fn new(configured: WireguardConfig) -> Result<Self, NoWireguard> {
         let (engine, reason) = match configured.engine {
-            Some(Engine::Kernel) => {
+            Some(WireguardBackend::Kernel) => {
                 wireguard_available().map_err(NoWireguard)?;
-                (Engine::Kernel, "--wireguard kernel".to_owned())
+                (WireguardBackend::Kernel, "--wireguard kernel".to_owned())
             }
-            Some(Engine::Userspace) => (Engine::Userspace, "--wireguard userspace".to_owned()),
+            Some(WireguardBackend::Userspace) => {
+                (WireguardBackend::Userspace, "--wireguard userspace".to_owned())
+            }
             None => match wireguard_available() {
-                Ok(()) => (Engine::Kernel, "this kernel has WireGuard".to_owned()),
-                Err(error) => (Engine::Userspace, error.to_string()),
+                Ok(()) => (WireguardBackend::Kernel, "this kernel has WireGuard".to_owned()),
+                Err(error) => (WireguardBackend::Userspace, error.to_string()),
             },
         };
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -65,7 +67,8 @@ impl Choice {
     /// removed lane are lost until they are notified. Blocks for some milliseconds.
     #[must_use]
     pub fn keeping_lanes(self, run_dir: &Path) -> Self {
-        let running = (self.engine == Engine::Userspace).then(|| lanes_of(run_dir)).flatten();
+        let running =
+            (self.engine == WireguardBackend::Userspace).then(|| lanes_of(run_dir)).flatten();
         let lanes = running.unwrap_or(self.lanes);
         if lanes != self.lanes {
             tracing::warn!(
@@ -79,7 +82,7 @@ impl Choice {
 
     /// Returns the userspace implementation with one lane, for simulated nodes.
     pub(crate) fn in_memory() -> Self {
-        Self { engine: Engine::Userspace, reason: "simulated node".to_owned(), lanes: 1 }
+        Self { engine: WireguardBackend::Userspace, reason: "simulated node".to_owned(), lanes: 1 }
     }
 }
 
@@ -90,12 +93,12 @@ fn lanes_of(run_dir: &Path) -> Option<u16> {
     (1..=LANES_MAX).contains(&lanes).then_some(lanes)
 }
 
-fn lanes(engine: Engine, cores: usize, configured: Option<u16>) -> u16 {
+fn lanes(engine: WireguardBackend, cores: usize, configured: Option<u16>) -> u16 {
     match (engine, configured) {
-        (Engine::Kernel, _) => 1,
-        (Engine::Userspace, Some(configured)) => configured.clamp(1, LANES_MAX),
-        (Engine::Userspace, None) if cores <= CORES_OF_ONE_LANE => 1,
-        (Engine::Userspace, None) => u16::try_from((cores - 1).min(LANES)).unwrap_or(1),
+        (WireguardBackend::Kernel, _) => 1,
+        (WireguardBackend::Userspace, Some(configured)) => configured.clamp(1, LANES_MAX),
+        (WireguardBackend::Userspace, None) if cores <= CORES_OF_ONE_LANE => 1,
+        (WireguardBackend::Userspace, None) => u16::try_from((cores - 1).min(LANES)).unwrap_or(1),
     }
 }
 
@@ -107,26 +110,26 @@ mod tests {
     fn lanes_leave_a_cpu_for_other_work() {
         let table = [(1, 1), (2, 1), (3, 2), (4, 3), (9, 8), (64, 8)];
         for (cores, wanted) in table {
-            assert_eq!(lanes(Engine::Userspace, cores, None), wanted, "{cores} cores");
-            assert_eq!(lanes(Engine::Kernel, cores, Some(3)), 1);
+            assert_eq!(lanes(WireguardBackend::Userspace, cores, None), wanted, "{cores} cores");
+            assert_eq!(lanes(WireguardBackend::Kernel, cores, Some(3)), 1);
         }
-        assert_eq!(lanes(Engine::Userspace, 1, Some(4)), 4);
-        assert_eq!(lanes(Engine::Userspace, 1, Some(99)), LANES_MAX);
+        assert_eq!(lanes(WireguardBackend::Userspace, 1, Some(4)), 4);
+        assert_eq!(lanes(WireguardBackend::Userspace, 1, Some(99)), LANES_MAX);
     }
 
     #[test]
     fn choice_has_a_reason() {
         let configured = |engine| WireguardConfig { engine, lanes: None };
-        let forced = Choice::new(configured(Some(Engine::Userspace))).unwrap();
+        let forced = Choice::new(configured(Some(WireguardBackend::Userspace))).unwrap();
         assert_eq!(
             (forced.engine, forced.reason.as_str()),
-            (Engine::Userspace, "--wireguard userspace")
+            (WireguardBackend::Userspace, "--wireguard userspace")
         );
         let own = Choice::new(configured(None)).unwrap();
-        match Choice::new(configured(Some(Engine::Kernel))) {
-            Ok(_) => assert_eq!(own.engine, Engine::Kernel),
+        match Choice::new(configured(Some(WireguardBackend::Kernel))) {
+            Ok(_) => assert_eq!(own.engine, WireguardBackend::Kernel),
             Err(error) => {
-                assert_eq!(own.engine, Engine::Userspace);
+                assert_eq!(own.engine, WireguardBackend::Userspace);
                 assert_eq!(own.reason, error.0.to_string());
             }
         }
