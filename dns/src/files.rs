@@ -8,7 +8,7 @@ mod resolv_conf;
 
 pub use hosts::{HostEntry, hosts};
 pub use resolv_conf::{
-    Overrides, PUBLIC_V4, RESOLVER, ResolvConf, is_stub, resolv_conf, upstreams_from_resolv_conf,
+    Overrides, PUBLIC_V4, RESOLVER, ResolvConf, is_stub, upstreams_from_resolv_conf,
 };
 
 /// Whether the container's namespace has IPv6.

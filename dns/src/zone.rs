@@ -100,14 +100,6 @@ impl Zones {
         Self { networks, subnets, remote_names, synced }
     }
 
-    /// Adds address ranges of the cluster for which this node has no names: reverse lookups in them
-    /// never leave the cluster.
-    #[must_use]
-    pub fn with_cluster_subnets(mut self, subnets: impl IntoIterator<Item = IpNet>) -> Self {
-        self.subnets.extend(subnets);
-        self
-    }
-
     /// Returns the network with this key, if this node has its names.
     pub(crate) fn network(&self, key: &str) -> Option<&Network> {
         self.networks.get(key)

@@ -35,27 +35,17 @@ pub fn server_config(live: &LiveIdentity) -> Arc<ServerConfig> {
 /// Returns the client configuration for calls to managers, which presents the live certificate and
 /// only accepts a manager of the same cluster.
 pub fn client_config(live: &LiveIdentity) -> Arc<ClientConfig> {
-    finish(to_managers(live, None).with_client_cert_resolver(Arc::new(live.clone())))
-}
-
-/// Like [`client_config`], but only accepts one particular manager: for Raft, where the answer of
-/// another node is useless.
-pub fn client_config_to_node(live: &LiveIdentity, node_id: &str) -> Arc<ClientConfig> {
-    let builder = to_managers(live, Some(node_id.to_owned()));
-    finish(builder.with_client_cert_resolver(Arc::new(live.clone())))
+    finish(to_managers(live).with_client_cert_resolver(Arc::new(live.clone())))
 }
 
 /// Like [`client_config`], but without a client certificate: for a node whose certificate has
 /// expired and who requests a new one.
 pub fn anonymous_client_config(live: &LiveIdentity) -> Arc<ClientConfig> {
-    finish(to_managers(live, None).with_no_client_auth())
+    finish(to_managers(live).with_no_client_auth())
 }
 
-fn to_managers(
-    live: &LiveIdentity,
-    node_id: Option<String>,
-) -> ConfigBuilder<ClientConfig, WantsClientCert> {
-    let verifier = ServerVerifier { live: live.clone(), node_id };
+fn to_managers(live: &LiveIdentity) -> ConfigBuilder<ClientConfig, WantsClientCert> {
+    let verifier = ServerVerifier(live.clone());
     ClientConfig::builder_with_details(provider(), live.clock())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect(RING_SPEAKS_TLS13)

@@ -13,7 +13,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
 use super::bootstrap::bootstrap_client_config;
-use super::config::{anonymous_client_config, client_config, client_config_to_node};
+use super::config::{anonymous_client_config, client_config};
 use super::live::LiveIdentity;
 use super::private::dial_either;
 use super::serve::{CONNECTION_WINDOW, STREAM_WINDOW};
@@ -43,11 +43,6 @@ pub fn session_channel(live: &LiveIdentity, address: &HostPort) -> Channel {
     })
 }
 
-/// Like [`channel`], but only accepts the node `node_id`.
-pub fn channel_to_node(live: &LiveIdentity, address: &HostPort, node_id: &str) -> Channel {
-    channel_of(live, client_config_to_node(live, node_id), address)
-}
-
 /// Returns a channel to the manager at `address` without a client certificate, to renew an expired
 /// one.
 pub fn anonymous_channel(live: &LiveIdentity, address: &HostPort) -> Channel {
@@ -57,16 +52,10 @@ pub fn anonymous_channel(live: &LiveIdentity, address: &HostPort) -> Channel {
 /// Returns a channel to the manager at `address` for a node that only has a join token. The token
 /// itself is not sent.
 pub fn bootstrap_channel(token: &JoinToken, address: &HostPort) -> Channel {
-    channel_with(bootstrap_client_config(token.ca_digest), address)
+    lazy(bootstrap_client_config(token.ca_digest), address, None, with_keepalive)
 }
 
-/// Returns a channel to the manager at `address` with any of the configurations of
-/// [`super::config`].
-pub fn channel_with(config: Arc<ClientConfig>, address: &HostPort) -> Channel {
-    lazy(config, address, None, with_keepalive)
-}
-
-/// Like [`channel_with`], for a member, which knows the private addresses of the others.
+/// Returns a channel of a member, which knows the private addresses of the others.
 pub(super) fn channel_of(
     live: &LiveIdentity,
     config: Arc<ClientConfig>,

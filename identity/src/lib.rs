@@ -57,10 +57,8 @@ use rustls::crypto::CryptoProvider;
 pub use accept::{AcceptLimits, Incoming, Listener, incoming};
 pub use address::HostPort;
 pub use bootstrap::bootstrap_client_config;
-pub use config::{anonymous_client_config, client_config, client_config_to_node, server_config};
-pub use connect::{
-    anonymous_channel, bootstrap_channel, channel, channel_to_node, session_channel,
-};
+pub use config::{anonymous_client_config, client_config, server_config};
+pub use connect::{anonymous_channel, bootstrap_channel, channel, session_channel};
 pub use connection::{Connection, peer_of};
 pub use dial::{ConnectError, connect_error, is_clock_error, is_other_root, limit_segments};
 pub use identity::{Identity, IdentityError};

@@ -48,11 +48,6 @@ impl Registry {
             .count()
     }
 
-    /// Closes every connection of this node, in any role.
-    pub fn cut_node(&self, node_id: &str) -> usize {
-        self.cut(|info| info.peer.as_ref().is_some_and(|peer| peer.node_id == node_id))
-    }
-
     /// Returns the origins of all open connections.
     pub fn open(&self) -> Vec<ConnectionInfo> {
         self.lock().open.values().map(|(info, _)| info.clone()).collect()

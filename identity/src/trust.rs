@@ -138,8 +138,6 @@ pub(super) enum Refused {
     OtherCluster { ours: String, found: String },
     #[error("the server is a {role}, not a manager")]
     NotManager { role: Role },
-    #[error("the server is node {found}, not {wanted}")]
-    OtherNode { wanted: String, found: String },
     #[error("the server did not present the root certificate that the join token names")]
     OtherRoot,
 }

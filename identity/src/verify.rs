@@ -79,23 +79,7 @@ impl ClientCertVerifier for ClientVerifier {
 
 /// Accepts managers of the same cluster.
 #[derive(Debug)]
-pub(super) struct ServerVerifier {
-    pub(super) live: LiveIdentity,
-    /// ID of the only accepted node; `None` accepts any manager.
-    pub(super) node_id: Option<String>,
-}
-
-impl ServerVerifier {
-    fn check_node(&self, peer: &Peer) -> Result<(), Error> {
-        match &self.node_id {
-            Some(wanted) if *wanted != peer.node_id => Err(refuse(Refused::OtherNode {
-                wanted: wanted.clone(),
-                found: peer.node_id.clone(),
-            })),
-            Some(_) | None => Ok(()),
-        }
-    }
-}
+pub(super) struct ServerVerifier(pub(super) LiveIdentity);
 
 impl ServerCheck for ServerVerifier {
     fn check(
@@ -105,8 +89,7 @@ impl ServerCheck for ServerVerifier {
         name: &ServerName<'_>,
         now: UnixTime,
     ) -> Result<(), Error> {
-        let peer = self.live.trust().check_manager(leaf, rest, name, now)?;
-        same_cluster(&self.live, &peer)?;
-        self.check_node(&peer)
+        let peer = self.0.trust().check_manager(leaf, rest, name, now)?;
+        same_cluster(&self.0, &peer)
     }
 }

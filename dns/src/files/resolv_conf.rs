@@ -44,11 +44,6 @@ pub struct ResolvConf {
     ndots_from: &'static str,
 }
 
-/// Returns the file for a container that uses our resolver.
-pub fn resolv_conf(host: &str, overrides: &Overrides) -> String {
-    ResolvConf::new(host, overrides).text()
-}
-
 /// Returns the first three servers of a resolv.conf, on port 53. IPv6 scopes must be numbers; see
 /// [`ResolvConf::upstreams`].
 pub fn upstreams_from_resolv_conf(text: &str) -> Vec<SocketAddr> {

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use weft_dns::files::{
-    HostEntry, Ipv6, Overrides, ResolvConf, hosts, is_stub, resolv_conf, upstreams_from_resolv_conf,
+    HostEntry, Ipv6, Overrides, ResolvConf, hosts, is_stub, upstreams_from_resolv_conf,
 };
 
 use crate::support::ip;
@@ -21,6 +21,10 @@ fn overrides(nameservers: &[&str], search: &[&str], options: &[&str]) -> Overrid
         search: strings(search),
         options: strings(options),
     }
+}
+
+fn resolv_conf(host: &str, overrides: &Overrides) -> String {
+    ResolvConf::new(host, overrides).text()
 }
 
 #[test]

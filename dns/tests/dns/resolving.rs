@@ -152,8 +152,6 @@ fn reverse_names() {
         ],
     );
     check(&zones, &dns_client(&["n3"]), &[("10.1.0.10.in-addr.arpa", PTR, "nxdomain")]);
-    let wider = zones.with_cluster_subnets(["10.7.0.0/16".parse().unwrap()]);
-    check(&wider, &dns_client(&["n1"]), &[("1.2.7.10.in-addr.arpa", PTR, "nxdomain")]);
 }
 
 #[test]

@@ -170,7 +170,9 @@ async fn connections_of_a_removed_node_are_closed() {
     let request = HealthCheckRequest { service: String::new() };
     let mut stream = HealthClient::new(lab.channel()).watch(request).await.unwrap().into_inner();
     assert!(stream.message().await.unwrap().is_some());
-    assert_eq!(lab.server.registry.cut_node("w1"), 1);
+    let cut =
+        lab.server.registry.cut(|info| info.peer.as_ref().is_some_and(|it| it.node_id == "w1"));
+    assert_eq!(cut, 1);
     // Sooner than keep-alive would detect it.
     let end = tokio::time::timeout(KEEPALIVE_INTERVAL / 2, stream.message()).await.unwrap();
     assert!(!matches!(end, Ok(Some(_))), "the stream goes on");

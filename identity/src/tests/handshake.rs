@@ -12,7 +12,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::{TestServer, call, full_message};
 use crate::accept::AcceptLimits;
 use crate::bootstrap::{bootstrap_client_config, bootstrap_client_config_with_clock};
-use crate::config::{anonymous_client_config, client_config, client_config_to_node, server_config};
+use crate::config::{anonymous_client_config, client_config, server_config};
 use crate::connect::channel;
 use crate::identity::Identity;
 use crate::is_clock_error;
@@ -129,7 +129,7 @@ fn ca_and(one: &TestCa, other: &TestCa) -> String {
 }
 
 #[tokio::test]
-async fn server_must_be_the_expected_manager() {
+async fn server_must_be_a_manager() {
     let ca = TestCa::new("c1");
     let client = live(ca.worker("w2"));
     let worker = server_config(&live(ca.worker("w1")));
@@ -137,10 +137,6 @@ async fn server_must_be_the_expected_manager() {
     refused_by_client(&outcome, "not valid for name");
     let outcome = handshake(worker, bootstrap_client_config(ca.token().ca_digest)).await;
     refused_by_client(&outcome, "not valid for name");
-    let manager = server_config(&live(ca.manager("m1")));
-    let outcome = handshake(manager.clone(), client_config_to_node(&client, "m2")).await;
-    refused_by_client(&outcome, "OtherNode { wanted: \"m2\", found: \"m1\" }");
-    assert_eq!(handshake(manager, client_config_to_node(&client, "m1")).await.client, Ok(()));
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Replacing the identity while connections are open.
 
 use super::*;
-use crate::connect::{channel, channel_to_node};
+use crate::connect::channel;
 use crate::peer::Role;
 use crate::testing::TestCa;
 
@@ -49,7 +49,7 @@ async fn promoted_node_connects_with_its_new_role() {
     let mut server = TestServer::start(&manager, AcceptLimits::default()).await;
     let node = LiveIdentity::new(ca.worker("w1"));
     node.replace(ca.manager("w1")).unwrap();
-    call(&channel_to_node(&node, &server.host_port(), "m1")).await.unwrap();
+    call(&channel(&node, &server.host_port())).await.unwrap();
     assert_eq!(server.next_peer().await.map(|peer| peer.role), Some(Role::Manager));
 }
 
