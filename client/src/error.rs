@@ -5,7 +5,7 @@ use std::{fmt, io};
 use tonic::{Code, Status};
 use weft_proto::convert::status::{RETRY, hint_of, is_outcome_unknown};
 
-/// What failed and why.
+/// A failed call, with its cause.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// An invalid value, with the flag or field that has it.

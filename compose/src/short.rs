@@ -57,7 +57,7 @@ pub(crate) fn hosts(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
 pub(crate) fn command(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
     node.tag = Tag::Override;
     if node.is_scalar() {
-        // They come with text that was copied from a web page, and look like spaces.
+        // Such characters come with text that was copied from a web page, and look like spaces.
         if let Some(space) = node.text().chars().find(|c| c.is_whitespace() && !c.is_ascii()) {
             checker.warnings.push(node.diagnostic(format!(
                 "U+{:04X} looks like a space, but does not separate words: replace it with a regular space",

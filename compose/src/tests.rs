@@ -45,7 +45,7 @@ fn assert_reads(files: &[(&str, &str)], expected: &str) {
 }
 
 #[test]
-fn variables() {
+fn variables_are_substituted() {
     for (written, value) in [
         ("$SET-alpine ${SET}x $UNSET.", "set-alpine setx ."),
         ("${EMPTY:-a} ${EMPTY-b} ${UNSET-c} ${SET:-${UNSET?}}", "a  c set"),
@@ -63,7 +63,7 @@ fn variables() {
 }
 
 #[test]
-fn short_forms() {
+fn short_forms_equal_their_long_forms() {
     for (short, long) in [
         ("environment: [A=b=c, SET, UNSET]", "environment: {A: b=c, SET: set, UNSET: null}"),
         ("labels: {a: 1.10, b: 017, c: yes}", "labels: {a: '1.10', b: '017', c: 'yes'}"),
@@ -123,7 +123,7 @@ fn included_and_extended_files_have_their_own_directories() {
 }
 
 #[test]
-fn both_syntaxes_of_env_files() {
+fn env_files_are_read_raw_or_parsed() {
     let env = ("env", "# note\r\nexport A='$SET' # note\r\nB=$A #1\r\nC=\"a\\nb\"\r\nD=file\r\n");
     let raw = r#"environment: {A: "'$$SET' # note", B: '$$A #1', C: '"a\nb"', D: own}"#;
     assert_reads(&[("1.yml", &web("env_file: env\nenvironment: [D=own]")), env], &web(raw));
@@ -154,7 +154,7 @@ fn warnings_name_file_line_and_key() {
 }
 
 #[test]
-fn errors() {
+fn errors_name_the_file_and_line() {
     let doubling = (0..40)
         .map(|n| format!("x-{n}: &a [*a{n}, *a{n}]\n").replace("&a", &format!("&a{}", n + 1)));
     for (text, expected) in [

@@ -12,7 +12,7 @@ const PLACE: &str = "data keys";
 /// Data keys and the key that encrypts them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataKeys {
-    /// The first key is used for writing. The others remain until no file uses them any more.
+    /// The first key is used for writing. The others remain while a file uses them.
     /// `None` means unencrypted.
     keys: Vec<Option<SecretKey>>,
     /// Version of the cluster object that `unlock` is from. Replaying the log yields older

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn choice_of_the_next_address() {
+    fn lost_address_is_replaced_in_the_way_it_was_chosen() {
         let host = |addresses: &[(&str, &str)], towards: &str| Host {
             addresses: addresses
                 .iter()

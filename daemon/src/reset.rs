@@ -84,7 +84,7 @@ pub struct Installed {
     daemon: Option<Pid>,
 }
 
-/// What remains after a reset.
+/// Things that a reset has left in place.
 #[derive(Debug, Default)]
 pub struct Remaining {
     /// The stopped systemd unit.
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn mount_point_below_the_directory() {
+    fn only_mount_points_below_the_directory_are_found() {
         let mounts = "\
 1 0 0:1 / / rw - ext4 /dev/vda rw
 2 1 0:2 / /var/lib/weft rw - ext4 /dev/vdb rw

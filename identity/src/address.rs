@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_addresses() {
+    fn invalid_addresses_are_rejected_with_their_reason() {
         let cases = [
             ("", HostPortError::NoPort),
             ("10.0.0.1", HostPortError::NoPort),

@@ -27,7 +27,7 @@ mod tests {
     const DAY: Duration = Duration::from_secs(24 * 3600);
 
     #[test]
-    fn bounds() {
+    fn jitter_out_of_range_is_clamped() {
         let end = UNIX_EPOCH + DAY;
         let hours = |hours: f64| UNIX_EPOCH + Duration::from_secs_f64(hours * 3600.0);
         let cases = [(0.0, 12.0), (1.0, 19.2), (-3.0, 12.0), (9.0, 19.2), (f64::NAN, 12.0)];
@@ -39,7 +39,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn always_within_the_window(start in 0u64..1 << 33, life in 0u64..1 << 31, jitter in 0.0..1.0f64) {
+        fn renewal_is_between_half_and_four_fifths_of_the_lifetime(start in 0u64..1 << 33, life in 0u64..1 << 31, jitter in 0.0..1.0f64) {
             let from = UNIX_EPOCH + Duration::from_secs(start);
             let life = Duration::from_secs(life);
             let when = renew_at(from, from + life, jitter);

@@ -181,7 +181,7 @@ mod tests {
     const SECRET: &str = "000avh9he7dy896m08s18udxr";
 
     #[test]
-    fn known_vector_both_ways() {
+    fn known_token_is_printed_and_parsed() {
         let pem = "-----BEGIN CERTIFICATE-----\nMA==\n-----END CERTIFICATE-----\n";
         let secret = std::array::from_fn(|i| i as u8);
         let token = JoinToken { ca_digest: ca_digest(pem), secret };
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn largest_values() {
+    fn token_with_the_largest_values_round_trips() {
         let text =
             "WFTKN-1-6dp5qcb22im238nr3wvp0ic7q99w035jmy2iw7i6n43d37jtof-f5lxx1zz5pnorynqglhzmsp33";
         let token: JoinToken = text.parse().unwrap();

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parse_and_format() {
+    fn digest_round_trips_and_other_text_is_rejected() {
         let digest = Digest::of(b"abc");
         assert_eq!(digest.to_string().parse(), Ok(digest));
         let mut hasher = Hasher::default();

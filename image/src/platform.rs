@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn parse_and_format() {
+    fn platforms_are_normalised_and_unknown_ones_rejected() {
         assert!(["amd65", "linux/", "a/b/c/d", ""].iter().all(|t| t.parse::<Platform>().is_err()));
         let native = format!("linux/{}", Platform::host().architecture);
         for (text, expected) in [

@@ -147,7 +147,7 @@ impl Client {
     }
 
     /// Checks credentials with a registry. Returns an identity token if the registry issues one,
-    /// which is to be stored instead of the password.
+    /// which the caller stores instead of the password.
     pub async fn login(
         &self,
         host: &str,

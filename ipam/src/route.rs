@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn default_route_and_its_parts() {
+    fn parts_of_the_default_route_count_as_default() {
         for part in ["0.0.0.0/0", "0.0.0.0/1", "128.0.0.0/1", "64.0.0.0/2", "160.0.0.0/5"] {
             assert!(is_default_route(n(part)), "{part}");
         }
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn private_ranges() {
+    fn whole_private_ranges_are_told_from_their_parts() {
         for range in ["10.0.0.0/8", "172.16.0.0/12", "172.0.0.0/8", "192.168.0.0/16"] {
             assert!(covers_private_range(n(range)) && is_private(n(range)), "{range}");
         }

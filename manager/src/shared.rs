@@ -1,4 +1,4 @@
-//! What a manager's tasks and services share: the store, the order of decisions, sessions and
+//! Shared by a manager's tasks and services: the store, the order of decisions, sessions and
 //! connections to other nodes.
 
 mod channels;

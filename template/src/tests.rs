@@ -35,7 +35,7 @@ fn verbatim_templates_keep_escapes() {
 }
 
 #[test]
-fn templates_from_tutorials() {
+fn templates_from_tutorials_print_what_go_prints() {
     let table = [
         ("{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", "10.0.1.310.0.2.3"),
         (
@@ -75,7 +75,7 @@ fn templates_from_tutorials() {
 }
 
 #[test]
-fn conditions_pipelines_and_variables() {
+fn conditions_pipelines_and_variables_are_evaluated() {
     let table = [
         ("{{if .State.Running}}up{{else}}down{{end}}", "up"),
         ("{{if eq .State.Pid 1}}a{{else if eq .State.Pid 42}}b{{else}}c{{end}}", "b"),

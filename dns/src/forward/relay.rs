@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn cache_time_of_an_answer() {
+    fn cache_time_follows_the_ttls_and_the_soa() {
         let a = |ttl| record(1, ttl, &[1, 2, 3, 4]);
         let soa = |ttl: u32, minimum: u32| {
             let mut data = vec![0xc0, 12, 0xc0, 12];

@@ -29,7 +29,7 @@ fn addresses(message: &Message) -> Vec<IpAddr> {
 }
 
 #[test]
-fn flags_case_and_ttl() {
+fn reply_keeps_the_case_of_the_question_and_has_a_short_ttl() {
     let query = message("WeB.fRONT.", RecordType::A);
     let reply = reply(&zones(Synced::Complete), &dns_client(&["n1"]), &query, Transport::Udp, 1);
     let head = &reply.metadata;
@@ -73,7 +73,7 @@ fn crowd(count: u16) -> Zones {
 }
 
 #[test]
-fn service_with_a_thousand_tasks() {
+fn thousand_addresses_are_truncated_over_udp_and_complete_over_tcp() {
     let zones = crowd(1000);
     let dns_client = dns_client(&["n1"]);
     for (rtype, record) in [(RecordType::A, 16), (RecordType::AAAA, 28)] {

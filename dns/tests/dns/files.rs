@@ -28,7 +28,7 @@ fn resolv_conf(host: &str, overrides: &Overrides) -> String {
 }
 
 #[test]
-fn resolv_conf_of_a_container() {
+fn resolv_conf_names_our_resolver_and_applies_the_overrides() {
     let host = "nameserver 10.1.1.1\nsearch ex.com\noptions edns0";
     let none = overrides(&[], &[], &[]);
     let table = [
@@ -75,7 +75,7 @@ fn resolv_conf_names_its_origin() {
 }
 
 #[test]
-fn ndots_set_by_the_user() {
+fn users_ndots_takes_precedence_over_the_hosts() {
     let ndots =
         |host, options: &[&str]| ResolvConf::new(host, &overrides(&[], &[], options)).ndots();
     assert_eq!(ndots("", &[]), None);
@@ -87,7 +87,7 @@ fn ndots_set_by_the_user() {
 }
 
 #[test]
-fn resolv_conf_without_our_resolver() {
+fn direct_resolv_conf_has_only_reachable_servers() {
     let direct = |host, ipv6| body(&ResolvConf::new(host, &Overrides::default()).direct(ipv6));
     assert_eq!(
         direct("nameserver 127.0.0.53\nnameserver 10.0.0.1\nnameserver fd00::1", Ipv6::Disabled),
@@ -107,7 +107,7 @@ fn resolv_conf_without_our_resolver() {
 }
 
 #[test]
-fn servers_behind_a_stub() {
+fn stub_is_replaced_by_the_servers_behind_it() {
     for (text, expected) in [
         ("nameserver 127.0.0.53", true),
         ("nameserver ::1\nnameserver 127.0.0.1", true),
@@ -134,7 +134,7 @@ fn servers_behind_a_stub() {
 }
 
 #[test]
-fn upstream_options() {
+fn timeout_and_attempts_are_kept_within_limits() {
     for (options, timeout, attempts, rotate) in [
         ("", 5, 2, false),
         ("timeout:2 attempts:3 rotate", 2, 3, true),
@@ -151,7 +151,7 @@ fn upstream_options() {
 }
 
 #[test]
-fn upstreams() {
+fn upstreams_are_the_first_three_usable_servers() {
     let parse = |text: &str| -> Vec<SocketAddr> {
         text.split_whitespace().map(|address| address.parse().unwrap()).collect()
     };
@@ -177,7 +177,7 @@ fn upstreams() {
 }
 
 #[test]
-fn hosts_of_a_container() {
+fn hosts_file_has_the_given_entries_without_invalid_names() {
     let entry = |address, names: &[&str]| HostEntry {
         address: ip(address),
         names: names.iter().map(|name| name.to_string()).collect(),

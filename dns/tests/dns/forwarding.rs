@@ -222,7 +222,7 @@ async fn truncated_answer_of_a_server_without_tcp_is_relayed() {
 }
 
 #[tokio::test]
-async fn case_sensitive_servers() {
+async fn server_that_changes_the_case_is_asked_again() {
     let lowered = |query: &Message| {
         let mut lowered = query.clone();
         let name = query.queries[0].name().to_lowercase();
@@ -270,7 +270,7 @@ async fn forged_answer_in_another_letter_case_is_rejected() {
 }
 
 #[tokio::test]
-async fn servers_without_edns() {
+async fn server_that_rejects_edns_is_asked_without_it() {
     for (code, with_question) in [
         (ResponseCode::FormErr, true),
         (ResponseCode::FormErr, false),

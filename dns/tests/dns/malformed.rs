@@ -53,7 +53,7 @@ fn rcode(message: &[u8]) -> Option<u8> {
 const WEB: &[u8] = b"\x03web\x00";
 
 #[test]
-fn headers() {
+fn invalid_headers_are_ignored_or_rejected() {
     assert_eq!(rcode(&[]), None);
     assert_eq!(rcode(&[0; 11]), None);
     assert_eq!(rcode(&header(0x8000, [1, 0, 0, 0])), None);
@@ -71,7 +71,7 @@ fn headers() {
 }
 
 #[test]
-fn records_in_the_wrong_section() {
+fn records_in_the_wrong_section_are_rejected() {
     // An incremental transfer has its SOA in the authority section, and is refused as a transfer.
     let with_authority = |rtype: u8| {
         let mut message = header(0x0100, [1, 0, 1, 0]);
@@ -89,7 +89,7 @@ fn records_in_the_wrong_section() {
 }
 
 #[test]
-fn names() {
+fn invalid_names_get_formerr() {
     let mut long = Vec::new();
     for _ in 0..5 {
         long.push(60);
@@ -163,7 +163,7 @@ fn pointer_chains_are_limited() {
 }
 
 #[test]
-fn edns() {
+fn invalid_edns_is_rejected() {
     assert_eq!(rcode(&query(WEB, &opt(0, 1232, &[]), 1)), Some(0));
     let two = [opt(0, 1232, &[]), opt(0, 1232, &[])].concat();
     assert_eq!(rcode(&query(WEB, &two, 2)), Some(FORMERR));

@@ -43,7 +43,7 @@ fn check(zones: &Zones, dns_client: &DnsClient, table: &[(&str, u16, &str)]) {
 }
 
 #[test]
-fn names_of_the_clients_networks() {
+fn names_resolve_in_the_order_of_the_clients_networks() {
     let zones = zones(Synced::Complete);
     check(
         &zones,
@@ -118,7 +118,7 @@ fn cluster_names_are_never_forwarded() {
 }
 
 #[test]
-fn reverse_names() {
+fn reverse_names_of_the_cluster_are_never_forwarded() {
     let zones = zones(Synced::Complete);
     let six = "0.1.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.1.0.0.0.0.0.d.f.ip6.arpa";
     check(

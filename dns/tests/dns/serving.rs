@@ -141,7 +141,7 @@ async fn replies_to_one_client_are_combined() {
 }
 
 #[tokio::test]
-async fn many_queries_on_one_connection() {
+async fn all_queries_on_one_connection_are_answered_in_order() {
     let (_server, address) = serve(zones(Synced::Complete), dns_client(&["n1"]));
     let stream = TcpStream::connect(address).await.unwrap();
     let (mut read, mut write) = stream.into_split();

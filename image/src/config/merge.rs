@@ -7,7 +7,7 @@ use super::{Empty, Healthcheck, RunConfig};
 /// PATH of containers whose image and user set none.
 pub const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// What a user asks for. What is `None` or empty is the image's.
+/// The user's options. The image provides those that are `None` or empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Options {
     /// `--entrypoint`; empty, or one empty word, clears the image's.
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn command() {
+    fn users_entrypoint_and_arguments_replace_the_images() {
         let image = |entrypoint, cmd| RunConfig {
             entrypoint: words(entrypoint),
             cmd: words(cmd),
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn env() {
+    fn users_variables_replace_or_unset_the_images() {
         let merged = merge_env(&words("PATH=/bin A=1 B=2"), &words("B=3 PATH=/x C=4=5 B=6 A"));
         assert_eq!(merged, words("PATH=/x B=6 C=4=5"));
         let image = RunConfig { cmd: words("sh"), ..RunConfig::default() };
@@ -151,14 +151,14 @@ mod tests {
 
     /// With a search for each name, this would take many minutes.
     #[test]
-    fn many_variables() {
+    fn many_variables_are_merged_in_linear_time() {
         let all: Vec<_> = (0..200_000).map(|n| format!("V{n}=1")).collect();
         let merged = merge_env(&all, &words("V0 V1=2 V0=3"));
         assert_eq!((&*merged[0], &*merged[199_999], merged.len()), ("V1=2", "V0=3", 200_000));
     }
 
     #[test]
-    fn healthcheck() {
+    fn health_checks_are_merged_field_by_field() {
         let image = Healthcheck { test: words("CMD a"), interval: 5, ..Healthcheck::default() };
         let user = Healthcheck { interval: 7, retries: 2, ..Healthcheck::default() };
         let merged = merge_healthcheck(Some(&image), Some(&user)).unwrap();
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest() {
+    fn volumes_and_labels_are_joined_with_the_images() {
         let json = r#"{"architecture": "amd64", "os": "linux", "history": null,
             "rootfs": {"type": "layers", "diff_ids": null},
             "config": {"User": "33", "Cmd": ["a"], "Env": null, "Volumes": {"/data": {}},

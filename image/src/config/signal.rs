@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_numbers() {
+    fn signals_are_parsed_by_name_or_number() {
         for (text, number) in [
             ("SIGTERM", Some(15)),
             ("int", Some(2)),

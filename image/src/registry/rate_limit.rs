@@ -5,7 +5,7 @@ use std::{sync::Mutex, sync::PoisonError, time::Duration};
 use http::{HeaderMap, header};
 use tokio::time::Instant;
 
-/// Time until which a registry accepts no more requests.
+/// Time until which a registry rejects requests.
 #[derive(Debug, Default)]
 pub(super) struct RateLimit(Mutex<Option<Instant>>);
 

@@ -246,7 +246,7 @@ fn attributes(layers: &[Vec<u8>]) -> Vec<(String, u32, u32)> {
 }
 
 #[test]
-fn attributes_of_implied_directories() {
+fn implied_directories_get_the_attributes_of_lower_layers() {
     let lower = archive(&[
         Entry::dir("./", 0o711),
         Entry { owner: (33, 33), ..Entry::dir("a", 0o700) },

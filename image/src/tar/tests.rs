@@ -249,7 +249,7 @@ fn files_do_not_inherit_from_directories() {
 }
 
 #[test]
-fn sparse_files_of_all_formats() {
+fn sparse_files_of_all_formats_are_unpacked() {
     // Format 1.0, as GNU tar writes it: the map ends with an empty piece at the file's end.
     let mut data = b"3\n0\n4\n100000\n3\n200000\n0\n".to_vec();
     data.resize(512, 0);
@@ -287,7 +287,7 @@ fn sparse_files_of_all_formats() {
 }
 
 #[test]
-fn long_and_binary_names() {
+fn long_and_binary_names_are_unpacked() {
     let long = ["directory"; 120].join("/");
     let name = "n".repeat(255);
     let layer = Layer::new(&[
@@ -359,7 +359,7 @@ fn directories_keep_their_times() {
 }
 
 #[test]
-fn limits_of_size_and_entries() {
+fn layer_over_a_limit_is_rejected() {
     let small = Limits { size: 1 << 20, entries: 3, ..Limits::LAYER };
     let unpack = |bytes: &[u8]| {
         Layer::in_dir(tempfile::tempdir().unwrap(), bytes, small)

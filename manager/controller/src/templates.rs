@@ -150,7 +150,7 @@ pub fn check(spec: &ServiceSpec) -> Result<(), Invalid> {
 }
 
 /// Returns the spec of a task with its templates expanded, or `None` if it has none. Variables
-/// without `=` are to be unset, so they are removed.
+/// without `=` mean "unset", so they are removed.
 ///
 /// # Errors
 /// If the result is too large.

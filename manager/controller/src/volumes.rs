@@ -116,7 +116,7 @@ pub fn users(state: &State) -> BTreeMap<String, BTreeSet<String>> {
     users
 }
 
-/// Returns whether an unbound volume is to be bound, because of this use or another.
+/// Returns whether an unbound volume must be bound, because of this use or another.
 pub fn needs_binding(state: &State, service: &Service, usage: &Use) -> bool {
     let is_sole = |other: &Service| {
         other.id != service.id

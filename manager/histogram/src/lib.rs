@@ -3,7 +3,7 @@
 //! The library uses a crate of this name, which builds 27 MB of tables in every manager when the
 //! first histogram is created. Weft does not read these statistics, so this small replacement is
 //! used through `[patch.crates-io]`: it has the part of the interface that the library uses, and
-//! needs 2 kB per histogram. Remove it when the library's own needs no more.
+//! needs 2 kB per histogram. Remove it when the library's own is as small.
 #![forbid(unsafe_code)]
 
 use std::{fmt, marker::PhantomData};

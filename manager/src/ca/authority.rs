@@ -120,7 +120,7 @@ impl Authority {
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, ROOT_NAME);
         params.distinguished_name.push(DnType::OrganizationName, cluster_id);
-        // It signs node certificates and the keys of its successors.
+        // The root signs node certificates and the keys of its successors.
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(SUCCESSORS));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.serial_number = Some(new_serial());

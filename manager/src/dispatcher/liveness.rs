@@ -71,7 +71,7 @@ impl Liveness {
                 Some((state, message)) if state != node.state => {
                     verdict.commands.push(Command::SetNodeState { id, state, message });
                 }
-                // Nothing confirms any more that the containers of the stopped daemon run.
+                // The containers of the stopped daemon are no longer known to run.
                 Some((NodeState::Silent, _)) if node.is_stopped() && has_members(state, id) => {
                     verdict.commands.push(mark(node, false));
                 }

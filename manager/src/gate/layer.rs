@@ -43,7 +43,7 @@ const NODE: &str = "weft-node";
 /// Name by which every node refers to itself.
 const OWN: &str = "self";
 
-/// What a node without a manager knows about its cluster.
+/// Facts about the cluster that a node knows without a manager.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterFacts {
     /// Cluster ID, if the node belongs to one.

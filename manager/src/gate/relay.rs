@@ -62,9 +62,9 @@ pub(super) async fn ask(
 
 /// Why a manager did not answer.
 enum Refused {
-    /// It is unreachable or cannot answer now.
+    /// The manager is unreachable or cannot answer now.
     Unavailable(String),
-    /// Its version does not have the method.
+    /// The manager's release does not have the method.
     Outdated,
 }
 

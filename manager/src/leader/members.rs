@@ -16,7 +16,7 @@ use crate::{
 enum Change {
     /// Complete an interrupted change of the voters.
     Settle,
-    /// Transfer leadership, because this manager is to be removed.
+    /// Transfer leadership, because this manager will be removed.
     TransferLeadership,
     Remove(u64),
     AddLearner(Member),

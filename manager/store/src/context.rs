@@ -266,7 +266,7 @@ impl RaftContext {
             let shown = own.boot.incarnation;
             Err(Refusal::IncarnationChanged { number, expected, shown })
         } else {
-            // What the peer remembers of an earlier store with this number does not matter.
+            // The peer's memory of an earlier store with this number does not matter.
             match told.filter(|told| told.boot.incarnation == own.boot.incarnation) {
                 Some(told) => compare(number, told, &own),
                 None => Ok(()),

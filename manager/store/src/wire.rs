@@ -32,7 +32,7 @@ pub(crate) struct Request {
     pub(crate) shown: Known,
     /// Incarnation that the sender's membership has for the recipient.
     pub(crate) expected: Incarnation,
-    /// What the sender remembers of all managers, including the recipient.
+    /// The sender's memory of all managers, including the recipient.
     pub(crate) remembered: BTreeMap<u64, Known>,
     /// Entry of the sender's membership, if that has the sender's incarnation.
     #[serde(default, skip_serializing_if = "Option::is_none")]

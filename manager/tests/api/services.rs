@@ -88,7 +88,7 @@ async fn a_service_is_created_updated_rolled_back_and_removed() {
     let gone = RemoveServiceRequest { service: "web".into(), ..Default::default() };
     assert_eq!(client.remove(gone.clone()).await.unwrap().into_inner().service_id, made.id);
     refused(client.remove(gone).await, Code::NotFound);
-    // Its tasks were never assigned to a node, so they hold no addresses.
+    // The service's tasks were never assigned to a node, so they hold no addresses.
     wait_for("the network to be free", || {
         let (mut networks, request) = (networks.clone(), in_use.clone());
         async move { networks.remove(request).await.ok() }

@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes() {
+    fn sizes_are_decimal_and_positive() {
         for text in ["1500000", "1.5m", "1500K", "1.5 MB", "1.5MiB"] {
             assert_eq!(size(text), Some(1_500_000), "{text}");
         }

@@ -70,7 +70,7 @@ pub struct Invalid {
     pub field: Field,
     /// The value in quotes, escaped and cut to [`Invalid::SHOWN`] characters.
     pub value: String,
-    /// What is wrong, and what is allowed.
+    /// The fault, and the values that are allowed.
     pub reason: String,
     /// Suggested fix.
     pub hint: Option<String>,

@@ -42,7 +42,7 @@ pub enum Mount {
         /// Absolute path in the container.
         target: String,
         access: Access,
-        /// What to do if the source does not exist.
+        /// Action if the source does not exist.
         #[serde(default)]
         missing: Missing,
         #[serde(default, skip_serializing_if = "is_default")]

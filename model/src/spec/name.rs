@@ -42,7 +42,7 @@ pub fn check_device(field: Field, name: &str) -> Result<(), Invalid> {
     Err(Invalid::new(field, name, reason))
 }
 
-/// Validates the name of a device that is to be created. [`check_device`] accepts more, because
+/// Validates the name of a new device. [`check_device`] accepts more, because
 /// stored commands pass through it again.
 ///
 /// # Errors
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names() {
+    fn invalid_names_are_rejected_and_escaped() {
         for good in ["a", "web", "Web-1.x_y", &"a".repeat(63)] {
             assert_eq!(check_name(Field::Name, good), Ok(()), "{good}");
         }
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn new_devices() {
+    fn device_names_that_the_kernel_would_change_are_rejected() {
         assert_eq!(check_new_device(Field::Name, "br0.5"), Ok(()));
         for bad in ["x%d", "%", "all", "default", "a/b"] {
             assert!(check_new_device(Field::Name, bad).is_err(), "{bad}");

@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn options_and_names() {
+    fn predefined_names_and_invalid_options_are_rejected() {
         for name in ["host", "None", "INGRESS", "bridge"] {
             assert!(refused(&NetworkSpec::overlay(name)).contains("predefined"));
         }

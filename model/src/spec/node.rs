@@ -32,7 +32,7 @@ pub enum Availability {
     Active,
     /// Keeps its tasks, but accepts no new ones.
     Pause,
-    /// Its tasks are replaced on other nodes.
+    /// The node's tasks are replaced on other nodes.
     Drain,
 }
 

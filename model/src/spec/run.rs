@@ -15,12 +15,12 @@ use crate::{
 /// Network namespace of a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NetworkMode {
-    /// Its own, connected to the networks of its endpoints.
+    /// The container's own, connected to the networks of its endpoints.
     #[default]
     Networks,
     /// The host's.
     Host,
-    /// Its own, with loopback only.
+    /// The container's own, with loopback only.
     None,
     /// The namespace of another container.
     Container(ContainerId),

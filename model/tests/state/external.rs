@@ -295,7 +295,7 @@ fn node_that_left_or_was_removed_by_force_holds_no_addresses() {
     let mut world = World::new();
     let held = world.occupy_worker();
     world.make(Command::NodeCleared { id: WORKER });
-    // It came back without having left permanently.
+    // The node came back without having left permanently.
     let (state, message) = (NodeState::Ready, String::new());
     world.make(Command::SetNodeState { id: WORKER, state, message });
     let (state, message) = (NodeState::Down, String::new());

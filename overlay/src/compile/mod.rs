@@ -212,7 +212,7 @@ pub(crate) fn without_switches(wanted: &mut Wanted, dataplane: &Dataplane, why: 
     }
 }
 
-/// Returns the kernel parameters of the host that may be desired, whatever the facts.
+/// Returns every sysctl that Weft may set on the host.
 pub(crate) fn host_parameters(dataplane: &Dataplane) -> BTreeSet<String> {
     let mut host = Objects::new();
     if !dataplane.networks.is_empty() {

@@ -292,10 +292,10 @@ fn active_peer_only_gets_changes() {
         let ops = plan(&compile(desired_state, facts), seen, Completeness::Complete);
         ops.iter().map(ToString::to_string).filter(|line| line.contains("peer")).collect()
     };
-    // It has a session, and the endpoint set before is unknown; or the same one was set.
+    // The peer has a session, and the endpoint set before is unknown; or the same one was set.
     assert_eq!(peers(&desired_state, settled(None)), [""; 0]);
     assert_eq!(peers(&desired_state, settled(Some("192.0.2.2:51820"))), [""; 0]);
-    // It has no session, and another endpoint.
+    // The peer has no session, and another endpoint.
     let back = "[the tunnel] wg set weft-wg0 peer ... allowed-ips 100.64.0.4/32 endpoint 192.0.2.2:51820 \
                 persistent-keepalive 0";
     assert_eq!(peers(&desired_state, settled(Some("192.0.2.9:51820"))), [back]);

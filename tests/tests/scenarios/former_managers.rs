@@ -19,7 +19,7 @@ fn former_manager_has_no_access_to_a_worker() {
 
     removed.kill9();
     eventually("the manager is removed", TIMEOUT, || weft(&lab, "node rm --force n3").text());
-    // It must not learn of its removal.
+    // The manager must not learn of its removal.
     lab.cut_one_way(3, 1);
     lab.cut_one_way(3, 2);
     removed.start();

@@ -206,7 +206,7 @@ fn running_containers_follow_the_hosts_dns_servers() {
 }
 
 #[test]
-fn host_with_systemd_resolved() {
+fn containers_use_the_servers_behind_systemd_resolved() {
     let lab = Lab::new("names-resolved", 1);
     let host = lab.host(1);
     let log = lab.dir().join("asked");

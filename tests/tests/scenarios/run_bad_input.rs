@@ -304,7 +304,7 @@ fn invalid_flags_of_run() {
 }
 
 #[test]
-fn invalid_arguments_of_other_commands() {
+fn invalid_arguments_of_other_commands_are_rejected() {
     let lab = host_with_containers("bad-others");
     refused(&lab, OTHERS.iter().map(|(words, code, says)| ((*words).to_owned(), *code, *says)));
 }
@@ -332,7 +332,7 @@ fn failed_start_leaves_a_removable_container_or_nothing() {
 }
 
 #[test]
-fn invalid_flags_of_the_daemon() {
+fn invalid_flags_of_the_daemon_are_rejected() {
     let lab = Lab::alone("bad-daemon", 1);
     let host = lab.host(1);
     let kernel = host.snapshot();

@@ -116,7 +116,7 @@ fn files_are_copied_in_every_state() {
 }
 
 #[test]
-fn prune_filters_and_contexts() {
+fn prune_obeys_filters_and_contexts_select_the_daemon() {
     script(
         &Lab::alone("prune", 1),
         r#"

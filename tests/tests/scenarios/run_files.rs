@@ -80,7 +80,7 @@ fn resolv_conf_follows_the_host_and_the_flags() {
 }
 
 #[test]
-fn hosts_and_hostname_files() {
+fn hosts_and_hostname_files_follow_the_options() {
     let lab = Lab::alone("files-hosts", 1);
     let host = lab.host(1);
     host.cli("network create --subnet 10.20.0.0/24 shop").ok();

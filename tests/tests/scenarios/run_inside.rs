@@ -12,7 +12,7 @@ fn inspect(lab: &Lab, name: &str, template: &str) -> Result<String, String> {
 }
 
 #[test]
-fn mounts_users_and_capabilities() {
+fn mounts_users_and_capabilities_take_effect() {
     let lab = Lab::alone("inside-rights", 1);
     let shared = lab.dir().join("shared");
     fs::create_dir(&shared).expect("the directory can be created");

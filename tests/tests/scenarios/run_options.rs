@@ -127,7 +127,7 @@ fn devices_and_profiles_come_from_files() {
 }
 
 #[test]
-fn log_drivers_and_reloaded_defaults() {
+fn log_drivers_and_reloaded_defaults_take_effect() {
     let lab = Lab::new("logs", 1);
     let (host, file) = (lab.host(1), lab.dir().join("own.toml"));
     host.sh("mount -t tmpfs none /run && mkdir -p /run/systemd/journal").ok();

@@ -90,7 +90,7 @@ fn stack_is_deployed_in_order_updated_pruned_and_removed() {
     deploy(&["-c", &write(&lab, "small.yml", text), "--prune"]).ok();
     assert_eq!(objects(host), "shop_web shop_default shop_page");
 
-    // What another service uses is left, and reported.
+    // A network that another service uses is left, and reported.
     lab.serve("guest", &["--network", "shop_default", "--replicas", "0"]);
     host.cli("stack rm shop").refused(1, &["shop_default is in use by service guest"]);
     assert!(lab.hosts().all(|host| weft(host, "ps -q").is_empty()));

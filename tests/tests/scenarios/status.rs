@@ -130,7 +130,7 @@ fn deployment_names_what_it_ignores_and_undoes() {
         assert!(said.contains(&format!("{start} ~ mode.replicated.replicas: 2 -> 1\n")), "{said}");
         assert!(said.contains(&format!("{start} - container.env: KEY\n")), "{said}");
     }
-    // What the file takes over is no longer a change by hand, and keeps the way back.
+    // A value that the file takes over is no change by hand, and keeps the way back.
     sh("weft service scale -d app_web=0").ok();
     write_stack(&lab, &stack(0, 2));
     assert_eq!(deploy("-d").ok(), "No changes");

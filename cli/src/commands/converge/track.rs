@@ -83,7 +83,7 @@ pub struct Line {
     pub state: String,
     /// Progress from 0 to [`Line::STEPS`].
     pub step: usize,
-    /// What the task is waiting for, or why the previous task failed; empty if all is well.
+    /// Cause of the task's wait, or of the previous task's failure; empty if all is well.
     pub reason: String,
 }
 

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn more_layers_than_rows() {
+    fn only_the_last_layers_are_drawn_on_a_short_screen() {
         let mut printer = Printer::new(true);
         printer.screen = || (40, 3);
         for name in ["a", "b"] {

@@ -65,7 +65,7 @@ pub async fn list(call: &Call) -> Reply {
     // Docker lists configs with their content, which Portainer decodes.
     if kind(call) == SecretKind::Config && !call.is_read_only() {
         for config in &mut found {
-            // It may have been removed meanwhile.
+            // The config may have been removed meanwhile.
             if let Ok(whole) = get(call, &config.id).await {
                 *config = Secret::new(&whole);
             }

@@ -49,7 +49,7 @@ async fn a_leader_with_a_full_disk_transfers_leadership() {
     })
     .await;
     let last = cluster.write("meanwhile").await;
-    // It follows the new leader, using its reserve.
+    // The full manager follows the new leader, using its reserve.
     cluster.settled(last).await;
     cluster.memory(full).set_free(0);
     cluster.write("without it").await;

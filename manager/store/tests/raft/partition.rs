@@ -55,7 +55,7 @@ async fn a_reconnected_manager_does_not_disturb_the_leader() {
     let away = if leader.status().number == 3 { 2 } else { 3 };
     cluster.net.isolate(away);
     let cut = cluster.store(away).clone();
-    // It keeps asking the other two for votes. Without pre-votes its term would increase.
+    // The isolated manager keeps asking for votes. Without pre-votes its term would increase.
     eventually("it has asked for votes several times", || cluster.net.lost(away) >= 2 * 3).await;
     assert_eq!(cut.status().mark.term, term);
     cluster.net.heal();

@@ -33,7 +33,7 @@ async fn a_survivor_recovers_and_refuses_the_old_managers() {
     cluster.join(4).await;
     cluster.settled(last).await;
     let back = [old.start(1).await, old.start(3).await];
-    // They are two of three and elect a leader, which still treats the survivor as a follower.
+    // The two old managers elect a leader, which still treats the survivor as a follower.
     eventually("an old manager is told why", || {
         back.iter().any(|store| {
             let refusals = store.status().refusals;

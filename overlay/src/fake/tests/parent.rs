@@ -5,7 +5,7 @@ use super::*;
 /// A tagged sub-interface is created if it is missing, and removed with its last user; an existing
 /// one belongs to its owner. A kernel without ipvlan says so, once for each look.
 #[test]
-fn parent_devices_of_members() {
+fn only_our_parent_devices_go_with_their_last_member() {
     let lan = |kind| Network {
         id: "lan".into(),
         subnets: vec![Subnet {

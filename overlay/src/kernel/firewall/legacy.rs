@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn effects_of_printed_rules() {
+    fn printed_rules_are_read_as_their_effects() {
         for (rule, wanted) in [
             ("-j REJECT --reject-with icmp-host-prohibited", Effect::Refuse),
             (r#"-m comment --comment "last \" -j ACCEPT" -j DROP"#, Effect::Refuse),

@@ -123,7 +123,7 @@ fn moved_node_stays_reachable() {
     let world = World::new(2, 1);
     let [a, b] = &world.hosts[..] else { unreachable!() };
     wait_until("they have met", || a.guest.pings(&b.inner()));
-    // Its old address is removed, so only its own packets can reveal the new one.
+    // The old address of b is removed, so only its own packets can reveal the new one.
     b.host.sh("ip address add 10.99.0.77/24 dev u0; ip address del 10.99.0.2/24 dev u0");
     b.host.sh("ip address show dev u0 | grep -q 10.99.0.77 || ip address add 10.99.0.77/24 dev u0");
     wait_until("it is reached where it is now", || b.guest.pings(&a.inner()));
@@ -134,7 +134,7 @@ fn moved_node_stays_reachable() {
 #[test]
 fn keepalive_makes_a_node_behind_nat_reachable() {
     let mut world = World::without_engines(2, 1);
-    // Its container sends nothing.
+    // The container behind NAT sends nothing.
     world.hosts[0].guest.sh("ip link set eth0 down");
     world.hosts.iter_mut().for_each(|host| host.start());
     let [a, b] = &world.hosts[..] else { unreachable!() };

@@ -11,7 +11,7 @@ fn same(sum: [u8; 2], plain: u16) -> bool {
 }
 
 #[test]
-fn all_short_lengths() {
+fn sum_of_each_short_length_equals_the_plain_sum() {
     for length in 0..300 {
         for fill in [None, Some(0), Some(0xff)] {
             let bytes = fill.map_or_else(|| bytes(length, 7), |fill| vec![fill; length]);
@@ -40,7 +40,7 @@ proptest! {
     #![proptest_config(cases(200))]
 
     #[test]
-    fn parts_and_words(length in 0usize..70_000, half in 0usize..35_000, seed: u64, word: u16) {
+    fn sum_of_parts_equals_the_sum_of_the_whole(length in 0usize..70_000, half in 0usize..35_000, seed: u64, word: u16) {
         let bytes = bytes(length, seed);
         let (left, right) = bytes.split_at((2 * half).min(length / 2 * 2));
         let sum = Sum::default().bytes(left).word(word).bytes(right);

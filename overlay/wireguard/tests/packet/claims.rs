@@ -209,7 +209,7 @@ fn table() -> Vec<(&'static str, Vec<u8>, Wanted)> {
 }
 
 #[test]
-fn claimed_source_addresses() {
+fn claimed_source_addresses_are_found() {
     for (name, frame, wanted) in table() {
         let address = |text: Option<&str>| text.map(|text| text.parse::<IpAddr>().unwrap());
         let wanted = wanted.map(|(own, advertised)| Claims {
@@ -222,7 +222,7 @@ fn claimed_source_addresses() {
 }
 
 #[test]
-fn destinations() {
+fn group_addresses_have_many_destinations() {
     let to = |mac: [u8; 6]| destination(&[&mac, &OWN[..], &[8, 0]].concat());
     assert_eq!(to(OTHER), Ok(Destination::One(OTHER)));
     assert_eq!(to([0xff; 6]), Ok(Destination::Many));

@@ -250,7 +250,7 @@ fn oversized_frames_are_rejected() {
 
 /// One byte each: the largest number of packets that a frame can be split into.
 #[test]
-fn smallest_segments() {
+fn frame_is_cut_into_segments_of_one_byte() {
     let flow = Flow {
         destination_mac: [2; 6],
         source_mac: [4; 6],

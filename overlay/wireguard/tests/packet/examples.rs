@@ -24,7 +24,7 @@ fn both_ways(header: VnetHeader, large: &str, packets: &[&str]) {
 /// Eleven bytes in segments of four; sequence number and identification wrap around; ECT(0), CWR
 /// and PSH.
 #[test]
-fn tcp_over_ipv4() {
+fn tcp_over_ipv4_is_cut_and_merged() {
     let gso = Gso { kind: GsoKind::Tcp4, size: 4, reduced: true };
     let header = VnetHeader {
         partial: Some(Partial { start: 34, offset: 16 }),
@@ -49,7 +49,7 @@ fn tcp_over_ipv4() {
 }
 
 #[test]
-fn udp_over_ipv6() {
+fn udp_over_ipv6_is_cut_and_merged() {
     let header = VnetHeader {
         partial: Some(Partial { start: 54, offset: 6 }),
         verified: false,

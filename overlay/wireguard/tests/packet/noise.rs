@@ -128,7 +128,7 @@ proptest! {
     #![proptest_config(cases(20_000))]
 
     #[test]
-    fn random_bytes(header: [u8; 12], length in 0usize..200, seed: u64) {
+    fn random_bytes_cause_no_panic(header: [u8; 12], length in 0usize..200, seed: u64) {
         let frame = bytes(length, seed);
         read(&frame)?;
         prop_assert!(receive(&frame).is_err());
@@ -140,7 +140,7 @@ proptest! {
     }
 
     #[test]
-    fn corrupted_virtio_headers(bytes in prop::collection::vec(any::<u8>(), 0..14)) {
+    fn any_virtio_header_round_trips_or_is_rejected(bytes in prop::collection::vec(any::<u8>(), 0..14)) {
         match VnetHeader::parse(&bytes) {
             Ok(header) => prop_assert_eq!(VnetHeader::parse(&header.to_bytes()), Ok(header)),
             Err(_) => prop_assert!(bytes.len() < 10 || ![0, 1, 4, 5].contains(&(bytes[1] & 0x7f))),
@@ -152,7 +152,7 @@ proptest! {
     #![proptest_config(cases(1_000))]
 
     #[test]
-    fn corrupted_frames(flow in flow(), load in load(), spoils in spoils(), device in spoils()) {
+    fn corrupted_frames_cause_no_panic(flow in flow(), load in load(), spoils in spoils(), device in spoils()) {
         let payload = load.payload(&flow);
         let (header, mut frame) = flow.large(&payload, load.size);
         let mut device_bytes = header.to_bytes().to_vec();
@@ -174,7 +174,7 @@ proptest! {
     }
 
     #[test]
-    fn corrupted_streams(
+    fn corrupted_streams_cause_no_panic(
         flow in flow(),
         load in load(),
         spoils in prop::collection::vec((any::<prop::sample::Index>(), spoils()), 0..20),
@@ -193,7 +193,7 @@ proptest! {
     }
 
     #[test]
-    fn corrupted_packets(flow in flow(), length in 0usize..300, spoils in spoils()) {
+    fn corrupted_packets_cause_no_panic(flow in flow(), length in 0usize..300, spoils in spoils()) {
         let (_, frame) = flow.large(&bytes(length, 1), u16::MAX);
         let segments = Segments::new(VnetHeader::default(), &frame).unwrap();
         let mut packet = vec![0; segments.length(0)];

@@ -61,7 +61,7 @@ fn resealed(change: impl FnOnce(&mut Vec<u8>)) -> Result<Received, NotVxlan> {
 }
 
 #[test]
-fn accepted_packets() {
+fn padding_and_options_are_accepted() {
     let whole = Received {
         vni: VNI,
         source: SOURCE,
@@ -88,7 +88,7 @@ fn accepted_packets() {
 }
 
 #[test]
-fn rejected_packets() {
+fn invalid_packets_are_rejected_with_their_reason() {
     use NotVxlan::*;
     let table: [(&str, NotVxlan, fn(&mut Vec<u8>)); 15] = [
         ("nothing", Truncated, |packet| packet.clear()),
@@ -149,7 +149,7 @@ proptest! {
 
     /// A packed frame is unpacked unchanged, with any padding after it.
     #[test]
-    fn pack_and_receive(length in 14usize..2_000, seed: u64, padding in 0usize..16) {
+    fn packed_frame_is_received_unchanged(length in 14usize..2_000, seed: u64, padding in 0usize..16) {
         let frame = bytes(length, seed);
         let mut packet = packed(&frame);
         packet.extend(vec![0xaa; padding]);
