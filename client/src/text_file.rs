@@ -8,9 +8,6 @@ use std::path::Path;
 const MAX_SIZE: u64 = 16 << 20;
 
 /// Reads a text file. In the result, lines end with `\n` or `\r\n`.
-///
-/// # Errors
-/// If the file cannot be read, is too large, or has another encoding.
 pub fn read(path: &Path) -> io::Result<String> {
     read_from(File::open(path)?)
 }

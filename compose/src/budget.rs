@@ -4,7 +4,6 @@
 use crate::node::{Diagnostic, Node, Result};
 
 pub(crate) const DEPTH_MAX: usize = 64;
-/// Maximum size of all trees in memory.
 const SIZE_MAX: usize = 64 << 20;
 
 /// Memory used by the files of one stack.

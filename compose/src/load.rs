@@ -156,7 +156,6 @@ impl Loader<'_> {
         Interpolator { variables, warnings, budget, in_env_file }.apply(node)
     }
 
-    /// Returns the variables of the files.
     fn variables(
         &mut self,
         outer: &[&Variables],

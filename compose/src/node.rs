@@ -99,7 +99,6 @@ impl Node {
         map.into_iter().flatten().map(|(key, node)| (key.as_str(), node))
     }
 
-    /// Returns the entries of the mapping under a key.
     pub fn entries_of(&self, key: &str) -> impl Iterator<Item = (&str, &Node)> + use<'_> {
         self.get(key).into_iter().flat_map(Node::entries)
     }
@@ -108,7 +107,6 @@ impl Node {
         if let Value::List(items) = &self.value { items } else { &[] }
     }
 
-    /// Returns the items of the list under a key.
     pub fn items_of(&self, key: &str) -> &[Node] {
         self.get(key).map_or(&[], Node::items)
     }
@@ -123,12 +121,10 @@ impl Node {
         self.get(key).map_or("", Node::text)
     }
 
-    /// Returns the texts of a list.
     pub fn texts(&self) -> Vec<String> {
         self.items().iter().map(|item| item.text().to_owned()).collect()
     }
 
-    /// Returns the texts of a mapping.
     pub fn pairs(&self) -> BTreeMap<String, String> {
         self.entries().map(|(key, node)| (key.to_owned(), node.text().to_owned())).collect()
     }
@@ -137,7 +133,6 @@ impl Node {
         self.text() == "true"
     }
 
-    /// Returns whether the value of a key is `true`.
     pub fn flag(&self, key: &str) -> bool {
         self.get(key).is_some_and(Node::is_true)
     }
@@ -160,7 +155,6 @@ impl Node {
         self.get(key).map(|node| node.parse(parser)).transpose()
     }
 
-    /// Parses the items of a list.
     pub fn parse_items<T>(
         &self,
         parser: impl Fn(&str) -> std::result::Result<T, String>,
@@ -168,7 +162,6 @@ impl Node {
         self.items().iter().map(|item| item.parse(&parser)).collect()
     }
 
-    /// Returns the value of a key that must be there.
     pub fn require(&self, key: &str) -> Result<&Node> {
         self.get(key).ok_or_else(|| self.diagnostic(format!("the key `{key}` is missing")))
     }

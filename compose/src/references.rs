@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use crate::node::{Diagnostic, Node, Result};
 
-/// Maximum number of services in a stack.
 const SERVICES_MAX: usize = 1_000;
 /// Maximum length of the `name` of an object, of which each of its users gets a copy.
 const NAME_MAX: usize = 1_024;

@@ -12,7 +12,6 @@ use crate::{
 const SYNTAX_HINT: &str =
     "use plain spaces, not tabs or no-break spaces, and quote values with `: `, `*` or `{`";
 
-/// Parses a file with one document.
 pub(crate) fn parse(file: &str, text: &str, budget: &mut Budget) -> Result<Node> {
     let parser = Parser::new_from_str(text);
     let mut reader = Reader { parser, file: file.into(), anchors: BTreeMap::new(), budget };

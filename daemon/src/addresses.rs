@@ -25,9 +25,6 @@ pub async fn source_for_manager(manager: &HostPort) -> Option<IpAddr> {
 }
 
 /// Returns whether an interface of this host has the address.
-///
-/// # Errors
-/// If the kernel does not list the addresses.
 pub fn is_own(ip: IpAddr) -> Result<bool, Status> {
     Ok(all()?.iter().any(|(_, own)| *own == ip))
 }
@@ -41,9 +38,6 @@ pub fn source_towards(to: &SocketAddr) -> Option<IpAddr> {
 }
 
 /// Checks that the daemon listens on the advertised address.
-///
-/// # Errors
-/// If the daemon only listens on the other address family.
 fn check_family(advertised: SocketAddr, listen: SocketAddr) -> Result<(), Status> {
     let both = listen.is_ipv6() && listen.ip().is_unspecified();
     if both || advertised.is_ipv4() == listen.is_ipv4() {
@@ -67,9 +61,6 @@ fn source(by_user: bool, address: IpAddr) -> AddressSource {
 
 /// Reads `--listen-addr` of `cluster init`, `join` and `restore`, `IP|IFACE[:PORT]`. Returns `None`
 /// if the daemon's setting `configured` applies.
-///
-/// # Errors
-/// If the address is invalid, or the daemon is restricted to another one.
 pub fn listen(text: &str, configured: SocketAddr) -> Result<Option<SocketAddr>, Status> {
     if text.is_empty() {
         return Ok(None);

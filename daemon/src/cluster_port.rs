@@ -14,7 +14,6 @@ use weft_identity::{ConnectionInfo, Registry};
 /// Maximum time for open calls to end when a listener closes.
 const CLOSING: Duration = Duration::from_millis(500);
 
-/// The open cluster port.
 pub struct ClusterListener {
     pub(super) stop: Mutex<Option<oneshot::Sender<()>>>,
     pub(super) running: Mutex<Option<JoinHandle<()>>>,
@@ -23,7 +22,6 @@ pub struct ClusterListener {
 }
 
 impl ClusterListener {
-    /// Closes the connections selected by `which`.
     pub fn close_connections(&self, which: impl Fn(&ConnectionInfo) -> bool) {
         if let Some(connections) = self.registry.get() {
             connections.cut(which);

@@ -35,7 +35,6 @@ pub enum KeysError {
     /// The keys are encrypted and no unlock key was given.
     #[error("the data keys are locked")]
     Locked,
-    /// The unlock key does not decrypt the keys.
     #[error("wrong unlock key")]
     Wrong(#[source] NotOpened),
     /// The text was not written by [`DataKeys::to_text`].
@@ -44,7 +43,6 @@ pub enum KeysError {
 }
 
 impl DataKeys {
-    /// Creates the keys of a new manager.
     pub fn new(unlock: Option<SecretKey>, version: u64) -> Self {
         Self { keys: vec![Some(seal::draw())], version, unlock }
     }
@@ -73,12 +71,10 @@ impl DataKeys {
         self.encrypts().then(|| Self { keys: keys(), version: 0, unlock: None })
     }
 
-    /// Returns the keys without former data keys, or `None` if there are none.
     pub fn without_former(&self) -> Option<Self> {
         (self.keys.len() > 1).then(|| Self { keys: self.keys[..1].to_vec(), ..self.clone() })
     }
 
-    /// Returns whether files are encrypted.
     pub fn encrypts(&self) -> bool {
         self.keys.first().is_some_and(Option::is_some)
     }
@@ -88,7 +84,6 @@ impl DataKeys {
         self.keys.clone()
     }
 
-    /// Returns the unlock key.
     pub fn unlock(&self) -> Option<SecretKey> {
         self.unlock
     }
@@ -106,9 +101,6 @@ impl DataKeys {
     }
 
     /// Parses the output of [`Self::to_text`].
-    ///
-    /// # Errors
-    /// [`KeysError`].
     pub fn from_text(text: Option<&str>, unlock: Option<SecretKey>) -> Result<Self, KeysError> {
         let Some(text) = text else { return Ok(Self::default()) };
         let bytes = STANDARD.decode(text).map_err(|_| KeysError::Damaged)?;

@@ -15,7 +15,6 @@ const NEW_NODE: &str = "move `member.json`, `member.copy` and any `raft` out of 
      then on a manager: weft node rm --force NODE, and here: weft cluster join; on the only manager: \
      weft cluster restore FILE";
 
-/// Returns a hint for an error of the daemon, if there is one.
 pub fn hint(error: &anyhow::Error) -> Option<&'static str> {
     let denied = error
         .downcast_ref::<io::Error>()

@@ -103,9 +103,6 @@ impl From<anyhow::Error> for Failure {
 
 /// Runs the daemon until it is stopped. Stopping does not change the kernel state or the
 /// containers.
-///
-/// # Errors
-/// If the daemon cannot start.
 pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
     // Use a fixed umask instead of the inherited one: the files of the daemon need their modes.
     umask(Mode::from_bits_truncate(0o022));
@@ -163,7 +160,6 @@ pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
     }
 }
 
-/// Reason for stopping.
 enum Ended {
     Told,
     Failed(Option<String>),

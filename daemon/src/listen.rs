@@ -27,7 +27,6 @@ impl PendingAddresses {
         self.lock().values().cloned().collect()
     }
 
-    /// Binds an address as soon as possible.
     pub async fn bind(&self, flag: &'static str, address: SocketAddr) -> TcpListener {
         let mut entry = None;
         loop {

@@ -19,7 +19,6 @@ use tokio::time::Instant;
 
 /// Name of an abstract socket. It is scoped to the network namespace and released with the process.
 const NAME: &[u8] = b"weft.daemon";
-/// Lock file in the state directory.
 const FILE: &str = "lock";
 
 /// Holds both locks while the daemon runs.

@@ -40,11 +40,8 @@ const RAFT: &str = "raft";
 /// Membership information stored on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// ID of this node.
     pub node: NodeId,
-    /// ID of the cluster.
     pub cluster: ClusterId,
-    /// Number of this node in the cluster.
     pub number: u64,
     /// Last known role.
     pub role: Role,
@@ -103,7 +100,6 @@ pub struct AddressSource {
     pub by_user: bool,
 }
 
-/// Content of the membership file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct MembershipFile {
     #[serde(flatten)]
@@ -140,23 +136,19 @@ struct Stored {
 }
 
 impl MembershipStore {
-    /// Uses the given state directory.
     pub fn new(state_dir: &Path) -> Self {
         let (cipher, stored) = (Cipher::default(), Arc::default());
         Self { state_dir: state_dir.to_owned(), cipher, stored }
     }
 
-    /// Returns the directory of the Raft store.
     pub fn raft(&self) -> PathBuf {
         self.state_dir.join(RAFT)
     }
 
-    /// Returns the directory of the certificate.
     pub fn identity(&self) -> PathBuf {
         self.state_dir.join(IDENTITY)
     }
 
-    /// Returns whether the node is a member of a cluster.
     pub fn is_member(&self) -> bool {
         let has = |file| self.state_dir.join(file).exists();
         has(FILE) || (has(COPY) && has(IDENTITY))
@@ -164,9 +156,6 @@ impl MembershipStore {
 
     /// Loads the membership and the certificate, if the node is a member. `unlock` decrypts those
     /// of a locked manager.
-    ///
-    /// # Errors
-    /// If a file cannot be read, the certificate is missing, or the key is wrong.
     pub fn load(&self, unlock: Option<SecretKey>) -> anyhow::Result<Option<StoredMember>> {
         let Some(MembershipFile { member, data_keys }) = self.load_member()? else {
             return Ok(None);
@@ -244,12 +233,10 @@ impl MembershipStore {
         Ok(())
     }
 
-    /// Returns the current data keys.
     pub fn data_keys(&self) -> DataKeys {
         self.stored().keys.clone()
     }
 
-    /// Returns the cipher of the Raft store.
     pub fn cipher(&self) -> Cipher {
         self.cipher.clone()
     }
@@ -264,9 +251,6 @@ impl MembershipStore {
     }
 
     /// Rewrites the certificate's key with the current data key.
-    ///
-    /// # Errors
-    /// If it cannot be written.
     pub fn encrypt_identity(&self) -> io::Result<()> {
         let _stored = self.stored();
         let directory = self.identity();
@@ -306,9 +290,6 @@ impl MembershipStore {
     }
 
     /// Deletes the cluster data, starting with the membership.
-    ///
-    /// # Errors
-    /// If a file cannot be removed.
     pub fn erase(&self) -> anyhow::Result<()> {
         // After a crash between the two steps, the node is still a member.
         ignore_missing(fs::remove_file(self.state_dir.join(COPY)))?;
@@ -318,9 +299,6 @@ impl MembershipStore {
     }
 
     /// Removes leftovers of an interrupted join or leave from a node that is not a member.
-    ///
-    /// # Errors
-    /// If a file cannot be removed.
     pub fn clear(&self) -> anyhow::Result<()> {
         ignore_missing(fs::remove_file(self.state_dir.join(COPY)))?;
         self.erase_raft()?;
@@ -330,9 +308,6 @@ impl MembershipStore {
     }
 
     /// Removes the Raft store.
-    ///
-    /// # Errors
-    /// If it cannot be removed.
     pub fn erase_raft(&self) -> io::Result<()> {
         ignore_missing(fs::remove_dir_all(self.raft()))
     }

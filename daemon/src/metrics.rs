@@ -15,7 +15,6 @@ use crate::{
     pages::{Page, Site, content, plain},
 };
 
-/// Path of the metrics.
 const PATH: &str = "/metrics";
 /// Content type (OpenMetrics 1.0.0, "Text format").
 const CONTENT: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

@@ -69,7 +69,6 @@ pub struct Joined {
     member: watch::Sender<Member>,
     /// Held while `member` is changed, which several tasks do.
     updating: std::sync::Mutex<()>,
-    /// Current certificate.
     pub identity: LiveIdentity,
     /// Random ID of this run.
     boot: String,
@@ -81,7 +80,6 @@ pub struct Joined {
 }
 
 impl Joined {
-    /// Returns the stored membership.
     pub fn member(&self) -> Member {
         self.member.borrow().clone()
     }
@@ -104,7 +102,6 @@ impl Joined {
 }
 
 impl Node {
-    /// Returns the address of the cluster port.
     pub(super) fn listen_address(&self) -> SocketAddr {
         let asked = self.joined().and_then(|joined| joined.member.borrow().listen);
         addresses::bound(asked, self.settings.listen)
@@ -248,7 +245,6 @@ impl Node {
         }
     }
 
-    /// Returns the ID of this machine.
     pub(super) fn machine(&self) -> &str {
         &self.machine
     }
@@ -310,12 +306,10 @@ impl Node {
         self.worker.set_locked(locked);
     }
 
-    /// Watches the role of the node.
     pub(super) fn watch_managers(&self) -> watch::Receiver<Option<Manager>> {
         self.managers.subscribe()
     }
 
-    /// Watches the cluster membership of the node.
     pub(super) fn watch_joined(&self) -> watch::Receiver<Option<Arc<Joined>>> {
         self.joined.subscribe()
     }
@@ -329,7 +323,6 @@ impl Node {
         &self.waiting
     }
 
-    /// Returns the membership storage.
     pub(super) fn membership(&self) -> &MembershipStore {
         &self.membership
     }
@@ -343,7 +336,6 @@ impl Node {
         &self.slot
     }
 
-    /// Returns the manager, if the node is one.
     pub fn manager(&self) -> Option<Arc<Manager>> {
         self.slot.load_full()
     }
@@ -353,7 +345,6 @@ impl Node {
         self.joined.borrow().clone()
     }
 
-    /// Returns the known addresses of the managers.
     pub fn known_managers(&self) -> Vec<SocketAddr> {
         let session_status = self.worker.session_status().borrow().managers.clone();
         match (session_status.is_empty(), self.joined()) {

@@ -97,9 +97,6 @@ impl Installed {
     /// Finds the installation. The directories are those of the running daemon, otherwise those of
     /// `wanted` and the configuration file. Returns `None` if none of them has the state directory
     /// that belongs to the run directory.
-    ///
-    /// # Errors
-    /// If the configuration file cannot be read.
     pub async fn find(wanted: DaemonArgs, parse: ParseArgs) -> anyhow::Result<Option<Self>> {
         let (state_dir, run_dir) = settings::directories(&wanted)?;
         let daemon = daemon(&run_dir).await;
@@ -119,17 +116,14 @@ impl Installed {
         Ok(Some(Self { state_dir, run_dir, daemon }))
     }
 
-    /// Returns whether this is the state directory.
     pub fn has_state_in(&self, directory: &Path) -> bool {
         is_same(&self.state_dir, directory)
     }
 
-    /// Returns whether the daemon is running.
     pub fn is_running(&self) -> bool {
         self.daemon.is_some()
     }
 
-    /// Returns whether the node is a member of a cluster.
     pub fn is_member(&self) -> bool {
         MembershipStore::new(&self.state_dir).is_member()
     }

@@ -78,7 +78,6 @@ fn roots_in((source, assignments): &Assigned) -> Option<RootsItem> {
     }
 }
 
-/// Result of a step.
 enum Step {
     None,
     /// The node has a certificate of the next root.

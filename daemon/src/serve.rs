@@ -50,16 +50,12 @@ use super::{
 /// Time without a session after which a node follows managers that it does not know.
 const ADRIFT: Duration = Duration::from_secs(15);
 
-/// The bound unix socket.
 pub struct UnixServer {
     listener: UnixListener,
     node: Arc<Node>,
 }
 
 /// Binds the unix socket.
-///
-/// # Errors
-/// If it cannot be bound, or another daemon uses it.
 pub fn unix(node: &Arc<Node>) -> anyhow::Result<UnixServer> {
     let path = node.settings().socket();
     let listener =
@@ -69,9 +65,6 @@ pub fn unix(node: &Arc<Node>) -> anyhow::Result<UnixServer> {
 
 impl UnixServer {
     /// Serves until an error occurs.
-    ///
-    /// # Errors
-    /// The error that stopped the server.
     pub async fn run(self) -> Result<(), tonic::transport::Error> {
         let (gate, routes) = services(&self.node);
         let incoming = unix_incoming(self.listener);

@@ -66,9 +66,6 @@ pub struct Settings {
 
 impl Settings {
     /// Reads the configuration file, applies the flags, and creates the directories.
-    ///
-    /// # Errors
-    /// If the file cannot be read or has unknown keys, or a directory cannot be created.
     pub fn new(args: DaemonArgs) -> anyhow::Result<Self> {
         let (path, text) = load(args.config.as_deref())?;
         let merge = |file| Self::merge(args.clone(), file);
@@ -184,9 +181,6 @@ impl Settings {
     }
 
     /// Starts logging to standard error.
-    ///
-    /// # Errors
-    /// If the log filter is invalid.
     pub fn start_log(&self) -> anyhow::Result<()> {
         let log = tracing_subscriber::fmt()
             .with_env_filter(self.filter()?)
@@ -217,9 +211,6 @@ pub fn socket(run_dir: &Path) -> PathBuf {
 }
 
 /// Returns the configured state and run directories without creating them.
-///
-/// # Errors
-/// If the configuration file cannot be read.
 pub fn directories(args: &DaemonArgs) -> anyhow::Result<(PathBuf, PathBuf)> {
     let file = read(args.config.as_deref())?;
     let state_dir = args.state_dir.clone().or(file.state_dir);
@@ -267,9 +258,6 @@ fn wireguard(flag: Option<WireguardKind>, key: Option<&str>) -> anyhow::Result<W
 }
 
 /// Checks a configuration file like [`Settings::new`], and returns its network defaults.
-///
-/// # Errors
-/// If there are unknown keys or invalid values.
 pub fn check_text(text: &str) -> anyhow::Result<NetworkDefaults> {
     let file = parse(text)?;
     containers::defaults(Default::default(), &file)?;
@@ -295,9 +283,6 @@ pub struct FileSettings {
 }
 
 /// Reads the default configuration file.
-///
-/// # Errors
-/// If the file exists but cannot be read, or has unknown keys.
 pub fn file_settings() -> anyhow::Result<FileSettings> {
     let (file, plain) = (read(None)?, Defaults::default());
     Ok(FileSettings {

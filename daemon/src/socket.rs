@@ -14,9 +14,6 @@ const BACKLOG: u32 = 1024;
 
 /// Listens on an address. `[::]` also accepts IPv4, regardless of the host's default
 /// (`net.ipv6.bindv6only`), and falls back to 0.0.0.0 if the kernel has no IPv6.
-///
-/// # Errors
-/// If the port is in use or the address does not belong to this host.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let (socket, address) = match address {
         SocketAddr::V4(_) => (TcpSocket::new_v4()?, address),

@@ -33,12 +33,10 @@ impl Transport {
     }
 }
 
-/// Result of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// The reply is in the buffer.
     Reply,
-    /// Send nothing.
     Silence,
     /// Ask an upstream server.
     Forward(ForwardedQuery),

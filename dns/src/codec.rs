@@ -11,7 +11,6 @@ pub mod reply;
 pub const HEADER: usize = 12;
 /// Position of the number of answers in a message.
 pub const ANSWER_COUNT: usize = 6;
-/// Internet class.
 pub const CLASS_IN: u16 = 1;
 
 /// Record types used in this crate (IANA "Domain Name System (DNS) Parameters").

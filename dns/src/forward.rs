@@ -75,7 +75,6 @@ impl Quota {
 }
 
 impl Forwarder {
-    /// Returns the cached reply, if there is one.
     pub(crate) fn cached_reply(
         &self,
         upstreams: &Upstreams,
@@ -115,7 +114,6 @@ impl Forwarder {
         }
     }
 
-    /// Returns the same query, if it is in flight.
     fn pending_query(&self, key: &Key) -> Option<InFlightQuery> {
         lock(&self.pending).get(key).and_then(WeakShared::upgrade)
     }

@@ -45,7 +45,6 @@ pub enum Resolution<'z> {
     ServFail,
 }
 
-/// Resolves a question.
 pub fn resolve<'z>(
     zones: &'z Zones,
     dns_client: &'z DnsClient,

@@ -10,7 +10,6 @@ const V6_ZONE: &str = "ip6.arpa";
 const V4_LABELS: usize = 4;
 const V6_LABELS: usize = 32;
 
-/// A parsed reverse name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reverse {
     /// Prefix of the well-formed labels, read from the right.

@@ -30,7 +30,6 @@ use crate::dns_client::DnsClient;
 use crate::forward::Forwarder;
 use crate::zone::Zones;
 
-/// State shared by all sandboxes.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) zones: ArcSwap<Zones>,
@@ -56,7 +55,6 @@ struct Running {
     tasks: JoinSet<()>,
 }
 
-/// Error of a change to a server.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     #[error("sandbox {key} is already served")]
@@ -89,12 +87,10 @@ impl Server {
         self.shared.zones.store(Arc::new(zones));
     }
 
-    /// Returns the current zones.
     pub fn zones(&self) -> Arc<Zones> {
         self.shared.zones.load_full()
     }
 
-    /// Serves a sandbox on its sockets.
     pub fn add(
         &self,
         key: &str,
@@ -159,7 +155,6 @@ impl Server {
         self.lock().keys().cloned().collect()
     }
 
-    /// Returns the counters of a sandbox.
     pub fn stats(&self, key: &str) -> Option<Stats> {
         self.lock().get(key).map(|running| running.sandbox.counters.read())
     }

@@ -37,12 +37,10 @@ use super::{ALPN_H2, registry::ConnectionInfo};
 /// Number of established connections that may wait for the server.
 const READY_CONNECTIONS: usize = 64;
 
-/// Limits for incoming connections.
 #[derive(Debug, Clone, Copy)]
 pub struct AcceptLimits {
     /// Maximum concurrent handshakes; further connections wait in the kernel's queue.
     pub handshakes: usize,
-    /// Timeout of a handshake.
     pub handshake: Duration,
     /// Maximum numbers of connections.
     pub shares: Shares,

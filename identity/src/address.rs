@@ -16,38 +16,31 @@ pub struct HostPort {
     port: u16,
 }
 
-/// Error for text that is not `HOST:PORT`.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum HostPortError {
-    /// The port is missing.
     #[error("the port is missing: use HOST:PORT")]
     NoPort,
     /// An IPv6 address without brackets, whose port is ambiguous.
     #[error("an IPv6 address needs brackets: use [ADDRESS]:PORT")]
     BareIpv6,
-    /// The text in brackets is not an IPv6 address.
     #[error("the text between the brackets is not an IPv6 address")]
     Ipv6,
     /// The host is empty, too long, or has invalid characters.
     #[error("the host must be a name or an address of 1 to {MAX_HOST} characters")]
     Host,
-    /// The port is not a number from 1 to 65535.
     #[error("the port must be a number from 1 to 65535")]
     Port,
 }
 
 impl HostPort {
-    /// Returns the host without brackets.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// Returns the port.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Returns the address, unless the host is a name.
     pub fn socket_addr(&self) -> Option<SocketAddr> {
         Some(SocketAddr::new(self.host.parse().ok()?, self.port))
     }

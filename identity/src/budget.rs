@@ -32,10 +32,8 @@ pub struct Shares {
     pub proven: usize,
 }
 
-/// Authentication level of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AuthLevel {
-    /// Handshake in progress.
     Handshaking,
     /// Established without a certificate.
     Anonymous,
@@ -59,7 +57,6 @@ pub struct Permit {
 }
 
 impl Budget {
-    /// Returns a budget without connections.
     pub fn new(shares: Shares) -> Self {
         Self { shares, counts: Arc::default() }
     }

@@ -12,9 +12,6 @@ use super::provider;
 /// Decides which servers are trusted.
 pub(super) trait ServerCheck: fmt::Debug + Send + Sync {
     /// Checks the certificate and the rest of the chain of a server named `name`.
-    ///
-    /// # Errors
-    /// When the server is not trusted.
     fn check(
         &self,
         leaf: &CertificateDer<'_>,

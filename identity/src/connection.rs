@@ -43,7 +43,6 @@ struct Prologue {
     deadline: Pin<Box<Sleep>>,
 }
 
-/// Timeouts of a connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Timeouts {
     /// From the handshake to the first bytes of HTTP/2.
@@ -68,7 +67,6 @@ impl<Io> Connection<Io> {
         Self { io, info, registration, prologue, end, _permit: permit }
     }
 
-    /// Returns the origin of the connection.
     pub fn info(&self) -> &ConnectionInfo {
         &self.info
     }

@@ -42,7 +42,6 @@ pub enum IdentityError {
         what: &'static str,
         reason: pem::PemError,
     },
-    /// The chain has no certificate.
     #[error("the certificate chain is empty")]
     NoCertificate,
     /// The key cannot sign handshakes, or does not match the certificate.
@@ -87,7 +86,6 @@ impl Identity {
         })))
     }
 
-    /// Returns the subject of the certificate.
     pub fn subject(&self) -> &Peer {
         &self.0.subject
     }
@@ -102,15 +100,11 @@ impl Identity {
         pem::private_key_pem(self.0.key.secret_der())
     }
 
-    /// Returns all trusted roots.
     pub fn roots_pem(&self) -> String {
         pem::certificates_pem(&self.0.roots)
     }
 
     /// Returns the same certificate and key with other trusted roots.
-    ///
-    /// # Errors
-    /// When none of the roots signed the certificate.
     pub fn trusting(&self, roots_pem: &str) -> Result<Self, IdentityError> {
         Self::from_pem(&self.chain_pem(), &self.key_pem(), roots_pem)
     }
@@ -120,7 +114,6 @@ impl Identity {
         &self.0.certificate_root
     }
 
-    /// Returns the ID of the trusted root.
     pub fn trusted_root(&self) -> &str {
         &self.0.trusted_root
     }

@@ -38,15 +38,12 @@ struct Inner {
     clock: Arc<dyn TimeProvider>,
 }
 
-/// Error for a new identity that belongs to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
     "identity of node {found_node} in cluster {found_cluster} cannot replace that of {node} in {cluster}"
 )]
 pub struct OtherNode {
-    /// ID of this node.
     pub node: String,
-    /// ID of its cluster.
     pub cluster: String,
     /// Node ID in the rejected identity.
     pub found_node: String,
@@ -73,12 +70,10 @@ impl LiveIdentity {
         }))
     }
 
-    /// Returns the current identity.
     pub fn current(&self) -> Identity {
         Identity::clone(&self.0.current.load())
     }
 
-    /// Returns the subject of the current identity.
     pub fn subject(&self) -> Peer {
         self.0.current.load().subject().clone()
     }

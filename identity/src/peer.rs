@@ -11,21 +11,18 @@ use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 /// appendix A.1, `ub-common-name`). 32 bytes in hexadecimal fit exactly.
 pub const MAX_ID_LENGTH: usize = 64;
 
-/// Role of the holder of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
     /// Is a member of the Raft group, and serves the other nodes.
     Manager,
     /// Runs tasks.
     Worker,
-    /// A client of the API.
     Client,
     /// A client of the API with read-only access.
     Reader,
 }
 
 impl Role {
-    /// All roles.
     pub const ALL: [Self; 4] = [Self::Manager, Self::Worker, Self::Client, Self::Reader];
 
     /// Returns the organizational unit of the certificate, which is also its first DNS name.
@@ -96,7 +93,6 @@ pub enum PeerError {
         /// The organizational unit, cut to the length of an ID.
         found: String,
     },
-    /// An ID has an invalid format.
     #[error(
         "certificate {field} must be 1 to {MAX_ID_LENGTH} characters of a-z, 0-9, `-`, `_` and `.`"
     )]
@@ -136,7 +132,6 @@ impl Peer {
         })
     }
 
-    /// Returns whether the certificate is valid at `now`.
     pub fn is_valid_at(&self, now: SystemTime) -> bool {
         (self.not_before..=self.not_after).contains(&now)
     }
@@ -154,7 +149,6 @@ pub fn cluster_of_root(der: &[u8]) -> Result<String, PeerError> {
     cluster_id(certificate.subject())
 }
 
-/// Returns whether `id` is allowed in a certificate.
 pub fn is_id(id: &str) -> bool {
     (1..=MAX_ID_LENGTH).contains(&id.len())
         && id.bytes().all(|b| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.'))

@@ -48,7 +48,6 @@ impl Registry {
             .count()
     }
 
-    /// Returns the origins of all open connections.
     pub fn open(&self) -> Vec<ConnectionInfo> {
         self.lock().open.values().map(|(info, _)| info.clone()).collect()
     }
@@ -93,7 +92,6 @@ impl Drop for Registration {
 pub struct ConnectionInfo {
     /// Holder of the verified client certificate; `None` if there was none.
     pub peer: Option<Peer>,
-    /// Remote address.
     pub remote: SocketAddr,
     /// Root that signed the certificate.
     pub signer: Signer,

@@ -14,7 +14,6 @@ pub struct NodeKey(KeyPair);
 pub struct NodeKeyError(#[from] rcgen::Error);
 
 impl NodeKey {
-    /// Generates a new key.
     pub fn generate() -> Result<Self, NodeKeyError> {
         Ok(Self(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?))
     }

@@ -24,9 +24,6 @@ pub struct Signer {
 }
 
 /// Returns the SHA-256 of the public key of the first certificate in a PEM text, in hexadecimal.
-///
-/// # Errors
-/// When there is no certificate.
 pub fn root_id(root_pem: &str) -> Result<String, IssuedError> {
     let roots = pem::certificates(root_pem).map_err(|_| IssuedError::Roots)?;
     id_of(roots.first().ok_or(IssuedError::Roots)?).map_err(IssuedError::Subject)

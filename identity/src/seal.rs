@@ -37,7 +37,6 @@ pub enum NotOpened {
     Clear,
 }
 
-/// Generates a key.
 pub fn draw() -> SecretKey {
     SecretKey(random())
 }
@@ -47,7 +46,6 @@ fn random<const N: usize>() -> [u8; N] {
     random.expect("the kernel gives random bytes").expose()
 }
 
-/// Returns whether these bytes are a sealed record.
 pub fn is_sealed(bytes: &[u8]) -> bool {
     bytes.first() == Some(&MARK)
 }
@@ -68,9 +66,6 @@ pub fn seal(key: &SecretKey, place: &str, text: &[u8]) -> Vec<u8> {
 }
 
 /// Decrypts a record that [`seal`] encrypted for `place`.
-///
-/// # Errors
-/// [`NotOpened`].
 pub fn open(key: &SecretKey, place: &str, sealed: &[u8]) -> Result<Vec<u8>, NotOpened> {
     let (_, rest) = sealed.split_first().filter(|_| is_sealed(sealed)).ok_or(NotOpened::Clear)?;
     let (nonce, text) = rest.split_first_chunk::<NONCE_LEN>().ok_or(NotOpened::Key)?;
@@ -129,12 +124,10 @@ impl Cipher {
         self.0.store(Arc::new(keys));
     }
 
-    /// Returns the keys that [`Self::set`] has set.
     pub fn keys(&self) -> Vec<Option<SecretKey>> {
         self.0.load().to_vec()
     }
 
-    /// Returns whether new records are encrypted.
     pub fn encrypts(&self) -> bool {
         self.0.load().first().is_some_and(Option::is_some)
     }
@@ -148,9 +141,6 @@ impl Cipher {
     }
 
     /// Returns the original record from its stored form.
-    ///
-    /// # Errors
-    /// [`NotOpened`].
     pub fn open<'a>(&self, place: &str, stored: &'a [u8]) -> Result<Cow<'a, [u8]>, NotOpened> {
         let keys = self.0.load();
         if !is_sealed(stored) {

@@ -41,12 +41,7 @@ const MAX_BYTES: u64 = 256 * 1024;
 pub enum StoreError {
     /// A file operation failed.
     #[error("cannot {action} {}", path.display())]
-    Io {
-        /// Attempted operation.
-        action: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { action: &'static str, path: PathBuf, source: io::Error },
     /// Group or others can access the key.
     #[error("{}: key file mode {mode:04o} is too open, expected {FILE_MODE:04o}", path.display())]
     Exposed { path: PathBuf, mode: u32 },

@@ -77,31 +77,23 @@ impl fmt::Display for TokenPart {
 /// Error for text that is not a join token. Does not tell whether the secret is valid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TokenFormatError {
-    /// The text does not start with the prefix.
     #[error("not a join token: it must start with `{PREFIX}-`")]
     Prefix,
     /// A terminal or a mail program has wrapped the token, or other words follow it.
     #[error("the join token contains a space or a line break")]
     WhiteSpace,
-    /// This release does not support the version of the token.
     #[error("unsupported version of the join token: this release supports version {VERSION}")]
     Version,
-    /// The number of parts is wrong.
     #[error("join token has {found} parts between dashes, not {PARTS}")]
-    Parts {
-        /// Number of parts.
-        found: usize,
-    },
+    Parts { found: usize },
     /// A part is too short or too long.
     #[error("the {part} of the join token has {found} characters, not {expected}")]
     Length {
         part: TokenPart,
-        /// Expected length.
         expected: usize,
         /// Actual length in bytes.
         found: usize,
     },
-    /// A part has an invalid character.
     #[error(
         "the {part} of the join token has a character other than 0-9 and a-z at offset {position}"
     )]
@@ -110,7 +102,6 @@ pub enum TokenFormatError {
         /// Offset within the part, in bytes.
         position: usize,
     },
-    /// A part is a number that is too large.
     #[error("the {part} of the join token is a number out of range")]
     OutOfRange { part: TokenPart },
 }
@@ -162,7 +153,6 @@ impl fmt::Display for JoinToken {
     }
 }
 
-/// Hides the secret.
 impl fmt::Debug for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let digest = base36::encode(&self.ca_digest, DIGEST_DIGITS);

@@ -40,9 +40,6 @@ pub enum TrialError {
 }
 
 /// Connects to a manager, and waits for its verdict on the client's certificate.
-///
-/// # Errors
-/// [`TrialError`].
 pub async fn try_connection(live: &LiveIdentity, address: &HostPort) -> Result<(), TrialError> {
     let connector = TlsConnector::from(client_config(live));
     let mut stream = dial(&connector, address).await.map_err(of_server)?;

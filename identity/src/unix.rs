@@ -56,12 +56,7 @@ pub enum BindError {
     InUse { path: PathBuf },
     /// A file operation failed.
     #[error("cannot {action} {}", path.display())]
-    Io {
-        /// Attempted operation.
-        action: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { action: &'static str, path: PathBuf, source: io::Error },
 }
 
 /// Creates the socket `path`, and replaces one that a dead process has left.

@@ -19,7 +19,6 @@ pub use commit::Commit;
 
 use crate::tar::dir::{join, open_plain};
 
-/// Maximum depth of directories.
 const DEPTH_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

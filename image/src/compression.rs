@@ -44,7 +44,6 @@ pub(crate) fn is_compressed(start: &[u8]) -> bool {
     Format::detect(start).is_some()
 }
 
-/// Decompresses an archive, if it is compressed.
 pub(crate) fn decompress<'a>(mut archive: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     // A stream may return its first bytes one at a time.
     let mut start = Vec::new();

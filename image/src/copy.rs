@@ -27,9 +27,6 @@ pub fn entry_name(path: &str) -> &str {
 }
 
 /// Writes an archive with `source` under the given name. Sockets, pipes and devices are left out.
-///
-/// # Errors
-/// If a file cannot be read, or the archive cannot be written.
 pub fn pack(source: &Path, name: &str, owners: Owners, to: impl Write) -> io::Result<()> {
     let mut archive = Builder::new(to);
     let mut pending = vec![(source.to_owned(), Path::new(name).to_owned())];
@@ -85,9 +82,6 @@ fn append(
 }
 
 /// Unpacks a plain or gzip archive into a directory. Nothing is written outside of it.
-///
-/// # Errors
-/// If the directory is missing, the archive is invalid, or a file cannot be written.
 pub fn unpack(from: impl Read, directory: &Path, owners: Owners) -> io::Result<()> {
     if !fs::metadata(directory)?.is_dir() {
         return Err(io::ErrorKind::NotADirectory.into());

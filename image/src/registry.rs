@@ -44,7 +44,6 @@ use crate::{
     text::without_secrets,
 };
 
-/// Settings for the access to registries.
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// Directory that has a subdirectory `HOST:PORT` with certificates for each host that needs
@@ -127,9 +126,6 @@ impl Client {
 
     /// Returns a handle to a repository. The credentials are sent only to the registry and its
     /// token service, never to a mirror.
-    ///
-    /// # Errors
-    /// A mirror's address in the settings is invalid.
     pub fn repository(
         &self,
         name: &ImageName,

@@ -88,7 +88,6 @@ pub struct NewImage<'a> {
     pub names: &'a [ImageName],
 }
 
-/// An image of the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Image {
     /// The config's digest.

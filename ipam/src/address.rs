@@ -37,9 +37,6 @@ pub struct Use<'a> {
 ///
 /// Addresses are assigned in order, so that a released one is reused as late as possible: stale DNS
 /// answers and connection tracking entries may still point to it.
-///
-/// # Errors
-/// [`Exhausted`] when every address is in use or reserved.
 pub fn choose_address(pool: Pool<'_>, usage: Use<'_>) -> Result<IpAddr, Exhausted> {
     let (first, last) = pool.bounds();
     let start = match pool.cursor.map(bits) {

@@ -27,9 +27,6 @@ pub fn default_pools() -> Vec<AddressPool> {
 }
 
 /// Returns the first subnet of the pools that does not overlap any in `used`.
-///
-/// # Errors
-/// [`Exhausted`] with the names of the pools when no subnet is left.
 pub fn choose_local(pools: &[AddressPool], used: &[IpNet]) -> Result<IpNet, Exhausted> {
     let mut full = Exhausted { pool: String::new(), used: 0, size: 0 };
     for pool in pools {
@@ -48,9 +45,6 @@ pub fn choose_local(pools: &[AddressPool], used: &[IpNet]) -> Result<IpNet, Exha
 
 /// Returns the first unique local `/64` prefix under `global_id` (40 bits, RFC 4193 section 3.2.1)
 /// that does not overlap any in `used`.
-///
-/// # Errors
-/// [`Exhausted`] when all are in use.
 pub fn choose_unique_local(global_id: u64, used: &[IpNet]) -> Result<IpNet, Exhausted> {
     let free = |subnet: &IpNet| !used.iter().any(|other| overlaps(*other, *subnet));
     (0..=u16::MAX).map(|number| unique_local(global_id, number)).find(free).ok_or_else(|| {

@@ -11,9 +11,6 @@ pub const LAST: u16 = 65_535;
 /// Returns the next free port of `first..=last` after `cursor` (the most recently assigned one),
 /// wrapping around, so that a port is reused as late as possible. `used` returns whether a port is
 /// taken on any of the requested addresses.
-///
-/// # Errors
-/// [`Exhausted`] when every port is in use.
 pub fn choose_port(
     (first, last): (u16, u16),
     cursor: Option<u16>,

@@ -6,7 +6,6 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::Exhausted;
 
-/// Returns whether two prefixes overlap.
 pub fn overlaps(a: IpNet, b: IpNet) -> bool {
     a.contains(&b) || b.contains(&a)
 }
@@ -15,9 +14,6 @@ pub fn overlaps(a: IpNet, b: IpNet) -> bool {
 /// overlap any in `used`.
 ///
 /// A pool with a prefix longer than `length` is used as a whole.
-///
-/// # Errors
-/// [`Exhausted`] with the names of the pools when no subnet is left.
 pub fn choose_subnet(pools: &[IpNet], length: u8, used: &[IpNet]) -> Result<IpNet, Exhausted> {
     pools.iter().find_map(|pool| first_free(*pool, length, used)).ok_or_else(|| {
         let size = pools.iter().map(|pool| count(*pool, length)).sum();

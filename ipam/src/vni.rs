@@ -12,9 +12,6 @@ pub const LAST: u32 = (1 << 24) - 1;
 
 /// Returns the next free identifier after `last` (the most recently assigned one), wrapping around,
 /// so that an identifier is reused as late as possible.
-///
-/// # Errors
-/// [`Exhausted`] when every identifier is in use.
 pub fn choose_vni(used: &BTreeSet<u32>, last: Option<u32>) -> Result<u32, Exhausted> {
     let start = match last {
         Some(last) if (FIRST..LAST).contains(&last) => last + 1,

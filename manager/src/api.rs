@@ -95,7 +95,6 @@ impl Api {
     }
 }
 
-/// Returns the authenticated caller.
 pub(crate) fn caller_of<T>(request: &Request<T>) -> Result<&Caller, Status> {
     // Without the authorization layer every call is refused.
     request
@@ -110,7 +109,6 @@ pub(crate) fn calling_node<T>(request: &Request<T>) -> Result<NodeId, Status> {
         .ok_or_else(|| Status::permission_denied("only nodes can call this method"))
 }
 
-/// Returns the origin of a call.
 pub(crate) fn origin_of<T>(request: &Request<T>) -> Result<&Origin, Status> {
     request
         .extensions()

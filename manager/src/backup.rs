@@ -37,7 +37,6 @@ impl From<codec::CodecError> for BackupError {
 }
 
 impl Backup {
-    /// Creates a backup of `state`.
     pub fn new(node: NodeId, state: State) -> Self {
         Self { version: schema::VERSION.to_owned(), node, state }
     }
@@ -52,9 +51,6 @@ impl Backup {
     }
 
     /// Encodes the file, encrypted with the cluster's unlock key or with [`Self::own_key`].
-    ///
-    /// # Errors
-    /// [`BackupError`].
     pub fn to_bytes(&self) -> Result<Vec<u8>, BackupError> {
         let bytes = codec::seal(BACKUP, &codec::encode(BACKUP.what, self)?);
         let key = self.state.cluster().and_then(|cluster| cluster.spec.autolock);

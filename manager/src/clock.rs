@@ -15,7 +15,6 @@ pub trait Clock: Send + Sync + 'static {
     fn now(&self) -> Time;
 }
 
-/// The system clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 
@@ -32,12 +31,10 @@ impl Clock for SystemClock {
 pub struct ManualClock(AtomicU64);
 
 impl ManualClock {
-    /// Creates a clock that shows `time`.
     pub fn at(time: Time) -> Self {
         Self(AtomicU64::new(time.0))
     }
 
-    /// Moves the clock forward by `span`.
     pub fn advance(&self, span: Duration) {
         let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         self.0.fetch_add(millis, Ordering::SeqCst);
@@ -50,7 +47,6 @@ impl Clock for ManualClock {
     }
 }
 
-/// Converts a [`Time`] to a [`SystemTime`].
 pub fn system_time(time: Time) -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(time.0)
 }

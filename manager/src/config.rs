@@ -14,13 +14,10 @@ use crate::{
 /// How to start a manager. [`ManagerConfig::new`] sets the usual values.
 #[derive(Clone)]
 pub struct ManagerConfig {
-    /// Directory of the replicated store.
     pub dir: PathBuf,
-    /// ID of this node.
     pub node: NodeId,
     /// Number of this node in the cluster, also used as its Raft ID.
     pub number: u64,
-    /// ID of the cluster.
     pub cluster: ClusterId,
     /// Address at which other managers reach this one.
     pub address: SocketAddr,
@@ -38,10 +35,8 @@ pub struct ManagerConfig {
     pub plugins: Option<Arc<dyn Allocator>>,
 }
 
-/// Intervals and timeouts of a manager.
 #[derive(Clone, Copy, Debug)]
 pub struct ManagerTimings {
-    /// Raft timings.
     pub raft: Timings,
     /// Interval between a worker's heartbeats.
     pub heartbeat: Duration,

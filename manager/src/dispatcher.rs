@@ -31,7 +31,6 @@ pub use state_store::StateStore;
 
 use crate::store::ProposeError;
 
-/// Reasons for the end of a session.
 #[derive(Debug, thiserror::Error)]
 pub enum SessionEnd {
     #[error("the worker closed the session")]
@@ -39,10 +38,7 @@ pub enum SessionEnd {
     #[error("the first message of a session must be a hello")]
     NoHello,
     #[error("this node has opened a newer session (boot {boot_id})")]
-    Replaced {
-        /// Boot ID of the newer session.
-        boot_id: String,
-    },
+    Replaced { boot_id: String },
     #[error("this node has left the cluster")]
     Left,
     /// Another machine already has a session as this node.

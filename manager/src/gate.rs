@@ -21,9 +21,6 @@ pub use managers::KnownManagers;
 pub use rules::{CallTarget, Callers, RULES, Rule, Shape, rule_of};
 
 /// Decides whether a caller may call a method, by its rule and the state.
-///
-/// # Errors
-/// [`Denied`] with the reason.
 pub fn admit(
     rule: &Rule,
     credential: &Credential,

@@ -66,7 +66,6 @@ pub(crate) enum Next {
 }
 
 impl History {
-    /// Creates a history that begins with `state`.
     pub(crate) fn new(state: Arc<State>) -> Self {
         let revision = state.revision();
         let first = Step {
@@ -79,13 +78,11 @@ impl History {
         Self { steps: RwLock::new(VecDeque::from([first])), newest: watch::channel(revision).0 }
     }
 
-    /// Returns the newest recorded state.
     pub(crate) fn newest(&self) -> Arc<State> {
         let steps = self.steps.read().expect("lock is not poisoned");
         Arc::clone(&steps.back().expect("there is always a step").after)
     }
 
-    /// Watches the newest revision.
     pub(crate) fn watch(&self) -> watch::Receiver<u64> {
         self.newest.subscribe()
     }
@@ -203,7 +200,6 @@ mod tests {
         Arc::new(next)
     }
 
-    /// Returns a state with one node.
     fn with_cluster(revision: u64) -> Arc<State> {
         let now = weft_model::Time(1);
         let made = weft_manager_controller::fixtures::cluster(Default::default(), now);

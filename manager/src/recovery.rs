@@ -20,7 +20,6 @@ use crate::{
 
 /// Interval between calls to the nodes without a session.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// Timeout of one call.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the commands that make `own` the only manager, with the address `address`.

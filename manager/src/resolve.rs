@@ -23,7 +23,6 @@ pub(crate) const NAME_SHOWN: usize = 64;
 /// Minimum length of an ID prefix that identifies a secret.
 const SECRET_PREFIX_MIN: usize = 4;
 
-/// A kind of object.
 struct Kind {
     word: &'static str,
 }

@@ -45,7 +45,6 @@ use crate::{
     tunnel::NodeKey,
 };
 
-/// Identifies an [`Item`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Key {
     /// Settings shared by all nodes.
@@ -60,7 +59,6 @@ pub enum Key {
     Peer(NodeId),
     /// A member of one of these networks, on any node.
     Endpoint(AttachmentId),
-    /// A task of the node.
     Task(TaskId),
     /// Content of a secret or config that a starting task of the node needs.
     Secret(SecretVersion),
@@ -91,7 +89,6 @@ pub enum Item {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterItem {
     pub id: ClusterId,
-    /// UDP port of VXLAN.
     pub data_path_port: u16,
     /// First UDP port of WireGuard.
     #[serde(default = "wireguard_port")]
@@ -166,7 +163,6 @@ pub struct NetworkItem {
     pub subnets: Vec<(IpNet, IpAddr)>,
     /// Whether external access is disabled.
     pub internal: bool,
-    /// Requested MTU.
     pub mtu: Option<u32>,
     /// Connection between the members; `None` for an overlay.
     #[serde(default)]
@@ -267,7 +263,6 @@ pub struct ServiceNames {
     pub vips: Vec<IpAddr>,
 }
 
-/// A member of a network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndpointItem {
     pub network: NetworkId,
@@ -377,7 +372,6 @@ impl State {
         Assignments { revision: self.revision(), items: items.into_iter().collect() }
     }
 
-    /// Returns the item of [`Group::Cluster`], given the `labels` of this state.
     pub fn cluster_item(&self, labels: &ServiceLabels) -> Option<(Key, Item)> {
         let cluster = self.cluster()?;
         let external = self

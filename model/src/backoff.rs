@@ -15,7 +15,6 @@ impl Backoff {
         Self { first, longest, attempts: 0 }
     }
 
-    /// Returns the delay that follows `earlier` others.
     pub fn delay(&self, earlier: u32) -> Duration {
         self.first.saturating_mul(2_u32.saturating_pow(earlier)).min(self.longest)
     }

@@ -55,9 +55,6 @@ pub struct Outcome {
 
 impl Outcome {
     /// Returns the result of a proposal with one command.
-    ///
-    /// # Errors
-    /// The first rejection.
     pub fn into_result(self) -> Result<Applied, Rejected> {
         let mut last = Applied::default();
         for result in self.results {
@@ -67,14 +64,12 @@ impl Outcome {
     }
 }
 
-/// Result of an applied command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applied {
     /// ID of the created or changed object; empty if there is none.
     pub id: String,
 }
 
-/// A node that joins the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NewNode {
     /// Also the name in its certificates.
@@ -84,7 +79,6 @@ pub struct NewNode {
     pub description: NodeDescription,
 }
 
-/// An attachment with its chosen addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewAttachment {
     pub id: AttachmentId,
@@ -100,7 +94,6 @@ pub struct NewExternalAttachment {
     /// Unique and never reused. The node generates and stores it before it sends the request.
     pub id: AttachmentId,
     pub network: NetworkId,
-    /// Node of the namespace.
     pub node: NodeId,
     /// DNS name.
     pub name: String,
@@ -143,7 +136,6 @@ pub struct Readdressed {
 pub struct TaskReport {
     pub task: TaskId,
     pub state: TaskState,
-    /// Description for users.
     pub message: String,
     /// Error message; empty if there was no error.
     pub error: String,
@@ -171,10 +163,8 @@ pub enum UpdateKind {
     Resume,
 }
 
-/// A decided change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// Creates the cluster with its first manager.
     CreateCluster {
         cluster: Box<Cluster>,
         /// The first manager, which gets number 1.
@@ -189,11 +179,12 @@ pub enum Command {
     /// Replaces the permanent join token of a role.
     RotateToken {
         role: Role,
-        /// New token.
         secret: Secret,
     },
     /// Adds a join token that expires.
-    MintToken { token: ExtraToken },
+    MintToken {
+        token: ExtraToken,
+    },
     /// Adds a node that presented a join token.
     AddNode {
         /// The new node, with the role of the token.
@@ -216,7 +207,10 @@ pub enum Command {
         raft_incarnation: Option<String>,
     },
     /// Stores what a node reports about its WireGuard keys.
-    ReportTunnel { id: NodeId, report: TunnelReport },
+    ReportTunnel {
+        id: NodeId,
+        report: TunnelReport,
+    },
     /// Starts the rotation of a node's WireGuard key, or moves it to the next phase.
     RotateKey {
         id: NodeId,
@@ -225,20 +219,16 @@ pub enum Command {
         /// Current phase; the command is rejected if the rotation has moved on.
         from: Rotation,
     },
-    /// Stores whether a node is reachable.
     SetNodeState {
         id: NodeId,
         state: NodeState,
-        /// Reason for the change.
         message: String,
     },
-    /// Removes a node from the cluster.
     RemoveNode {
         id: NodeId,
         /// Also removes a reachable node, and frees its addresses at once.
         force: Force,
     },
-    /// Creates a network.
     CreateNetwork {
         id: NetworkId,
         spec: NetworkSpec,
@@ -257,12 +247,17 @@ pub enum Command {
         allocation: Arc<Allocation>,
     },
     /// Gives a service its virtual addresses on a network whose addresses come from a plugin.
-    SetVip { service: ServiceId, network: NetworkId, addresses: Vec<IpAddr> },
+    SetVip {
+        service: ServiceId,
+        network: NetworkId,
+        addresses: Vec<IpAddr>,
+    },
     /// Stores that a plugin has taken a resource back.
-    Released { release: Release },
+    Released {
+        release: Release,
+    },
     /// Creates or updates a predefined network of the node; the daemon's settings may have changed.
     SetPredefined {
-        /// ID of the network if it is created.
         id: NetworkId,
         /// Based on [`NetworkSpec::predefined`].
         spec: NetworkSpec,
@@ -272,8 +267,9 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "is_default")]
         readdressed: Vec<Readdressed>,
     },
-    /// Removes an unused network.
-    RemoveNetwork { id: NetworkId },
+    RemoveNetwork {
+        id: NetworkId,
+    },
     /// Gives a node its addresses on an ingress network, or frees them.
     SetGateway {
         network: NetworkId,
@@ -281,18 +277,19 @@ pub enum Command {
         /// One address per IP family of the network; empty to free them.
         addresses: Vec<IpAddr>,
     },
-    /// Adds a policy to a network.
-    CreatePolicy { network: NetworkId, policy: Arc<Policy> },
-    /// Removes a policy.
-    RemovePolicy { name: String },
-    /// Creates a service.
+    CreatePolicy {
+        network: NetworkId,
+        policy: Arc<Policy>,
+    },
+    RemovePolicy {
+        name: String,
+    },
     CreateService {
         id: ServiceId,
         spec: Arc<ServiceSpec>,
         /// One address per IP family for each network, in vip mode.
         vips: BTreeMap<NetworkId, Vec<IpAddr>>,
     },
-    /// Changes a service.
     UpdateService {
         id: ServiceId,
         /// Expected version; `None` skips the check.
@@ -303,7 +300,6 @@ pub enum Command {
         /// Origin of the spec.
         kind: UpdateKind,
     },
-    /// Updates the progress of a rolling update.
     SetUpdateStatus {
         id: ServiceId,
         /// Version of the service whose spec is being rolled out; a newer version has its own
@@ -313,9 +309,14 @@ pub enum Command {
         status: UpdateStatus,
     },
     /// Removes a service and stops its tasks.
-    RemoveService { id: ServiceId },
-    /// Creates a secret or config.
-    CreateSecret { id: SecretId, spec: SecretSpec, data: SecretData },
+    RemoveService {
+        id: ServiceId,
+    },
+    CreateSecret {
+        id: SecretId,
+        spec: SecretSpec,
+        data: SecretData,
+    },
     /// Changes a secret or config.
     UpdateSecret {
         id: SecretId,
@@ -328,8 +329,9 @@ pub enum Command {
         services: Vec<ServiceId>,
     },
     /// Removes a secret or config that no service uses.
-    RemoveSecret { id: SecretId },
-    /// Creates or replaces the binding of a volume.
+    RemoveSecret {
+        id: SecretId,
+    },
     BindVolume {
         name: String,
         node: NodeId,
@@ -337,7 +339,6 @@ pub enum Command {
         /// See [`crate::object::VolumeBinding::markers`].
         markers: BTreeSet<TaskId>,
     },
-    /// Removes the binding of a volume, if it has one.
     UnbindVolume {
         name: String,
         /// Nodes whose copies of the volume are given up.
@@ -363,19 +364,28 @@ pub enum Command {
         like: Option<TaskId>,
     },
     /// Lets a held task start.
-    Proceed { task: TaskId },
+    Proceed {
+        task: TaskId,
+    },
     /// Stores that a task of an earlier spec also matches the spec with this version.
-    Retain { task: TaskId, spec_version: u64 },
+    Retain {
+        task: TaskId,
+        spec_version: u64,
+    },
     /// Asks the node of a running task to confirm that it still runs.
-    Doubt { task: TaskId },
+    Doubt {
+        task: TaskId,
+    },
     /// Assigns addresses to a new task.
     Attach {
         task: TaskId,
         /// One per network of the task.
         attachments: Vec<NewAttachment>,
     },
-    /// Assigns a task to a node.
-    Assign { task: TaskId, node: NodeId },
+    Assign {
+        task: TaskId,
+        node: NodeId,
+    },
     /// Stores why a task is pending.
     Explain {
         task: TaskId,
@@ -389,7 +399,9 @@ pub enum Command {
         desired: Desired,
     },
     /// Stores that no node sends new connections to a draining task.
-    Withdrawn { task: TaskId },
+    Withdrawn {
+        task: TaskId,
+    },
     /// Stores task states reported by a worker.
     Report {
         node: NodeId,
@@ -397,7 +409,9 @@ pub enum Command {
         reports: Vec<TaskReport>,
     },
     /// Deletes a task that has ended and holds no resources.
-    Forget { task: TaskId },
+    Forget {
+        task: TaskId,
+    },
     /// Attaches an external network namespace to a network.
     #[serde(rename = "AttachForeign")]
     AttachExternal {
@@ -447,14 +461,26 @@ pub enum Command {
         /// Ignored if the current target state is closer to removal.
         wanted: Wanted,
     },
-    /// Gives a container another name.
-    RenameContainer { id: ContainerId, name: String },
+    RenameContainer {
+        id: ContainerId,
+        name: String,
+    },
     /// Replaces the settings of a container that can change while it runs.
-    UpdateContainer { id: ContainerId, limits: Limits, cgroup: CgroupOptions, restart: Restart },
-    /// Connects a container to another network.
-    Connect { container: ContainerId, spec: EndpointSpec, endpoint: NewEndpoint },
-    /// Disconnects a container from a network.
-    Disconnect { container: ContainerId, network: NetworkId },
+    UpdateContainer {
+        id: ContainerId,
+        limits: Limits,
+        cgroup: CgroupOptions,
+        restart: Restart,
+    },
+    Connect {
+        container: ContainerId,
+        spec: EndpointSpec,
+        endpoint: NewEndpoint,
+    },
+    Disconnect {
+        container: ContainerId,
+        network: NetworkId,
+    },
     /// Creates a point-to-point link between two containers. It is deleted with either of them.
     ConnectPair {
         /// Unique and never reused.
@@ -462,17 +488,22 @@ pub enum Command {
         ends: [PointToPointEnd; 2],
     },
     /// Deletes a removed container after the node has cleaned up.
-    ForgetContainer { id: ContainerId },
+    ForgetContainer {
+        id: ContainerId,
+    },
     /// Stores a client certificate before the client receives it.
-    NoteClient { certificate: ClientCertificate },
-    /// Revokes client certificates.
+    NoteClient {
+        certificate: ClientCertificate,
+    },
     RevokeClient {
         /// Serial numbers of stored certificates.
         serials: Vec<String>,
     },
     /// Reports that a node has deleted everything of the cluster: a member that leaves, or a
     /// removed node that has learned of its removal.
-    NodeCleared { id: NodeId },
+    NodeCleared {
+        id: NodeId,
+    },
     /// Raises the schema level of the cluster, so that it can use features that older releases do
     /// not understand.
     RaiseLevel {
@@ -490,7 +521,6 @@ pub enum Command {
     Transaction,
     /// Completes the replacement of the root certificate.
     FinishRootRotation {
-        /// ID of the new root certificate.
         id: String,
     },
 }
@@ -520,9 +550,6 @@ impl Command {
 
     /// Validates user input. Only called when a command is proposed: entries of the log were
     /// checked by the rules of their time.
-    ///
-    /// # Errors
-    /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
         match self {
             Self::CreateCluster { cluster, .. } => cluster.spec.check(),

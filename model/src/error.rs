@@ -1,6 +1,5 @@
 //! Formatting of errors.
 
-/// Returns an error and its causes on one line.
 pub fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();

@@ -4,7 +4,6 @@ use std::{cmp::Ordering, fmt, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// Length of an identifier in bytes.
 pub const LENGTH: usize = 32;
 /// Number of hex digits in the short form, which tables and names use.
 pub const SHORT: usize = 12;
@@ -18,7 +17,6 @@ pub fn swarm_task_id(id: &str) -> &str {
     id.get(id.len().saturating_sub(SWARM_DIGITS)..).unwrap_or(id)
 }
 
-/// Error for text that is not an identifier.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("not an ID: must be 64 hex digits")]
 pub struct InvalidId;
@@ -92,26 +90,14 @@ macro_rules! id {
     };
 }
 
-id!(
-    /// ID of a cluster.
-    ClusterId
-);
+id!(ClusterId);
 id!(
     /// ID of a node, also contained in its certificate. Never reused.
     NodeId
 );
-id!(
-    /// ID of a network.
-    NetworkId
-);
-id!(
-    /// ID of a service.
-    ServiceId
-);
-id!(
-    /// ID of a secret or config.
-    SecretId
-);
+id!(NetworkId);
+id!(ServiceId);
+id!(SecretId);
 id!(
     /// ID of a task and of its container.
     TaskId
@@ -195,7 +181,6 @@ pub struct RequestId(String);
 impl RequestId {
     /// Minimum length: enough for 64 random bits in hex.
     pub const MIN: usize = 16;
-    /// Maximum length.
     pub const MAX: usize = 64;
 
     /// Returns the ID if the text is long enough to be unique and short enough to be stored.

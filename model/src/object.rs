@@ -38,7 +38,6 @@ pub struct Meta {
 }
 
 impl Meta {
-    /// Returns the metadata of a new object.
     pub fn new(now: Time) -> Self {
         Self { version: 1, created: now, updated: now }
     }

@@ -16,7 +16,6 @@ pub struct PointToPointLink {
     pub ends: [PointToPointEnd; 2],
 }
 
-/// One end of a [`PointToPointLink`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "CableEnd")]
 pub struct PointToPointEnd {
@@ -33,13 +32,11 @@ impl PointToPointLink {
         self.ends[0].address.trunc()
     }
 
-    /// Returns the end in this container.
     pub fn end_in(&self, container: ContainerId) -> Option<&PointToPointEnd> {
         self.ends.iter().find(|end| end.container == container)
     }
 }
 
-/// Returns whether two subnets overlap.
 pub fn overlap(one: &IpNet, other: &IpNet) -> bool {
     one.contains(other) || other.contains(one)
 }

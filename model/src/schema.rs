@@ -21,7 +21,6 @@ pub type Level = u32;
 const RECORDED: [(&str, &str); 2] =
     [("0.1.0", include_str!("schema/0.1.0.txt")), ("0.2.0", include_str!("schema/0.2.0.txt"))];
 
-/// Schema level of this release.
 pub const LEVEL: Level = RECORDED.len() as Level;
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -52,7 +51,6 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 /// A field or variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Part {
-    /// Name of the type.
     pub type_name: &'static str,
     /// Variant that contains the field; empty for a struct.
     pub variant: &'static str,

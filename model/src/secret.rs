@@ -52,9 +52,6 @@ pub struct SecretSpec {
 
 impl SecretSpec {
     /// Validates the settings, and the content if it is given.
-    ///
-    /// # Errors
-    /// The first invalid field.
     pub fn check(&self, data: Option<&SecretData>) -> Result<(), Invalid> {
         let (word, most) = (self.kind.word(), self.kind.max_bytes());
         let plain = |c: char| c.is_ascii_alphanumeric();
@@ -83,7 +80,6 @@ impl SecretSpec {
     }
 }
 
-/// A secret or config.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret {
     pub id: SecretId,
@@ -98,7 +94,6 @@ pub struct Secret {
 }
 
 impl Secret {
-    /// Returns the version of the newest content.
     pub fn newest(&self) -> SecretVersion {
         SecretVersion { id: self.id, number: self.number }
     }

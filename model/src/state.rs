@@ -133,9 +133,6 @@ impl State {
     }
 
     /// Returns the result of applying a proposal with one command, and the resulting state.
-    ///
-    /// # Errors
-    /// [`Rejected`] when the command is invalid or rejected.
     pub fn attempt(&self, proposal: &Proposal) -> Result<(State, Applied), Rejected> {
         proposal.commands.iter().try_for_each(Command::check)?;
         let mut next = self.clone();

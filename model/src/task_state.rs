@@ -19,7 +19,6 @@ pub enum TaskState {
     Preparing,
     /// The node starts the container.
     Starting,
-    /// The container is running.
     Running,
     /// Exited with code 0.
     Complete,

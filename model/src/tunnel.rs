@@ -39,7 +39,6 @@ impl WireguardBackend {
     }
 }
 
-/// A Curve25519 public key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PublicKey(pub [u8; 32]);
 
@@ -50,7 +49,6 @@ impl fmt::Debug for PublicKey {
     }
 }
 
-/// Public key of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeKey {
     /// Incremented with each key, from 1; its parity determines the address and ports.
@@ -62,7 +60,6 @@ pub struct NodeKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TunnelReport {
     pub engine: WireguardBackend,
-    /// Reason for the choice of `engine`.
     pub reason: String,
     /// Number of parallel tunnels to each node that has as many; 1 for the kernel.
     pub lanes: u16,
@@ -74,7 +71,6 @@ pub struct TunnelReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tunnel {
     pub engine: WireguardBackend,
-    /// Reason for the choice of `engine`.
     pub reason: String,
     /// Number of parallel tunnels.
     pub lanes: u16,
@@ -85,10 +81,8 @@ pub struct Tunnel {
     pub rotation: Rotation,
 }
 
-/// Progress of a key rotation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rotation {
-    /// No rotation in progress.
     #[default]
     Idle,
     /// The node has to create the next key.

@@ -5,7 +5,6 @@ use weft_docker_types::text::escape::what;
 use weft_operations::{attachments, networks};
 use weft_proto::v1::{AttachRequest, Attachment};
 
-/// Connection to the daemon of this host.
 pub struct Daemon(Client);
 
 impl Daemon {

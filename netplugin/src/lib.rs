@@ -19,7 +19,6 @@ fn message(error: &Error) -> String {
     error.hint().map_or_else(|| error.to_string(), |hint| format!("{error} (hint: {hint})"))
 }
 
-/// Returns the error for a container with published ports.
 fn no_ports() -> Error {
     Error::unsupported("weft", "published ports")
         .or_hint("publish them on a bridge network of the container's runtime")

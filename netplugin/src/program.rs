@@ -37,7 +37,6 @@ pub fn install(directory: &Path, kind: &str, connection: &Connection) -> Result<
         .map_err(|source| Error::Io { what: "output".into(), source })
 }
 
-/// Reads the request.
 pub(crate) fn read<T: DeserializeOwned>() -> Result<T, Error> {
     serde_json::from_reader(io::stdin().lock().take(REQUEST_MAX as u64))
         .map_err(|error| Error::usage("invalid configuration", error))

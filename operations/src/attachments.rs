@@ -3,7 +3,6 @@
 use weft_client::{Client, Error, request_id};
 use weft_proto::v1;
 
-/// Maximum length of a DNS label.
 const LABEL_MAX: usize = 63;
 
 /// Converts the name of a device or of another runtime's container to one that a member may have.
@@ -12,7 +11,6 @@ pub fn label(name: &str) -> String {
     name.chars().skip_while(|c| !c.is_ascii_alphanumeric()).map(valid).take(LABEL_MAX).collect()
 }
 
-/// Creates an attachment.
 pub async fn create(
     client: &Client,
     what: &str,
@@ -26,7 +24,6 @@ pub async fn create(
     Ok(client.call(what, call).await?.attachment.unwrap_or_default())
 }
 
-/// Returns the attachments of the connected node.
 pub async fn all(client: &Client) -> Result<Vec<v1::Attachment>, Error> {
     let call = || {
         let mut stub = client.attachments();

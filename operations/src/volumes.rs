@@ -4,7 +4,6 @@ use tonic::{Code, Status};
 use weft_client::{Client, request_id};
 use weft_proto::v1;
 
-/// Returns a volume by name.
 pub async fn get(client: &Client, name: &str) -> Result<v1::Volume, Status> {
     let answer = client
         .try_call(|| {

@@ -34,12 +34,10 @@ pub struct Dataplane {
     pub underlay: Option<Underlay>,
     /// Encrypted link to the other nodes. `None`: encrypted networks stay on this node.
     pub tunnel: Option<Tunnel>,
-    /// Networks present on this node.
     pub networks: BTreeMap<NetworkKey, Network>,
     /// Network namespaces attached on this node, by a key that is stable for their lifetime (a task
     /// ID).
     pub sandboxes: BTreeMap<String, Sandbox>,
-    /// Published host ports.
     pub publish: BTreeSet<Publish>,
     /// Measured MTU of the path from each of the other nodes, by its endpoint.
     pub path_mtus: BTreeMap<IpAddr, u32>,

@@ -26,12 +26,10 @@ mod tests;
 /// One end of a veth: its namespace and its name.
 type End = (Netns, String);
 
-/// In-memory kernel.
 #[derive(Clone, Debug, Default)]
 pub struct FakeKernel {
     /// All objects, ours or not. A sandbox exists if its namespace is present.
     pub state: KernelState,
-    /// Facts that the host reports.
     pub facts: Facts,
     /// Injected failures of the next operations: `true` makes one fail without any effect.
     pub failures: VecDeque<bool>,
@@ -55,7 +53,6 @@ pub struct FakeEngine {
     pub config: Config,
     /// Whether the engine is unreachable.
     pub away: bool,
-    /// Status that the engine reports.
     pub status: Status,
 }
 
@@ -120,9 +117,6 @@ impl FakeKernel {
     }
 
     /// Executes one operation without injected failures, as a manual change would.
-    ///
-    /// # Errors
-    /// The error of the kernel.
     pub fn execute_manually(&mut self, op: &Op) -> Result<(), KernelError> {
         if !self.state.namespaces.contains_key(&op.netns) {
             return Err(refused(libc::ENOENT));

@@ -118,7 +118,6 @@ pub fn mac_for(addresses: impl IntoIterator<Item = IpAddr>) -> Mac {
     Mac([0x06, hash[0], hash[1], hash[2], hash[3], hash[4]])
 }
 
-/// Returns the name of the bridge of a network.
 pub fn bridge(network: NetworkKey) -> String {
     match network {
         NetworkKey::Vni(_) => format!("wb{network}"),

@@ -30,7 +30,6 @@ pub use service::{Changes, Reconciler, ReconcilerError};
 /// agrees, and what depends on a failed operation is tried again.
 const ROUNDS: u32 = 2;
 
-/// Scope of a reconciliation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// Everything, kernel parameters included.
@@ -336,7 +335,6 @@ fn opens_namespace(op: &Op) -> bool {
     op.verb == Verb::Add && op.object == Object::Namespace
 }
 
-/// Returns what to observe in one sandbox.
 fn sandbox_look(
     wanted: &Wanted,
     key: &str,
@@ -351,7 +349,6 @@ fn sandbox_look(
     SandboxLook { netns, links, sysctls, known_sets: &[] }
 }
 
-/// Returns the sandboxes whose outer end is missing.
 fn missing_outer_ends(wanted: &Wanted, seen: &Observation) -> BTreeSet<String> {
     let host = seen.state.namespaces.get(&Netns::Host);
     let missing = |name: &String| {

@@ -29,9 +29,6 @@ pub trait Allocator: Send + Sync {
 
     /// Requests one address per IP family of a network, among them those of `given`. `mac` is that
     /// of the member, if it is known.
-    ///
-    /// # Errors
-    /// See [`Self::allocate`].
     async fn addresses(
         &self,
         state: &State,
@@ -42,15 +39,9 @@ pub trait Allocator: Send + Sync {
 
     /// Repeats the requests for a network and its addresses, if its address management driver asks
     /// for that and this process has not made them.
-    ///
-    /// # Errors
-    /// If the plugin does not answer.
     async fn replay(&self, state: &State, network: &Network) -> Result<(), Rejected>;
 
     /// Returns a resource to its plugin. A refusal is final, and no error.
-    ///
-    /// # Errors
-    /// If the plugin does not answer.
     async fn release(&self, release: &Release) -> Result<(), Rejected>;
 
     /// Returns resources that were never stored, so that there is no second attempt.

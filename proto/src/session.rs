@@ -16,7 +16,6 @@ use crate::{
 
 const BOOT_ID_MAX: usize = 64;
 
-/// A message from a worker.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FromWorker {
     /// First message, sent again whenever the description changes.
@@ -30,7 +29,6 @@ pub enum FromWorker {
     Tunnel(TunnelReport),
 }
 
-/// Description of a worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     pub description: NodeDescription,
@@ -40,7 +38,6 @@ pub struct Hello {
     pub raft_incarnation: Option<String>,
 }
 
-/// A message to a worker.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ToWorker {
     /// First message.
@@ -50,14 +47,11 @@ pub enum ToWorker {
     ReportsTaken(u64),
 }
 
-/// The answer to a hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Welcome {
-    /// Interval between heartbeats.
     pub heartbeat: Duration,
     /// Number, ID and address of all managers, to reconnect if this one fails.
     pub managers: Vec<(u64, NodeId, String)>,
-    /// Role of the node in the cluster.
     pub role: Role,
     /// Source address of the node's connection, if the transport knows it.
     pub seen_from: Option<IpAddr>,

@@ -87,7 +87,6 @@ impl Template {
         Ok(Self { nodes: parse::parse(lex::lex(text, escapes)?, functions)? })
     }
 
-    /// Renders the template with one value.
     pub fn render(&self, data: &Value) -> Result<String, TemplateError> {
         self.render_with(data, &|_, _| None)
     }

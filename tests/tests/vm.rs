@@ -74,7 +74,6 @@ fn package_on(release: &str, package: &Path) {
     }
 }
 
-/// Checks that the output has a line.
 #[track_caller]
 fn has_line(output: &Output, line: &str) {
     assert!(output.stdout.lines().any(|found| found == line), "{line:?} is not in: {output}");

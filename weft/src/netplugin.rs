@@ -7,7 +7,6 @@ use weft_cli::{
 use weft_client::Connection;
 use weft_netplugin::{cni, docker, netavark, program};
 
-/// Runs or installs a plugin.
 pub async fn run(connection: &Connection, command: PluginCommand) -> Result<(), CliError> {
     let answer = match command {
         PluginCommand::Cni(InstallFlag { install: Some(directory) }) => {

@@ -56,20 +56,17 @@ use crate::{
     network::links::Links, network::reconciler::ReconcileStatus, usage::Usage, worker::Worker,
 };
 
-/// Sources of the services' data.
 #[derive(Clone)]
 pub struct Sources {
     pub runtime: Arc<dyn Runtime>,
     /// Assignments of the managers, or the last saved ones if no manager is reachable.
     pub assigned: watch::Receiver<Assigned>,
-    /// Status of the data plane.
     pub reconcile_status: watch::Receiver<ReconcileStatus>,
     /// State directory of the worker, where the runtime keeps its files.
     pub state_dir: PathBuf,
     /// Containers and networks of the node itself; `None` in simulations.
     pub local: Option<Arc<LocalEngine>>,
     pub images: Arc<crate::images::Images>,
-    /// Health of the tasks' containers.
     pub health: Arc<HealthRegistry>,
     /// Encrypted links; `None` in simulations.
     pub links: Option<Links>,
@@ -146,7 +143,6 @@ impl Sources {
         config.ok_or_else(|| Status::failed_precondition("the container is incomplete"))
     }
 
-    /// Finds any container that the runtime has.
     async fn find_container(&self, text: &str) -> Result<Found, Status> {
         let mut all = self.all().await?;
         if let Some(own) = self.own(text)? {

@@ -12,7 +12,6 @@ use weft_overlay::Completeness;
 pub use leader::{Leader, LeaderRequest};
 pub use status::SessionStatus;
 
-/// The assignments and their origin.
 pub type Assigned = (Source, Arc<Assignments>);
 
 /// Origin of the assignments, which determines how complete they are.

@@ -28,7 +28,6 @@ pub fn is_interface_name(name: &str) -> bool {
     crate::host::netns::check_ifname(name).is_ok()
 }
 
-/// Parses a key file.
 pub fn key(bytes: &[u8]) -> Option<[u8; 32]> {
     crate::agent::keys::parse_key(bytes).map(|key| key.0)
 }

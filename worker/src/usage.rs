@@ -22,9 +22,6 @@ pub struct Usage(BTreeMap<String, Use>);
 impl Usage {
     /// Collects the containers of the runtime, and those of the node's own state, which may never have
     /// been started.
-    ///
-    /// # Errors
-    /// If the containers cannot be listed.
     pub async fn collect(runtime: &dyn Runtime, state: Option<&State>) -> Result<Self, Error> {
         let mut all = BTreeMap::new();
         for found in runtime.list().await? {

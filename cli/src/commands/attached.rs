@@ -35,13 +35,10 @@ pub struct Streams {
     pub stdin: bool,
     /// The process has a terminal: stdout and stderr are one stream, and Ctrl-C is not a signal.
     pub tty: bool,
-    /// Forward received signals.
     pub signals: bool,
-    /// Key sequence for detaching.
     pub keys: Keys,
 }
 
-/// How a session ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
     /// The process exited with this code.

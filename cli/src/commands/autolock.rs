@@ -6,7 +6,6 @@ use weft_proto::v1;
 use super::{Context, terminal};
 use crate::{args::cluster::UnlockKeyArgs, error::CliError};
 
-/// Unlocks the connected manager.
 pub async fn unlock(client: &Client, context: &mut Context<'_>) -> Result<(), CliError> {
     let key = read_key(context)?;
     let answer = client.cluster().unlock(v1::UnlockRequest { key }).await;

@@ -65,7 +65,6 @@ pub(super) async fn forget(
     each_with_notices(&args.volumes, forget, context).await
 }
 
-/// Returns all bindings.
 pub(super) async fn list(client: &Client) -> Result<Vec<v1::VolumeBinding>, CliError> {
     let answer = client.call("volume ls", || {
         let mut stub = client.bindings();

@@ -30,7 +30,6 @@ use crate::{
     output::list,
 };
 
-/// `weft ps`
 pub async fn ps(client: &Client, args: &PsArgs, context: &mut Context<'_>) -> Result<(), CliError> {
     let selection = Selection::new(client, &args.list.filters).await?;
     let most = if args.latest { Some(1) } else { args.last };
@@ -98,7 +97,6 @@ fn grace(args: &StopArgs) -> Option<weft_docker_types::protobuf::ProtoDuration> 
     args.timeout.map(|seconds| duration(std::time::Duration::from_secs(seconds.into())))
 }
 
-/// `weft stop`
 pub async fn stop(
     client: &Client,
     args: &StopArgs,
@@ -120,7 +118,6 @@ pub async fn stop(
         .await
 }
 
-/// `weft kill`
 pub async fn kill(
     client: &Client,
     args: &KillArgs,
@@ -142,7 +139,6 @@ pub async fn kill(
         .await
 }
 
-/// `weft restart`
 pub async fn restart(
     client: &Client,
     args: &StopArgs,
@@ -171,7 +167,6 @@ pub async fn restart(
         .await
 }
 
-/// `weft rm`
 pub async fn rm(client: &Client, args: &RmArgs, context: &mut Context<'_>) -> Result<(), CliError> {
     let (force, volumes) = (args.force, args.volumes);
     context
@@ -206,7 +201,6 @@ pub async fn rm(client: &Client, args: &RmArgs, context: &mut Context<'_>) -> Re
         .await
 }
 
-/// `weft wait`
 pub async fn wait(
     client: &Client,
     args: &WaitArgs,
@@ -237,7 +231,6 @@ pub async fn get(client: &Client, name: &str) -> Result<v1::Container, Status> {
     Ok(answer.await?.into_inner().container.unwrap_or_default())
 }
 
-/// `weft port`
 pub async fn port(
     client: &Client,
     args: &PortArgs,
@@ -274,7 +267,6 @@ pub async fn port(
     Ok(())
 }
 
-/// `weft p2p`
 pub async fn p2p(
     client: &Client,
     args: &P2pArgs,

@@ -16,9 +16,6 @@ fn is_off(health: &v1::Health) -> bool {
 
 /// Applies the flags to `known`, the current health check of an updated object. What they leave
 /// out comes from `image`.
-///
-/// # Errors
-/// If flags contradict each other, or there is no command to check.
 pub fn apply(
     known: Option<v1::Health>,
     flags: &HealthFlags,

@@ -15,10 +15,8 @@ use crate::error::CliError;
 /// Maximum bytes of input per message.
 const CHUNK: usize = 32 * 1024;
 
-/// An event of standard input.
 pub enum Event {
     Bytes(Vec<u8>),
-    /// End of input.
     Closed,
 }
 
@@ -70,9 +68,7 @@ pub fn spawn_reader<T: Send + 'static>(
 
 /// A signal received while the command runs.
 pub enum SignalEvent {
-    /// The terminal was resized.
     Resized(WindowSize),
-    /// A signal to forward.
     Signal(u32),
 }
 
@@ -116,7 +112,6 @@ impl Signals {
         made.map_err(|source| CliError::io("cannot listen for signals", source))
     }
 
-    /// Waits for the next signal.
     pub async fn next(&mut self) -> SignalEvent {
         loop {
             tokio::select! {

@@ -21,7 +21,6 @@ use crate::{
 /// Address that Docker shows for Docker Hub.
 const HUB_URL: &str = "https://index.docker.io/v1/";
 
-/// `weft login`
 pub async fn login(
     client: &Client,
     args: &LoginArgs,

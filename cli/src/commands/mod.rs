@@ -76,7 +76,6 @@ use crate::{
 /// Maximum number of containers changed in parallel, as in Docker.
 const MAX_PARALLEL: usize = 50;
 
-/// Which output streams are terminals.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Terminal {
     pub out: bool,
@@ -152,7 +151,6 @@ impl Context<'_> {
     }
 }
 
-/// Runs a command with a connected daemon.
 pub async fn run(
     client: &Client,
     command: Command,
@@ -205,7 +203,6 @@ pub async fn run(
     }
 }
 
-/// Runs a container command.
 async fn container_verb(
     client: &Client,
     verb: Verb,
@@ -257,7 +254,6 @@ pub fn style(args: &ListArgs) -> Style<'_> {
     Style { format: args.format.as_deref(), quiet: args.quiet }
 }
 
-/// Converts a role.
 pub fn role(role: RoleArg) -> v1::Role {
     match role {
         RoleArg::Worker => v1::Role::Worker,
@@ -265,7 +261,6 @@ pub fn role(role: RoleArg) -> v1::Role {
     }
 }
 
-/// Converts an availability.
 pub fn availability(availability: AvailabilityArg) -> v1::Availability {
     match availability {
         AvailabilityArg::Active => v1::Availability::Active,

@@ -30,7 +30,6 @@ const COLUMNS: Columns = Columns {
     id: "Name",
 };
 
-/// Runs a policy command.
 pub async fn run(
     client: &Client,
     command: PolicyCommand,

@@ -6,7 +6,6 @@ use weft_proto::v1;
 
 use crate::error::CliError;
 
-/// Returns the ports of all flags.
 pub fn all(flags: &[Ports]) -> Vec<v1::ServicePort> {
     flags.iter().flat_map(|ports| ports.0.clone()).collect()
 }

@@ -190,7 +190,6 @@ async fn wait_removed(client: &Client, id: &str) {
     let _ = client.containers().wait(request).await;
 }
 
-/// `weft create`
 pub async fn create(
     client: &Client,
     args: &CreateArgs,
@@ -205,7 +204,6 @@ pub async fn create(
     context.line(&id)
 }
 
-/// `weft attach CONTAINER`
 pub async fn attach(
     client: &Client,
     name: &str,
@@ -231,7 +229,6 @@ pub async fn attach(
     }
 }
 
-/// `weft start`
 pub async fn start(
     client: &Client,
     args: &StartArgs,

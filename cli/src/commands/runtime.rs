@@ -79,7 +79,6 @@ async fn update(client: &Client, name: &str, args: &UpdateArgs) -> Result<String
     Ok(name.to_owned())
 }
 
-/// `weft top CONTAINER`
 pub async fn top(
     client: &Client,
     args: TopArgs,

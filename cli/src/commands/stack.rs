@@ -30,7 +30,6 @@ use crate::{
 const COLUMNS: Columns =
     Columns { shown: &[("Name", "NAME"), ("Services", "SERVICES")], more: &[], id: "Name" };
 
-/// Runs a stack command.
 pub async fn run(
     client: &Client,
     command: StackCommand,

@@ -40,7 +40,6 @@ fn data(row: &Row, format: &str) -> Value {
     Value::Object(map)
 }
 
-/// Output style of a list.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Style<'a> {
     pub format: Option<&'a str>,
@@ -113,12 +112,10 @@ fn cells(line: &str) -> Vec<String> {
     line.split('\t').map(str::to_owned).collect()
 }
 
-/// Parses a template given by the user.
 pub fn compile(text: &str) -> Result<Template, CliError> {
     Template::parse(text).map_err(|error| CliError::usage("--format", error))
 }
 
-/// Applies a template given by the user.
 pub fn apply(template: &Template, data: &Value) -> Result<String, CliError> {
     template.render(data).map_err(|error| CliError::refused("--format", error))
 }

@@ -33,7 +33,6 @@ macro_rules! asked {
 }
 pub(crate) use asked;
 
-/// The addresses of this node.
 #[derive(Clone, Debug)]
 pub struct OwnAddresses {
     /// Addresses of the host's interfaces.
@@ -49,10 +48,6 @@ pub struct OwnAddresses {
 impl OwnAddresses {
     /// Chooses the addresses. One that is on no interface is taken as a public one. `configured` is
     /// the daemon's listen address, and `detected` the source of packets to a manager.
-    ///
-    /// # Errors
-    /// If an address is invalid, the options contradict each other, or the host has no or several
-    /// addresses to choose from.
     pub fn choose(
         asked: Asked<'_>,
         configured: SocketAddr,

@@ -81,7 +81,6 @@ pub async fn unlock(node: &Arc<Node>, key: &str) -> Result<(), Status> {
     Ok(())
 }
 
-/// Rejoins the cluster that the node is a member of.
 async fn resume(node: &Arc<Node>, member: Member, identity: Identity) -> anyhow::Result<()> {
     let waiting = node.waiting().clone();
     let address = addresses::bound(member.listen, node.settings().listen);

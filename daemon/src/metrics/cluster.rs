@@ -31,7 +31,6 @@ pub fn membership(node: &Node) -> Vec<Family> {
     all
 }
 
-/// Metrics of a manager.
 pub fn families(manager: &Manager) -> Vec<Family> {
     let (state, store) = (manager.view(), manager.store());
     let mut all = raft(&store.status(), &state);

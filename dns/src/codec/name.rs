@@ -4,7 +4,6 @@ use crate::limits::POINTER_HOPS;
 
 /// Longest name in wire form, including all length bytes.
 pub const NAME_MAX: usize = 255;
-/// Longest label.
 pub const LABEL_MAX: usize = 63;
 /// The two upper bits of a length byte that is a compression pointer.
 const POINTER: u8 = 0xc0;

@@ -11,7 +11,6 @@ const OPCODE_UPDATE: u16 = 5;
 /// Length of type and class after the name of a question.
 const QUESTION_TAIL: usize = 4;
 
-/// A well-formed query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query<'m> {
     pub id: u16,
@@ -35,7 +34,6 @@ pub struct Edns {
     pub dnssec: bool,
 }
 
-/// A message that is not a valid query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotAQuery {
     /// Not answered: too short for a header, or itself an answer, so that a reply could start a
@@ -47,7 +45,6 @@ pub enum NotAQuery {
     Reject { id: u16, flags: u16, rcode: Rcode },
 }
 
-/// Parses one message.
 pub fn parse(message: &[u8]) -> Result<Query<'_>, NotAQuery> {
     if message.len() < HEADER {
         return Err(NotAQuery::Drop);

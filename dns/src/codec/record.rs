@@ -13,7 +13,6 @@ const TTL: usize = 4;
 /// Length of an option's code and length (RFC 6891 section 6.1.2).
 const OPTION_HEADER: usize = 4;
 
-/// A record in a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub rtype: u16,
@@ -25,7 +24,6 @@ pub struct Record {
     pub data: Range<usize>,
 }
 
-/// Returns the record at this offset, if it is complete.
 pub fn at(message: &[u8], start: usize) -> Option<Record> {
     let fixed = name::end(message, start)?;
     let data = fixed + FIXED;

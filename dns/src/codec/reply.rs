@@ -15,7 +15,6 @@ pub const OPT: usize = 11;
 const ANSWERS_AT: usize = 6;
 const ADDITIONAL_AT: usize = 10;
 
-/// A reply that is being written.
 pub struct Reply<'b> {
     out: &'b mut Vec<u8>,
     edns: Option<Edns>,

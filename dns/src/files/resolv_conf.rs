@@ -151,7 +151,6 @@ impl ResolvConf {
         }
     }
 
-    /// Returns the value of the last option of this name.
     fn option(&self, name: &str) -> Option<&str> {
         self.options.iter().rev().find_map(|option| {
             let (key, value) = option.split_once(':').unwrap_or((option, ""));

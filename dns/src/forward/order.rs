@@ -53,7 +53,6 @@ impl UnresponsiveServers {
     }
 }
 
-/// The answer that is used.
 pub(super) struct Found {
     pub(super) relay: Relay,
     /// Whether it may be cached; false for an NXDOMAIN by a server that is not the first.

@@ -30,7 +30,6 @@ pub(crate) struct Relay {
     keep: Option<Duration>,
 }
 
-/// The position of a record in the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct RecordPosition {
     ttl_at: usize,

@@ -56,7 +56,6 @@ struct Sent {
     has_upper: bool,
 }
 
-/// An answer to the query.
 struct ParsedAnswer {
     message: Vec<u8>,
     /// Whether it repeats the question exactly, including the letter case.

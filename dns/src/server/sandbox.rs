@@ -17,7 +17,6 @@ use crate::dns_client::DnsClient;
 use crate::forward::Quota;
 use crate::resolve::is_claimed;
 
-/// One sandbox.
 #[derive(Debug)]
 pub(crate) struct Sandbox {
     shared: Arc<Shared>,

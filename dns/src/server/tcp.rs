@@ -52,11 +52,9 @@ struct Connection {
     forwarded: JoinSet<Vec<u8>>,
 }
 
-/// Why a connection is closed.
 enum CloseReason {
     /// The client has closed it, or sent nothing more.
     Client,
-    /// The client has reached a limit.
     Limit,
 }
 

@@ -20,7 +20,6 @@ pub const WAITS: [Duration; 8] = [
 /// Number of buckets.
 const CLASSES: usize = WAITS.len() + 1;
 
-/// Origin of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// The cluster's own names; includes refused queries.
@@ -32,7 +31,6 @@ pub enum Origin {
 }
 
 impl Origin {
-    /// All origins.
     pub const ALL: [Self; 3] = [Self::Own, Self::Kept, Self::Upstream];
 }
 
@@ -47,12 +45,10 @@ pub enum Outcome {
     ServFail,
     /// The query is not allowed, or there are too many.
     Refused,
-    /// Anything else.
     Other,
 }
 
 impl Outcome {
-    /// All outcomes.
     pub const ALL: [Self; 5] =
         [Self::NoError, Self::NxDomain, Self::ServFail, Self::Refused, Self::Other];
 
@@ -86,12 +82,10 @@ pub struct Totals {
     pub unanswered: u64,
     /// Waits for upstream servers by bucket; see [`WAITS`].
     pub waits: [u64; CLASSES],
-    /// Sum of the waits.
     pub waited: Duration,
 }
 
 impl Totals {
-    /// Returns the number of answers with this origin and outcome.
     pub fn answers(&self, origin: Origin, outcome: Outcome) -> u64 {
         self.answers[origin as usize][outcome as usize]
     }

@@ -3,7 +3,6 @@
 /// Ctrl-P, Ctrl-Q, as in Docker.
 const DEFAULT: [u8; 2] = [0x10, 0x11];
 
-/// A sequence of keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Keys(Vec<u8>);
 
@@ -13,7 +12,6 @@ impl Default for Keys {
     }
 }
 
-/// Maximum length of a key sequence.
 const KEYS_MAX: usize = 16;
 
 impl std::str::FromStr for Keys {
@@ -56,7 +54,6 @@ pub struct Escape {
 /// Result of scanning typed input.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Typed {
-    /// Input to forward.
     Bytes(Vec<u8>),
     /// The key sequence was typed, after this input.
     Detached(Vec<u8>),

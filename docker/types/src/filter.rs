@@ -15,7 +15,6 @@ pub struct FilterError {
     pub why: String,
 }
 
-/// The filters of a command.
 #[derive(Debug, Clone, Default)]
 pub struct Filters(BTreeMap<String, Vec<String>>);
 
@@ -38,7 +37,6 @@ impl Filters {
         self.0.get(key).is_none_or(|values| values.iter().any(|value| fits(value)))
     }
 
-    /// Checks all values of a key.
     pub fn check<T>(
         &self,
         key: &str,

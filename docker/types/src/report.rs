@@ -92,7 +92,6 @@ impl Report {
         if text.is_empty() { None } else { self.check(key, parse(text)) }
     }
 
-    /// Parses each string of a list.
     pub fn each<T>(
         &mut self,
         key: &str,

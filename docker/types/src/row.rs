@@ -15,7 +15,6 @@ pub struct Columns {
     pub id: &'static str,
 }
 
-/// An object in a list.
 #[derive(Debug, Clone, Default)]
 pub struct Row {
     /// Docker's fields, in the order of Docker's JSON.
@@ -27,7 +26,6 @@ pub struct Row {
 }
 
 impl Row {
-    /// Creates a row of text fields.
     pub fn new<'a>(fields: impl IntoIterator<Item = (&'a str, String)>) -> Self {
         let fields =
             fields.into_iter().map(|(key, text)| (key.to_owned(), Value::String(text))).collect();

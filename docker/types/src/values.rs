@@ -96,7 +96,6 @@ pub fn image(text: &str) -> Result<String, String> {
     })
 }
 
-/// Parses a number of replicas.
 pub fn replicas(text: &str) -> Result<u32, String> {
     match text.parse::<u32>() {
         Ok(number) if number <= MAX_REPLICAS => Ok(number),
@@ -113,7 +112,6 @@ pub fn scale(text: &str) -> Result<(String, u32), String> {
     }
 }
 
-/// Values of `--mode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ModeArg {
     Replicated,
@@ -122,7 +120,6 @@ pub enum ModeArg {
     GlobalJob,
 }
 
-/// Parses a service mode.
 pub fn service_mode(text: &str) -> Result<ModeArg, String> {
     Ok(match text {
         "replicated" => ModeArg::Replicated,

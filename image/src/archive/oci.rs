@@ -16,7 +16,6 @@ pub(super) trait Blobs {
     /// Returns a manifest or config.
     fn document(&self, digest: &Digest) -> Result<Vec<u8>, Error>;
 
-    /// Ensures that the store has a layer.
     fn layer(&self, store: &Store, blob: &Digest, diff_id: &Digest) -> Result<(), Error>;
 }
 

@@ -31,7 +31,6 @@ pub struct ConfigFile {
     timeout: Duration,
 }
 
-/// Location of stored credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CredentialStore {
     /// The credential helper with this name.
@@ -193,7 +192,6 @@ fn decode(bytes: &[u8]) -> String {
     String::from_utf16_lossy(&units)
 }
 
-/// Returns the credentials that `auths` has for a host.
 fn find(
     config: &Map<String, Value>,
     host: &str,

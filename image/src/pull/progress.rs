@@ -4,7 +4,6 @@ use std::fmt;
 
 use crate::digest::Digest;
 
-/// Progress of one layer of a pull.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LayerEvent {
     /// Digest of the compressed layer; Docker shows its first 12 digits.
@@ -15,7 +14,6 @@ pub struct LayerEvent {
 /// State of a layer, in chronological order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LayerState {
-    /// The store already had the layer.
     AlreadyExists,
     PullingFsLayer,
     /// Other layers are downloaded first.

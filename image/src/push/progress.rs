@@ -4,7 +4,6 @@ use std::fmt;
 
 use crate::digest::Digest;
 
-/// Progress of one layer of a push.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PushEvent {
     /// Diff ID; Docker shows its first 12 digits.

@@ -33,7 +33,6 @@ impl Complaint {
 }
 
 impl Endpoint {
-    /// Converts the response to a request for `uri`.
     pub(super) async fn failure(
         &self,
         answer: Response<Incoming>,

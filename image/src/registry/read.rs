@@ -20,7 +20,6 @@ pub const MAX_MANIFEST: usize = 4 << 20;
 pub const MAX_CONFIG: usize = 8 << 20;
 const MAX_READS: u32 = 3;
 
-/// A manifest as the registry sent it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawManifest {
     pub digest: Digest,

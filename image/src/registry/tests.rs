@@ -8,7 +8,6 @@ use tokio::{
 
 use super::*;
 
-/// Answers one request and returns its headers.
 async fn answer(listener: &TcpListener, text: &str) -> String {
     answer_on(listener.accept().await.unwrap().0, text).await
 }

@@ -71,7 +71,6 @@ pub fn any_certificate() -> Arc<dyn ServerCertVerifier> {
     Arc::new(Verifier { trust: Trust::Any })
 }
 
-/// Certificates in a host's directories.
 #[derive(Default)]
 struct HostCertificates {
     authorities: Vec<CertificateDer<'static>>,

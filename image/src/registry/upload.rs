@@ -67,7 +67,6 @@ impl Repository {
         }
     }
 
-    /// Starts the upload of a blob.
     pub async fn upload(&self) -> Result<Upload<'_>, Error> {
         let scope = self.scope("pull,push");
         let answer = self.registry.send(&self.upload_call(&scope, &[])).await?;

@@ -65,7 +65,6 @@ fn join_path(base: &str, path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-/// Returns the URL with more fields in its query.
 pub(super) fn with_fields(url: &str, fields: &[(&str, &str)]) -> String {
     if fields.is_empty() {
         return url.to_owned();

@@ -13,7 +13,6 @@ use crate::name::ImageName;
 /// Time for which layers of a failed pull are kept for the next attempt.
 pub(super) const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Result of a removal.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Removed {
     pub untagged: Vec<ImageName>,

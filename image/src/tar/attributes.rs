@@ -12,7 +12,6 @@ use super::dir::open_plain;
 use super::{Kind, Member, xattr};
 use crate::user_namespace::explain;
 
-/// Sets the attributes of a directory to those of its entry.
 pub(super) fn set_directory_attributes(
     root: &OwnedFd,
     path: &[u8],

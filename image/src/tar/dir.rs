@@ -55,7 +55,6 @@ pub(crate) fn join(dir: &[u8], name: &[u8]) -> Vec<u8> {
     if dir.is_empty() { name.to_owned() } else { [dir, b"/", name].concat() }
 }
 
-/// Whether `path` is `dir` or below it.
 pub(super) fn is_within(path: &[u8], dir: &[u8]) -> bool {
     path.strip_prefix(dir).is_some_and(|rest| dir.is_empty() || rest.is_empty() || rest[0] == b'/')
 }

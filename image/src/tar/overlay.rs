@@ -63,7 +63,6 @@ impl Whiteouts {
         Ok(found)
     }
 
-    /// Forgets the whiteouts of a removed directory.
     pub(super) fn forget(&mut self, removed: &[u8]) {
         self.0.retain(|path, _| !is_within(path, removed));
     }

@@ -407,7 +407,6 @@ fn special_mode_bits_are_kept() {
     assert_eq!((mode("f"), mode("tmp")), (0o6711, 0o1777));
 }
 
-/// Arbitrary headers must not cause a panic.
 #[test]
 fn arbitrary_headers_cause_no_panic() {
     let pax: &[(&str, &[u8])] = &[("GNU.sparse.size", b"9"), ("GNU.sparse.map", b"2,1,5,2")];

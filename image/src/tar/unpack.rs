@@ -28,7 +28,6 @@ const MAX_LINKS: u32 = 40;
 const WHITEOUT: &[u8] = b".wh.";
 const OPAQUE: &[u8] = b".wh..wh..opq";
 
-/// Result of unpacking a layer.
 #[derive(Debug, Default)]
 pub(crate) struct Unpacked {
     /// Length of the archive in bytes.
@@ -40,7 +39,6 @@ pub(crate) struct Unpacked {
     pub implied: BTreeSet<Vec<u8>>,
 }
 
-/// An open directory of the layer.
 struct Dir {
     /// Path as written in the entry.
     path: Vec<u8>,

@@ -17,7 +17,6 @@ const SPARE_POOL: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(198, 18, 0
 /// Usual prefix length of a cloud or office network, of which a node sees only its own subnet.
 const SITE_PREFIX: u8 = 16;
 
-/// Returns a free VNI.
 pub fn vni(state: &State, cluster: &Cluster) -> Result<u32, Rejected> {
     let used: BTreeSet<u32> = state.networks().filter_map(|network| network.vni).collect();
     choose_vni(&used, cluster.last_vni).map_err(|full| Rejected::Exhausted {

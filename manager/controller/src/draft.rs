@@ -30,7 +30,6 @@ impl Draft {
         &self.state
     }
 
-    /// Returns the services in scope.
     pub(crate) fn services(&self) -> Vec<Arc<Service>> {
         match &self.scope {
             Some(ids) => ids.iter().filter_map(|id| self.state.service(*id)).cloned().collect(),
@@ -76,7 +75,6 @@ impl Draft {
         self.wake_at = None;
     }
 
-    /// Returns the number of decisions.
     pub(crate) fn decisions(&self) -> usize {
         self.commands.len()
     }

@@ -15,7 +15,6 @@ use crate::{
     volumes::{self, Home},
 };
 
-/// A task to create.
 pub(crate) struct NewTask<'a> {
     pub slot: Slot,
     pub start: Start,

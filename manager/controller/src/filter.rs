@@ -65,7 +65,6 @@ fn missing_plugin<'a>(state: &'a State, task: &'a Task, node: &Node) -> Option<&
     networks.chain(volumes).find(|&(kind, name)| !has(kind, name)).map(|(_, name)| name)
 }
 
-/// Checks one node for one task.
 pub(crate) fn check(
     state: &State,
     service: &Service,

@@ -5,7 +5,6 @@
 
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
-/// A source of unique bytes.
 pub trait IdSource: Send {
     /// Returns 32 bytes that were never returned before.
     fn bytes(&mut self) -> [u8; 32];

@@ -66,9 +66,6 @@ pub fn missing_network(
 
 /// Returns the command that creates the ingress network of a new cluster. As in Swarm, it takes the
 /// first subnet of the pools if the user has chosen them.
-///
-/// # Errors
-/// [`Rejected`] when no name, subnet or VNI is free.
 pub fn first_network(
     state: &State,
     cluster: &Cluster,

@@ -49,7 +49,6 @@ pub fn awaits_nodes(state: &State) -> bool {
     tunnels(state).any(|(_, tunnel)| since(tunnel).is_some())
 }
 
-/// Returns the nodes that the rotation of `node` waits for.
 pub fn waits_for(state: &State, applied: &Applied, node: &Node) -> Vec<NodeId> {
     let Some(tunnel) = &node.tunnel else { return Vec::new() };
     let Some(at) = since(tunnel) else {
@@ -60,9 +59,7 @@ pub fn waits_for(state: &State, applied: &Applied, node: &Node) -> Vec<NodeId> {
     asked.into_iter().filter(|id| applied.get(id).is_none_or(|applied| *applied < at)).collect()
 }
 
-/// Progress of a rotation.
 enum Progress {
-    /// There is no rotation.
     None,
     /// Waiting for an unreachable node.
     Blocked,
@@ -153,7 +150,6 @@ impl<'a> Lags<'a> {
         lags
     }
 
-    /// Returns the progress of one node.
     fn of(&self, node: &Node) -> Lag {
         let all = self.applied.get(&node.id).copied().unwrap_or_default();
         Lag { all, away: if node.in_touch() { u64::MAX } else { all } }

@@ -53,7 +53,6 @@ use draft::Draft;
 /// takes four steps to be assigned to a node. The next run continues.
 const ROUNDS: usize = 8;
 
-/// Decisions of the controllers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Step {
     /// Commands in order; each is valid in the state after the earlier ones.
@@ -62,7 +61,6 @@ pub struct Step {
     pub wake_at: Option<Time>,
 }
 
-/// Runs all controllers on the state.
 pub fn step(state: &State, now: Time, ids: &mut dyn IdSource) -> Step {
     let mut draft = Draft::new(state, now);
     run_rounds(&mut draft, ids);

@@ -27,7 +27,6 @@ pub(crate) struct Load {
     services: BTreeMap<ServiceId, ServiceLoad>,
 }
 
-/// The tasks of one service.
 pub(crate) struct ServiceLoad {
     pub spread: Spread,
     /// Nodes on which the current spec keeps failing.

@@ -103,7 +103,6 @@ fn room(
     }
 }
 
-/// Creates the successor of a task.
 fn succeed(
     draft: &mut Draft,
     service: &Service,

@@ -11,7 +11,6 @@ const BACK_OFF_MAX: u32 = 32;
 /// A task that ran this long was healthy: its failure resets the back-off.
 const HEALTHY: Duration = Duration::from_secs(60);
 
-/// Start of a new task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Start {
     /// See [`Task::attempt`].

@@ -254,7 +254,6 @@ impl<'a> Rollout<'a> {
     }
 }
 
-/// Returns the tasks of a service that need a successor.
 pub(crate) fn leaving<'a>(
     state: &'a State,
     service: &'a Service,

@@ -68,7 +68,6 @@ fn contents(task: &Task, state: &State) -> Result<Vec<(Key, SecretData)>, String
     Ok(contents)
 }
 
-/// Checks the syntax of a template.
 pub fn check_template(spec: &SecretSpec, data: &SecretData) -> Result<(), Invalid> {
     parse(spec.kind, data).map(drop).map_err(|why| Invalid::new(Field::Template, &spec.name, why))
 }

@@ -102,7 +102,6 @@ pub(crate) fn may_stay(state: &State, service: &Service, task: &Task) -> bool {
     (is_current(service, task) || service.is_paused()) && !must_move(state, service, task)
 }
 
-/// Returns whether the node is suitable for tasks of the service.
 pub(crate) fn is_suitable(state: &State, service: &Service, node: &Node) -> bool {
     node.spec.availability != Availability::Drain && matches_spec(state, service, node)
 }

@@ -111,7 +111,6 @@ impl Scope {
     }
 }
 
-/// Returns the template values of a task.
 pub fn values(task: &Task, state: &State) -> Value {
     Scope::of(task, state).value()
 }
@@ -151,9 +150,6 @@ pub fn check(spec: &ServiceSpec) -> Result<(), Invalid> {
 
 /// Returns the spec of a task with its templates expanded, or `None` if it has none. Variables
 /// without `=` mean "unset", so they are removed.
-///
-/// # Errors
-/// If the result is too large.
 pub fn expanded(task: &Task, state: &State) -> Result<Option<ContainerSpec>, Invalid> {
     if !is_expandable(&task.container) {
         return Ok(None);

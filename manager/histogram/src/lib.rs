@@ -25,7 +25,6 @@ pub struct Histogram<T = ()> {
 }
 
 impl<T> Histogram<T> {
-    /// Creates an empty histogram.
     #[must_use]
     pub fn new() -> Self {
         Self { counts: vec![0; BUCKETS], total: 0, slot: PhantomData }
@@ -41,7 +40,6 @@ impl<T> Histogram<T> {
         self.total = self.total.saturating_add(count);
     }
 
-    /// Returns the number of values.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.total
@@ -105,7 +103,6 @@ fn lowest(bucket: usize) -> u64 {
     (PARTS + part) << group
 }
 
-/// Selected percentiles of a histogram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names say which")]
 pub struct PercentileStats {
@@ -132,13 +129,11 @@ impl fmt::Display for PercentileStats {
 pub struct AsciiChart(Vec<(String, PercentileStats)>);
 
 impl AsciiChart {
-    /// Creates an empty chart.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds a line.
     #[must_use]
     pub fn add<T>(mut self, name: impl Into<String>, histogram: Histogram<T>) -> Self {
         self.0.push((name.into(), histogram.percentile_stats()));

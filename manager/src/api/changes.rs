@@ -11,7 +11,6 @@ use weft_proto::{
     v1::{self, UpdateNodeRequest, UpdateServiceRequest},
 };
 
-/// Returns the new spec of a service.
 pub(super) fn service(
     present: &ServiceSpec,
     request: &UpdateServiceRequest,
@@ -54,7 +53,6 @@ fn with_unknown(
     merge("ServiceSpec", &new, present, &unset_newer_fields(&new))
 }
 
-/// Returns the new spec of a node.
 pub(super) fn node(present: &NodeSpec, request: &UpdateNodeRequest) -> Result<NodeSpec, Invalid> {
     let mut next = present.clone();
     let (availability, role) = match (given(request.update_mask.as_ref()), &request.spec) {

@@ -43,7 +43,6 @@ use crate::{
 
 /// Default validity of a client certificate.
 const CLIENT_TTL: Duration = Duration::from_secs(24 * 3600);
-/// Maximum validity of a client certificate.
 const CLIENT_TTL_MAX: Duration = Duration::from_secs(400 * 24 * 3600);
 
 pub async fn inspect(manager: &Manager) -> Result<InspectClusterResponse, Status> {
@@ -52,7 +51,6 @@ pub async fn inspect(manager: &Manager) -> Result<InspectClusterResponse, Status
     Ok(InspectClusterResponse { cluster: Some(to_wire(&*cluster(&state)?)), root_rotation })
 }
 
-/// Creates the ingress network of a new cluster.
 pub async fn create_ingress(manager: &Manager) -> Result<(), Status> {
     let choice = |state: &State, ids: &mut dyn IdSource| {
         ingress::first_network(state, &*cluster(state)?, ids).map_err(|error| refused(&error))
@@ -307,7 +305,6 @@ pub(crate) fn authority(state: &State) -> Result<Authority, Status> {
     })
 }
 
-/// Returns the status for a certificate that was not issued.
 pub(crate) fn not_signed(error: &IssueError) -> Status {
     let source = std::error::Error::source(error);
     let message = source.map_or_else(|| error.to_string(), |source| format!("{error}: {source}"));

@@ -101,7 +101,6 @@ fn refuse_outside_of_range(
     }))
 }
 
-/// Parses the ID of an attachment.
 pub(crate) fn id_of(text: &str) -> Result<AttachmentId, Status> {
     text.parse().map_err(|error| Status::invalid_argument(format!("attachment: {error}")))
 }

@@ -22,7 +22,6 @@ use task::TaskLog;
 
 /// Maximum number of tasks whose logs are read at once.
 const TASKS_MAX: usize = 1_000;
-/// Queued lines for one caller.
 const QUEUE: usize = 8;
 /// Minimum time between two searches for new tasks.
 const PACE: Duration = Duration::from_millis(50);

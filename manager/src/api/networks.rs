@@ -109,7 +109,6 @@ impl NetworkService for Api {
     }
 }
 
-/// Decides the creation of a network.
 pub(super) fn create(
     state: &State,
     spec: &weft_model::spec::NetworkSpec,

@@ -37,7 +37,6 @@ pub(super) fn of(
     })
 }
 
-/// Returns the state after a command.
 pub(super) fn applied(state: &State, command: Command) -> Result<State, Status> {
     let proposal = Proposal { request: None, now: state.now(), commands: vec![command] };
     state.raise_for(&proposal).map_err(|error| refused(&error))?;

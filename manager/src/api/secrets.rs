@@ -116,7 +116,6 @@ impl SecretService for Api {
     }
 }
 
-/// Decides the creation of a secret.
 pub(super) fn create(wire: &v1::SecretSpec, ids: &mut dyn IdSource) -> Result<Command, Status> {
     let spec = convert::spec_of(wire).map_err(|error| invalid(&error))?;
     let data = SecretData::from(wire.data.clone());
@@ -163,7 +162,6 @@ pub(super) fn uses(state: &State, wire: &v1::ServiceSpec) -> Result<Vec<SecretUs
     wire.container.iter().flat_map(convert::references_of).map(find).collect()
 }
 
-/// Finds a secret by the kind and name in a request.
 pub(crate) fn find(state: &State, kind: i32, text: &str) -> Result<Arc<Secret>, Status> {
     resolve::secret(state, kind_of(kind)?, text)
 }

@@ -158,7 +158,6 @@ impl ServiceService for Api {
     }
 }
 
-/// Decides the creation of a service.
 pub(super) fn create(
     state: &State,
     wire: &v1::ServiceSpec,
@@ -173,7 +172,6 @@ pub(super) fn create(
     Ok(Command::CreateService { id, spec, vips })
 }
 
-/// Decides the update that a request asks for.
 pub(super) fn requested_update(
     state: &State,
     service: &Service,
@@ -273,7 +271,6 @@ fn refuse_duplicate_networks(state: &State, spec: &ServiceSpec) -> Result<(), In
     Ok(())
 }
 
-/// Errors of a spec.
 enum SpecError {
     Field(Invalid),
     Name(Status),

@@ -54,7 +54,6 @@ pub struct Subject {
     pub node_id: String,
 }
 
-/// A signed certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Issued {
     /// The certificate, its root, and the cross-certificates from other roots, in PEM: the chain

@@ -42,9 +42,6 @@ pub enum OwnError {
 
 /// Issues the next identity of the manager with the identity `expired`, if it is still a manager
 /// according to `state`.
-///
-/// # Errors
-/// [`OwnError`].
 pub fn sign_own(state: &State, expired: &Identity, now: SystemTime) -> Result<Identity, OwnError> {
     let cluster = state.cluster().ok_or(OwnError::NoCluster)?;
     let peer = issued_by(&valid_roots(cluster), expired.certificate_der())?;

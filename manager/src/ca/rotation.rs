@@ -68,9 +68,6 @@ pub enum RotationError {
 }
 
 /// Returns the next root certificate of `cluster`: the given one, or a new one.
-///
-/// # Errors
-/// [`RotationError`].
 pub fn next_root(
     cluster: &Cluster,
     given: Option<ExternalRoot<'_>>,

@@ -36,12 +36,10 @@ pub enum RefusalReason {
     UsedUp,
 }
 
-/// Returns a random secret.
 pub fn new_secret() -> Secret {
     rand::random()
 }
 
-/// Returns the join token for `secret`.
 pub fn join_token(root_pem: &str, secret: Secret) -> JoinToken {
     JoinToken { ca_digest: ca_digest(root_pem), secret }
 }

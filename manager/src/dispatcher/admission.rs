@@ -20,9 +20,6 @@ const LOOK: Duration = Duration::from_millis(20);
 impl<L: StateStore> SessionHandler<L> {
     /// Returns once `start` may have a session as the node. While another machine may still be
     /// connected as the node, it waits for that one's next heartbeat or its timeout.
-    ///
-    /// # Errors
-    /// [`SessionEnd::Copy`].
     pub(crate) async fn admit(&self, node: NodeId, start: &Start) -> Result<(), SessionEnd> {
         let asked = Instant::now();
         // Messages that the other machine sent before it stopped may arrive late.

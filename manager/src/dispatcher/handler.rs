@@ -37,7 +37,6 @@ const REPORTS_MAX: usize = 100;
 /// Maximum length of a report's texts in characters, as in the state.
 const TEXT_MAX: usize = 1_000;
 
-/// Runs the sessions of workers.
 #[derive(Clone)]
 pub struct SessionHandler<L> {
     pub(super) state_store: L,
@@ -47,7 +46,6 @@ pub struct SessionHandler<L> {
 }
 
 impl<L: StateStore> SessionHandler<L> {
-    /// Creates a handler that writes to `state_store` and registers its sessions in `sessions`.
     pub fn new(
         state_store: L,
         sessions: Sessions,
@@ -111,7 +109,6 @@ struct Session<'a, L> {
     handler: &'a SessionHandler<L>,
     node: NodeId,
     registered: Registered,
-    /// Assignments sent last.
     sent: Option<(Assignments, Groups)>,
     specs: Specs,
     /// Reports about the tasks that were left out of them because they can never start.
@@ -328,7 +325,6 @@ impl<L: StateStore> Session<'_, L> {
 }
 
 impl<L: StateStore> SessionHandler<L> {
-    /// Returns the role of a member.
     fn member(&self, node: NodeId) -> Result<Role, SessionEnd> {
         let state = self.state_store.view();
         state.node(node).map(|node| node.spec.role).ok_or(SessionEnd::NotMember { node })

@@ -13,7 +13,6 @@ use super::stopped::{STOPPED, has_members, mark};
 /// The message is stored, so it names no time; that follows from the node's `since`.
 const NO_HEARTBEAT: &str = "no heartbeat";
 
-/// Liveness data of one leader.
 #[derive(Clone, Debug)]
 pub struct Liveness {
     silent: Duration,
@@ -53,7 +52,6 @@ impl Liveness {
         self.stopped = nodes;
     }
 
-    /// Checks all nodes.
     pub fn step(
         &mut self,
         state: &State,

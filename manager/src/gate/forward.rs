@@ -115,7 +115,6 @@ pub(super) async fn forward(
     send(reserved, &format!("the leader at {}", to.address), request, origin).await
 }
 
-/// Forwards the request to `node`.
 pub(super) async fn to_node(
     core: Arc<Core>,
     node: &Node,

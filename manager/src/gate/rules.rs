@@ -11,7 +11,6 @@ impl Callers {
     pub const WORKER: Self = Self(4);
     /// Clients with full access.
     pub const CLIENT: Self = Self(8);
-    /// Callers without a certificate.
     pub const ANONYMOUS: Self = Self(16);
     /// Removed nodes that have not confirmed their cleanup yet.
     pub const REMOVED: Self = Self(32);
@@ -46,7 +45,6 @@ impl Callers {
     }
 }
 
-/// The node that answers a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallTarget {
     /// The node that received the call.
@@ -69,7 +67,6 @@ pub enum Shape {
     Stream,
 }
 
-/// The rule of a method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
     /// HTTP/2 path, such as `/weft.v1.NodeService/List`.
@@ -99,7 +96,6 @@ const fn stream(path: &'static str, callers: Callers, place: CallTarget) -> Rule
 
 use CallTarget::{Leader, Manager, Named, Node};
 
-/// The method for Raft messages.
 pub(super) const RAFT_CALL: &str = "/weft.v1.RaftService/Call";
 
 /// The method by which a leader tells nodes where the managers are.
@@ -108,7 +104,6 @@ pub(super) const FOLLOW: &str = "/weft.v1.RecoveryService/Follow";
 /// The method by which a node learns its public address.
 pub(super) const REFLECT: &str = "/weft.v1.AddressService/Reflect";
 
-/// The rules of all methods.
 pub const RULES: &[Rule] = &[
     call("/weft.v1.ClusterService/Init", Callers::LOCAL, Node),
     call("/weft.v1.ClusterService/Join", Callers::LOCAL, Node),

@@ -11,7 +11,6 @@ use crate::{
     store::{Incarnation, Member, MemberError, Status},
 };
 
-/// A change of the Raft members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Change {
     /// Complete an interrupted change of the voters.

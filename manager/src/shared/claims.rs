@@ -8,7 +8,6 @@ use std::{
 
 use weft_model::{NodeId, ServiceId};
 
-/// The parallel writes in flight.
 #[derive(Default)]
 pub(crate) struct InFlight(Mutex<Claims>);
 

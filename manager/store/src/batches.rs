@@ -91,7 +91,6 @@ async fn run<M: Machine>(
     }
 }
 
-/// Passes the results of a batch to its callers.
 async fn answer(
     callers: Vec<oneshot::Sender<Written>>,
     results: Results,

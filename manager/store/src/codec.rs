@@ -43,18 +43,12 @@ const HEADER: usize = 8 + 4;
 const TRAILER: usize = 4;
 
 /// Encodes `value` with named fields.
-///
-/// # Errors
-/// [`CodecError::Encode`] if `value` cannot be serialized.
 pub fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Vec<u8>, CodecError> {
     rmp_serde::to_vec_named(value)
         .map_err(|error| CodecError::Encode { what, reason: error.to_string() })
 }
 
 /// Decodes the output of [`encode`].
-///
-/// # Errors
-/// [`CodecError::Decode`] if the bytes are not a `T`.
 pub(crate) fn decode<T: DeserializeOwned>(
     what: &'static str,
     bytes: &[u8],
@@ -67,9 +61,6 @@ const REPEATED: &str = "description";
 
 /// Decodes the output of [`encode`], and refuses unknown fields. Skipping them would make this
 /// manager's state differ from those of the others.
-///
-/// # Errors
-/// [`CodecError::Unknown`] with the unknown field.
 pub fn decode_whole<T: DeserializeOwned>(
     what: &'static str,
     bytes: &[u8],
@@ -97,9 +88,6 @@ pub fn seal(kind: Kind, body: &[u8]) -> Vec<u8> {
 }
 
 /// Checks a sealed file and returns its body.
-///
-/// # Errors
-/// The file is truncated, damaged, or of another type or format.
 pub fn unseal(kind: Kind, sealed: &[u8]) -> Result<&[u8], CodecError> {
     let what = kind.what;
     let need = HEADER + TRAILER;

@@ -58,7 +58,6 @@ pub struct LogLimits {
     pub reserve: u64,
 }
 
-/// Storage of a store.
 #[derive(Clone, Debug)]
 pub enum Backend {
     /// A directory used by this store only.
@@ -67,7 +66,6 @@ pub enum Backend {
     Memory(MemoryDisk),
 }
 
-/// An invalid configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     #[error("manager number 0 is reserved")]
@@ -114,9 +112,6 @@ impl StoreConfig {
     }
 
     /// Checks the values against each other.
-    ///
-    /// # Errors
-    /// [`ConfigError`] with the invalid values.
     pub fn validate(&self) -> Result<(), ConfigError> {
         if self.number == 0 {
             return Err(ConfigError::NumberZero);

@@ -23,7 +23,6 @@ pub(crate) fn make_files_private(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes a directory with its files, if it exists.
 pub(crate) fn remove_dir(dir: &Path) -> io::Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

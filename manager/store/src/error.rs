@@ -31,7 +31,6 @@ pub enum OpenError {
     Raft { reason: String },
 }
 
-/// Fault in the files of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileFault {
     /// The files are damaged or incomplete, or belong to another store.
@@ -121,7 +120,6 @@ pub enum ProposeError {
     Closed,
 }
 
-/// A read barrier failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ReadError {
     #[error("this manager is not the leader{}", leader_hint(.leader.as_ref()))]

@@ -10,7 +10,6 @@ use openraft::error::{
 use crate::types::TypeConfig;
 use crate::{FatalError, MemberError, Peer, ProposeError, ReadError};
 
-/// Context of a refused call.
 #[derive(Clone, Debug)]
 pub(crate) struct ErrorContext {
     /// The last known leader.

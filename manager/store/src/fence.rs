@@ -36,7 +36,6 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// Text that is not a valid [`Incarnation`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a storage incarnation: expected {INCARNATION_DIGITS} hex digits")]
 pub struct ParseIncarnationError {

@@ -112,7 +112,6 @@ impl Files {
         self.keep_twin(name)
     }
 
-    /// Removes a file if it exists.
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
         match self {
             Files::Disk(dir) => match fs::remove_file(dir.join(name)) {

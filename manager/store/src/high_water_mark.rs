@@ -27,7 +27,6 @@ impl DurableMark {
         *self.lock()
     }
 
-    /// Records that a vote of `term` is durable.
     pub(crate) fn voted(&self, term: u64) {
         let mut mark = self.lock();
         if term > mark.term {

@@ -139,9 +139,6 @@ fn write_both(files: &Files, identity: &Identity) -> Result<(), IdentityError> {
 }
 
 /// Returns the group and incarnation of manager `number`'s store.
-///
-/// # Errors
-/// See [`move_to`].
 pub(crate) fn belongs_to(
     files: &Files,
     number: u64,
@@ -162,7 +159,6 @@ fn read(files: &Files, number: u64) -> Result<Identity, IdentityError> {
     Ok(identity)
 }
 
-/// Returns whether the store exists.
 pub(crate) fn exists(files: &Files) -> Result<bool, IdentityError> {
     let read = files.read(IDENTITY_FILE);
     Ok(read.map_err(|source| io_error(files, IDENTITY_FILE, source))?.is_some())

@@ -15,12 +15,9 @@ use crate::machine::Work;
 use crate::snapshot::Snapshots;
 use crate::{Backend, IdentityError, OpenError, StoreConfig};
 
-/// Directory of the log within the store.
 pub(super) const LOG_DIR: &str = "log";
-/// Directory of the snapshots within the store.
 const SNAPSHOT_DIR: &str = "snapshots";
 
-/// The open files of a store.
 pub(super) struct Opened {
     pub(super) files: Files,
     pub(super) snapshots: Snapshots,

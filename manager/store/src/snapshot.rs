@@ -24,7 +24,6 @@ const PREFIX: &str = "snapshot-";
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Image {
     meta: SnapshotMeta,
-    /// The encoded state.
     state: Blob,
 }
 
@@ -35,7 +34,6 @@ pub(crate) fn pack(meta: &SnapshotMeta, state: Vec<u8>) -> Result<Bytes, CodecEr
     Ok(Bytes::from(sealed(&body)))
 }
 
-/// Seals an encoded snapshot.
 pub(super) fn sealed(body: &[u8]) -> Vec<u8> {
     codec::seal(SNAPSHOT, body)
 }
@@ -47,7 +45,6 @@ pub(crate) fn unpack(sealed: &[u8]) -> Result<(SnapshotMeta, Bytes), CodecError>
     Ok((image.meta, image.state.0))
 }
 
-/// The snapshots of a store.
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshots {
     files: Files,
@@ -62,9 +59,6 @@ impl Snapshots {
     }
 
     /// Returns the newest snapshot, after checking it.
-    ///
-    /// # Errors
-    /// The snapshot cannot be read or is damaged; the error has the file name.
     pub(crate) fn newest(&self) -> io::Result<Option<Snapshot>> {
         let Some(name) = self.names()?.pop() else { return Ok(None) };
         let Some(bytes) = self.read(&name)? else { return Ok(None) };

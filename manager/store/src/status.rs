@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{Boot, HighWaterMark, Incarnation, Known, Peer, Refusal};
 
-/// Raft role of this manager.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
     Leader,
@@ -31,13 +30,11 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Returns whether this manager is the leader.
     pub fn is_leader(&self) -> bool {
         self.role == Role::Leader
     }
 }
 
-/// A member of the Raft group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub number: u64,

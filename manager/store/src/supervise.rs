@@ -29,7 +29,6 @@ const SAVE_PEERS_INTERVAL: Duration = Duration::from_secs(2);
 /// longer report a leader that was silent for that long: by then there is another leader or none.
 const LOST_AFTER_LEASES: u32 = 2;
 
-/// Interval for checking the disk.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Signals sent by the background tasks.
@@ -68,7 +67,6 @@ impl Signals {
     }
 }
 
-/// Starts the background tasks.
 pub(crate) fn start<M: Machine>(
     tasks: &mut JoinSet<()>,
     raft: &Raft<M>,
@@ -259,7 +257,6 @@ fn successor<M: Machine>(raft: &Raft<M>, context: &RaftContext) -> Option<u64> {
         .map(|(_, number)| number)
 }
 
-/// Saves what is remembered of the peers.
 async fn save_peers(context: Arc<RaftContext>, files: Files, work: Work) {
     let mut written = Fence::default();
     let mut every = tokio::time::interval(SAVE_PEERS_INTERVAL);

@@ -17,9 +17,7 @@ pub const MAX_MESSAGE_BYTES: usize = 3 * 1024 * 1024;
 /// Maximum size of an encoded proposal. An append message with the entries read before it (1 MiB)
 /// and one more proposal stays below [`MAX_MESSAGE_BYTES`].
 pub const MAX_PROPOSAL_BYTES: usize = 1024 * 1024;
-/// Size of a snapshot piece in one message.
 pub(crate) const SNAPSHOT_PIECE_BYTES: usize = 1024 * 1024;
-/// Maximum size of a received snapshot.
 pub(crate) const MAX_SNAPSHOT_BYTES: u64 = 1024 * 1024 * 1024;
 
 /// A message with the identity of the sender's store.

@@ -210,7 +210,6 @@ async fn a_removed_node_is_disconnected_from_followers_too() {
     assert_eq!(end.code(), Code::PermissionDenied, "{end:?}");
 }
 
-/// Creates a client certificate.
 pub(crate) async fn client(leader: &Node, name: &str) -> LiveIdentity {
     let key = NodeKey::generate().unwrap();
     let csr = key.csr_der().unwrap();

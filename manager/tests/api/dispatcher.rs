@@ -140,7 +140,6 @@ impl Fixture {
         Self::over(PlainStore::new())
     }
 
-    /// Creates a new leader with this state.
     fn over(state_store: PlainStore) -> Self {
         let sessions = Sessions::default();
         let clock = Arc::new(ManualClock::at(Time(1_000)));

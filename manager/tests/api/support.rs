@@ -226,7 +226,6 @@ pub fn refused<T: std::fmt::Debug>(result: Result<T, Status>, code: Code) -> (St
 }
 
 impl Node {
-    /// Creates the first manager of a new cluster.
     pub async fn first() -> Self {
         Self::first_of(ClusterSpec::default()).await
     }
@@ -256,7 +255,6 @@ impl Node {
         node
     }
 
-    /// Joins a new node to the cluster.
     pub async fn join(&self, name: &str, role: Role) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let description = describe(name, listener.local_addr().unwrap());

@@ -7,13 +7,10 @@ use crate::{schema::is_default, time::Time};
 /// Separator of the serial numbers in the result of a revocation.
 pub const SERIALS_BETWEEN: &str = " ";
 
-/// Permissions of a client certificate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClientRole {
-    /// Full access.
     #[default]
     Admin,
-    /// Read-only access.
     Read,
 }
 
@@ -26,7 +23,6 @@ pub struct ClientCertificate {
     pub name: String,
     pub issued: Time,
     pub expires: Time,
-    /// Time of revocation.
     pub revoked: Option<Time>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub client_role: ClientRole,

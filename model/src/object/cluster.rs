@@ -15,20 +15,16 @@ use crate::{
     tunnel::WIREGUARD_PORT,
 };
 
-/// Cluster-wide settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSpec {
     /// Pools for automatically chosen subnets.
     pub pools: Vec<IpNet>,
     /// Prefix length of automatically chosen subnets.
     pub subnet_size: u8,
-    /// UDP port of VXLAN.
     pub data_path_port: u16,
-    /// Lifetime of node certificates.
     pub certificate_expiry: Duration,
     /// Number of ended tasks kept per slot, including the current one.
     pub task_history_limit: u32,
-    /// Whether overlays are encrypted by default.
     #[serde(default)]
     pub encrypt_overlays: bool,
     /// First UDP port of WireGuard.
@@ -66,7 +62,6 @@ fn wireguard_port() -> u16 {
 }
 
 impl Default for ClusterSpec {
-    /// Returns Docker's defaults.
     fn default() -> Self {
         Self {
             pools: vec!["10.0.0.0/8".parse().expect("a prefix")],
@@ -102,20 +97,17 @@ pub struct ExtraToken {
     pub secret: Secret,
     /// Role of the joining node.
     pub role: Role,
-    /// Expiry time.
     pub expires: Option<Time>,
     /// Remaining number of uses.
     pub uses: Option<u32>,
 }
 
-/// Join tokens of the cluster.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tokens {
     /// Permanent token for workers.
     pub worker: Secret,
     /// Permanent token for managers.
     pub manager: Secret,
-    /// Additional tokens.
     pub extra: Vec<ExtraToken>,
 }
 

@@ -39,7 +39,6 @@ impl Endpoint {
     }
 }
 
-/// Health of a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HealthState {
     /// No probe has succeeded yet, and the start period is not over.
@@ -101,7 +100,6 @@ pub struct Container {
 }
 
 impl Container {
-    /// Returns the endpoint on a network.
     pub fn endpoint_on(&self, network: NetworkId) -> Option<&Endpoint> {
         self.endpoints.iter().find(|endpoint| endpoint.spec.network == network)
     }

@@ -13,7 +13,6 @@ use crate::{
     time::Time,
 };
 
-/// A subnet of a network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subnet {
     pub cidr: IpNet,
@@ -29,7 +28,6 @@ pub struct Subnet {
     pub resting: BTreeMap<IpAddr, Time>,
 }
 
-/// A network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Network {
     /// Unique and never reused.
@@ -75,7 +73,6 @@ pub struct ExternalAttachment {
     /// Further DNS names, which other members may share.
     pub aliases: Vec<String>,
     pub network: NetworkId,
-    /// Node of the namespace.
     pub node: NodeId,
     /// Service whose name also resolves to the namespace, in addition to the service's own tasks.
     pub service: Option<ServiceId>,

@@ -17,12 +17,10 @@ use crate::{
     tunnel::Tunnel,
 };
 
-/// Connection state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeState {
     /// Joined, but not yet connected.
     Unknown,
-    /// Connected.
     Ready,
     /// Unreachable for a few seconds: its tasks are hidden from DNS and VIPs, if their services
     /// have others. Also the state of a node that [is stopped](Node::is_stopped).
@@ -72,7 +70,6 @@ pub struct NodeDescription {
     pub os: String,
     /// "x86_64"
     pub architecture: String,
-    /// Version of the daemon.
     pub engine_version: String,
     /// Billionths of a CPU.
     pub nano_cpus: u64,
@@ -151,7 +148,6 @@ pub struct RemovedNode {
     /// See [`NodeDescription::machine`]; empty in a cluster that a node of 0.2.0 can join.
     #[serde(default, skip_serializing_if = "is_default")]
     pub machine: String,
-    /// Time of the removal.
     pub since: Time,
 }
 
@@ -170,7 +166,6 @@ pub struct Node {
     pub state: NodeState,
     /// Time of the last change of `state`.
     pub since: Time,
-    /// Reason for `state`.
     pub message: String,
     /// Whether the node is down because it has left the cluster and cleaned up.
     #[serde(default)]

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::NetworkId;
 
-/// A plugin that answers on a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NodePlugin {
     /// Docker's name of the interface, such as [`Self::NETWORK`].

@@ -13,17 +13,14 @@ use crate::{
     time::Time,
 };
 
-/// Progress of a rolling update.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateStatus {
     pub state: UpdateState,
     pub started: Time,
     pub completed: Option<Time>,
-    /// Description for users.
     pub message: String,
 }
 
-/// Phases of a rolling update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpdateState {
     /// Tasks are being replaced.
@@ -54,7 +51,6 @@ impl UpdateState {
     }
 }
 
-/// A service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
     /// Unique and never reused.
@@ -112,7 +108,6 @@ pub enum Slot {
     Node(NodeId),
 }
 
-/// Observed status of a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskStatus {
     pub state: TaskState,
@@ -193,7 +188,6 @@ pub struct Task {
     /// Time at which the container started to run; `None` if it never ran.
     #[serde(default)]
     pub ran_since: Option<Time>,
-    /// Reason why the task is pending.
     pub stuck: Option<PendingReason>,
     /// Whether the node has cleaned up the task, or never had it.
     pub released: bool,

@@ -14,7 +14,6 @@ use crate::id::{NodeId, TaskId};
 /// The node on which the tasks that mount a volume run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeBinding {
-    /// Name of the volume.
     pub name: String,
     pub meta: Meta,
     pub node: NodeId,

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use super::Protocol;
 
-/// A published port with its host port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PortBinding {
     /// Host address. `0.0.0.0` stands for all IPv4 addresses, `::` for all IPv6 addresses: two

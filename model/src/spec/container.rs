@@ -31,7 +31,6 @@ pub const HOSTNAME_MAX: usize = 64;
 /// Minimum memory limit, as in Docker: no process starts with less.
 const MEMORY_MIN: u64 = 6 * 1024 * 1024;
 
-/// Configuration of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerSpec {
     /// `rootfs:DIR`, or an image of a container engine.
@@ -73,7 +72,6 @@ pub struct ContainerSpec {
     /// Number of the stop signal; `None`: TERM.
     #[serde(default)]
     pub stop_signal: Option<i32>,
-    /// Whether the container has a terminal.
     #[serde(default)]
     pub tty: bool,
     /// Whether standard input stays open.
@@ -82,7 +80,6 @@ pub struct ContainerSpec {
     /// Capabilities in addition to the default ones, with or without `CAP_`; `ALL` adds all.
     #[serde(default)]
     pub cap_add: Vec<String>,
-    /// Dropped capabilities.
     #[serde(default)]
     pub cap_drop: Vec<String>,
     /// Whether the container has all capabilities, and nothing of the host is hidden.
@@ -186,9 +183,6 @@ impl ContainerSpec {
     }
 
     /// Validates every field.
-    ///
-    /// # Errors
-    /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
         check_image(&self.image)?;
         self.image_pin.iter().try_for_each(|pin| pin.check())?;

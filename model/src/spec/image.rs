@@ -6,7 +6,6 @@ use super::{Field, Invalid};
 pub const ROOTFS: &str = "rootfs:";
 /// Prefix of a directory of the node with an OCI layout.
 pub const OCI_LAYOUT: &str = "oci:";
-/// Maximum length of an image name.
 const NAME_MAX: usize = 1_024;
 
 /// Accepts image names, `oci:DIR[:TAG]` and `rootfs:DIR`. The node reads names by all of Docker's

@@ -64,8 +64,6 @@ pub struct Rotation {
 }
 
 impl LogConfig {
-    /// # Errors
-    /// The first invalid option.
     pub fn check(&self) -> Result<(), Invalid> {
         for (key, value) in &self.options {
             let reason = match key.as_str() {

@@ -63,7 +63,6 @@ pub use update::{FailureAction, UpdateConfig, UpdateOrder};
 
 use serde::{Deserialize, Serialize};
 
-/// Error for a field with an invalid value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("invalid {field} {value}: {reason}")]
 pub struct Invalid {
@@ -72,7 +71,6 @@ pub struct Invalid {
     pub value: String,
     /// The fault, and the values that are allowed.
     pub reason: String,
-    /// Suggested fix.
     pub hint: Option<String>,
 }
 
@@ -80,7 +78,6 @@ impl Invalid {
     /// Maximum length of an invalid value in an error message.
     pub const SHOWN: usize = 64;
 
-    /// Returns an error about the value of `field`.
     pub fn new(field: Field, value: impl ToString, reason: impl Into<String>) -> Self {
         Self {
             field,
@@ -90,7 +87,6 @@ impl Invalid {
         }
     }
 
-    /// Adds a hint.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());

@@ -9,7 +9,6 @@ use crate::schema::is_default;
 
 /// All permission bits of a directory.
 const MODE_MAX: u32 = 0o7777;
-/// Maximum length of a volume's name.
 const VOLUME_NAME_MAX: usize = 255;
 /// Label of a volume that stands for the [`VolumeScope`] of its mount, which Docker's API lacks.
 pub const SCOPE_LABEL: &str = "weft.scope";
@@ -123,7 +122,6 @@ pub enum Propagation {
     Slave,
 }
 
-/// Access mode of a mount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Access {
     ReadWrite,
@@ -181,9 +179,6 @@ impl Mount {
 }
 
 /// Accepts the volume names that Docker accepts.
-///
-/// # Errors
-/// The reason why the name is invalid.
 pub fn check_volume_name(name: &str) -> Result<(), Invalid> {
     let clean = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte));
     let first = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
@@ -195,8 +190,6 @@ pub fn check_volume_name(name: &str) -> Result<(), Invalid> {
         .hint("use an absolute path to mount a directory"))
 }
 
-/// # Errors
-/// If the text cannot be the name of a volume plugin.
 pub fn check_volume_driver(name: &str) -> Result<(), Invalid> {
     if name.len() <= VOLUME_NAME_MAX && name.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(());

@@ -8,15 +8,11 @@ use super::{Field, Invalid};
 const NAME_MAX: usize = 63;
 /// Maximum length of a device name (`IFNAMSIZ` of Linux, without the NUL).
 const DEVICE_MAX: usize = 15;
-/// Maximum number of labels on an object.
 const LABELS_MAX: usize = 1_000;
 /// Maximum size of a label's key and value together, in bytes.
 const LABEL_BYTES_MAX: usize = 64 * 1024;
 
 /// Validates the name of an object.
-///
-/// # Errors
-/// [`Invalid`] with the expected format.
 pub fn check_name(field: Field, name: &str) -> Result<(), Invalid> {
     let mut bytes = name.bytes();
     let first = bytes.next().is_some_and(|byte| byte.is_ascii_alphanumeric());
@@ -29,9 +25,6 @@ pub fn check_name(field: Field, name: &str) -> Result<(), Invalid> {
 }
 
 /// Validates the name of a network device (`dev_valid_name` of Linux).
-///
-/// # Errors
-/// [`Invalid`] with the expected format.
 pub fn check_device(field: Field, name: &str) -> Result<(), Invalid> {
     let clean = name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/' && byte != b':');
     if (1..=DEVICE_MAX).contains(&name.len()) && clean && name != "." && name != ".." {
@@ -44,9 +37,6 @@ pub fn check_device(field: Field, name: &str) -> Result<(), Invalid> {
 
 /// Validates the name of a new device. [`check_device`] accepts more, because
 /// stored commands pass through it again.
-///
-/// # Errors
-/// [`Invalid`] for a name that the kernel would change or refuse.
 pub fn check_new_device(field: Field, name: &str) -> Result<(), Invalid> {
     check_device(field.clone(), name)?;
     if name.contains('%') {
@@ -59,9 +49,6 @@ pub fn check_new_device(field: Field, name: &str) -> Result<(), Invalid> {
 }
 
 /// Validates the number and size of labels.
-///
-/// # Errors
-/// [`Invalid`] with the limit.
 pub fn check_label_count(labels: &BTreeMap<String, String>) -> Result<(), Invalid> {
     if labels.len() > LABELS_MAX {
         let reason = format!("at most {LABELS_MAX} labels are allowed");

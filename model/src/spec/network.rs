@@ -15,7 +15,6 @@ const MTU_MIN: u32 = 576;
 const MTU_MIN_IPV6: u32 = 1280;
 /// Maximum MTU of a veth device.
 const MTU_MAX: u32 = 65_535;
-/// Maximum number of subnets of a network.
 const SUBNETS_MAX: usize = 1_024;
 /// Reserved network names.
 const PREDEFINED: [&str; 5] = ["bridge", "host", "none", "ingress", "default"];
@@ -23,7 +22,6 @@ const PREDEFINED: [&str; 5] = ["bridge", "host", "none", "ingress", "default"];
 const PREDEFINED_LOCAL: [(&str, Driver); 3] =
     [("bridge", Driver::Bridge), ("host", Driver::Host), ("none", Driver::Null)];
 
-/// Network driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Driver {
     /// VXLAN between nodes.
@@ -44,7 +42,6 @@ pub enum Driver {
     Plugin,
 }
 
-/// Scope of a network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Scope {
     /// One node.
@@ -99,9 +96,6 @@ impl Driver {
     }
 
     /// Checks that the driver supports this scope.
-    ///
-    /// # Errors
-    /// [`Invalid`] with the supported scope.
     pub fn check_scope(self, scope: Scope) -> Result<(), Invalid> {
         let either = matches!(self, Self::Macvlan | Self::Ipvlan | Self::Plugin);
         if either || scope == self.scope() {
@@ -116,14 +110,12 @@ impl Driver {
     }
 }
 
-/// Network configuration given by the user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkSpec {
     /// Unique, ignoring case.
     pub name: String,
     pub driver: Driver,
     pub labels: BTreeMap<String, String>,
-    /// Driver options, as given.
     pub options: BTreeMap<String, String>,
     /// Whether external access is disabled.
     pub internal: bool,
@@ -175,7 +167,6 @@ impl NetworkSpec {
         }
     }
 
-    /// Returns the scope, by default that of the driver.
     pub fn scope(&self) -> Scope {
         self.scope.unwrap_or(self.driver.scope())
     }
@@ -192,9 +183,6 @@ impl NetworkSpec {
     }
 
     /// Validates every field.
-    ///
-    /// # Errors
-    /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
         check_name(Field::NetworkName, &self.name)?;
         if self.ingress && (self.driver != Driver::Overlay || self.internal || self.attachable) {
@@ -218,9 +206,6 @@ impl NetworkSpec {
     }
 
     /// Validates every field of a predefined network.
-    ///
-    /// # Errors
-    /// The first invalid field.
     pub fn check_predefined(&self) -> Result<(), Invalid> {
         if !self.is_predefined() {
             return Err(Invalid::new(Field::NetworkName, &self.name, "the name is not predefined"));

@@ -97,9 +97,7 @@ fn known(driver: Driver) -> &'static [(&'static [&'static str], Kind)] {
     }
 }
 
-/// Option values.
 impl NetworkSpec {
-    /// Returns the requested MTU.
     pub fn mtu(&self) -> Option<u32> {
         self.option(MTU)?.parse().ok()
     }

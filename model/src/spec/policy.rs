@@ -25,9 +25,6 @@ pub struct Policy {
 
 impl Policy {
     /// Validates every field that can be checked without the cluster's state.
-    ///
-    /// # Errors
-    /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
         check_name(Field::PolicyName, &self.name)?;
         if self.ports.len() > POLICY_PORTS_MAX {

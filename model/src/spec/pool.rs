@@ -38,7 +38,6 @@ pub struct PoolSpec {
 }
 
 impl PoolSpec {
-    /// Returns a pool with just this subnet.
     pub fn of(subnet: IpNet) -> Self {
         Self { subnet: Some(subnet), ..Self::default() }
     }

@@ -21,7 +21,6 @@ pub enum PublishMode {
     Host,
 }
 
-/// A published port of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServicePort {
     pub protocol: Protocol,
@@ -40,7 +39,6 @@ pub struct ServicePort {
     pub affinity: bool,
     /// Whether each connection begins with a header of the PROXY protocol, version 2.
     pub proxy_protocol: bool,
-    /// Description for users.
     pub name: String,
 }
 

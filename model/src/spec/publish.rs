@@ -17,9 +17,6 @@ const PORTS_MAX: usize = 4 << 16;
 const ANY_PORT: (u16, u16) = (1, u16::MAX);
 
 /// Validates the number of published or exposed ports.
-///
-/// # Errors
-/// [`Invalid`] with the limit.
 pub fn check_port_count(field: Field, count: usize) -> Result<(), Invalid> {
     if count > PORTS_MAX {
         return Err(Invalid::new(field, count, format!("at most {PORTS_MAX} ports")));

@@ -6,10 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::protocol::InvalidWord;
 
-/// Restart policy of a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Restart {
-    /// Never restart.
     #[default]
     No,
     /// Restart after an exit code other than 0.

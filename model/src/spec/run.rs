@@ -12,7 +12,6 @@ use crate::{
     schema::is_default,
 };
 
-/// Network namespace of a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NetworkMode {
     /// The container's own, connected to the networks of its endpoints.
@@ -32,7 +31,6 @@ pub struct Link {
     pub target: ContainerId,
     /// Name of the other container, as given by the user.
     pub name: String,
-    /// Additional name.
     pub alias: String,
 }
 
@@ -86,7 +84,6 @@ pub struct RunSpec {
     pub network: NetworkMode,
     /// In the order given; empty unless the network mode is `Networks`.
     pub endpoints: Vec<EndpointSpec>,
-    /// Published ports.
     pub publish: Vec<PublishSpec>,
     /// Whether to publish every exposed port on a free host port.
     pub publish_all: bool,
@@ -149,9 +146,6 @@ fn outside_of_service(invalid: Invalid) -> Invalid {
 /// Validation.
 impl RunSpec {
     /// Validates every field that can be checked without the node's state.
-    ///
-    /// # Errors
-    /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
         check_name(Field::ContainerName, &self.name)?;
         self.container.check().map_err(outside_of_service)?;
@@ -229,9 +223,6 @@ impl RunSpec {
 
 impl EndpointSpec {
     /// Validates every field that can be checked without the node's state.
-    ///
-    /// # Errors
-    /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
         for (field, count) in
             [(Field::NetworkAlias, self.aliases.len()), (Field::Link, self.links.len())]

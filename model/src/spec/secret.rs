@@ -11,7 +11,6 @@ use crate::id::SecretId;
 pub const DEFAULT_MODE: u32 = 0o444;
 /// Maximum number of secrets and configs of one container.
 const USES_MAX: usize = 256;
-/// Maximum length of a target.
 const TARGET_MAX: usize = 255;
 
 /// The kinds differ in their size limit and default path, and in whether they can be read back.
@@ -95,7 +94,6 @@ pub struct SecretUse {
     pub target: String,
     pub uid: u32,
     pub gid: u32,
-    /// Permission bits.
     pub mode: u32,
 }
 

@@ -12,9 +12,7 @@ use crate::{id::NetworkId, schema::is_default};
 
 /// Maximum number of replicas of a service: a mistyped number must not fill the log.
 const REPLICAS_MAX: u32 = 10_000;
-/// Maximum number of networks of a service.
 const NETWORKS_MAX: usize = 64;
-/// Maximum number of aliases on a network.
 const ALIASES_MAX: usize = 64;
 /// Default delay before a task is restarted, as in Docker.
 pub const RESTART_DELAY: Duration = Duration::from_secs(5);
@@ -67,7 +65,6 @@ pub enum EndpointMode {
     Dnsrr,
 }
 
-/// A network that the tasks of a service are on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkUse {
     pub network: NetworkId,
@@ -75,7 +72,6 @@ pub struct NetworkUse {
     pub aliases: Vec<String>,
 }
 
-/// Condition for restarting a task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestartCondition {
     /// Always.
@@ -87,7 +83,6 @@ pub enum RestartCondition {
     None,
 }
 
-/// Restart policy of tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestartPolicy {
     pub condition: RestartCondition,
@@ -127,7 +122,6 @@ impl Default for RestartPolicy {
     }
 }
 
-/// Placement of tasks on nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
     /// Constraints, which must all hold.
@@ -147,19 +141,16 @@ pub struct Reservations {
     pub nano_cpus: u64,
 }
 
-/// Service configuration given by the user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceSpec {
     /// Unique, ignoring case; a DNS label.
     pub name: String,
     pub labels: BTreeMap<String, String>,
-    /// Configuration of the tasks' containers.
     pub container: ContainerSpec,
     /// Credentials for the image. They are not copied to tasks: a node asks for them when it pulls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry_auth: Option<super::RegistryAuth>,
     pub mode: Mode,
-    /// Networks of the tasks.
     pub networks: Vec<NetworkUse>,
     pub endpoint_mode: EndpointMode,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -259,9 +250,6 @@ impl ServiceSpec {
     }
 
     /// Validates every field that can be checked without the cluster's state.
-    ///
-    /// # Errors
-    /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
         check_name(Field::ServiceName, &self.name)?;
         // `web.1` is the name of a task, and `web.net` that of the service on a network.

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::{Field, Invalid};
 use crate::schema::is_default;
 
-/// Maximum of any delay.
 const DELAY_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Order of stopping and starting when a task is replaced.
@@ -23,16 +22,13 @@ pub enum UpdateOrder {
 /// Action when a task fails during an update.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FailureAction {
-    /// Pause the update.
     #[default]
     Pause,
-    /// Continue the update.
     Continue,
     /// Restore the previous spec.
     Rollback,
 }
 
-/// Settings for rolling updates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateConfig {
     /// Number of tasks replaced at once; 0: all.

@@ -20,7 +20,6 @@ use crate::{
 /// of an idle UDP flow in connection tracking (30 s).
 const COOLDOWN: Duration = Duration::from_secs(60);
 
-/// Address usage of a subnet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AddressUse {
     /// Number of assignable addresses.
@@ -122,7 +121,6 @@ impl State {
         }
     }
 
-    /// Returns the address usage of a subnet.
     pub fn address_use(&self, network: &Network, subnet: &Subnet) -> AddressUse {
         let inside = |addresses: &[IpAddr]| {
             addresses.iter().filter(|address| subnet.range.contains(*address)).count()

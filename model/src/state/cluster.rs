@@ -15,7 +15,6 @@ use crate::{
 const WIREGUARD_PORT_MAX: u16 = u16::MAX - 2 * LANES_MAX;
 /// Minimum period of key rotations: they take seconds, and would never pause with a shorter one.
 const KEY_ROTATION_MIN: Duration = Duration::from_secs(60);
-/// Maximum lifetime of certificates.
 const CERTIFICATE_EXPIRY_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// Maximum number of additional tokens; expired ones are deleted first.
 const EXTRA_TOKENS_MAX: usize = 1_000;
@@ -92,9 +91,6 @@ impl State {
     }
 
     /// Returns the role that a token grants. All invalid tokens get the same error.
-    ///
-    /// # Errors
-    /// [`Rejected::Token`].
     pub fn role_of_token(&self, secret: &Secret) -> Result<Role, Rejected> {
         let tokens = &self.require_cluster()?.tokens;
         // Compares all bytes, so that the time does not reveal how many match.
@@ -137,9 +133,6 @@ impl State {
 
 impl ClusterSpec {
     /// Validates settings given by an administrator.
-    ///
-    /// # Errors
-    /// The first invalid field.
     pub fn check(&self) -> Result<(), Invalid> {
         check_spec(self)?;
         if self.certificate_expiry > CERTIFICATE_EXPIRY_MAX {

@@ -13,7 +13,6 @@ use crate::{
     spec::{EndpointSpec, NetworkMode, RunSpec},
 };
 
-/// Read access.
 impl State {
     /// Returns all containers of the node, ordered by ID.
     pub fn containers(&self) -> impl Iterator<Item = &Arc<Container>> {
@@ -42,7 +41,6 @@ impl State {
     }
 }
 
-/// Command handlers.
 impl State {
     pub(super) fn create_container(
         &mut self,
@@ -231,7 +229,6 @@ impl State {
     }
 }
 
-/// Validation of containers.
 impl State {
     fn check_no_cluster(&self, name: &str) -> Result<(), Rejected> {
         if self.cluster().is_none() {

@@ -16,7 +16,6 @@ use crate::{
     spec::{Field, Invalid, check_name},
 };
 
-/// Maximum number of aliases of an attachment.
 const ALIASES_MAX: usize = 64;
 
 impl State {

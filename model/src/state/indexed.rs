@@ -16,7 +16,6 @@ use crate::{
     object::{Attachment, Network, Service, Task},
 };
 
-/// Target of a reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Referent {
     Node(NodeId),

@@ -121,9 +121,6 @@ impl State {
     }
 
     /// Chooses the automatic ports of `spec`. Those of `present` keep their numbers.
-    ///
-    /// # Errors
-    /// [`Rejected::Exhausted`] when all automatic ports are in use.
     pub fn choose_ports(
         &self,
         spec: &mut ServiceSpec,

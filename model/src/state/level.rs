@@ -28,7 +28,6 @@ const VIP_HANDOVER: Level = 1;
 const SILENT_TASKS: Level = 1;
 
 impl State {
-    /// Returns the schema level of the cluster.
     pub fn level(&self) -> Level {
         self.level
     }

@@ -107,9 +107,6 @@ impl State {
     }
 
     /// Returns a network by name, ID or unique ID prefix.
-    ///
-    /// # Errors
-    /// See [`Self::container_named`].
     pub fn network_named(&self, text: &str) -> Result<&Arc<Network>, Rejected> {
         let key = |network: &Arc<Network>| network.id.to_string();
         find("network", text, self.networks(), |network| (key(network), &network.spec.name))

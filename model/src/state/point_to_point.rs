@@ -19,7 +19,6 @@ const LONGEST_V4: u8 = 31;
 /// Longest IPv6 prefix with two host addresses (RFC 6164).
 const LONGEST_V6: u8 = 127;
 
-/// Read access.
 impl State {
     /// Returns all point-to-point links, ordered by ID.
     pub fn point_to_point_links(&self) -> impl Iterator<Item = &Arc<PointToPointLink>> {
@@ -39,7 +38,6 @@ impl State {
     }
 }
 
-/// Command handlers.
 impl State {
     pub(super) fn connect_pair(
         &mut self,
@@ -64,7 +62,6 @@ impl State {
         Ok(Applied::of(id))
     }
 
-    /// Deletes the point-to-point links of a deleted container.
     pub(super) fn drop_point_to_point_links(&mut self, container: ContainerId) {
         let gone = self.point_to_point_links().filter(|link| link.end_in(container).is_some());
         let gone: Vec<_> = gone.map(|link| link.id).collect();

@@ -12,12 +12,10 @@ use crate::{
 };
 
 impl State {
-    /// Returns all policies with their networks.
     pub fn policies(&self) -> impl Iterator<Item = (&Arc<Network>, &Arc<Policy>)> {
         self.networks().flat_map(|network| network.policies.iter().map(move |it| (network, it)))
     }
 
-    /// Returns a policy by name, with its network.
     pub fn policy(&self, name: &str) -> Option<(&Arc<Network>, &Arc<Policy>)> {
         self.policies().find(|(_, policy)| policy.name.eq_ignore_ascii_case(name))
     }

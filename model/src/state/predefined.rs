@@ -74,9 +74,6 @@ impl State {
 
     /// Returns the containers whose addresses on the network are outside of these subnets, with
     /// their new addresses.
-    ///
-    /// # Errors
-    /// When the subnets have too few addresses.
     pub fn choose_readdressed(
         &self,
         id: NetworkId,

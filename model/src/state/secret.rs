@@ -45,9 +45,6 @@ impl State {
     }
 
     /// Returns the secret and the content that a service or task refers to.
-    ///
-    /// # Errors
-    /// [`Rejected::NotFound`] if it was removed.
     pub fn secret_content(&self, usage: &SecretUse) -> Result<(&Secret, &SecretData), Rejected> {
         let found = usage.version.and_then(|version| {
             let secret = self.secret(version.id)?;

@@ -198,9 +198,6 @@ impl State {
 
     /// Chooses virtual addresses for `spec`, and keeps those of `present`. Addresses of plugins
     /// follow later, by [`Command::SetVip`](crate::Command::SetVip).
-    ///
-    /// # Errors
-    /// [`Rejected::Exhausted`] when a network has no free address.
     pub fn choose_vips(&self, spec: &ServiceSpec, present: &Vips) -> Result<Vips, Rejected> {
         if spec.endpoint_mode == EndpointMode::Dnsrr {
             return Ok(Vips::new());

@@ -15,7 +15,6 @@ use crate::{
     },
 };
 
-/// Maximum length of the reason for an engine.
 const REASON_MAX: usize = 1_000;
 
 impl State {

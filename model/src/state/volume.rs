@@ -40,7 +40,6 @@ impl State {
         self.forgotten.get(volume).is_some_and(|nodes| nodes.contains(&node))
     }
 
-    /// Returns the mark of a new binding.
     pub fn new_mark(&self, stage: VolumeStage) -> VolumeMark {
         VolumeMark { generation: self.revision + 1, stage }
     }

@@ -314,7 +314,6 @@ fn tries() -> impl Strategy<Value = Try> {
     ]
 }
 
-/// Returns the command of an attempt in this state.
 fn command(state: &State, what: Try) -> Command {
     match what {
         Try::Command(command) => command,

@@ -367,7 +367,6 @@ fn network_option_overrides_default_encryption() {
     assert!(!world.state.network(NET).unwrap().encrypted);
 }
 
-/// An event in a rotation.
 #[derive(Clone, Debug)]
 enum Event {
     /// The node creates the required generations, and deletes the others.

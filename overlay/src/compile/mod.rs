@@ -30,7 +30,6 @@ pub use crate::kernel::Facts;
 /// Desired kernel state, with the dependencies between links and sandboxes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// Objects by namespace.
     pub state: KernelState,
     /// The inner end of each veth, by the name of its end in the host.
     pub pairs: BTreeMap<String, InnerEnd>,
@@ -136,7 +135,6 @@ pub(crate) struct SandboxInputs {
     point_to_point: Vec<(String, PointToPointLink)>,
 }
 
-/// Returns the inputs of one sandbox.
 pub(crate) fn sandbox_inputs(
     dataplane: &Dataplane,
     key: &str,
@@ -241,7 +239,6 @@ pub(crate) fn tunnel_parameters(dataplane: &Dataplane) -> BTreeSet<String> {
     inside.map(|objects| crate::kernel::state::parameters(&objects)).unwrap_or_default()
 }
 
-/// The MTU inside one network.
 fn network_mtu(dataplane: &Dataplane, key: NetworkKey, facts: Facts) -> u32 {
     let Some(network) = dataplane.networks.get(&key) else { return mtu::ETHERNET };
     let vtep = dataplane.underlay.as_ref().map(|underlay| underlay.vtep);
@@ -264,12 +261,10 @@ fn put_all(objects: &mut Objects, new: impl IntoIterator<Item = Object>) {
     }
 }
 
-/// Returns an element of a plain set.
 fn element(set: Set, key: Vec<Field>) -> Object {
     Object::Element(Element { set, key, value: vec![] })
 }
 
-/// Returns the set for the family of an address.
 fn by_family(address: IpAddr, v4: Set, v6: Set) -> Set {
     if address.is_ipv4() { v4 } else { v6 }
 }

@@ -34,7 +34,6 @@ pub struct PointToPointLink {
     pub ends: [PointToPointEnd; 2],
 }
 
-/// One end of a point-to-point link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PointToPointEnd {
     pub sandbox: String,

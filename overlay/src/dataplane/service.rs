@@ -13,7 +13,6 @@ use crate::mac::Mac;
 pub struct Ingress {
     /// Overlays that carry the connections. Their gateway addresses differ on every node.
     pub networks: BTreeMap<NetworkKey, IngressNetwork>,
-    /// Ports by protocol and number.
     pub ports: BTreeMap<(Protocol, u16), BalancedPort>,
     /// Tasks that get no new connections but keep those that they have.
     pub draining: BTreeSet<IpAddr>,
@@ -57,13 +56,11 @@ pub struct OnDemand {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SilentTask {
     pub network: NetworkKey,
-    /// Endpoint of its node.
     pub node: IpAddr,
     pub mac: Mac,
     pub addresses: Vec<IpAddr>,
 }
 
-/// Connections that a policy allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Allowed {
     /// Address of the client.

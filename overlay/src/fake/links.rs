@@ -2,7 +2,6 @@
 
 use super::*;
 
-/// Returns the loopback device of a new namespace.
 pub(super) fn loopback() -> Object {
     Object::Link("lo".to_owned(), Link::bare(LinkKind::Loopback))
 }
@@ -211,7 +210,6 @@ fn half_made(link: &Link) -> Link {
     Link { alias, master: None, port: None, up: false, ..link.clone() }
 }
 
-/// Adds the kernel parameters of a link.
 fn add_parameters(objects: &mut Objects, name: &str) {
     for (parameter, value) in [("rp_filter", "2"), ("src_valid_mark", "0")] {
         let path = format!("net/ipv4/conf/{name}/{parameter}");

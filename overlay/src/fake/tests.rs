@@ -20,7 +20,6 @@ mod parent;
 mod vips;
 use params::{Params, Secret, dataplane, ip, params};
 
-/// One random event.
 #[derive(Clone, Debug)]
 enum Step {
     Want(Params),

@@ -28,7 +28,6 @@ pub enum Feature {
 }
 
 impl Feature {
-    /// Returns the name of the feature.
     pub fn word(self) -> &'static str {
         match self {
             Self::Bridge => "bridge",
@@ -39,14 +38,12 @@ impl Feature {
     }
 }
 
-/// Result of a checkup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Checkup {
     /// Missing features, with the reason.
     pub missing: BTreeMap<Feature, KernelError>,
     /// State of each of our tables in the host; `None` if the table does not exist.
     pub tables: BTreeMap<Table, Option<Integrity>>,
-    /// Our bridges.
     pub bridges: Vec<String>,
     /// Chains of other firewalls on the forward hook.
     pub forward: Vec<Chain>,
@@ -55,9 +52,6 @@ pub struct Checkup {
 }
 
 /// Returns the number of packets that policies have dropped on this host.
-///
-/// # Errors
-/// Fails without permission to open netlink sockets.
 pub fn policy_drops() -> Result<u64, KernelError> {
     let mut socket = Socket::open(libc::NETLINK_NETFILTER)?;
     let counters = ruleset::counters(&mut socket, family(Table::Bridge))?;
@@ -65,9 +59,6 @@ pub fn policy_drops() -> Result<u64, KernelError> {
 }
 
 /// Checks the calling thread's network namespace. Blocks for a few hundred milliseconds.
-///
-/// # Errors
-/// Fails without permission to open netlink sockets.
 pub fn checkup() -> Result<Checkup, KernelError> {
     let mut found = Checkup::default();
     let tries =

@@ -18,7 +18,6 @@ fn align(length: usize) -> usize {
     length.next_multiple_of(4)
 }
 
-/// A message that is being written.
 #[derive(Clone)]
 pub(crate) struct Message {
     bytes: Vec<u8>,
@@ -59,7 +58,6 @@ impl Message {
         Self::new(request.message_type(), NLM_F_REQUEST | flags, &body)
     }
 
-    /// Adds an attribute.
     pub(crate) fn put(&mut self, kind: u16, value: &[u8]) -> &mut Self {
         put(&mut self.bytes, kind, value);
         self
@@ -94,7 +92,6 @@ impl Message {
         self
     }
 
-    /// Returns the finished message.
     pub(crate) fn finish(mut self, sequence: u32) -> Vec<u8> {
         let length = u32::try_from(self.bytes.len()).unwrap_or(u32::MAX);
         self.bytes[0..4].copy_from_slice(&length.to_ne_bytes());
@@ -119,7 +116,6 @@ pub(crate) fn encode(attributes: &[(u16, Vec<u8>)]) -> Vec<u8> {
     bytes
 }
 
-/// A received message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Received<'a> {
     /// `nlmsg_type`.
@@ -134,7 +130,6 @@ pub(crate) struct Received<'a> {
     pub(crate) body: &'a [u8],
 }
 
-/// Returns the messages in a buffer.
 pub(crate) fn messages(buffer: &[u8]) -> impl Iterator<Item = Received<'_>> {
     let mut rest = buffer;
     std::iter::from_fn(move || {
@@ -159,7 +154,6 @@ pub(crate) fn attributes(body: &[u8], offset: usize) -> impl Iterator<Item = (u1
     })
 }
 
-/// Returns the value of one attribute.
 pub(crate) fn attribute(body: &[u8], offset: usize, kind: u16) -> Option<&[u8]> {
     attributes(body, offset).find(|(found, _)| *found == kind).map(|(_, value)| value)
 }

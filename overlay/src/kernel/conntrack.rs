@@ -78,7 +78,6 @@ impl Departed {
     }
 }
 
-/// A tracked connection.
 struct Entry {
     /// Tuple of the client's packets, as the kernel encodes it.
     original: Vec<u8>,

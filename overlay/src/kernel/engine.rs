@@ -12,21 +12,12 @@ use super::KernelError;
 pub trait WireEngine: fmt::Debug + Send {
     /// Returns the last configuration, with each private key replaced by its public key. The
     /// default, if none was set.
-    ///
-    /// # Errors
-    /// Fails if the engine does not answer.
     fn config(&mut self) -> Result<Config, KernelError>;
 
     /// Replaces the configuration.
-    ///
-    /// # Errors
-    /// Fails if the engine does not answer, or rejects the configuration.
     fn configure(&mut self, config: &Config) -> Result<(), KernelError>;
 
     /// Returns the status of the engine.
-    ///
-    /// # Errors
-    /// Fails if the engine does not answer.
     fn status(&mut self) -> Result<Status, KernelError>;
 }
 

@@ -10,7 +10,6 @@ pub enum Family {
 }
 
 impl Family {
-    /// Returns the family of an address.
     pub fn of(address: IpAddr) -> Self {
         if address.is_ipv4() { Self::V4 } else { Self::V6 }
     }

@@ -93,9 +93,6 @@ pub(crate) fn note(run_dir: &Path, path: &str, value: &str) -> Result<(), Kernel
 }
 
 /// Passes bridged frames to other firewalls again, if we have changed that.
-///
-/// # Errors
-/// Fails if a parameter cannot be written, or its record cannot be removed.
 pub fn restore_bridge_filter(run_dir: &Path) -> Result<(), KernelError> {
     for path in BRIDGE_FILTER {
         if remove(&file(run_dir, path))? {

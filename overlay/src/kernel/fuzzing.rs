@@ -49,9 +49,6 @@ impl Question {
 
 /// Sends a request to a kernel that answers each message with the next of these datagrams, and
 /// returns the number of objects read.
-///
-/// # Errors
-/// The error that the caller of that parser gets.
 pub fn ask(question: Question, answers: &[Vec<u8>]) -> Result<usize, KernelError> {
     let mut socket = answering(answers)?;
     let socket = &mut socket;

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use super::{KernelError, route::link, socket::Socket};
 use crate::names::ALIAS_PREFIX;
 
-/// A link of the host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostLink {
     /// Kind, as in `ip -d link`: `bridge`, `veth`, `vxlan`; empty for a physical device.
@@ -16,9 +15,6 @@ pub struct HostLink {
 }
 
 /// Returns the links of the calling thread's network namespace, by name.
-///
-/// # Errors
-/// Fails if the kernel does not list them.
 pub fn host_links() -> Result<BTreeMap<String, HostLink>, KernelError> {
     let links = link::dump(&mut Socket::open(libc::NETLINK_ROUTE)?)?;
     let described = links.into_iter().map(|link| {

@@ -51,7 +51,6 @@ struct Sockets {
     indexes: Indexes,
 }
 
-/// An open sandbox.
 #[derive(Debug)]
 struct Inside {
     reference: NetnsRef,

@@ -62,7 +62,6 @@ pub trait Kernel {
     }
 }
 
-/// Scope of an observation.
 #[derive(Clone, Debug, Default)]
 pub struct Look {
     /// Objects to observe in the host's own namespace, if any.
@@ -71,7 +70,6 @@ pub struct Look {
     pub sandboxes: BTreeMap<String, SandboxLook>,
 }
 
-/// Objects to observe in the host.
 #[derive(Clone, Debug, Default)]
 pub struct HostLook {
     /// Our tunnel endpoint, used to find the MTU of the path to the other nodes.
@@ -90,7 +88,6 @@ pub struct HostLook {
     pub thorough: bool,
 }
 
-/// Objects to observe in a sandbox.
 #[derive(Clone, Debug)]
 pub struct SandboxLook {
     /// Location of the sandbox's namespace. `None`: observe it only if it is still open.
@@ -103,7 +100,6 @@ pub struct SandboxLook {
     pub known_sets: &'static [Set],
 }
 
-/// Result of an observation.
 #[derive(Debug, Default)]
 pub struct Observation {
     /// Our objects. A namespace that could not be observed is absent.
@@ -146,13 +142,11 @@ pub struct Facts {
     pub foreign_drop: bool,
 }
 
-/// Error of a kernel operation.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum KernelError {
     /// A system call or netlink request failed.
     #[error("{what}: {}", std::io::Error::from_raw_os_error(*errno))]
     Refused {
-        /// Operation that failed.
         what: String,
         /// Positive error number.
         errno: i32,
@@ -169,35 +163,22 @@ pub enum KernelError {
     Unstable {
         /// Table that was read.
         what: &'static str,
-        /// Number of attempts.
         tries: u32,
     },
     /// The kernel was built without a feature.
     #[error("this kernel has no {what} ({option})")]
-    Missing {
-        /// Name of the feature.
-        what: &'static str,
-        /// Kernel configuration option.
-        option: &'static str,
-    },
+    Missing { what: &'static str, option: &'static str },
     /// A device already has a user, and does not allow others.
     #[error("{name} is in use and cannot be shared: a passthru network has one member")]
     InUse { name: String },
     /// A device cannot be created because an existing one, not ours, conflicts with it.
     #[error("device {name} conflicts: {why}; if it is unused, run: ip link del {name}")]
-    Conflict {
-        /// The existing device.
-        name: String,
-        /// The property in conflict.
-        why: String,
-    },
+    Conflict { name: String, why: String },
     /// An operation refers to a link that does not exist.
     #[error("link {name} not found")]
     NoLink { name: String },
-    /// An operation refers to a sandbox that is not open.
     #[error("sandbox {key} is not open")]
     NoSandbox { key: String },
-    /// The tunnel's namespace does not exist.
     #[error("the tunnel's network namespace is not open")]
     NoTunnel,
     /// The userspace WireGuard engine did not answer, or rejected the request.

@@ -32,12 +32,10 @@ const SIZES: [u32; 7] = [8000, 1500, 1460, 1440, 1400, 1360, 1340];
 /// The largest packet from each node that has arrived recently, by its endpoint.
 pub type PathMtus = BTreeMap<IpAddr, u32>;
 
-/// The paths of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Paths {
     /// This node's endpoint.
     pub vtep: IpAddr,
-    /// UDP port of VXLAN.
     pub port: u16,
     /// MTU of this node's routes to the others.
     pub mtu: u32,
@@ -82,17 +80,11 @@ pub struct ProbeReader(Socket);
 
 impl ProbeReader {
     /// Opens the table of the calling thread's network namespace.
-    ///
-    /// # Errors
-    /// Fails without permission to open netlink sockets.
     pub fn open() -> Result<Self, KernelError> {
         Socket::open(libc::NETLINK_NETFILTER).map(Self)
     }
 
     /// Returns the MTU of each path on which probes arrive.
-    ///
-    /// # Errors
-    /// Fails if the kernel does not list the sets.
     pub fn read(&mut self) -> Result<PathMtus, KernelError> {
         let mut probes = element::dump(&mut self.0, Set::Probes4)?;
         probes.extend(element::dump(&mut self.0, Set::Probes6)?);

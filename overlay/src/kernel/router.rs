@@ -29,7 +29,6 @@ pub const LINK_LOCAL: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 /// Kind of the host's device through which a guest is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeviceKind {
-    /// A TAP device for a hypervisor to open.
     Tap,
     /// A bridge for a hypervisor to add its own TAP device to.
     Bridge,
@@ -84,7 +83,6 @@ impl Router {
         Self { path: path.to_owned() }
     }
 
-    /// Returns whether the namespace exists.
     pub fn exists(&self) -> bool {
         NetnsHandle::open_mounted(&self.path).is_some()
     }

@@ -46,7 +46,6 @@ pub(crate) fn packet_socket(device: u32, ether_type: u16) -> io::Result<OwnedFd>
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(fd) }
 }
 
-/// Sets an integer socket option.
 pub(crate) fn set_option(fd: &OwnedFd, level: i32, name: i32, value: i32) -> io::Result<()> {
     let length = size_of::<i32>() as libc::socklen_t;
     // SAFETY: the pointer is to `length` readable bytes.

@@ -16,7 +16,6 @@ pub(crate) fn read<'a>(paths: impl IntoIterator<Item = &'a String>) -> Vec<Objec
     paths.into_iter().collect::<BTreeSet<_>>().into_iter().filter_map(value).collect()
 }
 
-/// Writes one parameter.
 pub(crate) fn write(path: &str, setting: &Setting) -> Result<(), KernelError> {
     if path == "net/ipv6/conf/all/forwarding" && setting.text() == "1" {
         keep_router_advertisements();

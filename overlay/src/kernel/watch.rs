@@ -99,9 +99,6 @@ pub struct Watcher {
 impl Watcher {
     /// Starts to listen in the calling thread's namespace. The receiver's number grows with each
     /// burst of relevant events.
-    ///
-    /// # Errors
-    /// Fails if a socket or the thread cannot be created.
     pub fn start(dirty: Arc<Mutex<Dirty>>) -> Result<(Self, watch::Receiver<u64>), KernelError> {
         let fail = |error: io::Error| KernelError::io("netlink notifications", &error);
         let route = listen(

@@ -99,7 +99,6 @@ pub(crate) fn refusal(errno: i32) -> KernelError {
     }
 }
 
-/// Queries the ID of the family.
 pub(crate) fn family(socket: &mut Socket) -> Result<Family, KernelError> {
     let header = [CTRL_CMD_GETFAMILY, 1, 0, 0];
     let mut question = Message::new(GENL_ID_CTRL, NLM_F_REQUEST | NLM_F_ACK, &header);
@@ -120,7 +119,6 @@ pub(crate) fn family(socket: &mut Socket) -> Result<Family, KernelError> {
     }
 }
 
-/// Reads a device.
 pub(crate) fn read(socket: &mut Socket, family: Family, index: u32) -> Result<Device, KernelError> {
     let header = [WG_CMD_GET_DEVICE, WG_GENL_VERSION, 0, 0];
     let mut question = Message::new(family.0, NLM_F_REQUEST | NLM_F_DUMP, &header);
@@ -204,7 +202,6 @@ fn get_endpoint(bytes: &[u8]) -> Option<SocketAddr> {
     Some(SocketAddr::new(address, port))
 }
 
-/// Returns the message that sets attributes of a device.
 pub(crate) fn change(family: Family, index: u32, attributes: &[WireguardAttribute]) -> Message {
     let mut body = vec![0; attributes.buffer_len()];
     attributes.emit(&mut body);

@@ -6,7 +6,6 @@ use crate::compile::{TUNNEL_USERS, Wanted};
 use crate::kernel::KernelError;
 use crate::kernel::state::{Field, Netns, Object, Op};
 
-/// Result of a reconciliation.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// Executed operations in their order, failed ones included.
@@ -27,7 +26,6 @@ pub struct Report {
     pub underlay_mtu: Option<u32>,
 }
 
-/// Hint for the administrator if [`Report::foreign_drop`] is set.
 pub const FOREIGN_DROP_HINT: &str = "weft doctor names the chain and prints a rule for it";
 
 impl Report {
@@ -55,7 +53,6 @@ impl Report {
     }
 }
 
-/// One operation that failed.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{op}: {error}")]
 pub struct Failure {

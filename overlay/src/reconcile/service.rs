@@ -93,9 +93,6 @@ impl Reconciler {
     }
 
     /// Does the same with another userspace engine.
-    ///
-    /// # Errors
-    /// As [`Self::new`].
     pub fn with_engine(
         run_dir: &Path,
         engine: Box<dyn WireEngine>,

@@ -45,7 +45,6 @@ impl Space {
         space
     }
 
-    /// Runs `work` in the namespace.
     pub fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         let (tell, told) = mpsc::channel();
         let job: Job = Box::new(move || drop(tell.send(work())));
@@ -336,7 +335,6 @@ pub fn local(number: u8) -> NetworkKey {
     NetworkKey::Local([0, 0, 0, 0, 0, number])
 }
 
-/// Returns a bridge like that of a `network create`.
 pub fn bridge(device: &str) -> Bridge {
     Bridge {
         device: device.to_owned(),

@@ -15,7 +15,6 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct Client(UnixStream);
 
-/// Error of a call.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     #[error("the userspace WireGuard engine is not reachable")]
@@ -28,9 +27,6 @@ pub enum ClientError {
 
 impl Client {
     /// Connects to the engine of a run directory.
-    ///
-    /// # Errors
-    /// Fails if no engine runs there.
     pub fn connect(run_dir: &Path) -> Result<Self, ClientError> {
         let stream = UnixStream::connect(run_dir.join(SOCKET))?;
         stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
@@ -47,9 +43,6 @@ impl Client {
     }
 
     /// Returns the engine's configuration, to be compared with [`Config::without_private_keys`].
-    ///
-    /// # Errors
-    /// As [`Self::set`].
     pub fn get(&mut self) -> Result<Config, ClientError> {
         match self.call(Call::Get)? {
             Response::Config(config) => Ok(config),
@@ -60,9 +53,6 @@ impl Client {
     }
 
     /// Returns the engine's status.
-    ///
-    /// # Errors
-    /// As [`Self::set`].
     pub fn status(&mut self) -> Result<Status, ClientError> {
         match self.call(Call::Status)? {
             Response::Status(status) => Ok(status),
@@ -73,9 +63,6 @@ impl Client {
     }
 
     /// Stops the engine. The TAP devices stay, because they belong to the daemon.
-    ///
-    /// # Errors
-    /// As [`Self::set`].
     pub fn stop(&mut self) -> Result<(), ClientError> {
         self.done(Call::Stop)
     }

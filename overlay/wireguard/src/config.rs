@@ -17,7 +17,6 @@ pub type Mac = [u8; 6];
 pub struct Key(pub [u8; 32]);
 
 impl Key {
-    /// Returns the public half of a private key.
     pub fn public(&self) -> Self {
         Self(PublicKey::from(&StaticSecret::from(self.0)).to_bytes())
     }
@@ -65,7 +64,6 @@ pub struct Identity {
     pub ports: Vec<u16>,
 }
 
-/// Another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
     /// Destination of packets to the node, until an authentic packet arrives from elsewhere.
@@ -87,7 +85,6 @@ pub struct PeerIdentity {
     pub ports: Vec<u16>,
 }
 
-/// One encrypted network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Network {
     /// Name of the TAP device that is this network's port on its bridge: created by the daemon,

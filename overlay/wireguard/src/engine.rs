@@ -63,9 +63,6 @@ pub enum Refused {
 
 impl Engine {
     /// Starts an engine without a configuration.
-    ///
-    /// # Errors
-    /// Fails if no thread can be started.
     pub fn new() -> io::Result<Self> {
         let shared = Arc::new(Shared::default());
         let theirs = Arc::clone(&shared);
@@ -195,7 +192,6 @@ impl Engine {
         self.tables.config.without_private_keys()
     }
 
-    /// Returns the status of the engine.
     pub fn status(&self) -> Status {
         let mut counters = self.ended.clone();
         let mut devices = BTreeMap::new();

@@ -28,9 +28,6 @@ pub struct Receiver {
 impl Receiver {
     /// Creates a receiver with this configuration, in which nodes have one lane. The ports are
     /// opened in the calling thread's network namespace.
-    ///
-    /// # Errors
-    /// Fails if the configuration is invalid or a port is in use.
     pub fn new(config: Config) -> io::Result<Self> {
         let tables = Arc::new(Tables::new(config).map_err(io::Error::other)?);
         let shared = Arc::new(Shared::default());
@@ -60,7 +57,6 @@ impl Receiver {
         self.lane.step();
     }
 
-    /// Returns its counters.
     pub fn status(&mut self) -> Status {
         let mut counters = self.lane.counters();
         counters.merge(lock(&self.shared.counters).clone());
@@ -71,9 +67,6 @@ impl Receiver {
 }
 
 /// Decodes a message of the daemon, and returns it encoded again.
-///
-/// # Errors
-/// Fails if the bytes are not such a message.
 pub fn request(mut bytes: &[u8]) -> io::Result<Vec<u8>> {
     let read: message::Request = message::read(&mut bytes)?;
     if let message::Call::Set(config) = &read.call {
@@ -86,9 +79,6 @@ pub fn request(mut bytes: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 /// Decodes an answer of the engine, and returns it encoded again.
-///
-/// # Errors
-/// Fails if the bytes are not such a message.
 pub fn response(mut bytes: &[u8]) -> io::Result<Vec<u8>> {
     let read: message::Response = message::read(&mut bytes)?;
     let mut out = Vec::new();

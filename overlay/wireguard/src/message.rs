@@ -13,7 +13,6 @@ pub const VERSION: u32 = 1;
 /// Longest message, in bytes: a configuration of a million interfaces.
 const MAX_MESSAGE: usize = 128 << 20;
 
-/// Request of the daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
     /// [`VERSION`] of the sender.
@@ -21,23 +20,16 @@ pub struct Request {
     pub call: Call,
 }
 
-/// Operation of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Call {
-    /// Replace the configuration.
     Set(Config),
-    /// Return the configuration.
     Get,
-    /// Return the status.
     Status,
-    /// Stop the engine.
     Stop,
 }
 
-/// Response of the engine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Response {
-    /// The operation has succeeded.
     Done,
     /// The operation was rejected, and nothing has changed; the reason, with its causes.
     Refused(String),
@@ -46,7 +38,6 @@ pub enum Response {
     Status(Status),
 }
 
-/// Writes one message.
 pub fn write(to: &mut impl Write, message: &impl Serialize) -> io::Result<()> {
     let body = rmp_serde::to_vec(message).map_err(io::Error::other)?;
     let length = u32::try_from(body.len()).map_err(io::Error::other)?;
@@ -55,7 +46,6 @@ pub fn write(to: &mut impl Write, message: &impl Serialize) -> io::Result<()> {
     to.write_all(&bytes)
 }
 
-/// Reads one message.
 pub fn read<T: DeserializeOwned>(from: &mut impl Read) -> io::Result<T> {
     let mut length = [0; 4];
     from.read_exact(&mut length)?;

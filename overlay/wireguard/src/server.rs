@@ -59,9 +59,6 @@ fn failed(what: impl Into<String>) -> impl FnOnce(io::Error) -> RunError {
 
 /// Runs the engine of a run directory until it is told to stop or receives SIGTERM or SIGINT. It
 /// does nothing until it is configured.
-///
-/// # Errors
-/// Fails if another engine runs there, or if the socket cannot be created.
 pub fn run(run_dir: &Path) -> Result<(), RunError> {
     let (sender, ended) = mpsc::channel();
     // Before the first thread is started, so that all threads block the signals and only the one
@@ -176,7 +173,6 @@ fn respond(request: Request, engine: &Mutex<Engine>) -> Response {
     }
 }
 
-/// Returns an error and its causes in one line.
 fn with_causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

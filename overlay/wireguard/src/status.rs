@@ -32,12 +32,9 @@ pub enum Reason {
     Congested,
 }
 
-/// Status of the engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
-    /// Version of the program.
     pub version: String,
-    /// Process ID.
     pub pid: u32,
     /// Status of the nodes, by number.
     pub peers: BTreeMap<u64, PeerStatus>,

@@ -24,13 +24,10 @@ pub struct Tables {
     pub own: Vec<OwnIdentity>,
     /// Nodes with an interface on each network, which receive broadcasts.
     pub members_by_network: BTreeMap<u32, BTreeSet<u64>>,
-    /// Owner of each public key.
     pub key_owners: BTreeMap<Key, u64>,
-    /// Nodes by their configured address.
     pub nodes_by_address: BTreeMap<IpAddr, Vec<u64>>,
 }
 
-/// One of this node's identities.
 #[derive(Clone)]
 pub struct OwnIdentity {
     /// Public half of its key.
@@ -50,7 +47,6 @@ impl std::fmt::Debug for OwnIdentity {
     }
 }
 
-/// Why a configuration is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadConfig {
     #[error("identities must all have the same number of ports, from 1 to {MAX_LANES}")]
@@ -89,7 +85,6 @@ impl Tables {
         Ok(Self { config, own, members_by_network, key_owners, nodes_by_address })
     }
 
-    /// Returns the number of lanes of this node.
     pub fn lanes(&self) -> usize {
         self.own.first().map_or(0, |own| own.ports.len())
     }
@@ -117,12 +112,10 @@ impl Tables {
             || self.key_owners.keys().any(|key| !next.key_owners.contains_key(key))
     }
 
-    /// Returns the identity with this public key, if it is ours.
     pub fn own_of(&self, public: &Key) -> Option<&OwnIdentity> {
         self.own.iter().find(|own| own.public == *public)
     }
 
-    /// Returns the node and the identity with this public key.
     pub fn peer_of(&self, public: &Key) -> Option<(u64, &Node, &PeerIdentity)> {
         let number = self.key_owners.get(public)?;
         let node = self.config.nodes.get(number)?;

@@ -43,7 +43,6 @@ impl Limiters {
     }
 }
 
-/// Configuration of the verifier.
 #[derive(Default)]
 pub struct Rules {
     pub tables: Arc<Tables>,

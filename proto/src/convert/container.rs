@@ -12,7 +12,6 @@ use weft_model::spec::{
 use super::{secret, value};
 use crate::v1;
 
-/// Converts a spec to its message.
 pub fn spec(spec: &ContainerSpec) -> v1::ContainerSpec {
     let ContainerSpec {
         image,
@@ -334,7 +333,6 @@ pub fn ulimit_of(wire: &v1::Ulimit) -> Ulimit {
     Ulimit { name: name.to_ascii_lowercase(), soft, hard }
 }
 
-/// Converts a mount to its message.
 pub fn mount(mount: &Mount) -> v1::Mount {
     match mount {
         Mount::Bind { source, target, access, missing, propagation } => v1::Mount {

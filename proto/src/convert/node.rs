@@ -28,7 +28,6 @@ const PLUGINS_MAX: usize = 256;
 /// Maximum number of unavailable ports that are stored for a node.
 const UNAVAILABLE_PORTS_MAX: usize = 1_024;
 
-/// Converts a role to its protobuf value.
 pub fn role(role: Role) -> v1::Role {
     match role {
         Role::Worker => v1::Role::Worker,
@@ -37,9 +36,6 @@ pub fn role(role: Role) -> v1::Role {
 }
 
 /// Parses a role; `None` if it is unspecified.
-///
-/// # Errors
-/// A value that is unknown to this version.
 pub fn role_of(wire: i32) -> Result<Option<Role>, Invalid> {
     match v1::Role::try_from(wire) {
         Ok(v1::Role::Unspecified) => Ok(None),
@@ -49,7 +45,6 @@ pub fn role_of(wire: i32) -> Result<Option<Role>, Invalid> {
     }
 }
 
-/// Converts an availability to its protobuf value.
 pub fn availability(availability: Availability) -> v1::Availability {
     match availability {
         Availability::Active => v1::Availability::Active,
@@ -59,9 +54,6 @@ pub fn availability(availability: Availability) -> v1::Availability {
 }
 
 /// Parses an availability; `None` if it is unspecified.
-///
-/// # Errors
-/// A value that is unknown to this version.
 pub fn availability_of(wire: i32) -> Result<Option<Availability>, Invalid> {
     match v1::Availability::try_from(wire) {
         Ok(v1::Availability::Unspecified) => Ok(None),
@@ -72,7 +64,6 @@ pub fn availability_of(wire: i32) -> Result<Option<Availability>, Invalid> {
     }
 }
 
-/// Converts a node state to its protobuf value.
 pub fn state(state: NodeState) -> v1::NodeState {
     match state {
         NodeState::Unknown => v1::NodeState::Unknown,
@@ -82,7 +73,6 @@ pub fn state(state: NodeState) -> v1::NodeState {
     }
 }
 
-/// Converts a node spec to its message.
 pub fn spec(spec: &NodeSpec) -> v1::NodeSpec {
     let NodeSpec { role, availability, labels } = spec.clone();
     v1::NodeSpec {
@@ -156,7 +146,6 @@ fn plugins(plugins: &BTreeSet<NodePlugin>) -> Vec<v1::NodePlugin> {
     plugins.map(|NodePlugin { kind, name }| v1::NodePlugin { kind, name }).collect()
 }
 
-/// Converts a node description to its message.
 pub fn description(description: &NodeDescription) -> v1::NodeDescription {
     let NodeDescription {
         hostname,
@@ -217,9 +206,6 @@ pub fn private_addr(description: &NodeDescription) -> String {
 }
 
 /// Parses a node description from its message.
-///
-/// # Errors
-/// The first field that cannot be parsed or is too long.
 pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Invalid> {
     let v1::NodeDescription {
         hostname,

@@ -4,7 +4,6 @@ use weft_model::spec::{ContainerSpec, ImagePin, RegistryAuth};
 
 use crate::v1;
 
-/// Converts the pin of a spec to its message.
 pub fn pin(spec: &ContainerSpec) -> Option<v1::ImagePin> {
     let ImagePin { digest, platforms } = spec.image_pin.clone()?;
     Some(v1::ImagePin { image: spec.image.clone(), digest, platforms })
@@ -17,7 +16,6 @@ pub(super) fn pin_of(wire: &v1::ServiceSpec) -> Option<ImagePin> {
     (image == container.image).then_some(ImagePin { digest, platforms })
 }
 
-/// Converts credentials to their message.
 pub fn credentials(auth: RegistryAuth) -> v1::RegistryCredentials {
     let RegistryAuth { username, password, identity_token, registry_token, image: _ } = auth;
     v1::RegistryCredentials { username, password, identity_token, registry_token }

@@ -120,9 +120,6 @@ pub fn passed_firewalls(state: &State, ports: &[ServicePort]) -> Vec<String> {
 }
 
 /// Parses a port from its message.
-///
-/// # Errors
-/// The first field that cannot be parsed.
 pub fn spec_of(wire: &v1::ServicePort) -> Result<ServicePort, Invalid> {
     let v1::ServicePort {
         protocol,

@@ -21,9 +21,7 @@ use crate::v1;
 const HOST: &str = "host";
 const NONE: &str = "none";
 const CONTAINER: &str = "container:";
-/// Default network of a container.
 const DEFAULT_NETWORK: &str = "bridge";
-/// Largest port number.
 const PORT_MAX: u32 = 65_535;
 
 /// Lookup of IDs by the names in messages.
@@ -32,24 +30,16 @@ pub trait Resolve {
     type Error: From<Invalid>;
 
     /// Returns the ID and scope of the network with this name or ID.
-    ///
-    /// # Errors
-    /// When there is no such network.
     fn network(&self, text: &str) -> Result<(NetworkId, Scope), Self::Error>;
 
     /// Returns the ID of the container with this name or ID.
-    ///
-    /// # Errors
-    /// When there is no such container.
     fn container(&self, text: &str) -> Result<ContainerId, Self::Error>;
 }
 
 /// Lookup of names for messages by ID.
 pub trait Names {
-    /// Returns the name of a network.
     fn network(&self, id: NetworkId) -> String;
 
-    /// Returns the name of a container.
     fn container(&self, id: ContainerId) -> String;
 }
 
@@ -153,9 +143,6 @@ fn endpoints_of<R: Resolve>(
 }
 
 /// Parses the attachment to a network from its message.
-///
-/// # Errors
-/// See [`spec_of`].
 pub fn endpoint_of<R: Resolve>(
     wire: &v1::EndpointSpec,
     resolve: &R,
@@ -356,7 +343,6 @@ pub fn binding(binding: &PortBinding) -> v1::PortBinding {
     }
 }
 
-/// Returns the state for a value of `Container.status`.
 pub fn container_state(word: &str) -> v1::ContainerState {
     match word {
         "created" => v1::ContainerState::Created,

@@ -11,7 +11,6 @@ use weft_model::{
 use super::value;
 use crate::v1;
 
-/// Converts a kind to its protobuf value.
 pub fn kind(kind: SecretKind) -> v1::SecretKind {
     match kind {
         SecretKind::Secret => v1::SecretKind::Secret,
@@ -20,9 +19,6 @@ pub fn kind(kind: SecretKind) -> v1::SecretKind {
 }
 
 /// Parses a kind.
-///
-/// # Errors
-/// For an unknown number.
 pub fn kind_of(wire: i32) -> Result<SecretKind, Invalid> {
     match v1::SecretKind::try_from(wire) {
         Ok(v1::SecretKind::Unspecified | v1::SecretKind::Secret) => Ok(SecretKind::Secret),
@@ -38,9 +34,6 @@ pub fn spec(spec: &SecretSpec) -> v1::SecretSpec {
 }
 
 /// Parses a spec from its message.
-///
-/// # Errors
-/// For an unknown kind.
 pub fn spec_of(wire: &v1::SecretSpec) -> Result<SecretSpec, Invalid> {
     let v1::SecretSpec { kind, name, labels, template, data: _ } = wire;
     Ok(SecretSpec {

@@ -6,13 +6,10 @@ use weft_model::{Change, TunnelReport, command::TaskReport};
 
 use crate::{msgpack, v1::session_response};
 
-/// Error for bytes that cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot decode the {what}")]
 pub struct Unreadable {
-    /// Name of the message.
     pub what: &'static str,
-    /// Error of the decoder.
     pub source: msgpack::Error,
 }
 
@@ -38,7 +35,6 @@ pub struct DecodedUpdate {
 }
 
 impl AssignmentsUpdate {
-    /// Converts the update to its message.
     pub fn to_wire(&self) -> session_response::Assignments {
         session_response::Assignments {
             complete: self.complete,
@@ -50,9 +46,6 @@ impl AssignmentsUpdate {
 
     /// Parses an update from its message. Single changes that cannot be decoded, because a later
     /// release wrote them, are skipped.
-    ///
-    /// # Errors
-    /// [`Unreadable`] when the bytes are not a list of changes.
     pub fn from_wire(wire: &session_response::Assignments) -> Result<DecodedUpdate, Unreadable> {
         let (changes, unreadable) = match decode("assignments", &wire.changes) {
             Ok(changes) => (changes, Vec::new()),
@@ -78,15 +71,11 @@ pub struct Reports {
 }
 
 impl Reports {
-    /// Encodes the reports.
     pub fn to_wire(&self) -> Vec<u8> {
         encode(self)
     }
 
     /// Decodes the reports.
-    ///
-    /// # Errors
-    /// [`Unreadable`] when the bytes are not reports.
     pub fn from_wire(bytes: &[u8]) -> Result<Self, Unreadable> {
         decode("reports", bytes)
     }
@@ -98,9 +87,6 @@ pub fn tunnel_to_wire(report: &TunnelReport) -> Vec<u8> {
 }
 
 /// Decodes a node's report about its WireGuard keys.
-///
-/// # Errors
-/// [`Unreadable`] when the bytes are not such a report.
 pub fn tunnel_from_wire(bytes: &[u8]) -> Result<TunnelReport, Unreadable> {
     decode("tunnel report", bytes)
 }

@@ -84,7 +84,6 @@ fn status(status: &TaskStatus) -> v1::TaskStatus {
     }
 }
 
-/// Converts a task state to its protobuf value.
 pub fn task_state(state: TaskState) -> v1::TaskState {
     match state {
         TaskState::New => v1::TaskState::New,
@@ -102,7 +101,6 @@ pub fn task_state(state: TaskState) -> v1::TaskState {
     }
 }
 
-/// Converts a desired state to its protobuf value.
 pub fn desired(desired: Desired) -> v1::DesiredState {
     match desired {
         Desired::Running => v1::DesiredState::Running,

@@ -33,7 +33,6 @@ pub fn time(stamp: &prost_types::Timestamp) -> Time {
     Time(seconds.saturating_mul(MILLIS).saturating_add(millis))
 }
 
-/// Converts a duration to its message.
 pub fn duration(span: Duration) -> prost_types::Duration {
     prost_types::Duration {
         seconds: span.as_secs().min(SPAN_SECONDS_MAX) as i64,
@@ -42,9 +41,6 @@ pub fn duration(span: Duration) -> prost_types::Duration {
 }
 
 /// Parses a duration.
-///
-/// # Errors
-/// When the duration is negative; the error names `field`.
 pub fn span(
     field: Field,
     wire: Option<&prost_types::Duration>,
@@ -66,7 +62,6 @@ pub(super) fn parse<T: FromStr>(field: Field, text: &str, what: &str) -> Result<
     text.parse().map_err(|_| Invalid::new(field, text, format!("must be {what}")))
 }
 
-/// Parses an IP address.
 pub(super) fn address(field: Field, text: &str) -> Result<IpAddr, Invalid> {
     parse(field, text, "an IPv4 or IPv6 address")
 }

@@ -36,7 +36,6 @@ pub const USER: &str = "ann";
 pub const PASSWORD: &str = "s3cret: ü";
 pub const IDENTITY: &str = "identity+token/1";
 
-/// A received request.
 #[derive(Debug, Clone)]
 pub struct Seen {
     pub method: Method,

@@ -19,7 +19,6 @@ const HEADER: usize = 12;
 const POINTER: u8 = 0xc0;
 /// Maximum size of a response, as announced by EDNS (RFC 6891). It has space for many addresses.
 const LARGEST: u16 = 4096;
-/// Timeout for a response.
 const TIMEOUT: Duration = Duration::from_millis(100);
 const TYPE_A: u16 = 1;
 

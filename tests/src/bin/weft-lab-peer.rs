@@ -17,7 +17,6 @@ use nix::{
 
 const USAGE: &str = "usage: weft-lab-peer serve PORT | tcp HOST PORT | udp HOST PORT COUNT | shout HOST PORT | flow HOST PORT
        weft-lab-peer stamp | greet PORT | dial HOST PORT CLIENTS SECONDS";
-/// Timeout for a response.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay between two lines or packets.
 const STEP: Duration = Duration::from_millis(20);

@@ -22,12 +22,10 @@ impl Cgroups {
         Self { dirs: made.filter(|dir| create(dir).is_ok()).collect() }
     }
 
-    /// Returns existing cgroups by their paths.
     pub fn found(dirs: Vec<PathBuf>) -> Self {
         Self { dirs }
     }
 
-    /// Creates a child cgroup.
     pub fn child(&self, name: &str) -> Self {
         let made = self.dirs.iter().map(|dir| dir.join(name));
         Self { dirs: made.filter(|dir| create(dir).is_ok()).collect() }

@@ -2,7 +2,6 @@
 
 use std::{path::PathBuf, process::Command};
 
-/// A completed command.
 #[derive(Debug, Clone)]
 pub struct Output {
     /// Command line, for messages.

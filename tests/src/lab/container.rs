@@ -9,7 +9,6 @@ use super::{
     wait::eventually,
 };
 
-/// A container of one host.
 #[derive(Clone)]
 pub struct Container<'a> {
     host: &'a Host,
@@ -17,7 +16,6 @@ pub struct Container<'a> {
 }
 
 impl Host {
-    /// Returns the running containers of a service on this host.
     pub fn containers(&self, service: &str) -> Vec<Container<'_>> {
         let filter = format!("service={service}");
         let list = self.weft(&["ps", "--filter", &filter, "-q", "--no-trunc"]).ok();
@@ -35,7 +33,6 @@ impl Host {
         })
     }
 
-    /// Returns the container with this name or ID.
     pub fn container_named(&self, name: &str) -> Container<'_> {
         Container::new(self, name)
     }
@@ -94,7 +91,6 @@ impl<'a> Container<'a> {
         self.exec(&["ping", "-c1", "-W1", target]).text()
     }
 
-    /// Pings until there is a reply.
     #[track_caller]
     pub fn pings(&self, target: &str) {
         eventually(&format!("{} pings {target}", self.id), TIMEOUT, || self.ping(target));

@@ -41,7 +41,6 @@ impl<'a> Docker<'a> {
         docker
     }
 
-    /// Returns the directory of a host's engine.
     pub fn dir(host: &Host) -> PathBuf {
         host.state_dir().with_file_name("docker")
     }

@@ -21,14 +21,12 @@ use super::{
     wait::eventually,
 };
 
-/// A host of the lab.
 pub struct Host {
     number: usize,
     namespaces: Namespaces,
     dir: PathBuf,
     cgroups: Cgroups,
     daemon: RefCell<Option<Child>>,
-    /// Whether the daemon has its own clock.
     own_clock: Cell<bool>,
     /// Program of the daemon and the command line.
     program: RefCell<PathBuf>,
@@ -178,7 +176,6 @@ impl Host {
         self.wait_until_ready();
     }
 
-    /// Waits until the daemon responds.
     #[track_caller]
     pub fn wait_until_ready(&self) {
         eventually(&format!("the daemon of {} responds", self.name()), TIMEOUT, || {
@@ -266,7 +263,6 @@ impl Host {
             .expect("the daemon can be started")
     }
 
-    /// Kills the daemon with SIGKILL.
     pub fn kill9(&self) {
         let mut child = self.daemon.borrow_mut().take().expect("the daemon is running");
         child.kill().expect("the daemon can be killed");
@@ -325,7 +321,6 @@ impl Host {
         std::iter::once(program).chain(args.iter().map(|arg| (*arg).to_owned())).collect()
     }
 
-    /// Runs a shell script on this host.
     pub fn sh(&self, script: &str) -> Output {
         let mut output = self.namespaces.run(&["sh", "-ec", script], &[("WEFT_HOST", &self.uri())]);
         output.command = format!("{}# {script}", self.name());
@@ -337,7 +332,6 @@ impl Host {
         self.namespaces.run(argv, &[])
     }
 
-    /// Returns a command that will run on this host.
     pub fn command(&self, argv: &[&str]) -> std::process::Command {
         let mut command = self.namespaces.command(argv);
         command.env("WEFT_HOST", self.uri());
@@ -364,7 +358,6 @@ impl Host {
         .ok();
     }
 
-    /// Returns the cgroups of this host's containers.
     pub fn container_cgroups(&self) -> Vec<String> {
         let own: Vec<_> = self.cgroups.dirs().to_vec();
         let below = self.cgroups.below();

@@ -221,7 +221,6 @@ impl Lab {
         self.hosts().map(|host| host.container(&name)).collect()
     }
 
-    /// Returns the lab's directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -245,7 +244,6 @@ impl Lab {
         }
     }
 
-    /// Returns the panics in the logs of all daemons.
     fn panics(&self) -> Vec<String> {
         let mut found = Vec::new();
         for host in &self.hosts {

@@ -21,14 +21,12 @@ use super::{
     net::Net,
 };
 
-/// Timeout for one manager.
 const MANAGER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a request over all managers.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay between two attempts.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Backend for the attachments of one host.
 pub(super) struct SimAttachmentBackend {
     pub(super) machine: Machine,
     pub(super) net: Net,

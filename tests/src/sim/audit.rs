@@ -34,11 +34,9 @@ struct Seen {
 /// Counters of the checks, which show that the checks have run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Figures {
-    /// Number of checked states.
     pub(super) checked: u64,
     /// Number of states that were compared with another manager's state at the same revision.
     pub(super) compared: u64,
-    /// Highest revision.
     pub(super) revision: u64,
     /// Number of tasks that were created while another task of the same slot existed.
     pub(super) replacements: u64,
@@ -104,7 +102,6 @@ impl Audit {
         }
     }
 
-    /// Returns the newest state that any manager has applied.
     pub(super) fn newest(&self) -> Arc<State> {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         seen.states.values().next_back().cloned().unwrap_or_default()

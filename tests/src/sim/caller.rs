@@ -16,7 +16,6 @@ use super::{
     trace::Trace,
 };
 
-/// Timeout for one response.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay between two attempts.
 pub(super) const RETRY: Duration = Duration::from_millis(200);
@@ -27,7 +26,6 @@ pub(super) enum Outcome {
     Refused { status: Status, tries: u32 },
 }
 
-/// A caller.
 pub(super) struct Caller {
     /// Name in the trace.
     pub(super) name: String,
@@ -52,7 +50,6 @@ impl Caller {
         Self { name: name.to_owned(), net, trace, expected, random, calls: 0, manager: 1 }
     }
 
-    /// Returns a new request ID.
     pub(super) fn new_request_id(&mut self) -> String {
         self.calls += 1;
         format!("{}-request-{:06}", self.name, self.calls)

@@ -6,7 +6,6 @@ use rand::{RngExt as _, rngs::StdRng};
 
 use super::{HOSTS, MANAGERS, host::Death, ids::HostId, net::Impairment};
 
-/// A single fault.
 #[derive(Clone, Debug)]
 pub(super) enum Fault {
     Kill(HostId, Death),
@@ -36,7 +35,6 @@ pub(super) enum Fault {
     RotateDuringPartition,
     /// Ends all containers while the kernel of one machine rejects every operation.
     StuckKernel,
-    /// Ends all containers.
     EndContainers,
 }
 

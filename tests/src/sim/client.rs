@@ -36,17 +36,13 @@ use super::{
 
 /// Maximum delay between two calls.
 const PAUSE: Duration = Duration::from_millis(700);
-/// Maximum number of services of one client.
 const SERVICES_MAX: usize = 3;
-/// Maximum number of networks of one client.
 const NETWORKS_MAX: usize = 2;
-/// Maximum number of replicas.
 const REPLICAS_MAX: u32 = 3;
 /// Number of addresses that the members of a network may need at the end. A /29 network has five
 /// addresses; one is reserved for a task that starts before the old one ends.
 const MEMBERS_MAX: usize = 4;
 
-/// A client.
 pub(super) struct Client {
     pub(super) caller: Caller,
     pub(super) stop: Arc<AtomicBool>,
@@ -318,7 +314,6 @@ impl Client {
 
     // ---- external namespaces
 
-    /// Attaches a new namespace to a network.
     async fn attach(&mut self, network: String) {
         let name = self.new_name('a');
         let host = self.caller.random.random_range(1..=HOSTS);

@@ -79,7 +79,6 @@ pub(super) fn duplicate_tasks(hosts: &[Host]) -> Vec<String> {
     found
 }
 
-/// Returns the nodes that differ from the expected state.
 pub(super) fn nodes(hosts: &[Host], state: &State, entries: &Entries) -> Vec<String> {
     let mut found = Vec::new();
     for host in hosts {

@@ -51,7 +51,6 @@ const SUBNET: u8 = 29;
 pub(super) const KEY_ROTATION: Duration = Duration::from_secs(60);
 /// Timeout for the removal of a demoted manager from Raft before its store is closed.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for one join request.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay between join requests.
 const JOIN_RETRY: Duration = Duration::from_millis(500);
@@ -71,7 +70,6 @@ pub(super) struct Site {
     pub(super) links: Links,
     /// Membership data and the manager's store.
     pub(super) disk: Disk,
-    /// State directory of the worker.
     pub(super) dir: Arc<TempDir>,
     pub(super) machine: Machine,
     /// Assignments that may be in effect on this host.
@@ -96,7 +94,6 @@ impl Site {
     }
 }
 
-/// Returns the initial membership of a host.
 pub(super) fn first_member(host: HostId) -> Member {
     let managers = (1..=MANAGERS).map(address).collect();
     Member { node: node_id(host, 0), number: host.into(), role: role(host), managers }
@@ -110,7 +107,6 @@ fn role(host: HostId) -> Role {
     if host <= MANAGERS { Role::Manager } else { Role::Worker }
 }
 
-/// Returns the description that a host reports.
 pub(super) fn description(host: HostId, level: Level) -> NodeDescription {
     NodeDescription {
         hostname: host_name(host),
@@ -173,7 +169,6 @@ pub(super) async fn run(site: Site, slots: Slots, start: u64) {
     daemon.follow_role(&worker).await;
 }
 
-/// Daemon of a cluster member.
 struct MemberDaemon {
     site: Site,
     slots: Slots,
@@ -350,7 +345,6 @@ async fn open(
     Manager::open_on(config, backend, transport).await
 }
 
-/// Creates the cluster and adds all hosts.
 async fn create_cluster(site: &Site, manager: &Manager) -> Result<(), String> {
     let (worker, manager_secret) = SECRETS;
     let cluster = Cluster {

@@ -27,14 +27,12 @@ pub(super) struct Disk(Arc<Mutex<DiskState>>);
 struct DiskState {
     member: Option<Member>,
     raft: MemoryDisk,
-    /// Time that the disk takes to sync.
     sync_time: Duration,
     /// Number of times that this machine has started to join as a new node.
     generation: u8,
 }
 
 impl Disk {
-    /// Returns the disk of an initial member.
     pub(super) fn new(member: Member) -> Self {
         let (raft, sync_time) = (MemoryDisk::default(), Duration::ZERO);
         Self(Arc::new(Mutex::new(DiskState {
@@ -89,7 +87,6 @@ impl Disk {
         disk.raft.set_sync_time(disk.sync_time);
     }
 
-    /// Erases all data.
     pub(super) fn erase(&self) {
         self.lock().member = None;
         self.erase_raft();

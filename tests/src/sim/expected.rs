@@ -31,7 +31,6 @@ pub(super) struct Entries {
     pub(super) attachments: BTreeMap<String, AttachmentEntry>,
     /// Node of each machine.
     pub(super) nodes: BTreeMap<HostId, NodeEntry>,
-    /// Number of acknowledged calls.
     pub(super) acknowledged: u64,
     /// Number of rejected calls.
     pub(super) refused: u64,
@@ -50,7 +49,6 @@ pub(super) struct ServiceEntry {
 #[derive(Clone, Debug)]
 pub(super) struct AttachmentEntry {
     pub(super) host: HostId,
-    /// Path of the namespace.
     pub(super) path: PathBuf,
     pub(super) network: String,
 }
@@ -62,7 +60,6 @@ pub(super) struct NodeEntry {
     pub(super) availability: Availability,
 }
 
-/// Certainty that an entry is correct.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Certainty {
     /// The last call was acknowledged.
@@ -73,7 +70,6 @@ pub(super) enum Certainty {
 }
 
 impl ExpectedState {
-    /// Returns the expected state of a new cluster.
     pub(super) fn new() -> Self {
         let node = |host| {
             let role = if host <= MANAGERS { Role::Manager } else { Role::Worker };

@@ -24,7 +24,6 @@ pub(super) enum Death {
     PowerCut,
 }
 
-/// Condition of a daemon.
 #[derive(Debug)]
 enum Condition {
     Running,
@@ -35,13 +34,11 @@ enum Condition {
     Dead(Death),
 }
 
-/// One machine.
 pub(super) struct Host {
     pub(super) site: Site,
     pub(super) slots: Slots,
     condition: Condition,
     runtime: Option<Runtime>,
-    /// Number of starts of the daemon.
     starts: u64,
 }
 

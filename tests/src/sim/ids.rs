@@ -29,7 +29,6 @@ pub(super) fn address(host: HostId) -> SocketAddr {
     SocketAddr::from(([192, 0, 2, host], 2377))
 }
 
-/// Returns the host with this address.
 pub(super) fn host_at(address: &str) -> Option<HostId> {
     let address: SocketAddr = address.parse().ok()?;
     (1..=HOSTS).find(|host| self::address(*host) == address)

@@ -14,7 +14,6 @@ use super::machine::Machine;
 /// Maximum time to read the kernel's state, in milliseconds.
 const OBSERVE_MAX: u64 = 15;
 
-/// Kernel shared with the machine.
 pub(super) struct SharedKernel(pub(super) Machine);
 
 impl Kernel for SharedKernel {

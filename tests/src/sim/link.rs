@@ -28,7 +28,6 @@ use super::{
 /// Time after which a stalled stream breaks, like the keep-alive timeout of connections between
 /// nodes.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout to open a session.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// All sessions. Clones share them.
@@ -43,7 +42,6 @@ struct Link {
     manager: HostId,
     up: Queue<FromWorker>,
     down: Queue<Down>,
-    /// Assignments that the worker has received in this session.
     received: Assignments,
     tracker: AssignmentTracker,
     stalled_since: Option<u64>,

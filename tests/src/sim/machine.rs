@@ -31,7 +31,6 @@ const PARAMETERS: [(&str, &str); 8] = [
     ("net/ipv4/neigh/default/gc_thresh3", "1024"),
     ("net/ipv6/neigh/default/gc_thresh1", "128"),
 ];
-/// MTU of the underlay network.
 const MTU: u32 = 1500;
 /// Exit code of a container that was ended by SIGTERM.
 const TERMINATED: i32 = 143;
@@ -53,7 +52,6 @@ pub(super) struct Machine {
 pub(super) struct Inner {
     pub(super) random: StdRng,
     pub(super) containers: BTreeMap<ContainerId, Container>,
-    /// External network namespaces.
     pub(super) namespaces: BTreeMap<PathBuf, Identity>,
     /// Namespaces that the daemon keeps open, by the ID of the attachment.
     pub(super) held: BTreeMap<ContainerId, PathBuf>,
@@ -64,7 +62,6 @@ pub(super) struct Inner {
     last_pid: i32,
     /// Whether containers end by themselves, and operations of the runtime fail at random.
     pub(super) random_faults: bool,
-    /// Number of changes in the kernel.
     pub(super) changes: u64,
     /// Sandboxes with manual changes, as reported by the kernel's events.
     pub(super) dirty: BTreeSet<String>,
@@ -261,7 +258,6 @@ impl Machine {
         all.iter().for_each(|id| inner.end(id, CRASHED));
     }
 
-    /// Ends all random faults.
     pub(super) fn stop_random_faults(&self) {
         let mut inner = self.lock();
         inner.random_faults = false;
@@ -284,7 +280,6 @@ impl Inner {
         self.ends.insert((at, id.clone()), code);
     }
 
-    /// Ends a container if it is running.
     pub(super) fn end(&mut self, id: &ContainerId, code: i32) {
         let Some(container) = self.containers.get_mut(id) else { return };
         if container.phase != Phase::Running {

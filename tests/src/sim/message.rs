@@ -12,7 +12,6 @@ use weft_worker::attach::AttachmentRequest;
 
 use super::ids::HostId;
 
-/// Message between hosts.
 #[derive(Clone, Debug)]
 pub(super) enum Message {
     /// From one manager's store to another's. `sender` is the member number in the certificate.
@@ -27,7 +26,6 @@ pub(super) enum Message {
     Answer { call: u64, answer: Answer },
 }
 
-/// Response to a request.
 #[derive(Clone, Debug)]
 pub(super) enum Answer {
     Raft(Bytes),
@@ -35,11 +33,9 @@ pub(super) enum Answer {
     Local(LocalReply),
     /// The session is open.
     Taken,
-    /// Connection refused.
     Refused,
 }
 
-/// Request to a manager.
 #[derive(Clone, Debug)]
 pub(super) enum Call {
     CreateNetwork(CreateNetworkRequest),
@@ -62,13 +58,10 @@ pub(super) enum Call {
 #[derive(Clone, Debug)]
 pub(super) enum Response {
     Empty,
-    /// Current spec of the service.
     Service(Box<ServiceSpec>),
-    /// Member number of a new node.
     NodeNumber(u64),
 }
 
-/// Response to a request.
 pub(super) type Reply = Result<Response, Status>;
 
 /// Returns whether the result of a call with this code is unknown, so that it must be repeated.
@@ -84,7 +77,6 @@ pub(super) fn is_retryable(code: Code) -> bool {
     )
 }
 
-/// Request to a daemon.
 #[derive(Clone, Debug)]
 pub(super) enum LocalCall {
     Attach(AttachmentRequest),
@@ -92,7 +84,6 @@ pub(super) enum LocalCall {
     Detach(String),
 }
 
-/// Response of a daemon.
 #[derive(Clone, Debug)]
 pub(super) enum LocalReply {
     Done,

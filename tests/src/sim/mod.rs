@@ -50,7 +50,6 @@ pub use world::{RunReport, run};
 
 /// Number of hosts that are managers at first. Managers are also workers.
 const MANAGERS: u8 = 3;
-/// Number of hosts.
 const HOSTS: u8 = 8;
 /// Simulated time of one step, and the minimum latency of a message.
 const TICK: Duration = Duration::from_millis(5);

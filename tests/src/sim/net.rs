@@ -35,7 +35,6 @@ pub(super) struct Arrival {
     pub(super) message: Message,
 }
 
-/// Impairments of all messages.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Impairment {
     /// Inverse probability of a lost message; 0 for none.
@@ -92,7 +91,6 @@ impl Net {
         self.lock().cut.insert((from, to));
     }
 
-    /// Ends all cuts.
     pub(super) fn heal(&self) {
         self.lock().cut.clear();
     }
@@ -127,7 +125,6 @@ impl Net {
         self.lock().stream_delay()
     }
 
-    /// Returns a new unique number.
     pub(super) fn number(&self) -> u64 {
         self.lock().number()
     }

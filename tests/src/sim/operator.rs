@@ -28,11 +28,8 @@ use super::{
 
 /// Maximum delay between two operations.
 const PAUSE: Duration = Duration::from_millis(1_500);
-/// Maximum number of managers.
 const MANAGERS_MAX: usize = 5;
-/// Maximum number of drained nodes.
 const DRAINED_MAX: usize = 3;
-/// Timeout for the voters to match the managers.
 const VOTERS_TIMEOUT: Duration = Duration::from_secs(6);
 /// Maximum time between the loss of a machine and the start of its replacement, in milliseconds.
 const REPLACEMENT_DELAY_MAX: u64 = 3_000;
@@ -52,7 +49,6 @@ impl FaultQueue {
     }
 }
 
-/// The operator.
 pub(super) struct Operator {
     pub(super) caller: Caller,
     pub(super) stop: Arc<AtomicBool>,

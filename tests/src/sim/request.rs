@@ -118,7 +118,6 @@ async fn perform(manager: &Manager, api: &Api, call: Call) -> Reply {
     }
 }
 
-/// Creates a request of a local administrator.
 fn by_administrator<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     let origin = Origin { credential: Credential::Local, source: None, asked: None, detour: false };

@@ -25,7 +25,6 @@ const STORMY_TICKS: u32 = 480;
 const CALM_TICKS: u32 = 1_200;
 const NODES: u8 = 4;
 
-/// Result of a run.
 #[derive(Debug, Default)]
 pub struct Report {
     /// Events, one line each.
@@ -49,7 +48,6 @@ struct World {
     election: Time,
 }
 
-/// Runs the simulation of `seed`.
 pub fn run(seed: u64) -> Report {
     let mut random = StdRng::seed_from_u64(seed);
     let mut world = World {

@@ -28,7 +28,6 @@ const SHORT_LIVED: u32 = 6;
 /// Exit code for a command that is not found.
 const NOT_FOUND: i32 = 127;
 
-/// Runtime of the containers of one machine.
 pub(super) struct FakeRuntime {
     machine: Machine,
     ended: broadcast::Sender<Ended>,
@@ -44,7 +43,6 @@ impl FakeRuntime {
         tokio::time::sleep(Duration::from_millis(millis)).await;
     }
 
-    /// Creates the network namespace of a container.
     fn open(&self, id: &ContainerId) -> Result<Created, Error> {
         let mut inner = self.machine.lock();
         let shim = inner.pid();

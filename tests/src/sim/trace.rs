@@ -24,7 +24,6 @@ impl Trace {
         (self.print)(&format!("{:>7} {who:<4} {what}", self.clock.now()));
     }
 
-    /// Records a violation.
     pub(super) fn violated(&self, who: &str, what: impl std::fmt::Display) {
         let line = format!("{:>7} {who:<4} VIOLATION: {what}", self.clock.now());
         (self.print)(&line);

@@ -34,7 +34,6 @@ struct Inner {
     applied: bool,
     /// Facts that all these revisions have in common.
     common: Facts,
-    /// Number of changes.
     changes: u64,
 }
 

@@ -48,23 +48,19 @@ use super::{
     tracker::AssignmentTracker,
 };
 
-/// Timeout for the creation of the cluster.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for convergence after the last fault.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval between checks for convergence.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum and maximum time until the keys are due for rotation when fault injection starts, in
 /// milliseconds.
 const KEY_TIME_LEFT: (u64, u64) = (2_000, 9_000);
 /// Changes the seed for targeted faults, so that their random numbers differ from the others.
 const TARGETED_SEED: u64 = 0x5eed;
-/// Number of clients.
 const CLIENT_COUNT: u64 = 3;
 /// Maximum error of a host's wall clock, in milliseconds.
 const SKEW_MAX: i64 = 300;
 
-/// Result of a run.
 #[derive(Debug)]
 pub struct RunReport {
     /// Lines of all violations.
@@ -90,12 +86,10 @@ struct World {
     hosts: Vec<Host>,
     clients: Runtime,
     expected: ExpectedState,
-    /// Whether clients must stop.
     stop: Arc<AtomicBool>,
     /// Random numbers for targeted faults. They are separate, so that targeted faults do not change
     /// the random ones.
     targeted_random: StdRng,
-    /// Faults requested by the operator.
     fault_queue: FaultQueue,
     /// Scheduled faults, by time and then in the order of scheduling.
     scheduled: BTreeMap<(u64, u64), Fault>,

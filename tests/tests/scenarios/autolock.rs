@@ -8,7 +8,6 @@ use weft_tests::{Host, Lab, Output, eventually};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const LOCKED: &str = "this manager is locked: run weft cluster unlock";
-/// Secret in the environment of a service.
 const SECRET: &str = "hunter2-in-the-environment";
 
 /// Runs `weft ARGS` with a key on standard input.

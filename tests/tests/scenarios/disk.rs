@@ -15,7 +15,6 @@ fn state(host: &Host) -> String {
     host.state_dir().display().to_string()
 }
 
-/// Fills the disk of a host completely.
 fn fill(host: &Host) {
     // Delayed writes can need less space than was reserved for them.
     for (name, size) in [("fill", "64k"), ("fill.rest", "1k"), ("fill.last", "1k")] {

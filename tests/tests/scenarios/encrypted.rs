@@ -71,7 +71,6 @@ fn kill_engine(host: &Host) -> u32 {
     pid
 }
 
-/// An external network namespace.
 struct ExternalNetns(Child);
 
 impl ExternalNetns {

@@ -18,7 +18,6 @@ pub enum Event {
     Lose(Target, Loss, Absence),
 }
 
-/// Fault of a bad release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     NoImage,

@@ -127,7 +127,6 @@ impl Journal {
         self.record().requests[id].end = Some((self.now(), outcome));
     }
 
-    /// Begins an outage.
     pub fn excuse(&self, excuse: Excuse) {
         self.record().outages.push(Outage { excuse, from: self.now(), until: None });
     }

@@ -58,7 +58,6 @@ fn service(name: String, replicas: u32, network: Option<String>) -> v1::ServiceS
     }
 }
 
-/// Creates a service and returns its ID.
 async fn create(client: &Client, spec: v1::ServiceSpec) -> Result<String> {
     let request = v1::CreateServiceRequest { spec: Some(spec), ..Default::default() };
     Ok(client.services().create(request).await?.into_inner().service.unwrap_or_default().id)

@@ -150,7 +150,6 @@ impl Drop for AttachInput {
     }
 }
 
-/// Terminal of the main process.
 #[derive(Clone, Debug)]
 pub struct AttachTerminal {
     id: ContainerId,
@@ -159,15 +158,11 @@ pub struct AttachTerminal {
 
 impl AttachTerminal {
     /// Sets the window size. Before the start, it becomes the initial size.
-    ///
-    /// # Errors
-    /// If the shim has exited.
     pub async fn resize(&self, size: WindowSize) -> Result<(), Error> {
         Shim::connect(&self.id, &self.layout).await?.resize(size).await
     }
 }
 
-/// Attaches to the container of the given shim.
 pub(super) async fn attach(
     config: &super::ContainerConfig,
     layout: Layout,

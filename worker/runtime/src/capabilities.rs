@@ -35,9 +35,6 @@ pub(crate) enum DeviceGuard {
 
 /// Returns the sorted set of `CAP_X` names. As in Docker, a capability added by name wins over any
 /// drop, and ALL stands for every capability in `all`.
-///
-/// # Errors
-/// `Error::BadCapability` with the unknown name.
 fn effective(
     add: &[String],
     drop: &[String],
@@ -60,9 +57,6 @@ fn effective(
 }
 
 /// Returns the capabilities of a container.
-///
-/// # Errors
-/// As for `effective`.
 pub(crate) fn of(config: &ContainerConfig, guard: DeviceGuard) -> Result<BTreeSet<String>, Error> {
     // The upper bound: a daemon that runs in a container may itself have fewer.
     let all = caps::read(None, caps::CapSet::Bounding).unwrap_or_default();

@@ -13,11 +13,9 @@ use weft_model::spec::{
 
 const ALL: &str = "all";
 const HINT: &str = "for NVIDIA GPUs: nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml";
-/// Names of the fields that are read.
 const FIELDS: &str = "kind devices name containerEdits env additionalGids deviceNodes path hostPath \
                       permissions mounts containerPath options hooks hookName args timeout";
 
-/// Additions to a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edits {
     pub(super) env: Vec<String>,
@@ -162,7 +160,6 @@ impl Edits {
         }
     }
 
-    /// Appends the hooks to those of a bundle.
     pub(super) fn add_hooks(&self, bundle: &mut Value) {
         for (stage, hooks) in &self.hooks {
             let all = &mut bundle["hooks"][stage];

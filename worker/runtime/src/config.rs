@@ -25,7 +25,6 @@ pub enum Image {
     },
 }
 
-/// Network namespace of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NetNamespace {
     /// A new one, held by the shim, with DNS sockets.

@@ -23,8 +23,6 @@ pub(super) struct Confinement {
 }
 
 impl Confinement {
-    /// # Errors
-    /// `BadCapability`.
     pub(super) fn of(config: &ContainerConfig, guard: DeviceGuard) -> Result<Self, Error> {
         Ok(Self {
             capabilities: capabilities::of(config, guard)?,

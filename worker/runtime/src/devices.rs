@@ -53,9 +53,6 @@ pub(super) fn protect_directories(devices: &[Device]) {
 }
 
 /// Returns the devices in a container's configuration; a privileged container gets all.
-///
-/// # Errors
-/// `Device` if a path does not exist or is no device.
 pub(super) fn of(config: &ContainerConfig) -> Result<Vec<Device>, Error> {
     let mut found = Vec::new();
     if config.spec.privileged {
@@ -88,7 +85,6 @@ pub(super) fn of(config: &ContainerConfig) -> Result<Vec<Device>, Error> {
     Ok(found)
 }
 
-/// Returns the access rules for these devices.
 pub(super) fn rules(config: &ContainerConfig, devices: &[Device]) -> Devices {
     if config.allows_all_devices() {
         return Devices::All;
@@ -136,7 +132,6 @@ fn device(path: &Path, target: &Path, rights: &str) -> Option<Device> {
     })
 }
 
-/// Returns the entry of a bundle.
 pub(super) fn entry(device: &Device) -> LinuxDevice {
     let mut entry = LinuxDevice::default();
     entry

@@ -84,9 +84,6 @@ pub(super) fn netns(pid: i32) -> PathBuf {
 impl Embedded {
     /// Creates the two directories and opens the programs. `list` finds the containers of an
     /// earlier daemon.
-    ///
-    /// # Errors
-    /// If a directory cannot be created or the helper cannot be opened.
     pub fn new(config: EmbeddedConfig) -> Result<Self, Error> {
         let mut protected = Vec::new();
         for dir in [&config.run_dir, &config.state_dir] {
@@ -254,7 +251,6 @@ impl Embedded {
         StoredContainer::load(&self.layout(id))?.ok_or_else(|| Error::NotFound { id: id.clone() })
     }
 
-    /// Connects to the shim of an existing container.
     async fn shim(&self, id: &ContainerId) -> Result<Shim, Error> {
         Shim::connect(id, &self.exists(id)?).await
     }
@@ -301,9 +297,6 @@ impl Embedded {
 
     /// Stops a container and leaves what a reboot would: its state directory, from which it can be
     /// renewed.
-    ///
-    /// # Errors
-    /// If a process cannot be killed, or a cgroup or directory cannot be removed.
     pub async fn unload(&self, id: &ContainerId) -> Result<(), Error> {
         let _guard = self.lock_changes(id).await;
         self.unwatch(id);

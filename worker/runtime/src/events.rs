@@ -17,7 +17,6 @@ static PAST: Mutex<VecDeque<Arc<Event>>> = Mutex::new(VecDeque::new());
 static LIVE: LazyLock<broadcast::Sender<Arc<Event>>> =
     LazyLock::new(|| broadcast::Sender::new(KEPT));
 
-/// Publishes an event of this node.
 pub fn publish(kind: &str, action: &str, id: impl ToString, attributes: &[(&str, &str)]) {
     publish_in("local", kind, action, id.to_string(), attributes);
 }

@@ -30,7 +30,6 @@ use crate::{
     stored::StoredContainer, verbs,
 };
 
-/// Queued signals for one command.
 const SIGNAL_QUEUE: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,9 +90,6 @@ impl ExecSession {
     }
 
     /// Returns the exit code, or 128 + signal for a command killed by a signal. Cancel-safe.
-    ///
-    /// # Errors
-    /// If the helper died.
     pub async fn wait(&mut self) -> Result<i32, Error> {
         let joined = (&mut self.task).await;
         joined
@@ -119,7 +115,6 @@ pub(super) struct ExecRequest {
     pub confinement: Confinement,
     pub supervised: bool,
     pub user: String,
-    /// Additional groups.
     pub groups: Vec<String>,
     /// HOME is already set in `env`.
     pub home: bool,

@@ -41,9 +41,6 @@ pub struct Holders {
 
 impl Holders {
     /// Keeps sockets below `run_dir` and status files below `state_dir`.
-    ///
-    /// # Errors
-    /// If the shim's program cannot be loaded into memory.
     pub fn new(run_dir: &Path, state_dir: &Path) -> Result<Self, Error> {
         Ok(Self {
             run_dir: run_dir.join(DIRECTORY),
@@ -58,17 +55,11 @@ impl Holders {
     }
 
     /// Returns the sockets of a running holder.
-    ///
-    /// # Errors
-    /// If there is none.
     pub async fn find(&self, id: &ContainerId) -> Result<DnsSockets, Error> {
         Shim::connect(id, &self.layout(id)).await?.dns().await
     }
 
     /// Returns the sockets in the namespace at `netns`, starting a holder if none runs.
-    ///
-    /// # Errors
-    /// If a holder cannot be started there.
     pub async fn ensure(&self, id: &ContainerId, netns: &Path) -> Result<DnsSockets, Error> {
         self.ensure_as(HOLD, id, netns).await
     }
@@ -98,9 +89,6 @@ impl Holders {
     }
 
     /// Lets a holder in the host's namespace own these ports, and returns those that are in use.
-    ///
-    /// # Errors
-    /// If the holder cannot be started, or does not answer.
     pub async fn publish(
         &self,
         id: &ContainerId,

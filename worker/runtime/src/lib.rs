@@ -159,9 +159,6 @@ pub trait Runtime: Send + Sync + 'static {
     async fn list(&self) -> Result<Vec<Found>, Error>;
 
     /// Checks whether a directory can be the image of a container.
-    ///
-    /// # Errors
-    /// `Rootfs`, `RootfsNotDirectory`, `RootfsIsOurs`.
     async fn check_image(&self, _dir: &Path) -> Result<(), Error> {
         Ok(())
     }

@@ -20,10 +20,8 @@ pub use record::{LogRecord, OutputStream};
 
 /// Interval at which a follower checks for new output.
 pub(super) const FOLLOW_POLL: Duration = Duration::from_millis(50);
-/// Queued records for one reader.
 const QUEUE: usize = 8;
 
-/// Selection of log records.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LogQuery {
     /// Continue until the container has ended.

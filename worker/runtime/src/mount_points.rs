@@ -23,7 +23,6 @@ use super::{
 /// Maximum number of links in one path, see path_resolution(7).
 const LINKS_MAX: usize = 40;
 
-/// Opens a path inside `root`.
 pub(super) fn open(root: &Path, path: &Path) -> io::Result<OwnedFd> {
     open_inside(&File::open(root)?.into(), path, OFlag::empty())
 }

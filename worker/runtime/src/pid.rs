@@ -5,7 +5,6 @@ use std::{fs, path::Path};
 
 use super::{ContainerId, Phase, layout::Layout, status::ShimStatus};
 
-/// Returns the status that the shim has saved.
 pub(super) fn saved_status(layout: &Layout) -> Option<ShimStatus> {
     ShimStatus::parse(&fs::read_to_string(layout.status()).ok()?)
 }

@@ -4,13 +4,11 @@ use std::net::SocketAddr;
 
 use weft_model::spec::Protocol;
 
-/// A host port that is published for a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostPort {
     pub protocol: Protocol,
     /// Address on the host. An IPv6 address does not accept IPv4.
     pub listen: SocketAddr,
-    /// Address of the container.
     pub target: SocketAddr,
     /// Whether forwarded TCP connections begin with a PROXY protocol header.
     pub proxy_protocol: bool,

@@ -33,9 +33,6 @@ pub(super) const MARKER: &str = ".dockerenv";
 pub(super) const MTAB: &str = "etc/mtab";
 
 /// Returns the directories of an image, the top one first.
-///
-/// # Errors
-/// `LayerMissing`, or those of [`image_dir`].
 pub(crate) fn image_dirs(
     image: &Image,
     layout: &Layout,
@@ -56,9 +53,6 @@ pub(crate) fn image_dirs(
 }
 
 /// Resolves the image's directory and checks that it is a directory outside of Weft's own.
-///
-/// # Errors
-/// `Rootfs` if it cannot be accessed, `RootfsNotDirectory`, `RootfsIsOurs`.
 pub(crate) fn image_dir(dir: &Path, own: &[PathBuf]) -> Result<PathBuf, Error> {
     let failed = |source| Error::Rootfs { dir: dir.to_owned(), source };
     let real = fs::canonicalize(dir).map_err(failed)?;

@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-/// Lifecycle phase of a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// The shim runs and the network namespace exists; the command is not started.
     Created,
-    /// The command is being started.
     Starting,
     Running,
     Exited(Exit),

@@ -15,7 +15,6 @@ use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use crate::log::{self, Header};
 use crate::sys;
 
-/// Maximum number of attached clients.
 pub const MAX_ATTACHED: usize = 64;
 /// Maximum bytes of an input packet; the daemon sends no larger ones.
 const INPUT: usize = 4 << 10;
@@ -40,7 +39,6 @@ pub struct Attached {
     input: Vec<u8>,
 }
 
-/// Result of forwarding input.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum InputProgress {
     Nothing,
@@ -86,7 +84,6 @@ impl Attached {
         !self.backlog.is_empty()
     }
 
-    /// Whether the client is finished.
     pub fn is_done(&self, ended: bool) -> bool {
         let fed = ended || !self.input_open;
         let told = self.output_closed || self.hung_up || (ended && !self.behind());

@@ -34,7 +34,6 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// Command line arguments.
 pub struct Args {
     pub id: String,
     pub run_dir: PathBuf,

@@ -32,7 +32,6 @@ pub const MAX_CLIENTS: usize = 16;
 /// Maximum length of a request; `start` has a command line of a few paths.
 const MAX_REQUEST: usize = 64 << 10;
 
-/// Event that a client waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Waiting {
     Nothing,
@@ -48,7 +47,6 @@ pub struct Client {
     passed: Vec<OwnedFd>,
 }
 
-/// A complete request.
 pub struct Request {
     pub fields: Vec<Vec<u8>>,
     pub passed: Vec<OwnedFd>,

@@ -11,7 +11,6 @@ use crate::sys;
 /// Chunks forwarded in one direction before others get their turn.
 const CHUNKS: usize = 4;
 
-/// One of the two sockets.
 struct ProxySocket {
     socket: TcpStream,
     /// Data from the other socket that is not written yet.

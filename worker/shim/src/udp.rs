@@ -18,7 +18,6 @@ const IDLE: Duration = Duration::from_secs(90);
 const SWEEP: Duration = Duration::from_secs(10);
 /// Datagrams forwarded before others get their turn.
 const DATAGRAMS: usize = 64;
-/// Maximum length of a datagram.
 const MAX_DATAGRAM: usize = 64 << 10;
 
 /// A sender to a port.
@@ -123,7 +122,6 @@ impl Flows {
         Ok(token)
     }
 
-    /// Returns the port of a sender.
     pub fn port(&self, token: u64) -> Option<u64> {
         self.all.get(&token).map(|flow| flow.port)
     }

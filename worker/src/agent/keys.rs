@@ -29,9 +29,6 @@ pub struct KeyStore {
 
 impl KeyStore {
     /// Loads the keys of a state directory.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub fn open(state_dir: &Path, cipher: Cipher, choice: Choice) -> Result<Self, KeyError> {
         let files = files::Files::new(state_dir, cipher);
         let keys = files.load()?;
@@ -52,9 +49,6 @@ impl KeyStore {
     }
 
     /// Writes the keys again with the current encryption.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub fn encrypt(&self) -> io::Result<()> {
         self.files.encrypt(&self.end.borrow().keys)
     }

@@ -42,7 +42,6 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// Time for which a withdrawal is tried, which includes the election of a leader.
 const WITHDRAW_WITHIN: Duration = Duration::from_secs(4);
 
-/// Reason for ending the process.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Ending {
     /// Another one takes over.
@@ -62,7 +61,6 @@ pub(crate) struct Orders {
     pub(crate) boot: String,
     pub(crate) managers: Vec<SocketAddr>,
     pub(crate) private_paths: weft_identity::PrivatePaths,
-    /// Tasks that run.
     pub(crate) tasks: Vec<TaskId>,
 }
 

@@ -17,7 +17,6 @@ use super::{Sources, refusal};
 /// Ordered log records. A slow reader blocks the reading of the files; a disconnect ends it.
 pub(super) type Records = Pin<Box<dyn Stream<Item = Result<v1::LogRecord, Status>> + Send>>;
 
-/// Converts the selection of a request.
 pub(super) fn query(request: &ContainerLogsRequest) -> Result<LogQuery, Status> {
     let since = match request.since {
         Some(stamp) => Some(
@@ -31,7 +30,6 @@ pub(super) fn query(request: &ContainerLogsRequest) -> Result<LogQuery, Status> 
     Ok(LogQuery { follow: request.follow, tail, since })
 }
 
-/// Starts reading a log.
 pub(super) async fn read(
     sources: &Sources,
     id: &ContainerId,

@@ -22,7 +22,6 @@ pub(super) const PART: usize = 1 << 18;
 
 pub(super) type Answers<T> = BoxStream<'static, Result<T, Status>>;
 
-/// Streams the archive that `write` writes.
 pub(super) fn archive(
     images: &Arc<Images>,
     write: impl FnOnce(&Store, &mut dyn Write) -> Result<(), Error> + Send + 'static,

@@ -21,9 +21,6 @@ pub type Held = Option<DnsSockets>;
 #[async_trait]
 pub trait AttachmentBackend: Send + Sync + 'static {
     /// Checks the namespace at `path`, which is to get an interface `ifname`, if one is given.
-    ///
-    /// # Errors
-    /// If it cannot be attached.
     fn inspect(
         &self,
         path: &Path,
@@ -34,15 +31,9 @@ pub trait AttachmentBackend: Send + Sync + 'static {
     fn is_there(&self, path: &Path, identity: &Identity) -> bool;
 
     /// Returns the sockets of a running holder.
-    ///
-    /// # Errors
-    /// If there is none.
     async fn find(&self, id: &ContainerId) -> Result<Held, Error>;
 
     /// Returns the sockets in the namespace at `netns`, starting a holder if none runs.
-    ///
-    /// # Errors
-    /// If a holder cannot be started there.
     async fn ensure(&self, id: &ContainerId, netns: &Path) -> Result<Held, Error>;
 
     /// Stops a holder, if there is one.
@@ -77,7 +68,6 @@ pub trait AttachmentBackend: Send + Sync + 'static {
     }
 }
 
-/// The backend of this host and its cluster.
 pub struct LiveBackend {
     holders: Holders,
     routers: Routers,
@@ -85,7 +75,6 @@ pub struct LiveBackend {
 }
 
 impl LiveBackend {
-    /// Creates the backend with the host's holders.
     pub fn new(
         run_dir: &Path,
         holders: Holders,

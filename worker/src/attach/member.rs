@@ -9,7 +9,6 @@ use crate::{
     host::netns::RouteOwner, host::resolv_conf::HOST_ROUTERS, network::desired::AssignmentIndex,
 };
 
-/// Maximum number of networks of one member.
 pub(super) const NETWORKS_MAX: u8 = 64;
 /// Address range of the routers of guests. The host has its own, because it may be a guest itself.
 const GUEST_ROUTERS: [u8; 3] = [169, 254, 53];

@@ -30,7 +30,6 @@ use crate::local::Pending;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// No fault.
     Ok,
     /// Works now, but may fail soon.
     Warning,
@@ -38,7 +37,6 @@ pub enum Severity {
     Problem,
 }
 
-/// Result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     pub severity: Severity,
@@ -117,7 +115,6 @@ fn lost(files: &Path) -> Finding {
     )
 }
 
-/// Formats a size for display.
 fn size(bytes: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
     let unit = UNITS.into_iter().find(|(unit, _)| bytes >= *unit);

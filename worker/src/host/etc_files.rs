@@ -8,7 +8,6 @@ use super::resolv_conf::HostConf;
 
 const HOSTS: &str = "/etc/hosts";
 
-/// Returns the host name of this host.
 pub(crate) fn hostname() -> String {
     nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
 }

@@ -29,7 +29,6 @@ pub(crate) fn blob_key(digest: &Digest) -> String {
     Digest::of(digest.to_string().as_bytes()).to_string()
 }
 
-/// The cluster of this node.
 pub(crate) struct Cluster {
     identity: LiveIdentity,
     managers: Leader,
@@ -99,7 +98,6 @@ impl Peer {
         Ok(config.into())
     }
 
-    /// Returns the parts of a blob, once the peer has it.
     pub(super) async fn read(
         &self,
         image: Digest,

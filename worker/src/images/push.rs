@@ -29,9 +29,6 @@ impl PushHandle {
 
 impl Images {
     /// Pushes the image of this name.
-    ///
-    /// # Errors
-    /// `NotFound` if the node has no such image.
     pub fn push(
         &self,
         name: &ImageName,

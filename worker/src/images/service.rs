@@ -27,9 +27,6 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Images {
     /// Pulls the image of a task. `report` receives status messages such as `pulling 40 %`.
-    ///
-    /// # Errors
-    /// If no source has the image, or it cannot be stored.
     pub async fn pull_for_task(
         self: &Arc<Self>,
         task: &Task,

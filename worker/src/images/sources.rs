@@ -31,7 +31,6 @@ pub(super) struct Sources<'a> {
     image: &'a str,
     /// The name with the pinned digest; `None` if the image is in no registry.
     pub name: Option<ImageName>,
-    /// Credentials of the service.
     pub credentials: Option<Credentials>,
     /// `None` if no manager answers.
     cluster: Option<Arc<Cluster>>,

@@ -43,17 +43,11 @@ impl Attachment {
 
 impl LocalEngine {
     /// Finds a container by name or ID.
-    ///
-    /// # Errors
-    /// If there is none, or the text is ambiguous.
     pub fn find(&self, text: &str) -> Result<Arc<Container>, Rejected> {
         self.state().container_named(text).cloned()
     }
 
     /// Starts a container and returns when its command runs. Does nothing if it runs already.
-    ///
-    /// # Errors
-    /// If it cannot be started.
     pub async fn start(&self, request: Option<Named>, id: ContainerId) -> Result<(), CallError> {
         let handle = self.table.handle(id);
         if matches!(handle.live.borrow().phase, Activity::Up { .. })
@@ -114,9 +108,6 @@ impl LocalEngine {
     }
 
     /// Stops and starts a container.
-    ///
-    /// # Errors
-    /// If it cannot be started.
     pub async fn restart(
         &self,
         request: Option<Named>,
@@ -130,9 +121,6 @@ impl LocalEngine {
     }
 
     /// Stops a container and returns when it has ended, at once if it had before.
-    ///
-    /// # Errors
-    /// If the state cannot be saved.
     pub async fn stop(&self, id: ContainerId, options: StopOptions) -> Result<(), CallError> {
         let handle = self.table.handle(id);
         handle.set_stop_options(options);
@@ -155,9 +143,6 @@ impl LocalEngine {
     }
 
     /// Sends a signal. SIGKILL also prevents a restart, whatever the restart policy.
-    ///
-    /// # Errors
-    /// If the container is not running.
     pub async fn kill(&self, id: ContainerId, signal: i32) -> Result<(), CallError> {
         let container = known(&self.state(), id)?.clone();
         if !matches!(self.live(id).phase, Activity::Up { .. }) {
@@ -176,9 +161,6 @@ impl LocalEngine {
     }
 
     /// Removes a container and returns when nothing of it is left.
-    ///
-    /// # Errors
-    /// If the removal is rejected, or the state cannot be saved.
     pub async fn remove(
         &self,
         request: Option<Named>,
@@ -193,9 +175,6 @@ impl LocalEngine {
     }
 
     /// Removes all stopped containers and returns their IDs.
-    ///
-    /// # Errors
-    /// If the state cannot be saved.
     pub async fn prune(&self) -> Result<Vec<ContainerId>, CallError> {
         let state = self.state();
         let mut removed = Vec::new();
@@ -211,9 +190,6 @@ impl LocalEngine {
     }
 
     /// Waits until a container has ended and no restart is due. Returns its exit code and error.
-    ///
-    /// # Errors
-    /// If there is no such container.
     pub async fn wait(&self, id: ContainerId) -> Result<(i32, String), CallError> {
         let handle = self.table.handle(id);
         let known = known(&self.state(), id)?.clone();
@@ -234,9 +210,6 @@ impl LocalEngine {
     }
 
     /// Attaches to a container: at once if it runs, otherwise at its next start.
-    ///
-    /// # Errors
-    /// If there is no such container.
     pub async fn attach(
         &self,
         id: ContainerId,

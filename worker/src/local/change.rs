@@ -12,9 +12,6 @@ use super::{CallError, LocalEngine, calls::known, make::runtime_id};
 
 impl LocalEngine {
     /// Renames a container, also in DNS.
-    ///
-    /// # Errors
-    /// If the name is invalid or in use.
     pub async fn rename(&self, id: ContainerId, name: String) -> Result<(), CallError> {
         let _changing = self.changing.lock().await;
         let done = self.store.propose(None, move |state| {

@@ -58,7 +58,6 @@ pub(super) fn ifname(state: &State, container: &Container) -> String {
     (0..).map(|index: u32| format!("eth{index}")).find(free).unwrap_or_default()
 }
 
-/// Selection of host ports.
 pub(super) struct Ports<'a> {
     pub state: &'a State,
     pub defaults: &'a Defaults,
@@ -78,7 +77,6 @@ struct Chosen<'a> {
 }
 
 impl Ports<'_> {
-    /// Chooses the port bindings for a start.
     pub fn choose(mut self, container: &Container) -> Result<Vec<PortBinding>, Rejected> {
         let spec = &container.spec;
         let mut chosen =

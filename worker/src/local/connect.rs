@@ -19,9 +19,6 @@ const SEEN_DEADLINE: Duration = Duration::from_secs(10);
 impl LocalEngine {
     /// Connects a container to a network. Returns when the kernel has applied it, or at once if the
     /// container is not running.
-    ///
-    /// # Errors
-    /// If the request is rejected, or the network is not ready in time.
     pub async fn connect(
         &self,
         request: Option<Named>,
@@ -78,9 +75,6 @@ impl LocalEngine {
     }
 
     /// Disconnects a container from a network. Returns when the kernel has removed it.
-    ///
-    /// # Errors
-    /// If the request is rejected, or the kernel does not apply it in time.
     pub async fn disconnect(
         &self,
         request: Option<Named>,

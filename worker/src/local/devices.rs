@@ -21,9 +21,6 @@ pub(super) struct Missing {
 }
 
 /// Rejects a new network if its host device is missing, or its device name is in use.
-///
-/// # Errors
-/// [`Rejected::Invalid`] with the option.
 pub(super) fn check_new(spec: &NetworkSpec) -> Result<(), Rejected> {
     // Open vSwitch may be started after its networks are created.
     if lacks_ovs(spec) {

@@ -20,7 +20,6 @@ use crate::{
     cluster::LeaderRequest, network::defaults::Defaults, network::reconciler::SandboxConfig,
 };
 
-/// Returns the runtime's ID of a container.
 pub(super) fn runtime_id(id: ContainerId) -> RuntimeId {
     RuntimeId::new(id.to_string()).expect("64 hex digits are an ID")
 }

@@ -27,9 +27,6 @@ pub(super) fn prefers_local(status: &Status, word: &str) -> bool {
 
 /// Finds the network that `word` means for a container. `all` has the names of all networks,
 /// `is_on` tells which ones the container is connected to.
-///
-/// # Errors
-/// If there is none, or the word is ambiguous.
 pub(crate) fn of_container(
     word: &str,
     all: &BTreeMap<NetworkId, &str>,
@@ -58,7 +55,6 @@ fn none(word: &str) -> Rejected {
     Rejected::NotFound { kind: "network".to_owned(), name }
 }
 
-/// Returns the error for an ambiguous network name.
 pub(super) fn ambiguous(word: &str, several: &[(NetworkId, &str)]) -> Rejected {
     let shown = several.iter().map(|(id, name)| format!("{name} ({})", id.short()));
     Rejected::Forbidden {

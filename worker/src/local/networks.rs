@@ -67,9 +67,6 @@ fn global_id() -> u64 {
 
 impl LocalEngine {
     /// Creates a network and returns when its device exists.
-    ///
-    /// # Errors
-    /// If the request is rejected, or the state cannot be saved.
     pub async fn create_network(
         &self,
         request: Option<Named>,
@@ -209,9 +206,6 @@ impl LocalEngine {
     }
 
     /// Removes an unused network and returns when its device is gone.
-    ///
-    /// # Errors
-    /// If the network is unknown or in use, or the state cannot be saved.
     pub async fn remove_network(
         &self,
         request: Option<Named>,
@@ -241,9 +235,6 @@ impl LocalEngine {
     }
 
     /// Removes all unused networks and returns their names.
-    ///
-    /// # Errors
-    /// If the state cannot be saved.
     pub async fn prune_networks(&self) -> Result<Vec<String>, CallError> {
         let state = self.store.state();
         let mut removed = Vec::new();
@@ -272,7 +263,6 @@ impl LocalEngine {
     }
 }
 
-/// Whether the host has IPv6.
 pub(super) fn host_has_v6() -> bool {
     std::fs::read_to_string("/proc/thread-self/net/if_inet6").is_ok_and(|text| !text.is_empty())
 }

@@ -324,7 +324,6 @@ impl LocalOwner {
         rm
     }
 
-    /// Removes the container.
     async fn remove(&mut self, container: &Container) {
         let was_up = matches!(self.handle.live.borrow().phase, Activity::Up { .. });
         self.handle.update(|live| live.phase = Activity::Removing);

@@ -25,9 +25,6 @@ impl LocalEngine {
     /// Connects two containers with a point-to-point link. Returns when the kernel has created it,
     /// or at once if one of them is not running. Without a subnet, chooses one that overlaps no
     /// known prefix.
-    ///
-    /// # Errors
-    /// If the request is rejected, or the kernel does not apply it in time.
     pub async fn connect_pair(
         &self,
         request: Option<Named>,

@@ -26,7 +26,6 @@ use crate::network::defaults::{DEFAULT_BRIDGE, Defaults};
 /// Delay between attempts to apply a setting.
 const RETRY: Duration = Duration::from_secs(3);
 
-/// Hint for a default bridge without a subnet.
 const NO_BRIDGE_HINT: &str = "set one with the daemon's option --bip, such as --bip 172.30.0.1/24, or --default-address-pool";
 
 /// A daemon setting that is not in effect.
@@ -54,9 +53,6 @@ impl Pending {
 pub(super) type Runs = Arc<dyn Fn(&Container) -> bool + Send + Sync>;
 
 /// Creates or updates the networks and returns the settings that are not in effect.
-///
-/// # Errors
-/// If the state cannot be saved, or the host's routes cannot be read.
 pub(super) fn configure(
     store: &LocalStore,
     defaults: &Defaults,
@@ -303,9 +299,6 @@ impl LocalEngine {
 
     /// Creates the default bridge if a container needs it and the daemon has not found a subnet for
     /// it yet. `mode` is the container's network mode, empty for one on networks.
-    ///
-    /// # Errors
-    /// If there still is no free subnet.
     pub(super) async fn ensure_default_bridge(
         &self,
         mode: &str,

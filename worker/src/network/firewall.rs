@@ -25,7 +25,6 @@ use firewalld::Firewalld;
 /// Maximum time for which a change waits for a firewall; it is still made afterwards.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A range of ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ports {
     /// "tcp" or "udp".

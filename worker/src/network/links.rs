@@ -27,9 +27,6 @@ pub struct Links {
 
 impl Links {
     /// Returns all links and dropped packets; empty on a node without encrypted networks.
-    ///
-    /// # Errors
-    /// If the WireGuard implementation does not respond.
     pub async fn look(&self) -> Result<NodeLinksResponse, Status> {
         let (_, assignments) = self.assigned.borrow().clone();
         let indexed = AssignmentIndex::new(&assignments);

@@ -25,7 +25,6 @@ pub struct LocalTunnel {
 }
 
 impl LocalTunnel {
-    /// Returns the report for the managers.
     pub fn report(&self) -> TunnelReport {
         let public = |(generation, key): (&u64, &Key)| (*generation, PublicKey(key.public().0));
         TunnelReport {

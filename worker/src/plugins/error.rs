@@ -41,7 +41,6 @@ impl Error {
         }
     }
 
-    /// Returns a suggestion for the user.
     pub fn hint(&self) -> String {
         match self {
             Self::NotFound { name, .. } if name.contains(['/', ':']) => {

@@ -234,8 +234,6 @@ impl Plugins {
         self.0.managed.list().iter().map(|plugin| self.describe(plugin)).collect()
     }
 
-    /// # Errors
-    /// If there is no such plugin.
     pub fn inspect(&self, name: &str) -> Result<v1::ManagedPlugin, Rejected> {
         Ok(self.describe(&*self.0.managed.find(name)?))
     }
@@ -281,8 +279,6 @@ impl Plugins {
         }
     }
 
-    /// # Errors
-    /// If the plugin is enabled, or a setting is invalid.
     pub async fn set(&self, name: &str, settings: &[String]) -> Result<(), Rejected> {
         let plugin = self.0.managed.find(name)?;
         let _changing = plugin.supervisor.lock().await;

@@ -100,9 +100,6 @@ impl VolumeDrivers {
     }
 
     /// Makes sure that the volumes of plugins among these mounts exist.
-    ///
-    /// # Errors
-    /// As for [`Self::provide`].
     pub async fn provide_all(&self, mounts: &[Mount]) -> Result<(), Error> {
         for mount in mounts {
             if let Mount::Volume { name, driver, labels, options, .. } = mount {
@@ -114,9 +111,6 @@ impl VolumeDrivers {
 
     /// Creates a volume at a plugin, unless the plugin has it. Without a driver, only looks for a
     /// plugin that has the name, so that no local volume takes its place.
-    ///
-    /// # Errors
-    /// If the name belongs to another driver, or the plugin fails.
     pub async fn provide(
         &self,
         name: &str,
@@ -167,9 +161,6 @@ impl VolumeDrivers {
     }
 
     /// Records a volume that only a plugin knows of.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub async fn adopt(&self, name: &str) -> Result<(), Error> {
         if !self.has_plugins() || self.known(name)?.is_some() {
             return Ok(());
@@ -181,9 +172,6 @@ impl VolumeDrivers {
 
     /// Removes a volume of any driver, and returns the bytes of its local files. With `force`, this
     /// node forgets a volume that its plugin fails to remove.
-    ///
-    /// # Errors
-    /// If the plugin or the disk fails.
     pub async fn remove(&self, volume: Locked, force: bool) -> Result<u64, Error> {
         let Volume { name, driver, .. } = volume.volume().clone();
         if !driver.is_empty() {

@@ -60,7 +60,6 @@ impl Printer {
         self.is_idle = true;
     }
 
-    /// Prints the changes.
     pub fn update(&mut self, view: &View, err: &mut dyn Write) -> Result<(), CliError> {
         self.is_idle &= view.verdict == Verdict::Converged;
         let now = (view.running, view.wanted, view.lines.clone());

@@ -21,7 +21,6 @@ use super::{
 /// Number of finished tasks in a slot after which the wait fails.
 const MAX_ENDS: usize = 3;
 
-/// Definition of success.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
     /// Tasks of the new spec are running.
@@ -103,7 +102,6 @@ pub enum Verdict {
     },
 }
 
-/// Current progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct View {
     pub running: usize,
@@ -159,7 +157,6 @@ impl Tracker {
         self.complete = false;
     }
 
-    /// Applies a change.
     pub fn apply(&mut self, message: v1::WatchResponse) {
         self.store(message);
         if self.complete {

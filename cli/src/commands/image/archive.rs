@@ -26,7 +26,6 @@ const PART_BYTES: u64 = 1024 * 1024;
 /// Maximum number of queued messages.
 const QUEUE: usize = 4;
 
-/// `weft load`
 pub(super) async fn load(
     client: &Client,
     args: &LoadArgs,
@@ -92,7 +91,6 @@ fn send_parts(
     }
 }
 
-/// `weft save`
 pub(super) async fn save(
     client: &Client,
     args: SaveArgs,
@@ -137,7 +135,6 @@ pub(super) async fn receive(
     fs::rename(&unfinished.0, path).map_err(failed)
 }
 
-/// An archive that the daemon sends.
 struct Archive<'a> {
     client: &'a Client,
     command: &'a str,

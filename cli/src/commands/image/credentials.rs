@@ -22,7 +22,6 @@ pub fn of_image(image: &str, context: &mut Context<'_>) -> Option<v1::RegistryCr
     }
 }
 
-/// Converts credentials for a call.
 pub fn message(credentials: Credentials) -> v1::RegistryCredentials {
     let mut message = v1::RegistryCredentials::default();
     match credentials {

@@ -86,7 +86,6 @@ impl Printer {
     }
 }
 
-/// Size of the terminal.
 fn screen() -> Screen {
     const USUAL: Screen = (80, 24);
     let number = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);

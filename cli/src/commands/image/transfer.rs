@@ -19,7 +19,6 @@ use crate::{
     error::CliError,
 };
 
-/// `weft pull`
 pub(super) async fn pull(
     client: &Client,
     args: &PullArgs,
@@ -103,7 +102,6 @@ pub(super) async fn download(
     Err(CliError::refused(what, "the daemon ended the pull"))
 }
 
-/// `weft push`
 pub(super) async fn push(
     client: &Client,
     args: &PushArgs,
@@ -140,7 +138,6 @@ pub(super) async fn push(
     Ok(())
 }
 
-/// Returns the complete name without a tag.
 fn without_tag(name: &ImageName) -> String {
     format!("{}/{}", name.host, name.repository)
 }

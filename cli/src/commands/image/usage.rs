@@ -53,7 +53,6 @@ const CONTAINERS: Columns = columns(&[
 ]);
 const VOLUMES: Columns = columns(&[("Name", "VOLUME NAME"), ("Links", "LINKS"), ("Size", "SIZE")]);
 
-/// Prints the disk usage of the node.
 pub async fn df(
     client: &Client,
     args: &DiskUsageArgs,

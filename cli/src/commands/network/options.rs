@@ -17,7 +17,6 @@ pub(super) fn missing_parent(args: &NetworkCreateArgs) -> Option<&str> {
     (!exists(parent) && !vlan.is_some_and(|(device, _)| exists(device))).then_some(parent.as_str())
 }
 
-/// Builds the network spec from the flags.
 pub fn spec(args: &NetworkCreateArgs) -> Result<v1::NetworkSpec, CliError> {
     let scope = match (args.scope, args.driver.as_str()) {
         (Some(ScopeArg::Local), "overlay") => {

@@ -12,7 +12,6 @@ use crate::{
     stack_file::{Converter, Deployment, Purpose},
 };
 
-/// `weft stack config`
 pub fn config(args: &StackConfigArgs, context: &mut Context<'_>) -> Result<(), CliError> {
     let text = with_warnings(context, |warnings| {
         let project = &load(&args.files, args.skip_interpolation, warnings)?;

@@ -89,18 +89,14 @@ pub struct State {
     pub operations: Vec<String>,
     /// Responses of attach after the container was started.
     pub attached: Vec<AttachContainerResponse>,
-    /// Errors for the next starts.
     pub refuse_start: VecDeque<Status>,
-    /// Images with their configs.
     pub images: Vec<(Image, String)>,
     /// Responses of the next pulls; other images are not found.
     pub pulls: VecDeque<Vec<PullImageResponse>>,
     pub pulled: Vec<PullImageRequest>,
     pub pushed: Vec<PushImageRequest>,
-    /// Archive received by Load.
     pub loaded: Vec<u8>,
     pub logins: Vec<RegistryLoginRequest>,
-    /// Identity token for the next logins.
     pub identity_token: String,
     pub volumes: Vec<Volume>,
     pub created_volumes: Vec<CreateVolumeRequest>,

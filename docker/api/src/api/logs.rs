@@ -70,7 +70,6 @@ pub fn frames(output: Output, prefix: &str, record: &v1::LogRecord) -> Bytes {
 /// IDs of a line's task, service and node, by the names of their details.
 type Origin = Vec<(&'static str, String)>;
 
-/// Streams records.
 fn respond(
     call: &Call,
     range: Range,

@@ -239,7 +239,6 @@ fn manager_status(manager: Option<&v1::ManagerStatus>) -> String {
     }
 }
 
-/// Capitalizes a word.
 pub fn capitalize(word: &str) -> String {
     let mut chars = word.chars();
     match chars.next() {
@@ -286,7 +285,6 @@ fn host(addr: &str) -> &str {
     addr.rsplit_once(':').map_or(addr, |(host, _)| host)
 }
 
-/// Formats a node for `--pretty`.
 pub fn pretty(
     node: &v1::Node,
     links: Option<&v1::NodeLinksResponse>,

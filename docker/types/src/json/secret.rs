@@ -136,7 +136,6 @@ pub fn columns(kind: SecretKind) -> Columns {
     Columns { shown, more: &[("Labels", "LABELS"), ("ContentVersion", "VERSION")], id: "ID" }
 }
 
-/// Formats a secret as a row.
 pub fn row(secret: &v1::Secret, now: Timestamp, trunc: Trunc) -> Row {
     let (spec, meta) = (secret.spec.clone().unwrap_or_default(), secret.meta.unwrap_or_default());
     let mut row = Row::new([
@@ -152,7 +151,6 @@ pub fn row(secret: &v1::Secret, now: Timestamp, trunc: Trunc) -> Row {
     row
 }
 
-/// Formats a secret for `--pretty`.
 pub fn pretty(secret: &v1::Secret) -> String {
     let Meta { created_at: created, updated_at: updated, .. } = Meta::new(secret.meta.as_ref());
     let spec = secret.spec.clone().unwrap_or_default();

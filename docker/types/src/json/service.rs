@@ -205,7 +205,6 @@ fn image(spec: &v1::ServiceSpec) -> &str {
     spec.container.as_ref().map_or("", |container| &container.image)
 }
 
-/// Formats a service as a row.
 pub fn row(service: &v1::Service, trunc: Trunc) -> Row {
     let spec = service.spec.clone().unwrap_or_default();
     let mut row = Row::new([
@@ -221,7 +220,6 @@ pub fn row(service: &v1::Service, trunc: Trunc) -> Row {
     row
 }
 
-/// Formats a service for `--pretty`.
 pub fn pretty(service: &v1::Service) -> String {
     let spec = service.spec.clone().unwrap_or_default();
     let container = spec.container.clone().unwrap_or_default();

@@ -57,7 +57,6 @@ pub fn desired(desired: v1::DesiredState) -> &'static str {
     }
 }
 
-/// Returns the current state of a task.
 pub fn state_of(task: &v1::Task) -> v1::TaskState {
     task.status.as_ref().map_or(v1::TaskState::Unspecified, v1::TaskStatus::state)
 }
@@ -137,7 +136,6 @@ pub enum Resolve {
 }
 
 impl Resolve {
-    /// Converts the flag `--no-resolve`.
     pub fn unless(no_resolve: bool) -> Self {
         if no_resolve { Self::Ids } else { Self::Names }
     }

@@ -160,7 +160,6 @@ pub fn set_driver(mounts: &mut [v1::Mount], driver: &str) {
     }
 }
 
-/// Sets the driver of the volumes that the image declares.
 pub fn set_image_driver(spec: &mut v1::ContainerSpec, driver: &str) {
     if !driver.is_empty() {
         spec.labels.insert(VOLUME_DRIVER_LABEL.to_owned(), driver.to_owned());

@@ -171,7 +171,6 @@ pub fn link(text: &str) -> Result<String, String> {
     }
 }
 
-/// A value of `--network` for a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NetworkArg {
     /// `host`, `none` or `container:NAME`.
@@ -241,7 +240,6 @@ pub fn mac(text: &str) -> Result<String, String> {
     Ok(pairs.join(":"))
 }
 
-/// A value of `--security-opt`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SecurityOpt {
     NoNewPrivileges(bool),

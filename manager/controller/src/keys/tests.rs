@@ -235,7 +235,6 @@ fn without_a_period_no_key_is_rotated_by_age() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, ..ProptestConfig::default() })]
 
-    /// Exactly the rotations that wait for no node advance.
     #[test]
     fn a_rotation_advances_exactly_when_it_waits_for_no_node(
         attached in prop::collection::btree_set((1u8..=6, 1u8..=2), 0..12),

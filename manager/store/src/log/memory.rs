@@ -85,17 +85,14 @@ impl MemoryDisk {
         state.unsynced.clear();
     }
 
-    /// Sets the duration of a sync.
     pub fn set_sync_time(&self, takes: Duration) {
         self.lock().sync_takes = takes;
     }
 
-    /// Sets whether syncs fail.
     pub fn set_sync_fails(&self, fails: SyncFails) {
         self.lock().sync_fails = matches!(fails, SyncFails::Yes);
     }
 
-    /// Sets the number of free bytes.
     pub fn set_free(&self, bytes: u64) {
         self.lock().free = Some(bytes);
     }

@@ -20,7 +20,6 @@ fn eager(config: &mut StoreConfig) {
     config.deadline = Duration::from_millis(700);
 }
 
-/// The events and result of one run.
 #[derive(Debug, PartialEq)]
 struct RunResult {
     events: Vec<String>,

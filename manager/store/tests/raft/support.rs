@@ -15,7 +15,6 @@ use weft_manager_store::{
     Transport, TransportError,
 };
 
-/// Timeout of all conditions.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(5);
 
@@ -227,7 +226,6 @@ pub(crate) struct Cluster {
     pub(crate) disks: BTreeMap<u64, Backend>,
     pub(crate) tune: fn(&mut StoreConfig),
     pub(crate) home: Option<tempfile::TempDir>,
-    /// First seed of the managers.
     pub(crate) first_seed: u64,
     starts: u64,
 }
@@ -275,7 +273,6 @@ impl Cluster {
         store
     }
 
-    /// Creates a cluster of `size` voters with a leader.
     pub(crate) async fn grow(&mut self, size: u64) {
         let first = self.start(1).await;
         first.initialize("host-1").await.expect("initializes");

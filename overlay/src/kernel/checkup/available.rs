@@ -12,9 +12,6 @@ use crate::kernel::{
 
 /// Checks whether this kernel has WireGuard, by creating a device in a temporary namespace. If
 /// WireGuard is a module, this loads it.
-///
-/// # Errors
-/// Fails with the reason.
 pub fn wireguard_available() -> Result<(), KernelError> {
     let thread = std::thread::Builder::new().name("weft-wireguard".to_owned()).spawn(try_out);
     let thread = thread.map_err(|error| KernelError::io("starting a thread", &error))?;

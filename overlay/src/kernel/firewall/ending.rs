@@ -23,7 +23,6 @@ pub(crate) enum Effect {
     Other,
 }
 
-/// A place in a chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) chain: String,

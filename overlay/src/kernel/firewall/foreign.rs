@@ -39,7 +39,6 @@ pub(crate) struct Foreign {
     ours: Vec<Exception>,
 }
 
-/// A rule of ours.
 #[derive(Debug)]
 struct Exception {
     place: Place,

@@ -21,7 +21,6 @@ struct Table {
     text: String,
 }
 
-/// Returns the chains on a hook.
 pub(super) fn chains(hook: Hook) -> Result<Vec<Chain>, KernelError> {
     let mut chains = Vec::new();
     for (family, word) in [(Family::V4, "ip"), (Family::V6, "ip6")] {
@@ -36,9 +35,6 @@ pub(super) fn chains(hook: Hook) -> Result<Vec<Chain>, KernelError> {
 }
 
 /// Adds the rule that accepts our forwarded packets where it is needed, or removes it. Blocks.
-///
-/// # Errors
-/// If iptables is in use and its program is missing or fails.
 pub fn keep_exception(wanted: bool) -> Result<(), KernelError> {
     for family in [Family::V4, Family::V6] {
         let Some(table) = Table::read(family)? else { continue };

@@ -101,9 +101,6 @@ impl fmt::Display for Chain {
 }
 
 /// Returns the chains of other firewalls on a hook of IPv4 and IPv6. Blocks.
-///
-/// # Errors
-/// Fails without permission to read the rules.
 pub fn chains(hook: Hook) -> Result<Vec<Chain>, KernelError> {
     let found = foreign::read(&mut Socket::open(libc::NETLINK_NETFILTER)?, hook)?;
     let mut chains: Vec<Chain> = found.iter().map(foreign::Foreign::chain).collect();

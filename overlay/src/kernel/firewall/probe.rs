@@ -36,7 +36,6 @@ pub struct Passage {
     pub bridge: String,
     /// Whether the bridge is ours; one of the administrator may have other machines.
     pub is_own_bridge: bool,
-    /// Address of the container.
     pub source: IpAddr,
     pub outcome: Outcome,
 }
@@ -58,9 +57,6 @@ struct Sender {
 
 /// Tests each network and family that has a container with a way out. `chains` are those of other
 /// firewalls on the forward hook. Blocks for up to a second.
-///
-/// # Errors
-/// If the kernel refuses the checkpoints.
 pub fn forwarding(dataplane: &Dataplane, chains: &[Chain]) -> Result<Vec<Passage>, KernelError> {
     let senders = senders(dataplane)?;
     if senders.is_empty() {

@@ -17,7 +17,6 @@ use crate::kernel::state::{Object, Objects, Op, Table, Verb, put};
 use crate::kernel::wireguard::{self, Device, Family, SeenPeer};
 use crate::kernel::{KernelError, route, sysctl};
 
-/// The open namespace of the tunnel.
 #[derive(Debug)]
 pub(super) struct TunnelNamespace {
     pub(super) netns: NetnsHandle,
@@ -133,9 +132,6 @@ impl TunnelNamespace {
 impl LinuxKernel {
     /// Returns the status of the encrypted link, from the engine that carries it. The kernel counts
     /// bytes for each peer, but dropped packets only for all of them together.
-    ///
-    /// # Errors
-    /// Fails if the engine or the kernel does not answer.
     pub fn tunnel_status(&mut self, tunnel: &Tunnel) -> Result<Status, KernelError> {
         match tunnel.engine {
             crate::dataplane::WireguardBackend::Userspace => self.wire.status(),

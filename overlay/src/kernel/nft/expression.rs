@@ -7,7 +7,6 @@ use crate::kernel::uapi::*;
 /// Name and attributes of an expression.
 pub(crate) type Expression<'a> = (String, &'a [u8]);
 
-/// Returns the expressions of a rule.
 pub(crate) fn list(expressions: &[u8]) -> Vec<Expression<'_>> {
     let all = attributes(expressions, 0).map(|(_, each)| {
         let name = attribute(each, 0, NFTA_EXPR_NAME).map(get_text).unwrap_or_default();

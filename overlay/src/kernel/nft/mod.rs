@@ -19,7 +19,6 @@ use crate::kernel::uapi::{NFNL_SUBSYS_NFTABLES, NFPROTO_BRIDGE, NFPROTO_INET, NF
 /// Name of each of our tables.
 pub(crate) const NAME: &str = "weft";
 
-/// Returns the address family of a table.
 pub(crate) fn family(table: Table) -> u8 {
     match table {
         Table::Host | Table::Sandbox | Table::Tunnel => NFPROTO_INET,

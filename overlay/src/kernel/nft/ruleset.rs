@@ -36,7 +36,6 @@ const FORMER: &[&str] = &[
     "served_everywhere6",
 ];
 
-/// One of our tables.
 #[derive(Clone, Debug)]
 pub(crate) struct Skeleton {
     /// The rules as they are sent to the kernel.
@@ -45,10 +44,8 @@ pub(crate) struct Skeleton {
     pub(crate) listed: Ruleset,
 }
 
-/// All of our tables.
 pub(crate) type Skeletons = BTreeMap<Table, Skeleton>;
 
-/// Contents of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ruleset {
     pub(super) flags: Vec<u8>,

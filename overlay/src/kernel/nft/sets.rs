@@ -43,7 +43,6 @@ pub enum Kind {
     V4,
     /// IPv6 address.
     V6,
-    /// Ethernet address.
     Mac,
     /// Port, network order.
     Port,
@@ -59,14 +58,11 @@ pub enum Kind {
     Prefix,
 }
 
-/// One component of an element.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Field {
-    /// Interface name.
     Name(String),
     V4(Ipv4Addr),
     V6(Ipv6Addr),
-    /// Ethernet address.
     Mac(Mac),
     Port(u16),
     /// Protocol number of an IP header.
@@ -81,7 +77,6 @@ pub enum Field {
 }
 
 impl Field {
-    /// Returns the IP address, if the field is one.
     pub(crate) fn address(&self) -> Option<IpAddr> {
         match self {
             Field::V4(v4) => Some(IpAddr::V4(*v4)),
@@ -103,7 +98,6 @@ impl From<IpAddr> for Field {
 /// An element: its key, and in a map a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Element {
-    /// Set that it belongs to.
     pub set: Set,
     pub key: Vec<Field>,
     /// Value; empty in a plain set.
@@ -117,15 +111,12 @@ macro_rules! sets {
         pub enum Set { $($(#[$doc])* $variant,)* }
 
         impl Set {
-            /// All sets and maps.
             pub const ALL: &[Set] = &[$(Set::$variant),*];
 
-            /// Returns the table that it belongs to.
             pub fn table(self) -> Table {
                 match self { $(Set::$variant => Table::$table),* }
             }
 
-            /// Returns the name in nftables.
             pub fn name(self) -> &'static str {
                 match self { $(Set::$variant => $name),* }
             }

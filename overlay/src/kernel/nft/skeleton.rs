@@ -34,9 +34,6 @@ pub(crate) fn can_hold_packets(skeletons: &Skeletons) -> bool {
 }
 
 /// Tries every table in a new network namespace that is removed with its thread.
-///
-/// # Errors
-/// Fails with the name of the missing kernel feature.
 pub(crate) fn load() -> Result<Skeletons, KernelError> {
     netns::in_new_namespace(|| {
         let mut socket = Socket::open(libc::NETLINK_NETFILTER)?;
@@ -54,9 +51,6 @@ pub(crate) fn load() -> Result<Skeletons, KernelError> {
 }
 
 /// Returns the tables for a sandbox that belongs to a user namespace.
-///
-/// # Errors
-/// As for [`load`].
 pub(crate) fn for_unprivileged(skeletons: &Skeletons) -> Result<Skeletons, KernelError> {
     let resolver = netns::in_new_namespace(|| {
         build(&mut Socket::open(libc::NETLINK_NETFILTER)?, Table::Resolver, RESOLVER_NAT)

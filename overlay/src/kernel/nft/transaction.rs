@@ -7,7 +7,6 @@ use crate::kernel::codec::Message;
 use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
 
-/// Sends changes as one transaction.
 pub(crate) fn send(socket: &mut Socket, changes: Vec<Message>) -> Result<(), KernelError> {
     let mut messages = vec![batch(NFNL_MSG_BATCH_BEGIN)];
     messages.extend(changes);

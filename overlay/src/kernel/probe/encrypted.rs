@@ -29,7 +29,6 @@ use crate::names::{self, Mac};
 const DESTINATION: [u8; 6] = [0x01, 0x80, 0xc2, 0, 0, 0x0e];
 /// The first EtherType for local use (IEEE 802).
 const ETHER_TYPE: u16 = 0x88b5;
-/// Length of an Ethernet header.
 const HEADER: usize = 14;
 /// Length of a finding in a probe: the tunnel address of a node, and the MTU of the path from it.
 const FINDING: usize = 6;

@@ -50,7 +50,6 @@ fn ipvlan_number(mode: IpvlanMode) -> u16 {
     }
 }
 
-/// Parses the data of a device of this kind.
 pub(super) fn parse(kind: &str, data: &[u8]) -> Option<Child> {
     use MacvlanMode::{Bridge, Passthru, Private, Vepa};
     match kind {

@@ -81,7 +81,6 @@ impl Losses {
 }
 
 impl RawLink {
-    /// Returns whether it is a bridge that we created.
     pub(crate) fn is_our_bridge(&self) -> bool {
         self.kind == "bridge" && self.alias.starts_with(ALIAS_PREFIX)
     }
@@ -200,7 +199,6 @@ pub(crate) fn switched(dump: &[RawLink]) -> BTreeSet<(String, u32, bool)> {
     dump.iter().map(|raw| (raw.name.clone(), raw.index, raw.switched)).collect()
 }
 
-/// Returns all link indexes of a namespace.
 pub(crate) fn indexes(dump: &[RawLink]) -> Indexes {
     let mut indexes = Indexes::default();
     for link in dump {
@@ -352,7 +350,6 @@ pub(crate) fn has_carrier(socket: &mut Socket, index: u32) -> Result<bool, Kerne
     Ok(matches!(state, Some(IF_OPER_UP | IF_OPER_UNKNOWN)))
 }
 
-/// Returns the index of a link.
 pub(crate) fn find(socket: &mut Socket, name: &str) -> Result<u32, KernelError> {
     let question = Message::request(&GetLink(LinkUnspec::new_with_name(name).build()), 0);
     let missing = || KernelError::NoLink { name: name.to_owned() };

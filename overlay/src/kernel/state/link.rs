@@ -19,7 +19,6 @@ pub struct Link {
     pub mtu: u32,
     /// Bridge that it is a port of.
     pub master: Option<String>,
-    /// Flags as a port of the bridge.
     pub port: Option<PortFlags>,
     /// Whether it is administratively up.
     pub up: bool,
@@ -33,7 +32,6 @@ impl Link {
     }
 }
 
-/// Kind of a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LinkKind {
     /// The loopback device of a namespace; never created, never removed.
@@ -46,16 +44,11 @@ pub enum LinkKind {
         vni: u32,
         /// Source address of its packets.
         local: IpAddr,
-        /// Destination port.
         port: u16,
     },
     /// A VXLAN device without learning whose packets travel in the tunnel's namespace: it was
     /// created there, and its socket stays there whatever namespace the device is in.
-    Tunnelled {
-        vni: u32,
-        /// Destination port.
-        port: u16,
-    },
+    Tunnelled { vni: u32, port: u16 },
     /// A persistent TAP device with multiple queues and virtio-net headers, which only the
     /// userspace WireGuard engine reads: without the engine nothing leaves.
     Tap,
@@ -108,7 +101,6 @@ pub struct PortFlags {
     pub locked: Option<bool>,
 }
 
-/// Position of a link in the order of creation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinkOrder {
     /// Loopback, bridges, and parents of sandboxes' interfaces.
@@ -120,7 +112,6 @@ pub enum LinkOrder {
 }
 
 impl LinkKind {
-    /// Returns the position in the order of creation.
     pub fn order(&self) -> LinkOrder {
         match self {
             LinkKind::Loopback

@@ -114,7 +114,6 @@ pub(crate) trait ObjectKind<'a>: Copy + PartialEq {
 /// Declares [`Object`] and [`Key`], and the dispatch from a variant to its [`ObjectKind`].
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident $(($($field:ident: $type:ty),*))? $(by ($($key:ty),*))?;)*) => {
-        /// A kernel object.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Object { $($(#[$doc])* $kind $(($($type),*))?,)* }
 
@@ -273,7 +272,6 @@ pub(crate) enum Backend {
 
 /// Way to replace an existing object.
 pub(crate) enum Update {
-    /// Change it to the desired object.
     Change,
     /// Change it with this object, which leaves out what must not be set again.
     ChangeWith(Object),
@@ -287,7 +285,6 @@ pub(crate) enum Update {
 pub(crate) struct Observer<'a> {
     pub(super) socket: &'a mut Socket,
     pub(super) netns: &'a Netns,
-    /// Our links.
     pub(super) ours: &'a Indexes,
     pub(super) objects: &'a mut Objects,
 }
@@ -325,52 +322,43 @@ pub(crate) struct NftObserver<'a> {
 /// Messages of an nftables transaction, or `None` if the operation is invalid.
 pub(crate) type NftChanges = Result<Option<Vec<Message>>, KernelError>;
 
-/// A network namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Netns {
     /// The node's own namespace.
     Host,
     /// The namespace that has the encrypted link to the other nodes, and nothing else.
     Tunnel,
-    /// The namespace of the sandbox with this key.
     Sandbox(String),
 }
 
 /// Objects of some namespaces. A namespace that is absent was not observed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KernelState {
-    /// Objects by namespace.
     pub namespaces: BTreeMap<Netns, Objects>,
 }
 
-/// The objects of one namespace.
 pub type Objects = BTreeMap<Key, Object>;
 
 /// One change to a kernel, printed as the command that a person would type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Op {
-    /// Namespace of the object.
     pub netns: Netns,
     pub verb: Verb,
     pub object: Object,
 }
 
-/// Action of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verb {
-    /// Create the object.
     Add,
     /// Create the host's end of a veth, with the other end inside a sandbox.
     AddPair {
         sandbox: String,
-        /// Name of the inner end.
         name: String,
         /// Desired state of the inner end.
         inner: Link,
     },
     /// Update an existing object.
     Change,
-    /// Remove the object.
     Remove,
 }
 

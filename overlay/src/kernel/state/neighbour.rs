@@ -18,7 +18,6 @@ use crate::names::{Mac, PROTOCOL};
 const FIXED: usize = 12;
 const BRIDGE: u8 = libc::AF_BRIDGE as u8;
 
-/// An FDB entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fdb {
     /// On a VXLAN device: frames to this MAC are sent to this endpoint.
@@ -106,7 +105,6 @@ impl<'a> ObjectKind<'a> for &'a Fdb {
     }
 }
 
-/// A permanent neighbour.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Neighbour {
     pub link: String,

@@ -12,7 +12,6 @@ pub fn put(objects: &mut Objects, object: Object) {
     objects.insert(object.key(), object);
 }
 
-/// Returns the link of that name, whatever its order.
 pub fn link<'a>(objects: &'a Objects, name: &str) -> Option<&'a Link> {
     [LinkOrder::First, LinkOrder::Second, LinkOrder::Third].into_iter().find_map(|order| {
         match objects.get(&Key::Link(order, name.to_owned())) {
@@ -22,7 +21,6 @@ pub fn link<'a>(objects: &'a Objects, name: &str) -> Option<&'a Link> {
     })
 }
 
-/// Returns all links, with their names.
 pub fn links(objects: &Objects) -> impl Iterator<Item = (&String, &Link)> {
     let from_first = objects.range(Key::Link(LinkOrder::First, String::new())..);
     from_first.map_while(|(_, object)| match object {
@@ -31,7 +29,6 @@ pub fn links(objects: &Objects) -> impl Iterator<Item = (&String, &Link)> {
     })
 }
 
-/// Returns the names of the links that meet a condition.
 pub fn link_names(objects: &Objects, condition: impl Fn(&Link) -> bool) -> Vec<String> {
     links(objects).filter(|(_, link)| condition(link)).map(|(name, _)| name.clone()).collect()
 }

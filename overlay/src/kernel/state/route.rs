@@ -17,11 +17,9 @@ use crate::names::{ENTRY_MARK, MAIN_TABLE, OVERLAY_TABLE, PROTOCOL};
 /// Length of `struct rtmsg`.
 const FIXED: usize = 12;
 
-/// A route through a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     pub table: u32,
-    /// Destination.
     pub net: IpNet,
     /// Gateway. `None`: the destination is directly reachable on the device.
     pub via: Option<IpAddr>,

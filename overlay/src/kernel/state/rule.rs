@@ -18,18 +18,15 @@ use crate::names::{ENTRY_PRIORITY, PROTOCOL};
 /// Length of `struct fib_rule_hdr`.
 const FIXED: usize = 12;
 
-/// A policy routing rule.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rule {
     pub family: Family,
     /// Rules with a lower priority come first.
     pub priority: u32,
-    /// Packets that the rule applies to.
     pub on: RuleMatch,
     pub action: RuleAction,
 }
 
-/// Packets that a rule applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RuleMatch {
     /// Packets that arrive on this device.
@@ -38,11 +35,9 @@ pub enum RuleMatch {
     Mark((u32, u32)),
     /// Packets with this mark and no other bits.
     ExactMark(u32),
-    /// All packets.
     All,
 }
 
-/// Action of a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RuleAction {
     /// Looks up this routing table.

@@ -57,7 +57,6 @@ impl ObjectKind<'_> for &Switch {
 /// stale.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SwitchPort {
-    /// Name of the link.
     pub name: String,
     pub bridge: String,
     /// Key of the sandbox behind it, which marks the port as ours.

@@ -14,7 +14,6 @@ pub enum Setting {
 }
 
 impl Setting {
-    /// Returns the text to write.
     pub fn text(&self) -> String {
         match self {
             Setting::Is(text) => text.clone(),

@@ -17,7 +17,6 @@ impl Counters {
         self.dropped_many(node, reason, 1);
     }
 
-    /// Counts several dropped packets.
     pub fn dropped_many(&mut self, node: Option<u64>, reason: Reason, packets: u64) {
         let drops = match node {
             Some(node) => &mut self.peer(node).drops,
@@ -26,7 +25,6 @@ impl Counters {
         *drops.entry(reason).or_default() += packets;
     }
 
-    /// Returns the counters of one node.
     pub fn peer(&mut self, node: u64) -> &mut PeerStatus {
         self.peers.entry(node).or_default()
     }

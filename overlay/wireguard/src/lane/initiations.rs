@@ -56,7 +56,6 @@ impl Queue {
         self.changed.notify_all();
     }
 
-    /// Returns the next initiation, if there is one.
     pub fn try_next(&self) -> Option<(Initiation, Origin)> {
         lock(&self.waiting).pop()
     }

@@ -27,7 +27,6 @@ pub struct Pair {
 /// WireGuard state of one pair of keys.
 pub struct Link {
     pub pair: Pair,
-    /// Number of the other node.
     pub node: u64,
     /// Tunnel addresses, ours and theirs.
     pub own_address: Ipv4Addr,
@@ -42,7 +41,6 @@ pub struct Link {
     pub live: bool,
     /// Packets that wait for a session.
     pub queued: usize,
-    /// Time of the last sent packet.
     pub last_sent: Instant,
     /// Time when a cookie was last answered immediately.
     pub cookie: Option<Instant>,
@@ -50,7 +48,6 @@ pub struct Link {
     pub initiated_early: Option<Instant>,
 }
 
-/// Result of sealing a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sealed {
     /// The sealed packet has this many bytes.
@@ -59,7 +56,6 @@ pub enum Sealed {
     Handshake(usize),
     /// The packet is queued.
     Waits,
-    /// The queue is full.
     Full,
 }
 

@@ -20,7 +20,6 @@ const LINK_BITS: u32 = 24;
 /// How long a link without a session is kept. The crate gives up a handshake after 90 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Context for creating a link.
 pub struct LinkContext<'a> {
     pub tables: &'a Tables,
     pub lane: usize,
@@ -40,7 +39,6 @@ pub struct Links {
 }
 
 impl Links {
-    /// Returns the link in a slot.
     pub fn get(&mut self, slot: usize) -> Option<&mut Link> {
         self.slots.get_mut(slot)?.as_deref_mut()
     }
@@ -61,7 +59,6 @@ impl Links {
         self.by_node.get(&node).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the slots of all links.
     pub fn all(&self) -> Vec<usize> {
         self.by_pair.values().copied().collect()
     }

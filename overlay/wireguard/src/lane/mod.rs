@@ -215,7 +215,6 @@ impl Lane {
         self.flush();
     }
 
-    /// Returns the lane's counters.
     pub fn counters(&mut self) -> Counters {
         self.report().counters
     }

@@ -22,32 +22,28 @@ use crate::{
 /// Most queued orders that were caused by packets.
 const WAITING: usize = 1024;
 
-/// Message to a lane.
 pub enum Order {
-    /// Apply this setup.
     Configure(Box<Setup>),
     /// Answer an authentic initiation of a configured node.
     Initiation(Initiation, Pair),
     /// Send a frame, with its virtio-net header, to a node that does not have the other lane.
-    Frame { vni: u32, node: u64, bytes: Vec<u8> },
-    /// Send a report.
+    Frame {
+        vni: u32,
+        node: u64,
+        bytes: Vec<u8>,
+    },
     Report(mpsc::SyncSender<Report>),
-    /// Stop.
     Stop,
 }
 
-/// Configuration of a lane.
 pub struct Setup {
     pub tables: Arc<Tables>,
-    /// Sockets of the lane, by port.
     pub sockets: BTreeMap<u16, Arc<Udp>>,
     /// Rate limiters, by identity of this node.
     pub limiters: BTreeMap<Key, Arc<RateLimiter>>,
-    /// All lanes, in order.
     pub lanes: Vec<Handle>,
 }
 
-/// Status of a lane.
 pub struct Report {
     pub counters: Counters,
     /// Why TAP devices are not open, by network.
@@ -96,6 +92,5 @@ pub struct Initiation {
 }
 
 impl Initiation {
-    /// Length of the message.
     pub const LEN: usize = 148;
 }

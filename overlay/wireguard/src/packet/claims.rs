@@ -24,7 +24,6 @@ pub struct Claims {
     pub advertised: Option<IpAddr>,
 }
 
-/// Destination of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Destination {
     One(Mac),
@@ -52,7 +51,6 @@ pub fn claims(frame: &[u8]) -> Result<Claims, BadFrame> {
     })
 }
 
-/// Returns the destination of a frame.
 pub fn destination(frame: &[u8]) -> Result<Destination, BadFrame> {
     link(frame)?;
     // The lowest bit of the first byte distinguishes groups from single interfaces (IEEE 802).

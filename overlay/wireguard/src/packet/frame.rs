@@ -25,7 +25,6 @@ const DESTINATION_OPTIONS: u8 = 60;
 /// limit the work for one frame.
 const MAX_EXTENSIONS: usize = 8;
 
-/// Why a frame is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadFrame {
     #[error("frame shorter than its headers say")]

@@ -9,7 +9,6 @@ use super::{
     frame::{ETHERNET, UDP},
 };
 
-/// UDP port of VXLAN.
 const VXLAN_PORT: u16 = 4789;
 /// First of the 16,384 source ports that RFC 7348 (section 5) recommends.
 const FIRST_SOURCE_PORT: u16 = 49152;
@@ -72,7 +71,6 @@ impl Outer {
     }
 }
 
-/// A decrypted packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Received {
     /// VXLAN network identifier.

@@ -26,7 +26,6 @@ pub struct Partial {
     pub offset: u16,
 }
 
-/// Segmentation of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gso {
     pub kind: GsoKind,

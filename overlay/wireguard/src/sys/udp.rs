@@ -37,7 +37,6 @@ pub struct Received {
     pub length: usize,
     /// Length of one datagram.
     pub segment: usize,
-    /// Address of the sender.
     pub source: SocketAddr,
     /// Traffic class of their IP headers; the kernel only combines datagrams of the same class.
     pub class: u8,
@@ -63,9 +62,6 @@ impl<'a> Sending<'a> {
 
 impl Udp {
     /// Binds `port` on all addresses.
-    ///
-    /// # Errors
-    /// Fails if the port is in use, or if the kernel returns another error.
     pub fn bind(port: u16) -> io::Result<Self> {
         match Self::bind_v6(port) {
             Err(Errno::EAFNOSUPPORT | Errno::EADDRNOTAVAIL) => Ok(Self::bind_v4(port)?),

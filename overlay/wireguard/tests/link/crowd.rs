@@ -68,7 +68,6 @@ impl Peer {
         let _ = self.socket.send(packet);
     }
 
-    /// Processes all received packets.
     fn receive(&mut self) {
         let (mut packet, mut buffer) = ([0; 2048], [0; 2048]);
         while let Ok(length) = self.socket.recv(&mut packet) {

@@ -59,7 +59,6 @@ impl Space {
         space
     }
 
-    /// Runs `work` in the namespace.
     pub fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         let (tell, told) = mpsc::channel();
         let job: Job = Box::new(move || drop(tell.send(work())));
@@ -125,7 +124,6 @@ pub struct Host {
 }
 
 impl Host {
-    /// Address on the underlay.
     pub fn address(&self) -> String {
         format!("10.99.0.{}", self.number)
     }
@@ -239,14 +237,12 @@ impl World {
         space
     }
 
-    /// Configures all engines.
     pub fn configure(&self) {
         for host in &self.hosts {
             host.client().set(self.config(host.number)).unwrap();
         }
     }
 
-    /// Returns the configuration of one node.
     pub fn config(&self, own: u8) -> Config {
         let of = |number: u8| self.hosts.iter().find(move |host| host.number == number).unwrap();
         let identity = |generation: &u8| Identity {
@@ -334,7 +330,6 @@ pub fn member(number: u8) -> Member {
     Member { node: number.into(), addresses: vec![[10, 0, 0, number].into(), v6] }
 }
 
-/// Waits for a condition.
 pub fn wait_until(what: &str, mut is: impl FnMut() -> bool) {
     let end = Instant::now() + PATIENCE;
     while !is() {

@@ -113,7 +113,6 @@ proptest! {
         }
     }
 
-    /// The header length, which is only a hint, has no effect.
     #[test]
     fn header_length_has_no_effect(flow in flow(), load in load(), lie: u16) {
         let (header, frame) = flow.large(&load.payload(&flow), load.size);

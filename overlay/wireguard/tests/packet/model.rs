@@ -20,7 +20,6 @@ pub struct Flow {
     /// VLAN tags.
     pub tags: Vec<u16>,
     pub network: Network,
-    /// Traffic class.
     pub class: u8,
     /// Time to live, hop limit.
     pub life: u8,
@@ -195,7 +194,6 @@ impl Flow {
         }
     }
 
-    /// Returns the length of the transport header.
     pub fn transport_length(&self) -> usize {
         match &self.transport {
             Transport::Tcp { options, .. } => 20 + options.len(),

@@ -8,7 +8,6 @@ use weft_wireguard::packet::{
 use crate::model::{bytes, cases, flow, load};
 use crate::tunnel::outer;
 
-/// A corruption.
 #[derive(Clone, Debug)]
 enum Spoil {
     /// Changes one byte near the beginning, where the headers are.

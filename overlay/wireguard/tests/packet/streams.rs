@@ -34,7 +34,6 @@ enum Step {
     Options,
     DontFragment,
     Wrong,
-    /// The checksum of the IP header is wrong.
     WrongHeader,
     NoChecksum,
     Padded,

@@ -43,7 +43,6 @@ pub fn raft_messages(input: &[u8]) {
     check_round_trip(readers[usize::from(*which) % readers.len()], bytes);
 }
 
-/// Raft files of a manager.
 pub fn raft_files(input: &[u8]) {
     let Some((which, bytes)) = input.split_first() else { return };
     let readers =

@@ -17,7 +17,6 @@ mod wire;
 /// Function that accepts any bytes and returns if all guarantees hold.
 pub type Target = fn(&[u8]);
 
-/// All targets by the name of their corpus.
 pub const ALL: &[(&str, Target)] = &[
     ("dns_query", dns::query),
     ("dns_relay", dns::relay),
@@ -50,7 +49,6 @@ pub const ALL: &[(&str, Target)] = &[
     ("template", command_line::template),
 ];
 
-/// Returns the target with this name.
 pub fn find(name: &str) -> Option<Target> {
     ALL.iter().find(|(known, _)| *known == name).map(|(_, target)| *target)
 }

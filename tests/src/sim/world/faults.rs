@@ -131,7 +131,6 @@ impl World {
         }
     }
 
-    /// Ends all faults.
     pub(super) fn end_faults(&mut self) {
         self.trace.note("all", "no more faults");
         self.scheduled.clear();

@@ -41,7 +41,6 @@ const SHOWN: usize = 3;
 const UDP_PAYLOAD: usize = 14 + 20 + 8;
 const INNER_PROTOCOL: usize = UDP_PAYLOAD + 8 + 14 + 9;
 
-/// Results of a capture.
 #[derive(Debug, Clone, Default)]
 pub struct Captured {
     pub frames: u64,

@@ -15,7 +15,6 @@ pub struct Forged {
     pub port: u16,
 }
 
-/// Returns the MAC address of a container with this address.
 fn mac(ip: Ipv4Addr) -> [u8; 6] {
     let [a, b, c, d] = ip.octets();
     [0x02, 0x42, a, b, c, d]

@@ -24,7 +24,6 @@ const WATCH: Duration = Duration::from_secs(3);
 const ROUNDS: (usize, usize) = (1, 20);
 /// Port on which the tasks receive each other's packets.
 const PORT: u16 = 81;
-/// UDP port of VXLAN.
 const VXLAN: u16 = 4789;
 /// First UDP port of WireGuard, and the number of ports that receive garbage.
 const WIREGUARD: u16 = 51_820;
@@ -32,7 +31,6 @@ const PORTS: u16 = 4;
 /// Number of packets of each kind of forgery.
 const FORGED: usize = 50;
 
-/// Returns a unique pattern.
 fn pattern() -> Vec<u8> {
     rand::random::<[u8; 16]>().to_vec()
 }
@@ -115,7 +113,6 @@ fn signal_engine(host: &Host, signal: Signal) {
     kill(pid, signal).expect("the process can be signalled");
 }
 
-/// Returns `Tunnel` of `weft node inspect`.
 fn tunnel(lab: &Lab, node: &str) -> Result<Value, String> {
     let said = lab.host(1).weft(&["node", "inspect", node]);
     let nodes: Value = serde_json::from_str(&said.text()?).map_err(|error| error.to_string())?;
@@ -141,7 +138,6 @@ fn vni(lab: &Lab, network: &str) -> u32 {
     said.parse().expect("a number")
 }
 
-/// A failure with its name.
 type Failure<'a> = (&'a str, Box<dyn Fn() + 'a>);
 
 /// Returns the failures for a cluster of three hosts with the network `closed`.

@@ -13,7 +13,6 @@ use weft_tests::inside;
 /// Timeout for an answer on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Greeting of a task.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Greeting {
     /// Host name of the task.

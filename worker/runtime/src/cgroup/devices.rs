@@ -7,7 +7,6 @@ use std::path::Path;
 
 use nix::errno::Errno;
 
-/// Rights to a kind of device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeviceRule {
     /// A block device, or else a character device.

@@ -78,9 +78,6 @@ impl Embedded {
     }
 
     /// Returns the host's IDs of a container's processes.
-    ///
-    /// # Errors
-    /// `NotRunning`.
     pub fn processes(&self, id: &ContainerId) -> Result<BTreeSet<i32>, Error> {
         Ok(self.kept_running(id)?.applied.processes())
     }

@@ -19,9 +19,6 @@ pub struct Copying {
 
 impl Copying {
     /// Closes the input, waits for the end, and returns the output that was not read.
-    ///
-    /// # Errors
-    /// `NoSuchFile` or `NotCopied`.
     pub async fn finish(self) -> Result<Vec<u8>, Error> {
         let output =
             self.helper.wait_with_output().await.map_err(Error::os("the copy helper failed"))?;
@@ -40,9 +37,6 @@ impl Copying {
 impl Embedded {
     /// Starts an action on a path of a container, which need not have been started yet. `volumes`
     /// has the ID under which plugins have mounted its volumes, and is kept until the copy ends.
-    ///
-    /// # Errors
-    /// If its files cannot be prepared.
     pub async fn copy(
         &self,
         config: ContainerConfig,

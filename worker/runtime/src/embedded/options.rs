@@ -6,15 +6,11 @@ use super::{Embedded, Inner};
 use crate::{Defaults, Error, cdi, check::check_on_node};
 
 impl Embedded {
-    /// Replaces the defaults for new containers.
     pub fn set_defaults(&self, defaults: Defaults) {
         self.inner.defaults.send_replace(defaults);
     }
 
     /// Checks options before a container is created.
-    ///
-    /// # Errors
-    /// `Invalid` for an option that this node cannot provide.
     pub fn check(&self, spec: &ContainerSpec) -> Result<(), Error> {
         check_on_node(spec)?;
         self.inner.cdi(spec).map(drop)

@@ -8,9 +8,6 @@ use crate::{ContainerConfig, ContainerId, Error, Mount, Runtime as _, rootfs::La
 impl Embedded {
     /// Prepares a container for a run with this configuration, and ends an earlier run. The writable
     /// layer is kept if the image is the same.
-    ///
-    /// # Errors
-    /// As for `create`.
     pub async fn recreate(&self, config: ContainerConfig) -> Result<(), Error> {
         let id = config.id.clone();
         if !self.kept(&id).is_ok_and(|kept| kept.config.image == config.image) {
@@ -34,8 +31,6 @@ impl Embedded {
         self.layout(id).log()
     }
 
-    /// # Errors
-    /// If the container's configuration cannot be read.
     pub fn mounts(&self, id: &ContainerId) -> Result<Vec<Mount>, Error> {
         Ok(self.kept(id)?.config.spec.mounts)
     }

@@ -21,9 +21,6 @@ const SCRATCH: &str = "/sys";
 
 impl Embedded {
     /// Opens the files of a container, which need not have been started, and those of its image.
-    ///
-    /// # Errors
-    /// If the image is missing or cannot be mounted.
     pub async fn trees(&self, id: &ContainerId, image: Image) -> Result<Trees, Error> {
         let layout = self.layout(id);
         self.blocking(move |inner| {

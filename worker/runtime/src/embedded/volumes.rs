@@ -9,9 +9,6 @@ use crate::{
 impl Embedded {
     /// Creates the volumes of a container, and fills the empty ones from its image, as its start
     /// would.
-    ///
-    /// # Errors
-    /// If a volume cannot be created, mounted or filled.
     pub async fn provide_volumes(&self, config: ContainerConfig) -> Result<(), Error> {
         let layout = self.layout(&config.id);
         self.blocking(move |inner| {

@@ -119,7 +119,6 @@ fn read(call: impl Fn(*mut u8, usize) -> isize) -> io::Result<Vec<u8>> {
     Ok(buffer)
 }
 
-/// Removes a directory, if it exists.
 pub(super) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

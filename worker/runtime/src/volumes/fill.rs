@@ -18,9 +18,6 @@ const LOCK: &str = "lock";
 impl Locked {
     /// Copies a directory of the image to an empty volume, with the directory's owner and mode. After
     /// a crash the next call continues.
-    ///
-    /// # Errors
-    /// If a file cannot be copied.
     pub fn fill(&self, source: &Path) -> Result<(), Error> {
         let data = self.data();
         let fill = || -> io::Result<()> {

@@ -69,9 +69,6 @@ impl Volumes {
 
 impl Locked {
     /// Returns where the plugin has mounted the volume for a container; `None` for a local volume.
-    ///
-    /// # Errors
-    /// If the plugin has not mounted it.
     pub fn mounted_for(&self, container: &str) -> Result<Option<PathBuf>, Error> {
         if self.volume.driver.is_empty() {
             return Ok(None);

@@ -11,7 +11,6 @@ use weft_worker_runtime::{
     Runtime,
 };
 
-/// Timeout of a test.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 const BUSYBOX: &str = "/bin/busybox";
 const APPLETS: &[&str] = &[
@@ -189,7 +188,6 @@ pub fn block_on(work: impl Future<Output = ()>) {
     });
 }
 
-/// Waits for a condition.
 pub async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !holds() {

@@ -18,7 +18,6 @@ pub(super) struct AckTracker {
 }
 
 impl AckTracker {
-    /// Saves the current assignments.
     pub(super) fn save(&mut self, cache: &Cache, assignments: &Assignments) {
         match cache.save(assignments) {
             Ok(()) => {

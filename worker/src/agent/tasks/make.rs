@@ -11,13 +11,11 @@ use crate::{
     network::drivers::PluginEndpoint,
 };
 
-/// Returns the attachments in a container's labels.
 pub fn attachments_label(labels: &BTreeMap<String, String>) -> Vec<AttachmentId> {
     let list = labels.get(labels::ATTACHMENTS).map_or("", String::as_str);
     list.split(',').filter_map(|id| id.parse().ok()).collect()
 }
 
-/// Returns the runtime's ID of a task's container.
 pub(super) fn container_id(task: TaskId) -> ContainerId {
     ContainerId::new(task.to_string()).expect("64 hex digits are an ID")
 }

@@ -15,7 +15,6 @@ const INPUT_QUEUE: usize = 16;
 /// Character that ends the input of a terminal (VEOF, Ctrl-D).
 const END_OF_INPUT: &[u8] = &[4];
 
-/// Destination of input.
 pub(super) enum Sink {
     Pipe(pipe::Sender),
     Terminal(Pty),

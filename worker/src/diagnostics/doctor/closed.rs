@@ -7,7 +7,6 @@ use super::{
     facts::{Member, Path, Port, PortOwner, PortUse},
 };
 
-/// Packets that are lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Lost {
     All,

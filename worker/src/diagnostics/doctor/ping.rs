@@ -18,7 +18,6 @@ const HEADER: usize = 8;
 /// Lengths of the IP headers.
 const IPV4: usize = 20;
 const IPV6: usize = 40;
-/// Message types.
 const ECHO_V4: u8 = 8;
 const REPLY_V4: u8 = 0;
 const ECHO_V6: u8 = 128;

@@ -190,9 +190,6 @@ fn found(
 }
 
 /// Runs the other node's part of a test. `mtu` is that of this node's device. Blocks for a second.
-///
-/// # Errors
-/// If the request is invalid, or raw sockets are not permitted.
 pub fn answer(
     own: IpAddr,
     mtu: Option<u32>,

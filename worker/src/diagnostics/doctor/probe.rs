@@ -37,7 +37,6 @@ const PATIENCE: Duration = Duration::from_millis(1200);
 /// Maximum time to send to nodes that do not respond.
 const LONGEST: Duration = Duration::from_secs(6);
 
-/// A received packet of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Packet {
     /// Destination UDP port.
@@ -72,9 +71,6 @@ pub struct Probe {
 impl Probe {
     /// Sends and receives packets until all expected ones have arrived, for at most a second, and
     /// returns the received ones. Blocks.
-    ///
-    /// # Errors
-    /// If raw sockets are not permitted.
     pub fn run(&self) -> io::Result<BTreeSet<(IpAddr, Packet)>> {
         let all = |rounds: u32, arrived: &_| rounds >= ROUNDS && self.awaits.is_subset(arrived);
         self.exchange(PATIENCE, all)
@@ -82,9 +78,6 @@ impl Probe {
 
     /// Sends and receives packets until `ended` is set, since the other nodes start at an unknown
     /// time.
-    ///
-    /// # Errors
-    /// As for [`Self::run`].
     pub fn run_while(&self, ended: &AtomicBool) -> io::Result<BTreeSet<(IpAddr, Packet)>> {
         self.exchange(LONGEST, |_, _| ended.load(Ordering::Relaxed))
     }

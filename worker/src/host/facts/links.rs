@@ -42,9 +42,6 @@ fn list() -> Result<Vec<InterfaceAddress>, FactError> {
 }
 
 /// Returns the addresses at which other hosts can reach this one, by link.
-///
-/// # Errors
-/// If the kernel does not list them.
 pub fn addresses() -> Result<Vec<(String, IpAddr)>, FactError> {
     let found = list()?.into_iter().filter_map(|entry| {
         let address = ip(&entry)?;

@@ -43,9 +43,6 @@ impl Used {
 }
 
 /// Reads the prefixes in the calling thread's network namespace.
-///
-/// # Errors
-/// If the routes cannot be read.
 pub fn used() -> Result<Used, FactError> {
     let mut routes = routes(&text("/proc/thread-self/net/route")?);
     // The file is missing without IPv6.

@@ -33,7 +33,6 @@ pub(super) fn network_has_names(state: &State, network: NetworkId) -> bool {
     })
 }
 
-/// Returns the device of a bridge network.
 pub fn device(network: &Object) -> String {
     match network.spec.bridge_name() {
         Some(name) => name.to_owned(),

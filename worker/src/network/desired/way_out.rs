@@ -13,10 +13,8 @@ use super::key_without_vni;
 const SUBNET: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(169, 254, 96, 0), 20);
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 96, 1);
 const ID: NetworkId = NetworkId::from_bytes([0; 32]);
-/// Name of the interface in a sandbox.
 pub(crate) const INTERFACE: &str = "gw0";
 
-/// Returns the addresses for sandboxes.
 pub(crate) fn addresses() -> impl Iterator<Item = Ipv4Addr> {
     SUBNET.hosts().filter(|address| *address != GATEWAY)
 }

@@ -18,7 +18,6 @@ use super::{
 };
 use crate::plugins::{Error, Plugin};
 
-/// A network whose driver is a plugin.
 pub(crate) struct PluginNetwork {
     pub(super) id: NetworkId,
     pub(super) name: String,
@@ -90,7 +89,6 @@ impl PluginNetwork {
 }
 
 impl NetworkDrivers {
-    /// Returns whether a network driver has scope global.
     pub(crate) async fn is_global(&self, name: &str) -> Result<bool, Error> {
         let plugin = self.driver(name).await?;
         let reply = plugin.call("GetCapabilities", &()).await?;

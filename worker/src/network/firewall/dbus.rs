@@ -31,7 +31,6 @@ const REPLY_SERIAL: u8 = 5;
 const DESTINATION: u8 = 6;
 const SIGNATURE: u8 = 8;
 
-/// The bus itself.
 pub const BUS: Object<'static> = Object {
     service: "org.freedesktop.DBus",
     path: "/org/freedesktop/DBus",

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use weft_model::spec::Driver;
 use weft_overlay::{Dataplane, Kind, Netns, NetworkKey, Report, kernel::KernelError};
 
-/// Errors of sandboxes, by their keys.
 pub(super) struct SandboxErrors {
     pub reasons: BTreeMap<String, String>,
     /// Sandboxes on a network whose host device is missing.

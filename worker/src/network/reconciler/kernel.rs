@@ -27,9 +27,6 @@ pub struct Gone(#[source] ReconcilerError);
 pub trait HostKernel: Send + 'static {
     /// Compares the kernel with the desired state and applies the changes. Rejected ones are in the
     /// report.
-    ///
-    /// # Errors
-    /// [`Gone`].
     fn reconcile(
         &mut self,
         desired: Arc<Dataplane>,
@@ -72,9 +69,6 @@ pub struct LiveKernel {
 impl LiveKernel {
     /// Opens the kernel of the calling thread's network namespace. Files for encrypted links are in
     /// `run_dir`.
-    ///
-    /// # Errors
-    /// If the kernel cannot be opened.
     pub fn open(run_dir: &Path, holders: Holders) -> Result<Self, ReconcilerError> {
         let reconciler = Arc::new(Reconciler::new(run_dir)?);
         let changes = reconciler.changed();

@@ -92,8 +92,6 @@ impl Plugins {
         Ok((store, image.map_err(images::Error::from)?))
     }
 
-    /// # Errors
-    /// If the registry has no such plugin, or Weft cannot use it.
     pub async fn privileges(
         &self,
         source: Source,

@@ -45,9 +45,6 @@ impl Drop for Borrowed {
 
 impl VolumeDrivers {
     /// Mounts the volumes of plugins among these mounts.
-    ///
-    /// # Errors
-    /// If a plugin or the disk fails.
     pub async fn borrow_all(&self, mounts: &[Mount]) -> Result<Borrowed, Error> {
         let id = ContainerId::new(random_name()).expect("64 hex digits are an ID");
         let borrowed = Borrowed { id, drivers: self.clone() };
@@ -75,9 +72,6 @@ impl VolumeDrivers {
 
     /// Has the plugins mount their volumes for a container. Cancel-safe. Whatever the result, the
     /// caller must [`release`](Self::release) the container.
-    ///
-    /// # Errors
-    /// If a plugin or the disk fails.
     pub async fn mount_all(&self, container: &str, mounts: &[Mount]) -> Result<(), Error> {
         let mut seen = BTreeSet::new();
         for mount in mounts {

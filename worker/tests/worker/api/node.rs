@@ -130,7 +130,6 @@ pub fn command(container: &str, args: &[&str]) -> Start {
     }
 }
 
-/// A session of `exec`.
 pub struct Session {
     /// Dropped to close the caller's side.
     pub requests: Option<mpsc::Sender<ExecRequest>>,
