@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::fence::Refusal;
-use crate::wire::{MAX_SNAPSHOT_BYTES, SnapshotPiece};
+use crate::message::{MAX_SNAPSHOT_BYTES, SnapshotPiece};
 
 /// Holds at most one incomplete snapshot: only one leader sends any, and a new transfer replaces
 /// the previous one.

@@ -11,8 +11,8 @@ use crate::disk_space::{DiskSpace, Space};
 use crate::fence::{Boot, Fence, Incarnation, Known, Refusal, compare};
 use crate::high_water_mark::DurableMark;
 use crate::identity::succeeds;
+use crate::message::{Body, Request};
 use crate::types::{LogId, StoredMembership};
-use crate::wire::{Body, Request};
 
 /// Shared by the sending and the receiving side of a store.
 #[derive(Debug)]

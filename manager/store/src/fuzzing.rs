@@ -10,8 +10,8 @@ use serde::de::DeserializeOwned;
 use crate::assembly::Assembly;
 use crate::codec::{self, CodecError};
 use crate::fence::{self, Fence};
+use crate::message::{Request, Response, SnapshotPiece};
 use crate::types::{Blob, Payload, Vote};
-use crate::wire::{Request, Response, SnapshotPiece};
 use crate::{identity, log, snapshot};
 
 /// Result of a decoder.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use crate::engine::Engine;
+use crate::node::RaftNode;
 use crate::{
     Backend, Boot, FatalError, Incarnation, Leadership, Machine, Member, MemberError, OpenError,
     Proposals, ProposeError, ReadError, RecoverError, Refusal, Status, StoreConfig, Transport,
@@ -15,18 +15,18 @@ use crate::{
 /// A replicated store. All clones share it; it stops when the last one is dropped, and cleanly with
 /// [`Store::shutdown`].
 pub struct Store<M: Machine = weft_model::State> {
-    engine: Arc<Engine<M>>,
+    node: Arc<RaftNode<M>>,
 }
 
 impl<M: Machine> Clone for Store<M> {
     fn clone(&self) -> Self {
-        Store { engine: self.engine.clone() }
+        Store { node: self.node.clone() }
     }
 }
 
 impl<M: Machine> fmt::Debug for Store<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Store").field("boot", &self.engine.boot()).finish_non_exhaustive()
+        f.debug_struct("Store").field("boot", &self.node.boot()).finish_non_exhaustive()
     }
 }
 
@@ -51,7 +51,7 @@ impl<M: Machine> Store<M> {
         backend: Backend,
         transport: T,
     ) -> Result<Self, OpenError> {
-        Ok(Store { engine: Arc::new(Engine::open(config, backend, transport).await?) })
+        Ok(Store { node: Arc::new(RaftNode::open(config, backend, transport).await?) })
     }
 
     /// Makes a closed store the only member of a new cluster, after the majority of the old one is
@@ -101,12 +101,12 @@ impl<M: Machine> Store<M> {
 
     /// Returns the ID of the managers' group; each recovery creates a new one.
     pub fn group(&self) -> String {
-        self.engine.group()
+        self.node.group()
     }
 
     /// Excludes this store from the cluster if `group` was created by a later recovery.
     pub fn superseded_by(&self, group: &str) {
-        self.engine.superseded_by(group);
+        self.node.superseded_by(group);
     }
 
     /// Makes this store the first and only member of a new cluster; others reach it at `address`.
@@ -114,33 +114,33 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// [`MemberError::AlreadyInitialized`] if it already belongs to a cluster.
     pub async fn initialize(&self, address: impl Into<String>) -> Result<(), MemberError> {
-        self.engine.initialize(address.into()).await
+        self.node.initialize(address.into()).await
     }
 
     /// Returns the state as last applied here. Never waits; the state may be behind the leader's.
     pub fn view(&self) -> Arc<M> {
-        self.engine.view()
+        self.node.view()
     }
 
     /// Returns the states after each entry applied since the last call, for a single reader. The
     /// oldest are dropped if it is not called for a long time.
     pub fn take_applied_states(&self) -> Vec<Arc<M>> {
-        self.engine.take_applied_states()
+        self.node.take_applied_states()
     }
 
     /// Watches the index of the last applied entry. Once it changes, `view` has the new state.
     pub fn watch(&self) -> watch::Receiver<u64> {
-        self.engine.applied()
+        self.node.applied()
     }
 
     /// Like [`Self::watch`], but ignores entries that [only change workloads](Machine::is_workload).
     pub fn watch_cluster(&self) -> watch::Receiver<()> {
-        self.engine.applied_cluster_changes()
+        self.node.applied_cluster_changes()
     }
 
     /// Watches the leadership.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
-        self.engine.leadership()
+        self.node.leadership()
     }
 
     /// Writes a command through the majority; returns its index and outcome. By then the view of
@@ -149,12 +149,12 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// [`ProposeError`]; its variants document whether the command may still take effect.
     pub async fn propose(&self, proposal: M::Proposal) -> Result<(u64, M::Outcome), ProposeError> {
-        self.engine.propose(&proposal).await
+        self.node.propose(&proposal).await
     }
 
     /// Returns the number of commands proposed here, and of those that failed.
     pub fn proposals(&self) -> Proposals {
-        self.engine.proposals()
+        self.node.proposals()
     }
 
     /// Waits until `view` has everything committed before this call, which requires a majority to
@@ -163,13 +163,13 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// [`ReadError`]; the view may be outdated then.
     pub async fn read_barrier(&self) -> Result<u64, ReadError> {
-        self.engine.read_barrier().await
+        self.node.read_barrier().await
     }
 
     /// Handles a message from another manager. `from` is the number that its connection has
     /// authenticated. The returned bytes must be sent back as the answer, whatever they are.
     pub async fn handle(&self, from: u64, request: Bytes) -> Bytes {
-        self.engine.handle(from, request).await
+        self.node.handle(from, request).await
     }
 
     /// Adds a manager without a vote, which starts replicating the log to it. Repeating it is not
@@ -178,7 +178,7 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// [`MemberError`].
     pub async fn add_learner(&self, member: Member) -> Result<(), MemberError> {
-        self.engine.add_learner(member).await
+        self.node.add_learner(member).await
     }
 
     /// Gives a learner a vote once it has caught up. Leader only.
@@ -186,7 +186,7 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// [`MemberError::NotCaughtUp`] with its lag.
     pub async fn promote(&self, number: u64) -> Result<(), MemberError> {
-        self.engine.promote(number).await
+        self.node.promote(number).await
     }
 
     /// Completes an interrupted change of the voters. Leader only.
@@ -194,7 +194,7 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// [`MemberError`].
     pub async fn settle(&self) -> Result<(), MemberError> {
-        self.engine.settle().await
+        self.node.settle().await
     }
 
     /// Removes the vote of a manager, which stays as a learner. Leader only.
@@ -202,7 +202,7 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// [`MemberError`].
     pub async fn demote(&self, number: u64) -> Result<(), MemberError> {
-        self.engine.demote(number).await
+        self.node.demote(number).await
     }
 
     /// Removes a manager. Its number must never be reused. Leader only; a leader that removes
@@ -211,7 +211,7 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// [`MemberError`].
     pub async fn remove(&self, number: u64) -> Result<(), MemberError> {
-        self.engine.remove(number).await
+        self.node.remove(number).await
     }
 
     /// Changes the address of a member. Leader only.
@@ -219,7 +219,7 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// [`MemberError`].
     pub async fn set_address(&self, number: u64, address: String) -> Result<(), MemberError> {
-        self.engine.set_address(number, address).await
+        self.node.set_address(number, address).await
     }
 
     /// Transfers leadership to `to`, or to the most up-to-date voter, and waits until another
@@ -228,45 +228,45 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// [`MemberError`]; this manager may still be the leader then.
     pub async fn transfer_leadership(&self, to: Option<u64>) -> Result<(), MemberError> {
-        self.engine.transfer_leadership(to).await
+        self.node.transfer_leadership(to).await
     }
 
     /// Returns the voters, according to the last membership in this manager's log.
     pub fn voters(&self) -> Vec<Member> {
-        self.engine.voters()
+        self.node.voters()
     }
 
     /// Returns the managers without a vote.
     pub fn learners(&self) -> Vec<Member> {
-        self.engine.learners()
+        self.node.learners()
     }
 
     /// Returns the current start of this store; a leader needs its incarnation to add it.
     pub fn boot(&self) -> Boot {
-        self.engine.boot()
+        self.node.boot()
     }
 
     /// Waits until the Raft engine has failed. It cannot recover by itself; the process must be
     /// restarted. A clean shutdown does not count.
     pub async fn fatal(&self) -> FatalError {
-        self.engine.fatal().await
+        self.node.fatal().await
     }
 
     /// Watches whether this store is excluded from the cluster, because it was wiped, rolled back
     /// or copied. It stays readable and refuses everything else.
     pub fn condemned(&self) -> watch::Receiver<Option<Refusal>> {
-        self.engine.condemned()
+        self.node.condemned()
     }
 
     /// Returns the free and the reserved bytes while the store's disk is nearly full: proposals are
     /// refused then, and another manager takes over as leader if it has room.
     pub fn no_room(&self) -> Option<(u64, u64)> {
-        self.engine.no_room()
+        self.node.no_room()
     }
 
     /// Returns the status of the store.
     pub fn status(&self) -> Status {
-        self.engine.status()
+        self.node.status()
     }
 
     /// Starts a snapshot in the background, regardless of the limits.
@@ -274,7 +274,7 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// The engine has stopped.
     pub async fn snapshot_now(&self) -> Result<(), FatalError> {
-        self.engine.snapshot_now().await
+        self.node.snapshot_now().await
     }
 
     /// Rewrites everything on disk with the current key of [`StoreConfig::cipher`]. The log is
@@ -283,11 +283,11 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// A write failed. The existing data can still be read with the same keys.
     pub async fn encrypt(&self) -> std::io::Result<()> {
-        self.engine.encrypt().await
+        self.node.encrypt().await
     }
 
     /// Stops the store and waits until its files are closed.
     pub async fn shutdown(&self) {
-        self.engine.shutdown().await;
+        self.node.shutdown().await;
     }
 }

@@ -16,9 +16,9 @@ use crate::fence::Refusal;
 use crate::files::Files;
 use crate::identity;
 use crate::machine::{Raft, View};
+use crate::message::{Answer, Body, Request, Response, SnapshotPiece};
 use crate::snapshot;
 use crate::types::{Snapshot, TypeConfig};
-use crate::wire::{Answer, Body, Request, Response, SnapshotPiece};
 
 /// The receiving side of a store.
 pub(crate) struct Inbox<M: Machine> {

@@ -9,9 +9,9 @@
 //!
 //! Reading order: `handle`, `types` (type parameters of the library), `runtime` (seeded
 //! randomness), `codec` (encoding with a checksum), `files` and `log` (storage), `identity` and
-//! `fence` (who may take part), `machine` and `snapshot` (the state and its snapshots), `wire`
+//! `fence` (who may take part), `machine` and `snapshot` (the state and its snapshots), `message`
 //! (messages), `context` (state shared by all messages), `network` (sending) and `inbox`
-//! (receiving), `batches` (group commit), `engine`, `members` and `supervise` (the running store),
+//! (receiving), `batches` (group commit), `node`, `members` and `supervise` (the running store),
 //! `recover`.
 
 #![forbid(unsafe_code)]
@@ -24,7 +24,6 @@ mod context;
 mod decoded;
 mod directory;
 mod disk_space;
-mod engine;
 mod error;
 mod errors;
 mod fence;
@@ -38,7 +37,9 @@ mod inbox;
 mod log;
 mod machine;
 mod members;
+mod message;
 mod network;
+mod node;
 mod parts;
 mod recover;
 mod runtime;
@@ -48,7 +49,6 @@ mod status;
 mod suite;
 mod supervise;
 mod types;
-mod wire;
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -68,8 +68,8 @@ pub use handle::Store;
 pub use high_water_mark::HighWaterMark;
 pub use identity::{IdentityError, next_group};
 pub use log::memory::{MemoryDisk, SyncFails};
+pub use message::{MAX_MESSAGE_BYTES, MAX_PROPOSAL_BYTES};
 pub use status::{Follower, Leadership, Member, Proposals, Role, Status};
-pub use wire::{MAX_MESSAGE_BYTES, MAX_PROPOSAL_BYTES};
 
 /// A deterministic state machine.
 ///

@@ -8,8 +8,8 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::error::{ClientWriteError, RaftError};
 use openraft::raft::ClientWriteResponse;
 
-use crate::engine::Engine;
 use crate::errors;
+use crate::node::RaftNode;
 use crate::types::{NodeRecord, TypeConfig};
 use crate::{Follower, Machine, Member, MemberError, Status};
 
@@ -19,7 +19,7 @@ const SILENT_AFTER: u32 = 3;
 type Changed =
     Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
-impl<M: Machine> Engine<M> {
+impl<M: Machine> RaftNode<M> {
     pub(crate) async fn initialize(&self, address: String) -> Result<(), MemberError> {
         let record = NodeRecord { address, incarnation: self.context.boot.incarnation };
         let members = BTreeMap::from([(self.config.number, record)]);

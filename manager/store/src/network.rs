@@ -21,9 +21,9 @@ use rand::RngExt;
 
 use crate::codec;
 use crate::context::RaftContext;
+use crate::message::{Answer, Body, Response, SNAPSHOT_PIECE_BYTES, SnapshotPiece};
 use crate::runtime::{SHORT_DEADLINE, SeededTokio};
 use crate::types::{Blob, NodeRecord, Snapshot, TypeConfig, Vote};
-use crate::wire::{Answer, Body, Response, SNAPSHOT_PIECE_BYTES, SnapshotPiece};
 use crate::{Peer, Transport, TransportError};
 
 /// Timeout for a piece of a snapshot. It does not delay heartbeats, which are sent separately.

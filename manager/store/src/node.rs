@@ -23,13 +23,13 @@ use crate::fence::{Boot, Refusal};
 use crate::identity::RandomIds;
 use crate::inbox::Inbox;
 use crate::machine::{MachineStore, Raft, View};
+use crate::message::MAX_PROPOSAL_BYTES;
 use crate::network::Network;
 use crate::parts::{LOG_DIR, LogInUse, Opened, Parts};
 use crate::runtime::seeded;
 use crate::snapshot::Snapshots;
 use crate::supervise::{self, Signals};
 use crate::types::{Blob, StoredMembership};
-use crate::wire::MAX_PROPOSAL_BYTES;
 use crate::{
     Backend, FatalError, Leadership, Machine, OpenError, Proposals, ProposeError, ReadError,
     StoreConfig, Transport,
@@ -44,7 +44,7 @@ const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
 const CLOSE_POLL: Duration = Duration::from_millis(2);
 
 /// A running store. [`crate::Store`] is the handle to it.
-pub(crate) struct Engine<M: Machine> {
+pub(crate) struct RaftNode<M: Machine> {
     pub(super) config: StoreConfig,
     pub(super) raft: Raft<M>,
     pub(super) context: Arc<RaftContext>,
@@ -63,7 +63,7 @@ pub(crate) struct Engine<M: Machine> {
     tasks: Mutex<JoinSet<()>>,
 }
 
-impl<M: Machine> Engine<M> {
+impl<M: Machine> RaftNode<M> {
     pub(crate) async fn open<T: Transport>(
         config: StoreConfig,
         backend: Backend,
@@ -117,7 +117,7 @@ impl<M: Machine> Engine<M> {
         supervise::start(&mut tasks, &raft, &context, &signals, (files, work), about);
         let (queue, writer) = Queue::new(raft.clone(), signals.leadership.subscribe());
         tasks.spawn(writer);
-        Ok(Engine {
+        Ok(RaftNode {
             inbox: Inbox::new(raft.clone(), context.clone(), view.clone(), store_files),
             queue,
             slots: Semaphore::new(config.proposals_in_flight),
