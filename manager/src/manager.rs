@@ -264,9 +264,9 @@ impl Manager {
     pub(crate) async fn decide(
         &self,
         name: Option<Named>,
-        choose: impl FnMut(&State, &mut dyn IdSource) -> Result<Command, Status>,
+        mut choose: impl FnMut(&State, &mut dyn IdSource) -> Result<Command, Status> + Send,
     ) -> Result<(String, Arc<State>), Status> {
-        self.core.decide(name, choose).await
+        self.core.decide(name, &mut choose).await
     }
 
     /// Runs the session of `node`, whose identity the caller has authenticated, until it ends or

@@ -209,7 +209,7 @@ async fn admit_node(
                 let node = NewNode { id: NodeId::from_bytes(ids.bytes()), ..node.clone() };
                 Ok(Command::AddNode { node, secret })
             };
-            manager.core.decide(Some(name.into()), add).await?
+            manager.decide(Some(name.into()), add).await?
         }
     };
     let gone = || Status::failed_precondition("the node was removed while it joined");

@@ -17,6 +17,10 @@ const CHOICES_MAX: usize = 4;
 /// Maximum time to wait for other decisions: as long as one write may take.
 const TURN_WAIT: Duration = Duration::from_secs(5);
 
+/// Makes a decision. As a trait object, it spares each of thirty callers a copy of the code below.
+pub(crate) type Choose<'a, T> =
+    &'a mut (dyn FnMut(&State, &mut dyn IdSource) -> Result<T, Status> + Send);
+
 impl Core {
     pub(crate) async fn current(&self) -> Result<Arc<State>, Status> {
         self.store.read_barrier().await.map_err(|error| read_failed(&error))?;
@@ -26,23 +30,23 @@ impl Core {
     pub(crate) async fn decide(
         &self,
         name: Option<Named>,
-        mut choose: impl FnMut(&State, &mut dyn IdSource) -> Result<Command, Status>,
+        choose: Choose<'_, Command>,
     ) -> Result<(String, Arc<State>), Status> {
-        if let Some(id) = self.decide_in_parallel(name.clone(), &mut choose).await? {
+        if let Some(id) = self.decide_in_parallel(name.clone(), &mut *choose).await? {
             return Ok((id, self.store.view()));
         }
-        self.decide_exclusively(name, |state, ids| Ok(vec![choose(state, ids)?])).await
+        self.decide_exclusively(name, &mut |state, ids| Ok(vec![choose(state, ids)?])).await
     }
 
     /// Lets `choose` decide on commands that are applied all or not at all, and on an answer.
     /// Returns no answer for a repeated request.
-    pub(crate) async fn decide_all<T>(
+    pub(crate) async fn decide_all<T: Send>(
         &self,
         name: Option<Named>,
-        mut choose: impl FnMut(&State, &mut dyn IdSource) -> Result<(Vec<Command>, T), Status>,
+        mut choose: impl FnMut(&State, &mut dyn IdSource) -> Result<(Vec<Command>, T), Status> + Send,
     ) -> Result<Option<T>, Status> {
         let mut answer = None;
-        let transaction = |state: &State, ids: &mut dyn IdSource| {
+        let mut transaction = |state: &State, ids: &mut dyn IdSource| {
             let (mut commands, chosen) = choose(state, ids)?;
             answer = Some(chosen);
             if commands.len() > 1 {
@@ -50,14 +54,14 @@ impl Core {
             }
             Ok(commands)
         };
-        self.decide_exclusively(name, transaction).await?;
+        self.decide_exclusively(name, &mut transaction).await?;
         Ok(answer)
     }
 
     async fn decide_exclusively(
         &self,
         name: Option<Named>,
-        mut choose: impl FnMut(&State, &mut dyn IdSource) -> Result<Vec<Command>, Status>,
+        choose: Choose<'_, Vec<Command>>,
     ) -> Result<(String, Arc<State>), Status> {
         let _deciding = self.lock_decisions().await?;
         let mut last = None;
