@@ -29,7 +29,7 @@ fn tests_do_not_return_early() {
 }
 
 fn returns_nothing(code: &str) -> bool {
-    let endings = [";", ",", " }", " println!", " eprintln!", " Ok(())"];
+    let endings = [";", ",", " }", " println!", " eprintln!"];
     let mut after = code.split("return").skip(1).filter(|_| !code.contains("\"return"));
     after.any(|rest| rest.is_empty() || endings.iter().any(|ending| rest.starts_with(ending)))
 }

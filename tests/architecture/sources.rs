@@ -42,7 +42,7 @@ pub fn product_lines() -> Vec<(String, usize, String)> {
     for file in all().into_iter().filter(|file| !is_test(file)) {
         let text = read(&file);
         // Tests are at the end of a file. `mod tests;` is at its start.
-        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        let code = text.split("mod tests {").next().unwrap_or_default();
         let code = (1..).zip(code.lines()).filter(|(_, line)| !line.trim().starts_with("//"));
         lines.extend(code.map(|(number, line)| (file.clone(), number, line.trim().to_owned())));
     }

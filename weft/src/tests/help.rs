@@ -71,7 +71,7 @@ fn reference(weft: &Command) -> String {
     let mut page =
         "# Commands\n\n<!-- `make docs` generates this page from the help. -->\n\n".to_owned();
     let link = |it: &Command| format!("[{0}](#weft-{0})", it.get_name());
-    page += &children(weft).into_iter().map(link).collect::<Vec<_>>().join(" ·\n");
+    page += &children(weft).into_iter().map(link).collect::<Vec<_>>().join(" · ");
     page += "\n\nThese options go before the command. Except for `--context`, they may also follow it.\n";
     table(&mut page, weft.get_arguments());
     for command in children(weft) {
@@ -98,9 +98,9 @@ fn describe(page: &mut String, weft: &Command, command: &Command, path: &str) {
         return writeln!(page, " See [weft {0}](#weft-{0}).", short.get_name()).unwrap();
     }
     page.push('\n');
-    if !command.has_subcommands() {
+    if !command.is_subcommand_required_set() {
         let usage = command.clone().render_usage().to_string().replace("Usage: ", "");
-        write!(page, "\n```\n{usage}\n```\n").unwrap();
+        write!(page, "\n    {}\n", usage.replace("\n   ", "\n")).unwrap();
         table(
             page,
             command.get_arguments().filter(|it| it.get_help_heading() != Some("Connection")),
