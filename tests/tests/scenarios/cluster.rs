@@ -366,7 +366,7 @@ fn join_tokens_are_rotated_expire_and_have_limited_uses() {
     other.host(1).start();
     other.host(1).cli("cluster init --advertise-addr 10.99.0.1").ok();
     let foreign = other.token("worker");
-    join(3, &foreign).refused(1, &[]);
+    join(3, &foreign).refused(1, &["does not match the join token"]);
     join(3, &new).ok();
 }
 
