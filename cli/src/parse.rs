@@ -9,7 +9,7 @@ use clap::{
     CommandFactory, FromArgMatches,
     error::{ContextKind, ContextValue, ErrorKind},
 };
-use weft_docker_types::text::escape::one_line;
+use weft_docker_types::{text::escape::one_line, values::ValueError};
 
 use crate::{
     args::{Cli, boolean, connection, context, private, target, unsupported},
@@ -101,11 +101,12 @@ fn parse_error(weft: &clap::Command, argv: &[OsString], error: clap::Error) -> P
         }),
         ErrorKind::UnknownArgument => text(ContextKind::InvalidArg)
             .and_then(|flag| unsupported::flag(&path, flag.split('=').next().unwrap_or(flag))),
-        // Value parsers return "unsupported: VALUE" for values that only Docker supports.
-        ErrorKind::ValueValidation => std::error::Error::source(&error).and_then(|source| {
-            let value = source.to_string();
-            value.strip_prefix("unsupported: ").map(|value| CliError::unsupported(&path, value))
-        }),
+        ErrorKind::ValueValidation => {
+            match std::error::Error::source(&error).and_then(|it| it.downcast_ref()) {
+                Some(ValueError::Unsupported(value)) => Some(CliError::unsupported(&path, value)),
+                Some(ValueError::Invalid(_)) | None => None,
+            }
+        }
         // `ErrorKind` is non-exhaustive.
         _ => None,
     };

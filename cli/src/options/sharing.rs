@@ -1,7 +1,10 @@
 //! Options for resources that a container shares with its host or with other containers.
 
 use clap::Args;
-use weft_docker_types::{text::escape::shown, values::run::RUNTIME};
+use weft_docker_types::{
+    text::escape::shown,
+    values::{ValueError, run::RUNTIME},
+};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Host")]
@@ -26,11 +29,11 @@ pub struct SharingFlags {
     _runtime: Option<String>,
 }
 
-fn only(flag: &str, available: &str, text: &str) -> Result<String, String> {
+fn only(flag: &str, available: &str, text: &str) -> Result<String, ValueError> {
     if text.is_empty() || text == available {
         Ok(text.to_owned())
     } else {
-        Err(format!("unsupported: {flag} {}", shown(text)))
+        Err(ValueError::Unsupported(format!("{flag} {}", shown(text))))
     }
 }
 

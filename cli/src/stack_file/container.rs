@@ -39,7 +39,11 @@ impl Converter<'_> {
             "dns_search" => spec.dns_search = node.texts(),
             "dns_opt" => spec.dns_options = node.texts(),
             "extra_hosts" => spec.hosts = self.hosts(node)?,
-            "tmpfs" => spec.mounts.extend(node.parse_items(values::mount::tmpfs)?),
+            "tmpfs" => {
+                spec.mounts.extend(node.parse_items(|text| {
+                    values::mount::tmpfs(text).map_err(|why| why.to_string())
+                })?)
+            }
             "devices" => spec.devices = node.parse_items(values::mount::device)?,
             "gpus" => spec.gpus = gpus(node.items())?,
             "secrets" => spec.secrets = self.secret_references(key, node)?,

@@ -78,8 +78,8 @@ impl Report {
         }
     }
 
-    pub fn check<T>(&mut self, key: &str, result: Result<T, String>) -> Option<T> {
-        result.map_err(|reason| self.refuse(key, &reason)).ok()
+    pub fn check<T>(&mut self, key: &str, result: Result<T, impl ToString>) -> Option<T> {
+        result.map_err(|reason| self.refuse(key, &reason.to_string())).ok()
     }
 
     /// Parses a string, unless it is empty.
@@ -92,11 +92,11 @@ impl Report {
         if text.is_empty() { None } else { self.check(key, parse(text)) }
     }
 
-    pub fn each<T>(
+    pub fn each<T, E: ToString>(
         &mut self,
         key: &str,
         texts: &[String],
-        parse: impl Fn(&str) -> Result<T, String>,
+        parse: impl Fn(&str) -> Result<T, E>,
     ) -> Vec<T> {
         texts.iter().filter_map(|text| self.check(key, parse(text))).collect()
     }

@@ -27,6 +27,27 @@ const MAX_KEY: usize = 4_096;
 /// Maximum length of a label value, in bytes.
 const MAX_VALUE: usize = 65_536;
 
+/// The error of a parser that can meet a value which only Docker supports.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ValueError {
+    #[error("{0}")]
+    Invalid(String),
+    #[error("unsupported: {0}")]
+    Unsupported(String),
+}
+
+impl From<String> for ValueError {
+    fn from(why: String) -> Self {
+        Self::Invalid(why)
+    }
+}
+
+impl From<&str> for ValueError {
+    fn from(why: &str) -> Self {
+        why.to_owned().into()
+    }
+}
+
 /// Parses a boolean like Go's `strconv.ParseBool`.
 pub fn boolean(text: &str) -> Result<bool, String> {
     match text.to_ascii_lowercase().as_str() {
@@ -131,7 +152,7 @@ pub fn service_mode(text: &str) -> Result<ModeArg, String> {
 }
 
 /// Parses `NET`, `NET,alias=A,alias=B` or `name=NET,alias=A`.
-pub fn network(text: &str) -> Result<v1::NetworkAttachmentSpec, String> {
+pub fn network(text: &str) -> Result<v1::NetworkAttachmentSpec, ValueError> {
     let mut spec = v1::NetworkAttachmentSpec::default();
     for (at, part) in text.split(',').enumerate() {
         match part.split_once('=') {
@@ -140,12 +161,13 @@ pub fn network(text: &str) -> Result<v1::NetworkAttachmentSpec, String> {
                 spec.network = name.into();
             }
             Some(("alias", alias)) if !alias.is_empty() => spec.aliases.push(alias.into()),
-            Some(("driver-opt", _)) => return Err("unsupported: driver-opt".into()),
+            Some(("driver-opt", _)) => return Err(ValueError::Unsupported("driver-opt".into())),
             _ => {
                 return Err(format!(
                     "{:?}: expected NET,alias=NAME or name=NET,alias=NAME",
                     shown(part)
-                ));
+                )
+                .into());
             }
         }
     }

@@ -5,12 +5,12 @@ use std::path::{Component, Path, PathBuf};
 use weft_model::spec::{cdi_name, check_volume_driver, check_volume_name};
 use weft_proto::{convert::container::VOLUME_DRIVER_LABEL, v1};
 
-use super::{boolean, bytes, label, option};
+use super::{ValueError, boolean, bytes, label, option};
 use crate::text::escape::shown;
 
 /// Parses `-v TARGET`, `-v VOLUME:TARGET[:OPTIONS]` or `-v DIR:TARGET[:OPTIONS]`. A missing source
 /// is created.
-pub fn volume(text: &str) -> Result<v1::Mount, String> {
+pub fn volume(text: &str) -> Result<v1::Mount, ValueError> {
     let parts: Vec<&str> = text.split(':').collect();
     let (source, target, options) = match parts[..] {
         [target] => ("", target, ""),
@@ -44,7 +44,7 @@ pub fn volume(text: &str) -> Result<v1::Mount, String> {
             // No effect: there is no SELinux labelling, rprivate is the default propagation, and
             // the others are for Docker on macOS.
             "rw" | "z" | "Z" | "private" | "rprivate" | "cached" | "delegated" | "consistent" => {}
-            other => return Err(format!("unsupported: {}", shown(other))),
+            other => return Err(ValueError::Unsupported(shown(other))),
         }
     }
     Ok(mount)
@@ -52,7 +52,7 @@ pub fn volume(text: &str) -> Result<v1::Mount, String> {
 
 /// Parses `type=bind,source=DIR,target=DIR[,readonly]`, `type=volume,source=NAME,target=DIR` or
 /// `type=tmpfs,target=DIR`.
-pub fn mount(text: &str) -> Result<v1::Mount, String> {
+pub fn mount(text: &str) -> Result<v1::Mount, ValueError> {
     let mut mount = v1::Mount { r#type: "volume".into(), ..Default::default() };
     let (mut of_volume, mut of_tmpfs) = (None, None);
     for part in &fields(text)? {
@@ -74,7 +74,7 @@ pub fn mount(text: &str) -> Result<v1::Mount, String> {
             }
             "bind-propagation" => mount.propagation = value.into(),
             "consistency" => {}
-            other => return Err(format!("unsupported: {}", shown(other))),
+            other => return Err(ValueError::Unsupported(shown(other))),
         }
         match key.split_once('-') {
             Some(("volume", _)) => of_volume = Some(key.to_owned()),
@@ -87,13 +87,16 @@ pub fn mount(text: &str) -> Result<v1::Mount, String> {
         "tmpfs" => of_volume,
         "bind" => of_volume.or(of_tmpfs),
         other => {
-            return Err(format!("unsupported: type={} (use bind, volume or tmpfs)", shown(other)));
+            return Err(ValueError::Unsupported(format!(
+                "type={} (use bind, volume or tmpfs)",
+                shown(other)
+            )));
         }
     };
     let misplaced = mount.r#type != "bind" && !mount.propagation.is_empty();
     let other = other.or_else(|| misplaced.then(|| "bind-propagation".to_owned()));
     if let Some(key) = other {
-        return Err(format!("{key} cannot be combined with type={}", mount.r#type));
+        return Err(format!("{key} cannot be combined with type={}", mount.r#type).into());
     }
     if !mount.target.starts_with('/') {
         return Err("the target must be an absolute path".into());
@@ -189,7 +192,7 @@ pub(super) fn absolute(path: &str) -> Result<String, String> {
 }
 
 /// Parses `--tmpfs TARGET[:size=64m,mode=1777]`.
-pub fn tmpfs(text: &str) -> Result<v1::Mount, String> {
+pub fn tmpfs(text: &str) -> Result<v1::Mount, ValueError> {
     let (target, options) = text.split_once(':').unwrap_or((text, ""));
     if !target.starts_with('/') {
         return Err("the target must be an absolute path".into());
@@ -207,7 +210,7 @@ pub fn tmpfs(text: &str) -> Result<v1::Mount, String> {
             }
             // These are the defaults.
             None if matches!(option, "rw" | "noexec" | "nosuid" | "nodev") => {}
-            _ => return Err(format!("unsupported: {}", shown(option))),
+            _ => return Err(ValueError::Unsupported(shown(option))),
         }
     }
     Ok(mount)
@@ -279,7 +282,7 @@ mod tests {
             ("/a:/b:nocopy", "unsupported: nocopy"),
             ("/a:/b:ro:x", "expected SOURCE"),
         ] {
-            let error = volume(text).expect_err(text);
+            let error = volume(text).expect_err(text).to_string();
             assert!(error.contains(wanted), "{text}: {error}");
         }
     }
@@ -309,7 +312,7 @@ mod tests {
             ("type=volume,target=/b,tmpfs-size=1m", "tmpfs-size cannot be combined"),
             ("target=/b,\"volume-opt=a", "missing closing quote"),
         ] {
-            let error = mount(text).expect_err(text);
+            let error = mount(text).expect_err(text).to_string();
             assert!(error.contains(wanted), "{text}: {error}");
         }
     }

@@ -4,7 +4,7 @@ use std::{net::IpAddr, ops::RangeInclusive};
 
 use weft_proto::v1;
 
-use super::address;
+use super::{ValueError, address};
 use crate::text::escape::shown;
 
 /// Docker's name for the default runtime.
@@ -181,7 +181,7 @@ pub enum NetworkArg {
 
 /// Parses `NET`, `host`, `none`, `container:NAME`, or
 /// `name=NET,alias=A,ip=IP,ip6=IP,mac-address=MAC`.
-pub fn container_network(text: &str) -> Result<NetworkArg, String> {
+pub fn container_network(text: &str) -> Result<NetworkArg, ValueError> {
     if text.is_empty() {
         return Err("missing network name".into());
     }
@@ -205,11 +205,11 @@ pub fn container_network(text: &str) -> Result<NetworkArg, String> {
             Some(("ip" | "ip6", ip)) => spec.addresses.push(address(ip)?.to_string()),
             Some(("mac-address", mac)) => spec.mac_address = self::mac(mac)?,
             Some(("driver-opt" | "gw-priority" | "link-local-ip", _)) => {
-                return Err(format!("unsupported: {}", shown(part)));
+                return Err(ValueError::Unsupported(shown(part)));
             }
             _ => {
                 let expected = "NET or name=NET,alias=NAME,ip=IP,ip6=IP,mac-address=MAC";
-                return Err(format!("{:?}: expected {expected}", shown(part)));
+                return Err(format!("{:?}: expected {expected}", shown(part)).into());
             }
         }
     }
@@ -254,26 +254,28 @@ pub enum SecurityOpt {
 }
 
 /// Parses `NAME[=VALUE]`; a colon also works, as in older versions of Docker.
-pub fn security_opt(text: &str) -> Result<SecurityOpt, String> {
+pub fn security_opt(text: &str) -> Result<SecurityOpt, ValueError> {
     let (name, value) = text.split_once(['=', ':']).unwrap_or((text, ""));
     match (name, value) {
         ("no-new-privileges", "" | "true" | "1") => Ok(SecurityOpt::NoNewPrivileges(true)),
         ("no-new-privileges", "false" | "0") => Ok(SecurityOpt::NoNewPrivileges(false)),
-        ("no-new-privileges", other) => Err(format!("{:?}: expected true or false", shown(other))),
+        ("no-new-privileges", other) => {
+            Err(format!("{:?}: expected true or false", shown(other)).into())
+        }
         ("seccomp", "unconfined") => Ok(SecurityOpt::SeccompUnconfined(true)),
         ("seccomp", "builtin") => Ok(SecurityOpt::SeccompUnconfined(false)),
         ("seccomp", file) if !file.is_empty() => Ok(SecurityOpt::SeccompProfile(file.to_owned())),
         ("systempaths", "unconfined") => Ok(SecurityOpt::SystemPathsUnconfined),
-        ("apparmor", "") => Err("expected apparmor=PROFILE or apparmor=unconfined".to_owned()),
+        ("apparmor", "") => Err("expected apparmor=PROFILE or apparmor=unconfined".into()),
         ("apparmor", profile) => Ok(SecurityOpt::AppArmor(profile.to_owned())),
         // Containers have no SELinux label.
         ("label", "disable") => Ok(SecurityOpt::Given),
         ("seccomp" | "label" | "systempaths" | "writable-cgroups", _) => {
-            Err(format!("unsupported: --security-opt {}", shown(text)))
+            Err(ValueError::Unsupported(format!("--security-opt {}", shown(text))))
         }
         _ => {
             let expected = "no-new-privileges or seccomp=unconfined";
-            Err(format!("{:?}: expected {expected}", shown(text)))
+            Err(format!("{:?}: expected {expected}", shown(text)).into())
         }
     }
 }
@@ -388,13 +390,13 @@ mod tests {
             assert_eq!(security_opt(text), Ok(wanted), "{text}");
         }
         for text in ["writable-cgroups=true", "label=type:own"] {
-            let wanted = format!("unsupported: --security-opt {text}");
+            let wanted = ValueError::Unsupported(format!("--security-opt {text}"));
             assert_eq!(security_opt(text), Err(wanted));
         }
         for (text, wanted) in [("no-new-privileges=on", "true or false"), ("x", "expected no-new")]
         {
             let error = security_opt(text).expect_err(text);
-            assert!(error.contains(wanted), "{text}: {error}");
+            assert!(error.to_string().contains(wanted), "{text}: {error}");
         }
     }
 
