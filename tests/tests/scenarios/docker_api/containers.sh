@@ -18,6 +18,8 @@ gives 126 '*passwd*' docker run --rm "$IMAGE" /etc/passwd
 gives 125 '*HostConfig.BlkioWeight: not supported*' docker run --blkio-weight 10 "$IMAGE"
 # Only a missing image starts a pull.
 gives 125 'docker: *container*absent*' docker run --ipc container:absent "$IMAGE"
+# A message that quotes the user is not taken for another error.
+gives 125 '*daemon: cannot create directory*' docker run --rm -v '/proc/not part of a cluster:/x' "$IMAGE"
 prints '' docker ps -aq
 
 # Networks.
