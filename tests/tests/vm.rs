@@ -75,6 +75,12 @@ fn package_on(release: &str, package: &Path) {
 }
 
 #[track_caller]
+fn succeeded(output: Output) -> Output {
+    assert_eq!(output.code, 0, "{output}");
+    output
+}
+
+#[track_caller]
 fn has_line(output: &Output, line: &str) {
     assert!(output.stdout.lines().any(|found| found == line), "{line:?} is not in: {output}");
 }
@@ -166,8 +172,7 @@ fn vms_end_after_a_timeout_and_with_a_killed_lab() {
 #[test]
 #[ignore = "soak: emulates machines"]
 fn kernel_has_the_features_that_scripts_need() {
-    let output = run("facts", &["--ovs"]);
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run("facts", &["--ovs"]));
     for fact in ["802.1Q", "macvlan", "ipvlan", "wireguard", "netem", "nat", "openvswitch"] {
         has_line(&output, &format!("vm1| {fact}"));
     }
@@ -176,16 +181,14 @@ fn kernel_has_the_features_that_scripts_need() {
 #[test]
 #[ignore = "soak: emulates machines"]
 fn service_names_resolve_on_a_single_node() {
-    let output = run("daemon", &[]);
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run("daemon", &[]));
     has_line(&output, "vm1| the names of both tasks resolve and both respond");
 }
 
 #[test]
 #[ignore = "soak: emulates machines"]
 fn service_manager_restarts_the_daemon_while_containers_run() {
-    let output = run("service", &[]);
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run("service", &[]));
     for fact in [
         "the daemon restarts while a container with limits runs",
         "the service's cgroup contains only the daemon",
@@ -199,8 +202,7 @@ fn service_manager_restarts_the_daemon_while_containers_run() {
 #[test]
 #[ignore = "soak: emulates machines"]
 fn volume_is_mounted_from_an_nfs_server() {
-    let output = run("nfs", &[]);
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run("nfs", &[]));
     has_line(&output, "vm1| the volume is filled and shared, and its files stay on the server");
 }
 
@@ -225,16 +227,14 @@ fn release_package_works_on_older_debian() {
 #[test]
 #[ignore = "soak: emulates machines"]
 fn tasks_on_two_vms_ping_each_other_by_name() {
-    let output = run("pair", &["--vms", "2"]);
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run("pair", &["--vms", "2"]));
     has_line(&output, "vm1| task1 pings task2");
     has_line(&output, "vm2| task2 pings task1");
 }
 
 #[test]
 fn macvlan_members_on_two_vms_reach_only_their_own_vlan() {
-    let output = run("macvlan-trunk", &["--vms", "2"]);
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run("macvlan-trunk", &["--vms", "2"]));
     for fact in [
         "members of a VLAN on two machines reach each other",
         "VLANs are isolated from each other",
@@ -251,8 +251,7 @@ fn macvlan_members_on_two_vms_reach_only_their_own_vlan() {
 #[test]
 #[ignore = "soak: emulates machines"]
 fn ipvlan_members_share_a_mac_and_reach_another_vm() {
-    let output = run("ipvlan", &["--vms", "2"]);
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run("ipvlan", &["--vms", "2"]));
     has_line(&output, "vm1| l2 members share a MAC and reach each other and the other machine");
     has_line(&output, "vm2| l3 members reach routed addresses");
 }
@@ -260,8 +259,7 @@ fn ipvlan_members_share_a_mac_and_reach_another_vm() {
 #[test]
 #[ignore = "soak: emulates machines"]
 fn ingress_and_container_options_work_with_cgroup_v2() {
-    let output = run("ingress", &["--vms", "2", "--memory", ROOM]);
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run("ingress", &["--vms", "2", "--memory", ROOM]));
     has_line(&output, "vm1| a task on another node sees the client's address");
     has_line(&output, "vm2| limits, pause and stats work with cgroup v2");
 }
@@ -269,8 +267,7 @@ fn ingress_and_container_options_work_with_cgroup_v2() {
 #[test]
 #[ignore = "soak: emulates machines"]
 fn published_port_responds_to_another_vm() {
-    let output = run("published", &["--vms", "2"]);
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run("published", &["--vms", "2"]));
     has_line(&output, "vm1| the container sees the client's address");
     has_line(&output, "vm2| the published port responds without the daemon");
     has_line(&output, "vm2| the published port is closed without the container");
@@ -283,8 +280,7 @@ fn arm64_node_works_in_a_cluster_of_x86() {
     let weft = std::env::var_os("WEFT_ARM64").map_or_else(built, PathBuf::from);
     let weft = weft.to_str().expect("a path in UTF-8");
     let options = ["--timeout", "1500", "--vms", "2", "--memory", "1024", "--arm64", weft];
-    let output = run("arm64", &options);
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run("arm64", &options));
     for fact in [
         "vm1| nodes: x86_64 aarch64",
         "vm1| a port that is published on x86_64 leads to a task on aarch64",
@@ -301,8 +297,7 @@ fn arm64_node_works_in_a_cluster_of_x86() {
 #[test]
 #[ignore = "soak: emulates machines"]
 fn apparmor_confines_containers_and_keeps_the_hosts_profiles_away() {
-    let output = run("apparmor", &["--apparmor", "--timeout", "900"]);
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run("apparmor", &["--apparmor", "--timeout", "900"]));
     for fact in [
         "without the parser, containers run and doctor warns",
         "containers and their commands get the default profile",
@@ -326,8 +321,7 @@ fn run_encrypted(name: &str) -> Output {
 #[test]
 #[ignore = "soak: emulates machines"]
 fn encrypted_network_with_wireguard_in_the_kernel() {
-    let output = run_encrypted("wireguard-kernel");
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run_encrypted("wireguard-kernel"));
     for vm in ["vm1", "vm2"] {
         for fact in [
             "names and transfers work over the kernel's WireGuard",
@@ -341,8 +335,7 @@ fn encrypted_network_with_wireguard_in_the_kernel() {
 
 #[test]
 fn encrypted_network_with_kernel_and_userspace_wireguard() {
-    let output = run_encrypted("wireguard-mixed");
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run_encrypted("wireguard-mixed"));
     for vm in ["vm1", "vm2"] {
         for fact in [
             "kernel and userspace WireGuard interoperate",
@@ -366,16 +359,14 @@ fn overlay_tests_pass_with_wireguard_in_the_kernel() {
     let newest = programs.max_by_key(|path| path.metadata().and_then(|it| it.modified()).ok());
     let newest = newest.expect("the test `kernel` of weft-overlay is not built: use --workspace");
     let add = format!("{}:/lab/kernel", newest.display());
-    let output = run("wireguard-overlay", &["--memory", "1024", "--add", &add]);
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run("wireguard-overlay", &["--memory", "1024", "--add", &add]));
     has_line(&output, "vm1| test encrypted::kernel::teardown_leaves_nothing ... ok");
 }
 
 #[test]
 #[ignore = "soak: emulates machines"]
 fn containers_on_open_vswitch_reach_each_other() {
-    let output = run("ovs", &["--ovs"]);
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run("ovs", &["--ovs"]));
     for fact in [
         "a missing Open vSwitch is reported",
         "containers reach each other over an administrator's bridge",
@@ -392,8 +383,7 @@ fn containers_on_open_vswitch_reach_each_other() {
 #[ignore = "soak: emulates machines"]
 fn cluster_works_behind_the_firewalld_of_debian() {
     let options = ["--timeout", "1100", "--debian", "12", "--firewalld", "--memory", "1024"];
-    let output = run("firewalld", &options);
-    assert_eq!(output.code, 0, "{output}");
+    let output = succeeded(run("firewalld", &options));
     for fact in [
         "a cluster works behind firewalld",
         "the cluster works after a reload and a restart",

@@ -186,21 +186,21 @@ fn daemon() -> Daemon {
 #[tokio::test]
 async fn list_tables() {
     let daemon = daemon();
-    insta::assert_snapshot!(daemon.run(&["node", "ls"]).await.out, @r#"
+    insta::assert_snapshot!(daemon.cli("node ls").await.out, @r#"
     ID               HOSTNAME   STATUS    AVAILABILITY   MANAGER STATUS   ENGINE VERSION
     111111111111 *   n1         Ready     Active         Leader           0.1.0
     222222222222     n2         Down      Active                          0.1.0
     333333333333     n3         Ready     Active         Reachable        0.1.0
     "#);
-    insta::assert_snapshot!(daemon.run(&["network", "ls"]).await.out, @r#"
+    insta::assert_snapshot!(daemon.cli("network ls").await.out, @r#"
     NETWORK ID     NAME      DRIVER    SCOPE
     bbbbbbbbbbbb   blue      overlay   cluster
     "#);
-    insta::assert_snapshot!(daemon.run(&["service", "ls"]).await.out, @r#"
+    insta::assert_snapshot!(daemon.cli("service ls").await.out, @r#"
     ID             NAME      MODE         REPLICAS   IMAGE      PORTS
     555555555555   web       replicated   2/3        rootfs:/
     "#);
-    insta::assert_snapshot!(daemon.run(&["service", "ps", "web"]).await.out, @r#"
+    insta::assert_snapshot!(daemon.cli("service ps web").await.out, @r#"
     ID             NAME        IMAGE      NODE      DESIRED STATE   CURRENT STATE           ERROR           PORTS
     666666666666   web.1       rootfs:/   n1        Running         Running 5 minutes ago                   
     777777777777    \_ web.1   rootfs:/   n1        Shutdown        Failed 10 minutes ago   "exit code 1"   
@@ -347,12 +347,12 @@ async fn inspect_uses_docker_field_names() {
         let found = daemon.run(words).await;
         assert_eq!((found.code, found.out.as_str()), (0, *expected), "{words:?} {}", found.err);
     }
-    let found = daemon.run(&["inspect", "blue", "nope"]).await;
+    let found = daemon.cli("inspect blue nope").await;
     assert_eq!((found.code, found.err.as_str()), (1, "error: inspect: no such object: nope\n"));
     let value: serde_json::Value = serde_json::from_str(&found.out).unwrap();
     assert_eq!(value[0]["Name"], "blue");
     assert!(found.out.starts_with("[\n    {\n        \"Name\": \"blue\",\n"), "{}", found.out);
-    let found = daemon.run(&["network", "inspect", "nope"]).await;
+    let found = daemon.cli("network inspect nope").await;
     assert_eq!((found.code, found.out.as_str()), (1, "[]\n"));
 }
 
@@ -433,7 +433,7 @@ async fn info_and_pretty_output() {
     Weft Root Dir: 
     Weft Run Dir:
     "#);
-    insta::assert_snapshot!(daemon.run(&["node", "inspect", "--pretty", "n1"]).await.out, @r#"
+    insta::assert_snapshot!(daemon.cli("node inspect --pretty n1").await.out, @r#"
     ID:			1111111111111111111111111111111111111111111111111111111111111111
     Labels:
      - zone=a
@@ -459,7 +459,7 @@ async fn info_and_pretty_output() {
      Volume:		local
     Engine Version:		0.1.0
     "#);
-    insta::assert_snapshot!(daemon.run(&["service", "inspect", "--pretty", "web"]).await.out, @r#"
+    insta::assert_snapshot!(daemon.cli("service inspect --pretty web").await.out, @r#"
     ID:		5555555555555555555555555555555555555555555555555555555555555555
     Name:		web
     Service Mode:	Replicated
@@ -478,7 +478,7 @@ async fn info_and_pretty_output() {
     assert!(found.contains("Cluster: inactive\n") && !found.contains("NodeID"), "{found}");
     daemon.fake.state().info.locked = true;
     assert!(daemon.run(&["info"]).await.out.contains("Cluster: locked\n"));
-    let found = daemon.run(&["info", "-f", "{{.Swarm.LocalNodeState}}"]).await;
+    let found = daemon.cli("info -f {{.Swarm.LocalNodeState}}").await;
     assert_eq!(found.out, "locked\n");
 }
 
@@ -490,7 +490,7 @@ async fn cluster_and_node_commands() {
         addr: "10.9.0.1:2377".into(),
         expires_at: None,
     };
-    let found = daemon.run(&["cluster", "init"]).await;
+    let found = daemon.cli("cluster init").await;
     assert_eq!(
         found.out,
         "Cluster initialized: current node (n1) is now a manager.\n\n\
@@ -554,30 +554,11 @@ async fn client_cert_writes_three_files_with_a_private_key() {
 async fn network_create_flags() {
     let daemon = daemon();
     let found = daemon
-        .run(&[
-            "network",
-            "create",
-            "-d",
-            "overlay",
-            "--subnet",
-            "10.0.9.0/24",
-            "--subnet",
-            "fd09::/64",
-            "--gateway",
-            "10.0.9.1",
-            "--ip-range",
-            "10.0.9.128/25",
-            "--aux-address",
-            "r=fd09::5",
-            "--ipv6",
-            "--internal",
-            "--attachable",
-            "--label",
-            "a=b",
-            "-o",
-            "encrypted",
-            "green",
-        ])
+        .cli(
+            "network create -d overlay --subnet 10.0.9.0/24 --subnet fd09::/64 --gateway \
+         10.0.9.1 --ip-range 10.0.9.128/25 --aux-address r=fd09::5 --ipv6 --internal \
+         --attachable --label a=b -o encrypted green",
+        )
         .await;
     assert_eq!((found.code, found.out), (0, format!("{}\n", "ab".repeat(32))), "{}", found.err);
     let spec = daemon.fake.state().created_networks[0].clone();
@@ -641,7 +622,7 @@ async fn service_update_sends_the_full_spec_and_its_version() {
     assert_eq!(container.args, ["sleep", "5"]);
     assert_eq!(container.env, ["A=9", "C=3"]);
     assert!(spec.networks.is_empty());
-    let found = daemon.run(&["service", "update", "-d", "--network-rm", "green", "web"]).await;
+    let found = daemon.cli("service update -d --network-rm green web").await;
     assert_eq!(found.code, 1);
     assert!(found.err.contains("the service is not on that network"), "{}", found.err);
 }
@@ -656,7 +637,7 @@ async fn rollback_rejects_other_changes() {
         assert!(found.err.contains("--rollback: cannot be combined"), "{}", found.err);
     }
     assert!(daemon.fake.state().request_ids.is_empty());
-    assert_eq!(daemon.run(&["service", "update", "-d", "--rollback", "web"]).await.code, 0);
+    assert_eq!(daemon.cli("service update -d --rollback web").await.code, 0);
 }
 
 #[tokio::test]
@@ -672,7 +653,7 @@ async fn unset_environment_variables_are_skipped() {
 async fn retries_after_conflicts_and_without_a_leader() {
     let daemon = daemon();
     daemon.fake.state().refuse = [Status::aborted("stale")].into();
-    let found = daemon.run(&["service", "scale", "-d", "web=5"]).await;
+    let found = daemon.cli("service scale -d web=5").await;
     assert_eq!((found.code, found.out.as_str()), (0, "web scaled to 5\n"), "{}", found.err);
     let ids = daemon.fake.state().request_ids.clone();
     assert_eq!(ids.len(), 2);
@@ -681,7 +662,7 @@ async fn retries_after_conflicts_and_without_a_leader() {
     daemon.fake.state().request_ids.clear();
     daemon.fake.state().refuse =
         [Status::unavailable("no leader"), Status::unavailable("x")].into();
-    let found = daemon.run(&["service", "create", "-d", "rootfs:/"]).await;
+    let found = daemon.cli("service create -d rootfs:/").await;
     assert_eq!(found.code, 0, "{}", found.err);
     let ids = daemon.fake.state().request_ids.clone();
     assert_eq!(ids.len(), 3);
@@ -693,7 +674,7 @@ async fn retries_after_conflicts_and_without_a_leader() {
 async fn retries_without_a_leader_time_out() {
     let daemon = daemon();
     daemon.fake.state().refuse = vec![Status::unavailable("no leader"); 1000].into();
-    let found = daemon.run(&["network", "rm", "blue"]).await;
+    let found = daemon.cli("network rm blue").await;
     assert_eq!(found.code, 1);
     assert!(found.err.starts_with("error: network rm blue: no leader\nhint: "), "{}", found.err);
 }
@@ -705,7 +686,7 @@ async fn refusal_after_an_unknown_outcome_says_that_the_write_may_have_succeeded
     for (first, warns) in [(outcome_unknown("no answer"), true), (Status::unavailable("x"), false)]
     {
         daemon.fake.state().refuse = [first, no_quorum("the quorum is lost")].into();
-        let found = daemon.run(&["network", "rm", "blue"]).await;
+        let found = daemon.cli("network rm blue").await;
         assert!(found.code == 1 && found.err.contains("the quorum is lost"), "{}", found.err);
         let said = found.err.contains("an earlier attempt may have succeeded");
         assert_eq!(said, warns, "{}", found.err);
@@ -723,14 +704,14 @@ async fn errors_have_hints_and_do_not_stop_other_removals() {
     let refusal =
         Status::with_metadata(Code::FailedPrecondition, "used by service web\u{1b}[2J", metadata);
     daemon.fake.state().refuse = [refusal].into();
-    let found = daemon.run(&["network", "rm", "blue", "green"]).await;
+    let found = daemon.cli("network rm blue green").await;
     assert_eq!((found.code, found.out.as_str()), (1, "green\n"));
     assert_eq!(
         found.err,
         "error: network rm blue: used by service web\\u{1b}[2J\nhint: weft service rm web\n"
     );
     daemon.fake.state().refuse = [Status::not_found("no network x")].into();
-    let found = daemon.run(&["network", "rm", "-f", "x"]).await;
+    let found = daemon.cli("network rm -f x").await;
     assert_eq!((found.code, found.out.as_str(), found.err.as_str()), (0, "", ""));
 }
 
@@ -746,7 +727,7 @@ async fn exec_output_and_exit_codes() {
     ];
     // Only the exit code matters here.
     daemon.fake.state().exec[1] = answer(ExecAnswer::Stdout(b"out\n".to_vec()));
-    let found = daemon.run(&["exec", "-e", "A=1", "-w", "/tmp", "web.1", "ls", "-l"]).await;
+    let found = daemon.cli("exec -e A=1 -w /tmp web.1 ls -l").await;
     assert_eq!((found.code, found.out.as_str(), found.err.as_str()), (42, "out\n", "err\n"));
     let first = daemon.fake.state().execs[0].request.clone();
     let Some(exec_request::Request::Start(start)) = first else { panic!("{first:?}") };
@@ -755,14 +736,14 @@ async fn exec_output_and_exit_codes() {
         (2, "A=1", "/tmp")
     );
 
-    let found = daemon.run(&["exec", "-d", "web.1", "sleep", "1"]).await;
+    let found = daemon.cli("exec -d web.1 sleep 1").await;
     assert_eq!((found.code, found.out.as_str()), (0, ""));
     daemon.fake.state().exec = vec![answer(ExecAnswer::Started(true))];
-    let found = daemon.run(&["exec", "web.1", "ls"]).await;
+    let found = daemon.cli("exec web.1 ls").await;
     assert_eq!(found.code, 125);
     assert!(found.err.contains("the daemon ended the session"), "{}", found.err);
     daemon.fake.state().exec.clear();
-    let found = daemon.run(&["exec", "nope", "ls"]).await;
+    let found = daemon.cli("exec nope ls").await;
     assert_eq!((found.code, found.err.as_str()), (125, "error: exec nope: no such container\n"));
 }
 
@@ -783,13 +764,13 @@ async fn service_logs_have_prefixes_and_separate_streams() {
     };
     daemon.fake.state().logs =
         vec![line("web.1", LogStream::Stdout, "hello\n"), line("web.1", LogStream::Stderr, "oops")];
-    let found = daemon.run(&["service", "logs", "web"]).await;
+    let found = daemon.cli("service logs web").await;
     assert_eq!(found.out, "web.1.777777777777@n1    | hello\n");
     // The record has no trailing newline.
     assert_eq!(found.err, "web.1.777777777777@n1    | oops");
-    let found = daemon.run(&["service", "logs", "--raw", "-t", "web"]).await;
+    let found = daemon.cli("service logs --raw -t web").await;
     assert_eq!(found.out, "2027-01-15T08:00:00Z hello\n");
-    let found = daemon.run(&["logs", "web.1.dddd"]).await;
+    let found = daemon.cli("logs web.1.dddd").await;
     assert_eq!((found.out.as_str(), found.err.as_str()), ("hello\n", "oops"));
 }
 
@@ -895,7 +876,7 @@ async fn node_inspect_shows_encrypted_links() {
         "Drops": {"malformed": 9},
     });
     assert_eq!(value, expected);
-    let pretty = daemon.run(&["node", "inspect", "--pretty", "n1"]).await.out;
+    let pretty = daemon.cli("node inspect --pretty n1").await.out;
     let (_, part) = pretty.split_once("WireGuard:\n").unwrap();
     insta::assert_snapshot!(part, @r#"
      Engine:		userspace (the kernel has no WireGuard)
@@ -912,12 +893,12 @@ async fn node_inspect_shows_encrypted_links() {
     "#);
 
     // Nodes that do not respond are shown without their links.
-    let found = daemon.run(&["node", "inspect", "n2"]).await;
+    let found = daemon.cli("node inspect n2").await;
     assert_eq!(found.err, "note: cannot show the links of n2: it does not answer\n");
     let value: serde_json::Value = serde_json::from_str(&found.out).unwrap();
     assert_eq!((found.code, &value[0]["Tunnel"]["Generation"]), (0, &3.into()));
     assert_eq!(value[0]["Tunnel"].get("Links"), None);
-    let found = daemon.run(&["node", "inspect", "--pretty", "n2"]).await;
+    let found = daemon.cli("node inspect --pretty n2").await;
     assert!(found.err.starts_with("note: ") && !found.out.contains("Links"), "{found:?}");
 
     // Nodes without a key are not asked for links.
@@ -929,7 +910,7 @@ async fn node_inspect_shows_encrypted_links() {
 #[tokio::test]
 async fn wireguard_key_rotation() {
     let daemon = daemon();
-    let found = daemon.run(&["node", "update", "--rotate-key", "n2"]).await;
+    let found = daemon.cli("node update --rotate-key n2").await;
     assert_eq!((found.code, found.out.as_str()), (0, "n2\n"), "{}", found.err);
     assert_eq!(daemon.fake.state().rotated, ["n2"]);
     assert!(daemon.fake.state().node_updates.is_empty());
@@ -937,13 +918,13 @@ async fn wireguard_key_rotation() {
     assert_eq!(daemon.run(&words).await.code, 0);
     assert_eq!(daemon.fake.state().rotated, ["n2", "n3"]);
     assert_eq!(daemon.fake.state().node_updates.len(), 1);
-    let found = daemon.run(&["node", "update", "--rotate-key", "nosuch"]).await;
+    let found = daemon.cli("node update --rotate-key nosuch").await;
     assert_eq!((found.code, found.out.as_str()), (1, ""));
     assert!(found.err.starts_with("error: node update nosuch: "), "{}", found.err);
 
     let init = ["cluster", "init", "--encrypt-overlays", "--wireguard-port", "51900"];
     assert_eq!(daemon.run(&[&init[..], &["--key-rotation", "0"]].concat()).await.code, 0);
-    assert_eq!(daemon.run(&["cluster", "init"]).await.code, 0);
+    assert_eq!(daemon.cli("cluster init").await.code, 0);
     let inits = daemon.fake.state().inits.clone();
     assert!(inits[0].encrypt_overlays && !inits[1].encrypt_overlays);
     assert_eq!((inits[0].wireguard_port, inits[1].wireguard_port), (51_900, 51_820));
@@ -1009,7 +990,7 @@ async fn root_rotation_progress() {
         done,
     ];
     daemon.fake.state().inspections.extend(steps.clone());
-    let found = daemon.run(&["swarm", "ca", "--rotate", "--cert-expiry", "48h"]).await;
+    let found = daemon.cli("swarm ca --rotate --cert-expiry 48h").await;
     assert_eq!((found.code, found.out.as_str()), (0, "NEW\n"), "{found:?}");
     let lines: Vec<_> = found.err.lines().collect();
     assert!(lines[0].ends_with(
@@ -1022,7 +1003,7 @@ async fn root_rotation_progress() {
     assert!(lines[5].contains("weft cluster join-token"), "{lines:?}");
 
     daemon.fake.state().inspections.extend(steps);
-    let found = daemon.run(&["cluster", "ca", "--rotate", "-q"]).await;
+    let found = daemon.cli("cluster ca --rotate -q").await;
     assert_eq!((found.code, found.out.as_str(), found.err.as_str()), (0, "", ""));
     let lifes: Vec<_> = daemon
         .fake
@@ -1037,19 +1018,16 @@ async fn root_rotation_progress() {
 #[tokio::test]
 async fn unlock_key_output() {
     let daemon = daemon();
-    assert_eq!(daemon.run(&["cluster", "unlock-key", "-q"]).await.out, "WFTKEY-1-old\n");
-    let said = daemon.run(&["swarm", "unlock-key", "--rotate"]).await.out;
+    assert_eq!(daemon.cli("cluster unlock-key -q").await.out, "WFTKEY-1-old\n");
+    let said = daemon.cli("swarm unlock-key --rotate").await.out;
     assert!(said.starts_with("Successfully rotated manager unlock key.\n\n"), "{said}");
     assert!(
         said.contains("`weft cluster unlock`") && said.contains("    WFTKEY-1-new\n"),
         "{said}"
     );
-    let said = daemon.run(&["cluster", "update", "--autolock"]).await.out;
+    let said = daemon.cli("cluster update --autolock").await.out;
     assert!(said.starts_with("Cluster updated.\nTo unlock a manager"), "{said}");
-    assert_eq!(
-        daemon.run(&["cluster", "update", "--autolock=false"]).await.out,
-        "Cluster updated.\n"
-    );
+    assert_eq!(daemon.cli("cluster update --autolock=false").await.out, "Cluster updated.\n");
     let updates = daemon.fake.state().cluster_updates.clone();
     assert_eq!(
         updates.iter().map(|update| update.autolock).collect::<Vec<_>>(),

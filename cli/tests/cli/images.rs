@@ -81,9 +81,9 @@ async fn lists() {
         let found = daemon.run(words).await;
         assert_eq!((found.code, &found.out), (0, wanted), "{words:?} {}", found.err);
     }
-    let found = daemon.run(&["images", "--digests", "nginx"]).await.out;
+    let found = daemon.cli("images --digests nginx").await.out;
     assert!(found.starts_with("REPOSITORY   TAG       DIGEST"), "{found}");
-    assert_eq!(daemon.run(&["images", "-f", "size=1"]).await.code, 2);
+    assert_eq!(daemon.cli("images -f size=1").await.code, 2);
 }
 
 #[tokio::test]
@@ -95,12 +95,12 @@ async fn inspect_and_history() {
         let words: Vec<&str> = words.iter().copied().chain([format, "nginx:1.27"]).collect();
         assert_eq!(daemon.run(&words).await.out, wanted, "{words:?}");
     }
-    insta::assert_snapshot!(daemon.run(&["history", "nginx:1.27"]).await.out, @r#"
+    insta::assert_snapshot!(daemon.cli("history nginx:1.27").await.out, @r#"
     IMAGE          CREATED             CREATED BY                    SIZE      COMMENT
     aaaaaaaaaaaa   30 minutes ago      CMD ["nginx"]                 0B        buildkit
     <missing>      About an hour ago   ADD rootfs.tar / # buildkit   188MB
     "#);
-    let found = daemon.run(&["image", "inspect", "nope"]).await;
+    let found = daemon.cli("image inspect nope").await;
     let wanted = "error: image inspect nope: No such image: nope\n";
     assert_eq!((found.code, found.out.as_str(), found.err.as_str()), (1, "[]\n", wanted));
 }
@@ -120,25 +120,25 @@ async fn pull_progress() {
         daemon.fake.state().pulls.push_back(all);
     }
     let tail = format!("Digest: {}\nStatus: ", digest("d"));
-    let found = daemon.run(&["pull", "nginx"]).await;
+    let found = daemon.cli("pull nginx").await;
     let wanted = format!(
         "Using default tag: latest\nlatest: Pulling from library/nginx\n\
          aaaaaaaaaaaa: Pulling fs layer\nbbbbbbbbbbbb: Already exists\naaaaaaaaaaaa: Pull complete\n\
          {tail}Downloaded newer image for nginx:latest\n{name}\n"
     );
     assert_eq!((found.code, found.out, found.err), (0, wanted, String::new()));
-    let found = daemon.run(&["image", "pull", "--platform", "linux/arm64", "nginx:latest"]).await;
+    let found = daemon.cli("image pull --platform linux/arm64 nginx:latest").await;
     assert!(found.out.contains("Image is up to date for nginx:latest\n"), "{}", found.out);
-    assert_eq!(daemon.run(&["pull", "-q", "nginx"]).await.out, format!("{name}\n"));
+    assert_eq!(daemon.cli("pull -q nginx").await.out, format!("{name}\n"));
     let terminal = Terminal { out: true, err: true };
     let found = daemon.run_on(terminal, &["pull", "nginx:latest"]).await.out;
     assert!(found.contains("\u{1b}[2A\r\u{1b}[2Kaaaaaaaaaaaa: Pull complete\n"), "{found:?}");
     assert_eq!(daemon.fake.state().pulled[1].platform, "linux/arm64");
 
-    let found = daemon.run(&["pull", "nginx:nope"]).await;
+    let found = daemon.cli("pull nginx:nope").await;
     let wanted = "error: pull nginx:nope: manifest for nginx:nope not found: manifest unknown\n";
     assert_eq!((found.code, found.out.as_str(), found.err.as_str()), (1, "", wanted));
-    let found = daemon.run(&["pull", "Nginx"]).await;
+    let found = daemon.cli("pull Nginx").await;
     assert!(found.err.contains("(library/Nginx) must be lowercase"), "{}", found.err);
     assert_eq!((found.code, daemon.fake.state().pulled.len()), (1, 5));
 }
@@ -149,14 +149,14 @@ async fn push_with_stored_credentials() {
     // "user:secret"
     let config = r#"{"auths": {"reg.example:5000": {"auth": "dXNlcjpzZWNyZXQ="}}}"#;
     std::fs::write(daemon.docker_config(), config).unwrap();
-    let found = daemon.run(&["push", "reg.example:5000/team/app"]).await;
+    let found = daemon.cli("push reg.example:5000/team/app").await;
     let wanted = format!(
         "Using default tag: latest\nThe push refers to repository [reg.example:5000/team/app]\n\
          aaaaaaaaaaaa: Preparing\naaaaaaaaaaaa: Pushed\nlatest: digest: {} size: 528\n",
         digest("d")
     );
     assert_eq!((found.code, found.out, found.err), (0, wanted, String::new()));
-    let found = daemon.run(&["push", "-q", "-a", "nginx"]).await;
+    let found = daemon.cli("push -q -a nginx").await;
     assert_eq!((found.code, found.out.as_str()), (0, "docker.io/library/nginx\n"));
     let state = daemon.fake.state();
     let sent = state.pushed[0].credentials.as_ref().unwrap();
@@ -170,7 +170,7 @@ async fn unreadable_credentials_are_a_warning() {
     let daemon = daemon();
     std::fs::write(daemon.docker_config(), "{").unwrap();
     daemon.fake.state().pulls.push_back(vec![pulled("docker.io/library/a:1", true)]);
-    let found = daemon.run(&["pull", "a:1"]).await;
+    let found = daemon.cli("pull a:1").await;
     assert!(found.code == 0 && found.err.starts_with("warning: "), "{found:?}");
 }
 
@@ -229,7 +229,7 @@ async fn load_and_save() {
         assert!(found.err.starts_with(&format!("error: load {bad}: ")), "{}", found.err);
     }
 
-    assert_eq!(daemon.run(&["save", "nginx:1.27"]).await.out, "one two");
+    assert_eq!(daemon.cli("save nginx:1.27").await.out, "one two");
     assert_eq!(daemon.run(&["save", "-o", file, "nginx:1.27"]).await.code, 0);
     assert_eq!(std::fs::read(&path).unwrap(), b"one two");
     let other = dir.path().join("other.tar");
@@ -255,13 +255,13 @@ async fn login_and_logout() {
     assert!(found.err.contains("stored unencrypted in"), "{}", found.err);
     let stored = std::fs::read_to_string(daemon.docker_config()).unwrap();
     assert!(stored.contains("reg.example") && !stored.contains("secret"), "{stored}");
-    assert_eq!(daemon.run(&["login", "reg.example"]).await.out, "Login Succeeded\n");
+    assert_eq!(daemon.cli("login reg.example").await.out, "Login Succeeded\n");
     let sent: Vec<_> =
         daemon.fake.state().logins.iter().map(|login| login.credentials.clone()).collect();
     assert!(sent.len() == 2 && sent[0] == sent[1], "{sent:?}");
 
     daemon.fake.state().identity_token = "token".into();
-    assert_eq!(daemon.run(&["login", "-u", "me", "-p", "x"]).await.code, 0);
+    assert_eq!(daemon.cli("login -u me -p x").await.code, 0);
     assert_eq!(daemon.fake.state().logins[2].server, "");
     let stored = std::fs::read_to_string(daemon.docker_config()).unwrap();
     assert!(stored.contains("\"identitytoken\": \"token\""), "{stored}");
@@ -278,7 +278,7 @@ async fn run_pulls_missing_images() {
     let daemon = Daemon::start();
     daemon.fake.state().refuse.push_back(missing());
     daemon.fake.state().pulls.push_back(vec![layer("aaaa", "Pull complete"), pulled(name, true)]);
-    let found = daemon.run(&["run", "-d", "nginx"]).await;
+    let found = daemon.cli("run -d nginx").await;
     assert_eq!((found.code, found.out), (0, format!("{}\n", "c".repeat(64))));
     let wanted = format!(
         "Unable to find image 'nginx:latest' locally\nlatest: Pulling from library/nginx\n\
@@ -292,16 +292,16 @@ async fn run_pulls_missing_images() {
     assert_ne!(ids[0], ids[1], "the first request was answered");
 
     daemon.fake.state().pulls.push_back(vec![pulled(name, false)]);
-    let found = daemon.run(&["create", "-q", "--pull", "always", "nginx"]).await;
+    let found = daemon.cli("create -q --pull always nginx").await;
     assert_eq!(found.err, "warning: no memory limit: no cgroup controller\n");
     daemon.fake.state().refuse.push_back(missing());
-    let found = daemon.run(&["run", "--pull=never", "nginx"]).await;
+    let found = daemon.cli("run --pull=never nginx").await;
     assert_eq!(
         (found.code, found.err.as_str()),
         (125, "error: run: No such image: nginx:latest\n")
     );
     daemon.fake.state().refuse.push_back(missing());
-    let found = daemon.run(&["run", "nginx"]).await;
+    let found = daemon.cli("run nginx").await;
     assert_eq!(found.code, 125);
     assert!(found.err.ends_with("not found: manifest unknown\n"), "{}", found.err);
 }
@@ -320,7 +320,7 @@ async fn run_with_another_platform() {
     let found = daemon.run(&words).await;
     let wanted = "error: run: the local image nginx:1.27 is for linux/amd64\n";
     assert_eq!((found.code, found.err.as_str()), (125, wanted));
-    let found = daemon.run(&["run", "--platform", "linux/arm64", "rootfs:/srv", "sh"]).await;
+    let found = daemon.cli("run --platform linux/arm64 rootfs:/srv sh").await;
     assert_eq!(found.code, 125);
     assert_eq!(daemon.fake.state().runs.len(), 2);
 }
@@ -405,6 +405,6 @@ async fn containers_with_volumes() {
         let words = ["ps", "-a", "--filter", &filter, "--format", "{{.Names}} {{.LocalVolumes}}"];
         assert_eq!(daemon.run(&words).await.out, "web 1\n", "{ancestor}");
     }
-    assert_eq!(daemon.run(&["rm", "-v", "web"]).await.out, "web\n");
+    assert_eq!(daemon.cli("rm -v web").await.out, "web\n");
     assert_eq!(daemon.fake.state().operations, ["rm web", "volume rm 0123"]);
 }

@@ -37,7 +37,7 @@ async fn asked(line: &str) -> RunSpec {
 #[tokio::test]
 async fn detached_run_prints_id_and_warnings() {
     let daemon = Daemon::start();
-    let found = daemon.run(&["run", "-d", "--name", "web", "rootfs:/srv", "httpd", "-f"]).await;
+    let found = daemon.cli("run -d --name web rootfs:/srv httpd -f").await;
     assert_eq!((found.code, found.out), (0, format!("{}\n", ids())));
     assert_eq!(found.err, "warning: no memory limit: no cgroup controller\n");
     let state = daemon.fake.state();
@@ -53,7 +53,7 @@ async fn foreground_run_returns_output_and_exit_code() {
         answer(Answer::Stderr(b"err\n".to_vec())),
         answer(Answer::ExitCode(3)),
     ];
-    let found = daemon.run(&["run", "--rm", "rootfs:/srv", "sh"]).await;
+    let found = daemon.cli("run --rm rootfs:/srv sh").await;
     assert_eq!((found.code, found.out.as_str()), (3, "out\n"));
     assert!(found.err.ends_with("err\n"), "{}", found.err);
     let id = ids();
@@ -78,7 +78,7 @@ async fn start_failures_have_docker_exit_codes() {
     for (code, text) in [("127", "no such program"), ("126", "permission denied")] {
         let daemon = Daemon::start();
         daemon.fake.state().refuse_start.push_back(not_started(code, text));
-        let found = daemon.run(&["run", "-d", "rootfs:/srv", "nope"]).await;
+        let found = daemon.cli("run -d rootfs:/srv nope").await;
         assert_eq!(found.code.to_string(), code);
         assert!(found.err.ends_with(&format!("error: start cccccccccccc: {text}\n")));
         assert_eq!(found.out, "");
@@ -86,7 +86,7 @@ async fn start_failures_have_docker_exit_codes() {
     let daemon = Daemon::start();
     let conflict = "the name web is in use by container cccccccccccc";
     daemon.fake.state().refuse.push_back(Status::already_exists(conflict));
-    let found = daemon.run(&["run", "-d", "--name", "web", "rootfs:/srv", "sh"]).await;
+    let found = daemon.cli("run -d --name web rootfs:/srv sh").await;
     assert_eq!((found.code, found.err), (125, format!("error: run: {conflict}\n")));
 }
 
@@ -105,7 +105,7 @@ async fn rm_removes_containers_that_fail_to_start() {
 #[tokio::test]
 async fn published_ports_without_own_network() {
     let daemon = Daemon::start();
-    let found = daemon.run(&["run", "-d", "--net", "host", "-p", "80:80", "rootfs:/", "sh"]).await;
+    let found = daemon.cli("run -d --net host -p 80:80 rootfs:/ sh").await;
     assert_eq!(found.code, 0, "{}", found.err);
     assert!(found.err.contains("warning: published ports are discarded"), "{}", found.err);
     assert!(daemon.fake.state().runs[0].publish.is_empty());
@@ -130,7 +130,7 @@ async fn attach_output_and_exit_code() {
         let found = daemon.run(words).await;
         assert_eq!((found.code, found.out.as_str()), (4, "out\n"), "{}", found.err);
     }
-    let found = daemon.run(&["attach", "old"]).await;
+    let found = daemon.cli("attach old").await;
     assert_eq!(
         (found.code, found.err.as_str()),
         (1, "error: attach old: the container is exited, not running\nhint: weft start -a old\n")
@@ -140,10 +140,10 @@ async fn attach_output_and_exit_code() {
 #[tokio::test]
 async fn invalid_status_filter() {
     let daemon = Daemon::start();
-    let found = daemon.run(&["ps", "--filter", "status=runing"]).await;
+    let found = daemon.cli("ps --filter status=runing").await;
     assert_eq!(found.code, 2, "{}", found.err);
     assert!(found.err.contains("expected created, restarting, running"), "{}", found.err);
-    assert_eq!(daemon.run(&["ps", "--filter", "status=running"]).await.code, 0);
+    assert_eq!(daemon.cli("ps --filter status=running").await.code, 0);
 }
 
 #[tokio::test]
@@ -346,14 +346,14 @@ async fn container_output_matches_docker() {
     let ports = "127.0.0.1:9000->90/tcp, [::]:8080-8081->80-81/tcp, 53/udp";
     assert!(row.contains(&format!("0.0.0.0:8080-8081->80-81/tcp, {ports}")), "{row}");
     assert!(row.contains("Up 3 minutes (healthy)"), "{row}");
-    let found = daemon.run(&["port", "web"]).await;
+    let found = daemon.cli("port web").await;
     assert_eq!(
         found.out,
         "80/tcp -> 0.0.0.0:8080\n80/tcp -> [::]:8080\n81/tcp -> 0.0.0.0:8081\n\
          81/tcp -> [::]:8081\n90/tcp -> 127.0.0.1:9000\n"
     );
-    assert_eq!(daemon.run(&["port", "web", "80"]).await.out, "0.0.0.0:8080\n[::]:8080\n");
-    let found = daemon.run(&["port", "web", "81/udp"]).await;
+    assert_eq!(daemon.cli("port web 80").await.out, "0.0.0.0:8080\n[::]:8080\n");
+    let found = daemon.cli("port web 81/udp").await;
     let wanted = "error: port web: no public port 81/udp published\n";
     assert_eq!((found.code, found.err.as_str()), (1, wanted));
     let templates = [
@@ -393,19 +393,19 @@ async fn node_and_cluster_networks() {
         "blue overlay cluster\nbridge bridge local\nnone null local\nshop bridge local\n\
          shop overlay cluster\n"
     );
-    let found = daemon.run(&["network", "inspect", "shop"]).await;
+    let found = daemon.cli("network inspect shop").await;
     assert!(
         found.err.contains("shop is ambiguous: 555555555555 of this node or 444444444444"),
         "{found:?}"
     );
-    assert_eq!(daemon.run(&["network", "create", "mine"]).await.out.len(), 65);
-    assert_eq!(daemon.run(&["network", "create", "-d", "overlay", "ours"]).await.code, 0);
+    assert_eq!(daemon.cli("network create mine").await.out.len(), 65);
+    assert_eq!(daemon.cli("network create -d overlay ours").await.code, 0);
     let macvlan =
         ["network", "create", "-d", "macvlan", "--scope", "cluster", "-o", "parent=eth0", "m"];
     assert_eq!(daemon.run(&macvlan).await.code, 0);
     let connect = ["network", "connect", "--ip", "10.0.0.9", "--alias", "a", "mine", "web"];
     assert_eq!(daemon.run(&connect).await.code, 0);
-    assert_eq!(daemon.run(&["network", "disconnect", "-f", "mine", "web"]).await.code, 0);
+    assert_eq!(daemon.cli("network disconnect -f mine web").await.code, 0);
     let state = daemon.fake.state();
     let names = |specs: &[NetworkSpec]| specs.iter().map(|s| s.name.clone()).collect::<Vec<_>>();
     assert_eq!(names(&state.created_local), ["mine"]);

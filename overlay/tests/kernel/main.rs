@@ -13,5 +13,7 @@ mod parent;
 mod publish;
 mod reach;
 mod silent;
+#[path = "../../wireguard/tests/link/space.rs"]
+mod space;
 mod underlay;
 mod vip;

@@ -188,8 +188,8 @@ fn macvlan_network() {
     let lab = Lab::alone("macvlan", 2);
     let host = lab.host(1);
     host.cli(
-        "network create -d macvlan --subnet 10.99.0.0/24 --gateway 10.99.0.254 --ip-range \
-         10.99.0.128/28 -o parent=eth0 lan",
+        "network create -d macvlan --subnet 10.99.0.0/24 --gateway 10.99.0.254 \
+         --ip-range 10.99.0.128/28 -o parent=eth0 lan",
     )
     .ok();
     let one = web(&lab, "one", &["--network", "lan"]);

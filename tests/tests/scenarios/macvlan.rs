@@ -14,24 +14,8 @@ use weft_tests::{Container, Host, Lab};
 const NETWORK_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Command for a network on the segment of the lab, with a part of its addresses for the cluster.
-const CREATE_LAN: [&str; 16] = [
-    "network",
-    "create",
-    "-d",
-    "macvlan",
-    "--scope",
-    "cluster",
-    "--attachable",
-    "--subnet",
-    "10.99.0.0/24",
-    "--gateway",
-    "10.99.0.254",
-    "--ip-range",
-    "10.99.0.128/26",
-    "-o",
-    "parent=eth0",
-    "lan",
-];
+const CREATE_LAN: &str = "network create -d macvlan --scope cluster --attachable \
+    --subnet 10.99.0.0/24 --gateway 10.99.0.254 --ip-range 10.99.0.128/26 -o parent=eth0 lan";
 
 /// Starts `weft run -d` for a container on the network.
 fn start_run(host: &Host, image: &str, name: &str) -> Child {
@@ -55,7 +39,7 @@ fn containers_are_on_the_segment_of_the_hosts() {
     let lab = Lab::cluster("segment", 1, 1);
     let (host, image) = (lab.host(1), lab.image());
     let before: Vec<_> = lab.hosts().map(Host::snapshot).collect();
-    host.weft(&CREATE_LAN).ok();
+    host.cli(CREATE_LAN).ok();
     let shown = &host.cli("network inspect lan").json()[0];
     assert_eq!(shown["Driver"], "macvlan");
     assert_eq!(shown["Scope"], "cluster");

@@ -74,9 +74,9 @@ fn subnets_from_the_pool_do_not_overlap_and_options_apply() {
         host.weft(&["network", "create", "-d", "overlay", "--subnet", taken, "d"])
             .refused(1, &["overlap"]);
     }
-    let full = "network create -d overlay --subnet 10.60.0.0/16 --gateway 10.60.0.9 --ip-range \
-         10.60.5.0/24 --aux-address printer=10.60.5.1 --label team=red --attachable -o \
-         com.docker.network.driver.mtu=1300 full";
+    let full = "network create -d overlay --subnet 10.60.0.0/16 --gateway 10.60.0.9 \
+        --ip-range 10.60.5.0/24 --aux-address printer=10.60.5.1 --label team=red --attachable \
+        -o com.docker.network.driver.mtu=1300 full";
     host.cli(full).ok();
     let shown = &host.cli("network inspect full").json()[0];
     let config = &shown["IPAM"]["Config"][0];

@@ -4,6 +4,8 @@ use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use weft_tests::Lab;
 
+use crate::publish::words;
+
 const SOON: u64 = 20;
 const SLEEP: &[&str] = &["sleep", "1000000"];
 
@@ -222,16 +224,10 @@ fn health_checks_determine_the_health_status() {
     web.sh("rm /tmp/well").ok();
     health("web", "unhealthy");
     // Failures during the start period do not count.
-    let flags = [
-        "--health-cmd",
-        "false",
-        "--health-interval",
-        "100ms",
-        "--health-retries",
-        "1",
-        "--health-start-period",
-        "1h",
-    ];
+    let flags = words(
+        "--health-cmd false --health-interval 100ms --health-retries 1 \
+         --health-start-period 1h",
+    );
     lab.run("young", &flags, SLEEP);
     // Checks that time out leave no processes.
     let flags = [

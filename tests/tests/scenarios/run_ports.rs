@@ -9,6 +9,8 @@ use std::{
 
 use weft_tests::{Host, Lab, Output};
 
+use crate::publish::words;
+
 const SOON: u64 = 10;
 /// Maximum time until flushed rules are restored.
 const REPAIR: Duration = Duration::from_millis(2500);
@@ -39,23 +41,10 @@ fn udp_reaches(lab: &Lab, from: &Host, address: &str, port: &str) -> String {
 fn port_ranges_random_ports_protocols_and_addresses() {
     let lab = Lab::alone("ports-kinds", 2);
     let (host, other) = (lab.host(1), lab.host(2));
-    let flags = [
-        "-p",
-        "7000-7003:80-83",
-        "-p",
-        "7080:80/udp",
-        "-p",
-        "127.0.0.1:7100:80",
-        "-p",
-        "10.99.0.1:7101:80",
-        "-p",
-        "[fd99::1]:7102:80",
-        "-p",
-        "90",
-        "--expose",
-        "91-92",
-        "-P",
-    ];
+    let flags = words(
+        "-p 7000-7003:80-83 -p 7080:80/udp -p 127.0.0.1:7100:80 -p 10.99.0.1:7101:80 \
+         -p [fd99::1]:7102:80 -p 90 --expose 91-92 -P",
+    );
     lab.run("web", &flags, SERVE);
     for (address, port) in [
         ("127.0.0.1", "7000"),

@@ -7,6 +7,8 @@ use std::{
 
 use weft_tests::{Host, Lab, eventually};
 
+use crate::publish::words;
+
 /// Returns name, node and state of each task that should run.
 fn tasks(host: &Host, service: &str) -> Result<Vec<(String, String, String)>, String> {
     let format = "{{.Name}}|{{.Node}}|{{.CurrentState}}|{{.DesiredState}}";
@@ -274,20 +276,10 @@ fn service_logs_and_tasks_without_a_network() {
 #[test]
 fn tasks_have_the_requested_user_and_capabilities() {
     let lab = Lab::cluster("service-rights", 1, 0);
-    let flags = [
-        "--user",
-        "1000",
-        "--cap-drop",
-        "ALL",
-        "--read-only",
-        "--init",
-        "--stop-signal",
-        "KILL",
-        "--sysctl",
-        "net.ipv4.ip_default_ttl=42",
-        "--mount",
-        "type=tmpfs,target=/scratch",
-    ];
+    let flags = words(
+        "--user 1000 --cap-drop ALL --read-only --init --stop-signal KILL \
+         --sysctl net.ipv4.ip_default_ttl=42 --mount type=tmpfs,target=/scratch",
+    );
     lab.service("safe", &flags, &["sleep", "1000000"]);
     let task = lab.host(1).container("safe");
     let status = task.sh("cat /proc/1/status").ok();

@@ -175,6 +175,11 @@ impl Daemon {
         self.run_on(Terminal::default(), words).await
     }
 
+    /// Like [`Self::run`], for a line in which no argument contains white space.
+    pub async fn cli(&self, line: &str) -> Outcome {
+        self.run(&Vec::from_iter(line.split_whitespace())).await
+    }
+
     /// Runs a command line with the given streams being terminals.
     pub async fn run_on(&self, terminal: Terminal, words: &[&str]) -> Outcome {
         let argv =

@@ -1,7 +1,4 @@
 //! Test environment: nodes on one switch, each with an engine and one container on network [`VNI`].
-//!
-//! Each namespace is held by a thread of the test. When the test ends, for whatever reason, the
-//! threads end too and the kernel removes everything in them. Nothing leaves the machine.
 
 use std::{
     collections::BTreeMap,
@@ -10,18 +7,15 @@ use std::{
     os::unix::process::CommandExt,
     path::Path,
     process::{Child, Command, Stdio},
-    sync::mpsc,
-    thread::JoinHandle,
     time::{Duration, Instant},
 };
 
-use nix::{
-    sched::{CloneFlags, unshare},
-    sys::signal::{SigSet, Signal},
-};
+use nix::sys::signal::{SigSet, Signal};
 use weft_wireguard::{
     Client, Config, Identity, Key, Mac, Member, Network, Node, PeerIdentity, Status,
 };
+
+pub use crate::space::Space;
 
 /// The network that all containers are on.
 pub const VNI: u32 = 65_536;
@@ -34,59 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Port of the first lane with a key of an even generation.
 pub const PORT: u16 = 51_820;
 
-type Job = Box<dyn FnOnce() + Send>;
-
-/// A network namespace, and the thread in it.
-pub struct Space {
-    jobs: Option<mpsc::Sender<Job>>,
-    thread: Option<JoinHandle<()>>,
-    path: String,
-}
-
 impl Space {
-    pub fn new() -> Self {
-        let (jobs, receiver) = mpsc::channel::<Job>();
-        let (tell, told) = mpsc::channel();
-        let thread = std::thread::spawn(move || {
-            unshare(CloneFlags::CLONE_NEWNET).expect("root");
-            let (process, task) = (std::process::id(), nix::unistd::gettid());
-            tell.send(format!("/proc/{process}/task/{task}/ns/net")).unwrap();
-            receiver.into_iter().for_each(|job| job());
-        });
-        let path = told.recv().unwrap();
-        let space = Self { jobs: Some(jobs), thread: Some(thread), path };
-        space.sh("ip link set lo up");
-        space
-    }
-
-    pub fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        let (tell, told) = mpsc::channel();
-        let job: Job = Box::new(move || drop(tell.send(work())));
-        self.jobs.as_ref().unwrap().send(job).unwrap();
-        told.recv().expect("the job panicked")
-    }
-
-    /// Runs a shell command in the namespace, which must succeed; returns its output.
-    pub fn sh(&self, command: &str) -> String {
-        self.try_sh(command).unwrap()
-    }
-
-    /// Runs a shell command in the namespace.
-    pub fn try_sh(&self, command: &str) -> Result<String, String> {
-        let command = command.to_owned();
-        self.run(move || {
-            let output = Command::new("sh").arg("-ec").arg(&command).output().unwrap();
-            let text = String::from_utf8_lossy(&output.stdout).into_owned();
-            let errors = String::from_utf8_lossy(&output.stderr).into_owned();
-            if output.status.success() { Ok(text) } else { Err(format!("{command}: {errors}")) }
-        })
-    }
-
-    /// Returns whether `target` answers a single packet.
-    pub fn pings(&self, target: &str) -> bool {
-        self.try_sh(&format!("busybox ping -c1 -W1 {target}")).is_ok()
-    }
-
     pub fn udp(&self, bind: &str) -> UdpSocket {
         let bind: SocketAddr = bind.parse().unwrap();
         let socket = self.run(move || UdpSocket::bind(bind).unwrap());
@@ -102,13 +44,6 @@ impl Space {
     pub fn connect(&self, to: &str) -> TcpStream {
         let to: SocketAddr = to.parse().unwrap();
         self.run(move || TcpStream::connect_timeout(&to, PATIENCE).unwrap())
-    }
-}
-
-impl Drop for Space {
-    fn drop(&mut self) {
-        self.jobs = None;
-        let _ = self.thread.take().unwrap().join();
     }
 }
 

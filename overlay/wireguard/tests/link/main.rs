@@ -10,6 +10,7 @@ mod keys;
 mod lab;
 mod life;
 mod marks;
+mod space;
 
 #[test]
 #[ignore = "child: other tests run it as their engine"]
