@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn store_on_an_overlay_file_system() {
+    fn store_works_on_an_overlay_file_system() {
         enter_mount_namespace();
         let base = tempfile::tempdir().unwrap();
         let [upper, work, outer] = make_dirs(base.path());
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn two_hundred_layers_with_long_paths() {
+    fn two_hundred_layers_with_long_paths_are_mounted() {
         enter_mount_namespace();
         let base = tempfile::tempdir().unwrap();
         let layers: Vec<PathBuf> = (0..200)

@@ -104,7 +104,7 @@ fn thousand_addresses_are_truncated_over_udp_and_complete_over_tcp() {
 }
 
 #[test]
-fn more_tasks_than_fit_into_a_message() {
+fn answer_with_more_tasks_than_fit_is_cut() {
     let full = reply(
         &crowd(5000),
         &dns_client(&["n1"]),

@@ -90,7 +90,7 @@ fn extract(bytes: &[u8], dir: &Path) {
 }
 
 #[test]
-fn archive_with_an_empty_layer_a_linked_config_and_lower_case_keys() {
+fn archive_with_an_empty_layer_a_linked_config_and_lower_case_keys_loads() {
     let (diff_id, names) = (Digest::of(b""), br#"[{"config":"c.json","layers":["layer.tar"]}]"#);
     let config = format!(r#"{{"RootFS":{{"diff_ids":["{diff_id}"]}},"config":{{"user":"7"}}}}"#);
     let bytes = archive(&[
@@ -106,7 +106,7 @@ fn archive_with_an_empty_layer_a_linked_config_and_lower_case_keys() {
 }
 
 #[test]
-fn old_docker_archive_with_linked_layers() {
+fn old_docker_archive_with_linked_layers_loads() {
     let layer = layer("a");
     let diff_id = Digest::of(&layer);
     let config = config(&[diff_id, diff_id]);
@@ -187,7 +187,7 @@ fn invalid_archives_are_rejected() {
 }
 
 #[test]
-fn layout_paths_with_and_without_tag() {
+fn layout_paths_are_read_with_and_without_a_tag() {
     for (text, dir, tag) in
         [("a", "a", None), ("/a/b:1", "/a/b", Some("1")), ("/a:1/b", "/a:1/b", None)]
     {

@@ -77,7 +77,7 @@ fn docker_command_runs_containers() {
 }
 
 #[test]
-fn compose_and_docker_py() {
+fn compose_and_docker_py_work() {
     run_script("docker_api/tools", 1);
 }
 

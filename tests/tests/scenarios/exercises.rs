@@ -59,7 +59,7 @@ fn expect_answer(host: &Host, what: &str, wanted: &str, mut ask: impl FnMut() ->
 }
 
 #[test]
-fn containers_on_the_default_network() {
+fn containers_on_the_default_network_reach_each_other() {
     let lab = Lab::alone("default-net", 2);
     let host = lab.host(1);
     let first = web(&lab, "web1", &["-p", "8080:80"]);
@@ -157,7 +157,7 @@ fn link_follows_the_address_of_its_target() {
 }
 
 #[test]
-fn network_modes_none_and_host() {
+fn network_modes_none_and_host_take_effect() {
     let lab = Lab::alone("none-host", 2);
     let host = lab.host(1);
     let alone = client(&lab, "alone", &["--network", "none"]);
@@ -184,7 +184,7 @@ fn network_modes_none_and_host() {
 }
 
 #[test]
-fn macvlan_network() {
+fn macvlan_network_connects_containers_to_the_lan() {
     let lab = Lab::alone("macvlan", 2);
     let host = lab.host(1);
     host.cli(
@@ -280,7 +280,7 @@ fn two_containers_share_an_alias() {
 }
 
 #[test]
-fn existing_bridge_as_the_default_network() {
+fn existing_bridge_can_be_the_default_network() {
     let lab = Lab::new("own-bridge", 1);
     let host = lab.host(1);
     host.sh("ip link add bridge0 type bridge && ip addr add 192.168.5.1/24 dev bridge0 && ip link set bridge0 up")
@@ -305,7 +305,7 @@ fn existing_bridge_as_the_default_network() {
 }
 
 #[test]
-fn direct_link_between_two_containers() {
+fn direct_link_connects_two_containers() {
     let lab = Lab::alone("p2p", 1);
     let host = lab.host(1);
     let one = client(&lab, "one", &["--network", "none"]);
@@ -344,7 +344,7 @@ fn direct_link_survives_a_daemon_crash_and_a_container_restart() {
 }
 
 #[test]
-fn default_bridge_with_a_configured_subnet() {
+fn default_bridge_uses_the_configured_subnet() {
     let lab = Lab::new("bip", 1);
     let host = lab.host(1);
     host.start_with(&["--bip", "10.7.0.1/24", "--fixed-cidr", "10.7.0.128/28"]);
@@ -369,7 +369,7 @@ fn default_bridge_with_a_configured_subnet() {
 }
 
 #[test]
-fn macvlan_network_in_vepa_mode() {
+fn macvlan_network_works_in_vepa_mode() {
     let lab = Lab::alone("vepa", 2);
     let create =
         "network create -d macvlan --subnet 10.98.0.0/24 -o parent=eth0 -o macvlan_mode=vepa";

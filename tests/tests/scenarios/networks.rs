@@ -121,7 +121,7 @@ fn broad_vpn_routes_do_not_prevent_networks() {
 }
 
 #[test]
-fn static_address_outside_the_ip_range() {
+fn static_address_may_be_outside_the_ip_range() {
     let lab = Lab::cluster("static", 1, 0);
     for (name, net, kind) in [("own", "10.60", "-dbridge"), ("shared", "10.61", "-doverlay")] {
         let (subnet, range) = (format!("{net}.0.0/16"), format!("{net}.5.0/24"));

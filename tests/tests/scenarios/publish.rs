@@ -142,7 +142,7 @@ fn ports_of_encrypted_services_are_encrypted_between_nodes() {
 }
 
 #[test]
-fn addresses_modes_and_options_of_ports() {
+fn addresses_modes_and_options_of_ports_take_effect() {
     let lab = Lab::cluster("publish-options", 1, 2);
     let outside = lab.outside_pid();
     let flags = "--replicas 2 --constraint node.hostname!=n3 -p 80 -p 7000-7001:79-80 \

@@ -39,7 +39,7 @@ fn leftovers(host: &Host) -> String {
 }
 
 #[test]
-fn names_ports_and_addresses_of_containers() {
+fn containers_get_their_names_ports_and_addresses() {
     let lab = Lab::alone("run-names", 1);
     let host = lab.host(1);
     let id = host.cli("network create shop").ok();

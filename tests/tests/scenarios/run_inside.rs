@@ -95,7 +95,7 @@ fn mounts_users_and_capabilities_take_effect() {
 }
 
 #[test]
-fn exit_codes_limits_and_init() {
+fn exit_codes_limits_and_init_work() {
     let lab = Lab::alone("inside-ends", 1);
     let host = lab.host(1);
     let codes: &[(&[&str], &[&str], i32)] = &[

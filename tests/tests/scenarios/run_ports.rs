@@ -38,7 +38,7 @@ fn udp_reaches(lab: &Lab, from: &Host, address: &str, port: &str) -> String {
 }
 
 #[test]
-fn port_ranges_random_ports_protocols_and_addresses() {
+fn port_ranges_random_ports_protocols_and_addresses_are_published() {
     let lab = Lab::alone("ports-kinds", 2);
     let (host, other) = (lab.host(1), lab.host(2));
     let flags = words(

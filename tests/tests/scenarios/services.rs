@@ -251,7 +251,7 @@ fn ended_tasks_are_replaced_with_backoff_and_a_limited_history() {
 }
 
 #[test]
-fn service_logs_and_tasks_without_a_network() {
+fn service_logs_and_tasks_without_a_network_work() {
     let lab = Lab::cluster("service-logs", 1, 1);
     let host = lab.host(1);
     lab.service(

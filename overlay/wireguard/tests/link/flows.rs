@@ -36,7 +36,7 @@ fn tcp_arrives_unchanged_in_both_directions() {
 }
 
 #[test]
-fn tcp_over_ipv6_and_small_segments() {
+fn tcp_arrives_over_ipv6_and_in_small_segments() {
     let world = World::new(2, 1);
     let [a, b] = &world.hosts[..] else { unreachable!() };
     flow(a, b, &format!("[{}]", b.inner6()), 5003, FLOW / 8).join().unwrap();
@@ -73,7 +73,7 @@ fn node_with_fewer_lanes_is_reachable() {
 }
 
 #[test]
-fn ping_and_udp_of_all_sizes() {
+fn ping_and_udp_of_all_sizes_arrive() {
     let world = World::new(2, 1);
     let [a, b] = &world.hosts[..] else { unreachable!() };
     wait_until("IPv4 answers", || a.guest.pings(&b.inner()));
