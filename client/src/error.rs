@@ -14,7 +14,6 @@ pub enum Error {
     /// A Docker feature that Weft does not support.
     #[error("{what}: unsupported: {flag}")]
     Unsupported { what: String, flag: String, hint: Option<String> },
-    /// The daemon cannot be reached.
     #[error("{uri}: cannot reach the daemon: {why}")]
     Unreachable { uri: String, why: String, is_denied: bool },
     /// A daemon answers, but it or this client does not accept the other's certificate.
@@ -34,7 +33,6 @@ impl Error {
         Self::Usage { what: what.into(), why: why.to_string() }
     }
 
-    /// Creates an error detected by the client.
     pub fn refused(what: impl Into<String>, why: impl fmt::Display) -> Self {
         Self::Refused { what: what.into(), why: why.to_string(), hint: None }
     }
@@ -49,7 +47,6 @@ impl Error {
         Self::Unsupported { what: what.into(), flag: flag.into(), hint: None }
     }
 
-    /// Adds a hint, unless there is one.
     #[must_use]
     pub fn or_hint(self, advice: impl Into<String>) -> Self {
         match self {
@@ -63,7 +60,6 @@ impl Error {
         }
     }
 
-    /// Replaces the hint.
     #[must_use]
     pub fn with_hint(self, advice: String) -> Self {
         match self {
@@ -72,7 +68,6 @@ impl Error {
         }
     }
 
-    /// Returns the hint, if there is one.
     pub fn hint(&self) -> Option<String> {
         match self {
             Self::Refused { hint, .. } | Self::Unsupported { hint, .. } => hint.clone(),

@@ -28,7 +28,6 @@ impl ClusterListener {
         }
     }
 
-    /// Closes the port and all its connections.
     pub async fn stop(&self) {
         if let Some(stop) = self.stop.lock().await.take() {
             // The receiver is gone if the server has failed.

@@ -34,14 +34,12 @@ use super::{
     node::{Joined, Node},
 };
 
-/// Timeout for calls to a manager.
 const CALL: Duration = Duration::from_secs(2);
 /// Timeout for calls in which a manager asks all other nodes.
 const PROBE: Duration = Duration::from_secs(6);
 /// Percentage of free addresses below which a network is reported as nearly full.
 const FEW_PERCENT: u128 = 10;
 
-/// Collects all facts.
 pub fn facts(node: Weak<Node>) -> BoxFuture<'static, Result<Facts, Status>> {
     async move {
         let node = node.upgrade().ok_or_else(|| Status::unavailable("the daemon is stopping"))?;

@@ -52,7 +52,6 @@ pub use start::{start, unlock};
 /// Maximum time to wait for the node's session before responding to the user.
 const SESSION_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Creates a cluster with this node as its first manager.
 pub async fn init(node: &Arc<Node>, request: InitRequest) -> Result<InitResponse, Status> {
     let _changing = node.changing.lock().await;
     check_free(node)?;

@@ -31,7 +31,6 @@ pub struct DaemonLock {
 /// How long to wait for a killed daemon: the kernel releases its locks only after its last thread
 /// has exited.
 const TIMEOUT: Duration = Duration::from_millis(1500);
-/// Interval between attempts.
 const PAUSE: Duration = Duration::from_millis(25);
 
 /// Acquires both locks.

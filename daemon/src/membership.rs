@@ -32,9 +32,7 @@ pub use public::Public;
 const FILE: &str = "member.json";
 /// Copy of the membership file, used if the original is damaged or missing.
 const COPY: &str = "member.copy";
-/// Directory of the certificate and its key.
 const IDENTITY: &str = "identity";
-/// Directory of the Raft store of a manager.
 const RAFT: &str = "raft";
 
 /// Membership information stored on this node.

@@ -107,7 +107,6 @@ impl Node {
         addresses::bound(asked, self.settings.listen)
     }
 
-    /// Opens the Raft store of an existing manager.
     pub(super) async fn open_manager(
         &self,
         member: &Member,
@@ -291,7 +290,6 @@ impl Node {
         self.worker.shutdown().await;
     }
 
-    /// Returns whether the daemon is shutting down.
     pub(super) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Relaxed)
     }
@@ -354,7 +352,6 @@ impl Node {
     }
 }
 
-/// Returns the expiry time of the current certificate.
 pub fn expires(identity: &LiveIdentity) -> Time {
     let end = identity.subject().not_after.duration_since(SystemTime::UNIX_EPOCH);
     Time::default() + end.unwrap_or_default()

@@ -22,7 +22,6 @@ pub fn already_a_member() -> Status {
     with_reason(status, Reason::AlreadyAMember)
 }
 
-/// Error for an invalid value.
 pub fn invalid(message: impl Into<String>, hint: &str) -> Status {
     hinted(Code::InvalidArgument, message, Some(hint))
 }

@@ -20,7 +20,6 @@ use super::{
     renewal,
 };
 
-/// Interval between attempts.
 const RETRY: Duration = Duration::from_secs(2);
 /// Maximum time that node streams may continue on connections authenticated with a former root.
 const STREAMS_END: Duration = Duration::from_secs(24 * 3600);

@@ -18,45 +18,30 @@ use super::{address::HostPort, trust::Refused};
 
 /// Timeout of a connection attempt, including name resolution, TCP and TLS.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of addresses tried for one name.
 const MAX_ADDRESSES: usize = 4;
 /// Largest TCP segment of a control connection. It fits a path of 1280 bytes over IPv6.
 const MAX_SEGMENT: u32 = 1200;
 
-/// Error of a connection attempt.
 #[derive(Debug, Error)]
 pub enum ConnectError {
     /// Nothing listens there, the name is unknown, or the network is down.
     #[error("cannot connect to {address}")]
-    Tcp {
-        /// Target address.
-        address: HostPort,
-        source: io::Error,
-    },
+    Tcp { address: HostPort, source: io::Error },
     /// The server is not a manager that this node trusts.
     #[error("connected to {address}, but it is not a manager of this cluster")]
-    Tls {
-        /// Target address.
-        address: HostPort,
-        /// Error of the handshake.
-        source: io::Error,
-    },
+    Tls { address: HostPort, source: io::Error },
     /// The server's certificate has expired or is not valid yet, usually because a clock is wrong.
     #[error(
         "connected to {address}, but its certificate is not valid at this host's time ({now}): compare the clocks of both hosts"
     )]
     Clock {
-        /// Target address.
         address: HostPort,
         /// Time of this host.
         now: String,
     },
     /// The attempt took too long.
     #[error("no connection to {address} within {CONNECT_TIMEOUT:?}")]
-    Timeout {
-        /// Target address.
-        address: HostPort,
-    },
+    Timeout { address: HostPort },
 }
 
 /// Returns the failed connection attempt that has caused an error, if one has.
@@ -126,9 +111,6 @@ async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
 
 /// Limits the segments in both directions, so that connections also work on a narrow path that
 /// sends no ICMP. Must be called before the socket connects or listens.
-///
-/// # Errors
-/// If the kernel rejects the option.
 pub fn limit_segments(socket: &TcpSocket) -> io::Result<()> {
     socket2::SockRef::from(socket).set_tcp_mss(MAX_SEGMENT)
 }

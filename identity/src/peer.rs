@@ -106,7 +106,6 @@ pub enum PeerError {
 }
 
 impl Peer {
-    /// Parses the subject of a certificate in DER.
     pub fn from_der(der: &[u8]) -> Result<Self, PeerError> {
         let (rest, certificate) =
             x509_parser::parse_x509_certificate(der).map_err(|_| PeerError::Syntax)?;

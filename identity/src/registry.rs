@@ -19,7 +19,6 @@ struct Table {
     open: BTreeMap<u64, (ConnectionInfo, Arc<Switch>)>,
 }
 
-/// Tells a connection to close.
 #[derive(Debug, Default)]
 struct Switch {
     cut: AtomicBool,

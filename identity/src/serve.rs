@@ -45,5 +45,4 @@ pub fn unix_server() -> Server {
 
 /// Interval of the keep-alive pings on a silent connection.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// Timeout of a keep-alive ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);

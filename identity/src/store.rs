@@ -18,9 +18,7 @@ use thiserror::Error;
 use super::identity::{Identity, IdentityError};
 use super::seal::{Cipher, NotOpened};
 
-/// File name in the state directory.
 pub const FILE: &str = "identity.pem";
-/// Temporary name of a new identity file.
 const NEXT: &str = "identity.pem.next";
 /// Line between the own key and chain, and the trusted roots.
 const ROOTS_MARK: &str = "# trusted roots\n";

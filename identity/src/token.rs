@@ -15,7 +15,6 @@ use thiserror::Error;
 use super::base36::{self, DecodeError};
 use super::{pasted, pem};
 
-/// Prefix of every join token.
 const PREFIX: &str = "WFTKN";
 /// The only token version so far.
 const VERSION: &str = "1";

@@ -31,13 +31,11 @@ pub(super) struct Trust {
 /// Error for roots that are invalid, or did not sign the own certificate.
 #[derive(Debug, Error)]
 pub enum TrustError {
-    /// A root certificate is invalid.
     #[error("a root certificate cannot be used")]
     Root(#[source] Error),
     /// There is no root, so that no certificate could be trusted.
     #[error("the set of trusted roots is empty")]
     Empty,
-    /// No root signed the own certificate.
     #[error("no trusted root signed the certificate")]
     Unsigned(#[source] Error),
 }
@@ -75,7 +73,6 @@ impl Trust {
         }
     }
 
-    /// Verifies the chain of a connecting peer.
     pub(super) fn verify_client(
         &self,
         leaf: &CertificateDer<'_>,
@@ -120,13 +117,10 @@ pub fn issued_by(roots_pem: &str, certificate_der: &[u8]) -> Result<Peer, Issued
 /// Error for a certificate that was not issued by the roots.
 #[derive(Debug, Error)]
 pub enum IssuedError {
-    /// The roots are not PEM.
     #[error("the roots are not PEM")]
     Roots,
-    /// The certificate has no valid subject.
     #[error("the certificate does not belong to a cluster")]
     Subject(#[from] PeerError),
-    /// No root issued the certificate.
     #[error("the certificate is not signed by a trusted root")]
     Trust(#[from] TrustError),
 }

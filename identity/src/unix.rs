@@ -48,7 +48,6 @@ pub struct UnixConnected {
     pub pid: Option<i32>,
 }
 
-/// Error while creating a socket.
 #[derive(Debug, Error)]
 pub enum BindError {
     /// A running process serves this socket.

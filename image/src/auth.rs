@@ -29,7 +29,6 @@ pub enum Credentials {
 }
 
 impl Credentials {
-    /// Returns the password or token.
     pub(crate) fn secret(&self) -> &str {
         match self {
             Credentials::Password { password, .. } => password,

@@ -24,7 +24,6 @@ pub fn from_slice<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     T::deserialize(Values::one(&Node::parse(bytes)?))
 }
 
-/// Converts a part of a document.
 pub fn from_value<T: DeserializeOwned>(value: serde_json::Value) -> Result<T, Error> {
     T::deserialize(Values::one(&Node::deserialize(value)?))
 }

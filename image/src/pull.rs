@@ -130,7 +130,6 @@ async fn commit(
     Ok(())
 }
 
-/// Download of one layer from a registry.
 pub struct Fetch<'a> {
     pub repository: &'a Repository,
     pub store: &'a Arc<Store>,

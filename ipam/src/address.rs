@@ -22,7 +22,6 @@ pub struct Pool<'a> {
     pub cursor: Option<IpAddr>,
 }
 
-/// Current use of the addresses in a pool.
 #[derive(Clone, Copy)]
 pub struct Use<'a> {
     /// Returns whether an address is in use. A function, so that the caller need not collect all

@@ -18,7 +18,6 @@ pub use route::is_default_route;
 pub use subnet::{choose_subnet, overlaps, unique_local};
 pub use vni::choose_vni;
 
-/// Error for a pool with nothing left to assign.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{pool} is exhausted: {used} of {size} in use")]
 pub struct Exhausted {

@@ -5,7 +5,6 @@ use crate::Exhausted;
 /// First port of the default range, one above the first dynamic port (RFC 6335 section 6), as in
 /// Docker.
 pub const FIRST: u16 = 49_153;
-/// Last port of the default range.
 pub const LAST: u16 = 65_535;
 
 /// Returns the next free port of `first..=last` after `cursor` (the most recently assigned one),

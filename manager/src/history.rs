@@ -143,7 +143,6 @@ impl History {
     }
 }
 
-/// Returns every object as a creation.
 pub(crate) fn listing(state: &State) -> Vec<Event> {
     changes(&State::default(), state)
 }

@@ -82,9 +82,6 @@ impl Manager {
 
     /// Makes this store, which must not belong to a cluster yet, the only voter of a new one. Other
     /// managers reach it at `address`; `cluster` and `node` are the first log entry.
-    ///
-    /// # Errors
-    /// [`StartError`].
     pub async fn found(
         &self,
         address: String,
@@ -117,9 +114,6 @@ impl Manager {
     }
 
     /// Like [`Self::recover`], on another backend and transport, for simulations.
-    ///
-    /// # Errors
-    /// [`StartError`].
     pub async fn recover_on(
         config: ManagerConfig,
         backend: Backend,
@@ -132,9 +126,6 @@ impl Manager {
 
     /// Creates a store in `config.dir` from the state of a backup, opens it as the only manager of
     /// the cluster, and turns the others into workers.
-    ///
-    /// # Errors
-    /// [`StartError`].
     pub async fn restore(config: ManagerConfig, state: State) -> Result<Self, StartError> {
         let (backend, address) = (Backend::Disk(config.dir.clone()), config.address.to_string());
         let store = store_config(&config);
@@ -165,9 +156,6 @@ impl Manager {
 
     /// Opens the store in `config.dir`. A new store stays empty until the leader adds it to the
     /// cluster.
-    ///
-    /// # Errors
-    /// [`StartError::Open`].
     pub async fn open(config: ManagerConfig) -> Result<Self, StartError> {
         let channels = Channels::new(config.identity.clone());
         let transport = RaftTransport::new(config.number, channels.clone());
@@ -178,9 +166,6 @@ impl Manager {
     }
 
     /// Opens the store on another backend and transport, for simulations.
-    ///
-    /// # Errors
-    /// [`StartError::Open`].
     pub async fn open_on(
         config: ManagerConfig,
         backend: Backend,
@@ -224,7 +209,6 @@ impl Manager {
         self.core.cluster
     }
 
-    /// Returns whether this manager is the leader.
     pub fn is_leader(&self) -> bool {
         self.core.store.leadership().borrow().is_leader()
     }

@@ -15,7 +15,6 @@ use weft_proto::convert::{
     status::{hinted, refused},
 };
 
-/// Maximum number of candidates in an error.
 const CANDIDATES_SHOWN: usize = 5;
 /// Maximum number of characters of an unknown name in an error.
 pub(crate) const NAME_SHOWN: usize = 64;

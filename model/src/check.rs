@@ -20,7 +20,6 @@ use crate::{
     task_state::TaskState,
 };
 
-/// Description of a violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation(pub String);
 

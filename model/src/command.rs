@@ -46,7 +46,6 @@ pub struct Proposal {
     pub commands: Vec<Command>,
 }
 
-/// Result of applying a proposal.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
     /// One result per command, in order; in a transaction, all have the same.
@@ -152,7 +151,6 @@ pub struct TaskReport {
     pub prepared: bool,
 }
 
-/// Origin of a new service spec.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpdateKind {
     /// A change by the user.

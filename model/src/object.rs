@@ -28,7 +28,6 @@ pub use crate::{
     spec::bound::{BoundPorts, PortBinding},
 };
 
-/// Metadata of every object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Meta {
     /// Number of changes, including the creation.

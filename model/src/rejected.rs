@@ -27,7 +27,6 @@ pub enum Rejected {
         /// Kind of object: "network", "service", ...
         kind: String,
         name: String,
-        /// ID of the existing object.
         id: String,
     },
     /// A network already has the name, and differs in its encryption, which cannot be changed.
@@ -37,42 +36,31 @@ pub enum Rejected {
     )]
     OtherEncryption {
         name: String,
-        /// ID of the existing object.
         id: String,
         /// Whether the existing network is encrypted.
         encrypted: bool,
     },
     /// A container of the node already has the name.
     #[error("conflict: the container name \"/{name}\" is already in use by container {id}")]
-    NameInUse {
-        name: String,
-        /// ID of the existing object.
-        id: String,
-    },
+    NameInUse { name: String, id: String },
     /// The object has changed since the caller read it.
     #[error("{kind} {name} has changed (version {found}, not {expected})")]
     Stale {
         /// Kind of object: "network", "service", ...
         kind: String,
         name: String,
-        /// Version that the caller expected.
         expected: u64,
-        /// Current version.
         found: u64,
     },
-    /// The object is in use.
     #[error("{kind} {name} is in use by {}", users.join(", "))]
     InUse {
         /// Kind of object: "network", "node", ...
         kind: String,
         name: String,
-        /// Names of its users.
         users: Vec<String>,
     },
-    /// Two prefixes overlap.
     #[error("subnet {subnet} overlaps {other} of {owner}")]
     Overlap {
-        /// Requested subnet.
         subnet: IpNet,
         /// Existing prefix.
         other: IpNet,
@@ -81,19 +69,12 @@ pub enum Rejected {
     },
     /// The address cannot be assigned.
     #[error("address {address} on network {network}: {reason}")]
-    Address {
-        address: IpAddr,
-        /// Name of the network.
-        network: String,
-        reason: String,
-    },
-    /// A pool is exhausted.
+    Address { address: IpAddr, network: String, reason: String },
     #[error("{pool} is exhausted: {detail}")]
     Exhausted {
         pool: String,
         /// Numbers of used and available items.
         detail: String,
-        /// Suggested fix.
         hint: String,
     },
     /// The current state does not allow the action.
@@ -101,12 +82,10 @@ pub enum Rejected {
     Forbidden {
         /// The rejected action.
         what: String,
-        /// Reason.
         why: String,
         /// Suggested alternative; may be empty.
         hint: String,
     },
-    /// A field has an invalid value.
     #[error("{0}")]
     Invalid(#[from] crate::spec::Invalid),
     /// The request ID was already used for a different request.
@@ -137,7 +116,6 @@ impl Rejected {
         }
     }
 
-    /// Returns a suggestion for the user.
     pub fn hint(&self) -> Option<String> {
         match self {
             Self::NotFound { kind, .. } => listing(kind).map(str::to_owned),

@@ -12,7 +12,6 @@ use crate::schema::is_default;
 /// Maximum number of former roots kept, for error messages and for nodes that were offline.
 pub const FORMER_ROOTS_MAX: usize = 4;
 
-/// Secret part of a join token.
 pub type Secret = [u8; 16];
 
 /// A root certificate that has been or is being replaced.

@@ -39,7 +39,6 @@ impl fmt::Debug for SecretData {
     }
 }
 
-/// Settings of a secret or config.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretSpec {
     pub kind: SecretKind,

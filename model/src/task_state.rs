@@ -33,7 +33,6 @@ pub enum TaskState {
 }
 
 impl TaskState {
-    /// Returns whether the container has ended permanently.
     pub fn is_final(self) -> bool {
         self > Self::Running
     }

@@ -12,7 +12,6 @@ use crate::invalid_filter;
 
 const KEYS: [&str; 5] = ["before", "dangling", "label", "reference", "since"];
 
-/// Returns all images of the node.
 pub async fn all(client: &Client, what: &str) -> Result<Vec<v1::Image>, Error> {
     let answer = client
         .call(what, || {
@@ -59,7 +58,6 @@ pub async fn other_platform(client: &Client, image: &str, wanted: &str) -> Optio
     (!wanted.is_met_by(&found)).then_some(found)
 }
 
-/// Returns the images that match the filters.
 pub async fn selected(
     client: &Client,
     given: &[(String, String)],

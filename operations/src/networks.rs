@@ -8,7 +8,6 @@ use weft_proto::{
     v1,
 };
 
-/// Where a network is managed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NetworkScope {
     /// On the connected node.
@@ -31,9 +30,6 @@ impl NetworkScope {
 }
 
 /// Creates a network. Only the node knows whether a plugin has scope global.
-///
-/// # Errors
-/// The refusal of the node or the managers.
 pub async fn create_in(
     client: &Client,
     scope: NetworkScope,

@@ -131,7 +131,6 @@ impl Network {
     }
 }
 
-/// One address range of a network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Subnet {
     pub cidr: IpNet,

@@ -85,7 +85,6 @@ fn has_line(output: &Output, line: &str) {
     assert!(output.stdout.lines().any(|found| found == line), "{line:?} is not in: {output}");
 }
 
-/// Returns the child processes of a process.
 fn children(pid: u32) -> Vec<u32> {
     let parent_of = |entry: &Path| -> Option<u32> {
         let stat = fs::read_to_string(entry.join("stat")).ok()?;

@@ -52,7 +52,6 @@ pub struct AttachmentRequest {
     pub owner: String,
 }
 
-/// Error of an attach or detach call.
 #[derive(Debug, thiserror::Error)]
 pub enum AttachError {
     /// The namespace cannot be attached.
@@ -61,10 +60,8 @@ pub enum AttachError {
     /// The member is already on the network, or the interface is taken.
     #[error("{member} is already attached as {name}")]
     Twice { member: String, name: String },
-    /// The limit of one member is reached.
     #[error("a namespace, machine or host can join at most {} networks", member::NETWORKS_MAX)]
     Networks,
-    /// The host has a device of the requested name.
     #[error("device {name} already exists")]
     DeviceExists { name: String },
     /// The guest's router or device cannot be created.
@@ -73,13 +70,10 @@ pub enum AttachError {
     /// A retry found that the first call failed.
     #[error("attachment {name} is being removed")]
     Going { name: String },
-    /// The limit of this node is reached.
     #[error("this node already has the maximum of {INTENTS_MAX} attached namespaces")]
     Full,
-    /// There is no attachment of that name.
     #[error("no such attachment on this node: {text}")]
     Unknown { text: String },
-    /// Several attachments match.
     #[error("attachment {text} is ambiguous: {}", names.join(", "))]
     Ambiguous { text: String, names: Vec<String> },
     /// The attachment cannot be saved.

@@ -29,19 +29,14 @@ pub enum Containers {
 
 #[derive(Debug, thiserror::Error)]
 pub enum ResetError {
-    /// The containers cannot be listed.
     #[error("failed to list the containers")]
     Containers(#[from] runtime::Error),
-    /// The kernel objects cannot be read.
     #[error("failed to read the kernel's network objects")]
     Kernel(#[from] ReconcilerError),
 }
 
 /// Stops all containers and helper processes of these directories, and removes the node's objects
 /// from the caller's network namespace. Continues after failures and returns them, one line each.
-///
-/// # Errors
-/// If the containers or kernel objects cannot be listed.
 pub async fn reset(
     state_dir: &Path,
     run_dir: &Path,

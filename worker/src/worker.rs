@@ -68,9 +68,6 @@ impl Worker {
 
     /// Enables or disables encryption of the files for the daemon's next start. A manager with
     /// autolock must not store them unencrypted.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub fn encrypt(&self, wanted: bool) -> std::io::Result<()> {
         if self.run_key.encrypts() != wanted {
             self.run_key.set(wanted)?;
@@ -85,7 +82,6 @@ impl Worker {
         self.session_status.subscribe()
     }
 
-    /// Subscribes to the status of the data plane.
     pub fn dataplane_status(&self) -> watch::Receiver<ReconcileStatus> {
         self.context.reconciler.status()
     }
@@ -94,7 +90,6 @@ impl Worker {
         self.context.plugins.clone()
     }
 
-    /// Returns the calls to network and address management drivers.
     pub fn drivers(&self) -> Arc<NetworkDrivers> {
         Arc::clone(&self.context.drivers)
     }
@@ -131,12 +126,10 @@ impl Worker {
         Arc::clone(&self.context.runtime)
     }
 
-    /// Returns the DNS server for containers.
     pub fn names(&self) -> Arc<Server> {
         Arc::clone(&self.context.names)
     }
 
-    /// Returns the manager of external namespaces.
     pub fn attachments(&self) -> Arc<AttachmentManager> {
         Arc::clone(&self.attachments)
     }
@@ -146,12 +139,10 @@ impl Worker {
         self.local.clone()
     }
 
-    /// Returns the health of the tasks' containers.
     pub fn health(&self) -> Arc<HealthRegistry> {
         Arc::clone(&self.context.health)
     }
 
-    /// Returns the WireGuard implementation.
     pub fn wireguard(&self) -> Choice {
         self.keys.end().borrow().choice.clone()
     }

@@ -118,7 +118,6 @@ async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Resu
     list::print(attachment::COLUMNS, &rows, style(args), context.out)
 }
 
-/// `weft detach`
 pub async fn detach(
     client: &Client,
     args: &DetachArgs,

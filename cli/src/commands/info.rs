@@ -22,7 +22,6 @@ pub(super) async fn get(client: &Client, what: &str) -> Result<v1::InfoResponse,
     answer.map(tonic::Response::into_inner).map_err(|status| client.refused(what, &status).into())
 }
 
-/// `weft info`
 pub async fn info(
     client: &Client,
     args: &FormatArgs,
@@ -47,7 +46,6 @@ fn formatted(value: &Value, format: &str, context: &mut Context<'_>) -> Result<(
     context.line(&text)
 }
 
-/// `weft version`
 pub async fn version(
     client: &Client,
     args: &FormatArgs,

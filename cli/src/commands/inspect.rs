@@ -50,7 +50,6 @@ pub async fn any(
     .await
 }
 
-/// `weft container inspect NAME...`
 pub async fn containers(
     client: &Client,
     args: &ContainerInspectArgs,

@@ -28,7 +28,6 @@ use crate::{
     output::list,
 };
 
-/// Runs a plugin command.
 pub async fn run(
     client: &Client,
     command: ManagedPluginCommand,

@@ -16,7 +16,6 @@ use crate::{
     error::CliError,
 };
 
-/// Builds the spec from the flags.
 pub fn spec(args: &SpecArgs) -> Result<v1::RunSpec, CliError> {
     let (network_mode, networks) = networks(&args.network)?;
     let publishes = args.network.publish_all || !args.network.publish.is_empty();

@@ -22,7 +22,6 @@ use crate::{
     error::CliError,
 };
 
-/// Builds the spec of a new service. `name` is the default name.
 pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec, CliError> {
     let mode = match args.mode {
         ModeArg::Replicated => replicated(1),

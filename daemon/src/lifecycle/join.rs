@@ -39,7 +39,6 @@ const JOIN_TRIES: u32 = 3;
 const VOTE_DEADLINE: Duration = Duration::from_secs(10);
 const VOTE_POLL: Duration = Duration::from_millis(10);
 
-/// Joins an existing cluster.
 pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse, Status> {
     let _changing = node.changing.lock().await;
     check_free(node)?;

@@ -15,7 +15,6 @@ use weft_worker::diagnostics::metrics::{Family, Labels, Unit, address_use};
 
 use crate::node::{self, Node};
 
-/// Metrics of the node's membership and certificate.
 pub fn membership(node: &Node) -> Vec<Family> {
     let joined = node.joined();
     let manager = node.manager();

@@ -22,7 +22,6 @@ const TICK: Duration = Duration::from_secs(1);
 /// Minimum interval between probes of a node that has answered, and of one that has not.
 const SETTLED: Duration = Duration::from_secs(30);
 const UNANSWERED: Duration = Duration::from_secs(2);
-/// Maximum number of probes at a time.
 const PROBES_MAX: usize = 32;
 
 /// A node with its private and its public address.

@@ -8,7 +8,6 @@ use super::{name, u16_at, u32_at};
 pub const DNSSEC_OK: u32 = 0x8000;
 /// Length of the fields between the owner's name and the data: type, class, TTL, length.
 const FIXED: usize = 10;
-/// Offset of the TTL in these fields.
 const TTL: usize = 4;
 /// Length of an option's code and length (RFC 6891 section 6.1.2).
 const OPTION_HEADER: usize = 4;

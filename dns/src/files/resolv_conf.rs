@@ -158,7 +158,6 @@ impl ResolvConf {
         })
     }
 
-    /// Returns the last valid value of a numeric option.
     fn number(&self, name: &str) -> Option<u32> {
         self.options.iter().rev().find_map(|option| {
             option.split_once(':').filter(|(key, _)| *key == name)?.1.parse().ok()

@@ -28,7 +28,6 @@ pub(crate) struct Sandbox {
     pub(crate) counters: Counters,
 }
 
-/// Result of processing a message.
 pub(crate) enum Step<F> {
     /// The reply is in the buffer.
     Reply,
@@ -55,7 +54,6 @@ impl Sandbox {
         self.known.send_if_modified(|known| !std::mem::replace(known, true));
     }
 
-    /// Waits until the identity is known.
     pub(crate) async fn known(&self) {
         // The sender is part of this value, so the channel cannot be closed meanwhile.
         let _ = self.known.subscribe().wait_for(|known| *known).await;

@@ -16,7 +16,6 @@ use crate::limits::{ACCEPT_PAUSE, TCP_CONNECTIONS, TCP_OUTPUT, TCP_STALL};
 
 /// Length prefix of each message, in bytes.
 const LENGTH: usize = 2;
-/// Bytes read at a time.
 const READ: usize = 4096;
 
 /// Serves until the future is dropped.

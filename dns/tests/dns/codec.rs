@@ -143,7 +143,6 @@ fn invalid_dns_names_are_left_out() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(5_000))]
 
-    /// Queries written by the other library are parsed correctly.
     #[test]
     fn queries_of_another_library_are_parsed(
         labels in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..20), 0..8),

@@ -58,7 +58,6 @@ pub fn select<T>(call: &Call, rules: &[(&str, Rule<T>)], mut all: Vec<T>) -> Res
     Ok(all)
 }
 
-/// Returns the values of one filter.
 pub fn values(call: &Call, key: &str) -> Result<Vec<String>> {
     let given = call.query.filters()?.into_iter().filter(|(name, _)| name == key);
     Ok(given.map(|(_, value)| value).collect())
@@ -70,7 +69,6 @@ pub fn flag(call: &Call, key: &str) -> Result<Option<bool>> {
     value.map_err(|reason| Error::invalid(format!("invalid filter {key}: {reason}")))
 }
 
-/// Returns the rules that all kinds of `prune` have.
 pub fn prune_rules<T>(
     labels: fn(&T) -> &Labels,
     created: fn(&T) -> &str,

@@ -2,9 +2,7 @@
 
 pub use weft_proto::convert::value::duration;
 
-/// Protobuf timestamp.
 pub type ProtoTimestamp = weft_proto::well_known::Timestamp;
-/// Protobuf duration.
 pub type ProtoDuration = weft_proto::well_known::Duration;
 
 /// Returns a duration in nanoseconds; `None` counts as zero.
@@ -12,7 +10,6 @@ pub fn nanos(span: Option<&ProtoDuration>) -> i128 {
     span.map_or(0, |span| i128::from(span.seconds) * 1_000_000_000 + i128::from(span.nanos))
 }
 
-/// Converts a timestamp.
 pub fn timestamp(time: jiff::Timestamp) -> ProtoTimestamp {
     ProtoTimestamp { seconds: time.as_second(), nanos: time.subsec_nanosecond() }
 }

@@ -244,7 +244,6 @@ async fn connect_error_tells_what_was_reached() {
     assert!(text.contains("did not present the root certificate that the join token"), "{text}");
 }
 
-/// Answers every connection like a web server.
 fn answer_as_a_web_server(listener: TcpListener) -> JoinSet<()> {
     let mut answering = JoinSet::new();
     answering.spawn(async move {

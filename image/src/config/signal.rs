@@ -6,7 +6,6 @@ use nix::sys::signal::Signal;
 
 /// First real-time signal that programs can use.
 const REAL_TIME: i32 = 34;
-/// Highest signal number.
 const MAX: i32 = 64;
 
 /// Parses a signal in any of Docker's forms: `SIGTERM`, `TERM`, `SIGRTMIN+3`, `15`.

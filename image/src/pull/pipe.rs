@@ -30,7 +30,6 @@ impl Sender {
         self.0.send(Some(piece)).await.is_ok()
     }
 
-    /// Marks the download as complete.
     pub(super) async fn finish(self) {
         // The reader may have stopped already.
         let _ = self.0.send(None).await;

@@ -14,7 +14,6 @@ use crate::{digest::Digest, text::printable};
 /// Keys whose signatures can be checked.
 const KEYS: &str = "an RSA key of at least 2048 bits, or a key on P-256, P-384, P-521 or Ed25519";
 
-/// Failure of a request to a registry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {

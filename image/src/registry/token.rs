@@ -21,7 +21,6 @@ const LIFETIME: (u64, u64) = (60, 86_400);
 /// Seconds before its end at which a token is renewed.
 const MARGIN: u64 = 10;
 
-/// Response of a token service.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Granted {
@@ -40,7 +39,6 @@ impl Granted {
     }
 }
 
-/// Request to a token service.
 struct Wanted<'a> {
     realm: &'a str,
     service: Option<&'a str>,

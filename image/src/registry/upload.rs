@@ -24,7 +24,6 @@ const PATIENCE: u32 = 10;
 /// Maximum number of uploads of one blob.
 const MAX_ATTEMPTS: u32 = 3;
 
-/// Result of a request to mount a blob.
 pub enum Mount<'a> {
     /// The registry took the blob from the other repository.
     Done,

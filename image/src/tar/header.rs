@@ -67,7 +67,6 @@ impl<'a> Header<'a> {
         field(&self.0[136..148], "mtime")
     }
 
-    /// Returns the major and minor number.
     pub(super) fn device(&self) -> Result<(u64, u64), Error> {
         Ok((unsigned(&self.0[329..337], "device")?, unsigned(&self.0[337..345], "device")?))
     }

@@ -41,7 +41,6 @@ use crate::{
     store::{Member, Status as StoreStatus},
 };
 
-/// Default validity of a client certificate.
 const CLIENT_TTL: Duration = Duration::from_secs(24 * 3600);
 const CLIENT_TTL_MAX: Duration = Duration::from_secs(400 * 24 * 3600);
 
@@ -58,7 +57,6 @@ pub async fn create_ingress(manager: &Manager) -> Result<(), Status> {
     manager.decide(None, choice).await.map(drop)
 }
 
-/// Changes the cluster's settings.
 pub async fn update(
     manager: &Manager,
     request: UpdateClusterRequest,

@@ -29,7 +29,6 @@ use weft_proto::{
 use super::{Api, changes, origin_of, pages, votes};
 use crate::{manager::Manager, resolve, shared::named, store::Status as StoreStatus};
 
-/// Timeout for reading the links of a node.
 const LINKS_WAIT: Duration = Duration::from_secs(5);
 
 #[tonic::async_trait]

@@ -6,7 +6,6 @@ use tonic::Status;
 use weft_model::spec::{Field, Invalid};
 use weft_proto::{Message, convert::status::invalid};
 
-/// Maximum size of the objects in one page.
 const PAGE_BYTES: usize = 3 * 1024 * 1024;
 
 /// Returns whether an object has all `wanted` labels; an empty value matches any.

@@ -21,7 +21,6 @@ use crate::{
     shared::named,
 };
 
-/// Starts a rotation of the root certificate.
 pub async fn rotate(
     manager: &Manager,
     request: RotateRootRequest,

@@ -71,7 +71,6 @@ pub(crate) async fn tasks(
     Ok(ListTasksResponse { tasks, next_page_token })
 }
 
-/// Returns any task.
 pub(crate) async fn task(
     manager: &Manager,
     node: NodeId,

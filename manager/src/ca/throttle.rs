@@ -17,7 +17,6 @@ pub const REFILL: Duration = Duration::from_secs(1);
 /// Maximum number of sources; the one with the oldest failure is dropped first.
 pub const MAX_SOURCES: usize = 4096;
 
-/// Recent failures by source.
 #[derive(Debug, Clone, Default)]
 pub struct Throttle {
     sources: BTreeMap<IpAddr, Failures>,
@@ -128,7 +127,6 @@ mod tests {
     }
 
     proptest! {
-        /// The rate never exceeds the burst plus the refills.
         #[test]
         fn the_rate_limit_is_never_exceeded(gaps in proptest::collection::vec(0u64..1500, 1..200)) {
             let (mut throttle, mut now, mut heard) = (Throttle::default(), START, 0);

@@ -25,7 +25,6 @@ pub enum Credential {
         holder: Holder,
         /// Node ID, or the name of a client.
         name: String,
-        /// Cluster ID.
         cluster: String,
         /// Time of signing, in whole seconds.
         issued: Time,
@@ -42,16 +41,13 @@ pub enum Credential {
         /// Node ID, or the name of a client.
         name: String,
     },
-    /// No certificate.
     Nothing,
 }
 
-/// Role in a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Holder {
     Manager,
     Worker,
-    /// An API client.
     Client,
     /// A read-only API client.
     Reader,
@@ -86,11 +82,9 @@ pub enum Caller {
     Client(String),
     /// A client with read-only access.
     Reader(String),
-    /// A caller without a certificate.
     Anonymous,
 }
 
-/// Reasons for refusing a caller.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
     #[error("this method requires a certificate of the cluster")]
@@ -115,7 +109,6 @@ pub enum Denied {
         /// Node ID, or the name of a client.
         name: String,
     },
-    /// The caller has no permission.
     #[error("a {caller} may not call {method}")]
     NotAllowed { caller: &'static str, method: &'static str },
 }
@@ -156,7 +149,6 @@ impl Caller {
         }
     }
 
-    /// Returns the ID of the calling node, if the caller is a node.
     pub fn node(&self) -> Option<NodeId> {
         match self {
             Self::Manager(node) | Self::Worker(node) | Self::Removed(node) => Some(*node),
@@ -179,7 +171,6 @@ impl Credential {
         }
     }
 
-    /// Returns the ID in the certificate of a manager.
     pub(super) fn manager(&self) -> Option<NodeId> {
         match self {
             Self::Certificate { holder: Holder::Manager, name, .. } => name.parse().ok(),

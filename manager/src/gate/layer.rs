@@ -60,7 +60,6 @@ pub struct ClusterFacts {
     pub adrift: bool,
 }
 
-/// Callback that returns the current [`ClusterFacts`].
 pub type ClusterFactsSource = Arc<dyn Fn() -> ClusterFacts + Send + Sync>;
 
 /// Callback that returns the identity with which a worker connects to managers.
@@ -104,7 +103,6 @@ impl<S> Layer<S> for AuthorizationLayer {
     }
 }
 
-/// A service behind the authorization layer.
 #[derive(Clone)]
 pub struct AuthorizationService<S> {
     gate: AuthorizationLayer,
@@ -146,7 +144,6 @@ where
     }
 }
 
-/// An authorized request.
 struct Authorized {
     request: Request<Body>,
     ending: Option<EndSignal>,
@@ -160,7 +157,6 @@ struct Sender {
 }
 
 impl AuthorizationLayer {
-    /// Authorizes the request, or returns its response.
     async fn authorize(
         &self,
         mut request: Request<Body>,
@@ -384,7 +380,6 @@ impl AuthorizationLayer {
         }
     }
 
-    /// Returns the status for a call that needs a manager.
     fn not_a_manager(&self) -> Status {
         let ClusterFacts { cluster, managers, stopping, locked, .. } = (self.cluster_facts)();
         if stopping {

@@ -59,7 +59,6 @@ impl Connection {
     }
 }
 
-/// A reserved stream on a connection.
 pub(crate) struct Reserved {
     pub(crate) channel: Channel,
     pub(crate) stream: Stream,

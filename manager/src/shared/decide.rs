@@ -112,7 +112,6 @@ impl Core {
         Ok((outcome, state))
     }
 
-    /// Waits for the lock on decisions.
     async fn lock_decisions(&self) -> Result<tokio::sync::RwLockWriteGuard<'_, ()>, Status> {
         in_turn(self.deciding.write()).await
     }

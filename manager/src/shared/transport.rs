@@ -9,7 +9,6 @@ use weft_proto::v1::RaftCallRequest;
 use super::Channels;
 use crate::store::{Peer, Transport, TransportError};
 
-/// Sends messages as this manager.
 #[derive(Clone)]
 pub(crate) struct RaftTransport {
     own: u64,

@@ -96,7 +96,6 @@ impl Default for LogLimits {
 }
 
 impl StoreConfig {
-    /// A configuration with the usual timings and limits.
     pub fn new(dir: PathBuf, number: u64, cluster_id: impl Into<String>, seed: u64) -> Self {
         StoreConfig {
             dir,

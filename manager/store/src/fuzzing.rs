@@ -14,7 +14,6 @@ use crate::message::{Request, Response, SnapshotPiece};
 use crate::types::{Blob, Payload, Vote};
 use crate::{identity, log, snapshot};
 
-/// Result of a decoder.
 pub type Read = Result<Vec<u8>, String>;
 
 fn again<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Read {
@@ -45,12 +44,10 @@ pub fn response(bytes: &[u8]) -> Read {
     again::<Response>(bytes)
 }
 
-/// Decodes a log entry.
 pub fn entry(bytes: &[u8]) -> Read {
     again::<Payload>(bytes)
 }
 
-/// Decodes a command in a log entry.
 pub fn command(bytes: &[u8]) -> Read {
     again::<weft_model::Proposal>(bytes)
 }
@@ -76,7 +73,6 @@ pub fn peers(body: &[u8]) -> Read {
     again::<Fence>(body)
 }
 
-/// Decodes a record of the log file.
 pub fn record(bytes: &[u8]) -> Read {
     log::disk::again(bytes).map_err(|error| error.to_string())
 }

@@ -43,9 +43,6 @@ impl<M: Machine> Store<M> {
     }
 
     /// Opens the store on another backend.
-    ///
-    /// # Errors
-    /// See [`Store::open`].
     pub async fn open_with<T: Transport>(
         config: StoreConfig,
         backend: Backend,
@@ -59,9 +56,6 @@ impl<M: Machine> Store<M> {
     /// entries that only the lost managers had are gone. `config.cluster_id` must differ from the
     /// old cluster's ID, so that managers of the old cluster are refused if they come back. An
     /// interrupted recovery can be repeated.
-    ///
-    /// # Errors
-    /// [`RecoverError`].
     pub async fn recover(
         config: StoreConfig,
         backend: Backend,
@@ -73,9 +67,6 @@ impl<M: Machine> Store<M> {
     /// Creates a store from `state`, the state after the entry at `revision`, as the only member of
     /// `group`. The directory must be empty. `incarnation` is the one that the state has for this
     /// store.
-    ///
-    /// # Errors
-    /// [`RecoverError`].
     pub async fn restore(
         config: StoreConfig,
         backend: Backend,
@@ -88,9 +79,6 @@ impl<M: Machine> Store<M> {
     }
 
     /// Returns the group that a recovery of the closed store in `backend` creates.
-    ///
-    /// # Errors
-    /// [`RecoverError::Open`] if this manager has no store there.
     pub fn next_group(
         config: &StoreConfig,
         backend: &Backend,
@@ -138,7 +126,6 @@ impl<M: Machine> Store<M> {
         self.node.applied_cluster_changes()
     }
 
-    /// Watches the leadership.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.node.leadership()
     }
@@ -174,50 +161,32 @@ impl<M: Machine> Store<M> {
 
     /// Adds a manager without a vote, which starts replicating the log to it. Repeating it is not
     /// an error. Leader only.
-    ///
-    /// # Errors
-    /// [`MemberError`].
     pub async fn add_learner(&self, member: Member) -> Result<(), MemberError> {
         self.node.add_learner(member).await
     }
 
     /// Gives a learner a vote once it has caught up. Leader only.
-    ///
-    /// # Errors
-    /// [`MemberError::NotCaughtUp`] with its lag.
     pub async fn promote(&self, number: u64) -> Result<(), MemberError> {
         self.node.promote(number).await
     }
 
     /// Completes an interrupted change of the voters. Leader only.
-    ///
-    /// # Errors
-    /// [`MemberError`].
     pub async fn settle(&self) -> Result<(), MemberError> {
         self.node.settle().await
     }
 
     /// Removes the vote of a manager, which stays as a learner. Leader only.
-    ///
-    /// # Errors
-    /// [`MemberError`].
     pub async fn demote(&self, number: u64) -> Result<(), MemberError> {
         self.node.demote(number).await
     }
 
     /// Removes a manager. Its number must never be reused. Leader only; a leader that removes
     /// itself hands over its leadership.
-    ///
-    /// # Errors
-    /// [`MemberError`].
     pub async fn remove(&self, number: u64) -> Result<(), MemberError> {
         self.node.remove(number).await
     }
 
     /// Changes the address of a member. Leader only.
-    ///
-    /// # Errors
-    /// [`MemberError`].
     pub async fn set_address(&self, number: u64, address: String) -> Result<(), MemberError> {
         self.node.set_address(number, address).await
     }
@@ -236,7 +205,6 @@ impl<M: Machine> Store<M> {
         self.node.voters()
     }
 
-    /// Returns the managers without a vote.
     pub fn learners(&self) -> Vec<Member> {
         self.node.learners()
     }
@@ -264,15 +232,11 @@ impl<M: Machine> Store<M> {
         self.node.no_room()
     }
 
-    /// Returns the status of the store.
     pub fn status(&self) -> Status {
         self.node.status()
     }
 
     /// Starts a snapshot in the background, regardless of the limits.
-    ///
-    /// # Errors
-    /// The engine has stopped.
     pub async fn snapshot_now(&self) -> Result<(), FatalError> {
         self.node.snapshot_now().await
     }

@@ -179,7 +179,6 @@ pub(crate) fn read_peers(files: &Files) -> Result<Fence, IdentityError> {
     }
 }
 
-/// Saves what is remembered of the peers.
 pub(crate) fn write_peers(files: &Files, fence: &Fence) -> Result<(), IdentityError> {
     write_sealed(files, PEERS_FILE, PEERS, fence)
 }

@@ -80,7 +80,6 @@ pub trait Machine:
 {
     /// A change to apply.
     type Proposal: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static;
-    /// The result of applying a change.
     type Outcome: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static;
 
     /// Returns what must be written to the log before `proposal`, if anything. Called on the leader

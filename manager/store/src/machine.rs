@@ -24,7 +24,6 @@ use crate::types::{Blob, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership,
 
 pub(crate) type Raft<M> = openraft::Raft<TypeConfig, MachineStore<M>>;
 
-/// State shared with readers.
 #[derive(Debug)]
 pub(crate) struct View<M: Machine> {
     pub(crate) state: ArcSwap<M>,
@@ -65,7 +64,6 @@ impl<M: Machine> Default for View<M> {
     }
 }
 
-/// The state machine for the Raft library.
 #[derive(Clone, Debug)]
 pub(crate) struct MachineStore<M: Machine> {
     state: M,
@@ -79,7 +77,6 @@ pub(crate) struct MachineStore<M: Machine> {
     work: Work,
 }
 
-/// Where blocking work runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
     OnBlockingThreads,
@@ -150,7 +147,6 @@ impl<M: Machine> MachineStore<M> {
             .map_err(|_| io::Error::other(format!("applying log entry {index} panicked")))
     }
 
-    /// Publishes the current state to readers.
     fn publish(&mut self) {
         self.view.state.store(Arc::new(self.state.clone()));
         let applied = self.applied.map_or(0, |id| id.index);

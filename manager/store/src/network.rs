@@ -41,7 +41,6 @@ const COMMIT_DELAY: Duration = Duration::from_millis(5);
 
 type Sent<T> = Result<T, RPCError<TypeConfig>>;
 
-/// Creates a client for each peer.
 pub(crate) struct Network<T> {
     pub(crate) transport: T,
     pub(crate) context: Arc<RaftContext>,
@@ -60,7 +59,6 @@ impl<T: Transport> RaftNetworkFactory<TypeConfig> for Network<T> {
     }
 }
 
-/// Sends messages to one peer.
 pub(crate) struct Client<T> {
     transport: T,
     context: Arc<RaftContext>,

@@ -99,7 +99,6 @@ impl Opened {
 }
 
 impl Parts {
-    /// Opens the files and counts this start.
     pub(super) fn open(
         config: &StoreConfig,
         backend: &Backend,

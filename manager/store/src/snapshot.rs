@@ -20,7 +20,6 @@ use crate::types::{Blob, Snapshot, SnapshotMeta};
 const SNAPSHOT: Kind = Kind { what: "a snapshot", magic: *b"WEFTSNAP", format: 1 };
 const PREFIX: &str = "snapshot-";
 
-/// Contents of a snapshot file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Image {
     meta: SnapshotMeta,

@@ -31,7 +31,6 @@ const LOST_AFTER_LEASES: u32 = 2;
 
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Signals sent by the background tasks.
 #[derive(Debug)]
 pub(crate) struct Signals {
     pub(crate) leadership: watch::Sender<Leadership>,

@@ -121,7 +121,6 @@ fn relabel(node: NodeId, value: &str) -> Command {
     Command::UpdateNode { id: node, expect: None, spec }
 }
 
-/// The worker's side of a session.
 struct Worker {
     to_manager: mpsc::Sender<FromWorker>,
     from_manager: mpsc::Receiver<ToWorker>,

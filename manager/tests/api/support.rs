@@ -65,7 +65,6 @@ const BOOKMARK: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_millis(10);
 /// Heartbeat interval of a session, well below the timeout.
 const HEARTBEAT: Duration = Duration::from_millis(300);
-/// Validity of the certificates in these tests.
 const VALIDITY: Duration = Duration::from_secs(3600);
 
 /// A node with both of its listeners, and a manager if it has that role.
@@ -178,7 +177,6 @@ impl AgentService for Agent {
     }
 }
 
-/// The worker's side of a session.
 pub struct Session {
     pub welcome: session_response::Welcome,
     pub assignments: Assignments,
@@ -230,7 +228,6 @@ impl Node {
         Self::first_of(ClusterSpec::default()).await
     }
 
-    /// Creates the first manager of a new cluster with these settings.
     pub async fn first_of(spec: ClusterSpec) -> Self {
         let (cluster, id) = (ClusterId::from_bytes(random_id()), NodeId::from_bytes(random_id()));
         let now = SystemTime::now();

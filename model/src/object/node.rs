@@ -30,7 +30,6 @@ pub enum NodeState {
 }
 
 impl NodeState {
-    /// Returns the name shown in tables.
     pub fn word(self) -> &'static str {
         match self {
             Self::Unknown => "unknown",

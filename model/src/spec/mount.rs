@@ -31,7 +31,6 @@ pub const ULIMITS: [&str; 15] = [
     "stack",
 ];
 
-/// A file system mounted in a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mount {
     /// A path of the host.

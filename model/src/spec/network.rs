@@ -16,7 +16,6 @@ const MTU_MIN_IPV6: u32 = 1280;
 /// Maximum MTU of a veth device.
 const MTU_MAX: u32 = 65_535;
 const SUBNETS_MAX: usize = 1_024;
-/// Reserved network names.
 const PREDEFINED: [&str; 5] = ["bridge", "host", "none", "ingress", "default"];
 /// Predefined networks of every node.
 const PREDEFINED_LOCAL: [(&str, Driver); 3] =
@@ -67,7 +66,6 @@ impl fmt::Display for Scope {
 }
 
 impl Driver {
-    /// Returns the name on the command line.
     pub fn word(self) -> &'static str {
         match self {
             Self::Overlay => "overlay",
@@ -81,7 +79,6 @@ impl Driver {
         }
     }
 
-    /// Returns the default scope of the driver's networks.
     pub fn scope(self) -> Scope {
         match self {
             Self::Overlay => Scope::Cluster,

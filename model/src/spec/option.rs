@@ -61,7 +61,6 @@ impl IpvlanMode {
     const ALL: [(&str, Self); 3] = [("l2", Self::L2), ("l3", Self::L3), ("l3s", Self::L3s)];
 }
 
-/// Type of an option's value.
 #[derive(Clone, Copy)]
 enum Kind {
     Mtu,

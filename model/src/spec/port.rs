@@ -8,7 +8,6 @@ use super::{Field, Invalid, Protocol};
 
 /// Maximum number of published ports of a service. Each takes up to 128 map elements on every node.
 pub const SERVICE_PORTS_MAX: usize = 1_024;
-/// Maximum length of a port's name.
 const NAME_MAX: usize = 64;
 
 /// The nodes that answer on a published port.

@@ -21,7 +21,6 @@ pub enum SecretKind {
 }
 
 impl SecretKind {
-    /// Returns the name on the command line.
     pub fn word(self) -> &'static str {
         match self {
             Self::Secret => "secret",

@@ -65,7 +65,6 @@ const NET: &str = "net.";
 const ID_MAX: u32 = i32::MAX as u32;
 /// Maximum length of a user or group name (`useradd` of Linux).
 const USER_MAX: usize = 32;
-/// Largest signal number of Linux.
 const SIGNAL_MAX: i32 = 64;
 /// Maximum bytes of a seccomp profile; Docker's own has about 10,000.
 const PROFILE_MAX: usize = 128 << 10;

@@ -109,7 +109,6 @@ impl State {
         self.services.of(Referent::name(name)).find(|it| it.spec.name.eq_ignore_ascii_case(name))
     }
 
-    /// Returns the services that publish ports.
     pub fn publishing_services(&self) -> impl Iterator<Item = &Arc<Service>> {
         self.services.of(Referent::Ingress)
     }
@@ -129,27 +128,22 @@ impl State {
         self.tasks.of(Referent::Withdrawal)
     }
 
-    /// Returns the tasks of a service.
     pub fn tasks_of(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> {
         self.tasks.of(Referent::Service(service))
     }
 
-    /// Returns the tasks without a node.
     pub fn unassigned_tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.tasks.of(Referent::NoNode)
     }
 
-    /// Returns the tasks on a node.
     pub fn tasks_on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
         self.tasks.of(Referent::Node(node))
     }
 
-    /// Returns the attachments to a network.
     pub fn attachments_to(&self, network: NetworkId) -> impl Iterator<Item = &Arc<Attachment>> {
         self.attachments.of(Referent::Network(network))
     }
 
-    /// Returns the attachments on a node.
     pub fn attachments_on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Attachment>> {
         self.attachments.of(Referent::Node(node))
     }

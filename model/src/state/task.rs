@@ -14,7 +14,6 @@ use crate::{
     time::Time,
 };
 
-/// Maximum length of a stored message from a worker.
 const MESSAGE_MAX: usize = 1_000;
 
 impl State {

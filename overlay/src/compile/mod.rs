@@ -254,7 +254,6 @@ fn network_mtu(dataplane: &Dataplane, key: NetworkKey, facts: Facts) -> u32 {
     }
 }
 
-/// Inserts objects under their keys.
 fn put_all(objects: &mut Objects, new: impl IntoIterator<Item = Object>) {
     for object in new {
         put(objects, object);

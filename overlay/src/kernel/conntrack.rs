@@ -45,7 +45,6 @@ pub(crate) struct Departed {
     pub(crate) own: BTreeSet<IpAddr>,
 }
 
-/// Reason to delete an entry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stale {
     /// The backend drains and has not answered. If the node is dead, every repeated SYN is lost.

@@ -17,7 +17,6 @@ pub trait WireEngine: fmt::Debug + Send {
     /// Replaces the configuration.
     fn configure(&mut self, config: &Config) -> Result<(), KernelError>;
 
-    /// Returns the status of the engine.
     fn status(&mut self) -> Result<Status, KernelError>;
 }
 

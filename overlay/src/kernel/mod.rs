@@ -52,7 +52,6 @@ pub trait Kernel {
     /// Closes every sandbox that is not in `wanted`.
     fn release(&mut self, wanted: &BTreeMap<String, NetnsRef>);
 
-    /// Returns the keys of the open sandboxes.
     fn held(&self) -> Vec<String>;
 
     /// Opens the queue in which a sandbox's packets wait for VIPs that are loaded on demand.

@@ -115,7 +115,6 @@ fn rundir() -> PathBuf {
     std::env::var_os("OVS_RUNDIR").map_or_else(|| PathBuf::from(RUNDIR), PathBuf::from)
 }
 
-/// Returns the arguments of an operation.
 fn command(op: &Op) -> Vec<String> {
     let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
     match (&op.object, &op.verb) {
@@ -144,7 +143,6 @@ fn command(op: &Op) -> Vec<String> {
     }
 }
 
-/// Quotes a string for ovs-vsctl.
 fn quoted(text: &str) -> String {
     Value::from(text).to_string()
 }

@@ -54,7 +54,6 @@ pub(crate) fn set_option(fd: &OwnedFd, level: i32, name: i32, value: i32) -> io:
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
-/// Direction of a socket's buffer.
 #[derive(Clone, Copy)]
 pub(crate) enum Buffer {
     Receive,

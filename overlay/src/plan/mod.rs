@@ -21,7 +21,6 @@ pub(crate) use flows::lost_connections;
 #[cfg(test)]
 mod tests;
 
-/// Whether the desired state is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Completeness {
     /// Complete: our objects that are not desired are removed.

@@ -56,7 +56,6 @@ enum Call {
     },
 }
 
-/// Error of the data plane thread.
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcilerError {
     #[error("failed to open the kernel's data plane")]

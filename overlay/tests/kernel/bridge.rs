@@ -8,7 +8,6 @@ use super::lab::*;
 const ONE: &[(&str, &str)] = &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")];
 const TWO: &[(&str, &str)] = &[("10.2.0.0/24", "10.2.0.1"), ("fd02::/64", "fd02::1")];
 
-/// A node without a cluster.
 fn alone() -> Lab {
     let mut lab = Lab::new(1, false);
     lab.nodes[0].desired.underlay = None;

@@ -65,7 +65,6 @@ fn until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// Returns the private key of a node's generation.
 fn key(number: u64, generation: u8) -> Key {
     Key([u8::try_from(number).unwrap() * 16 + generation + 1; 32])
 }
@@ -78,7 +77,6 @@ fn port_of(generation: u8) -> u16 {
     51820 + u16::from(generation % 2)
 }
 
-/// Returns a node's number in the cluster.
 fn number(index: usize) -> u64 {
     index as u64 + 1
 }

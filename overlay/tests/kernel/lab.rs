@@ -169,7 +169,6 @@ impl Lab {
         lab
     }
 
-    /// Adds a network to every node.
     pub fn network(&mut self, vni: u32, subnets: &[(&str, &str)], internal: bool) {
         for node in &mut self.nodes {
             let subnet = |(cidr, gateway): &(&str, &str)| Subnet {

@@ -9,7 +9,6 @@ use std::{
 use boringtun::x25519::{PublicKey, StaticSecret};
 use serde::{Deserialize, Serialize};
 
-/// Hardware address of an interface.
 pub type Mac = [u8; 6];
 
 /// A Curve25519 key, private or public.

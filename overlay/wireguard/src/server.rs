@@ -30,7 +30,6 @@ use crate::{
     sys::lock,
 };
 
-/// Name of the socket in the run directory.
 pub const SOCKET: &str = "wire.sock";
 /// Name of the file that is locked while an engine runs.
 const LOCK: &str = "wire.lock";

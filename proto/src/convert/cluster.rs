@@ -30,7 +30,6 @@ pub fn cluster(cluster: &Cluster) -> v1::Cluster {
     }
 }
 
-/// Converts the settings to their message.
 pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
     let ClusterSpec {
         pools,

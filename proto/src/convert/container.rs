@@ -327,7 +327,6 @@ fn ulimit(ulimit: &Ulimit) -> v1::Ulimit {
     v1::Ulimit { name, soft, hard }
 }
 
-/// Parses a limit from its message.
 pub fn ulimit_of(wire: &v1::Ulimit) -> Ulimit {
     let v1::Ulimit { name, soft, hard } = wire.clone();
     Ulimit { name: name.to_ascii_lowercase(), soft, hard }

@@ -11,7 +11,6 @@ use super::{field, reason::Reason};
 
 /// Header or trailer with the details.
 pub const HEADER: &str = "grpc-status-details-bin";
-/// Domain of all reasons.
 const DOMAIN: &str = "weft";
 /// Maximum length of a hint or detail in bytes.
 pub(super) const DETAIL_MAX: usize = 1_000;
@@ -77,7 +76,6 @@ pub(super) fn shortened(text: &str, most: usize) -> String {
     format!("{}...{}", &text[..end], &text[start..])
 }
 
-/// Adds the invalid field.
 pub(super) fn with_field(status: Status, invalid: &Invalid) -> Status {
     let reason = shortened(&invalid.reason, DETAIL_MAX);
     let mut details = ErrorDetails::with_bad_request_violation(field::path(&invalid.field), reason);

@@ -13,7 +13,6 @@ pub struct HideEnvironment;
 
 /// A message that may contain environment variables.
 pub trait Environment {
-    /// Removes the values of the variables.
     fn hide_environment(&mut self);
 }
 

@@ -26,7 +26,6 @@ pub fn is_for_managers(spec: &v1::NetworkSpec, status: &Status) -> bool {
     spec.scope.is_empty() && details::reason_of(status) == Some(Reason::GlobalDriver)
 }
 
-/// Converts a spec to its message.
 pub fn spec(spec: &NetworkSpec) -> v1::NetworkSpec {
     let NetworkSpec {
         name,
@@ -78,9 +77,6 @@ pub fn spec_of(wire: &v1::NetworkSpec) -> Result<NetworkSpec, Invalid> {
 }
 
 /// Parses the spec of a node-local network from its message.
-///
-/// # Errors
-/// See [`spec_of`].
 pub fn local_spec_of(wire: &v1::NetworkSpec) -> Result<NetworkSpec, Invalid> {
     let driver = match wire.driver.as_str() {
         "" | "bridge" => Driver::Bridge,

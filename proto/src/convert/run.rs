@@ -333,7 +333,6 @@ fn publish(publish: &PublishSpec) -> v1::PortSpec {
     }
 }
 
-/// Converts a published port to its message.
 pub fn binding(binding: &PortBinding) -> v1::PortBinding {
     v1::PortBinding {
         host_ip: binding.host_ip.to_string(),

@@ -57,7 +57,6 @@ pub fn secret(state: &State, secret: &Secret) -> v1::Secret {
     }
 }
 
-/// Converts the files of one kind to their messages.
 pub fn references(uses: &[SecretUse], kind: SecretKind) -> Vec<v1::SecretReference> {
     let reference = |usage: &SecretUse| {
         let SecretUse { kind: _, source, version, target, uid, gid, mode } = usage.clone();

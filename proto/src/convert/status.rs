@@ -32,7 +32,6 @@ const NO_QUORUM: &str = "no-quorum";
 /// headers, with its message encoded twice, and clients end a call whose headers pass 16 KiB.
 const MESSAGE_MAX: usize = 2_400;
 
-/// Returns a status with an optional hint.
 pub fn hinted(code: Code, message: impl Into<String>, hint: Option<&str>) -> Status {
     let status = Status::new(code, shortened(&message.into(), MESSAGE_MAX));
     with_hint(status, hint.unwrap_or_default())
@@ -68,7 +67,6 @@ pub fn no_quorum_with_hint(message: impl Into<String>, hint: &str) -> Status {
     with_reason(status, Reason::NoQuorum)
 }
 
-/// Returns whether the error is a missing quorum.
 pub fn is_no_quorum(status: &Status) -> bool {
     status.metadata().get(REFUSED).is_some_and(|reason| reason == NO_QUORUM)
 }
@@ -78,7 +76,6 @@ pub fn is_outcome_unknown(status: &Status) -> bool {
     status.metadata().get(OUTCOME).is_some_and(|outcome| outcome == UNKNOWN)
 }
 
-/// Returns the hint of a status.
 pub fn hint_of(status: &Status) -> Option<String> {
     text_of(status, HINT)
 }
@@ -202,13 +199,11 @@ pub fn locked_with_hint(hint: &str) -> Status {
 /// Message of a locked manager.
 pub const LOCKED: &str = "this manager is locked: run weft cluster unlock";
 
-/// Converts the rejection of a command to a status.
 pub fn refused(rejected: &Rejected) -> Status {
     let status = hinted(code_of(rejected), rejected.to_string(), rejected.hint().as_deref());
     with_rejection(status, rejected)
 }
 
-/// Converts an invalid field to a status.
 pub fn invalid(invalid: &Invalid) -> Status {
     let status = hinted(Code::InvalidArgument, invalid.to_string(), invalid.hint.as_deref());
     with_field(status, invalid)

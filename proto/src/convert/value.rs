@@ -17,7 +17,6 @@ const NANOS_PER_MILLI: u64 = 1_000_000;
 /// Maximum number of seconds in a duration (limit of protobuf, about 10,000 years).
 const SPAN_SECONDS_MAX: u64 = 315_576_000_000;
 
-/// Converts a point in time to its message.
 pub fn timestamp(time: Time) -> prost_types::Timestamp {
     prost_types::Timestamp {
         seconds: i64::try_from(time.0 / MILLIS).unwrap_or(i64::MAX),
@@ -85,7 +84,6 @@ pub(super) fn optional<T>(
     if text.is_empty() { Ok(None) } else { parse(text).map(Some) }
 }
 
-/// Converts the metadata of an object.
 pub(super) fn meta(meta: &Meta) -> v1::Meta {
     v1::Meta {
         version: meta.version,

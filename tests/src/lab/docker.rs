@@ -56,7 +56,6 @@ impl<'a> Docker<'a> {
         self.host.run(&[&["/usr/bin/docker", "--config", &dir, "-H", &socket], args].concat())
     }
 
-    /// Returns the process ID of the engine.
     pub fn pid(&self) -> u32 {
         self.daemon.0.id()
     }

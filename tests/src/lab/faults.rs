@@ -35,7 +35,6 @@ impl Lab {
         ));
     }
 
-    /// Removes all network faults.
     pub fn heal(&self) {
         self.change_rules("flush set bridge chaos dead; flush set bridge chaos oneway");
     }

@@ -206,7 +206,6 @@ impl Host {
         self.environment.take();
     }
 
-    /// Returns whether the daemon is not running.
     pub fn has_died(&self) -> bool {
         let mut daemon = self.daemon.borrow_mut();
         let died = daemon.as_mut().is_none_or(|child| !matches!(child.try_wait(), Ok(None)));
@@ -327,7 +326,6 @@ impl Host {
         output
     }
 
-    /// Runs a program on this host and waits for its end.
     pub fn run(&self, argv: &[&str]) -> Output {
         self.namespaces.run(argv, &[])
     }

@@ -87,7 +87,6 @@ impl Namespaces {
         command
     }
 
-    /// Runs a command in the namespaces and waits for its end.
     pub fn run(&self, argv: &[&str], env: &[(&str, &str)]) -> Output {
         Output::of(self.command(argv).envs(env.iter().copied()), argv)
     }

@@ -17,7 +17,6 @@ use nix::{
 
 use super::cgroup::Cgroups;
 
-/// Timeout for killed processes to end.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const STEP: Duration = Duration::from_millis(20);
 

@@ -20,7 +20,6 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay between two attempts.
 pub(super) const RETRY: Duration = Duration::from_millis(200);
 
-/// Final result of a call.
 pub(super) enum Outcome {
     Done(Response),
     Refused { status: Status, tries: u32 },

@@ -52,7 +52,6 @@ pub(super) const KEY_ROTATION: Duration = Duration::from_secs(60);
 /// Timeout for the removal of a demoted manager from Raft before its store is closed.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
-/// Delay between join requests.
 const JOIN_RETRY: Duration = Duration::from_millis(500);
 /// Secrets of the join tokens for workers and managers.
 const SECRETS: ([u8; 16], [u8; 16]) = ([1; 16], [2; 16]);

@@ -9,7 +9,6 @@ use std::{
 use weft_manager::store::MemoryDisk;
 use weft_model::{NodeId, spec::Role};
 
-/// Membership data of a node.
 #[derive(Clone, Debug)]
 pub(super) struct Member {
     pub(super) node: NodeId,
@@ -69,7 +68,6 @@ impl Disk {
         disk.generation
     }
 
-    /// Returns the manager's store.
     pub(super) fn raft(&self) -> MemoryDisk {
         self.lock().raft.clone()
     }
@@ -80,7 +78,6 @@ impl Disk {
         disk.raft.set_sync_time(takes);
     }
 
-    /// Erases the manager's store.
     pub(super) fn erase_raft(&self) {
         let mut disk = self.lock();
         disk.raft = MemoryDisk::default();

@@ -245,7 +245,6 @@ impl Link {
     }
 }
 
-/// Opens sessions of a worker.
 pub(super) struct Dialler {
     pub(super) links: Links,
     pub(super) host: HostId,

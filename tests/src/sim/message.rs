@@ -54,7 +54,6 @@ pub(super) enum Call {
     DetachExternal { node: NodeId, id: AttachmentId },
 }
 
-/// Result of a successful request.
 #[derive(Clone, Debug)]
 pub(super) enum Response {
     Empty,

@@ -27,7 +27,6 @@ const DISTANT_DELAY: u64 = 75;
 /// Bytes per millisecond between regions: 20 Mbit/s.
 const DISTANT_RATE: u64 = 2_500;
 
-/// Message at its destination.
 #[derive(Debug)]
 pub(super) struct Arrival {
     pub(super) from: HostId,
@@ -100,7 +99,6 @@ impl Net {
         !self.lock().cut.contains(&(from, to))
     }
 
-    /// Sends a message without waiting for a response.
     pub(super) fn send(&self, from: HostId, to: HostId, message: Message) {
         self.lock().send(from, to, message);
     }
@@ -217,7 +215,6 @@ pub(super) struct PendingCall {
 }
 
 impl PendingCall {
-    /// Waits for the response until the timeout.
     pub(super) async fn answer(mut self, timeout: Duration) -> Option<Answer> {
         tokio::time::timeout(timeout, &mut self.answer).await.ok()?.ok()
     }

@@ -49,7 +49,6 @@ use super::{
 };
 
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for convergence after the last fault.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum and maximum time until the keys are due for rotation when fault injection starts, in

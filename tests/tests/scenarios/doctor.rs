@@ -38,7 +38,6 @@ fn fix_of(host: &Host, check: &str) -> String {
     fix.unwrap_or_else(|| panic!("{check}: {said}")).to_owned()
 }
 
-/// Waits until the doctor reports a fault.
 #[track_caller]
 fn reports(host: &Host, fault: &str) {
     eventually(&format!("{} reports: {fault}", host.name()), PATIENCE, || {

@@ -59,7 +59,6 @@ fn engine(host: &Host) -> Result<u32, String> {
     found.parse().map_err(|error| format!("{error}: {found:?}"))
 }
 
-/// Returns the configuration of the WireGuard process.
 fn config(host: &Host) -> Result<Config, String> {
     let asked = Client::connect(&host.run_dir()).and_then(|mut client| client.get());
     asked.map_err(|error| error.to_string())

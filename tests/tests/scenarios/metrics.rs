@@ -11,7 +11,6 @@ use std::{
 
 use weft_tests::{Host, Lab, eventually, python};
 
-/// Timeout on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Address of the metrics of each daemon, in its own namespace.
 pub const ADDRESS: &str = "127.0.0.1:9323";

@@ -52,7 +52,6 @@ pub struct AttachSession {
     pub terminal: Option<AttachTerminal>,
 }
 
-/// Output of the main process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AttachRecord {
     Data {

@@ -44,7 +44,6 @@ pub struct WindowSize {
     pub columns: u16,
 }
 
-/// A command to run in a container.
 #[derive(Clone, Debug)]
 pub struct ExecConfig {
     pub args: Vec<String>,
@@ -63,7 +62,6 @@ pub struct ExecConfig {
     pub supervised: bool,
 }
 
-/// Input and output of a command.
 #[derive(Debug)]
 pub enum ExecIo {
     /// Dropping `stdin` closes the command's input.

@@ -9,9 +9,6 @@ use crate::{
 };
 
 /// Returns the fields of each frame in the pieces read from a socket.
-///
-/// # Errors
-/// If a frame is longer than allowed.
 pub fn frames<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> io::Result<Vec<Vec<Vec<u8>>>> {
     let mut inbox = codec::Inbox::default();
     let mut all = Vec::new();
@@ -28,7 +25,6 @@ pub fn frame(fields: &[&[u8]]) -> Vec<u8> {
     codec::frame(fields)
 }
 
-/// Parses the status text of a shim.
 pub fn status(text: &str) -> Option<Status> {
     ShimStatus::parse(text).map(|report| report.status)
 }

@@ -217,7 +217,6 @@ pub trait Runtime: Send + Sync + 'static {
     /// container shares a network namespace.
     async fn publish(&self, id: &ContainerId, ports: &[HostPort]) -> Result<(), Error>;
 
-    /// Returns the number of port conflicts since the start.
     fn port_conflicts(&self) -> u64 {
         0
     }

@@ -89,15 +89,12 @@ pub(super) fn start_in(
     Err(Error::ShimNotStarted { id: id.clone(), reason })
 }
 
-/// A connection to one shim.
 pub(super) struct Shim {
     id: ContainerId,
     connection: Connection,
 }
 
 impl Shim {
-    /// # Errors
-    /// `ShimGone` if the shim does not listen.
     pub(super) async fn connect(id: &ContainerId, layout: &Layout) -> Result<Self, Error> {
         match Connection::open(&layout.run, "shim.sock").await {
             Ok(connection) => Ok(Self { id: id.clone(), connection }),
@@ -110,7 +107,6 @@ impl Shim {
         self.report(&fields)
     }
 
-    /// Waits for the container's end.
     pub(super) async fn wait(&mut self) -> Result<ShimStatus, Error> {
         let (fields, _) = self.ask("wait", &[b"wait"], &[]).await?;
         self.report(&fields)

@@ -8,7 +8,6 @@ use std::path::Path;
 
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 
-/// Maximum bytes read from a file of the container.
 const MAX_FILE: u64 = 1 << 20;
 /// Home of a user without an entry (Docker's).
 const NO_HOME: &str = "/";

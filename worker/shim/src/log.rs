@@ -16,7 +16,6 @@
 
 use crate::{Args, rotating::Rotating, sys};
 
-/// Length of a record's header.
 pub const HEADER: usize = 16;
 
 pub type Header = [u8; HEADER];

@@ -121,7 +121,6 @@ impl Client {
 
 /// Size of the control message, for the descriptors of 64 published ports.
 const CONTROL_BYTES: usize = 16 + 64 * 4;
-/// Maximum number of descriptors in a request.
 const MAX_PASSED: usize = 64;
 
 #[repr(C, align(8))]

@@ -32,7 +32,6 @@ const CHANGES: &[u8; 8] = b"weftchg1";
 /// Encoded size from which assignments count as large.
 const LARGE_BYTES: usize = 64 * 1024;
 
-/// Error of saving the assignments.
 #[derive(Debug, thiserror::Error)]
 #[error("failed to save the assignments in {path}")]
 pub struct CacheError {

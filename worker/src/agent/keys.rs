@@ -36,7 +36,6 @@ impl KeyStore {
         Ok(Self { files, end: watch::Sender::new(Arc::new(end)) })
     }
 
-    /// Subscribes to this node's end of the tunnel.
     pub fn end(&self) -> watch::Receiver<Arc<LocalTunnel>> {
         self.end.subscribe()
     }

@@ -64,7 +64,6 @@ impl ReportQueue {
         (newer.into_iter().map(|entry| entry.report).collect(), newest)
     }
 
-    /// Subscribes to the number of the newest report.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }

@@ -29,9 +29,6 @@ pub struct RunKey {
 
 impl RunKey {
     /// Loads the key of a run directory. If it is `needed` and missing, creates one.
-    ///
-    /// # Errors
-    /// If the key cannot be saved.
     pub fn open(run_dir: &Path, needed: bool) -> io::Result<Self> {
         let path = run_dir.join(FILE);
         let found = fs::read_to_string(&path).ok().and_then(|text| key_of_text(&text));
@@ -44,7 +41,6 @@ impl RunKey {
         Ok(key)
     }
 
-    /// Returns the run directory, if there is one.
     pub fn run_dir(&self) -> Option<&Path> {
         self.path.as_ref()?.parent()
     }
@@ -59,9 +55,6 @@ impl RunKey {
 
     /// Enables or disables encryption of files written from now on. Existing files stay readable
     /// until [`Self::settle`].
-    ///
-    /// # Errors
-    /// If the key cannot be saved.
     pub fn set(&self, encrypt: bool) -> io::Result<()> {
         let Some(path) = &self.path else { return Ok(()) };
         let former = self.cipher.keys();

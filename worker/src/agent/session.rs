@@ -56,7 +56,6 @@ impl From<String> for Ended {
     }
 }
 
-/// Channels of an open session.
 pub struct Pipe {
     /// To the manager.
     pub up: mpsc::Sender<FromWorker>,
@@ -64,18 +63,12 @@ pub struct Pipe {
     pub down: mpsc::Receiver<Result<ToWorker, Ended>>,
 }
 
-/// Opens sessions.
 pub trait Dial: Send + Sync + 'static {
     /// Opens a session with the manager at this address.
-    ///
-    /// # Errors
-    /// If the manager cannot be reached, or rejects the session.
     fn dial(&mut self, manager: SocketAddr) -> impl Future<Output = Result<Pipe, Ended>> + Send;
 }
 
-/// Configuration of the session.
 pub struct Session<D> {
-    /// Opens connections.
     pub dial: D,
     /// Description of this node; read at the start of each session.
     pub description: watch::Receiver<NodeDescription>,
@@ -83,15 +76,11 @@ pub struct Session<D> {
     pub raft_incarnation: watch::Receiver<Option<String>>,
     /// Random ID of each start of the daemon.
     pub boot: String,
-    /// Reports about tasks.
     pub reports: Arc<ReportQueue>,
     /// This node's end of the encrypted links.
     pub end: watch::Receiver<Arc<LocalTunnel>>,
-    /// Status of the data plane.
     pub reconcile_status: watch::Receiver<ReconcileStatus>,
-    /// Receives the assignments.
     pub assigned: watch::Sender<Assigned>,
-    /// Saves the assignments.
     pub cache: Cache,
     pub session_status: watch::Sender<SessionStatus>,
     /// Seed for the order of managers and the delays.
@@ -328,7 +317,6 @@ impl DialAttempts {
 
 #[derive(Default)]
 struct SentReports {
-    /// Number of the newest report.
     newest: u64,
     /// Number of messages with reports.
     messages: u64,

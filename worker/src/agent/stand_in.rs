@@ -37,7 +37,6 @@ pub use self::watch::main;
 pub const VERB: &str = "stand-in";
 /// Socket in the run directory. A client writes an [`Ending`], and reads until the process exits.
 pub const SOCKET: &str = "stop.sock";
-/// Timeout of one call to a manager.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// Time for which a withdrawal is tried, which includes the election of a leader.
 const WITHDRAW_WITHIN: Duration = Duration::from_secs(4);

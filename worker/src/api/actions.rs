@@ -51,7 +51,6 @@ impl Actions {
         }
     }
 
-    /// Returns the absolute path of the runtime's state.
     pub fn state_dir(&self) -> &Path {
         &self.state_dir
     }
@@ -102,7 +101,6 @@ impl Actions {
         }
     }
 
-    /// Sends a signal to the first process.
     pub async fn kill(&self, found: &Found, signal: i32) -> Result<(), Status> {
         match self.sources.runtime.kill(&found.id, signal).await {
             Ok(()) => Ok(()),
@@ -131,7 +129,6 @@ impl Actions {
         self.sources.runtime.remove(&found.id).await.map_err(refusal::status)
     }
 
-    /// Runs a command in a container.
     pub async fn exec(
         &self,
         found: &Found,

@@ -45,7 +45,6 @@ impl AgentApi {
         self
     }
 
-    /// Creates the service from its parts.
     pub fn over(sources: Sources) -> Self {
         let (actions, retries) = (Actions::new(sources.clone()), RetryCache::default());
         Self { actions, retries, sources, gather: None }
@@ -70,7 +69,6 @@ fn no_container(task: &str) -> Status {
     Status::not_found(format!("no container of task {task} on this node"))
 }
 
-/// Converts a finding to its message.
 pub fn doctor_finding(finding: &Finding) -> DoctorFinding {
     let severity = match finding.severity {
         Severity::Ok => DoctorSeverity::Ok,

@@ -27,7 +27,6 @@ pub(super) type Attached =
 
 type Answers = mpsc::Sender<Result<AttachContainerResponse, Status>>;
 
-/// Reads the first message of a session.
 pub(super) async fn first(
     requests: &mut Streaming<AttachContainerRequest>,
 ) -> Result<Start, Status> {

@@ -20,7 +20,6 @@ use crate::attach::{
 use crate::host::netns::{NetnsError, check_ifname};
 use crate::{network::desired::AssignmentIndex, worker::Worker};
 
-/// Maximum length of an owner.
 const OWNER_MAX: usize = 1024;
 /// Kinds of devices in the API and in the data plane.
 const DEVICES: [(AttachmentDevice, DeviceKind); 4] = [
@@ -29,7 +28,6 @@ const DEVICES: [(AttachmentDevice, DeviceKind); 4] = [
     (AttachmentDevice::Veth, DeviceKind::Veth),
     (AttachmentDevice::Host, DeviceKind::Host),
 ];
-/// Maximum length of a request ID.
 const REQUEST_MAX: usize = 64;
 
 pub struct AttachmentApi {

@@ -38,7 +38,6 @@ impl ContainerApi {
         Self::over(worker.into())
     }
 
-    /// Creates the service from its parts.
     pub fn over(sources: Sources) -> Self {
         let (actions, retries) = (Actions::new(sources.clone()), RetryCache::default());
         Self { actions, retries, sources }

@@ -36,16 +36,13 @@ use self::{
 };
 use super::{RetryCache, refusal};
 
-/// Queued responses for one caller.
 const ANSWER_QUEUE: usize = 8;
-/// Queued signals for one command.
 const SIGNAL_QUEUE: usize = 8;
 /// How long a caller may take to send the command.
 const START_DEADLINE: Duration = Duration::from_secs(10);
 /// Default size of a terminal (the VT100's).
 const DEFAULT_SIZE: WindowSize = WindowSize { rows: 24, columns: 80 };
 
-/// Responses for the caller.
 pub(super) type Answers = Pin<Box<dyn Stream<Item = Answer> + Send>>;
 type Answer = Result<ExecResponse, Status>;
 
@@ -53,7 +50,6 @@ fn answer(response: Response) -> Answer {
     Ok(ExecResponse { response: Some(response) })
 }
 
-/// Reads the first message of a session.
 pub(super) async fn first(requests: &mut Streaming<ExecRequest>) -> Result<Start, Status> {
     let message =
         tokio::time::timeout(START_DEADLINE, requests.message()).await.map_err(|_| {
@@ -89,7 +85,6 @@ pub(super) async fn once(
     }
 }
 
-/// Converts a start request for the runtime.
 pub(super) fn config(start: &Start) -> Result<ExecConfig, Status> {
     let refuse = |why: String| Err(Status::invalid_argument(why));
     if start.args.first().is_none_or(String::is_empty) {
@@ -233,7 +228,6 @@ async fn drive(
     let _ = answers.send(last).await;
 }
 
-/// Input and output of a session.
 struct SessionIo(ExecIo);
 
 impl SessionIo {
@@ -275,7 +269,6 @@ impl SessionIo {
 /// Highest signal number of Linux (SIGRTMAX).
 const SIGNAL_MAX: u32 = 64;
 
-/// Converts a signal number from a request.
 pub(super) fn signal(number: u32) -> Result<i32, Status> {
     match i32::try_from(number) {
         Ok(known) if (1..=SIGNAL_MAX).contains(&number) => Ok(known),

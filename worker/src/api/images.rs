@@ -284,7 +284,6 @@ fn parse(name: &str) -> Result<ImageName, Status> {
     ImageName::parse(name).map_err(|error| image_status(Error::Name(error)))
 }
 
-/// Parses a new name for an image.
 pub(super) fn parse_tag(name: &str) -> Result<ImageName, Status> {
     let refused = || Status::invalid_argument("refusing to create a tag with a digest reference");
     Some(parse(name)?).filter(|name| name.digest.is_none()).ok_or_else(refused)

@@ -17,7 +17,6 @@ use crate::images::{Error, Images};
 
 /// Parts of an archive that may wait.
 pub(super) const QUEUE: usize = 8;
-/// Maximum size of a part of an archive.
 pub(super) const PART: usize = 1 << 18;
 
 pub(super) type Answers<T> = BoxStream<'static, Result<T, Status>>;

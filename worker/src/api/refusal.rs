@@ -66,7 +66,6 @@ fn code(error: &Error) -> Code {
     }
 }
 
-/// Converts an error of an operation on images.
 pub(super) fn image_status(error: ImageError) -> Status {
     let status = hinted(image_code(&error), chain(&error), None);
     match &error {

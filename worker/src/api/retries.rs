@@ -14,7 +14,6 @@ use weft_proto::{Message, convert::status::refused};
 
 use super::own::named;
 
-/// Maximum number of cached responses.
 const ANSWERS_MAX: usize = 1_024;
 
 /// The cached responses. They are lost when the daemon ends.

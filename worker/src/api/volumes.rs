@@ -39,7 +39,6 @@ impl VolumeApi {
         Self { sources: worker.into(), drivers, retries: RetryCache::default() }
     }
 
-    /// Runs work that blocks.
     async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&volumes::Volumes) -> Result<T, Error> + Send + 'static,

@@ -28,14 +28,12 @@ const READY_DEADLINE: Duration = Duration::from_secs(20);
 /// How long a detach call waits. The removal continues in the background.
 const GONE_DEADLINE: Duration = Duration::from_secs(20);
 
-/// Manages the attachments of external namespaces.
 pub struct AttachmentManager {
     pub(super) store: AttachmentStore,
     pub(super) backend: Arc<dyn AttachmentBackend>,
     pub(super) context: Arc<Context>,
     /// Held while a holder starts, since the attachments of a namespace share one.
     pub(super) opening: tokio::sync::Mutex<()>,
-    /// Last errors of the drivers.
     pub(super) errors: watch::Sender<BTreeMap<AttachmentId, String>>,
     /// Attachments with a pending call, which decides alone what becomes of them.
     calls: Mutex<BTreeSet<AttachmentId>>,
@@ -43,7 +41,6 @@ pub struct AttachmentManager {
     is_local: Box<dyn Fn(AttachmentId) -> bool + Send + Sync>,
 }
 
-/// A pending call.
 struct Call<'a> {
     manager: &'a AttachmentManager,
     id: AttachmentId,
@@ -55,7 +52,6 @@ impl Drop for Call<'_> {
     }
 }
 
-/// Returns whether the managers have marked an attachment as ready.
 fn is_ready(indexed: &AssignmentIndex<'_>, id: AttachmentId) -> Result<bool, AttachError> {
     if let Some((_, network)) = indexed.member(id)
         && let Some(Segment::Plugin(driver)) = &network.segment
@@ -68,7 +64,6 @@ fn is_ready(indexed: &AssignmentIndex<'_>, id: AttachmentId) -> Result<bool, Att
 }
 
 impl AttachmentManager {
-    /// Creates a manager for the attachments in `store`.
     pub fn new(
         store: AttachmentStore,
         backend: Arc<dyn AttachmentBackend>,
@@ -108,12 +103,10 @@ impl AttachmentManager {
         intent.has_default_route(&self.store.read().borrow(), indexed)
     }
 
-    /// Whether there are any attachments.
     pub fn holds_any(&self) -> bool {
         !self.store.read().borrow().is_empty()
     }
 
-    /// Waits until there are no attachments.
     pub async fn empty(&self) {
         // `self` keeps the store alive.
         let _ = self.store.read().wait_for(Intents::is_empty).await;
@@ -215,7 +208,6 @@ impl AttachmentManager {
         Ok(intent)
     }
 
-    /// Checks that the name of the new interface is free.
     fn check_interface(&self, intent: &Intent) -> Result<(), AttachError> {
         match &intent.device {
             Some(device) if nix::net::if_::if_nametoindex(device.name.as_str()).is_ok() => {

@@ -82,7 +82,6 @@ impl Routers {
     }
 }
 
-/// Removes the router of an attachment.
 pub(super) async fn remove(intent: &Intent) {
     let router = Router::at(&intent.netns);
     if let Err(error) = blocking(move || router.remove()).await {

@@ -22,7 +22,6 @@ const FILE: &str = "attachments.json";
 /// of tasks.
 pub const INTENTS_MAX: usize = 1_000;
 
-/// Progress of an attachment on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Progress {
     /// The managers were asked, and may or may not know it.
@@ -67,7 +66,6 @@ pub struct Intent {
     pub owner: String,
 }
 
-/// Attachments by ID.
 pub type Intents = BTreeMap<AttachmentId, Intent>;
 
 #[derive(Debug, thiserror::Error)]

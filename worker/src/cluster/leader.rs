@@ -18,20 +18,16 @@ use super::SessionStatus;
 
 /// Timeout for one manager, which itself waits for a leader.
 const CALL_DEADLINE: Duration = Duration::from_secs(8);
-/// Timeout for all managers together.
 const DEADLINE: Duration = Duration::from_secs(15);
-/// Delay between rounds.
 const PAUSE: Duration = Duration::from_millis(200);
 
 type Client = DispatcherServiceClient<Channel>;
 
 #[derive(Clone, Debug)]
 pub enum LeaderRequest {
-    /// Attach to a network.
     Attach(AttachForeignRequest),
     /// Confirm that the kernel has applied the attachment.
     Ready(AttachmentId),
-    /// Release the attachment.
     Detach(AttachmentId),
 }
 
@@ -72,9 +68,6 @@ impl Leader {
     }
 
     /// Looks up a network of the cluster.
-    ///
-    /// # Errors
-    /// As for [`Self::ask`].
     pub async fn network(&self, name: &str) -> Result<Option<Network>, Status> {
         let request = || GetNetworkRequest { network: name.to_owned() };
         let get = |mut client: Client| async move { client.get_network(request()).await };

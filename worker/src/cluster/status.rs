@@ -10,7 +10,6 @@ pub struct SessionStatus {
     pub manager: Option<SocketAddr>,
     /// Reason why there is no session, if so.
     pub error: String,
-    /// Known addresses of managers.
     pub managers: Vec<SocketAddr>,
     /// Desired role of this node.
     pub role: Option<Role>,

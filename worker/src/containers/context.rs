@@ -18,14 +18,12 @@ pub struct Context {
     pub reconciler: DataplaneReconciler,
     /// Serves the containers' DNS queries.
     pub names: Arc<weft_dns::Server>,
-    /// Resolver configuration of the host.
     pub host: Arc<HostResolver>,
     pub images: Arc<Images>,
     pub volumes: Volumes,
     pub volume_drivers: VolumeDrivers,
     pub plugins: Plugins,
     pub drivers: Arc<NetworkDrivers>,
-    /// Health of the tasks' containers.
     pub health: Arc<HealthRegistry>,
     pub assigned: watch::Receiver<Assigned>,
 }

@@ -45,7 +45,6 @@ pub(crate) trait Owner {
         Ok(0)
     }
 
-    /// Whether this run is still requested.
     fn is_wanted(&mut self) -> bool;
 
     /// Waits until the request may have changed. Cancel-safe. It must not return because the daemon

@@ -34,7 +34,6 @@ const OUTPUT_KEPT: u64 = 4096;
 /// Exit code of a probe that timed out or could not be run (Docker's).
 const NO_CODE: i32 = -1;
 
-/// Result of one health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Probe {
     pub started: SystemTime,
@@ -47,7 +46,6 @@ pub struct Probe {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
-    /// Overall state.
     pub state: HealthState,
     /// Consecutive failed probes.
     pub failing: u32,
@@ -62,12 +60,10 @@ impl Health {
     }
 }
 
-/// Health of the tasks' containers that have a health check.
 #[derive(Debug, Default)]
 pub struct HealthRegistry(Mutex<BTreeMap<TaskId, Health>>);
 
 impl HealthRegistry {
-    /// Saves the current health.
     pub fn note(&self, task: TaskId, health: Health) {
         lock(&self.0).insert(task, health);
     }

@@ -35,7 +35,6 @@ const PATIENCE: Duration = Duration::from_millis(700);
 pub struct Reading {
     pub session_status: SessionStatus,
     pub assigned: Assigned,
-    /// Status of the data plane.
     pub reconcile_status: ReconcileStatus,
     /// WireGuard implementation.
     pub wireguard: Choice,
@@ -49,7 +48,6 @@ pub struct Reading {
     pub names: Totals,
     /// Host ports that were not available.
     pub port_conflicts: u64,
-    /// Packets that policies have dropped.
     pub policy_drops: u64,
     /// Disk space of directories, by purpose.
     pub rooms: Vec<(&'static str, DiskSpace)>,
@@ -58,7 +56,6 @@ pub struct Reading {
 /// Disk space in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Available space.
     pub free: u64,
     pub size: u64,
 }
@@ -103,7 +100,6 @@ pub async fn read(worker: &Worker, run_dir: &Path) -> Reading {
     }
 }
 
-/// Converts a reading to metrics.
 pub fn families(reading: &Reading) -> Vec<Family> {
     let assignments = &*reading.assigned.1;
     let indexed = AssignmentIndex::new(assignments);

@@ -28,7 +28,6 @@ pub struct Facts {
     pub nano_cpus: u64,
     /// Memory in bytes.
     pub memory: u64,
-    /// Kernel version.
     pub kernel: String,
     /// Prefixes of the host's routes and DNS servers, as reported.
     pub used_prefixes: BTreeSet<IpNet>,
@@ -37,9 +36,6 @@ pub struct Facts {
 }
 
 /// Reads the facts in the calling thread's network namespace.
-///
-/// # Errors
-/// If the kernel's files cannot be read.
 pub fn read() -> Result<Facts, FactError> {
     let names = nix::sys::utsname::uname()
         .map_err(|errno| FactError { path: "uname", source: io::Error::from(errno) })?;

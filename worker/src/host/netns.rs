@@ -30,25 +30,20 @@ pub enum NetnsError {
     Relative { path: PathBuf },
     #[error("cannot open {path}: {source}")]
     Open { path: PathBuf, source: io::Error },
-    /// The path is not a network namespace.
     #[error("{path} is not a network namespace")]
     Other { path: PathBuf },
-    /// The path is the daemon's own namespace.
     #[error("{path} is the host's own network namespace")]
     Host { path: PathBuf },
     #[error(
         "invalid --ifname {name:?}: must have 1 to {IFNAME_MAX} printable characters, no / and no :"
     )]
     BadName { name: String },
-    /// The interface exists.
     #[error("{path} already has an interface {name}")]
     Interface { path: PathBuf, name: String },
-    /// The namespace cannot be examined.
     #[error("cannot examine {path}: {source}")]
     Look { path: PathBuf, source: io::Error },
 }
 
-/// Owner of a namespace's default routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RouteOwner {
     /// The namespace has no default routes, and gets Weft's.

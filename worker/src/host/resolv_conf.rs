@@ -22,10 +22,8 @@ pub const BEHIND_STUB: &str = "/run/systemd/resolve/resolv.conf";
 /// Interval at which the files are read. There is no event for a mount over them.
 const POLL: Duration = Duration::from_secs(1);
 
-/// Resolver configuration of the host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostConf {
-    /// Contents of resolv.conf.
     text: String,
     /// Contents of the file with the servers behind the stub, if resolv.conf lists only a stub.
     behind_stub: Option<String>,
@@ -47,7 +45,6 @@ impl HostConf {
         Files::default().read()
     }
 
-    /// Returns the unchanged contents of resolv.conf.
     pub fn text(&self) -> &str {
         &self.text
     }

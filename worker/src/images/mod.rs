@@ -95,9 +95,6 @@ impl Drop for Reserved {
 
 impl Images {
     /// Opens the store below a state directory.
-    ///
-    /// # Errors
-    /// If it cannot be read.
     pub fn open(state_dir: &Path, settings: Settings) -> Result<Self, Error> {
         let (dir, cluster) = (state_dir.join(DIRECTORY), Arc::default());
         let store = Store::open(&dir)?;
@@ -118,9 +115,6 @@ impl Images {
     /// Merges a spec with its image by Docker's rules: command, environment, user, working directory,
     /// labels, health check, stop signal and volumes. A spec with the digest of an image gets that
     /// image, whatever its name means by now.
-    ///
-    /// # Errors
-    /// `NotFound` if the node does not have the image.
     pub async fn prepare(&self, spec: &ContainerSpec) -> Result<Prepared, Error> {
         let mut prepared = if let Some(directory) = spec.image.strip_prefix(ROOTFS) {
             let image = Image::Rootfs(PathBuf::from(directory));
@@ -161,9 +155,6 @@ impl Images {
     }
 
     /// Returns the image of a merged spec.
-    ///
-    /// # Errors
-    /// `NotFound` if it was lost.
     pub fn image_of(&self, spec: &ContainerSpec) -> Result<Image, Error> {
         if let Some(directory) = spec.image.strip_prefix(ROOTFS) {
             return Ok(Image::Rootfs(PathBuf::from(directory)));
@@ -175,9 +166,6 @@ impl Images {
     }
 
     /// Finds an image by name, digest, ID or unique ID prefix. An `oci:` layout is loaded.
-    ///
-    /// # Errors
-    /// `NotFound`, or why the name is invalid.
     pub async fn find(&self, reference: &str) -> Result<Digest, Error> {
         match reference.strip_prefix(OCI_LAYOUT) {
             Some(path) => self.load_layout(path).await,
@@ -219,9 +207,6 @@ impl Images {
     }
 
     /// Runs work that blocks, with a low priority.
-    ///
-    /// # Errors
-    /// The error that `work` returns.
     pub async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Store) -> Result<T, Error> + Send + 'static,
@@ -232,9 +217,6 @@ impl Images {
     }
 
     /// Like [`Self::blocking`], for work that adds images. They are synced to the disk soon after.
-    ///
-    /// # Errors
-    /// Those of `work`.
     pub async fn adding<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Store) -> Result<T, Error> + Send + 'static,
@@ -260,9 +242,6 @@ impl Images {
 
     /// Checks credentials with a registry; an empty name is Docker Hub. Returns the identity token if
     /// the registry issues one.
-    ///
-    /// # Errors
-    /// If the registry refuses them or cannot be reached.
     pub async fn login(
         &self,
         server: &str,
@@ -287,9 +266,6 @@ pub struct Removal<'a> {
 impl Removal<'_> {
     /// Runs `work` with the images in use: those in `used`, and those of containers that are being
     /// created.
-    ///
-    /// # Errors
-    /// Those of `work`.
     pub async fn run<T: Send + 'static>(
         self,
         mut used: BTreeSet<Digest>,

@@ -14,7 +14,6 @@ use weft_image::{
 
 use super::{Error, Images, lock};
 
-/// The pulls that are going on.
 #[derive(Clone, Default)]
 pub(super) struct Pulls(Arc<Mutex<Vec<Running>>>);
 
@@ -31,7 +30,6 @@ pub(super) enum Subject {
     Id(Digest),
 }
 
-/// Publishes the progress of a pull.
 pub(super) struct Reporter(Arc<watch::Sender<Progress>>);
 
 impl Reporter {

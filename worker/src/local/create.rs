@@ -26,9 +26,6 @@ pub struct CreatedContainer {
 
 impl LocalEngine {
     /// Creates a container without starting it. `read` converts the request using the newest state.
-    ///
-    /// # Errors
-    /// If the request is rejected, or the state cannot be saved.
     pub async fn create(
         &self,
         request: Option<Named>,

@@ -27,14 +27,12 @@ pub(super) struct Texts {
 pub(super) struct View<'a> {
     pub networks: NetworkView<'a>,
     pub defaults: &'a Defaults,
-    /// Resolver configuration of the host.
     pub host: &'a HostConf,
     /// Returns the /etc directory of an existing container.
     pub etc: &'a dyn Fn(ContainerId) -> PathBuf,
 }
 
 impl View<'_> {
-    /// Returns the contents for a container.
     pub fn texts(&self, container: &Container) -> Texts {
         let overrides = overrides(container, self.defaults);
         match container.spec.network {

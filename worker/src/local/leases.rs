@@ -49,7 +49,6 @@ impl Drop for Leased<'_> {
 }
 
 impl Leased<'_> {
-    /// Returns the attachments, by network.
     pub(super) fn attachments(&self) -> BTreeMap<NetworkId, AttachmentId> {
         self.of.clone()
     }

@@ -21,7 +21,6 @@ pub enum Activity {
     Down,
     /// Being created and started.
     Starting,
-    /// Running.
     Up {
         /// Pid of its first process on the host.
         pid: i32,
@@ -29,7 +28,6 @@ pub enum Activity {
     },
     /// Ended, and about to be restarted.
     Restarting,
-    /// Being removed.
     Removing,
 }
 
@@ -44,7 +42,6 @@ pub struct RunOutcome {
     pub error: String,
 }
 
-/// Failure of a requested start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// `Container::starts` of the request.
@@ -54,7 +51,6 @@ pub struct Failure {
     pub message: String,
 }
 
-/// Current status of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Live {
     pub phase: Activity,
@@ -64,7 +60,6 @@ pub struct Live {
     pub run: u64,
     /// Restarts by policy since the last requested start.
     pub restarts: u32,
-    /// End of the last run.
     pub ended: Option<RunOutcome>,
     /// Failure of the last start.
     pub failed: Option<Failure>,
@@ -74,7 +69,6 @@ pub struct Live {
     pub gone: bool,
 }
 
-/// Options for the next stop of a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StopOptions {
     /// Time between the stop signal and SIGKILL; `None`: the container's own.
@@ -105,7 +99,6 @@ impl ContainerHandle {
         self.live.send_modify(change);
     }
 
-    /// Sets the options for the next stop.
     pub fn set_stop_options(&self, options: StopOptions) {
         *lock(&self.stop_options) = options;
     }
@@ -126,7 +119,6 @@ impl ContainerHandle {
     }
 }
 
-/// Handles of all containers.
 #[derive(Default)]
 pub struct Table {
     handles: Mutex<BTreeMap<ContainerId, Arc<ContainerHandle>>>,
@@ -138,7 +130,6 @@ impl Table {
         Arc::clone(lock(&self.handles).entry(id).or_default())
     }
 
-    /// Returns the current status of a container.
     pub fn live(&self, id: ContainerId) -> Live {
         lock(&self.handles)
             .get(&id)

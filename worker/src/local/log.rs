@@ -40,10 +40,8 @@ const RECORD_MAX: usize = 256 * 1024 * 1024;
 
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// An input/output error.
     #[error("{what} {path}")]
     Io {
-        /// Operation that failed.
         what: &'static str,
         path: PathBuf,
         #[source]
@@ -56,7 +54,6 @@ pub enum LogError {
         /// Offset of the damage.
         at: u64,
     },
-    /// Unknown file format.
     #[error("{path} was not written by this version")]
     Unknown { path: PathBuf },
     /// A sync failed, so the contents on disk are unknown.
@@ -64,14 +61,12 @@ pub enum LogError {
     Broken { path: PathBuf },
 }
 
-/// A record to read.
 #[derive(Deserialize)]
 enum Record {
     Snapshot(Box<State>),
     Entries(Vec<Proposal>),
 }
 
-/// A record to write.
 #[derive(Serialize)]
 enum RecordRef<'a> {
     Snapshot(&'a State),
@@ -93,9 +88,6 @@ pub struct Log {
 
 impl Log {
     /// Opens the log in `directory`, creating it if needed, and returns its state.
-    ///
-    /// # Errors
-    /// If the log cannot be read or is damaged.
     pub fn open(directory: &Path) -> Result<(Self, State), LogError> {
         let path = directory.join(FILE);
         let at = |what, source| LogError::Io { what, path: path.clone(), source };
@@ -262,14 +254,10 @@ fn encode(record: &RecordRef<'_>) -> io::Result<Vec<u8>> {
 }
 
 /// Returns the state in the bytes of a log file, and the length of its complete records.
-///
-/// # Errors
-/// As for [`Log::open`].
 pub fn state_of(bytes: &[u8]) -> Result<(State, u64), LogError> {
     recover(bytes, Path::new(FILE)).map(|found| (found.state, found.length))
 }
 
-/// Contents of a log file.
 struct Recovered {
     state: State,
     length: u64,

@@ -123,9 +123,6 @@ impl Opened {
 
     /// Creates the predefined networks or updates them to the daemon's settings, as far as the
     /// running containers in `found` allow.
-    ///
-    /// # Errors
-    /// If the state cannot be saved, or the host's routes cannot be read.
     pub fn configure(&mut self, found: &[Found]) -> Result<(), StartError> {
         let runs = |found: &&Found| matches!(found.status.phase, Phase::Starting | Phase::Running);
         let running: BTreeSet<ContainerId> =
@@ -136,7 +133,6 @@ impl Opened {
         Ok(())
     }
 
-    /// Returns the input for the data plane.
     pub fn own(&self) -> Own {
         Own { state: self.store.watch(), defaults: Arc::clone(&self.defaults) }
     }
@@ -202,7 +198,6 @@ impl LocalEngine {
         self.store.state()
     }
 
-    /// Returns the current status of a container.
     pub fn live(&self, id: ContainerId) -> Live {
         self.table.live(id)
     }

@@ -344,7 +344,6 @@ impl LocalOwner {
         self.local.table.forget(self.id);
     }
 
-    /// Removes the container from the runtime.
     async fn clear(&mut self) {
         self.driver.remove().await;
         self.made = false;

@@ -30,7 +30,6 @@ pub enum ProposeError {
     Ending,
 }
 
-/// Result of a change.
 #[derive(Clone, Debug)]
 pub struct Done {
     /// Created or changed object.
@@ -42,7 +41,6 @@ pub struct Done {
 type Answer = Result<Applied, ProposeError>;
 type Choice = Box<dyn FnOnce(&State) -> Result<Vec<Command>, Rejected> + Send>;
 
-/// A queued change.
 struct Waiting {
     request: Option<Named>,
     choose: Choice,
@@ -63,9 +61,6 @@ struct Inner {
 
 impl LocalStore {
     /// Opens the state in `directory`, which is empty at first.
-    ///
-    /// # Errors
-    /// If the log cannot be read.
     pub fn open(directory: &Path) -> Result<Self, LogError> {
         let (log, state) = Log::open(directory)?;
         let state = watch::Sender::new(Arc::new(state));
@@ -85,9 +80,6 @@ impl LocalStore {
     /// Makes a change: `choose` decides on the newest state, and either all of its commands are
     /// applied or none. A named request that was made before returns its first result. Cancelling
     /// the call does not cancel the change.
-    ///
-    /// # Errors
-    /// If the change is rejected, or cannot be saved.
     pub async fn propose(
         &self,
         request: Option<Named>,
@@ -103,17 +95,11 @@ impl LocalStore {
     }
 
     /// Applies one command.
-    ///
-    /// # Errors
-    /// As for [`Self::propose`].
     pub async fn command(&self, command: Command) -> Result<Done, ProposeError> {
         self.propose(None, |_| Ok(vec![command])).await
     }
 
     /// Like [`Self::propose`], but blocks the calling thread. For use before the store is shared.
-    ///
-    /// # Errors
-    /// As for [`Self::propose`].
     pub fn change_now(
         &self,
         choose: impl FnOnce(&State) -> Result<Vec<Command>, Rejected> + Send + 'static,

@@ -22,7 +22,6 @@ pub struct Defaults {
     pub icc: bool,
     /// Address for published ports. `None`: all addresses of both families.
     pub ip: Option<IpAddr>,
-    /// Whether to enable forwarding in the kernel.
     pub ip_forward: bool,
     /// Whether that includes packets between the host's own links.
     pub forward_all: bool,

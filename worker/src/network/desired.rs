@@ -39,7 +39,6 @@ pub use view::NetworkView;
 /// Local properties of a sandbox, which the managers do not know.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalSandbox {
-    /// Path of the network namespace.
     pub netns: PathBuf,
     /// Port of its DNS server on 127.0.0.11.
     pub dns_port: Option<u16>,
@@ -54,7 +53,6 @@ pub struct LocalSandbox {
 }
 
 impl LocalSandbox {
-    /// Returns the sandbox of a container.
     pub fn new(netns: PathBuf, dns_port: Option<u16>, attachments: Vec<AttachmentId>) -> Self {
         Self {
             netns,
@@ -83,7 +81,6 @@ pub fn key_of(holder: Holder) -> String {
     }
 }
 
-/// Parses the key of a sandbox.
 pub fn holder_of(key: &str) -> Option<Holder> {
     if let Some(id) = key.strip_prefix(EXTERNAL) {
         return id.parse().ok().map(Holder::External);
@@ -94,12 +91,10 @@ pub fn holder_of(key: &str) -> Option<Holder> {
     }
 }
 
-/// The assignments, indexed by type.
 #[derive(Default)]
 pub struct AssignmentIndex<'a> {
     /// Settings for all nodes.
     pub cluster: Option<&'a ClusterItem>,
-    /// This node.
     pub node: Option<&'a NodeItem>,
     pub networks: BTreeMap<NetworkId, &'a NetworkItem>,
     /// Members of these networks.
@@ -107,7 +102,6 @@ pub struct AssignmentIndex<'a> {
     /// Nodes that share an encrypted network with this one.
     pub peers: BTreeMap<NodeId, &'a PeerItem>,
     pub tasks: BTreeMap<TaskId, &'a Task>,
-    /// External namespaces on this node.
     pub externals: BTreeMap<AttachmentId, &'a ExternalAttachment>,
     /// Items of the services; there may be too many to index them each time.
     services: Option<&'a ServiceItems>,
@@ -237,7 +231,6 @@ impl<'a> AssignmentIndex<'a> {
         })
     }
 
-    /// Returns the members of a network on other nodes.
     fn remote_members(
         &self,
         node: &NodeItem,

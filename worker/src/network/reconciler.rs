@@ -55,7 +55,6 @@ impl Drop for DataplaneReconciler {
 pub struct Own {
     /// State of the node. It is loaded from disk, so it is complete from the start.
     pub state: watch::Receiver<Arc<State>>,
-    /// Settings of the daemon.
     pub defaults: Arc<Defaults>,
 }
 
@@ -86,7 +85,6 @@ impl DataplaneReconciler {
         });
     }
 
-    /// Returns the path of a sandbox's namespace.
     pub fn netns_of(&self, holder: Holder) -> Option<std::path::PathBuf> {
         self.sandboxes.borrow().get(&holder).map(|config| config.local.netns.clone())
     }
@@ -108,7 +106,6 @@ impl DataplaneReconciler {
         }
     }
 
-    /// Removes a sandbox.
     pub fn take(&self, holder: Holder) {
         self.sandboxes.send_if_modified(|all| all.remove(&holder).is_some());
     }

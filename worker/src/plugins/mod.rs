@@ -110,9 +110,6 @@ impl Plugin {
     }
 
     /// Calls a method of the interface. `()` sends no body.
-    ///
-    /// # Errors
-    /// If the plugin cannot be reached, does not reply in time, or replies with an error.
     pub async fn call(&self, method: &str, request: &impl Serialize) -> Result<Value, Error> {
         self.send(method, &serde_json::to_value(request).map_err(|why| self.error(why))?).await
     }
@@ -135,9 +132,6 @@ impl Plugin {
     }
 
     /// Reads a reply as Go does, because plugins are tested only with Docker.
-    ///
-    /// # Errors
-    /// If a field has another type.
     pub fn parse<T: DeserializeOwned>(&self, reply: Value) -> Result<T, Error> {
         weft_image::json::from_value(reply)
             .map_err(|why| self.error(format!("invalid reply: {why}")))
@@ -182,9 +176,6 @@ impl Plugins {
     }
 
     /// Finds and activates a plugin. Waits for a managed one that is starting.
-    ///
-    /// # Errors
-    /// If there is no such plugin, it does not answer, or it lacks the interface.
     pub async fn get(&self, name: &str, kind: Kind) -> Result<Plugin, Error> {
         let (plugin, implements) = match self.0.managed.named(name) {
             Some(managed) => {
@@ -216,7 +207,6 @@ impl Plugins {
         lock(&self.0.users).push(Arc::new(users));
     }
 
-    /// Returns the names of the available plugins of a kind.
     pub fn names(&self, kind: Kind) -> Vec<String> {
         let all = self.0.available.borrow();
         all.iter().filter(|(its, _)| *its == kind).map(|(_, name)| name.clone()).collect()

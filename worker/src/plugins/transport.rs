@@ -29,14 +29,12 @@ const REPLY_MAX: usize = 16 << 20;
 /// Maximum length of a socket's path in an address, see unix(7).
 const PATH_MAX: usize = 107;
 
-/// Where a plugin listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Address {
     Unix(PathBuf),
     Tcp { host: String, port: u16, tls: Option<Tls> },
 }
 
-/// Why a call failed.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Failure {
     Unreachable(String),

@@ -24,13 +24,11 @@ const LEAVE_DEADLINE: Duration = Duration::from_secs(60);
 /// Interval at which the remaining objects are checked while the node leaves.
 const LEAVE_POLL: Duration = Duration::from_millis(50);
 
-/// Configuration of a worker in a cluster.
 pub struct Membership {
     pub identity: LiveIdentity,
     pub description: watch::Receiver<NodeDescription>,
     /// Incarnation of the Raft store, on a manager.
     pub raft_incarnation: watch::Receiver<Option<String>>,
-    /// Known managers.
     pub managers: Vec<SocketAddr>,
     /// Random ID of each start of the daemon.
     pub boot: String,

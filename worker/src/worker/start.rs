@@ -75,9 +75,6 @@ pub enum StartError {
 impl Worker {
     /// Starts in the calling thread's network namespace, and adopts the containers of an earlier
     /// run.
-    ///
-    /// # Errors
-    /// If a part of the worker cannot start.
     pub async fn start(config: &Config) -> Result<Self, StartError> {
         let mut runtime = EmbeddedConfig::new(&config.run_dir, &config.state_dir);
         runtime.defaults = config.containers.clone();
@@ -120,9 +117,6 @@ impl Worker {
 
     /// Starts with the given runtime and kernel, and adopts the containers of an earlier run.
     /// `backend` provides the external namespaces.
-    ///
-    /// # Errors
-    /// If the runtime cannot list its containers.
     pub async fn start_on(
         state_dir: &Path,
         runtime: Arc<dyn Runtime>,

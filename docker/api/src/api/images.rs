@@ -26,7 +26,6 @@ use crate::{
     reply::{self, Reply, TAR},
 };
 
-/// Returns an image with its config.
 async fn get(call: &Call, name: &str) -> Result<(v1::Image, String)> {
     match rpc!(call, images.get(GetImageRequest { image: name.into() })).await {
         Ok(answer) if call.is_read_only() => {

@@ -38,7 +38,6 @@ impl Sizes {
         self.images.iter().map(summary).collect()
     }
 
-    /// Returns the size of all layers of images.
     pub fn of_images(&self) -> u64 {
         self.usage.image_layers.values().sum()
     }

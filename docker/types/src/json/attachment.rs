@@ -23,7 +23,6 @@ pub const COLUMNS: Columns = Columns {
     id: "ID",
 };
 
-/// Returns the type of an attachment.
 pub fn kind(attachment: &v1::Attachment) -> &'static str {
     match attachment.device() {
         v1::AttachmentDevice::Unspecified => "netns",
@@ -34,7 +33,6 @@ pub fn kind(attachment: &v1::Attachment) -> &'static str {
     }
 }
 
-/// Formats an attachment for a list.
 pub fn row(attachment: v1::Attachment, trunc: Trunc) -> Row {
     let kind = kind(&attachment);
     let network = attachment.network.unwrap_or_default();

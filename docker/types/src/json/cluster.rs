@@ -22,7 +22,6 @@ pub const CLIENT_COLUMNS: Columns = Columns {
     id: "Serial",
 };
 
-/// Formats a client certificate as a row.
 pub fn client_row(certificate: &v1::ClientCertificateInfo, now: Timestamp) -> Row {
     let revoked = certificate.revoked_at.as_ref();
     let status = match (revoked, certificate.former_root) {

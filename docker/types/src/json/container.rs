@@ -52,7 +52,6 @@ pub const COLUMNS_WITH_SIZE: Columns = Columns {
     id: "ID",
 };
 
-/// Formats a container as a row.
 pub fn row(container: &v1::Container, now: Timestamp, trunc: Trunc) -> Row {
     let networks: Vec<&str> =
         container.networks.iter().map(|network| network.network_name.as_str()).collect();

@@ -34,7 +34,6 @@ pub mod volume;
 
 use std::collections::BTreeMap;
 
-/// Length of a truncated ID.
 pub const SHORT_ID: usize = 12;
 
 /// Whether lists truncate IDs and texts.
@@ -45,12 +44,10 @@ pub enum Trunc {
 }
 
 impl Trunc {
-    /// Converts the flag `--no-trunc`.
     pub fn unless(no_trunc: bool) -> Self {
         if no_trunc { Self::No } else { Self::Yes }
     }
 
-    /// Formats an ID.
     pub fn id(self, id: &str) -> String {
         match self {
             Self::Yes => id.chars().take(SHORT_ID).collect(),

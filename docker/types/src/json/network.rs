@@ -27,7 +27,6 @@ pub const COLUMNS: Columns = Columns {
     id: "ID",
 };
 
-/// The built-in drivers.
 pub(super) const DRIVERS: [&str; 7] =
     ["bridge", "host", "ipvlan", "macvlan", "null", "overlay", "ovs"];
 
@@ -44,7 +43,6 @@ pub fn scope(spec: &v1::NetworkSpec) -> &str {
     }
 }
 
-/// Formats a network as a row.
 pub fn row(network: &v1::Network, trunc: Trunc) -> Row {
     let spec = network.spec.clone().unwrap_or_default();
     let mut row = Row::new([

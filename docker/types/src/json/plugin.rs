@@ -67,7 +67,6 @@ fn config(plugin: &v1::ManagedPlugin) -> Config {
     read::answer(plugin.config.parse().unwrap_or_default()).0
 }
 
-/// Formats a plugin as a row.
 pub fn row(plugin: &v1::ManagedPlugin, no_trunc: bool) -> Row {
     let mut id = plugin.id.clone();
     let mut description = config(plugin).description;

@@ -105,7 +105,6 @@ pub fn engine(engine: v1::TunnelEngine) -> &'static str {
     }
 }
 
-/// Returns the state of a key rotation.
 fn rotation(rotation: v1::KeyRotation) -> &'static str {
     match rotation {
         v1::KeyRotation::Unspecified => "unknown",

@@ -121,7 +121,6 @@ impl<'a> TaskLog<'a> {
         }
     }
 
-    /// Waits until the state meets a condition.
     async fn until(&self, is_met: impl Fn(&State) -> bool) {
         let mut changes = self.manager.store().watch();
         while !is_met(&self.manager.view()) {

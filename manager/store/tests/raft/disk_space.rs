@@ -4,7 +4,6 @@ use weft_manager_store::{LogLimits, ProposeError};
 
 use crate::support::{Cluster, TestStore, Write, eventually};
 
-/// Reserved bytes in these tests.
 const RESERVE: u64 = 1000;
 /// Below the reserve, but enough to accept entries from the leader.
 const LOW: u64 = 500;

@@ -152,7 +152,6 @@ impl Net {
     }
 }
 
-/// The network connection of one store.
 #[derive(Clone)]
 pub(crate) struct Link {
     pub(crate) from: u64,
@@ -213,7 +212,6 @@ pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// One manager of a test cluster.
 pub(crate) struct Node {
     pub(crate) store: TestStore,
     pub(crate) link: Link,
@@ -259,7 +257,6 @@ impl Cluster {
         }
     }
 
-    /// Starts a manager with its existing disk.
     pub(crate) async fn start(&mut self, number: u64) -> TestStore {
         let backend = self.backend(number);
         self.starts += 1;

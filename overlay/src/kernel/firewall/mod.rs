@@ -39,7 +39,6 @@ pub enum Syntax {
     Owned,
 }
 
-/// A chain of another firewall on a hook.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chain {
     /// `ip`, `ip6` or `inet`.

@@ -21,7 +21,6 @@ const OUTSIDE: [IpAddr; 2] = [
 ];
 /// First port of traceroute.
 const PORT: u16 = 33434;
-/// Maximum number of packets in a round.
 const SENDERS_MAX: usize = 64;
 /// The first packets may wait for the gateway's MAC address.
 const ROUNDS: u32 = 10;

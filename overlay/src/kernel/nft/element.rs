@@ -14,7 +14,6 @@ use crate::names::Mac;
 
 /// Registers are 4 bytes wide: each part of a concatenation is padded to that.
 const REGISTER: usize = 4;
-/// Length of an interface name.
 const IFNAMSIZ: usize = 16;
 /// Most elements of one message: a list's length has 16 bits, which is enough for this many of our
 /// largest elements (80 bytes).

@@ -16,7 +16,6 @@ use self::sets::Table;
 use crate::kernel::codec::Message;
 use crate::kernel::uapi::{NFNL_SUBSYS_NFTABLES, NFPROTO_BRIDGE, NFPROTO_INET, NFPROTO_IPV4};
 
-/// Name of each of our tables.
 pub(crate) const NAME: &str = "weft";
 
 pub(crate) fn family(table: Table) -> u8 {

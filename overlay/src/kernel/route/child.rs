@@ -114,7 +114,6 @@ fn configuration(kind: &LinkKind) -> (&'static str, &'static str) {
     }
 }
 
-/// Converts the error of a failed creation.
 pub(crate) fn refusal(link: &Link, errno: i32) -> KernelError {
     let (what, option) = configuration(&link.kind);
     match (&link.kind, errno) {

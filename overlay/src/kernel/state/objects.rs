@@ -7,7 +7,6 @@ use super::{
     link::{Link, LinkOrder},
 };
 
-/// Inserts an object under its key.
 pub fn put(objects: &mut Objects, object: Object) {
     objects.insert(object.key(), object);
 }
@@ -33,7 +32,6 @@ pub fn link_names(objects: &Objects, condition: impl Fn(&Link) -> bool) -> Vec<S
     links(objects).filter(|(_, link)| condition(link)).map(|(name, _)| name.clone()).collect()
 }
 
-/// Returns the paths of the kernel parameters among the objects.
 pub fn parameters(objects: &Objects) -> BTreeSet<String> {
     let paths = objects.keys().filter_map(|key| match key {
         Key::Sysctl(path) => Some(path.clone()),

@@ -34,7 +34,6 @@ impl Counters {
         self.peers.retain(|node, _| wanted(*node));
     }
 
-    /// Adds the counters of another lane.
     pub fn merge(&mut self, other: Self) {
         for (node, theirs) in other.peers {
             let ours = self.peer(node);

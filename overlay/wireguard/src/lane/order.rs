@@ -52,7 +52,6 @@ pub struct Report {
     pub moving: BTreeSet<u64>,
 }
 
-/// Sender of orders to a lane.
 #[derive(Clone, Debug)]
 pub struct Handle {
     pub(super) orders: mpsc::Sender<Order>,

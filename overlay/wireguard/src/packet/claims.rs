@@ -9,7 +9,6 @@ use super::{
 use crate::Mac;
 
 const ETHERTYPE_ARP: u16 = 0x0806;
-/// IP protocol number.
 const ICMPV6: u8 = 58;
 
 /// Source addresses that a frame claims.

@@ -84,7 +84,6 @@ pub fn leave_tunnel(outer: Ecn, frame: &mut [u8]) -> Result<(), CongestionLost> 
     Ok(())
 }
 
-/// Position of a traffic class.
 #[derive(Clone, Copy)]
 struct Place {
     family: Family,

@@ -88,7 +88,6 @@ pub(super) struct Flow {
     closing: u8,
 }
 
-/// Result of adding a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Joined {
     Not,

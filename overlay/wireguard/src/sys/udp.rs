@@ -106,7 +106,6 @@ impl Udp {
         Ok(Self { fd, family, segments: AtomicBool::new(true), opened: Instant::now() })
     }
 
-    /// Returns when the socket was opened.
     pub fn opened(&self) -> Instant {
         self.opened
     }

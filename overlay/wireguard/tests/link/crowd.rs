@@ -90,7 +90,6 @@ impl Peer {
     }
 }
 
-/// Returns the private key of a simulated node.
 fn secret(number: u16) -> Key {
     let mut bytes = [7; 32];
     bytes[1..3].copy_from_slice(&number.to_be_bytes());
@@ -101,12 +100,10 @@ fn numbers() -> impl Iterator<Item = u16> {
     FIRST..FIRST + CROWD
 }
 
-/// Returns the address of the container on a simulated node.
 fn address(number: u16) -> [u8; 4] {
     [10, 0, 1, number as u8]
 }
 
-/// Returns the engine's configuration with all nodes.
 fn config(world: &World) -> Config {
     let mut config = world.config(1);
     for number in numbers() {

@@ -4,7 +4,6 @@ use std::{net::UdpSocket, thread};
 
 use crate::lab::{Host, World, check_stream, send_stream, wait_until};
 
-/// Bytes of each TCP flow.
 const FLOW: usize = 64 << 20;
 
 /// Sends a stream from one container to another, and compares it there.

@@ -264,9 +264,7 @@ fn unknown_keys_get_no_answer() {
     }
 }
 
-/// Initiations a second during the flood.
 const FLOOD: u32 = 10_000;
-/// Number of forged source addresses.
 const ADDRESSES: u8 = 100;
 
 /// Sends initiations with random keys from unused addresses.

@@ -13,7 +13,6 @@ use crate::lab::{
     Host, PORT, Space, TAP, VNI, World, check_stream, key, mac, send_stream, tunnel, wait_until,
 };
 
-/// Bytes of the flow in each direction.
 const FLOW: usize = 4 << 20;
 /// Characters of base64.
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";

@@ -12,7 +12,6 @@ use std::{
 
 use crate::lab::{Host, World, check_stream, send_stream, wait_until};
 
-/// Number of successive key rotations.
 const ROTATIONS: u8 = 10;
 
 /// A flow of numbered datagrams, with the number of sent and received ones.

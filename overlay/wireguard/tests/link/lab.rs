@@ -246,12 +246,10 @@ fn name(space: &Space) -> String {
     space.path.split('/').nth(4).unwrap().to_owned()
 }
 
-/// Returns the private key of a node's generation.
 pub fn key(number: u8, generation: u8) -> Key {
     Key([number * 16 + generation + 1; 32])
 }
 
-/// Returns the tunnel address of a node's generation.
 pub fn tunnel(number: u8, generation: u8) -> [u8; 4] {
     [100, 64, 0, 2 * number + generation % 2]
 }

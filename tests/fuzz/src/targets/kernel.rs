@@ -10,7 +10,6 @@ use super::texts;
 /// nftables.
 const KINDS: [u16; 14] =
     [16, 20, 24, 28, 32, 2, 3, 0x100, 0x10, 0x0a00, 0x0a03, 0x0a06, 0x0a09, 0x0a0c];
-/// Maximum nesting of attributes.
 const DEPTH: usize = 5;
 
 /// Netlink replies: a byte selects the request, another selects raw bytes or generated messages,

@@ -99,9 +99,7 @@ pub struct Applied {
     pub devices: bool,
     /// File that counts processes killed by the memory limit.
     pub oom_file: Option<PathBuf>,
-    /// Cgroup of version 2, if any.
     pub v2: Option<PathBuf>,
-    /// Cgroups of version 1, by controller.
     pub v1: BTreeMap<Controller, PathBuf>,
 }
 

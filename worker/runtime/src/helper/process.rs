@@ -157,7 +157,6 @@ pub(super) fn enter_dir(cwd: &Path) -> Result<(), Refused> {
     if real.is_absolute() { Ok(()) } else { Err(reject("outside the container")) }
 }
 
-/// Sets resource limits of the calling process.
 pub(super) fn set_limits(ulimits: &[Ulimit]) -> Result<(), Refused> {
     for ulimit in ulimits {
         let Some((resource, limit)) = ulimits::limit(ulimit) else { continue };

@@ -147,15 +147,11 @@ impl Volumes {
         Self { directory: state_dir.join(DIRECTORY) }
     }
 
-    /// Returns the directory with the files of a volume.
     pub fn data(&self, name: &str) -> PathBuf {
         self.directory.join(name).join(DATA)
     }
 
     /// Creates a volume, or returns the existing one of that name, whatever its options.
-    ///
-    /// # Errors
-    /// If the name or an option is invalid, or the disk fails.
     pub fn create(
         &self,
         name: &str,
@@ -200,8 +196,6 @@ impl Volumes {
         }
     }
 
-    /// # Errors
-    /// `NotFound`, or if the disk fails.
     pub fn get(&self, name: &str) -> Result<Volume, Error> {
         let missing = || Error::NotFound { name: name.to_owned() };
         check_volume_name(name).map_err(|_| missing())?;
@@ -211,9 +205,6 @@ impl Volumes {
     }
 
     /// Returns all volumes by name.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub fn list(&self) -> Result<Vec<Volume>, Error> {
         let entries = match fs::read_dir(&self.directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -251,9 +242,6 @@ impl Volumes {
 
     /// Locks a volume, so that it is neither filled nor removed by others. Returns `None` if there is
     /// no such volume.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub fn lock(&self, name: &str) -> Result<Option<Locked>, Error> {
         let path = self.directory.join(name);
         loop {
@@ -295,7 +283,6 @@ impl Locked {
         self.volume.is_tmpfs()
     }
 
-    /// Returns the directory with the files.
     pub fn data(&self) -> &Path {
         &self.volume.mountpoint
     }
@@ -364,7 +351,6 @@ fn check_options(options: &BTreeMap<String, String>) -> Result<(), Invalid> {
     }
 }
 
-/// Returns a new name for an anonymous volume.
 pub fn random_name() -> String {
     let bytes: [u8; 32] = rand::random();
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()

@@ -51,7 +51,6 @@ fn user_is_looked_up_in_the_container() {
     });
 }
 
-/// Runs a command in the container and returns its output.
 async fn exec(
     lab: &Lab,
     config: &ContainerConfig,

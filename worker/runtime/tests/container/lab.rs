@@ -81,7 +81,6 @@ impl Lab {
         (id, pid)
     }
 
-    /// Returns the current contents of the log.
     pub async fn output(&self, id: &ContainerId) -> (String, String) {
         let mut stream = self.embedded.logs(id, LogQuery::default()).await.expect("logs");
         let (mut out, mut err) = (String::new(), String::new());

@@ -22,7 +22,6 @@ const FILE: &str = "environments";
 /// Stands for the variables of a starting task on disk. No container can be created with it.
 const ELSEWHERE: &str = "=";
 
-/// The variables of the starting tasks.
 #[derive(Debug)]
 pub(super) struct Environments {
     path: PathBuf,

@@ -28,7 +28,6 @@ pub struct KeyError {
     pub source: io::Error,
 }
 
-/// Directory of the keys.
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
     directory: PathBuf,
@@ -42,9 +41,6 @@ impl Files {
 
     /// Loads all keys by generation. A damaged key is replaced by a new one, which the managers
     /// treat as a first key.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub(crate) fn load(&self) -> Result<BTreeMap<u64, Key>, KeyError> {
         let entries = match fs::read_dir(&self.directory) {
             Ok(entries) => entries,
@@ -80,9 +76,6 @@ impl Files {
     }
 
     /// Creates a key, replacing any of that generation, and saves it.
-    ///
-    /// # Errors
-    /// If the disk or the random number generator fails.
     pub(crate) fn make(&self, generation: u64) -> Result<Key, KeyError> {
         let path = self.path(generation);
         let made = generate().and_then(|key| self.write(generation, key));
@@ -102,17 +95,11 @@ impl Files {
     }
 
     /// Writes these keys again with the current encryption.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub(crate) fn encrypt(&self, keys: &BTreeMap<u64, Key>) -> io::Result<()> {
         keys.iter().try_for_each(|(generation, key)| self.write(*generation, *key).map(drop))
     }
 
     /// Deletes a key. Succeeds if there is none.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub(crate) fn forget(&self, generation: u64) -> Result<(), KeyError> {
         let path = self.path(generation);
         match fs::remove_file(&path) {
@@ -124,9 +111,6 @@ impl Files {
     }
 
     /// Deletes all keys.
-    ///
-    /// # Errors
-    /// As for [`Self::forget`].
     pub(crate) fn erase(&self) -> Result<(), KeyError> {
         match fs::remove_dir_all(&self.directory) {
             Err(source) if source.kind() != io::ErrorKind::NotFound => Err(self.error(source)),

@@ -22,7 +22,6 @@ pub struct Facts {
     pub daemon: Option<Daemon>,
 }
 
-/// Facts about the host.
 #[derive(Clone, Debug)]
 pub struct Host {
     /// Required capabilities that this process lacks.
@@ -88,9 +87,7 @@ pub struct Directory {
 pub struct FoundDirectory {
     /// User ID of its owner.
     pub owner: u32,
-    /// Permission bits.
     pub mode: u32,
-    /// Free space on its disk.
     pub room: Option<DiskSpace>,
 }
 
@@ -117,11 +114,9 @@ pub struct Daemon {
     pub resolvers: Vec<(SocketAddr, bool)>,
     /// Status in the cluster; `None` outside of one.
     pub member: Option<Member>,
-    /// Whether the node is a locked manager.
     pub locked: bool,
 }
 
-/// Observations of other firewalls.
 #[derive(Clone, Debug, Default)]
 pub struct Firewall {
     /// Test packets from containers to the outside.
@@ -140,7 +135,6 @@ pub struct Firewall {
     pub status: FirewallStatus,
 }
 
-/// A service that is not healthy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AilingService {
     pub name: String,
@@ -161,7 +155,6 @@ pub struct Failed {
     pub look: String,
 }
 
-/// The node as a member of a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Member {
     pub session: Session,
@@ -200,7 +193,6 @@ pub struct Session {
     pub copy: bool,
 }
 
-/// Result of a call to a manager.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Called {
     pub address: SocketAddr,
@@ -218,12 +210,10 @@ pub enum Unanswered {
     Other(String),
 }
 
-/// The path to another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Path {
     /// Name of the node, if known.
     pub hostname: Option<String>,
-    /// Address of its data path.
     pub address: IpAddr,
     /// Whether the managers consider the node down.
     pub down: bool,
@@ -238,7 +228,6 @@ pub struct Path {
 pub struct Port {
     /// Name of the other node.
     pub hostname: String,
-    /// Address of its data path.
     pub address: IpAddr,
     /// Node that has the port.
     pub end: PortOwner,
@@ -253,16 +242,12 @@ pub struct Port {
     pub fix: String,
 }
 
-/// The node that has a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PortOwner {
-    /// This node.
     Own,
-    /// The other node.
     Other,
 }
 
-/// Type of the networks that use a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PortUse {
     /// Plain overlay networks.
@@ -271,7 +256,6 @@ pub enum PortUse {
     Wireguard,
 }
 
-/// Result for large packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LargeProbe {
     /// Size of the IP packet, in bytes.
@@ -285,7 +269,6 @@ pub struct LargeProbe {
 /// Information from a manager.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Quorum {
-    /// Whether a leader is known.
     pub leader: bool,
     /// Voting managers: name, address, whether it responds.
     pub voters: Vec<(String, String, bool)>,

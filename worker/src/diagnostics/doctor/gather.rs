@@ -32,9 +32,7 @@ const RUN_ROOM: u64 = 4 << 20;
 const PATHS_MAX: usize = 256;
 /// Maximum number of nodes whose path MTU is searched, which takes some seconds each.
 const NARROW_MAX: usize = 4;
-/// Name of the program.
 const OWN_NAME: &str = "weft";
-/// Required capabilities.
 const CAPABILITIES: [(caps::Capability, &str); 4] = [
     (caps::Capability::CAP_NET_ADMIN, "CAP_NET_ADMIN"),
     (caps::Capability::CAP_SYS_ADMIN, "CAP_SYS_ADMIN"),
@@ -42,10 +40,8 @@ const CAPABILITIES: [(caps::Capability, &str); 4] = [
     (caps::Capability::CAP_DAC_OVERRIDE, "CAP_DAC_OVERRIDE"),
 ];
 
-/// Scope of an examination of a host.
 #[derive(Clone, Debug)]
 pub struct Query {
-    /// State directory, if known.
     pub state_dir: Option<PathBuf>,
     pub run_dir: PathBuf,
     /// Daemon settings for the host.

@@ -18,7 +18,6 @@ const LITTLE: u64 = 4;
 /// Seconds before the first keep-alive of TCP, by default.
 const KEEPALIVE_SECONDS: u64 = 7200;
 
-/// Returns all findings about the host.
 pub(super) fn examine(facts: &Facts) -> Vec<Finding> {
     let host = &facts.host;
     let mut findings = vec![rights(host)];

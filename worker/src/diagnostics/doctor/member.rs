@@ -24,7 +24,6 @@ const RENEWED_BY: u32 = 6;
 /// Maximum number of failed containers that are listed.
 const FAILED_MAX: usize = 10;
 
-/// Returns all findings about the daemon.
 pub(super) fn examine(daemon: &Daemon) -> Vec<Finding> {
     let mut findings = data_plane(daemon);
     findings.extend(tasks(daemon));

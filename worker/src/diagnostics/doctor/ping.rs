@@ -28,7 +28,6 @@ pub const SMALL: u32 = 84;
 const LEAST: u32 = 1280;
 /// Precision of the search for the largest packet, in bytes.
 const EXACT: u32 = 8;
-/// Attempts for each address.
 const TRIES: usize = 2;
 /// Time to wait for responses in each attempt.
 const WAIT: Duration = Duration::from_millis(700);

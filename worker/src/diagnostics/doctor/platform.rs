@@ -14,7 +14,6 @@ use super::{Finding, Severity};
 const OLDEST: (u32, u32) = (5, 10);
 /// First version that mounts overlays in a user namespace.
 const USER_OVERLAYS: (u32, u32) = (5, 11);
-/// Cgroup controllers for the common limits.
 const CONTROLLERS: [&str; 3] = ["memory", "cpu", "pids"];
 
 /// The version and features of the kernel.

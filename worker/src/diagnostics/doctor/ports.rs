@@ -92,7 +92,6 @@ impl Plan {
         self.nodes.keys().copied().collect()
     }
 
-    /// Returns the request to the managers for the other nodes' part.
     pub fn request(&self) -> ProbeNodesRequest {
         let numbers =
             |ports: &BTreeMap<u16, PortUse>| ports.keys().map(|port| (*port).into()).collect();

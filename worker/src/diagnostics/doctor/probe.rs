@@ -28,7 +28,6 @@ const UDP: usize = 8;
 const NO_VXLAN: [u8; 8] = [0; 8];
 /// Magic bytes of a probe's packet, after that header.
 const MAGIC: [u8; 4] = *b"WFTP";
-/// Interval between rounds of packets.
 const ROUND: Duration = Duration::from_millis(100);
 /// Minimum number of rounds, so that one lost packet does not count as a blocked port.
 const ROUNDS: u32 = 3;

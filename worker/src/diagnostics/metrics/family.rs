@@ -13,16 +13,13 @@ pub use prometheus_client::registry::Unit;
 
 use crate::network::durations::Histogram;
 
-/// Prefix of all names.
 const PREFIX: &str = "weft";
 /// Maximum series per metric. In a cluster with more networks or nodes, the others are left out and
 /// counted.
 pub const SERIES_MAX: usize = 1000;
 
-/// Names and values of labels.
 pub type Labels = Vec<(&'static str, String)>;
 
-/// A metric with all its series.
 #[derive(Clone, Debug)]
 pub struct Family {
     /// Name without prefix, unit and `_total`.
@@ -32,7 +29,6 @@ pub struct Family {
     pub series: Series,
 }
 
-/// Values of a metric.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Series {
     /// Values that can go up and down.
@@ -78,7 +74,6 @@ pub fn gauge(name: &'static str, help: &'static str, value: impl Into<Amount>) -
     gauges(name, help, [(Labels::new(), value.into().0)])
 }
 
-/// Creates a gauge with a value for each set of labels.
 pub fn gauges(
     name: &'static str,
     help: &'static str,
@@ -91,7 +86,6 @@ pub fn counter(name: &'static str, help: &'static str, value: u64) -> Family {
     counters(name, help, [(Labels::new(), value)])
 }
 
-/// Creates a counter with a value for each set of labels.
 pub fn counters(
     name: &'static str,
     help: &'static str,
@@ -114,7 +108,6 @@ impl Family {
     }
 }
 
-/// The value of a gauge.
 #[derive(Clone, Copy, Debug)]
 pub struct Amount(f64);
 

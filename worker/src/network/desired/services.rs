@@ -18,7 +18,6 @@ use weft_overlay::Vips;
 use super::{AssignmentIndex, services_in};
 use crate::mutex::lock;
 
-/// The services of all networks of a node.
 #[derive(Debug, Default)]
 pub struct ServiceTables {
     inputs: Inputs,

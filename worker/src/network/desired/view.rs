@@ -51,7 +51,6 @@ impl<'a> NetworkView<'a> {
         Self { cluster, own: &EMPTY.0, sandboxes: &EMPTY.1 }
     }
 
-    /// Returns the desired state of the kernel.
     pub fn dataplane(&self, services: &ServiceTables) -> Dataplane {
         let mut plane = self.cluster.dataplane();
         for (holder, local) in self.sandboxes {

@@ -24,7 +24,6 @@ pub(super) struct Repairs {
 }
 
 impl Repairs {
-    /// Records the objects restored by a reconciliation.
     pub(super) fn record(&mut self, repaired: BTreeSet<String>, now: Instant) {
         let is_over = |last| now.duration_since(last) > self.pause() + SERIES;
         if self.last.is_none_or(is_over) {

@@ -26,11 +26,9 @@ use crate::{
 
 /// Delay in which changes are collected, so that a burst of tasks costs one reconciliation.
 const DEBOUNCE: Duration = Duration::from_millis(2);
-/// Interval of full reconciliations.
 pub(super) const RESYNC: Duration = Duration::from_secs(30);
 /// Delays after the kernel has rejected a change.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(200), RETRY_MAX);
-/// Maximum delay between retries.
 const RETRY_MAX: Duration = Duration::from_secs(5);
 /// Minimum time between reconciliations caused by kernel events, so that frequent changes do not
 /// keep the loop busy.
@@ -180,7 +178,6 @@ impl<K: HostKernel> Loop<K> {
         Inputs { source, assignments, own, end, sandboxes, host }
     }
 
-    /// Waits for a reason to reconcile.
     async fn next_cause(&mut self, due: Instant) -> Cause {
         let sandboxes = self.wanted.clone();
         let input_changed = input_changed(
@@ -292,7 +289,6 @@ async fn input_changed(
     }
 }
 
-/// Reason for a reconciliation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
     /// The assignments or the node's own state have changed, perhaps in nothing that concerns the

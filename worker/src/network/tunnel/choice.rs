@@ -15,7 +15,6 @@ const CORES_OF_ONE_LANE: usize = 2;
 /// second.
 const LANES: usize = 8;
 
-/// The selected implementation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Choice {
     /// The kernel, or the userspace process.
@@ -30,7 +29,6 @@ pub struct Choice {
 #[error("cannot use --wireguard kernel")]
 pub struct NoWireguard(#[source] KernelError);
 
-/// Settings of the daemon.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WireguardConfig {
     /// Requested implementation; `None`: select automatically.

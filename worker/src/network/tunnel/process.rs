@@ -42,7 +42,6 @@ const BACK_OFF: (Duration, Duration) = (Duration::from_millis(100), Duration::fr
 /// Reason why the process is not running.
 #[derive(Debug, thiserror::Error)]
 pub enum ProcessError {
-    /// The process cannot be started.
     #[error("failed to start the userspace WireGuard process")]
     Start(#[source] io::Error),
     /// It exited, or did not open its socket.
@@ -84,7 +83,6 @@ pub struct Process {
 }
 
 impl Process {
-    /// Creates a handle for the process of a run directory.
     pub fn new(program: Program, run_dir: &Path) -> Self {
         Self {
             program,
@@ -246,7 +244,6 @@ impl Process {
     }
 }
 
-/// Result of a compatibility check.
 enum Answer {
     Understood,
     Refused(String),

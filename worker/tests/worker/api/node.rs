@@ -175,7 +175,6 @@ impl Session {
         let _ = requests.send(ExecRequest { request: Some(request) }).await;
     }
 
-    /// Reads until the end.
     pub async fn rest(&mut self) -> Result<ExecResult, Status> {
         let mut result = ExecResult::default();
         while let Some(answer) = self.answers.message().await? {

@@ -30,7 +30,6 @@ struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
-    /// Sends the pending requests.
     fn flush(&mut self) {
         if self.pending.is_empty() {
             return;
