@@ -218,24 +218,28 @@ pub fn directories(args: &DaemonArgs) -> anyhow::Result<(PathBuf, PathBuf)> {
     Ok((state_dir.unwrap_or_else(|| STATE_DIR.into()), run_dir.unwrap_or_else(|| RUN_DIR.into())))
 }
 
-/// A plain level applies to Weft only; libraries log errors.
+/// Targets of the log in earlier releases, and their present names.
+const MOVED_TARGETS: [(&str, &str); 7] = [
+    ("weft_engine", "weft_docker_api"),
+    ("weft_proto", "weft_identity"),
+    ("weft_proto::tls", "weft_identity"),
+    ("weft_manager::raft", "weft_manager_store"),
+    ("weft_worker::container", "weft_worker_runtime"),
+    ("weft_worker::session", "weft_worker::agent::session"),
+    ("weft_worker::reconciler", "weft_worker::network::reconciler"),
+];
+
+/// A plain level applies to Weft only; libraries log errors. Targets match by prefix.
 fn log_filter(level: &str) -> String {
-    let bare = level.bytes().all(|byte| byte.is_ascii_alphabetic());
-    if bare {
-        let ours = [
-            "weft",
-            "weft_worker",
-            "weft_manager",
-            "weft_overlay",
-            "weft_dns",
-            "weft_proto",
-            "weft_image",
-        ];
-        let ours: Vec<_> = ours.iter().map(|name| format!("{name}={level}")).collect();
-        format!("error,{}", ours.join(","))
-    } else {
-        level.to_owned()
+    if level.bytes().all(|byte| byte.is_ascii_alphabetic()) {
+        return format!("error,weft={level}");
     }
+    let moved = level.split(',').filter_map(|directive| {
+        let (target, level) = directive.split_once('=')?;
+        let (_, present) = MOVED_TARGETS.iter().find(|(old, _)| *old == target)?;
+        Some(format!("{present}={level},"))
+    });
+    moved.chain([level.to_owned()]).collect()
 }
 
 /// Returns the WireGuard settings from the flag or the file, and the number of lanes from the
@@ -310,6 +314,13 @@ mod tests {
 
     /// Configuration file of the package.
     const EXAMPLE: &str = include_str!("../../deploy/weft.toml");
+
+    #[test]
+    fn log_filters_of_earlier_releases_select_the_moved_code() {
+        assert_eq!(log_filter("debug"), "error,weft=debug");
+        let old = "info,weft_manager::raft=debug";
+        assert_eq!(log_filter(old), format!("weft_manager_store=debug,{old}"));
+    }
 
     #[test]
     fn errors_are_one_line_with_the_line_number() {
