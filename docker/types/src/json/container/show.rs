@@ -192,19 +192,20 @@ fn long_mount(mut mount: v1::Mount) -> Mount {
 }
 
 fn bind(mount: &v1::Mount) -> String {
-    let mode = match (mount.read_only, mount.propagation.is_empty()) {
-        (false, true) => "",
-        (true, true) => ":ro",
-        (false, false) => ":rslave",
-        (true, false) => ":ro,rslave",
-    };
-    format!("{}:{}{mode}", mount.source, mount.target)
+    let is_slave = !mount.propagation.is_empty();
+    let all = [(mount.read_only, "ro"), (is_slave, "rslave"), (mount.volume_nocopy, "nocopy")];
+    let options =
+        Vec::from_iter(all.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)));
+    let colon = if options.is_empty() { "" } else { ":" };
+    format!("{}:{}{colon}{}", mount.source, mount.target, options.join(","))
 }
 
 fn tmpfs_options(mount: &v1::Mount) -> String {
     let size = (mount.tmpfs_size > 0).then(|| format!("size={}", mount.tmpfs_size));
     let mode = (mount.tmpfs_mode > 0).then(|| format!("mode={:o}", mount.tmpfs_mode));
-    size.into_iter().chain(mode).chain(mount.tmpfs_options.clone()).collect::<Vec<_>>().join(",")
+    let access = mount.read_only.then(|| "ro".to_owned());
+    let options = [access, size, mode].into_iter().flatten().chain(mount.tmpfs_options.clone());
+    options.collect::<Vec<_>>().join(",")
 }
 
 /// Groups bindings by their container ports.
