@@ -110,7 +110,10 @@ services:
       {test: 'true', interval: 1s, timeout: 2s, start_period: 3s, start_interval: 4s, retries: 5}
     secrets: [{source: key, target: k, uid: 1, gid: 2, mode: 0440}]
     configs: [{source: page, target: /p, uid: 3, gid: 4, mode: 0400}]
-    volumes: ['/srv:/srv:ro,rslave', 'data:/data:nocopy']
+    volumes:
+      - {type: bind, source: /srv, target: /srv, read_only: true,
+         bind: {propagation: rslave, create_host_path: true}}
+      - data:/data:nocopy
     tmpfs: ['/run:size=1m,mode=700,exec']
     networks: {back: {aliases: [www]}}
     ports:
