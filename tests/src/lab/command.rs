@@ -40,6 +40,27 @@ impl Output {
         self.text().unwrap_or_else(|output| panic!("command failed: {output}"))
     }
 
+    /// Succeeds if the command did, with exactly this output. For [`crate::eventually`].
+    pub fn is(&self, expected: &str) -> Result<(), String> {
+        let text = self.text()?;
+        if text == expected { Ok(()) } else { Err(text) }
+    }
+
+    /// Like [`Self::is`], for a part of the output.
+    pub fn has(&self, part: &str) -> Result<(), String> {
+        let text = self.text()?;
+        if text.contains(part) { Ok(()) } else { Err(text) }
+    }
+
+    /// Checks that the command succeeded, and that its output contains all these parts.
+    #[track_caller]
+    pub fn prints(&self, parts: &[&str]) {
+        let text = self.ok();
+        for part in parts {
+            assert!(text.contains(part), "output without {part:?}: {self}");
+        }
+    }
+
     /// Checks that the command failed with this exit code, and that its error contains all these
     /// words.
     #[track_caller]

@@ -85,9 +85,9 @@ fn manager_is_locked_after_a_restart_until_it_is_unlocked() {
     second.container_named("own").exec(&["true"]).ok();
     second.cli("restart -t 0 own").ok();
     eventually("the others report the locked manager as unreachable", PATIENCE, || {
-        let list =
-            first.weft(&["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"]).text()?;
-        if list.contains("n2 Unreachable") { Ok(()) } else { Err(list) }
+        first
+            .weft(&["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"])
+            .has("n2 Unreachable")
     });
 
     // The locked manager does not have the next key yet.
@@ -133,8 +133,7 @@ fn locked_cluster_is_recovered_with_its_unlock_key() {
     let token = lab.token("worker");
     let secrets = ["PRIVATE KEY", &token[token.len() - 25..], &key[9..]];
     let file = lab.dir().join("cluster.backup").display().to_string();
-    let said = first.weft(&["cluster", "backup", &file]).ok();
-    assert!(said.contains("encrypted with the current unlock key"), "{said}");
+    first.weft(&["cluster", "backup", &file]).prints(&["encrypted with the current unlock key"]);
     first.restart();
     assert_eq!(find_secrets(&first.state_dir(), &secrets), Vec::<String>::new());
     let force = "cluster init --force-new-cluster";

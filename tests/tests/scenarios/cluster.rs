@@ -132,8 +132,7 @@ fn listen_and_advertise_addresses_of_init_and_join() {
     };
     let listens = |host: &Host, wanted: &str| {
         host.eventually("the cluster port is open", 30, |host| {
-            let found = host.sh("ss -ltnH | awk '{print $4}'").text()?;
-            if found == wanted { Ok(()) } else { Err(found) }
+            host.sh("ss -ltnH | awk '{print $4}'").is(wanted)
         });
     };
 
@@ -168,8 +167,7 @@ fn renumber(host: &Host, address: &str) {
 fn wait_for_address(lab: &Lab, node: &str, address: &str) {
     eventually(&format!("{node} is ready at {address}"), PATIENCE, || {
         let format = "{{.Status.State}} {{.Status.Addr}}";
-        let said = lab.host(1).weft(&["node", "inspect", "-f", format, node]).text()?;
-        if said == format!("ready {address}") { Ok(()) } else { Err(said) }
+        lab.host(1).weft(&["node", "inspect", "-f", format, node]).is(&format!("ready {address}"))
     });
 }
 
@@ -198,16 +196,14 @@ fn node_is_reachable_after_its_address_changes() {
 fn raft_log_reaches_a_manager_at_its_new_address() {
     let lab = Lab::cluster("moved-manager", 3, 0);
     eventually("all three managers vote", PATIENCE, || {
-        let voters = lab.host(1).weft(&["info", "--format", "{{len .Raft.Voters}}"]).text()?;
-        if voters == "3" { Ok(()) } else { Err(voters) }
+        lab.host(1).weft(&["info", "--format", "{{len .Raft.Voters}}"]).is("3")
     });
     renumber(lab.host(2), "10.99.0.22");
     wait_for_address(&lab, "n2", "10.99.0.22");
     lab.network("shop", "10.20.0.0/24");
     // The node's copy of the Raft log has the new address.
     eventually("n2 has the new address in its log", PATIENCE, || {
-        let info = lab.host(2).weft(&["info", "--format", "{{json .Raft}}"]).text()?;
-        if info.contains("10.99.0.22:2377") { Ok(()) } else { Err(info) }
+        lab.host(2).weft(&["info", "--format", "{{json .Raft}}"]).has("10.99.0.22:2377")
     });
 }
 
@@ -269,8 +265,7 @@ fn worker_answers_read_requests_or_names_a_manager() {
         assert!(list.stdout.lines().any(|found| found == line), "{line}: {list}");
     }
     assert_eq!(list.stderr, "");
-    let info = worker.weft(&["info"]).ok();
-    assert!(info.contains("Managers: 1\n") && info.contains("Nodes: 3\n"), "{info}");
+    worker.weft(&["info"]).prints(&["Managers: 1\n", "Nodes: 3\n"]);
 
     // The worker knows all members of networks that its tasks use, including those on other nodes.
     let peers = "{{(index .IPAM.Config 0).Subnet}} {{range .Containers}}{{.Name}}{{end}} \
@@ -377,11 +372,9 @@ fn nodes_are_promoted_demoted_and_removed() {
     host.cli("node demote n1").refused(1, &["last"]);
     host.cli("node promote n2").ok();
     eventually("n2 is a manager", PATIENCE, || {
-        let said = lab
-            .host(2)
+        lab.host(2)
             .weft(&["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"])
-            .text()?;
-        if said.contains("n2 Reachable") { Ok(()) } else { Err(said) }
+            .has("n2 Reachable")
     });
     host.cli("node demote n2").ok();
     eventually("n2 is a worker again", PATIENCE, || {
@@ -398,14 +391,12 @@ fn nodes_are_promoted_demoted_and_removed() {
     lab.serve("web", &["--network", "shop", "--replicas", "3"]);
     host.cli("node rm --force n3").ok();
     eventually("the tasks of the removed node run elsewhere", PATIENCE, || {
-        let list = host.cli("service ls --format {{.Replicas}}").text()?;
-        if list == "3/3" { Ok(()) } else { Err(list) }
+        host.cli("service ls --format {{.Replicas}}").is("3/3")
     });
     assert_eq!(host.cli("node ls -q").ok().lines().count(), 2);
     // The node's open streams are rejected, and the node reports it.
     eventually("the removed node reports that it is not a member", PATIENCE, || {
-        let info = lab.host(3).weft(&["info"]).text()?;
-        if info.contains("is not a member") { Ok(()) } else { Err(info) }
+        lab.host(3).weft(&["info"]).has("is not a member")
     });
     // The node can join again as a new one.
     lab.host(3).cli("cluster leave --force");

@@ -70,15 +70,13 @@ fn task_containers_support_logs_ps_inspect_stop_and_kill() {
     assert!(address.contains(&format!("{told}/24")), "{address}");
     let pid = shown["State"]["Pid"].as_u64().expect("pid");
     assert!(host.sh(&format!("readlink /proc/{pid}/ns/net")).ok().starts_with("net:["));
-    let list = host.weft(&["ps", "--format", "{{.ID}} {{.Names}} {{.Status}}"]).ok();
-    assert!(list.contains("web.1") && list.contains("Up"), "{list}");
+    host.weft(&["ps", "--format", "{{.ID}} {{.Names}} {{.Status}}"]).prints(&["web.1", "Up"]);
     assert_eq!(host.cli("ps -q --filter network=none-such").ok(), "");
 
     // A container that handles SIGTERM is shown with its own exit code.
     host.weft(&["stop", web.id()]).ok();
     host.eventually("the container exits with its own code", 5, |host| {
-        let list = host.weft(&["ps", "-a", "--format", "{{.Names}} {{.Status}}"]).text()?;
-        if list.contains("Exited (3)") { Ok(()) } else { Err(list) }
+        host.weft(&["ps", "-a", "--format", "{{.Names}} {{.Status}}"]).has("Exited (3)")
     });
     assert!(host.weft(&["logs", web.id()]).stdout.contains("asked\n"));
     lab.service(
@@ -89,11 +87,9 @@ fn task_containers_support_logs_ps_inspect_stop_and_kill() {
     let other = host.container("other");
     host.weft(&["kill", other.id()]).ok();
     host.eventually("the container is killed", 5, |host| {
-        let list = host.weft(&["ps", "-a", "--format", "{{.Names}} {{.Status}}"]).text()?;
-        if list.contains("Exited (137)") { Ok(()) } else { Err(list) }
+        host.weft(&["ps", "-a", "--format", "{{.Names}} {{.Status}}"]).has("Exited (137)")
     });
-    let logs = host.cli("service logs web").ok();
-    assert!(logs.contains("to out"), "{logs}");
+    host.cli("service logs web").prints(&["to out"]);
 }
 
 #[test]
@@ -202,8 +198,8 @@ fn containers_are_isolated_and_cannot_read_keys_of_the_host() {
     // Changes in the container do not affect the host.
     c.sh(&format!("echo mine > {}/probe", lab.dir().display())).ok();
     assert!(!lab.dir().join("probe").exists());
-    let status = c.sh("grep -E '^(CapEff|NoNewPrivs|Seccomp):' /proc/self/status").ok();
-    assert!(status.contains("NoNewPrivs:\t0") && status.contains("Seccomp:\t2"), "{status}");
+    c.sh("grep -E '^(CapEff|NoNewPrivs|Seccomp):' /proc/self/status")
+        .prints(&["NoNewPrivs:\t0", "Seccomp:\t2"]);
     assert_ne!(c.sh("mount -t tmpfs none /mnt").code, 0);
     assert_ne!(c.sh("unshare -U true").code, 0);
     assert_eq!(c.sh("cat /proc/1/cmdline | tr '\\0' ' '").ok(), "sleep 1000000");

@@ -65,8 +65,7 @@ fn managers_with_full_disks_reject_writes_and_recover() {
     eventually("writes succeed, including by the manager with the full disk", PATIENCE, || {
         create(lab.host(first), "meanwhile").text()
     });
-    let info = lab.host(first).weft(&["info"]).ok();
-    assert!(info.contains("disk is nearly full"), "{info}");
+    lab.host(first).weft(&["info"]).prints(&["disk is nearly full"]);
 
     for host in lab.hosts().filter(|host| host.name() != format!("n{first}")) {
         fill(host);
@@ -76,8 +75,7 @@ fn managers_with_full_disks_reject_writes_and_recover() {
         if said.stderr.contains("disk") { Ok(said) } else { Err(said.to_string()) }
     });
     refused.refused(1, &["disk", "free disk space"]);
-    let list = lab.host(second).cli("network ls --format {{.Name}}").ok();
-    assert!(list.contains("before") && list.contains("meanwhile"), "{list}");
+    lab.host(second).cli("network ls --format {{.Name}}").prints(&["before", "meanwhile"]);
 
     for host in lab.hosts() {
         delete_filler(host);
@@ -118,8 +116,7 @@ fn start_again_on_full_disks(lab: &Lab) {
             host.start();
         }
         eventually("networks are listed", PATIENCE, || {
-            let list = lab.host(1).cli("network ls --format {{.Name}}").text()?;
-            if list.contains("before") { Ok(()) } else { Err(list) }
+            lab.host(1).cli("network ls --format {{.Name}}").has("before")
         });
         lab.nodes_ready(lab.hosts().count());
     }

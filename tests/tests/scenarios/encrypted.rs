@@ -293,8 +293,7 @@ fn keys_of_removed_nodes_are_deleted() {
     lab.host(3).kill9();
     eventually("the node is reported as down", PATIENCE, || {
         let list = lab.host(1).weft(&["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]);
-        let list = list.text()?;
-        if list.contains("n3 Down") { Ok(()) } else { Err(list) }
+        list.has("n3 Down")
     });
     lab.host(1).cli("node rm --force n3").ok();
     for (host, left) in [(lab.host(1), 2), (lab.host(2), 1)] {

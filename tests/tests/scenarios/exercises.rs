@@ -96,8 +96,7 @@ fn containers_on_the_default_network_reach_each_other() {
     let shown = &host.cli("network inspect bridge").json()[0];
     assert_eq!(shown["Containers"].as_object().map(serde_json::Map::len), Some(2));
     assert!(host.sh("ip link show weft0").ok().contains("weft0"));
-    let ports = host.cli("port web1").ok();
-    assert!(ports.contains("80/tcp -> 0.0.0.0:8080"), "{ports}");
+    host.cli("port web1").prints(&["80/tcp -> 0.0.0.0:8080"]);
     host.cli("rm -f web1 web2").ok();
     let left = host.cli("ps -aq").ok();
     assert_eq!(left, "");
@@ -310,16 +309,14 @@ fn direct_link_connects_two_containers() {
     let host = lab.host(1);
     let one = client(&lab, "one", &["--network", "none"]);
     let two = client(&lab, "two", &["--network", "none"]);
-    let said = host.cli("p2p --subnet 10.1.1.0/30 one two").ok();
-    assert!(said.contains("10.1.1.1/30") && said.contains("10.1.1.2/30"), "{said}");
+    host.cli("p2p --subnet 10.1.1.0/30 one two").prints(&["10.1.1.1/30", "10.1.1.2/30"]);
     one.pings("10.1.1.2");
     two.pings("10.1.1.1");
     let hops = one.exec(&["ping", "-c1", "-t1", "10.1.1.2"]);
     assert_eq!(hops.code, 0, "the link has more than one hop: {hops}");
     host.cli("rm -f two").ok();
     one.eventually("the link is removed with the other container", SOON, |one| {
-        let links = one.sh("ls /sys/class/net").text()?;
-        if links == "lo" { Ok(()) } else { Err(links) }
+        one.sh("ls /sys/class/net").is("lo")
     });
 }
 
@@ -378,8 +375,9 @@ fn macvlan_network_works_in_vepa_mode() {
     let one = client(&lab, "one", &["--network", "lan", "--ip", "10.98.0.8"]);
     let two = client(&lab, "two", &["--network", "lan", "--ip", "10.98.0.9"]);
     let pid = one.pid().expect("the container runs");
-    let link = lab.host(1).sh(&format!("nsenter -t {pid} -n ip -d link show eth0")).ok();
-    assert!(link.contains("macvlan mode vepa"), "{link}");
+    lab.host(1)
+        .sh(&format!("nsenter -t {pid} -n ip -d link show eth0"))
+        .prints(&["macvlan mode vepa"]);
     lab.host(2).sh("ip addr add 10.98.0.1/24 dev eth0").ok();
     for member in ["10.98.0.8", "10.98.0.9"] {
         lab.host(2).sh(&format!("busybox ping -c1 -W2 {member}")).ok();

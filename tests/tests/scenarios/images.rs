@@ -36,10 +36,7 @@ fn load(lab: &Lab, host: &Host, name: &str, count: usize) -> String {
 /// Waits until the output of a command contains a text.
 #[track_caller]
 fn shows(host: &Host, args: &[&str], text: &str) {
-    eventually(&format!("{args:?} shows {text:?}"), TIMEOUT, || {
-        let shown = host.weft(args).text()?;
-        if shown.contains(text) { Ok(()) } else { Err(shown) }
-    });
+    eventually(&format!("{args:?} shows {text:?}"), TIMEOUT, || host.weft(args).has(text));
 }
 
 /// Drops the packets of the registry after some KiB, until [`resume`].
@@ -186,8 +183,7 @@ fn volumes_are_filled_at_create_and_pruned(lab: &Lab, host: &Host) {
     host.cli("run -d web:1").ok();
     let count = || host.cli("volume ls -q").ok().lines().count();
     assert_eq!(count(), 4);
-    let pruned = host.cli("system prune -f --volumes").ok();
-    assert!(pruned.contains("Deleted Volumes:"), "{pruned}");
+    host.cli("system prune -f --volumes").prints(&["Deleted Volumes:"]);
     assert_eq!(count(), 3);
     host.cli("volume inspect bound fresh").ok();
 }

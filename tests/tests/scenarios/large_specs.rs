@@ -23,8 +23,7 @@ fn tasks_with_large_specs_start_and_do_not_stay_in_the_assignments() {
     weft(&lab, "service scale -d big=1000").refused(1, &["--replicas", "hint: "]);
     let all_run = || {
         eventually("all tasks run", TIMEOUT, || {
-            let shown = weft(&lab, "service ls --format {{.Replicas}}").text()?;
-            if shown == "12/12" { Ok(()) } else { Err(shown) }
+            weft(&lab, "service ls --format {{.Replicas}}").is("12/12")
         });
     };
     all_run();

@@ -66,9 +66,7 @@ fn leaving_the_cluster_removes_all_its_state() {
     lab.host(1).cli("node rm n2").ok();
     lab.join(2, "worker");
     eventually("the node is ready", PATIENCE, || {
-        let list =
-            lab.host(1).weft(&["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]).text()?;
-        if list.contains("n2 Ready") { Ok(()) } else { Err(list) }
+        lab.host(1).weft(&["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]).has("n2 Ready")
     });
     lab.host(1).cli("cluster leave --force").ok();
     wait_clean(&lab, 1, &clean[0]);
@@ -124,8 +122,7 @@ fn removed_while_cut_off(name: &str) -> (Lab, String) {
     lab.cut(3);
     eventually("n3 is down", PATIENCE, || {
         let list = lab.host(1).weft(&["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]);
-        let list = list.text()?;
-        if list.contains("n3 Down") { Ok(()) } else { Err(list) }
+        list.has("n3 Down")
     });
     let said = lab.host(1).cli("node rm n3");
     assert_eq!(said.ok(), "n3");
@@ -164,8 +161,7 @@ fn removed_node_stops_its_tasks_and_releases_their_addresses() {
     lab.heal();
     eventually("the network is unused", PATIENCE, || lab.host(1).cli("network rm shop").text());
     assert!(lab.host(3).containers("away").is_empty(), "the container still runs");
-    let info = lab.host(3).weft(&["info"]).ok();
-    assert!(info.contains("is not a member"), "{info}");
+    lab.host(3).weft(&["info"]).prints(&["is not a member"]);
     // The tasks do not start again with the daemon, and the node can leave and join.
     lab.host(3).restart();
     assert!(lab.host(3).containers("away").is_empty());
@@ -183,8 +179,5 @@ fn forced_removal_releases_the_addresses_of_an_unreachable_node() {
     lab.host(1).cli("node rm --force n3").refused(1, &["n3"]);
     // The node still stops its tasks when it is connected again.
     lab.heal();
-    eventually("the container has ended", PATIENCE, || {
-        let left = lab.host(3).cli("ps -q").text()?;
-        if left.is_empty() { Ok(()) } else { Err(left) }
-    });
+    eventually("the container has ended", PATIENCE, || lab.host(3).cli("ps -q").is(""));
 }

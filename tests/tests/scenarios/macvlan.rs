@@ -51,8 +51,7 @@ fn containers_are_on_the_segment_of_the_hosts() {
     let (first, second) = (assigned_address(&one), assigned_address(&two));
     assert_ne!(first, second);
     let pid = one.pid().expect("the container runs");
-    let link = host.sh(&format!("nsenter -t {pid} -n ip -d link show eth0")).ok();
-    assert!(link.contains("macvlan mode bridge"), "{link}");
+    host.sh(&format!("nsenter -t {pid} -n ip -d link show eth0")).prints(&["macvlan mode bridge"]);
     assert_eq!(one.sh("ip route | grep default").ok().split(' ').nth(2), Some("10.99.0.254"));
     one.pings(&second);
     two.pings(&first);
@@ -154,8 +153,7 @@ fn invalid_options_and_missing_devices_are_reported() {
         if list.lines().any(told) { Ok(()) } else { Err(list) }
     });
     host.eventually("the cut-off error names the device in the way", 40, |host| {
-        let list = host.cli("service ps blocked").text()?;
-        if list.contains("device leftover") { Ok(()) } else { Err(list) }
+        host.cli("service ps blocked").has("device leftover")
     });
     let near = ["--network", "dmz", "--constraint", "node.hostname==n1"];
     lab.service("near", &near, &["sleep", "1000000"]);

@@ -68,8 +68,7 @@ fn names_of_services_tasks_and_containers_resolve() {
             assert!(back.contains(&task.id()[..12]) || back.contains("web"), "{back}");
         }
     }
-    let back = c.sh(&format!("nslookup {web} 127.0.0.11")).ok();
-    assert!(back.contains("web.shop"), "{back}");
+    c.sh(&format!("nslookup {web} 127.0.0.11")).prints(&["web.shop"]);
     // A known name without IPv6 addresses has an empty reply, not an error.
     let six = c.sh("nslookup -type=aaaa web 127.0.0.11");
     assert!(!six.stdout.contains("NXDOMAIN"), "{six}");

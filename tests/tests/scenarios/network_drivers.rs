@@ -113,8 +113,7 @@ fn tasks_wait_for_their_driver_and_use_its_network_across_nodes() {
     runs(&lab, "a");
     runs(&lab, "b");
     let plugins = "{{range .Description.Engine.Plugins}}{{.Type}}={{.Name}},{{end}}";
-    let plugins = one.weft(&["node", "inspect", "-f", plugins, "n2"]).ok();
-    assert!(plugins.contains("IPAM=mesh,") && plugins.contains("Network=mesh,"), "{plugins}");
+    one.weft(&["node", "inspect", "-f", plugins, "n2"]).prints(&["IPAM=mesh,", "Network=mesh,"]);
     second.holds("endpoint join network");
     second.is_called(&["DiscoverNew", r#""BindAddress": "10.99.0.2", "Self": true"#]);
 
@@ -283,8 +282,8 @@ fn driver_may_do_what_docker_tolerates() {
     driver.write("lower", "");
     let addresses = "--ipam-driver mesh --ipam-opt placeholder=1";
     host.cli(&format!("network create -d mesh -o tun=1 --attachable {addresses} blue")).ok();
-    let shown = lab.try_run(&["--rm", "--network", "blue"], &["ip", "route"]).ok();
-    assert!(shown.contains("src 10.77.0.253") && shown.contains("224.0.0.0/4 dev eth0"), "{shown}");
+    lab.try_run(&["--rm", "--network", "blue"], &["ip", "route"])
+        .prints(&["src 10.77.0.253", "224.0.0.0/4 dev eth0"]);
     driver.is_called(&["RequestPool", r#""AddressSpace": "all""#]);
     driver.is_called(&["CreateEndpoint", r#"exposedports": []"#, r#"portmap": []"#]);
     remove_networks(host, &["blue"]);
@@ -318,8 +317,8 @@ fn driver_chooses_name_and_mac_address_of_an_interface_or_provides_none() {
     host.cli("rm -f guest").ok();
 
     host.cli(&format!("{create} -o inside=1 -o gateway=1 --subnet 10.31.0.0/24 red")).ok();
-    let routes = lab.try_run(&["--rm", "--network", "red"], &["ip", "route"]).ok();
-    assert!(routes.contains("default via 10.31.0.1 dev own0"), "{routes}");
+    lab.try_run(&["--rm", "--network", "red"], &["ip", "route"])
+        .prints(&["default via 10.31.0.1 dev own0"]);
     remove_networks(host, &["blue", "green", "red"]);
     driver.holds("");
 }
@@ -389,6 +388,5 @@ fn driver_assigns_the_addresses_of_a_stack() {
 
     let segment = "-d macvlan --scope swarm -o parent=eth0 --subnet 10.33.0.0/24";
     host.cli(&format!("network create {segment} --ipam-driver mesh --attachable lan")).ok();
-    let shown = lab.try_run(&["--rm", "--network", "lan"], &["ip", "address"]).ok();
-    assert!(shown.contains("10.33.0.253/24"), "{shown}");
+    lab.try_run(&["--rm", "--network", "lan"], &["ip", "address"]).prints(&["10.33.0.253/24"]);
 }

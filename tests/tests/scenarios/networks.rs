@@ -266,8 +266,7 @@ fn containers_have_external_access_and_networks_are_isolated() {
     lab.host(1).sh("nft flush ruleset").ok();
     check_isolation("without nftables rules");
     lab.host(1).eventually("the nftables rules are restored", 3, |host| {
-        let rules = host.sh("nft list tables").text()?;
-        if rules.contains(" weft") { Ok(()) } else { Err(rules) }
+        host.sh("nft list tables").has(" weft")
     });
     web.eventually("an external server responds again", 5, |c| c.tcp("10.99.0.254", 8080));
     assert_ne!(

@@ -108,8 +108,7 @@ fn service_logs_skip_tasks_without_a_container_and_end_with_a_job() {
     let mount = "--mount type=bind,source=/missing,target=/m";
     host.cli(&format!("service create -d --name bad {mount} {image} true")).ok();
     eventually("a task has failed", TIMEOUT, || {
-        let tasks = host.cli("service ps --no-trunc bad").text()?;
-        if tasks.contains("/missing") { Ok(()) } else { Err(tasks) }
+        host.cli("service ps --no-trunc bad").has("/missing")
     });
     assert_eq!(host.cli("service logs bad").ok(), "");
 

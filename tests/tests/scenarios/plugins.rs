@@ -46,10 +46,7 @@ fn containerd_connects_containers_by_cni() {
         --mount type=bind,src=/opt/resolv.conf,dst=/etc/resolv.conf,options=bind \
         --rootfs /opt/root job /bin/sh -c 'nc web 80 </dev/null && ping -c 1 default-job'";
     host.sh(run).ok();
-    host.eventually("the container is detached", 20, |host| {
-        let left = host.cli("attach ls -q").text()?;
-        if left.is_empty() { Ok(()) } else { Err(left) }
-    });
+    host.eventually("the container is detached", 20, |host| host.cli("attach ls -q").is(""));
 
     // Operations that containerd does not use.
     let external = ExternalNetns::new(host, "one");
@@ -199,8 +196,8 @@ fn driver_changes_neither_a_chosen_mac_address_nor_the_names_on_an_old_network()
     std::fs::remove_dir_all(host.state_dir().join("local/plugin-networks")).unwrap();
     host.start();
     host.cli("network rm blue").refused(1, &["one"]);
-    let link = lab.try_run(&["--rm", "--network", "blue"], &["ip", "link", "show", "eth0"]).ok();
-    assert!(link.contains("ee:00:00:00:00:07"), "{link}");
+    lab.try_run(&["--rm", "--network", "blue"], &["ip", "link", "show", "eth0"])
+        .prints(&["ee:00:00:00:00:07"]);
 }
 
 #[test]

@@ -40,8 +40,9 @@ fn joins(lab: &Lab, n: usize, role: &str, rest: &str) {
 fn is_ready_at(lab: &Lab, node: &str, address: &str) {
     eventually(&format!("{node} is ready at {address}"), TIMEOUT * 2, || {
         let format = "{{.Status.State}} {{.Status.Addr}} {{.Status.DataPathAddr}}";
-        let said = lab.host(1).weft(&["node", "inspect", "-f", format, node]).text()?;
-        if said == format!("ready {address} {address}") { Ok(()) } else { Err(said) }
+        lab.host(1)
+            .weft(&["node", "inspect", "-f", format, node])
+            .is(&format!("ready {address} {address}"))
     });
 }
 
@@ -125,8 +126,7 @@ fn managers_and_workers_of_two_clouds_form_one_cluster() {
     is_ready_at(&lab, "n3", "198.51.100.33");
     all_reach_all(&lab);
     lab.host(3).eventually("the moved manager follows the log", 30, |host| {
-        let info = host.weft(&["info", "--format", "{{json .Raft}}"]).text()?;
-        if info.contains("198.51.100.33:2377") { Ok(()) } else { Err(info) }
+        host.weft(&["info", "--format", "{{json .Raft}}"]).has("198.51.100.33:2377")
     });
 }
 
@@ -153,8 +153,7 @@ fn twin_machines_need_no_option_and_follow_a_manager_to_its_new_address() {
     });
     is_ready_at(&lab, &worker, &public(2));
     eventually("both nodes run a task", TIMEOUT, || {
-        let running = weft(&lab, "service ls --format {{.Replicas}}").text()?;
-        if running == "2/2" { Ok(()) } else { Err(running) }
+        weft(&lab, "service ls --format {{.Replicas}}").is("2/2")
     });
     all_reach_all(&lab);
 }

@@ -182,8 +182,7 @@ fn addresses_modes_and_options_of_ports_take_effect() {
 
 fn shows(lab: &Lab, service: &str, error: &str) {
     eventually("a task shows the error", TIMEOUT, || {
-        let tasks = weft(lab, &format!("service ps --no-trunc {service}")).text()?;
-        if tasks.contains(error) { Ok(()) } else { Err(tasks) }
+        weft(lab, &format!("service ps --no-trunc {service}")).has(error)
     });
 }
 

@@ -93,8 +93,7 @@ fn remaining_manager_recovers_the_cluster_and_lost_ones_return_as_workers() {
     lab.host(3).start();
     lab.nodes_ready(4);
     eventually("the other former manager is a worker", PATIENCE, || {
-        let info = lab.host(3).weft(&["info"]).text()?;
-        if info.contains("Is Manager: false") { Ok(()) } else { Err(info) }
+        lab.host(3).weft(&["info"]).has("Is Manager: false")
     });
     assert_eq!(managers(alone), Ok(vec!["n1".to_owned(), "n2".to_owned()]));
     let said = alone.cli("node promote n2 n3").ok();

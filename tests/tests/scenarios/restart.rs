@@ -181,8 +181,8 @@ fn manual_changes_are_repaired_and_foreign_objects_remain() {
         assert!(now > counted, "nothing was repaired after `{change}`");
         counted = now;
     }
-    let theirs = host.sh("ip link show br-theirs && ip route show 192.0.2.0/24 && ip rule").ok();
-    assert!(theirs.contains("via 10.99.0.254") && theirs.contains("lookup 77"), "{theirs}");
+    host.sh("ip link show br-theirs && ip route show 192.0.2.0/24 && ip rule")
+        .prints(&["via 10.99.0.254", "lookup 77"]);
 }
 
 /// Returns whether all differences are properties that a new link always gets: its index, and the

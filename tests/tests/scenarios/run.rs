@@ -61,8 +61,7 @@ fn containers_get_their_names_ports_and_addresses() {
         host.run(&[&peer, "tcp", address, "8080"]).ok();
     }
     lab.outside(&format!("{peer} tcp {own} 8080")).ok();
-    let port = host.cli("port web").ok();
-    assert!(port.contains("80/tcp -> 0.0.0.0:8080"), "{port}");
+    host.cli("port web").prints(&["80/tcp -> 0.0.0.0:8080"]);
 
     // A port that a container or another program uses prevents the start.
     let taken = ask(&lab, &["-p", "8080:80"], &["true"]);

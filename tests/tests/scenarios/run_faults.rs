@@ -264,8 +264,7 @@ fn containers_run_without_the_daemon_and_ended_ones_are_detected() {
     other.run(&[&lab.peer(), "tcp", &host.ip(), "8080"]).ok();
     // All containers end while the daemon is down.
     host.eventually("the containers have ended", SOON, |host| {
-        let left = host.sh("pgrep -fc '[g]ate/open' || true").text()?;
-        if left == "0" { Ok(()) } else { Err(left) }
+        host.sh("pgrep -fc '[g]ate/open' || true").is("0")
     });
     std::fs::remove_file(gate.join("open")).expect("the file exists");
     host.start();

@@ -102,8 +102,7 @@ fn hosts_and_hostname_files_follow_the_options() {
     host.cli("network connect --ip 10.20.0.10 shop other").ok();
     let line = format!("10.20.0.10\t{}", &other[..12]);
     host.eventually("the hosts file has the second address", SOON, |host| {
-        let hosts = host.container_named("other").exec(&["cat", "/etc/hosts"]).text()?;
-        if hosts.contains(&line) { Ok(()) } else { Err(hosts) }
+        host.container_named("other").exec(&["cat", "/etc/hosts"]).has(&line)
     });
 }
 

@@ -136,8 +136,7 @@ fn services_are_scaled_updated_and_placed() {
     assert_eq!(per_node(&all).len(), 3);
     host.cli("node update --availability drain n3").ok();
     eventually("the drained node has no tasks", Duration::from_secs(30), || {
-        let left = lab.host(3).cli("ps -q").text()?;
-        if left.is_empty() { Ok(()) } else { Err(left) }
+        lab.host(3).cli("ps -q").is("")
     });
     let web =
         eventually("the tasks of the drained node run elsewhere", Duration::from_secs(20), || {
@@ -151,8 +150,7 @@ fn services_are_scaled_updated_and_placed() {
     let ls = host.weft(&["node", "ls", "--format", "{{.Hostname}} {{.Availability}}"]).ok();
     assert!(ls.to_lowercase().contains("n3 active"), "{ls}");
 
-    let ps = host.cli("node ps n2 --format {{.Name}}").ok();
-    assert!(ps.contains("east.1") && ps.contains("east.2"), "{ps}");
+    host.cli("node ps n2 --format {{.Name}}").prints(&["east.1", "east.2"]);
     host.cli("service rm web east west all").ok();
     eventually("all containers are removed", Duration::from_secs(20), || {
         let left: String = lab

@@ -36,8 +36,7 @@ fn objects(host: &Host) -> String {
 #[track_caller]
 fn serves(host: &Host, port: u16, expected: &str) {
     eventually("the published port answers", TIMEOUT, || {
-        let page = host.sh(&format!("timeout 3 busybox wget -qO- 127.0.0.1:{port}")).text()?;
-        if page == expected { Ok(()) } else { Err(page) }
+        host.sh(&format!("timeout 3 busybox wget -qO- 127.0.0.1:{port}")).is(expected)
     });
 }
 

@@ -11,8 +11,7 @@ const LONG: Duration = Duration::from_secs(9);
 
 fn has_status(asked: &Host, node: &Host, wanted: &str) -> Result<(), String> {
     let line = format!("node ls -f name={} --format {{{{.Status}}}}", node.name());
-    let status = asked.cli(&line).text()?;
-    if status == wanted { Ok(()) } else { Err(status) }
+    asked.cli(&line).is(wanted)
 }
 
 /// Does what the systemd unit does after the daemon's exit, when the host shuts down.
@@ -39,8 +38,7 @@ fn tasks_of_a_stopped_leader_serve_until_they_end_or_the_host_shuts_down() {
 
     lab.outside(&format!("kill -9 {single}")).ok();
     eventually("the end of a task is reported", TIMEOUT, || {
-        let errors = other.cli("service ps single --no-trunc --format {{.Error}}").text()?;
-        if errors.contains("non-zero exit (137)") { Ok(()) } else { Err(errors) }
+        other.cli("service ps single --no-trunc --format {{.Error}}").has("non-zero exit (137)")
     });
 
     shut_down(host);

@@ -30,8 +30,8 @@ fn update_is_planned_and_rolled_back_when_a_task_fails() {
         "Running throughout: at least 1",
     ];
     assert_eq!(plan, expected.join("\n"));
-    let plan = sh("weft service update --plan --reserve-memory 900000g web").ok();
-    assert!(plan.contains("Would not converge: no suitable node (insufficient"), "{plan}");
+    sh("weft service update --plan --reserve-memory 900000g web")
+        .prints(&["Would not converge: no suitable node (insufficient"]);
     for (flags, code, error) in [
         ("--update-max-failure-ratio NaN", 2, "from 0 to 1"),
         ("--rollback-failure-action rollback", 1, "pause or continue"),

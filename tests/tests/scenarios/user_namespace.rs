@@ -33,8 +33,7 @@ fn unprivileged_host_runs_tasks_of_a_cluster() {
     guest.restart();
     eventually("names resolve after a restart", TIMEOUT, || near.lookup("far"));
     eventually("doctor names the user namespace", TIMEOUT, || {
-        let report = guest.weft(&["doctor"]).text()?;
-        if report.contains("unprivileged LXC guest") { Ok(()) } else { Err(report) }
+        guest.weft(&["doctor"]).has("unprivileged LXC guest")
     });
 }
 

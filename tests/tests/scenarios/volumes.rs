@@ -16,8 +16,7 @@ const ERRORS: &str = "weft service ps db --no-trunc --format '{{.Error}}'";
 #[track_caller]
 fn shows(lab: &Lab, script: &str, expected: &str) {
     eventually(&format!("{script} shows {expected}"), TIMEOUT, || {
-        let text = shell(lab, 1, script).text()?;
-        if text.contains(expected) { Ok(()) } else { Err(text) }
+        shell(lab, 1, script).has(expected)
     });
 }
 
@@ -38,8 +37,7 @@ fn create_db(lab: &Lab, flags: &str) -> Output {
 fn remove_service(lab: &Lab, name: &str) -> Output {
     let removed = shell(lab, 1, &format!("weft service rm {name}"));
     eventually("the containers are gone", TIMEOUT, || {
-        let left = shell(lab, 2, &format!("weft ps -aq -f service={name}")).text()?;
-        if left.is_empty() { Ok(()) } else { Err(left) }
+        shell(lab, 2, &format!("weft ps -aq -f service={name}")).is("")
     });
     removed
 }

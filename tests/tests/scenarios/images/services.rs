@@ -15,8 +15,7 @@ fn create(host: &Host, name: &str, more: &[&str]) -> Output {
 fn runs(host: &Host, service: &str, id: &str) {
     eventually(&format!("{} runs {id}", host.name()), TIMEOUT, || {
         let task = host.weft(&["ps", "-q", "--filter", &format!("service={service}")]).text()?;
-        let image = host.weft(&["container", "inspect", "-f", "{{.Image}}", &task]).text()?;
-        if image == id { Ok(()) } else { Err(image) }
+        host.weft(&["container", "inspect", "-f", "{{.Image}}", &task]).is(id)
     });
 }
 

@@ -44,9 +44,8 @@ fn rclone_serves_volumes() {
     for driver in ["rclone", "managed"] {
         let (volume, path) = (format!("of-{driver}"), format!("{remote}/{driver}"));
         sh(&format!("mkdir {path}; weft volume create -d {driver} -o remote={path} {volume}")).ok();
-        let mounts =
-            sh(&format!("weft run --rm -v {volume}:/v $IMAGE grep ' /v ' /proc/mounts")).ok();
-        assert!(mounts.contains("fuse.rclone"), "{mounts}");
+        sh(&format!("weft run --rm -v {volume}:/v $IMAGE grep ' /v ' /proc/mounts"))
+            .prints(&["fuse.rclone"]);
         // The volume gets the image's files.
         sh(&format!("weft run --rm -v {volume}:/www $IMAGE grep -q seed /www/file")).ok();
         sh(&format!(

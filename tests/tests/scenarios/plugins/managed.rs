@@ -143,8 +143,8 @@ fn docker_installs_a_plugin_that_gets_what_its_config_asks_for() {
     let (wide, narrow) =
         (push(&lab, &registry, "1", &wide), push(&lab, &registry, "2", &json!({})));
     let settings = "KEY=hunter2 'args=-a -b' disk=/dev/kmsg";
-    let asked = sh(&format!("echo y | docker plugin install --alias toy {wide} {settings}")).ok();
-    assert!(asked.contains("host pid namespace: [true]"), "{asked}");
+    sh(&format!("echo y | docker plugin install --alias toy {wide} {settings}"))
+        .prints(&["host pid namespace: [true]"]);
     sh(&format!("docker plugin install --grant-all-permissions --disable {narrow}")).ok();
     assert_eq!(sh("docker plugin ls -f enabled=false --format '{{.Name}}'").ok(), narrow);
     let hidden = sh("reader plugin inspect toy").ok();

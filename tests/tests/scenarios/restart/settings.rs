@@ -143,8 +143,7 @@ fn daemon_starts_before_its_address_exists() {
     doctor_says(host, "--listen-addr 10.88.0.1:2377", false);
     doctor_says(host, "--metrics-addr 10.88.0.1:9323", false);
     eventually("the node is ready", PATIENCE, || {
-        let list = host.cli("node ls --format {{.Status}}").text()?;
-        if list == "Ready" { Ok(()) } else { Err(list) }
+        host.cli("node ls --format {{.Status}}").is("Ready")
     });
     host.cli("rm -f box").ok();
     kill_daemon(second);
