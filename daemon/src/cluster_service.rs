@@ -53,6 +53,11 @@ impl ClusterApi {
     fn node(&self) -> Result<Arc<Node>, Status> {
         self.node.upgrade().ok_or_else(|| Status::unavailable("the daemon is stopping"))
     }
+
+    /// The gate only admits these calls on a manager, but it may have stopped since.
+    fn manager(&self) -> Result<Arc<weft_manager::manager::Manager>, Status> {
+        self.node()?.manager().ok_or_else(not_a_member)
+    }
 }
 
 /// Runs a membership change to completion, even if the client disconnects.
@@ -62,14 +67,15 @@ async fn run_to_completion<T: Send + 'static>(
     tokio::spawn(work).await.unwrap_or_else(|error| Err(Status::internal(error.to_string())))
 }
 
+type Answer<T> = Result<Response<T>, Status>;
 type Parts = tokio_stream::Iter<std::vec::IntoIter<Result<BackupResponse, Status>>>;
 
 #[tonic::async_trait]
 impl ClusterService for ClusterApi {
     type BackupStream = Parts;
 
-    async fn backup(&self, request: Request<BackupRequest>) -> Result<Response<Parts>, Status> {
-        let manager = manager(&*self.node()?)?;
+    async fn backup(&self, request: Request<BackupRequest>) -> Answer<Parts> {
+        let manager = self.manager()?;
         let (file, key) = api::cluster::backup(&manager).await?;
         if key.is_some() && !request.get_ref().accept_key {
             return Err(Status::failed_precondition(
@@ -85,7 +91,7 @@ impl ClusterService for ClusterApi {
     async fn restore(
         &self,
         request: Request<Streaming<RestoreRequest>>,
-    ) -> Result<Response<RestoreResponse>, Status> {
+    ) -> Answer<RestoreResponse> {
         let node = self.node()?;
         let mut parts = request.into_inner();
         let missing = || Status::invalid_argument("the backup is missing");
@@ -101,7 +107,7 @@ impl ClusterService for ClusterApi {
         self.retries.once(&asked.request_id, &asked, restored).await.map(Response::new)
     }
 
-    async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitResponse>, Status> {
+    async fn init(&self, request: Request<InitRequest>) -> Answer<InitResponse> {
         let node = self.node()?;
         let (asked, request) = (request.get_ref().clone(), request.into_inner());
         let made = run_to_completion(async move {
@@ -117,7 +123,7 @@ impl ClusterService for ClusterApi {
         self.retries.once(&asked.request_id, &asked, made).await.map(Response::new)
     }
 
-    async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
+    async fn join(&self, request: Request<JoinRequest>) -> Answer<JoinResponse> {
         let node = self.node()?;
         let (asked, request) = (request.get_ref().clone(), request.into_inner());
         let joined = run_to_completion(async move {
@@ -130,10 +136,7 @@ impl ClusterService for ClusterApi {
         self.retries.once(&asked.request_id, &asked, joined).await.map(Response::new)
     }
 
-    async fn leave(
-        &self,
-        request: Request<LeaveRequest>,
-    ) -> Result<Response<LeaveResponse>, Status> {
+    async fn leave(&self, request: Request<LeaveRequest>) -> Answer<LeaveResponse> {
         let node = self.node()?;
         let request = request.into_inner();
         let force = request.force;
@@ -144,92 +147,70 @@ impl ClusterService for ClusterApi {
         self.retries.once(&request.request_id, &request, left).await.map(Response::new)
     }
 
-    async fn info(&self, _: Request<InfoRequest>) -> Result<Response<InfoResponse>, Status> {
+    async fn info(&self, _: Request<InfoRequest>) -> Answer<InfoResponse> {
         info(&*self.node()?).await.map(Response::new)
     }
 
-    async fn inspect(
-        &self,
-        _: Request<InspectClusterRequest>,
-    ) -> Result<Response<InspectClusterResponse>, Status> {
-        let manager = manager(&*self.node()?)?;
-        api::cluster::inspect(&manager).await.map(Response::new)
+    async fn inspect(&self, _: Request<InspectClusterRequest>) -> Answer<InspectClusterResponse> {
+        api::cluster::inspect(&*self.manager()?).await.map(Response::new)
     }
 
     async fn update(
         &self,
         request: Request<UpdateClusterRequest>,
-    ) -> Result<Response<UpdateClusterResponse>, Status> {
+    ) -> Answer<UpdateClusterResponse> {
         let node = self.node()?;
-        let answer = api::cluster::update(&*manager(&node)?, request.into_inner()).await?;
+        let answer = api::cluster::update(&*self.manager()?, request.into_inner()).await?;
         follow_autolock(&node).await?;
         Ok(Response::new(answer))
     }
 
-    async fn unlock(
-        &self,
-        request: Request<UnlockRequest>,
-    ) -> Result<Response<UnlockResponse>, Status> {
+    async fn unlock(&self, request: Request<UnlockRequest>) -> Answer<UnlockResponse> {
         let node = self.node()?;
         let key = request.into_inner().key;
         run_to_completion(async move { lifecycle::unlock(&node, &key).await }).await?;
         Ok(Response::new(UnlockResponse {}))
     }
 
-    async fn unlock_key(
-        &self,
-        request: Request<UnlockKeyRequest>,
-    ) -> Result<Response<UnlockKeyResponse>, Status> {
+    async fn unlock_key(&self, request: Request<UnlockKeyRequest>) -> Answer<UnlockKeyResponse> {
         let node = self.node()?;
-        let answer = api::cluster::unlock_key(&*manager(&node)?, request.into_inner()).await?;
+        let answer = api::cluster::unlock_key(&*self.manager()?, request.into_inner()).await?;
         follow_autolock(&node).await?;
         Ok(Response::new(answer))
     }
 
-    async fn rotate_root(
-        &self,
-        request: Request<RotateRootRequest>,
-    ) -> Result<Response<RotateRootResponse>, Status> {
-        let manager = manager(&*self.node()?)?;
-        api::root::rotate(&manager, request.into_inner()).await.map(Response::new)
+    async fn rotate_root(&self, request: Request<RotateRootRequest>) -> Answer<RotateRootResponse> {
+        api::root::rotate(&*self.manager()?, request.into_inner()).await.map(Response::new)
     }
 
-    async fn join_token(
-        &self,
-        request: Request<JoinTokenRequest>,
-    ) -> Result<Response<JoinTokenResponse>, Status> {
-        let manager = manager(&*self.node()?)?;
-        api::cluster::token(&manager, request.into_inner()).await.map(Response::new)
+    async fn join_token(&self, request: Request<JoinTokenRequest>) -> Answer<JoinTokenResponse> {
+        api::cluster::token(&*self.manager()?, request.into_inner()).await.map(Response::new)
     }
 
     async fn client_certificate(
         &self,
         request: Request<ClientCertificateRequest>,
-    ) -> Result<Response<ClientCertificateResponse>, Status> {
-        let manager = manager(&*self.node()?)?;
-        api::cluster::client_certificate(&manager, request.into_inner()).await.map(Response::new)
+    ) -> Answer<ClientCertificateResponse> {
+        api::cluster::client_certificate(&*self.manager()?, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn list_client_certificates(
         &self,
         _request: Request<ListClientCertificatesRequest>,
-    ) -> Result<Response<ListClientCertificatesResponse>, Status> {
-        let manager = manager(&*self.node()?)?;
-        api::cluster::list_clients(&manager).await.map(Response::new)
+    ) -> Answer<ListClientCertificatesResponse> {
+        api::cluster::list_clients(&*self.manager()?).await.map(Response::new)
     }
 
     async fn revoke_client_certificate(
         &self,
         request: Request<RevokeClientCertificateRequest>,
-    ) -> Result<Response<RevokeClientCertificateResponse>, Status> {
-        let manager = manager(&*self.node()?)?;
-        api::cluster::revoke_client(&manager, request.into_inner()).await.map(Response::new)
+    ) -> Answer<RevokeClientCertificateResponse> {
+        api::cluster::revoke_client(&*self.manager()?, request.into_inner())
+            .await
+            .map(Response::new)
     }
-}
-
-/// The gate only admits these calls on a manager, but it may have stopped since.
-fn manager(node: &Node) -> Result<Arc<weft_manager::manager::Manager>, Status> {
-    node.manager().ok_or_else(not_a_member)
 }
 
 /// Encrypts this manager's files with the cluster's current key before responding. The other

@@ -1,7 +1,7 @@
 //! Renews the node's certificate before it expires.
 
 use std::{
-    sync::Arc,
+    sync::{Arc, Weak},
     time::{Duration, SystemTime},
 };
 
@@ -33,12 +33,10 @@ const DEADLINE: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 /// Renews the certificate at a random time in the second half of its validity period.
-pub async fn run(node: Arc<Node>, joined: Arc<Joined>) {
-    let node_weak = Arc::downgrade(&node);
-    drop(node);
+pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
     loop {
         wait_until_due(&joined.identity).await;
-        let Some(node) = node_weak.upgrade() else { return };
+        let Some(node) = node.upgrade() else { return };
         if let Err(error) = renew(&node, &joined).await {
             tracing::warn!(
                 error = format!("{error:#}"),

@@ -13,11 +13,10 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 use rustls::{ClientConfig, Error};
 
-use super::config::{RING_SPEAKS_TLS13, finish};
+use super::config::{client, finish};
 use super::token::ca_digest_of_der;
 use super::{
-    checked::{Checked, ServerCheck},
-    provider,
+    checked::ServerCheck,
     trust::{Refused, Trust, refuse},
 };
 
@@ -32,14 +31,7 @@ pub fn bootstrap_client_config_with_clock(
     ca_digest: [u8; 32],
     clock: Arc<dyn TimeProvider>,
 ) -> Arc<ClientConfig> {
-    finish(
-        ClientConfig::builder_with_details(provider(), clock)
-            .with_protocol_versions(&[&rustls::version::TLS13])
-            .expect(RING_SPEAKS_TLS13)
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Checked::new(PinnedRoot { ca_digest })))
-            .with_no_client_auth(),
-    )
+    finish(client(clock, PinnedRoot { ca_digest }).with_no_client_auth())
 }
 
 /// Accepts a manager whose chain ends in the root with this digest.

@@ -7,16 +7,17 @@ use std::sync::Arc;
 
 use rustls::client::{Resumption, WantsClientCert};
 use rustls::server::NoServerSessionStorage;
+use rustls::time_provider::TimeProvider;
 use rustls::{ClientConfig, ConfigBuilder, ServerConfig};
 
-use super::checked::Checked;
+use super::checked::{Checked, ServerCheck};
 use super::live::LiveIdentity;
 use super::verify::{ClientVerifier, ServerVerifier};
 use super::{ALPN_H2, provider};
 
 /// Reason why building a configuration cannot fail: the provider is ring, which implements every
 /// TLS 1.3 suite it lists.
-pub(super) const RING_SPEAKS_TLS13: &str = "the ring provider supports TLS 1.3";
+const RING_SPEAKS_TLS13: &str = "the ring provider supports TLS 1.3";
 
 /// Returns the server configuration of a node, with its live certificate. A client certificate is
 /// optional, but verified if given.
@@ -45,14 +46,20 @@ pub fn anonymous_client_config(live: &LiveIdentity) -> Arc<ClientConfig> {
 }
 
 fn to_managers(live: &LiveIdentity) -> ConfigBuilder<ClientConfig, WantsClientCert> {
-    let verifier = ServerVerifier(live.clone());
-    ClientConfig::builder_with_details(provider(), live.clock())
+    client(live.clock(), ServerVerifier(live.clone()))
+}
+
+/// Begins the configuration of a client that accepts the servers that pass `check`.
+pub(super) fn client(
+    clock: Arc<dyn TimeProvider>,
+    check: impl ServerCheck + 'static,
+) -> ConfigBuilder<ClientConfig, WantsClientCert> {
+    ClientConfig::builder_with_details(provider(), clock)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect(RING_SPEAKS_TLS13)
-        // "Dangerous" is what rustls calls any custom verifier. This one applies the checks of
-        // rustls first, and then its own.
+        // "Dangerous" is what rustls calls any custom verifier.
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Checked::new(verifier)))
+        .with_custom_certificate_verifier(Arc::new(Checked::new(check)))
 }
 
 pub(super) fn finish(mut config: ClientConfig) -> Arc<ClientConfig> {

@@ -11,12 +11,12 @@ use rustls::{ClientConfig, Error};
 use thiserror::Error as ThisError;
 use tonic::transport::Channel;
 
-use super::checked::{Checked, ServerCheck};
-use super::config::{RING_SPEAKS_TLS13, finish};
+use super::checked::ServerCheck;
+use super::config::{client, finish};
 use super::connect::channel_of;
 use super::live::LiveIdentity;
 use super::peer::{Peer, Role};
-use super::{address::HostPort, provider, trust::refuse};
+use super::{address::HostPort, trust::refuse};
 
 /// Returns a channel to the node `node_id` of the same cluster, in any role, with the node's own
 /// certificate.
@@ -27,13 +27,7 @@ pub fn member_channel(live: &LiveIdentity, address: &HostPort, node_id: &str) ->
 /// Returns the client configuration for calls to another node.
 pub fn member_client_config(live: &LiveIdentity, node_id: &str) -> Arc<ClientConfig> {
     let verifier = MemberVerifier { live: live.clone(), node_id: node_id.to_owned() };
-    let builder = ClientConfig::builder_with_details(provider(), live.clock())
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .expect(RING_SPEAKS_TLS13)
-        // "Dangerous" is what rustls calls any custom verifier.
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Checked::new(verifier)));
-    finish(builder.with_client_cert_resolver(Arc::new(live.clone())))
+    finish(client(live.clock(), verifier).with_client_cert_resolver(Arc::new(live.clone())))
 }
 
 /// Error for a valid certificate that does not belong to the expected node.

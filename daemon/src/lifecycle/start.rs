@@ -106,7 +106,7 @@ pub(super) async fn enter(
 ) -> Result<(), FactError> {
     let joined = node.connect(member, identity, listener, manager).await?;
     let mut tasks = joined.tasks.lock().await;
-    tasks.spawn(renewal::run(Arc::clone(node), Arc::clone(&joined)));
+    tasks.spawn(renewal::run(Arc::downgrade(node), Arc::clone(&joined)));
     tasks.spawn(roles::run(Arc::downgrade(node)));
     tasks.spawn(removed::run(Arc::downgrade(node), Arc::clone(&joined)));
     tasks.spawn(moved::run(Arc::downgrade(node), Arc::clone(&joined)));
