@@ -1,5 +1,7 @@
 //! Tests of the controllers on a small cluster with simulated workers.
 
+mod handover;
+mod placing;
 mod plugins;
 mod policies;
 mod replacing;
@@ -32,14 +34,21 @@ fn replicas_are_made_in_one_step_and_spread() {
 }
 
 #[test]
+fn a_step_has_a_limited_size_and_a_full_one_counts_no_service_as_checked() {
+    let mut world = World::new(1, "10.0.0.0/24");
+    let mut controllers = super::Incremental::default();
+    world.other(1, 2001, |_| {});
+    let first = controllers.step(&world.state, world.now, &mut world.ids);
+    assert_eq!((first.commands.len(), controllers.checked.is_none()), (2000, true));
+}
+
+#[test]
 fn a_service_is_not_checked_again_while_only_others_change() {
     let mut world = World::new(1, "10.0.0.0/24");
     let mut controllers = super::Incremental::default();
     for number in 1..=3 {
         let id = weft_model::ServiceId::from_bytes([number; 32]);
-        let container = weft_model::spec::ContainerSpec::new("image", &[]);
-        let spec = weft_model::spec::ServiceSpec::replicated(&format!("s{number}"), 1, container);
-        world.apply(Command::CreateService { id, spec: Arc::new(spec), vips: [].into() });
+        world.other(number, 1, |_| {});
         let step = controllers.step(&world.state, world.now, &mut world.ids);
         step.commands.into_iter().for_each(|command| world.apply(command));
         assert_eq!(controllers.checked.as_ref().unwrap().1, [id].into());

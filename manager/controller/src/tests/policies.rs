@@ -183,6 +183,15 @@ fn a_job_retries_failures_within_its_concurrency_and_runs_again_when_forced() {
 }
 
 #[test]
+fn a_new_run_of_a_job_stops_the_tasks_of_the_last_one() {
+    let mode = Mode::ReplicatedJob { completions: 1, max_concurrent: 1 };
+    let mut world = World::running(1, 0, |spec| spec.mode = mode);
+    world.update(|spec| spec.force_update += 1);
+    world.settle();
+    assert_eq!(world.outline(), "1:new@n1");
+}
+
+#[test]
 fn a_global_job_runs_once_on_each_node_including_new_ones() {
     let mut world = World::running(1, 0, |spec| spec.mode = Mode::GlobalJob);
     world.end(0, TaskState::Complete);

@@ -9,27 +9,27 @@ use weft_model::{
 use super::*;
 
 impl World {
-    fn ids(&self) -> Vec<TaskId> {
+    pub(super) fn ids(&self) -> Vec<TaskId> {
         self.live().iter().map(|task| task.id).collect()
     }
 
-    fn label(&mut self, number: u8, key: &str, value: &str) {
+    pub(super) fn label(&mut self, number: u8, key: &str, value: &str) {
         self.change_node(number, |spec| drop(spec.labels.insert(key.into(), value.into())));
     }
 
-    fn scale(&mut self, replicas: u32) {
+    pub(super) fn scale(&mut self, replicas: u32) {
         self.update(|spec| spec.mode = Mode::Replicated { replicas });
         self.settle();
     }
 
     /// Returns the position of the live task with the newest spec.
-    fn newest(&self) -> usize {
+    pub(super) fn newest(&self) -> usize {
         let live = self.live();
         (0..live.len()).max_by_key(|index| live[*index].spec_version).unwrap()
     }
 }
 
-fn release(spec: &mut ServiceSpec) {
+pub(super) fn release(spec: &mut ServiceSpec) {
     spec.container.env.push("RELEASE=next".into());
 }
 
@@ -134,11 +134,35 @@ fn a_paused_update_does_not_spread_and_can_be_resumed() {
 }
 
 #[test]
-fn a_task_that_must_run_once_is_not_replaced_when_its_node_is_lost() {
-    let mut world = World::running(2, 1, |spec| spec.restart.condition = RestartCondition::None);
+fn a_task_that_must_run_once_is_replaced_only_if_its_node_is_lost_before_it_ran() {
+    for has_run in [true, false] {
+        let mut world = World::new(2, "10.0.0.0/24");
+        world.web(1, |spec| spec.restart.condition = RestartCondition::None);
+        world.run_controllers();
+        if has_run {
+            world.settle();
+        }
+        world.set_node(1, NodeState::Down);
+        world.finish();
+        assert_eq!(world.running_on(2), usize::from(!has_run));
+    }
+}
+
+#[test]
+fn a_replacement_that_has_completed_is_not_followed_by_another() {
+    let mut world =
+        World::running(2, 1, |spec| spec.restart.condition = RestartCondition::OnFailure);
     world.set_node(1, NodeState::Down);
+    world.settle();
+    world.end(1, TaskState::Complete);
     world.finish();
     assert_eq!(world.running_on(2), 0);
+    // The first task has not completed, so it needs a successor each time that its node is lost.
+    for (state, running) in [(NodeState::Ready, 0), (NodeState::Down, 1)] {
+        world.set_node(1, state);
+        world.finish();
+        assert_eq!(world.running_on(2), running);
+    }
 }
 
 #[test]

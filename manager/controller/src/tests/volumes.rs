@@ -1,13 +1,13 @@
 //! Tests of the bindings of volumes.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use weft_model::{
-    Command, ServiceId, TaskState,
+    Command, TaskState,
     command::{Force, TaskReport},
     object::{NodeState, VolumeStage},
     schema,
-    spec::{Access, Availability, ContainerSpec, Mode, Mount, ServiceSpec, VolumeScope},
+    spec::{Access, Availability, Mode, Mount, ServiceSpec, UpdateOrder, VolumeScope},
 };
 
 use super::world::World;
@@ -17,7 +17,7 @@ fn world(nodes: u8) -> World {
     World::new(nodes, "10.0.0.0/24")
 }
 
-fn volume(name: &str) -> Mount {
+pub(super) fn volume(name: &str) -> Mount {
     Mount::Volume {
         name: name.to_owned(),
         target: format!("/{name}"),
@@ -30,6 +30,13 @@ fn volume(name: &str) -> Mount {
     }
 }
 
+fn with_access(access: Access) -> Mount {
+    let mut mount = volume("data");
+    let Mount::Volume { access: own, .. } = &mut mount else { unreachable!() };
+    *own = access;
+    mount
+}
+
 fn with_data(spec: &mut ServiceSpec) {
     spec.container.mounts.push(volume("data"));
 }
@@ -40,15 +47,6 @@ fn on(number: u8) -> impl FnOnce(&mut ServiceSpec) {
     }
 }
 
-/// Creates a service besides `web`.
-fn other(world: &mut World, number: u8, replicas: u32, change: impl FnOnce(&mut ServiceSpec)) {
-    let container = ContainerSpec::new("rootfs:/x", &["sh"]);
-    let mut spec = ServiceSpec::replicated(&format!("s{number}"), replicas, container);
-    change(&mut spec);
-    let id = ServiceId::from_bytes([number; 32]);
-    world.apply(Command::CreateService { id, spec: Arc::new(spec), vips: [].into() });
-}
-
 fn report_copy(world: &mut World, number: u8, name: &str, generation: u64) {
     world.describe(number, |node| {
         node.volumes.filled.insert(name.to_owned(), generation);
@@ -57,12 +55,6 @@ fn report_copy(world: &mut World, number: u8, name: &str, generation: u64) {
 
 fn bindings(world: &World) -> Vec<String> {
     world.state.bindings().map(|it| format!("{} {}", it.name, it.hostname)).collect()
-}
-
-#[track_caller]
-fn assert_pending(world: &World, expected: &str) {
-    let reasons: Vec<_> = world.live().iter().filter_map(|task| task.stuck.clone()).collect();
-    assert!(reasons.iter().any(|it| it.reason.contains(expected)), "{reasons:?}");
 }
 
 #[test]
@@ -103,7 +95,7 @@ fn only_volumes_with_one_place_for_their_data_are_bound() {
 fn services_that_share_a_volume_run_on_its_node() {
     let mut world = world(3);
     // The replicas are placed first, before the volume has a binding.
-    other(&mut world, 1, 3, with_data);
+    world.other(1, 3, with_data);
     world.web(1, with_data);
     world.settle();
     world.update(|spec| spec.mode = Mode::Replicated { replicas: 2 });
@@ -154,10 +146,23 @@ fn task_goes_to_the_only_copy_and_waits_among_several() {
     [2, 3].into_iter().for_each(|number| report_copy(&mut world, number, "data", 0));
     world.web(1, with_data);
     world.settle();
-    assert_pending(&world, "volume data has data on several nodes: n2, n3");
+    world.assert_pending("volume data has data on several nodes: n2, n3");
     world.update(on(2));
     world.finish();
     assert_eq!(bindings(&world), ["data n2"]);
+}
+
+#[test]
+fn readers_and_replicas_of_several_services_need_no_particular_copy() {
+    let mut world = world(2);
+    [1, 2].into_iter().for_each(|number| report_copy(&mut world, number, "data", 0));
+    world.other(1, 2, with_data);
+    world.other(2, 2, with_data);
+    world.settle();
+    assert_eq!([1, 2].map(|number| world.running_on(number)), [2, 2]);
+    world.web(1, |spec| spec.container.mounts.push(with_access(Access::ReadOnly)));
+    world.settle();
+    assert_eq!(world.outline(), "1:new@n1");
 }
 
 #[test]
@@ -201,7 +206,7 @@ fn task_stays_during_an_upgrade_and_its_volume_is_bound_afterwards() {
 fn services_keep_the_copies_that_they_used_before_an_upgrade() {
     let mut world = world(2);
     world.describe(1, |node| node.engine_version = "0.2.0".into());
-    other(&mut world, 1, 1, with_data);
+    world.other(1, 1, with_data);
     world.web(1, with_data);
     world.settle();
     let before = world.live();
@@ -225,7 +230,7 @@ fn binding_follows_its_volume_to_a_node_that_has_joined_again() {
     world.apply(Command::RemoveNode { id: node_id(2), force: Force::Yes });
     report_copy(&mut world, 1, "data", generation - 1);
     world.settle();
-    assert_pending(&world, "volume data is on n2, which was removed");
+    world.assert_pending("volume data is on n2, which was removed");
     report_copy(&mut world, 3, "data", generation);
     world.settle();
     assert_eq!((bindings(&world), world.running_on(3)), (vec!["data n3".to_owned()], 1));
@@ -237,11 +242,13 @@ fn binding_from_a_backup_yields_to_a_newer_copy() {
     world.web(1, with_data);
     world.settle();
     let generation = world.state.binding("data").unwrap().mark.generation;
-    report_copy(&mut world, 2, "data", generation + 1);
-    let task = world.live().remove(0);
-    world.report(node_id(1), &task, TaskState::Failed);
-    world.finish();
-    assert_pending(&world, "volume data is bound to n1, but n2 has a newer copy");
+    for (newer, running) in [(0, 1), (1, 0)] {
+        report_copy(&mut world, 2, "data", generation + newer);
+        world.end(0, TaskState::Failed);
+        world.finish();
+        assert_eq!(world.running_on(1), running);
+    }
+    world.assert_pending("volume data is bound to n1, but n2 has a newer copy");
 }
 
 #[test]
@@ -251,7 +258,7 @@ fn volumes_on_different_nodes_keep_a_task_pending() {
     report_copy(&mut world, 2, "logs", 0);
     world.web(1, |spec| spec.container.mounts = vec![volume("data"), volume("logs")]);
     world.settle();
-    assert_pending(&world, "volume data is on n1, but logs is on n2");
+    world.assert_pending("volume data is on n1, but logs is on n2");
     world.apply(Command::UnbindVolume { name: "logs".into(), forget: [node_id(2)].into() });
     world.settle();
     assert_eq!(bindings(&world), ["data n1", "logs n1"]);
@@ -268,4 +275,65 @@ fn task_starts_elsewhere_once_the_volume_of_a_removed_node_is_forgotten() {
     world.apply(Command::UnbindVolume { name: "data".into(), forget: [node_id(2)].into() });
     world.finish();
     assert_eq!((bindings(&world), world.running_on(1)), (vec!["data n1".to_owned()], 1));
+}
+
+#[test]
+fn two_tasks_never_write_to_one_volume() {
+    for (version, access, expected) in [
+        (schema::VERSION, Access::ReadWrite, "1:new@n1?"),
+        (schema::VERSION, Access::ReadOnly, "1:old@n1 1:new@n1"),
+        ("0.2.0", Access::ReadWrite, "1:new@n1?"),
+    ] {
+        let mut world = world(1);
+        world.describe(1, |node| node.engine_version = version.into());
+        world.web(1, |spec| spec.container.mounts.push(with_access(access)));
+        world.settle();
+        world.update(|spec| (spec.update.order, spec.force_update) = (UpdateOrder::StartFirst, 1));
+        world.run_controllers();
+        world.run_workers();
+        world.run_controllers();
+        assert_eq!(world.outline(), expected, "{version} {access:?}");
+    }
+}
+
+#[test]
+fn task_stays_with_its_volume_and_its_successor_says_why_it_waits() {
+    let down: fn(&mut World) = |world| world.set_node(1, NodeState::Down);
+    let drained: fn(&mut World) =
+        |world| world.change_node(1, |spec| spec.availability = Availability::Drain);
+    let excluded: fn(&mut World) = |world| world.update(on(2));
+    for (change, why) in
+        [(down, "is down"), (drained, "is drained"), (excluded, "does not satisfy node.hostname")]
+    {
+        let mut world = World::running(2, 1, with_data);
+        change(&mut world);
+        world.finish();
+        world.assert_pending(&format!("volume data is on n1, which {why}"));
+        assert_eq!([1, 2].map(|number| world.running_on(number)), [1, 0], "{why}");
+    }
+}
+
+#[test]
+fn volume_stays_bound_once_a_command_has_run_on_it() {
+    let mut world = world(2);
+    world.web(1, |spec| {
+        (spec.container.mounts, spec.restart.delay) = (vec![volume("data")], Duration::ZERO)
+    });
+    world.run_controllers();
+    // The command ends before the node has reported that it runs.
+    world.end(0, TaskState::Failed);
+    world.set_node(1, NodeState::Down);
+    world.finish();
+    assert_eq!((bindings(&world), world.running_on(2)), (vec!["data n1".to_owned()], 0));
+}
+
+#[test]
+fn task_that_returns_stops_if_its_volume_was_given_up() {
+    let mut world = World::running(2, 1, with_data);
+    world.set_node(1, NodeState::Down);
+    world.apply(Command::UnbindVolume { name: "data".into(), forget: [node_id(1)].into() });
+    world.finish();
+    world.set_node(1, NodeState::Ready);
+    world.finish();
+    assert_eq!(world.outline(), "1:new@n2");
 }

@@ -105,6 +105,20 @@ impl World {
         self.apply(Command::CreateService { id: WEB, spec: Arc::new(spec), vips });
     }
 
+    /// Creates the service `s{number}`.
+    pub(super) fn other(
+        &mut self,
+        number: u8,
+        replicas: u32,
+        change: impl FnOnce(&mut ServiceSpec),
+    ) {
+        let container = ContainerSpec::new("rootfs:/x", &["sh"]);
+        let mut spec = ServiceSpec::replicated(&format!("s{number}"), replicas, container);
+        change(&mut spec);
+        let id = ServiceId::from_bytes([number; 32]);
+        self.apply(Command::CreateService { id, spec: Arc::new(spec), vips: [].into() });
+    }
+
     pub(super) fn update(&mut self, change: impl FnOnce(&mut ServiceSpec)) {
         let service = self.state.service(WEB).unwrap().clone();
         let mut spec = ServiceSpec::clone(&service.spec);
@@ -160,7 +174,7 @@ impl World {
         let report = TaskReport {
             task: task.id,
             state,
-            message: String::new(),
+            message: format!("{state:?}"),
             error: String::new(),
             exit_code: state.is_final().then_some(i32::from(state == TaskState::Failed)),
             pid: 0,
@@ -212,6 +226,26 @@ impl World {
         let mut live: Vec<_> = self.state.tasks().filter(|task| task.is_live()).cloned().collect();
         live.sort_by_key(|task| (task.slot, task.id));
         live
+    }
+
+    /// Lists the live tasks of `web` as `SLOT:SPEC@NODE`, with `?` after those that are not ready.
+    pub(super) fn outline(&self) -> String {
+        let current = self.state.service(WEB).unwrap().spec_version;
+        let describe = |task: &Arc<Task>| {
+            let name = task.name();
+            let spec = if task.spec_version == current { "new" } else { "old" };
+            let node = task.node.and_then(|id| self.state.node(id));
+            let node = node.map_or("-", |node| &node.description.hostname);
+            let ready = if task.is_ready() { "" } else { "?" };
+            Some(format!("{}:{spec}@{node}{ready}", name.strip_prefix("web.")?))
+        };
+        self.live().iter().filter_map(describe).collect::<Vec<_>>().join(" ")
+    }
+
+    #[track_caller]
+    pub(super) fn assert_pending(&self, expected: &str) {
+        let reasons: Vec<_> = self.live().iter().filter_map(|task| task.stuck.clone()).collect();
+        assert!(reasons.iter().any(|it| it.reason.contains(expected)), "{reasons:?}");
     }
 
     pub(super) fn running_on(&self, number: u8) -> usize {
