@@ -9,6 +9,8 @@ use crate::dataplane::*;
 use crate::kernel::state::{Secret, put};
 use crate::names::mac_for;
 
+mod rules;
+
 fn small() -> Dataplane {
     let vtep = |n: u8| IpAddr::from([192, 0, 2, n]);
     let mut state = Dataplane {
@@ -335,4 +337,14 @@ fn incomplete_state_keeps_the_engine_configuration() {
     let [op] = &engine_ops(Completeness::Complete)[..] else { panic!("expected one operation") };
     assert_eq!(op.to_string(), "weft wire replace: 1 keys, 0 nodes, 1 networks");
     assert!(!format!("{op:?}").contains("2, 2, 2"), "no key is printed");
+
+    // A node with a new key also keeps the one that it has.
+    let nodes = &mut desired_state.tunnel.as_mut().unwrap().nodes;
+    nodes.get_mut(&2).unwrap().identities[0].address = Ipv4Addr::new(100, 64, 0, 5);
+    let ops = plan(&compile(&desired_state, facts), seen, Completeness::Partial);
+    let keys = ops.iter().find_map(|op| match &op.object {
+        Object::Wire(config) => Some(config.nodes[&2].identities.len()),
+        _ => None,
+    });
+    assert_eq!(keys, Some(2));
 }

@@ -120,6 +120,22 @@ fn existing_objects_are_adopted_after_restart() {
 }
 
 #[test]
+fn routes_rules_and_neighbours_of_others_on_our_links_are_kept() {
+    let (lab, a, _b) = pair();
+    let node = &lab.nodes[0];
+    node.space.sh("ip route add 198.51.100.0/24 dev wb010000 table 9339; \
+         ip route add 203.0.113.0/24 dev wb010000 protocol 219 table 7; \
+         ip neigh add 10.1.0.77 lladdr 02:00:00:00:00:77 dev wb010000 nud stale");
+    a.sh(
+        "ip route add 198.51.100.0/24 via 10.1.0.9; ip rule add priority 7 lookup 7 protocol 219; \
+         ip route add 203.0.113.0/24 dev eth0 protocol 219 table 7; \
+         ip neigh add 10.1.0.9 lladdr 02:00:00:00:00:09 dev eth0",
+    );
+    let report = node.look(Completeness::Complete, Scope::Full);
+    assert!(report.is_settled() && report.executed.is_empty(), "{report:#?}");
+}
+
+#[test]
 fn incomplete_state_removes_nothing() {
     let (mut lab, a, _b) = pair();
     let node = &mut lab.nodes[0];
