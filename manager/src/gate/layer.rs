@@ -337,7 +337,7 @@ impl AuthorizationLayer {
         }
         // The leader checks whether such a node is still a member.
         let is_former = matches!(sender.origin.credential, Credential::Former { .. });
-        if is_former && manager.is_some() && state.is_none() {
+        if is_former && rule.place == CallTarget::Leader && manager.is_some() && state.is_none() {
             return Ok(Caller::Anonymous);
         }
         self.check_root(&sender.origin.credential)?;

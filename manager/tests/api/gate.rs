@@ -36,6 +36,8 @@ use weft_proto::{
 
 use crate::support::{Node, describe};
 
+mod connections;
+
 /// Serial number of a revoked client certificate.
 const REVOKED: &str = "2";
 
@@ -480,7 +482,8 @@ async fn a_certificate_newer_than_the_state_is_accepted() {
     assert_eq!(judge(&show(Holder::Manager, unknown, state.now())), not_member);
     // Promoted after this state; and demoted, with an older certificate.
     assert!(judge(&show(Holder::Manager, members.worker, later)).is_ok());
-    assert!(judge(&show(Holder::Manager, members.demoted, Time(0))).is_err());
+    let demotion = state.node(members.demoted).unwrap().meta.updated;
+    assert!(judge(&show(Holder::Manager, members.demoted, demotion)).is_err());
     // A manager that was not added to the cluster yet has an empty state.
     let empty = State::default();
     let credential = show(Holder::Manager, unknown, Time(0));
