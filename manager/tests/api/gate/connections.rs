@@ -142,3 +142,13 @@ async fn a_call_for_another_node_is_not_answered_by_the_manager() {
     let status = call(members.worker).await.unwrap_err();
     assert!(status.message().starts_with("cannot reach node n: it is "), "{status:?}");
 }
+
+#[tokio::test]
+async fn a_removed_manager_learns_of_its_removal_from_its_own_calls() {
+    let members = Members::new().await;
+    let gone = members.connection(Manager, NodeId::from_bytes([99; 32]));
+    let origin = r#"{"credential":"Local","source":null,"asked":null}"#;
+    let list = get("/weft.v1.NodeService/List").header("weft-origin", origin).extension(gone);
+    let status = open(&members.gate(), list).await.unwrap_err();
+    assert!(status.message().ends_with("is not a member of this cluster"), "{status:?}");
+}
