@@ -1,16 +1,12 @@
 //! Runs commands against a fake daemon and checks requests, output and errors.
 
-use crate::fake::{Daemon, NOW};
+use crate::fake::{Daemon, at};
 use tonic::{
     Code, Status,
     metadata::{MetadataMap, MetadataValue},
 };
 use weft_proto::v1::{exec_response::Response as ExecAnswer, *};
-use weft_proto::well_known::{Duration as WireDuration, Timestamp};
-
-fn at(seconds: i64) -> Option<Timestamp> {
-    Some(Timestamp { seconds: NOW + seconds, nanos: 0 })
-}
+use weft_proto::well_known::Duration as WireDuration;
 
 fn meta() -> Option<Meta> {
     Some(Meta { version: 3, created_at: at(-3600), updated_at: at(-60) })
@@ -186,27 +182,27 @@ fn daemon() -> Daemon {
 #[tokio::test]
 async fn list_tables() {
     let daemon = daemon();
-    insta::assert_snapshot!(daemon.cli("node ls").await.out, @r#"
+    insta::assert_snapshot!(daemon.run("node ls").await.out, @r#"
     ID               HOSTNAME   STATUS    AVAILABILITY   MANAGER STATUS   ENGINE VERSION
     111111111111 *   n1         Ready     Active         Leader           0.1.0
     222222222222     n2         Down      Active                          0.1.0
     333333333333     n3         Ready     Active         Reachable        0.1.0
     "#);
-    insta::assert_snapshot!(daemon.cli("network ls").await.out, @r#"
+    insta::assert_snapshot!(daemon.run("network ls").await.out, @r#"
     NETWORK ID     NAME      DRIVER    SCOPE
     bbbbbbbbbbbb   blue      overlay   cluster
     "#);
-    insta::assert_snapshot!(daemon.cli("service ls").await.out, @r#"
+    insta::assert_snapshot!(daemon.run("service ls").await.out, @r#"
     ID             NAME      MODE         REPLICAS   IMAGE      PORTS
     555555555555   web       replicated   2/3        rootfs:/
     "#);
-    insta::assert_snapshot!(daemon.cli("service ps web").await.out, @r#"
+    insta::assert_snapshot!(daemon.run("service ps web").await.out, @r#"
     ID             NAME        IMAGE      NODE      DESIRED STATE   CURRENT STATE           ERROR           PORTS
     666666666666   web.1       rootfs:/   n1        Running         Running 5 minutes ago                   
     777777777777    \_ web.1   rootfs:/   n1        Shutdown        Failed 10 minutes ago   "exit code 1"   
     888888888888   web.2       rootfs:/   n1        Running         Running 2 minutes ago
     "#);
-    insta::assert_snapshot!(daemon.run(&["ps"]).await.out, @r#"
+    insta::assert_snapshot!(daemon.run("ps").await.out, @r#"
     CONTAINER ID   IMAGE      COMMAND                  CREATED         STATUS         PORTS     NAMES
     dddddddddddd   rootfs:/   "sh -c sleep 1000; e…"   3 minutes ago   Up 2 minutes             web.1.dddd
     "#);
@@ -215,144 +211,86 @@ async fn list_tables() {
 #[tokio::test]
 async fn lists_with_templates_and_filters() {
     let daemon = daemon();
-    let table: &[(&[&str], &str)] = &[
-        (&["node", "ls", "-q", "--filter", "role=manager"], "111111111111\n333333333333\n"),
+    let table: &[(&str, &str)] = &[
+        ("node ls -q --filter role=manager", "111111111111\n333333333333\n"),
         (
-            &["node", "ls", "--format", "{{.Hostname}}:{{.Status}}:{{if .Self}}*{{end}}"],
+            "node ls --format '{{.Hostname}}:{{.Status}}:{{if .Self}}*{{end}}'",
             "n1:Ready:*\nn2:Down:\nn3:Ready:\n",
         ),
-        (&["network", "ls", "--filter", "name=gre"], "NETWORK ID   NAME      DRIVER    SCOPE\n"),
+        ("network ls --filter name=gre", "NETWORK ID   NAME      DRIVER    SCOPE\n"),
+        ("network ls --filter label=team=x --format '{{.Name}} {{.Label \"team\"}}'", "blue x\n"),
         (
-            &[
-                "network",
-                "ls",
-                "--filter",
-                "label=team=x",
-                "--format",
-                "{{.Name}} {{.Label \"team\"}}",
-            ],
-            "blue x\n",
-        ),
-        (
-            &["network", "ls", "--format", "json"],
+            "network ls --format json",
             "{\"CreatedAt\":\"2027-01-15T07:00:00Z\",\"Driver\":\"overlay\",\"ID\":\"bbbbbbbbbbbb\",\
              \"IPv4\":\"true\",\"IPv6\":\"false\",\"Internal\":\"false\",\"Labels\":\"team=x\",\
              \"Name\":\"blue\",\"Scope\":\"cluster\"}\n",
         ),
-        (&["service", "ls", "--format", "{{.Name}} {{.Replicas}}"], "web 2/3\n"),
+        ("service ls --format '{{.Name}} {{.Replicas}}'", "web 2/3\n"),
         (
-            &[
-                "service",
-                "ps",
-                "web",
-                "--filter",
-                "desired-state=running",
-                "--format",
-                "{{.Name}} {{.Node}}",
-            ],
+            "service ps web --filter desired-state=running --format '{{.Name}} {{.Node}}'",
             "web.1 n1\nweb.2 n1\n",
         ),
-        (
-            &[
-                "ps",
-                "--filter",
-                "service=web",
-                "--filter",
-                "network=blue",
-                "--format",
-                "{{.Names}}",
-            ],
-            "web.1.dddd\n",
-        ),
-        (&["ps", "--filter", "status=exited", "-q"], ""),
+        ("ps --filter service=web --filter network=blue --format {{.Names}}", "web.1.dddd\n"),
+        ("ps --filter status=exited -q", ""),
     ];
-    for (words, expected) in table {
-        let found = daemon.run(words).await;
-        assert_eq!((found.code, found.out.as_str()), (0, *expected), "{words:?} {}", found.err);
+    for (line, expected) in table {
+        let found = daemon.run(line).await;
+        assert_eq!((found.code, found.out.as_str()), (0, *expected), "{line} {}", found.err);
     }
 }
 
 #[tokio::test]
 async fn inspect_uses_docker_field_names() {
     let daemon = daemon();
-    let table: &[(&[&str], &str)] = &[
+    let table: &[(&str, &str)] = &[
         (
-            &[
-                "inspect",
-                "web.1.dddd",
-                "--format",
-                "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}} {{.State.Pid}} {{.Name}}",
-            ],
+            "inspect web.1.dddd --format '{{range \
+             .NetworkSettings.Networks}}{{.IPAddress}}{{end}} {{.State.Pid}} {{.Name}}'",
             "10.0.1.3 4242 /web.1.dddd\n",
         ),
         (
-            &[
-                "inspect",
-                "-f",
-                "{{with index .NetworkSettings.Networks \"blue\"}}{{.Gateway}} \
-            {{.IPPrefixLen}} {{.GlobalIPv6Address}} {{.MacAddress}} {{.Aliases}}{{end}}",
-                "web.1.dddd",
-            ],
+            "inspect -f '{{with index .NetworkSettings.Networks \"blue\"}}{{.Gateway}} \
+             {{.IPPrefixLen}} {{.GlobalIPv6Address}} {{.MacAddress}} {{.Aliases}}{{end}}' \
+             web.1.dddd",
             "10.0.1.1 24 fd00::3 02:42:0a:00:01:03 [web]\n",
         ),
         (
-            &[
-                "network",
-                "inspect",
-                "blue",
-                "-f",
-                "{{(index .IPAM.Config 0).Subnet}} {{.Driver}} \
-            {{.Scope}} {{index .Options \"com.docker.network.driver.overlay.vxlanid_list\"}}",
-            ],
+            "network inspect blue -f '{{(index .IPAM.Config 0).Subnet}} {{.Driver}} {{.Scope}} \
+             {{index .Options \"com.docker.network.driver.overlay.vxlanid_list\"}}'",
             "10.0.1.0/24 overlay cluster 4097\n",
         ),
         (
-            &[
-                "network",
-                "inspect",
-                "blue",
-                "-f",
-                "{{range $id, $c := .Containers}}{{slice $id 0 4}} {{$c.Name}} {{$c.IPv4Address}}{{end}} {{range .Peers}}{{.Name}}={{.IP}}{{end}}",
-            ],
+            "network inspect blue -f '{{range $id, $c := .Containers}}{{slice $id 0 4}} \
+             {{$c.Name}} {{$c.IPv4Address}}{{end}} {{range .Peers}}{{.Name}}={{.IP}}{{end}}'",
             "dddd web.1.dddd 10.0.1.3/24 n1=10.9.0.1\n",
         ),
         (
-            &[
-                "service",
-                "inspect",
-                "web",
-                "-f",
-                "{{.Spec.Mode.Replicated.Replicas}} \
-            {{.Spec.TaskTemplate.ContainerSpec.Image}} {{range .Endpoint.VirtualIPs}}{{.Addr}}{{end}}",
-            ],
+            "service inspect web -f '{{.Spec.Mode.Replicated.Replicas}} \
+             {{.Spec.TaskTemplate.ContainerSpec.Image}} {{range \
+             .Endpoint.VirtualIPs}}{{.Addr}}{{end}}'",
             "3 rootfs:/ 10.0.1.2/24\n",
         ),
         (
-            &[
-                "node",
-                "inspect",
-                "n1",
-                "--format",
-                "{{.Status.State}} {{.Status.Addr}} {{.Spec.Role}} {{.ManagerStatus.Leader}} {{.Spec.Labels.zone}}",
-            ],
+            "node inspect n1 --format '{{.Status.State}} {{.Status.Addr}} {{.Spec.Role}} \
+             {{.ManagerStatus.Leader}} {{.Spec.Labels.zone}}'",
             "ready 10.9.0.1 manager true a\n",
         ),
-        (&["inspect", "blue", "--format", "{{.Id}}"], &(id("b") + "\n")),
+        ("inspect blue --format {{.Id}}", &(id("b") + "\n")),
         (
-            &["inspect", "--type", "task", "web.1", "-f", "{{.Status.State}}: {{.Status.Err}}"],
+            "inspect --type task web.1 -f '{{.Status.State}}: {{.Status.Err}}'",
             "failed: exit code 1\n",
         ),
     ];
-    for (words, expected) in table {
-        let found = daemon.run(words).await;
-        assert_eq!((found.code, found.out.as_str()), (0, *expected), "{words:?} {}", found.err);
+    for (line, expected) in table {
+        let found = daemon.run(line).await;
+        assert_eq!((found.code, found.out.as_str()), (0, *expected), "{line} {}", found.err);
     }
-    let found = daemon.cli("inspect blue nope").await;
+    let found = daemon.run("inspect blue nope").await;
     assert_eq!((found.code, found.err.as_str()), (1, "error: inspect: no such object: nope\n"));
     let value: serde_json::Value = serde_json::from_str(&found.out).unwrap();
     assert_eq!(value[0]["Name"], "blue");
     assert!(found.out.starts_with("[\n    {\n        \"Name\": \"blue\",\n"), "{}", found.out);
-    let found = daemon.cli("network inspect nope").await;
+    let found = daemon.run("network inspect nope").await;
     assert_eq!((found.code, found.out.as_str()), (1, "[]\n"));
 }
 
@@ -387,7 +325,7 @@ async fn info_and_pretty_output() {
         memory_bytes: 3 << 29,
         ..Default::default()
     };
-    insta::assert_snapshot!(daemon.run(&["info"]).await.out, @r#"
+    insta::assert_snapshot!(daemon.run("info").await.out, @r#"
     Server Version: 0.1.0
     Name: n1
     Containers: 0
@@ -433,7 +371,7 @@ async fn info_and_pretty_output() {
     Weft Root Dir: 
     Weft Run Dir:
     "#);
-    insta::assert_snapshot!(daemon.cli("node inspect --pretty n1").await.out, @r#"
+    insta::assert_snapshot!(daemon.run("node inspect --pretty n1").await.out, @r#"
     ID:			1111111111111111111111111111111111111111111111111111111111111111
     Labels:
      - zone=a
@@ -459,7 +397,7 @@ async fn info_and_pretty_output() {
      Volume:		local
     Engine Version:		0.1.0
     "#);
-    insta::assert_snapshot!(daemon.cli("service inspect --pretty web").await.out, @r#"
+    insta::assert_snapshot!(daemon.run("service inspect --pretty web").await.out, @r#"
     ID:		5555555555555555555555555555555555555555555555555555555555555555
     Name:		web
     Service Mode:	Replicated
@@ -471,14 +409,14 @@ async fn info_and_pretty_output() {
     Networks:	blue
     Endpoint Mode:	vip
     "#);
-    let found = daemon.run(&["info", "-f", "{{.Swarm.LocalNodeState}} {{.Cluster.NodeID}}"]).await;
+    let found = daemon.run("info -f '{{.Swarm.LocalNodeState}} {{.Cluster.NodeID}}'").await;
     assert_eq!(found.out, format!("active {}\n", id("1")));
     daemon.fake.state().info.cluster_active = false;
-    let found = daemon.run(&["info"]).await.out;
+    let found = daemon.run("info").await.out;
     assert!(found.contains("Cluster: inactive\n") && !found.contains("NodeID"), "{found}");
     daemon.fake.state().info.locked = true;
-    assert!(daemon.run(&["info"]).await.out.contains("Cluster: locked\n"));
-    let found = daemon.cli("info -f {{.Swarm.LocalNodeState}}").await;
+    assert!(daemon.run("info").await.out.contains("Cluster: locked\n"));
+    let found = daemon.run("info -f {{.Swarm.LocalNodeState}}").await;
     assert_eq!(found.out, "locked\n");
 }
 
@@ -490,7 +428,7 @@ async fn cluster_and_node_commands() {
         addr: "10.9.0.1:2377".into(),
         expires_at: None,
     };
-    let found = daemon.cli("cluster init").await;
+    let found = daemon.run("cluster init").await;
     assert_eq!(
         found.out,
         "Cluster initialized: current node (n1) is now a manager.\n\n\
@@ -499,36 +437,30 @@ async fn cluster_and_node_commands() {
          To add a manager to this cluster, run 'weft cluster join-token manager' and follow the \
          instructions.\n\n"
     );
-    let table: &[(&[&str], &str)] = &[
+    let table: &[(&str, &str)] = &[
+        ("cluster join --token x-w m1:2377", "This node joined a cluster as a worker.\n"),
+        ("cluster join --token x-m m1", "This node joined a cluster as a manager.\n"),
+        ("cluster join-token -q worker", "WFTKN-1-x\n"),
         (
-            &["cluster", "join", "--token", "x-w", "m1:2377"],
-            "This node joined a cluster as a worker.\n",
-        ),
-        (
-            &["cluster", "join", "--token", "x-m", "m1"],
-            "This node joined a cluster as a manager.\n",
-        ),
-        (&["cluster", "join-token", "-q", "worker"], "WFTKN-1-x\n"),
-        (
-            &["cluster", "join-token", "manager"],
+            "cluster join-token manager",
             "To add a manager to this cluster, run the following command:\n\n    \
              weft cluster join --token WFTKN-1-x 10.9.0.1:2377\n\n",
         ),
-        (&["cluster", "leave", "--force"], "Node left the cluster.\n"),
-        (&["node", "rm", "n2"], "n2\n"),
-        (&["node", "update", "--availability", "drain", "n1"], "n1\n"),
-        (&["node", "promote", "n2"], "Node n2 promoted to a manager in the cluster.\n"),
-        (&["node", "promote", "n1"], "Node n1 is already a manager.\n"),
-        (&["node", "demote", "n3"], "Manager n3 demoted in the cluster.\n"),
-        (&["network", "rm", "blue"], "blue\n"),
-        (&["network", "prune", "-f"], "Deleted Networks:\nblue\n\n"),
-        (&["service", "rm", "web"], "web\n"),
-        (&["stop", "web.1.dddd"], "web.1.dddd\n"),
-        (&["kill", "-s", "USR1", "web.1.dddd"], "web.1.dddd\n"),
+        ("cluster leave --force", "Node left the cluster.\n"),
+        ("node rm n2", "n2\n"),
+        ("node update --availability drain n1", "n1\n"),
+        ("node promote n2", "Node n2 promoted to a manager in the cluster.\n"),
+        ("node promote n1", "Node n1 is already a manager.\n"),
+        ("node demote n3", "Manager n3 demoted in the cluster.\n"),
+        ("network rm blue", "blue\n"),
+        ("network prune -f", "Deleted Networks:\nblue\n\n"),
+        ("service rm web", "web\n"),
+        ("stop web.1.dddd", "web.1.dddd\n"),
+        ("kill -s USR1 web.1.dddd", "web.1.dddd\n"),
     ];
-    for (words, expected) in table {
-        let found = daemon.run(words).await;
-        assert_eq!((found.code, found.out.as_str()), (0, *expected), "{words:?} {}", found.err);
+    for (line, expected) in table {
+        let found = daemon.run(line).await;
+        assert_eq!((found.code, found.out.as_str()), (0, *expected), "{line} {}", found.err);
     }
     let state = daemon.fake.state();
     let roles: Vec<Option<i32>> = state.node_updates.iter().map(|update| update.role).collect();
@@ -541,7 +473,7 @@ async fn client_cert_writes_three_files_with_a_private_key() {
     use std::os::unix::fs::PermissionsExt;
     let (daemon, dir) = (daemon(), tempfile::tempdir().unwrap());
     let path = dir.path().to_str().unwrap();
-    let found = daemon.run(&["cluster", "client-cert", "ci", "--dir", path]).await;
+    let found = daemon.run(&format!("cluster client-cert ci --dir {path}")).await;
     assert_eq!(found.code, 0, "{found:?}");
     let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
     assert_eq!((read("ci.crt").as_str(), read("ca.crt").as_str()), ("CERT\n", "ROOT\n"));
@@ -554,10 +486,10 @@ async fn client_cert_writes_three_files_with_a_private_key() {
 async fn network_create_flags() {
     let daemon = daemon();
     let found = daemon
-        .cli(
+        .run(
             "network create -d overlay --subnet 10.0.9.0/24 --subnet fd09::/64 --gateway \
-         10.0.9.1 --ip-range 10.0.9.128/25 --aux-address r=fd09::5 --ipv6 --internal \
-         --attachable --label a=b -o encrypted green",
+             10.0.9.1 --ip-range 10.0.9.128/25 --aux-address r=fd09::5 --ipv6 --internal \
+             --attachable --label a=b -o encrypted green",
         )
         .await;
     assert_eq!((found.code, found.out), (0, format!("{}\n", "ab".repeat(32))), "{}", found.err);
@@ -569,19 +501,14 @@ async fn network_create_flags() {
     assert_eq!(spec.ipam[0].ip_range, "10.0.9.128/25");
     assert_eq!(spec.ipam[0].gateway, "10.0.9.1");
     assert_eq!(spec.ipam[1].aux_addresses["r"], "fd09::5");
-    let bad: &[(&[&str], &str)] = &[
-        (&["--subnet", "10.0.9.0/24", "--gateway", "10.0.8.1"], "10.0.8.1: not in any --subnet"),
-        (&["--gateway", "10.0.8.1"], "10.0.8.1: no --subnet is given"),
-        (
-            &["--subnet", "10.0.0.0/16", "--subnet", "10.0.9.0/24"],
-            "10.0.9.0/24 overlaps 10.0.0.0/16",
-        ),
-        (&["-d", "overlay", "--scope", "local"], "overlay networks always have cluster scope"),
+    let bad = [
+        ("--subnet 10.0.9.0/24 --gateway 10.0.8.1", "10.0.8.1: not in any --subnet"),
+        ("--gateway 10.0.8.1", "10.0.8.1: no --subnet is given"),
+        ("--subnet 10.0.0.0/16 --subnet 10.0.9.0/24", "10.0.9.0/24 overlaps 10.0.0.0/16"),
+        ("-d overlay --scope local", "overlay networks always have cluster scope"),
     ];
     for (flags, why) in bad {
-        let words: Vec<&str> =
-            ["network", "create", "x"].into_iter().chain(flags.iter().copied()).collect();
-        let found = daemon.run(&words).await;
+        let found = daemon.run(&format!("network create x {flags}")).await;
         assert_eq!(found.code, 2, "{flags:?}");
         assert!(found.err.contains(why), "{}", found.err);
     }
@@ -592,26 +519,10 @@ async fn network_create_flags() {
 async fn service_update_sends_the_full_spec_and_its_version() {
     let daemon = daemon();
     let found = daemon
-        .run(&[
-            "service",
-            "update",
-            "-d",
-            "--image",
-            "x",
-            "--args",
-            "sleep 5",
-            "--env-add",
-            "A=9",
-            "--env-add",
-            "C=3",
-            "--env-rm",
-            "B",
-            "--network-rm",
-            "blue",
-            "--replicas",
-            "4",
-            "web",
-        ])
+        .run(
+            "service update -d --image x --args 'sleep 5' --env-add A=9 --env-add C=3 --env-rm \
+             B --network-rm blue --replicas 4 web",
+        )
         .await;
     assert_eq!((found.code, found.out.as_str()), (0, "web\n"), "{}", found.err);
     let update = daemon.fake.state().updated[0].clone();
@@ -622,7 +533,7 @@ async fn service_update_sends_the_full_spec_and_its_version() {
     assert_eq!(container.args, ["sleep", "5"]);
     assert_eq!(container.env, ["A=9", "C=3"]);
     assert!(spec.networks.is_empty());
-    let found = daemon.cli("service update -d --network-rm green web").await;
+    let found = daemon.run("service update -d --network-rm green web").await;
     assert_eq!(found.code, 1);
     assert!(found.err.contains("the service is not on that network"), "{}", found.err);
 }
@@ -630,21 +541,20 @@ async fn service_update_sends_the_full_spec_and_its_version() {
 #[tokio::test]
 async fn rollback_rejects_other_changes() {
     let daemon = daemon();
-    for change in [&["--replicas", "5"][..], &["--env-add", "A=1"], &["--health-retries", "2"]] {
-        let line = [&["service", "update", "--rollback"], change, &["web"]].concat();
-        let found = daemon.run(&line).await;
+    for change in ["--replicas 5", "--env-add A=1", "--health-retries 2"] {
+        let found = daemon.run(&format!("service update --rollback {change} web")).await;
         assert_eq!(found.code, 2, "{found:?}");
         assert!(found.err.contains("--rollback: cannot be combined"), "{}", found.err);
     }
     assert!(daemon.fake.state().request_ids.is_empty());
-    assert_eq!(daemon.cli("service update -d --rollback web").await.code, 0);
+    assert_eq!(daemon.run("service update -d --rollback web").await.code, 0);
 }
 
 #[tokio::test]
 async fn unset_environment_variables_are_skipped() {
     let daemon = daemon();
-    let create = ["service", "create", "-d", "-e", "WEFT_NOT_SET", "-e", "A=1", "rootfs:/", "sh"];
-    assert_eq!(daemon.run(&create).await.code, 0);
+    let create = "service create -d -e WEFT_NOT_SET -e A=1 rootfs:/ sh";
+    assert_eq!(daemon.run(create).await.code, 0);
     let created = daemon.fake.state().created[0].clone();
     assert_eq!(created.container.unwrap().env, ["A=1"]);
 }
@@ -653,7 +563,7 @@ async fn unset_environment_variables_are_skipped() {
 async fn retries_after_conflicts_and_without_a_leader() {
     let daemon = daemon();
     daemon.fake.state().refuse = [Status::aborted("stale")].into();
-    let found = daemon.cli("service scale -d web=5").await;
+    let found = daemon.run("service scale -d web=5").await;
     assert_eq!((found.code, found.out.as_str()), (0, "web scaled to 5\n"), "{}", found.err);
     let ids = daemon.fake.state().request_ids.clone();
     assert_eq!(ids.len(), 2);
@@ -662,7 +572,7 @@ async fn retries_after_conflicts_and_without_a_leader() {
     daemon.fake.state().request_ids.clear();
     daemon.fake.state().refuse =
         [Status::unavailable("no leader"), Status::unavailable("x")].into();
-    let found = daemon.cli("service create -d rootfs:/").await;
+    let found = daemon.run("service create -d rootfs:/").await;
     assert_eq!(found.code, 0, "{}", found.err);
     let ids = daemon.fake.state().request_ids.clone();
     assert_eq!(ids.len(), 3);
@@ -674,7 +584,7 @@ async fn retries_after_conflicts_and_without_a_leader() {
 async fn retries_without_a_leader_time_out() {
     let daemon = daemon();
     daemon.fake.state().refuse = vec![Status::unavailable("no leader"); 1000].into();
-    let found = daemon.cli("network rm blue").await;
+    let found = daemon.run("network rm blue").await;
     assert_eq!(found.code, 1);
     assert!(found.err.starts_with("error: network rm blue: no leader\nhint: "), "{}", found.err);
 }
@@ -686,7 +596,7 @@ async fn refusal_after_an_unknown_outcome_says_that_the_write_may_have_succeeded
     for (first, warns) in [(outcome_unknown("no answer"), true), (Status::unavailable("x"), false)]
     {
         daemon.fake.state().refuse = [first, no_quorum("the quorum is lost")].into();
-        let found = daemon.cli("network rm blue").await;
+        let found = daemon.run("network rm blue").await;
         assert!(found.code == 1 && found.err.contains("the quorum is lost"), "{}", found.err);
         let said = found.err.contains("an earlier attempt may have succeeded");
         assert_eq!(said, warns, "{}", found.err);
@@ -704,14 +614,14 @@ async fn errors_have_hints_and_do_not_stop_other_removals() {
     let refusal =
         Status::with_metadata(Code::FailedPrecondition, "used by service web\u{1b}[2J", metadata);
     daemon.fake.state().refuse = [refusal].into();
-    let found = daemon.cli("network rm blue green").await;
+    let found = daemon.run("network rm blue green").await;
     assert_eq!((found.code, found.out.as_str()), (1, "green\n"));
     assert_eq!(
         found.err,
         "error: network rm blue: used by service web\\u{1b}[2J\nhint: weft service rm web\n"
     );
     daemon.fake.state().refuse = [Status::not_found("no network x")].into();
-    let found = daemon.cli("network rm -f x").await;
+    let found = daemon.run("network rm -f x").await;
     assert_eq!((found.code, found.out.as_str(), found.err.as_str()), (0, "", ""));
 }
 
@@ -721,13 +631,11 @@ async fn exec_output_and_exit_codes() {
     let answer = |response| ExecResponse { response: Some(response) };
     daemon.fake.state().exec = vec![
         answer(ExecAnswer::Started(true)),
-        answer(ExecAnswer::Stdout(b"out\xff\n".to_vec())),
+        answer(ExecAnswer::Stdout(b"out\n".to_vec())),
         answer(ExecAnswer::Stderr(b"err\n".to_vec())),
         answer(ExecAnswer::ExitCode(42)),
     ];
-    // Only the exit code matters here.
-    daemon.fake.state().exec[1] = answer(ExecAnswer::Stdout(b"out\n".to_vec()));
-    let found = daemon.cli("exec -e A=1 -w /tmp web.1 ls -l").await;
+    let found = daemon.run("exec -e A=1 -w /tmp web.1 ls -l").await;
     assert_eq!((found.code, found.out.as_str(), found.err.as_str()), (42, "out\n", "err\n"));
     let first = daemon.fake.state().execs[0].request.clone();
     let Some(exec_request::Request::Start(start)) = first else { panic!("{first:?}") };
@@ -736,14 +644,14 @@ async fn exec_output_and_exit_codes() {
         (2, "A=1", "/tmp")
     );
 
-    let found = daemon.cli("exec -d web.1 sleep 1").await;
+    let found = daemon.run("exec -d web.1 sleep 1").await;
     assert_eq!((found.code, found.out.as_str()), (0, ""));
     daemon.fake.state().exec = vec![answer(ExecAnswer::Started(true))];
-    let found = daemon.cli("exec web.1 ls").await;
+    let found = daemon.run("exec web.1 ls").await;
     assert_eq!(found.code, 125);
     assert!(found.err.contains("the daemon ended the session"), "{}", found.err);
     daemon.fake.state().exec.clear();
-    let found = daemon.cli("exec nope ls").await;
+    let found = daemon.run("exec nope ls").await;
     assert_eq!((found.code, found.err.as_str()), (125, "error: exec nope: no such container\n"));
 }
 
@@ -764,13 +672,13 @@ async fn service_logs_have_prefixes_and_separate_streams() {
     };
     daemon.fake.state().logs =
         vec![line("web.1", LogStream::Stdout, "hello\n"), line("web.1", LogStream::Stderr, "oops")];
-    let found = daemon.cli("service logs web").await;
+    let found = daemon.run("service logs web").await;
     assert_eq!(found.out, "web.1.777777777777@n1    | hello\n");
     // The record has no trailing newline.
     assert_eq!(found.err, "web.1.777777777777@n1    | oops");
-    let found = daemon.cli("service logs --raw -t web").await;
+    let found = daemon.run("service logs --raw -t web").await;
     assert_eq!(found.out, "2027-01-15T08:00:00Z hello\n");
-    let found = daemon.cli("logs web.1.dddd").await;
+    let found = daemon.run("logs web.1.dddd").await;
     assert_eq!((found.out.as_str(), found.err.as_str()), ("hello\n", "oops"));
 }
 
@@ -838,7 +746,7 @@ async fn node_inspect_shows_encrypted_links() {
         node.tunnel = Some(tunnel());
     }
     daemon.fake.state().links = vec![(id("1"), links())];
-    let found = daemon.run(&["node", "inspect", "n1", "--format", "{{json .Tunnel}}"]).await;
+    let found = daemon.run("node inspect n1 --format '{{json .Tunnel}}'").await;
     assert_eq!((found.code, found.err.as_str()), (0, ""));
     let value: serde_json::Value = serde_json::from_str(&found.out).unwrap();
     let expected = serde_json::json!({
@@ -876,7 +784,7 @@ async fn node_inspect_shows_encrypted_links() {
         "Drops": {"malformed": 9},
     });
     assert_eq!(value, expected);
-    let pretty = daemon.cli("node inspect --pretty n1").await.out;
+    let pretty = daemon.run("node inspect --pretty n1").await.out;
     let (_, part) = pretty.split_once("WireGuard:\n").unwrap();
     insta::assert_snapshot!(part, @r#"
      Engine:		userspace (the kernel has no WireGuard)
@@ -893,46 +801,45 @@ async fn node_inspect_shows_encrypted_links() {
     "#);
 
     // Nodes that do not respond are shown without their links.
-    let found = daemon.cli("node inspect n2").await;
+    let found = daemon.run("node inspect n2").await;
     assert_eq!(found.err, "note: cannot show the links of n2: it does not answer\n");
     let value: serde_json::Value = serde_json::from_str(&found.out).unwrap();
     assert_eq!((found.code, &value[0]["Tunnel"]["Generation"]), (0, &3.into()));
     assert_eq!(value[0]["Tunnel"].get("Links"), None);
-    let found = daemon.cli("node inspect --pretty n2").await;
+    let found = daemon.run("node inspect --pretty n2").await;
     assert!(found.err.starts_with("note: ") && !found.out.contains("Links"), "{found:?}");
 
     // Nodes without a key are not asked for links.
     daemon.fake.state().nodes[0].tunnel = None;
-    let found = daemon.run(&["node", "inspect", "n2", "--format", "{{json .}}"]).await;
+    let found = daemon.run("node inspect n2 --format '{{json .}}'").await;
     assert!(found.err.is_empty() && !found.out.contains("Tunnel"), "{found:?}");
 }
 
 #[tokio::test]
 async fn wireguard_key_rotation() {
     let daemon = daemon();
-    let found = daemon.cli("node update --rotate-key n2").await;
+    let found = daemon.run("node update --rotate-key n2").await;
     assert_eq!((found.code, found.out.as_str()), (0, "n2\n"), "{}", found.err);
     assert_eq!(daemon.fake.state().rotated, ["n2"]);
     assert!(daemon.fake.state().node_updates.is_empty());
-    let words = ["node", "update", "--rotate-key", "--availability", "drain", "n3"];
-    assert_eq!(daemon.run(&words).await.code, 0);
+    assert_eq!(daemon.run("node update --rotate-key --availability drain n3").await.code, 0);
     assert_eq!(daemon.fake.state().rotated, ["n2", "n3"]);
     assert_eq!(daemon.fake.state().node_updates.len(), 1);
-    let found = daemon.cli("node update --rotate-key nosuch").await;
+    let found = daemon.run("node update --rotate-key nosuch").await;
     assert_eq!((found.code, found.out.as_str()), (1, ""));
     assert!(found.err.starts_with("error: node update nosuch: "), "{}", found.err);
 
-    let init = ["cluster", "init", "--encrypt-overlays", "--wireguard-port", "51900"];
-    assert_eq!(daemon.run(&[&init[..], &["--key-rotation", "0"]].concat()).await.code, 0);
-    assert_eq!(daemon.cli("cluster init").await.code, 0);
+    let init = "cluster init --encrypt-overlays --wireguard-port 51900 --key-rotation 0";
+    assert_eq!(daemon.run(init).await.code, 0);
+    assert_eq!(daemon.run("cluster init").await.code, 0);
     let inits = daemon.fake.state().inits.clone();
     assert!(inits[0].encrypt_overlays && !inits[1].encrypt_overlays);
     assert_eq!((inits[0].wireguard_port, inits[1].wireguard_port), (51_900, 51_820));
     let never = WireDuration { seconds: 0, nanos: 0 };
     assert_eq!((inits[0].key_rotation, inits[1].key_rotation), (Some(never), None));
 
-    let update = ["cluster", "update", "--encrypt-overlays=false", "--key-rotation", "1h"];
-    assert_eq!(daemon.run(&update).await.out, "Cluster updated.\n");
+    let update = "cluster update --encrypt-overlays=false --key-rotation 1h";
+    assert_eq!(daemon.run(update).await.out, "Cluster updated.\n");
     let sent = daemon.fake.state().cluster_updates[0].clone();
     assert_eq!((sent.encrypt_overlays, sent.wireguard_port), (Some(false), None));
     assert_eq!(sent.key_rotation.map(|period| period.seconds), Some(3600));
@@ -943,7 +850,7 @@ async fn network_inspect_shows_encryption() {
     let daemon = daemon();
     let shown = async |expected: &str| {
         let format = "{{.Encrypted}} {{json .Options}}";
-        let found = daemon.run(&["network", "inspect", "blue", "-f", format]).await;
+        let found = daemon.run(&format!("network inspect blue -f '{format}'")).await;
         assert_eq!(found.out, expected, "{}", found.err);
     };
     shown("false {\"com.docker.network.driver.overlay.vxlanid_list\":\"4097\"}\n").await;
@@ -990,7 +897,7 @@ async fn root_rotation_progress() {
         done,
     ];
     daemon.fake.state().inspections.extend(steps.clone());
-    let found = daemon.cli("swarm ca --rotate --cert-expiry 48h").await;
+    let found = daemon.run("swarm ca --rotate --cert-expiry 48h").await;
     assert_eq!((found.code, found.out.as_str()), (0, "NEW\n"), "{found:?}");
     let lines: Vec<_> = found.err.lines().collect();
     assert!(lines[0].ends_with(
@@ -1003,7 +910,7 @@ async fn root_rotation_progress() {
     assert!(lines[5].contains("weft cluster join-token"), "{lines:?}");
 
     daemon.fake.state().inspections.extend(steps);
-    let found = daemon.cli("cluster ca --rotate -q").await;
+    let found = daemon.run("cluster ca --rotate -q").await;
     assert_eq!((found.code, found.out.as_str(), found.err.as_str()), (0, "", ""));
     let lifes: Vec<_> = daemon
         .fake
@@ -1018,16 +925,16 @@ async fn root_rotation_progress() {
 #[tokio::test]
 async fn unlock_key_output() {
     let daemon = daemon();
-    assert_eq!(daemon.cli("cluster unlock-key -q").await.out, "WFTKEY-1-old\n");
-    let said = daemon.cli("swarm unlock-key --rotate").await.out;
+    assert_eq!(daemon.run("cluster unlock-key -q").await.out, "WFTKEY-1-old\n");
+    let said = daemon.run("swarm unlock-key --rotate").await.out;
     assert!(said.starts_with("Successfully rotated manager unlock key.\n\n"), "{said}");
     assert!(
         said.contains("`weft cluster unlock`") && said.contains("    WFTKEY-1-new\n"),
         "{said}"
     );
-    let said = daemon.cli("cluster update --autolock").await.out;
+    let said = daemon.run("cluster update --autolock").await.out;
     assert!(said.starts_with("Cluster updated.\nTo unlock a manager"), "{said}");
-    assert_eq!(daemon.cli("cluster update --autolock=false").await.out, "Cluster updated.\n");
+    assert_eq!(daemon.run("cluster update --autolock=false").await.out, "Cluster updated.\n");
     let updates = daemon.fake.state().cluster_updates.clone();
     assert_eq!(
         updates.iter().map(|update| update.autolock).collect::<Vec<_>>(),

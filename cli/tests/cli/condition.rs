@@ -3,16 +3,12 @@
 use jiff::Timestamp;
 use weft_docker_types::json::task::runs;
 use weft_operations::condition::{self, Severity};
-use weft_proto::{v1::*, well_known};
+use weft_proto::v1::*;
 
 use crate::{
     converge::{ended, service, task},
-    fake::NOW,
+    fake::{NOW, at},
 };
-
-fn at(seconds: i64) -> Option<well_known::Timestamp> {
-    Some(well_known::Timestamp { seconds: NOW + seconds, nanos: 0 })
-}
 
 /// Judges a service with one replica, `seconds` after `NOW`.
 fn judge(update: &str, tasks: &[Task], seconds: i64) -> Option<(Severity, String, String)> {

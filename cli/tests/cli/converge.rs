@@ -68,7 +68,7 @@ fn daemon(replicas: u32) -> (Daemon, Changes) {
 }
 
 async fn create(daemon: &Daemon) -> Outcome {
-    daemon.cli("service create --name web --replicas 2 rootfs:/ sleep").await
+    daemon.run("service create --name web --replicas 2 rootfs:/ sleep").await
 }
 
 #[tokio::test]
@@ -258,7 +258,7 @@ async fn lagging_manager_does_not_end_the_wait() {
     send(&changes, WatchKind::Updated, Some(Object::Service(service(2))), 10);
     let second = task("t2", 2, TaskState::Running, "", 1);
     send(&changes, WatchKind::Created, Some(Object::Task(second)), 11);
-    let found = daemon.cli("service scale web=2").await;
+    let found = daemon.run("service scale web=2").await;
     assert_eq!((found.code, found.out.as_str()), (0, "web scaled to 2\n"), "{found:?}");
     assert!(found.err.contains("overall progress: 2 out of 2 tasks"), "{}", found.err);
 }
@@ -278,7 +278,7 @@ async fn paused_or_rolled_back_update_fails() {
         });
         send(&changes, WatchKind::Updated, Some(Object::Service(after)), 11);
         bookmark(&changes, 11);
-        let found = daemon.cli("service update --image x web").await;
+        let found = daemon.run("service update --image x web").await;
         assert_eq!(found.code, 1, "{found:?}");
         assert!(found.err.contains(words), "{}", found.err);
         assert_eq!(found.out, "web\n");
@@ -297,7 +297,7 @@ async fn global_service_without_eligible_node() {
     let changes = daemon.fake.watch();
     send(&changes, WatchKind::Created, Some(Object::Service(global)), 10);
     bookmark(&changes, 10);
-    let found = daemon.cli("service create --mode global rootfs:/").await;
+    let found = daemon.run("service create --mode global rootfs:/").await;
     assert_eq!(found.code, 0, "{found:?}");
     assert!(found.err.contains("overall progress: 0 out of 0 tasks"), "{}", found.err);
     assert!(found.err.contains("warning: no node is suitable"), "{}", found.err);
@@ -335,7 +335,7 @@ async fn global_service_update_waits_for_all_old_tasks() {
         }
         send(&changes, WatchKind::Updated, Some(Object::Task(old)), 11);
     }
-    let found = daemon.cli("service update --image x web").await;
+    let found = daemon.run("service update --image x web").await;
     assert_eq!(found.code, 0, "{found:?}");
     let progress: Vec<&str> =
         found.err.lines().filter(|line| line.starts_with("overall")).collect();
@@ -349,7 +349,7 @@ async fn global_service_update_waits_for_all_old_tasks() {
 async fn detach_does_not_wait() {
     let daemon = Daemon::start();
     daemon.fake.state().services = vec![service(1)];
-    let found = daemon.cli("service create -d rootfs:/").await;
+    let found = daemon.run("service create -d rootfs:/").await;
     assert_eq!((found.code, found.out.as_str(), found.err.as_str()), (0, "5e\n", ""));
     assert!(daemon.fake.state().resumed.is_empty());
 }
@@ -378,7 +378,7 @@ async fn update_that_leaves(first: TaskState, left: impl Fn(&mut Task)) -> Outco
         send(&changes, WatchKind::Created, Some(Object::Task(task)), 11);
     }
     bookmark(&changes, 11);
-    daemon.cli("service update --image x web").await
+    daemon.run("service update --image x web").await
 }
 
 #[tokio::test(start_paused = true)]

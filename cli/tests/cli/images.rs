@@ -60,30 +60,30 @@ fn pulled(name: &str, new: bool) -> PullImageResponse {
 #[tokio::test]
 async fn lists() {
     let daemon = daemon();
-    insta::assert_snapshot!(daemon.run(&["images"]).await.out, @r"
+    insta::assert_snapshot!(daemon.run("images").await.out, @r"
     REPOSITORY                  TAG       IMAGE ID       CREATED              SIZE
     reg.example:5000/team/app   latest    bbbbbbbbbbbb   About a minute ago   188MB
     nginx                       1.27      aaaaaaaaaaaa   About an hour ago    188MB
     <none>                      <none>    cccccccccccc   3 days ago           188MB
     ");
     let nginx = digest("a");
-    let table: &[(&[&str], String)] = &[
-        (&["images", "-q", "nginx"], "aaaaaaaaaaaa\n".into()),
-        (&["image", "ls", "-q", "--no-trunc", "ngin*:1.*"], format!("{nginx}\n")),
-        (&["images", "-q", "-f", "dangling=true"], "cccccccccccc\n".into()),
-        (&["images", "-q", "-f", "label=team=web"], "aaaaaaaaaaaa\n".into()),
-        (&["images", "-q", "-f", "since=nginx:1.27"], "bbbbbbbbbbbb\n".into()),
-        (&["images", "-q", "-f", "before=nginx:1.27"], "cccccccccccc\n".into()),
-        (&["images", "--format", "{{.Repository}}:{{.Tag}}", "nginx"], "nginx:1.27\n".into()),
-        (&["images", "--format", "{{.Digest}}", "nginx"], format!("{}\n", digest("d"))),
+    let table: &[(&str, String)] = &[
+        ("images -q nginx", "aaaaaaaaaaaa\n".into()),
+        ("image ls -q --no-trunc ngin*:1.*", format!("{nginx}\n")),
+        ("images -q -f dangling=true", "cccccccccccc\n".into()),
+        ("images -q -f label=team=web", "aaaaaaaaaaaa\n".into()),
+        ("images -q -f since=nginx:1.27", "bbbbbbbbbbbb\n".into()),
+        ("images -q -f before=nginx:1.27", "cccccccccccc\n".into()),
+        ("images --format {{.Repository}}:{{.Tag}} nginx", "nginx:1.27\n".into()),
+        ("images --format {{.Digest}} nginx", format!("{}\n", digest("d"))),
     ];
-    for (words, wanted) in table {
-        let found = daemon.run(words).await;
-        assert_eq!((found.code, &found.out), (0, wanted), "{words:?} {}", found.err);
+    for (line, wanted) in table {
+        let found = daemon.run(line).await;
+        assert_eq!((found.code, &found.out), (0, wanted), "{line} {}", found.err);
     }
-    let found = daemon.cli("images --digests nginx").await.out;
+    let found = daemon.run("images --digests nginx").await.out;
     assert!(found.starts_with("REPOSITORY   TAG       DIGEST"), "{found}");
-    assert_eq!(daemon.cli("images -f size=1").await.code, 2);
+    assert_eq!(daemon.run("images -f size=1").await.code, 2);
 }
 
 #[tokio::test]
@@ -91,16 +91,16 @@ async fn inspect_and_history() {
     let daemon = daemon();
     let format = "{{index .RepoTags 0}} {{.Id}} {{.Config.Cmd}} {{.Config.User}}{{.Os}}";
     let wanted = format!("nginx:1.27 {} [nginx] linux\n", digest("a"));
-    for words in [&["image", "inspect", "-f"][..], &["inspect", "-f"]] {
-        let words: Vec<&str> = words.iter().copied().chain([format, "nginx:1.27"]).collect();
-        assert_eq!(daemon.run(&words).await.out, wanted, "{words:?}");
+    for command in ["image inspect", "inspect"] {
+        let found = daemon.run(&format!("{command} -f '{format}' nginx:1.27")).await;
+        assert_eq!(found.out, wanted, "{command}");
     }
-    insta::assert_snapshot!(daemon.cli("history nginx:1.27").await.out, @r#"
+    insta::assert_snapshot!(daemon.run("history nginx:1.27").await.out, @r#"
     IMAGE          CREATED             CREATED BY                    SIZE      COMMENT
     aaaaaaaaaaaa   30 minutes ago      CMD ["nginx"]                 0B        buildkit
     <missing>      About an hour ago   ADD rootfs.tar / # buildkit   188MB
     "#);
-    let found = daemon.cli("image inspect nope").await;
+    let found = daemon.run("image inspect nope").await;
     let wanted = "error: image inspect nope: No such image: nope\n";
     assert_eq!((found.code, found.out.as_str(), found.err.as_str()), (1, "[]\n", wanted));
 }
@@ -120,25 +120,25 @@ async fn pull_progress() {
         daemon.fake.state().pulls.push_back(all);
     }
     let tail = format!("Digest: {}\nStatus: ", digest("d"));
-    let found = daemon.cli("pull nginx").await;
+    let found = daemon.run("pull nginx").await;
     let wanted = format!(
         "Using default tag: latest\nlatest: Pulling from library/nginx\n\
          aaaaaaaaaaaa: Pulling fs layer\nbbbbbbbbbbbb: Already exists\naaaaaaaaaaaa: Pull complete\n\
          {tail}Downloaded newer image for nginx:latest\n{name}\n"
     );
     assert_eq!((found.code, found.out, found.err), (0, wanted, String::new()));
-    let found = daemon.cli("image pull --platform linux/arm64 nginx:latest").await;
+    let found = daemon.run("image pull --platform linux/arm64 nginx:latest").await;
     assert!(found.out.contains("Image is up to date for nginx:latest\n"), "{}", found.out);
-    assert_eq!(daemon.cli("pull -q nginx").await.out, format!("{name}\n"));
+    assert_eq!(daemon.run("pull -q nginx").await.out, format!("{name}\n"));
     let terminal = Terminal { out: true, err: true };
-    let found = daemon.run_on(terminal, &["pull", "nginx:latest"]).await.out;
+    let found = daemon.run_on(terminal, "pull nginx:latest").await.out;
     assert!(found.contains("\u{1b}[2A\r\u{1b}[2Kaaaaaaaaaaaa: Pull complete\n"), "{found:?}");
     assert_eq!(daemon.fake.state().pulled[1].platform, "linux/arm64");
 
-    let found = daemon.cli("pull nginx:nope").await;
+    let found = daemon.run("pull nginx:nope").await;
     let wanted = "error: pull nginx:nope: manifest for nginx:nope not found: manifest unknown\n";
     assert_eq!((found.code, found.out.as_str(), found.err.as_str()), (1, "", wanted));
-    let found = daemon.cli("pull Nginx").await;
+    let found = daemon.run("pull Nginx").await;
     assert!(found.err.contains("(library/Nginx) must be lowercase"), "{}", found.err);
     assert_eq!((found.code, daemon.fake.state().pulled.len()), (1, 5));
 }
@@ -149,14 +149,14 @@ async fn push_with_stored_credentials() {
     // "user:secret"
     let config = r#"{"auths": {"reg.example:5000": {"auth": "dXNlcjpzZWNyZXQ="}}}"#;
     std::fs::write(daemon.docker_config(), config).unwrap();
-    let found = daemon.cli("push reg.example:5000/team/app").await;
+    let found = daemon.run("push reg.example:5000/team/app").await;
     let wanted = format!(
         "Using default tag: latest\nThe push refers to repository [reg.example:5000/team/app]\n\
          aaaaaaaaaaaa: Preparing\naaaaaaaaaaaa: Pushed\nlatest: digest: {} size: 528\n",
         digest("d")
     );
     assert_eq!((found.code, found.out, found.err), (0, wanted, String::new()));
-    let found = daemon.cli("push -q -a nginx").await;
+    let found = daemon.run("push -q -a nginx").await;
     assert_eq!((found.code, found.out.as_str()), (0, "docker.io/library/nginx\n"));
     let state = daemon.fake.state();
     let sent = state.pushed[0].credentials.as_ref().unwrap();
@@ -170,7 +170,7 @@ async fn unreadable_credentials_are_a_warning() {
     let daemon = daemon();
     std::fs::write(daemon.docker_config(), "{").unwrap();
     daemon.fake.state().pulls.push_back(vec![pulled("docker.io/library/a:1", true)]);
-    let found = daemon.cli("pull a:1").await;
+    let found = daemon.run("pull a:1").await;
     assert!(found.code == 0 && found.err.starts_with("warning: "), "{found:?}");
 }
 
@@ -178,11 +178,11 @@ async fn unreadable_credentials_are_a_warning() {
 async fn tag_remove_and_prune() {
     let daemon = daemon();
     let (a, b) = (digest("a"), digest("b"));
-    let table: &[(&[&str], u8, String, &str)] = &[
-        (&["tag", "nginx:1.27", "web:1"], 0, String::new(), ""),
-        (&["tag", "nope", "web:1"], 1, String::new(), "error: tag nope: No such image: nope\n"),
+    let table: &[(&str, u8, String, &str)] = &[
+        ("tag nginx:1.27 web:1", 0, String::new(), ""),
+        ("tag nope web:1", 1, String::new(), "error: tag nope: No such image: nope\n"),
         (
-            &["rmi", "nginx:1.27", "nope", "bbbb"],
+            "rmi nginx:1.27 nope bbbb",
             1,
             format!(
                 "Untagged: nginx:1.27\nDeleted: {a}\nUntagged: reg.example:5000/team/app:latest\n\
@@ -190,9 +190,9 @@ async fn tag_remove_and_prune() {
             ),
             "error: rmi nope: No such image: nope\n",
         ),
-        (&["rmi", "-f", "nope"], 0, String::new(), "error: rmi nope: No such image: nope\n"),
+        ("rmi -f nope", 0, String::new(), "error: rmi nope: No such image: nope\n"),
         (
-            &["image", "prune", "-a", "-f"],
+            "image prune -a -f",
             0,
             "Deleted Images:\nuntagged: old:1\ndeleted: sha256:01\n\n\
              Total reclaimed space: 1.5MB\n"
@@ -200,9 +200,9 @@ async fn tag_remove_and_prune() {
             "",
         ),
     ];
-    for (words, code, out, err) in table {
-        let found = daemon.run(words).await;
-        assert_eq!((found.code, &found.out, found.err.as_str()), (*code, out, *err), "{words:?}");
+    for (line, code, out, err) in table {
+        let found = daemon.run(line).await;
+        assert_eq!((found.code, &found.out, found.err.as_str()), (*code, out, *err), "{line}");
     }
     assert_eq!(daemon.fake.state().operations, ["tag nginx:1.27 web:1"]);
 }
@@ -215,7 +215,7 @@ async fn load_and_save() {
     let file = path.to_str().unwrap();
     let archive = vec![7u8; 3 << 20];
     std::fs::write(&path, &archive).unwrap();
-    let found = daemon.run(&["load", "-i", file]).await;
+    let found = daemon.run(&format!("load -i {file}")).await;
     let wanted = format!(
         "Loaded image ID: {}\nLoaded image: nginx:1.27\n\
          Loaded image: reg.example:5000/team/app:latest\n",
@@ -224,19 +224,19 @@ async fn load_and_save() {
     assert_eq!((found.code, found.out, found.err), (0, wanted, String::new()));
     assert!(daemon.fake.state().loaded == archive);
     for bad in ["/does/not/exist", dir.path().to_str().unwrap()] {
-        let found = daemon.run(&["load", "-i", bad]).await;
+        let found = daemon.run(&format!("load -i {bad}")).await;
         assert_eq!((found.code, found.out.as_str()), (1, ""), "{}", found.err);
         assert!(found.err.starts_with(&format!("error: load {bad}: ")), "{}", found.err);
     }
 
-    assert_eq!(daemon.cli("save nginx:1.27").await.out, "one two");
-    assert_eq!(daemon.run(&["save", "-o", file, "nginx:1.27"]).await.code, 0);
+    assert_eq!(daemon.run("save nginx:1.27").await.out, "one two");
+    assert_eq!(daemon.run(&format!("save -o {file} nginx:1.27")).await.code, 0);
     assert_eq!(std::fs::read(&path).unwrap(), b"one two");
     let other = dir.path().join("other.tar");
-    assert_eq!(daemon.run(&["save", "-o", other.to_str().unwrap(), "nope"]).await.code, 1);
+    assert_eq!(daemon.run(&format!("save -o {} nope", other.display())).await.code, 1);
     let files = std::fs::read_dir(dir.path()).unwrap().count();
     assert_eq!(files, 1, "a failed command leaves no file");
-    let found = daemon.run_on(Terminal { out: true, err: true }, &["save", "nginx:1.27"]).await;
+    let found = daemon.run_on(Terminal { out: true, err: true }, "save nginx:1.27").await;
     assert_eq!((found.code, found.out.as_str()), (1, ""));
     assert!(found.err.contains("cowardly refusing to save to a terminal\nhint: "), "{}", found.err);
 }
@@ -244,7 +244,7 @@ async fn load_and_save() {
 #[tokio::test]
 async fn login_and_logout() {
     let daemon = Daemon::start();
-    let login = |password: &'static str| ["login", "-u", "me", "-p", password, "reg.example"];
+    let login = |password| format!("login -u me -p {password} reg.example");
     let found = daemon.run(&login("wrong")).await;
     assert_eq!(found.code, 1);
     assert!(found.err.contains("incorrect username or password"), "{}", found.err);
@@ -255,20 +255,20 @@ async fn login_and_logout() {
     assert!(found.err.contains("stored unencrypted in"), "{}", found.err);
     let stored = std::fs::read_to_string(daemon.docker_config()).unwrap();
     assert!(stored.contains("reg.example") && !stored.contains("secret"), "{stored}");
-    assert_eq!(daemon.cli("login reg.example").await.out, "Login Succeeded\n");
+    assert_eq!(daemon.run("login reg.example").await.out, "Login Succeeded\n");
     let sent: Vec<_> =
         daemon.fake.state().logins.iter().map(|login| login.credentials.clone()).collect();
     assert!(sent.len() == 2 && sent[0] == sent[1], "{sent:?}");
 
     daemon.fake.state().identity_token = "token".into();
-    assert_eq!(daemon.cli("login -u me -p x").await.code, 0);
+    assert_eq!(daemon.run("login -u me -p x").await.code, 0);
     assert_eq!(daemon.fake.state().logins[2].server, "");
     let stored = std::fs::read_to_string(daemon.docker_config()).unwrap();
     assert!(stored.contains("\"identitytoken\": \"token\""), "{stored}");
 
-    let logout = ["logout", "https://reg.example/v2/"];
-    assert_eq!(daemon.run(&logout).await.out, "Removing login credentials for reg.example\n");
-    assert_eq!(daemon.run(&logout).await.out, "Not logged in to reg.example\n");
+    let logout = "logout https://reg.example/v2/";
+    assert_eq!(daemon.run(logout).await.out, "Removing login credentials for reg.example\n");
+    assert_eq!(daemon.run(logout).await.out, "Not logged in to reg.example\n");
 }
 
 #[tokio::test]
@@ -278,7 +278,7 @@ async fn run_pulls_missing_images() {
     let daemon = Daemon::start();
     daemon.fake.state().refuse.push_back(missing());
     daemon.fake.state().pulls.push_back(vec![layer("aaaa", "Pull complete"), pulled(name, true)]);
-    let found = daemon.cli("run -d nginx").await;
+    let found = daemon.run("run -d nginx").await;
     assert_eq!((found.code, found.out), (0, format!("{}\n", "c".repeat(64))));
     let wanted = format!(
         "Unable to find image 'nginx:latest' locally\nlatest: Pulling from library/nginx\n\
@@ -292,16 +292,16 @@ async fn run_pulls_missing_images() {
     assert_ne!(ids[0], ids[1], "the first request was answered");
 
     daemon.fake.state().pulls.push_back(vec![pulled(name, false)]);
-    let found = daemon.cli("create -q --pull always nginx").await;
+    let found = daemon.run("create -q --pull always nginx").await;
     assert_eq!(found.err, "warning: no memory limit: no cgroup controller\n");
     daemon.fake.state().refuse.push_back(missing());
-    let found = daemon.cli("run --pull=never nginx").await;
+    let found = daemon.run("run --pull=never nginx").await;
     assert_eq!(
         (found.code, found.err.as_str()),
         (125, "error: run: No such image: nginx:latest\n")
     );
     daemon.fake.state().refuse.push_back(missing());
-    let found = daemon.cli("run nginx").await;
+    let found = daemon.run("run nginx").await;
     assert_eq!(found.code, 125);
     assert!(found.err.ends_with("not found: manifest unknown\n"), "{}", found.err);
 }
@@ -310,17 +310,16 @@ async fn run_pulls_missing_images() {
 async fn run_with_another_platform() {
     let daemon = daemon();
     let name = "docker.io/library/nginx:1.27";
-    let line = |platform| ["create", "--platform", platform, "nginx:1.27"];
+    let line = |platform| format!("create --platform {platform} nginx:1.27");
     assert_eq!(daemon.run(&line("linux/amd64")).await.code, 0);
     assert!(daemon.fake.state().pulled.is_empty());
     daemon.fake.state().pulls.push_back(vec![pulled(name, true)]);
     assert_eq!(daemon.run(&line("linux/arm64")).await.code, 0);
     assert_eq!(daemon.fake.state().pulled[0].platform, "linux/arm64");
-    let words = ["run", "--pull", "never", "--platform", "linux/arm64", "nginx:1.27"];
-    let found = daemon.run(&words).await;
+    let found = daemon.run("run --pull never --platform linux/arm64 nginx:1.27").await;
     let wanted = "error: run: the local image nginx:1.27 is for linux/amd64\n";
     assert_eq!((found.code, found.err.as_str()), (125, wanted));
-    let found = daemon.cli("run --platform linux/arm64 rootfs:/srv sh").await;
+    let found = daemon.run("run --platform linux/arm64 rootfs:/srv sh").await;
     assert_eq!(found.code, 125);
     assert_eq!(daemon.fake.state().runs.len(), 2);
 }
@@ -337,27 +336,23 @@ async fn volumes() {
     };
     daemon.fake.state().volumes = vec![volume("data", &[]), volume("busy", &["web"])];
     let path = "/var/lib/weft/volumes/data/_data";
-    let table: &[(&[&str], u8, String)] = &[
-        (&["volume", "ls"], 0, "DRIVER    VOLUME NAME\nlocal     busy\nlocal     data\n".into()),
-        (&["volume", "ls", "-q", "-f", "dangling=true"], 0, "data\n".into()),
-        (&["volume", "ls", "-q", "--filter", "label=team=busy"], 0, "busy\n".into()),
-        (&["volume", "inspect", "-f", "{{.Mountpoint}}", "data"], 0, format!("{path}\n")),
-        (&["inspect", "-f", "{{.Mountpoint}}", "data"], 0, format!("{path}\n")),
-        (&["volume", "inspect", "nope"], 1, "[]\n".into()),
-        (&["volume", "create", "--label", "a=b", "-o", "type=tmpfs", "db"], 0, "db\n".into()),
-        (&["volume", "create"], 0, format!("{}\n", "f".repeat(64))),
+    let table: &[(&str, u8, String)] = &[
+        ("volume ls", 0, "DRIVER    VOLUME NAME\nlocal     busy\nlocal     data\n".into()),
+        ("volume ls -q -f dangling=true", 0, "data\n".into()),
+        ("volume ls -q --filter label=team=busy", 0, "busy\n".into()),
+        ("volume inspect -f {{.Mountpoint}} data", 0, format!("{path}\n")),
+        ("inspect -f {{.Mountpoint}} data", 0, format!("{path}\n")),
+        ("volume inspect nope", 1, "[]\n".into()),
+        ("volume create --label a=b -o type=tmpfs db", 0, "db\n".into()),
+        ("volume create", 0, format!("{}\n", "f".repeat(64))),
         // The daemon ignores the driver, as those of 0.2.0 do.
-        (&["volume", "create", "-d", "rexray", "db"], 1, String::new()),
-        (&["volume", "rm", "data", "busy"], 1, "data\n".into()),
-        (
-            &["volume", "prune", "-f"],
-            0,
-            "Deleted Volumes:\n0123\n\nTotal reclaimed space: 2kB\n".into(),
-        ),
+        ("volume create -d rexray db", 1, String::new()),
+        ("volume rm data busy", 1, "data\n".into()),
+        ("volume prune -f", 0, "Deleted Volumes:\n0123\n\nTotal reclaimed space: 2kB\n".into()),
     ];
-    for (words, code, out) in table {
-        let found = daemon.run(words).await;
-        assert_eq!((found.code, &found.out), (*code, out), "{words:?} {}", found.err);
+    for (line, code, out) in table {
+        let found = daemon.run(line).await;
+        assert_eq!((found.code, &found.out), (*code, out), "{line} {}", found.err);
     }
     let created = daemon.fake.state().created_volumes.clone();
     assert_eq!((created[0].name.as_str(), created.len()), ("db", 3));
@@ -397,14 +392,14 @@ async fn containers_with_volumes() {
     }
     let format = "{{range .Mounts}}{{.Type}} {{.Name}} {{.Source}}{{end}} {{.Config.Entrypoint}} \
                   {{.Config.Cmd}} {{.Config.Image}} {{.Image}}";
-    let found = daemon.run(&["inspect", "-f", format, "web"]).await;
+    let found = daemon.run(&format!("inspect -f '{format}' web")).await;
     let wanted = format!("volume data /volumes/data [sh] [-c] nginx {}\n", digest("a"));
     assert_eq!(found.out, wanted, "{}", found.err);
     for ancestor in ["nginx", "nginx:latest", "aaaaaaaaaaaa"] {
-        let filter = format!("ancestor={ancestor}");
-        let words = ["ps", "-a", "--filter", &filter, "--format", "{{.Names}} {{.LocalVolumes}}"];
-        assert_eq!(daemon.run(&words).await.out, "web 1\n", "{ancestor}");
+        let line =
+            "ps -a --format '{{.Names}} {{.LocalVolumes}}' -f ancestor=".to_owned() + ancestor;
+        assert_eq!(daemon.run(&line).await.out, "web 1\n", "{ancestor}");
     }
-    assert_eq!(daemon.cli("rm -v web").await.out, "web\n");
+    assert_eq!(daemon.run("rm -v web").await.out, "web\n");
     assert_eq!(daemon.fake.state().operations, ["rm web", "volume rm 0123"]);
 }

@@ -3,17 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::fake::{Daemon, NOW};
+use crate::fake::{Daemon, at};
 use tonic::{
     Code, Status,
     metadata::{MetadataMap, MetadataValue},
 };
 use weft_proto::v1::{attach_container_response::Response as Answer, *};
-use weft_proto::well_known::Timestamp;
-
-fn at(seconds: i64) -> Option<Timestamp> {
-    Some(Timestamp { seconds: NOW + seconds, nanos: 0 })
-}
 
 fn answer(response: Answer) -> AttachContainerResponse {
     AttachContainerResponse { response: Some(response) }
@@ -26,9 +21,7 @@ fn ids() -> String {
 /// Returns the spec created by a `run` command line.
 async fn asked(line: &str) -> RunSpec {
     let daemon = Daemon::start();
-    let words = weft_docker_types::values::words(line).unwrap().0;
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let found = daemon.run(&words).await;
+    let found = daemon.run(line).await;
     assert_eq!(found.code, 0, "{line}: {}", found.err);
     let spec = daemon.fake.state().runs.pop();
     spec.unwrap_or_else(|| panic!("{line}: nothing was made"))
@@ -37,7 +30,7 @@ async fn asked(line: &str) -> RunSpec {
 #[tokio::test]
 async fn detached_run_prints_id_and_warnings() {
     let daemon = Daemon::start();
-    let found = daemon.cli("run -d --name web rootfs:/srv httpd -f").await;
+    let found = daemon.run("run -d --name web rootfs:/srv httpd -f").await;
     assert_eq!((found.code, found.out), (0, format!("{}\n", ids())));
     assert_eq!(found.err, "warning: no memory limit: no cgroup controller\n");
     let state = daemon.fake.state();
@@ -53,7 +46,7 @@ async fn foreground_run_returns_output_and_exit_code() {
         answer(Answer::Stderr(b"err\n".to_vec())),
         answer(Answer::ExitCode(3)),
     ];
-    let found = daemon.cli("run --rm rootfs:/srv sh").await;
+    let found = daemon.run("run --rm rootfs:/srv sh").await;
     assert_eq!((found.code, found.out.as_str()), (3, "out\n"));
     assert!(found.err.ends_with("err\n"), "{}", found.err);
     let id = ids();
@@ -78,7 +71,7 @@ async fn start_failures_have_docker_exit_codes() {
     for (code, text) in [("127", "no such program"), ("126", "permission denied")] {
         let daemon = Daemon::start();
         daemon.fake.state().refuse_start.push_back(not_started(code, text));
-        let found = daemon.cli("run -d rootfs:/srv nope").await;
+        let found = daemon.run("run -d rootfs:/srv nope").await;
         assert_eq!(found.code.to_string(), code);
         assert!(found.err.ends_with(&format!("error: start cccccccccccc: {text}\n")));
         assert_eq!(found.out, "");
@@ -86,31 +79,29 @@ async fn start_failures_have_docker_exit_codes() {
     let daemon = Daemon::start();
     let conflict = "the name web is in use by container cccccccccccc";
     daemon.fake.state().refuse.push_back(Status::already_exists(conflict));
-    let found = daemon.cli("run -d --name web rootfs:/srv sh").await;
+    let found = daemon.run("run -d --name web rootfs:/srv sh").await;
     assert_eq!((found.code, found.err), (125, format!("error: run: {conflict}\n")));
 }
 
 #[tokio::test]
 async fn rm_removes_containers_that_fail_to_start() {
-    for (words, left) in [(&["run", "-d", "--rm"][..], false), (&["run", "-d"], true)] {
+    for (flags, left) in [("-d --rm", false), ("-d", true)] {
         let daemon = Daemon::start();
         daemon.fake.state().refuse_start.push_back(Status::failed_precondition("port in use"));
-        let words: Vec<&str> = words.iter().copied().chain(["rootfs:/srv", "sh"]).collect();
-        assert_eq!(daemon.run(&words).await.code, 125);
+        assert_eq!(daemon.run(&format!("run {flags} rootfs:/srv sh")).await.code, 125);
         let removed = format!("rm {} by force", ids());
-        assert_eq!(!daemon.fake.state().operations.contains(&removed), left, "{words:?}");
+        assert_eq!(!daemon.fake.state().operations.contains(&removed), left, "{flags}");
     }
 }
 
 #[tokio::test]
 async fn published_ports_without_own_network() {
     let daemon = Daemon::start();
-    let found = daemon.cli("run -d --net host -p 80:80 rootfs:/ sh").await;
+    let found = daemon.run("run -d --net host -p 80:80 rootfs:/ sh").await;
     assert_eq!(found.code, 0, "{}", found.err);
     assert!(found.err.contains("warning: published ports are discarded"), "{}", found.err);
     assert!(daemon.fake.state().runs[0].publish.is_empty());
-    let words = ["run", "-d", "--net", "container:web", "-p", "80:80", "rootfs:/", "sh"];
-    let found = daemon.run(&words).await;
+    let found = daemon.run("run -d --net container:web -p 80:80 rootfs:/ sh").await;
     assert_eq!(found.code, 125, "{}", found.err);
     assert_eq!(daemon.fake.state().runs.len(), 1);
 }
@@ -126,11 +117,11 @@ async fn attach_output_and_exit_code() {
     daemon.fake.state().containers = vec![container("web", "running"), container("old", "exited")];
     daemon.fake.state().attached =
         vec![answer(Answer::Stdout(b"out\n".to_vec())), answer(Answer::ExitCode(4))];
-    for words in [&["attach", "web"][..], &["container", "attach", "web"]] {
-        let found = daemon.run(words).await;
+    for line in ["attach web", "container attach web"] {
+        let found = daemon.run(line).await;
         assert_eq!((found.code, found.out.as_str()), (4, "out\n"), "{}", found.err);
     }
-    let found = daemon.cli("attach old").await;
+    let found = daemon.run("attach old").await;
     assert_eq!(
         (found.code, found.err.as_str()),
         (1, "error: attach old: the container is exited, not running\nhint: weft start -a old\n")
@@ -140,10 +131,10 @@ async fn attach_output_and_exit_code() {
 #[tokio::test]
 async fn invalid_status_filter() {
     let daemon = Daemon::start();
-    let found = daemon.cli("ps --filter status=runing").await;
+    let found = daemon.run("ps --filter status=runing").await;
     assert_eq!(found.code, 2, "{}", found.err);
     assert!(found.err.contains("expected created, restarting, running"), "{}", found.err);
-    assert_eq!(daemon.cli("ps --filter status=running").await.code, 0);
+    assert_eq!(daemon.run("ps --filter status=running").await.code, 0);
 }
 
 #[tokio::test]
@@ -236,9 +227,7 @@ async fn conflicting_flags() {
     ];
     for (line, wanted) in cases {
         let daemon = Daemon::start();
-        let words = weft_docker_types::values::words(line).unwrap().0;
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let found = daemon.run(&words).await;
+        let found = daemon.run(line).await;
         assert_eq!(found.code, 125, "{line}: {}", found.err);
         assert!(found.err.contains(wanted), "{line}: {}", found.err);
         assert!(daemon.fake.state().operations.is_empty(), "{line}");
@@ -250,8 +239,8 @@ async fn cidfile() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("cid");
     let daemon = Daemon::start();
-    let words = ["create", "--cidfile", path.to_str().unwrap(), "rootfs:/", "sh"];
-    assert_eq!(daemon.run(&words).await.out, format!("{}\n", ids()));
+    let line = format!("create --cidfile {} rootfs:/ sh", path.display());
+    assert_eq!(daemon.run(&line).await.out, format!("{}\n", ids()));
     assert_eq!(std::fs::read_to_string(path).unwrap(), ids());
     assert_eq!(daemon.fake.state().operations, ["create "]);
 }
@@ -259,23 +248,23 @@ async fn cidfile() {
 #[tokio::test]
 async fn container_commands() {
     let daemon = Daemon::start();
-    let table: &[(&[&str], &str)] = &[
-        (&["start", "web"], "web\n"),
-        (&["restart", "-t", "1", "web"], "web\n"),
-        (&["rm", "-f", "web", "db"], "web\ndb\n"),
-        (&["wait", "web"], "7\n"),
-        (&["p2p", "a", "b"], "a eth1 10.1.1.1/30\nb eth1 10.1.1.2/30\n"),
+    let table: &[(&str, &str)] = &[
+        ("start web", "web\n"),
+        ("restart -t 1 web", "web\n"),
+        ("rm -f web db", "web\ndb\n"),
+        ("wait web", "7\n"),
+        ("p2p a b", "a eth1 10.1.1.1/30\nb eth1 10.1.1.2/30\n"),
         (
-            &["system", "prune", "-f"],
+            "system prune -f",
             "Deleted Containers:\nold\n\nDeleted Networks:\nblue\n\nDeleted Images:\n\
              deleted: sha256:01\n\nTotal reclaimed space: 1.5MB\n",
         ),
-        (&["container", "prune", "-f"], "Deleted Containers:\nold\n\n"),
-        (&["container", "stop", "web"], "web\n"),
+        ("container prune -f", "Deleted Containers:\nold\n\n"),
+        ("container stop web", "web\n"),
     ];
-    for (words, wanted) in table {
-        let found = daemon.run(words).await;
-        assert_eq!((found.code, found.out.as_str()), (0, *wanted), "{words:?} {}", found.err);
+    for (line, wanted) in table {
+        let found = daemon.run(line).await;
+        assert_eq!((found.code, found.out.as_str()), (0, *wanted), "{line} {}", found.err);
     }
     let operations = daemon.fake.state().operations.clone();
     assert_eq!(
@@ -341,19 +330,19 @@ fn web() -> Container {
 async fn container_output_matches_docker() {
     let daemon = Daemon::start();
     daemon.fake.state().containers = vec![web()];
-    let found = daemon.run(&["ps"]).await;
+    let found = daemon.run("ps").await;
     let row = found.out.lines().nth(1).unwrap();
     let ports = "127.0.0.1:9000->90/tcp, [::]:8080-8081->80-81/tcp, 53/udp";
     assert!(row.contains(&format!("0.0.0.0:8080-8081->80-81/tcp, {ports}")), "{row}");
     assert!(row.contains("Up 3 minutes (healthy)"), "{row}");
-    let found = daemon.cli("port web").await;
+    let found = daemon.run("port web").await;
     assert_eq!(
         found.out,
         "80/tcp -> 0.0.0.0:8080\n80/tcp -> [::]:8080\n81/tcp -> 0.0.0.0:8081\n\
          81/tcp -> [::]:8081\n90/tcp -> 127.0.0.1:9000\n"
     );
-    assert_eq!(daemon.cli("port web 80").await.out, "0.0.0.0:8080\n[::]:8080\n");
-    let found = daemon.cli("port web 81/udp").await;
+    assert_eq!(daemon.run("port web 80").await.out, "0.0.0.0:8080\n[::]:8080\n");
+    let found = daemon.run("port web 81/udp").await;
     let wanted = "error: port web: no public port 81/udp published\n";
     assert_eq!((found.code, found.err.as_str()), (1, wanted));
     let templates = [
@@ -366,7 +355,7 @@ async fn container_output_matches_docker() {
         ("{{json .HostConfig.PortBindings}}", ""),
     ];
     for (template, wanted) in templates {
-        let found = daemon.run(&["inspect", "-f", template, "web"]).await;
+        let found = daemon.run(&format!("inspect -f {template} web")).await;
         assert_eq!(found.code, 0, "{template}: {}", found.err);
         assert!(wanted.is_empty() || found.out == wanted, "{template}: {}", found.out);
     }
@@ -386,26 +375,24 @@ async fn node_and_cluster_networks() {
         state.networks = vec![network("3", "blue", "overlay"), network("4", "shop", "overlay")];
         state.local.push(network("5", "shop", "bridge"));
     }
-    let found =
-        daemon.run(&["network", "ls", "--format", "{{.Name}} {{.Driver}} {{.Scope}}"]).await;
+    let found = daemon.run("network ls --format '{{.Name}} {{.Driver}} {{.Scope}}'").await;
     assert_eq!(
         found.out,
         "blue overlay cluster\nbridge bridge local\nnone null local\nshop bridge local\n\
          shop overlay cluster\n"
     );
-    let found = daemon.cli("network inspect shop").await;
+    let found = daemon.run("network inspect shop").await;
     assert!(
         found.err.contains("shop is ambiguous: 555555555555 of this node or 444444444444"),
         "{found:?}"
     );
-    assert_eq!(daemon.cli("network create mine").await.out.len(), 65);
-    assert_eq!(daemon.cli("network create -d overlay ours").await.code, 0);
-    let macvlan =
-        ["network", "create", "-d", "macvlan", "--scope", "cluster", "-o", "parent=eth0", "m"];
-    assert_eq!(daemon.run(&macvlan).await.code, 0);
-    let connect = ["network", "connect", "--ip", "10.0.0.9", "--alias", "a", "mine", "web"];
-    assert_eq!(daemon.run(&connect).await.code, 0);
-    assert_eq!(daemon.cli("network disconnect -f mine web").await.code, 0);
+    assert_eq!(daemon.run("network create mine").await.out.len(), 65);
+    assert_eq!(daemon.run("network create -d overlay ours").await.code, 0);
+    let macvlan = "network create -d macvlan --scope cluster -o parent=eth0 m";
+    assert_eq!(daemon.run(macvlan).await.code, 0);
+    let connect = "network connect --ip 10.0.0.9 --alias a mine web";
+    assert_eq!(daemon.run(connect).await.code, 0);
+    assert_eq!(daemon.run("network disconnect -f mine web").await.code, 0);
     let state = daemon.fake.state();
     let names = |specs: &[NetworkSpec]| specs.iter().map(|s| s.name.clone()).collect::<Vec<_>>();
     assert_eq!(names(&state.created_local), ["mine"]);

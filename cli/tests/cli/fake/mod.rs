@@ -1,6 +1,24 @@
 //! A fake daemon on a real unix socket, with responses set by the test.
 
-// Each test binary uses only a part of it, and failures should panic.
+/// Implements a service for [`Fake`]. A method gets the message of its request, returns that of its
+/// response, and fails with `?` or `return Err(status)`.
+macro_rules! serve {
+    ($service:ident, $fake:ident, {
+        $(type $stream:ident = $items:ty;)*
+        $(fn $name:ident($request:ident: $takes:ty $(,)?) -> $gives:ty { $($body:tt)* })*
+    }) => {
+        #[tonic::async_trait]
+        impl $service for Fake {
+            $(type $stream = $items;)*
+            $(#[allow(unused_mut, unused_variables, reason = "not every method needs both")]
+            async fn $name(&self, request: tonic::Request<$takes>) -> Result<tonic::Response<$gives>, Status> {
+                let ($fake, mut $request) = (self, request.into_inner());
+                let response: $gives = { $($body)* };
+                Ok(tonic::Response::new(response))
+            })*
+        }
+    };
+}
 
 mod images;
 
@@ -15,9 +33,9 @@ use std::{
 use tokio::{net::UnixListener, sync::mpsc, task::JoinHandle};
 use tokio_stream::{
     Stream, StreamExt,
-    wrappers::{ReceiverStream, UnboundedReceiverStream, UnixListenerStream},
+    wrappers::{UnboundedReceiverStream, UnixListenerStream},
 };
-use tonic::{Request, Response, Status, Streaming, transport::Server};
+use tonic::{Status, Streaming, transport::Server};
 use weft_cli::{
     commands::{Context, Terminal},
     error::CliError,
@@ -39,7 +57,6 @@ use weft_proto::v1::{
     *,
 };
 
-type Answer<T> = Result<Response<T>, Status>;
 type Changes = mpsc::UnboundedReceiver<Result<WatchResponse, Status>>;
 type BoxStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -171,19 +188,14 @@ impl Daemon {
     }
 
     /// Runs a command line like the binary.
-    pub async fn run(&self, words: &[&str]) -> Outcome {
-        self.run_on(Terminal::default(), words).await
-    }
-
-    /// Like [`Self::run`], for a line in which no argument contains white space.
-    pub async fn cli(&self, line: &str) -> Outcome {
-        self.run(&Vec::from_iter(line.split_whitespace())).await
+    pub async fn run(&self, line: &str) -> Outcome {
+        self.run_on(Terminal::default(), line).await
     }
 
     /// Runs a command line with the given streams being terminals.
-    pub async fn run_on(&self, terminal: Terminal, words: &[&str]) -> Outcome {
-        let argv =
-            ["weft", "-H", &self.uri].iter().chain(words).map(Into::into).collect::<Vec<_>>();
+    pub async fn run_on(&self, terminal: Terminal, line: &str) -> Outcome {
+        let words = weft_docker_types::values::words(&format!("weft -H {} {line}", self.uri));
+        let argv: Vec<_> = words.unwrap().0.into_iter().map(Into::into).collect();
         let cli = match read(&argv, std::convert::identity) {
             Ok(cli) => cli,
             Err(ParseError::Unsupported(error)) => return Outcome::of(Err(error), vec![], vec![]),
@@ -205,6 +217,11 @@ impl Daemon {
 
 /// Current time of all tests, in seconds since the epoch.
 pub const NOW: i64 = 1_800_000_000;
+
+/// Returns the time `seconds` after [`NOW`].
+pub fn at(seconds: i64) -> Option<weft_proto::well_known::Timestamp> {
+    Some(weft_proto::well_known::Timestamp { seconds: NOW + seconds, nanos: 0 })
+}
 
 #[derive(Debug)]
 pub struct Outcome {
@@ -231,416 +248,313 @@ fn found<T>(item: Option<T>, kind: &str, name: &str) -> Result<T, Status> {
     item.ok_or_else(|| Status::not_found(format!("no {kind} {name:?}")))
 }
 
-fn unimplemented<T>() -> Answer<T> {
+fn stream<T: Send + 'static>(messages: Vec<T>) -> BoxStream<T> {
+    Box::pin(tokio_stream::iter(messages.into_iter().map(Ok)))
+}
+
+fn unimplemented<T>() -> Result<T, Status> {
     Err(Status::unimplemented("the fake does not know this"))
 }
 
-#[tonic::async_trait]
-impl ClusterService for Fake {
+serve!(ClusterService, fake, {
     type BackupStream = BoxStream<BackupResponse>;
 
-    async fn backup(&self, _: Request<BackupRequest>) -> Answer<Self::BackupStream> {
-        unimplemented()
+    fn backup(request: BackupRequest) -> Self::BackupStream {
+        unimplemented()?
     }
-    async fn restore(&self, _: Request<Streaming<RestoreRequest>>) -> Answer<RestoreResponse> {
-        unimplemented()
+    fn restore(request: Streaming<RestoreRequest>) -> RestoreResponse {
+        unimplemented()?
     }
-    async fn init(&self, request: Request<InitRequest>) -> Answer<InitResponse> {
-        self.state().inits.push(request.into_inner());
-        Ok(Response::new(InitResponse {
+    fn init(request: InitRequest) -> InitResponse {
+        fake.state().inits.push(request);
+        InitResponse {
             node_id: "n1".into(),
             warnings: Vec::new(),
             cluster_id: "c1".into(),
             worker_token: "WFTKN-1-aaa-bbb".into(),
             addr: "10.0.0.1:2377".into(),
             ..Default::default()
-        }))
+        }
     }
-    async fn join(&self, request: Request<JoinRequest>) -> Answer<JoinResponse> {
-        let role =
-            if request.into_inner().token.ends_with('m') { Role::Manager } else { Role::Worker };
-        Ok(Response::new(JoinResponse {
-            node_id: "n2".into(),
-            role: role.into(),
-            warnings: Vec::new(),
-        }))
+    fn join(request: JoinRequest) -> JoinResponse {
+        let role = if request.token.ends_with('m') { Role::Manager } else { Role::Worker };
+        JoinResponse { node_id: "n2".into(), role: role.into(), warnings: Vec::new() }
     }
-    async fn leave(&self, _: Request<LeaveRequest>) -> Answer<LeaveResponse> {
-        Ok(Response::new(LeaveResponse {}))
+    fn leave(request: LeaveRequest) -> LeaveResponse {
+        LeaveResponse {}
     }
-    async fn info(&self, _: Request<InfoRequest>) -> Answer<InfoResponse> {
-        Ok(Response::new(self.state().info.clone()))
+    fn info(request: InfoRequest) -> InfoResponse {
+        fake.state().info.clone()
     }
-    async fn inspect(&self, _: Request<InspectClusterRequest>) -> Answer<InspectClusterResponse> {
-        self.state()
-            .inspections
-            .pop_front()
-            .map_or_else(unimplemented, |answer| Ok(Response::new(answer)))
+    fn inspect(request: InspectClusterRequest) -> InspectClusterResponse {
+        fake.state().inspections.pop_front().map_or_else(unimplemented, Ok)?
     }
-    async fn rotate_root(&self, request: Request<RotateRootRequest>) -> Answer<RotateRootResponse> {
-        let request = request.into_inner();
-        let mut state = self.write(&request.request_id)?;
+    fn rotate_root(request: RotateRootRequest) -> RotateRootResponse {
+        let mut state = fake.write(&request.request_id)?;
         state.root_rotations.push(request);
         let root_rotation = state.inspections.front().and_then(|next| next.root_rotation.clone());
-        Ok(Response::new(RotateRootResponse { root_rotation }))
+        RotateRootResponse { root_rotation }
     }
-    async fn update(
-        &self,
-        request: Request<UpdateClusterRequest>,
-    ) -> Answer<UpdateClusterResponse> {
-        let request = request.into_inner();
-        let mut state = self.write(&request.request_id)?;
+    fn update(request: UpdateClusterRequest) -> UpdateClusterResponse {
+        let mut state = fake.write(&request.request_id)?;
         state.cluster_updates.push(request);
-        Ok(Response::new(UpdateClusterResponse::default()))
+        UpdateClusterResponse::default()
     }
-    async fn unlock(&self, _: Request<UnlockRequest>) -> Answer<UnlockResponse> {
-        unimplemented()
+    fn unlock(request: UnlockRequest) -> UnlockResponse {
+        unimplemented()?
     }
-    async fn unlock_key(&self, request: Request<UnlockKeyRequest>) -> Answer<UnlockKeyResponse> {
-        let request = request.into_inner();
-        drop(self.write(&request.request_id)?);
+    fn unlock_key(request: UnlockKeyRequest) -> UnlockKeyResponse {
+        drop(fake.write(&request.request_id)?);
         let key = if request.rotate { "WFTKEY-1-new" } else { "WFTKEY-1-old" };
-        Ok(Response::new(UnlockKeyResponse { key: key.into() }))
+        UnlockKeyResponse { key: key.into() }
     }
-    async fn join_token(&self, request: Request<JoinTokenRequest>) -> Answer<JoinTokenResponse> {
-        let state = self.write(&request.into_inner().request_id)?;
-        Ok(Response::new(state.token.clone()))
+    fn join_token(request: JoinTokenRequest) -> JoinTokenResponse {
+        let state = fake.write(&request.request_id)?;
+        state.token.clone()
     }
-    async fn client_certificate(
-        &self,
-        request: Request<ClientCertificateRequest>,
-    ) -> Answer<ClientCertificateResponse> {
-        assert!(!request.into_inner().csr.is_empty());
-        Ok(Response::new(ClientCertificateResponse {
+    fn client_certificate(request: ClientCertificateRequest) -> ClientCertificateResponse {
+        assert!(!request.csr.is_empty());
+        ClientCertificateResponse {
             certificate: "CERT\n".into(),
             root_certificate: "ROOT\n".into(),
             expires_at: None,
-        }))
+        }
     }
-    async fn list_client_certificates(
-        &self,
-        _request: Request<ListClientCertificatesRequest>,
-    ) -> Answer<ListClientCertificatesResponse> {
-        Ok(Response::new(ListClientCertificatesResponse::default()))
+    fn list_client_certificates(
+        request: ListClientCertificatesRequest,
+    ) -> ListClientCertificatesResponse {
+        ListClientCertificatesResponse::default()
     }
-    async fn revoke_client_certificate(
-        &self,
-        request: Request<RevokeClientCertificateRequest>,
-    ) -> Answer<RevokeClientCertificateResponse> {
-        let serials = vec![request.into_inner().certificate];
-        Ok(Response::new(RevokeClientCertificateResponse { serials }))
+    fn revoke_client_certificate(
+        request: RevokeClientCertificateRequest,
+    ) -> RevokeClientCertificateResponse {
+        let serials = vec![request.certificate];
+        RevokeClientCertificateResponse { serials }
     }
-}
+});
 
-#[tonic::async_trait]
-impl NodeService for Fake {
-    async fn list(&self, _: Request<ListNodesRequest>) -> Answer<ListNodesResponse> {
-        Ok(Response::new(ListNodesResponse {
-            nodes: self.state().nodes.clone(),
-            ..Default::default()
-        }))
+serve!(NodeService, fake, {
+    fn list(request: ListNodesRequest) -> ListNodesResponse {
+        ListNodesResponse { nodes: fake.state().nodes.clone(), ..Default::default() }
     }
-    async fn get(&self, request: Request<GetNodeRequest>) -> Answer<GetNodeResponse> {
-        let name = request.into_inner().node;
-        let state = self.state();
+    fn get(request: GetNodeRequest) -> GetNodeResponse {
+        let name = request.node;
+        let state = fake.state();
         let node = state.nodes.iter().find(|node| node.hostname == name || node.id == name);
-        Ok(Response::new(GetNodeResponse { node: Some(found(node, "node", &name)?.clone()) }))
+        GetNodeResponse { node: Some(found(node, "node", &name)?.clone()) }
     }
-    async fn update(&self, request: Request<UpdateNodeRequest>) -> Answer<UpdateNodeResponse> {
-        let request = request.into_inner();
-        let mut state = self.write(&request.request_id)?;
+    fn update(request: UpdateNodeRequest) -> UpdateNodeResponse {
+        let mut state = fake.write(&request.request_id)?;
         if request.role == Some(Role::Manager.into())
             && let Some(node) = state.nodes.iter_mut().find(|node| node.hostname == request.node)
         {
             node.manager = Some(ManagerStatus { voter: true, ..ManagerStatus::default() });
         }
         state.node_updates.push(request);
-        Ok(Response::new(UpdateNodeResponse::default()))
+        UpdateNodeResponse::default()
     }
-    async fn remove(&self, request: Request<RemoveNodeRequest>) -> Answer<RemoveNodeResponse> {
-        drop(self.write(&request.into_inner().request_id)?);
-        Ok(Response::new(RemoveNodeResponse::default()))
+    fn remove(request: RemoveNodeRequest) -> RemoveNodeResponse {
+        drop(fake.write(&request.request_id)?);
+        RemoveNodeResponse::default()
     }
-    async fn rotate_key(&self, request: Request<RotateKeyRequest>) -> Answer<RotateKeyResponse> {
-        let request = request.into_inner();
-        let mut state = self.write(&request.request_id)?;
-        found(
-            state.nodes.iter().find(|node| node.hostname == request.node),
-            "node",
-            &request.node,
-        )?;
+    fn rotate_key(request: RotateKeyRequest) -> RotateKeyResponse {
+        let mut state = fake.write(&request.request_id)?;
+        let node = state.nodes.iter().find(|node| node.hostname == request.node);
+        found(node, "node", &request.node)?;
         state.rotated.push(request.node);
-        Ok(Response::new(RotateKeyResponse::default()))
+        RotateKeyResponse::default()
     }
-    async fn links(&self, request: Request<NodeLinksRequest>) -> Answer<NodeLinksResponse> {
-        let asked = request.into_inner().node;
-        let state = self.state();
+    fn links(request: NodeLinksRequest) -> NodeLinksResponse {
+        let asked = request.node;
+        let state = fake.state();
         let links = state.links.iter().find(|(node, _)| *node == asked);
         let (_, links) = links.ok_or_else(|| Status::unavailable("it does not answer"))?;
-        Ok(Response::new(links.clone()))
+        links.clone()
     }
-}
+});
 
-#[tonic::async_trait]
-impl NetworkService for Fake {
-    async fn create(
-        &self,
-        request: Request<CreateNetworkRequest>,
-    ) -> Answer<CreateNetworkResponse> {
-        let request = request.into_inner();
-        let mut state = self.write(&request.request_id)?;
+serve!(NetworkService, fake, {
+    fn create(request: CreateNetworkRequest) -> CreateNetworkResponse {
+        let mut state = fake.write(&request.request_id)?;
         state.created_networks.extend(request.spec);
         let network = Network { id: "ab".repeat(32), ..Default::default() };
-        Ok(Response::new(CreateNetworkResponse { network: Some(network) }))
+        CreateNetworkResponse { network: Some(network) }
     }
-    async fn list(&self, _: Request<ListNetworksRequest>) -> Answer<ListNetworksResponse> {
-        Ok(Response::new(ListNetworksResponse {
-            networks: self.state().networks.clone(),
-            ..Default::default()
-        }))
+    fn list(request: ListNetworksRequest) -> ListNetworksResponse {
+        ListNetworksResponse { networks: fake.state().networks.clone(), ..Default::default() }
     }
-    async fn get(&self, request: Request<GetNetworkRequest>) -> Answer<GetNetworkResponse> {
-        let name = request.into_inner().network;
-        let state = self.state();
+    fn get(request: GetNetworkRequest) -> GetNetworkResponse {
+        let name = request.network;
+        let state = fake.state();
         let network = state.networks.iter().find(|n| n.spec.as_ref().unwrap().name == name);
         let network = found(network, "network", &name)?.clone();
-        Ok(Response::new(GetNetworkResponse { network: Some(network) }))
+        GetNetworkResponse { network: Some(network) }
     }
-    async fn remove(
-        &self,
-        request: Request<RemoveNetworkRequest>,
-    ) -> Answer<RemoveNetworkResponse> {
-        drop(self.write(&request.into_inner().request_id)?);
-        Ok(Response::new(RemoveNetworkResponse::default()))
+    fn remove(request: RemoveNetworkRequest) -> RemoveNetworkResponse {
+        drop(fake.write(&request.request_id)?);
+        RemoveNetworkResponse::default()
     }
-    async fn prune(&self, request: Request<PruneNetworksRequest>) -> Answer<PruneNetworksResponse> {
-        drop(self.write(&request.into_inner().request_id)?);
-        Ok(Response::new(PruneNetworksResponse { removed: vec!["blue".into()] }))
+    fn prune(request: PruneNetworksRequest) -> PruneNetworksResponse {
+        drop(fake.write(&request.request_id)?);
+        PruneNetworksResponse { removed: vec!["blue".into()] }
     }
-}
+});
 
-#[tonic::async_trait]
-impl ServiceService for Fake {
+serve!(ServiceService, fake, {
     type LogsStream = BoxStream<ServiceLogsResponse>;
 
-    async fn create(
-        &self,
-        request: Request<CreateServiceRequest>,
-    ) -> Answer<CreateServiceResponse> {
-        let request = request.into_inner();
-        let mut state = self.write(&request.request_id)?;
+    fn create(request: CreateServiceRequest) -> CreateServiceResponse {
+        let mut state = fake.write(&request.request_id)?;
         state.created.extend(request.spec);
-        Ok(Response::new(CreateServiceResponse { service: state.services.first().cloned() }))
+        CreateServiceResponse { service: state.services.first().cloned() }
     }
-    async fn plan_update(&self, _: Request<UpdateServiceRequest>) -> Answer<PlanUpdateResponse> {
-        Err(Status::unimplemented("the fake has no controllers"))
+    fn plan_update(request: UpdateServiceRequest) -> PlanUpdateResponse {
+        unimplemented()?
     }
-    async fn list(&self, _: Request<ListServicesRequest>) -> Answer<ListServicesResponse> {
-        Ok(Response::new(ListServicesResponse {
-            services: self.state().services.clone(),
-            ..Default::default()
-        }))
+    fn list(request: ListServicesRequest) -> ListServicesResponse {
+        ListServicesResponse { services: fake.state().services.clone(), ..Default::default() }
     }
-    async fn get(&self, request: Request<GetServiceRequest>) -> Answer<GetServiceResponse> {
-        let name = request.into_inner().service;
-        let state = self.state();
+    fn get(request: GetServiceRequest) -> GetServiceResponse {
+        let name = request.service;
+        let state = fake.state();
         let service = state
             .services
             .iter()
             .find(|service| service.id == name || service.spec.as_ref().unwrap().name == name);
         let service = found(service, "service", &name)?.clone();
-        Ok(Response::new(GetServiceResponse { service: Some(service) }))
+        GetServiceResponse { service: Some(service) }
     }
-    async fn update(
-        &self,
-        request: Request<UpdateServiceRequest>,
-    ) -> Answer<UpdateServiceResponse> {
-        let request = request.into_inner();
-        let mut state = self.write(&request.request_id)?;
+    fn update(request: UpdateServiceRequest) -> UpdateServiceResponse {
+        let mut state = fake.write(&request.request_id)?;
         let mut service = state.services.first().cloned().unwrap();
         service.spec.clone_from(&request.spec);
         state.updated.push(request);
-        Ok(Response::new(UpdateServiceResponse { service: Some(service) }))
+        UpdateServiceResponse { service: Some(service) }
     }
-    async fn rollback(
-        &self,
-        request: Request<RollbackServiceRequest>,
-    ) -> Answer<RollbackServiceResponse> {
-        let state = self.write(&request.into_inner().request_id)?;
-        Ok(Response::new(RollbackServiceResponse { service: state.services.first().cloned() }))
+    fn rollback(request: RollbackServiceRequest) -> RollbackServiceResponse {
+        let state = fake.write(&request.request_id)?;
+        RollbackServiceResponse { service: state.services.first().cloned() }
     }
-    async fn remove(
-        &self,
-        request: Request<RemoveServiceRequest>,
-    ) -> Answer<RemoveServiceResponse> {
-        drop(self.write(&request.into_inner().request_id)?);
-        Ok(Response::new(RemoveServiceResponse::default()))
+    fn remove(request: RemoveServiceRequest) -> RemoveServiceResponse {
+        drop(fake.write(&request.request_id)?);
+        RemoveServiceResponse::default()
     }
-    async fn logs(&self, _: Request<ServiceLogsRequest>) -> Answer<Self::LogsStream> {
-        let logs: Vec<_> = self.state().logs.iter().cloned().map(Ok).collect();
-        Ok(Response::new(Box::pin(tokio_stream::iter(logs))))
+    fn logs(request: ServiceLogsRequest) -> Self::LogsStream {
+        stream(fake.state().logs.clone())
     }
-}
+});
 
-#[tonic::async_trait]
-impl TaskService for Fake {
-    async fn list(&self, _: Request<ListTasksRequest>) -> Answer<ListTasksResponse> {
-        Ok(Response::new(ListTasksResponse {
-            tasks: self.state().tasks.clone(),
-            ..Default::default()
-        }))
+serve!(TaskService, fake, {
+    fn list(request: ListTasksRequest) -> ListTasksResponse {
+        ListTasksResponse { tasks: fake.state().tasks.clone(), ..Default::default() }
     }
-    async fn get(&self, request: Request<GetTaskRequest>) -> Answer<GetTaskResponse> {
-        let name = request.into_inner().task;
-        let state = self.state();
+    fn get(request: GetTaskRequest) -> GetTaskResponse {
+        let name = request.task;
+        let state = fake.state();
         let task = found(state.tasks.iter().find(|task| task.name == name), "task", &name)?;
-        Ok(Response::new(GetTaskResponse { task: Some(task.clone()) }))
+        GetTaskResponse { task: Some(task.clone()) }
     }
-}
+});
 
-#[tonic::async_trait]
-impl WatchService for Fake {
+serve!(WatchService, fake, {
     type WatchStream = BoxStream<WatchResponse>;
 
-    async fn watch(&self, request: Request<WatchRequest>) -> Answer<Self::WatchStream> {
-        let mut state = self.state();
-        state.resumed.push(request.into_inner().from_revision);
-        match state.watches.pop_front() {
-            Some(changes) => Ok(Response::new(Box::pin(UnboundedReceiverStream::new(changes)))),
-            None => Err(Status::failed_precondition("no watch was expected")),
-        }
+    fn watch(request: WatchRequest) -> Self::WatchStream {
+        let mut state = fake.state();
+        state.resumed.push(request.from_revision);
+        let unexpected = || Status::failed_precondition("no watch was expected");
+        Box::pin(UnboundedReceiverStream::new(state.watches.pop_front().ok_or_else(unexpected)?))
     }
-}
+});
 
-#[tonic::async_trait]
-impl ContainerService for Fake {
+serve!(ContainerService, fake, {
     type LogsStream = BoxStream<LogRecord>;
     type ExecStream = BoxStream<ExecResponse>;
     type AttachStream = BoxStream<AttachContainerResponse>;
 
-    async fn list(
-        &self,
-        request: Request<ListContainersRequest>,
-    ) -> Answer<ListContainersResponse> {
-        let all = request.into_inner().all;
-        let containers = self.state().containers.clone();
+    fn list(request: ListContainersRequest) -> ListContainersResponse {
+        let all = request.all;
+        let containers = fake.state().containers.clone();
         let containers = containers.into_iter().filter(|c| all || c.status == "running").collect();
-        Ok(Response::new(ListContainersResponse { containers }))
+        ListContainersResponse { containers }
     }
-    async fn get(&self, request: Request<GetContainerRequest>) -> Answer<GetContainerResponse> {
-        let name = request.into_inner().container;
-        let state = self.state();
+    fn get(request: GetContainerRequest) -> GetContainerResponse {
+        let name = request.container;
+        let state = fake.state();
         let container = state.containers.iter().find(|container| container.name == name);
         let container = found(container, "container", &name)?.clone();
-        Ok(Response::new(GetContainerResponse { container: Some(container) }))
+        GetContainerResponse { container: Some(container) }
     }
-    async fn logs(&self, _: Request<ContainerLogsRequest>) -> Answer<Self::LogsStream> {
-        let logs: Vec<_> =
-            self.state().logs.iter().filter_map(|l| l.record.clone()).map(Ok).collect();
-        Ok(Response::new(Box::pin(tokio_stream::iter(logs))))
+    fn logs(request: ContainerLogsRequest) -> Self::LogsStream {
+        stream(fake.state().logs.iter().filter_map(|l| l.record.clone()).collect())
     }
-    async fn stop(&self, _: Request<StopContainerRequest>) -> Answer<StopContainerResponse> {
-        Ok(Response::new(StopContainerResponse::default()))
+    fn stop(request: StopContainerRequest) -> StopContainerResponse {
+        StopContainerResponse::default()
     }
-    async fn kill(&self, request: Request<KillContainerRequest>) -> Answer<KillContainerResponse> {
-        self.state().killed.push(request.into_inner());
-        Ok(Response::new(KillContainerResponse::default()))
+    fn kill(request: KillContainerRequest) -> KillContainerResponse {
+        fake.state().killed.push(request);
+        KillContainerResponse::default()
     }
-    async fn exec(&self, request: Request<Streaming<ExecRequest>>) -> Answer<Self::ExecStream> {
-        let mut requests = request.into_inner();
+    fn exec(requests: Streaming<ExecRequest>) -> Self::ExecStream {
         let first = requests.next().await.unwrap()?;
-        self.state().execs.push(first);
-        let answers = self.state().exec.clone();
+        fake.state().execs.push(first);
+        let answers = fake.state().exec.clone();
         if answers.is_empty() {
             return Err(Status::not_found("no such container"));
         }
-        let (sender, receiver) = mpsc::channel(16);
-        tokio::spawn(async move {
-            for answer in answers {
-                if sender.send(Ok(answer)).await.is_err() {
-                    return;
-                }
-            }
-        });
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+        stream(answers)
     }
-    async fn create(
-        &self,
-        request: Request<CreateContainerRequest>,
-    ) -> Answer<CreateContainerResponse> {
-        let request = request.into_inner();
-        let mut state = self.write(&request.request_id)?;
+    fn create(request: CreateContainerRequest) -> CreateContainerResponse {
+        let mut state = fake.write(&request.request_id)?;
         let spec = request.spec.unwrap();
         let name = spec.name.clone();
         state.operations.push(format!("create {name}"));
         state.runs.push(spec);
         let warnings = vec!["no memory limit: no cgroup controller".to_owned()];
         let container_id = "c".repeat(64);
-        Ok(Response::new(CreateContainerResponse { container_id, name, warnings }))
+        CreateContainerResponse { container_id, name, warnings }
     }
-    async fn start(
-        &self,
-        request: Request<StartContainerRequest>,
-    ) -> Answer<StartContainerResponse> {
-        let request = request.into_inner();
-        let mut state = self.write(&request.request_id)?;
+    fn start(request: StartContainerRequest) -> StartContainerResponse {
+        let mut state = fake.write(&request.request_id)?;
         if let Some(status) = state.refuse_start.pop_front() {
             return Err(status);
         }
         state.operations.push(format!("start {}", request.container));
-        Ok(Response::new(StartContainerResponse { container_id: request.container }))
+        StartContainerResponse { container_id: request.container }
     }
-    async fn restart(
-        &self,
-        request: Request<RestartContainerRequest>,
-    ) -> Answer<RestartContainerResponse> {
-        let request = request.into_inner();
-        self.write(&request.request_id)?.operations.push(format!("restart {}", request.container));
-        Ok(Response::new(RestartContainerResponse { container_id: request.container }))
+    fn restart(request: RestartContainerRequest) -> RestartContainerResponse {
+        fake.write(&request.request_id)?.operations.push(format!("restart {}", request.container));
+        RestartContainerResponse { container_id: request.container }
     }
-    async fn remove(
-        &self,
-        request: Request<RemoveContainerRequest>,
-    ) -> Answer<RemoveContainerResponse> {
-        let request = request.into_inner();
+    fn remove(request: RemoveContainerRequest) -> RemoveContainerResponse {
         let forced = if request.force { " by force" } else { "" };
         let operation = format!("rm {}{forced}", request.container);
-        self.write(&request.request_id)?.operations.push(operation);
-        Ok(Response::new(RemoveContainerResponse { container_id: request.container }))
+        fake.write(&request.request_id)?.operations.push(operation);
+        RemoveContainerResponse { container_id: request.container }
     }
-    async fn wait(&self, request: Request<WaitContainerRequest>) -> Answer<WaitContainerResponse> {
-        let operation = format!("wait {}", request.into_inner().container);
-        self.state().operations.push(operation);
-        Ok(Response::new(WaitContainerResponse { exit_code: 7, error: String::new() }))
+    fn wait(request: WaitContainerRequest) -> WaitContainerResponse {
+        let operation = format!("wait {}", request.container);
+        fake.state().operations.push(operation);
+        WaitContainerResponse { exit_code: 7, error: String::new() }
     }
-    async fn attach(
-        &self,
-        request: Request<Streaming<AttachContainerRequest>>,
-    ) -> Answer<Self::AttachStream> {
-        let first = request.into_inner().next().await.unwrap()?;
+    fn attach(requests: Streaming<AttachContainerRequest>) -> Self::AttachStream {
+        let first = requests.next().await.unwrap()?;
         let Some(attach_container_request::Request::Start(start)) = first.request else {
             return Err(Status::invalid_argument("the first message is the start"));
         };
-        self.state().operations.push(format!("attach {} stdin={}", start.container, start.stdin));
+        fake.state().operations.push(format!("attach {} stdin={}", start.container, start.stdin));
         let mut answers = vec![AttachContainerResponse {
             response: Some(attach_container_response::Response::Attached(true)),
         }];
-        answers.extend(self.state().attached.clone());
-        Ok(Response::new(Box::pin(tokio_stream::iter(answers.into_iter().map(Ok)))))
+        answers.extend(fake.state().attached.clone());
+        stream(answers)
     }
-    async fn prune(
-        &self,
-        request: Request<PruneContainersRequest>,
-    ) -> Answer<PruneContainersResponse> {
-        drop(self.write(&request.into_inner().request_id)?);
-        Ok(Response::new(PruneContainersResponse { removed: vec!["old".into()] }))
+    fn prune(request: PruneContainersRequest) -> PruneContainersResponse {
+        drop(fake.write(&request.request_id)?);
+        PruneContainersResponse { removed: vec!["old".into()] }
     }
-    async fn connect_pair(
-        &self,
-        request: Request<ConnectPairRequest>,
-    ) -> Answer<ConnectPairResponse> {
-        let request = request.into_inner();
-        drop(self.write(&request.request_id)?);
+    fn connect_pair(request: ConnectPairRequest) -> ConnectPairResponse {
+        drop(fake.write(&request.request_id)?);
         let ends = request.containers.iter().zip(["10.1.1.1/30", "10.1.1.2/30"]);
         let ends = ends.map(|(name, address)| PairEnd {
             container_id: "c".repeat(64),
@@ -648,65 +562,45 @@ impl ContainerService for Fake {
             interface: "eth1".into(),
             address: address.into(),
         });
-        Ok(Response::new(ConnectPairResponse { ends: ends.collect() }))
+        ConnectPairResponse { ends: ends.collect() }
     }
-}
+});
 
-#[tonic::async_trait]
-impl LocalNetworkService for Fake {
-    async fn create(
-        &self,
-        request: Request<CreateNetworkRequest>,
-    ) -> Answer<CreateNetworkResponse> {
-        let request = request.into_inner();
-        let mut state = self.write(&request.request_id)?;
+serve!(LocalNetworkService, fake, {
+    fn create(request: CreateNetworkRequest) -> CreateNetworkResponse {
+        let mut state = fake.write(&request.request_id)?;
         state.created_local.push(request.spec.clone().unwrap());
         let network = Network { id: "e".repeat(64), spec: request.spec, ..Default::default() };
-        Ok(Response::new(CreateNetworkResponse { network: Some(network) }))
+        CreateNetworkResponse { network: Some(network) }
     }
-    async fn list(&self, _: Request<ListNetworksRequest>) -> Answer<ListNetworksResponse> {
-        Ok(Response::new(ListNetworksResponse {
-            networks: self.state().local.clone(),
-            ..Default::default()
-        }))
+    fn list(request: ListNetworksRequest) -> ListNetworksResponse {
+        ListNetworksResponse { networks: fake.state().local.clone(), ..Default::default() }
     }
-    async fn get(&self, request: Request<GetNetworkRequest>) -> Answer<GetNetworkResponse> {
-        let name = request.into_inner().network;
-        let state = self.state();
+    fn get(request: GetNetworkRequest) -> GetNetworkResponse {
+        let name = request.network;
+        let state = fake.state();
         let network = state.local.iter().find(|network| {
             network.id.starts_with(&name) || network.spec.as_ref().unwrap().name == name
         });
         let network = found(network, "network", &name)?.clone();
-        Ok(Response::new(GetNetworkResponse { network: Some(network) }))
+        GetNetworkResponse { network: Some(network) }
     }
-    async fn remove(
-        &self,
-        request: Request<RemoveNetworkRequest>,
-    ) -> Answer<RemoveNetworkResponse> {
-        let request = request.into_inner();
+    fn remove(request: RemoveNetworkRequest) -> RemoveNetworkResponse {
         let operation = format!("network rm {}", request.network);
-        self.write(&request.request_id)?.operations.push(operation);
-        Ok(Response::new(RemoveNetworkResponse { network_id: request.network }))
+        fake.write(&request.request_id)?.operations.push(operation);
+        RemoveNetworkResponse { network_id: request.network }
     }
-    async fn prune(&self, request: Request<PruneNetworksRequest>) -> Answer<PruneNetworksResponse> {
-        let state = self.write(&request.into_inner().request_id)?;
+    fn prune(request: PruneNetworksRequest) -> PruneNetworksResponse {
+        let state = fake.write(&request.request_id)?;
         let names = state.local.iter().map(|network| network.spec.clone().unwrap().name);
-        Ok(Response::new(PruneNetworksResponse { removed: names.collect() }))
+        PruneNetworksResponse { removed: names.collect() }
     }
-    async fn connect_container(
-        &self,
-        request: Request<ConnectNetworkRequest>,
-    ) -> Answer<ConnectNetworkResponse> {
-        let request = request.into_inner();
-        self.write(&request.request_id)?.connected.push(request.clone());
-        Ok(Response::new(ConnectNetworkResponse { network: None }))
+    fn connect_container(request: ConnectNetworkRequest) -> ConnectNetworkResponse {
+        fake.write(&request.request_id)?.connected.push(request.clone());
+        ConnectNetworkResponse { network: None }
     }
-    async fn disconnect_container(
-        &self,
-        request: Request<DisconnectNetworkRequest>,
-    ) -> Answer<DisconnectNetworkResponse> {
-        let request = request.into_inner();
-        self.write(&request.request_id)?.disconnected.push(request.clone());
-        Ok(Response::new(DisconnectNetworkResponse {}))
+    fn disconnect_container(request: DisconnectNetworkRequest) -> DisconnectNetworkResponse {
+        fake.write(&request.request_id)?.disconnected.push(request.clone());
+        DisconnectNetworkResponse {}
     }
-}
+});
