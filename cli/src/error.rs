@@ -15,6 +15,8 @@ pub const EXIT_USAGE: u8 = 2;
 /// Exit code if the daemon is unreachable or a Docker flag is not supported.
 pub const EXIT_DAEMON: u8 = 125;
 
+pub type Result<T = (), E = CliError> = std::result::Result<T, E>;
+
 /// How a command fails.
 #[derive(Debug, thiserror::Error)]
 pub enum CliError {

@@ -19,7 +19,7 @@ use crate::{
         system::{SystemCommand, SystemResetArgs},
     },
     commands::{self, Context, Terminal, contexts, shell},
-    error::CliError,
+    error::{CliError, Result},
     parse::{self, DaemonFlags, ParseError},
 };
 
@@ -34,7 +34,7 @@ pub enum HostCommand {
 }
 
 /// Runs a command line, or returns its command if that is for the binary.
-pub fn run(argv: &[OsString], daemon: DaemonFlags) -> Result<Option<HostCommand>, CliError> {
+pub fn run(argv: &[OsString], daemon: DaemonFlags) -> Result<Option<HostCommand>> {
     let cli = parse::read(argv, daemon).map_err(|error| match error {
         ParseError::Clap(command, error) => {
             CliError::Exit(parse::print_parse_error(&command, &error))
@@ -71,7 +71,7 @@ async fn execute(
     connection: Connection,
     typed: Option<String>,
     context: &mut Context<'_>,
-) -> Result<Option<HostCommand>, CliError> {
+) -> Result<Option<HostCommand>> {
     match command {
         Command::System(SystemCommand::Reset(args)) => {
             return Ok(Some(HostCommand::Reset(connection, args)));
@@ -105,9 +105,7 @@ async fn execute(
 
 /// Runs a command on this thread, where it may block on a slow reader of its output. A worker thread
 /// keeps the connection alive.
-pub fn block_on<T>(
-    command: impl AsyncFnOnce(&mut Context<'_>) -> Result<T, CliError>,
-) -> Result<T, CliError> {
+pub fn block_on<T>(command: impl AsyncFnOnce(&mut Context<'_>) -> Result<T>) -> Result<T> {
     let runtime = runtime(Builder::new_multi_thread().worker_threads(1))?;
     let (mut out, mut err) = (io::stdout(), io::stderr());
     let terminal = Terminal { out: out.is_terminal(), err: err.is_terminal() };
@@ -124,12 +122,12 @@ pub fn block_on<T>(
 }
 
 /// Starts a runtime with I/O and timers.
-pub fn runtime(builder: &mut Builder) -> Result<Runtime, CliError> {
+pub fn runtime(builder: &mut Builder) -> Result<Runtime> {
     builder.enable_all().build().map_err(|source| CliError::io("cannot start the runtime", source))
 }
 
 /// Prints the error of a command, and returns the exit code.
-pub fn finish(result: Result<(), CliError>) -> ExitCode {
+pub fn finish(result: Result) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         // A closed pipe, as with `head`, is not an error.

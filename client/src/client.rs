@@ -67,6 +67,57 @@ impl Interceptor for TargetNode {
     }
 }
 
+/// Calls a method with [`Client::retry`]: `retry!(client, nodes.get(request))`.
+#[macro_export]
+macro_rules! retry {
+    ($client:expr, $stub:ident.$method:ident($request:expr)) => {{
+        let (client, request): (&$crate::Client, _) = ($client, $request);
+        client.retry(move || {
+            let (mut stub, request) = (client.$stub(), Clone::clone(&request));
+            async move { stub.$method(request).await }
+        })
+    }};
+}
+
+/// Like [`retry!`], but awaits the answer, and returns an [`Error`] about `what`.
+#[macro_export]
+macro_rules! call {
+    ($client:expr, $what:expr, $stub:ident.$method:ident($request:expr)) => {{
+        let what: &str = $what;
+        let answer = $crate::retry!($client, $stub.$method($request)).await;
+        answer.map_err(|status| $client.refused(what, &status))
+    }};
+}
+
+/// Like [`call!`], without retries.
+#[macro_export]
+macro_rules! once {
+    ($client:expr, $what:expr, $stub:ident.$method:ident($request:expr)) => {{
+        let answer = $client.$stub().$method($request).await;
+        answer.map(|answer| answer.into_inner()).map_err(|status| $client.refused($what, &status))
+    }};
+}
+
+/// Returns the objects of all pages of a list. The stub and the field of the answer have one name.
+#[macro_export]
+macro_rules! pages {
+    ($client:expr, $what:expr, $objects:ident, $request:expr) => {{
+        let (mut request, mut all) = ($request, Vec::new());
+        request.page_size = 1_000;
+        loop {
+            let page = match $crate::call!($client, $what, $objects.list(request.clone())) {
+                Ok(page) => page,
+                Err(error) => break Err(error),
+            };
+            all.extend(page.$objects);
+            request.page_token = page.next_page_token;
+            if request.page_token.is_empty() {
+                break Ok(all);
+            }
+        }
+    }};
+}
+
 macro_rules! stubs {
     ($($(#[$doc:meta])* $name:ident -> $stub:ident;)*) => {
         impl Client {
@@ -168,20 +219,9 @@ impl Client {
         self
     }
 
-    /// Calls until the service is available, for at most [`RETRY_FOR`]. `call` must
-    /// send the same request ID each time.
-    pub async fn call<T, F>(&self, what: &str, call: impl FnMut() -> F) -> Result<T, Error>
-    where
-        F: Future<Output = Result<tonic::Response<T>, Status>>,
-    {
-        match self.try_call(call).await {
-            Ok(answer) => Ok(answer),
-            Err(status) => Err(self.refused(what, &status)),
-        }
-    }
-
-    /// Like [`Client::call`], but returns the status instead of an [`Error`].
-    pub async fn try_call<T, F>(&self, mut call: impl FnMut() -> F) -> Result<T, Status>
+    /// Calls until the service is available, for at most [`RETRY_FOR`]. `call` must send the same
+    /// request ID each time.
+    pub async fn retry<T, F>(&self, mut call: impl FnMut() -> F) -> Result<T, Status>
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {

@@ -1,6 +1,6 @@
 //! Namespaces and devices as members of networks.
 
-use weft_client::{Client, Error, request_id};
+use weft_client::{Client, Error, call, request_id};
 use weft_proto::v1;
 
 const LABEL_MAX: usize = 63;
@@ -17,19 +17,11 @@ pub async fn create(
     mut request: v1::AttachRequest,
 ) -> Result<v1::Attachment, Error> {
     request.request_id = request_id();
-    let call = || {
-        let (mut stub, request) = (client.attachments(), request.clone());
-        async move { stub.attach(request).await }
-    };
-    Ok(client.call(what, call).await?.attachment.unwrap_or_default())
+    Ok(call!(client, what, attachments.attach(request))?.attachment.unwrap_or_default())
 }
 
 pub async fn all(client: &Client) -> Result<Vec<v1::Attachment>, Error> {
-    let call = || {
-        let mut stub = client.attachments();
-        async move { stub.list(v1::ListAttachmentsRequest {}).await }
-    };
-    Ok(client.call("attach ls", call).await?.attachments)
+    Ok(call!(client, "attach ls", attachments.list(v1::ListAttachmentsRequest {}))?.attachments)
 }
 
 /// Removes an attachment by name or ID.

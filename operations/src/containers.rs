@@ -1,6 +1,6 @@
 //! Containers: the filters of lists, and the JSON with the volumes of the node.
 
-use weft_client::{Client, Error};
+use weft_client::{Client, Error, once};
 use weft_docker_types::{
     filter::{FilterError, Filters, Pattern},
     json::{
@@ -160,8 +160,7 @@ fn created(container: &v1::Container) -> Created {
 async fn created_of(client: &Client, name: Option<&str>) -> Result<Option<Created>, Error> {
     let Some(name) = name else { return Ok(None) };
     let request = v1::GetContainerRequest { container: name.to_owned() };
-    let answer = client.containers().get(request).await;
-    let answer = answer.map_err(|status| client.refused(&what("ps", name), &status))?.into_inner();
+    let answer = once!(client, &what("ps", name), containers.get(request))?;
     Ok(Some(created(&answer.container.unwrap_or_default())))
 }
 

@@ -1,7 +1,7 @@
 //! Images of the connected node, and the filters of their lists.
 
 use regex::Regex;
-use weft_client::{Client, Error};
+use weft_client::{Client, Error, call};
 use weft_docker_types::{
     filter::Filters, protobuf::ProtoTimestamp, text::escape::what, values::boolean,
 };
@@ -13,13 +13,7 @@ use crate::invalid_filter;
 const KEYS: [&str; 5] = ["before", "dangling", "label", "reference", "since"];
 
 pub async fn all(client: &Client, what: &str) -> Result<Vec<v1::Image>, Error> {
-    let answer = client
-        .call(what, || {
-            let mut stub = client.images();
-            async move { stub.list(v1::ListImagesRequest {}).await }
-        })
-        .await?;
-    Ok(answer.images)
+    Ok(call!(client, what, images.list(v1::ListImagesRequest {}))?.images)
 }
 
 /// Returns an image with its config in JSON.
@@ -33,13 +27,7 @@ pub async fn lookup(
     what: &str,
     name: &str,
 ) -> Result<v1::GetImageResponse, Error> {
-    client
-        .call(what, || {
-            let request = v1::GetImageRequest { image: name.to_owned() };
-            let mut stub = client.images();
-            async move { stub.get(request).await }
-        })
-        .await
+    call!(client, what, images.get(v1::GetImageRequest { image: name.to_owned() }))
 }
 
 pub fn parse_config(what: &str, config: &str) -> Result<ImageConfig, Error> {

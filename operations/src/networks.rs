@@ -1,7 +1,7 @@
 //! Creates and finds networks, which may belong to the node or to the cluster.
 
 use tonic::{Code, Status};
-use weft_client::{Client, request_id, status::is_forbidden};
+use weft_client::{Client, request_id, retry, status::is_forbidden};
 use weft_docker_types::json::{self as docker, SHORT_ID, Trunc};
 use weft_proto::{
     convert::{network::is_for_managers, status::has_no_cluster},
@@ -37,20 +37,12 @@ pub async fn create_in(
 ) -> Result<v1::CreateNetworkResponse, Status> {
     let request = v1::CreateNetworkRequest { spec: Some(spec.clone()), request_id: request_id() };
     if scope == NetworkScope::Node {
-        let call = || {
-            let (mut stub, request) = (client.local_networks(), request.clone());
-            async move { stub.create(request).await }
-        };
-        match client.try_call(call).await {
+        match retry!(client, local_networks.create(request.clone())).await {
             Err(status) if is_for_managers(&spec, &status) => {}
             answer => return answer,
         }
     }
-    let call = || {
-        let (mut stub, request) = (client.networks(), request.clone());
-        async move { stub.create(request).await }
-    };
-    client.try_call(call).await
+    retry!(client, networks.create(request)).await
 }
 
 /// Searches for a network on the node and in the cluster.
@@ -63,14 +55,7 @@ pub async fn find(client: &Client, name: &str) -> Result<(NetworkScope, v1::Netw
         Ok(own) if is_unambiguous(own, name) => {
             client.networks().get(request).await.map(tonic::Response::into_inner)
         }
-        Ok(_) | Err(_) => {
-            client
-                .try_call(|| {
-                    let (mut stub, request) = (client.networks(), request.clone());
-                    async move { stub.get(request).await }
-                })
-                .await
-        }
+        Ok(_) | Err(_) => retry!(client, networks.get(request)).await,
     };
     resolve(name, own, shared.map(|answer| answer.network.unwrap_or_default()))
 }

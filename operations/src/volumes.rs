@@ -1,18 +1,14 @@
 //! Volumes of the connected node.
 
 use tonic::{Code, Status};
-use weft_client::{Client, request_id};
+use weft_client::{Client, request_id, retry};
 use weft_proto::v1;
 
 pub async fn get(client: &Client, name: &str) -> Result<v1::Volume, Status> {
-    let answer = client
-        .try_call(|| {
-            let request = v1::GetVolumeRequest { name: name.to_owned() };
-            let mut stub = client.volumes();
-            async move { stub.get(request).await }
-        })
-        .await?;
-    Ok(answer.volume.unwrap_or_default())
+    Ok(retry!(client, volumes.get(v1::GetVolumeRequest { name: name.to_owned() }))
+        .await?
+        .volume
+        .unwrap_or_default())
 }
 
 /// Returns the names of the anonymous volumes that only this container uses.

@@ -5,13 +5,13 @@ use clap::{ArgMatches, parser::ValueSource};
 use super::{
     Cli, Command, cluster::ClusterCommand, context, network::NetworkCommand, system::SystemCommand,
 };
-use crate::error::CliError;
+use crate::error::{CliError, Result};
 
 /// The value of `--node` for the node of the connected daemon.
 const OWN: &str = "self";
 
 /// Checks that the command can follow the options that select a host.
-pub fn check(cli: &Cli, matches: &ArgMatches) -> Result<(), CliError> {
+pub fn check(cli: &Cli, matches: &ArgMatches) -> Result {
     let refuse = |flag: &str, why: &str, hint: String| {
         Err(CliError::refused(path(matches), format!("{flag} cannot be used: {why}")).or_hint(hint))
     };

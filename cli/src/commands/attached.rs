@@ -19,10 +19,10 @@ use weft_proto::v1::{
 use super::{
     Context,
     input::{self, DetachKeys, Event, Signals},
-    reach::explain,
+    reach::of_own,
     terminal::{self, Raw},
 };
-use crate::error::CliError;
+use crate::error::{CliError, Result};
 
 /// Maximum number of queued messages to the daemon. Limits how far standard input can run ahead of
 /// the network.
@@ -58,7 +58,7 @@ impl Ended {
 }
 
 /// Fails unless standard input is a terminal, which an interactive TTY session needs.
-pub fn needs_terminal(command: &str) -> Result<(), CliError> {
+pub fn needs_terminal(command: &str) -> Result {
     if std::io::stdin().is_terminal() {
         Ok(())
     } else {
@@ -71,16 +71,10 @@ pub async fn find(
     client: &Client,
     command: &str,
     name: &str,
-) -> Result<(v1::Container, v1::ContainerSpec), CliError> {
+) -> Result<(v1::Container, v1::ContainerSpec)> {
     let request = v1::GetContainerRequest { container: name.to_owned() };
-    let answer = match client.containers().get(request).await {
-        Ok(answer) => answer.into_inner(),
-        Err(status) => {
-            let status = explain(client, name, status).await;
-            return Err(client.refused(&what(command, name), &status).into());
-        }
-    };
-    let container = answer.container.unwrap_or_default();
+    let answer = of_own(client, command, name, client.containers().get(request).await).await?;
+    let container = answer.into_inner().container.unwrap_or_default();
     let spec = container.run.clone().and_then(|run| run.container).unwrap_or_default();
     Ok((container, spec))
 }
@@ -99,7 +93,7 @@ pub async fn open<'a>(
     client: &'a Client,
     container: &str,
     streams: Streams,
-) -> Result<Session<'a>, CliError> {
+) -> Result<Session<'a>> {
     let refused = |status: tonic::Status| client.refused(&what("attach", container), &status);
     let (to_daemon, requests) = mpsc::channel::<AttachContainerRequest>(QUEUE);
     let start = v1::attach_container_request::Start {
@@ -126,11 +120,7 @@ pub async fn open<'a>(
 
 impl Session<'_> {
     /// Forwards streams until the process exits or the user detaches.
-    pub async fn forward(
-        mut self,
-        command: &str,
-        context: &mut Context<'_>,
-    ) -> Result<Ended, CliError> {
+    pub async fn forward(mut self, command: &str, context: &mut Context<'_>) -> Result<Ended> {
         let what = what(command, &self.container);
         let keys = self.streams.tty && self.streams.stdin && std::io::stdin().is_terminal();
         let (notify, mut detached) = mpsc::channel(1);

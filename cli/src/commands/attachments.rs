@@ -20,16 +20,12 @@ use crate::{
             UnexposeArgs,
         },
     },
-    error::CliError,
+    error::{CliError, Result},
     output::list,
 };
 
 /// `weft attach`
-pub async fn run(
-    client: &Client,
-    args: AttachArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, args: AttachArgs, context: &mut Context<'_>) -> Result {
     match (&args.command, &args.container) {
         // In 0.1.0 this command line attaches to a container with that name.
         (Some(AttachCommand::Ls(list)), _)
@@ -47,11 +43,7 @@ async fn has_container(client: &Client, name: &str) -> bool {
     client.containers().get(v1::GetContainerRequest { container: name.to_owned() }).await.is_ok()
 }
 
-async fn attach(
-    client: &Client,
-    args: &NamespaceFlags,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn attach(client: &Client, args: &NamespaceFlags, context: &mut Context<'_>) -> Result {
     let network = args.network.as_deref().unwrap_or_default();
     let device = args.tap.as_ref().or(args.bridge.as_ref());
     let mut request = request(network, &args.member, device.map_or("", String::as_str))?;
@@ -67,18 +59,14 @@ async fn attach(
 }
 
 /// Relative paths would refer to the daemon's working directory.
-fn absolute(netns: &Path) -> Result<String, CliError> {
+fn absolute(netns: &Path) -> Result<String> {
     let netns = std::path::absolute(netns)
         .map_err(|source| CliError::io(format!("--netns {}", netns.display()), source))?;
     let text = netns.into_os_string().into_string();
     text.map_err(|_| CliError::usage("--netns", "the path must be UTF-8"))
 }
 
-fn request(
-    network: &str,
-    args: &MemberFlags,
-    default_name: &str,
-) -> Result<v1::AttachRequest, CliError> {
+fn request(network: &str, args: &MemberFlags, default_name: &str) -> Result<v1::AttachRequest> {
     if args.ip.is_some_and(|ip| ip.is_ipv6()) {
         return Err(CliError::usage("--ip", "must be an IPv4 address; use --ip6 for IPv6"));
     }
@@ -101,7 +89,7 @@ fn is_on(attachment: &v1::Attachment, text: &str) -> bool {
     })
 }
 
-async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
     let filters = Filters::new(&args.filters, &["id", "name", "network", "type"])?;
     let mut found = all(client).await?;
     found.retain(|one| {
@@ -118,11 +106,7 @@ async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Resu
     list::print(attachment::COLUMNS, &rows, style(args), context.out)
 }
 
-pub async fn detach(
-    client: &Client,
-    args: &DetachArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn detach(client: &Client, args: &DetachArgs, context: &mut Context<'_>) -> Result {
     context
         .each(&args.attachments, |name| async move {
             let result = remove(client, name).await;
@@ -133,11 +117,7 @@ pub async fn detach(
 }
 
 /// `weft network expose`
-pub async fn expose(
-    client: &Client,
-    args: &ExposeArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn expose(client: &Client, args: &ExposeArgs, context: &mut Context<'_>) -> Result {
     let what = what("network expose", &args.network);
     let node = super::info::get(client, &what).await?.hostname;
     let mut request =
@@ -148,11 +128,7 @@ pub async fn expose(
 }
 
 /// `weft network unexpose`
-pub async fn unexpose(
-    client: &Client,
-    args: &UnexposeArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn unexpose(client: &Client, args: &UnexposeArgs, context: &mut Context<'_>) -> Result {
     let found = &all(client).await?;
     context
         .each(&args.networks, |name| async move {

@@ -5,21 +5,21 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use weft_client::{Client, text_file};
+use weft_client::{Client, once, text_file};
 use weft_identity::seal;
 use weft_proto::{convert::cluster::BACKUP_PART_BYTES, v1};
 
 use super::{Context, autolock};
 use crate::{
     args::cluster::{BackupArgs, RestoreArgs},
-    error::CliError,
+    error::{CliError, Result},
 };
 
 pub(super) async fn backup(
     client: &Client,
     args: &BackupArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let failed = |status| client.refused("cluster backup", &status);
     let answer = client.cluster().backup(v1::BackupRequest { accept_key: true }).await;
     let mut parts = answer.map_err(failed)?.into_inner();
@@ -58,7 +58,7 @@ pub(super) async fn restore(
     client: &Client,
     args: RestoreArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let what = format!("cluster restore {}", args.file.display());
     let failed = |source| CliError::io(&what, source);
     let mut file = Vec::new();
@@ -91,8 +91,7 @@ pub(super) async fn restore(
     first.data_path_addr = args.addresses.data_path_addr;
     first.public_addr = args.addresses.public_addr;
     first.listen_addr = args.addresses.listen_addr;
-    let answer = client.cluster().restore(tokio_stream::iter(parts)).await;
-    let answer = answer.map_err(|status| client.refused(&what, &status))?.into_inner();
+    let answer = once!(client, &what, cluster.restore(tokio_stream::iter(parts)))?;
     context.line(&format!(
         "Cluster restored: current node ({}) is now its only manager. To add managers, run 'weft cluster join-token manager' \
          and follow the instructions, or 'weft node promote NODE'.",
@@ -108,7 +107,7 @@ fn key_file(backup: &Path) -> PathBuf {
 }
 
 /// Writes the key beside a backup in a regular file, and prints it otherwise.
-fn store_key(key: &str, backup: Option<&Path>, context: &mut Context<'_>) -> Result<(), CliError> {
+fn store_key(key: &str, backup: Option<&Path>, context: &mut Context<'_>) -> Result {
     let Some(path) = backup.map(key_file) else {
         return Ok(writeln!(context.err, "A restore needs this key: {key}")?);
     };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tonic::{Code, Status};
-use weft_client::{Client, request_id};
+use weft_client::{Client, call, request_id};
 use weft_docker_types::text::escape::{one_line, what};
 use weft_operations::volumes;
 use weft_proto::{convert::status::hinted, v1};
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     args::volume::{VolumeBindArgs, VolumeForgetArgs},
-    error::CliError,
+    error::{CliError, Result},
 };
 
 /// Timeout for an answer that only adds to a command that needs no manager.
@@ -24,7 +24,7 @@ pub(super) async fn bind(
     client: &Client,
     args: &VolumeBindArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let (name, node, force) = (args.volume.clone(), args.target.clone(), args.force);
     let what = what("volume bind", &name);
     let found = super::node::get_node(client, &node).await?;
@@ -39,11 +39,8 @@ pub(super) async fn bind(
         );
     }
     let request = v1::BindVolumeRequest { name, node: found.id, force, request_id: request_id() };
-    let answer = client.call(&what, || {
-        let (mut stub, request) = (client.bindings(), request.clone());
-        async move { stub.bind(request).await }
-    });
-    let notices = answer.await?.notices;
+    let answer = call!(client, &what, bindings.bind(request));
+    let notices = answer?.notices;
     context.line(&one_line(&args.volume))?;
     print_notices(&notices, context)
 }
@@ -52,32 +49,26 @@ pub(super) async fn forget(
     client: &Client,
     args: &VolumeForgetArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let forget = async |name: &str| {
         let (what, name) = (what("volume forget", name), name.to_owned());
         let request = v1::ForgetVolumeRequest { name, force: args.force, request_id: request_id() };
-        let answer = client.call(&what, || {
-            let (mut stub, request) = (client.bindings(), request.clone());
-            async move { stub.forget(request).await }
-        });
-        Ok(answer.await?.notices)
+        let answer = call!(client, &what, bindings.forget(request));
+        Ok(answer?.notices)
     };
     each_with_notices(&args.volumes, forget, context).await
 }
 
-pub(super) async fn list(client: &Client) -> Result<Vec<v1::VolumeBinding>, CliError> {
-    let answer = client.call("volume ls", || {
-        let mut stub = client.bindings();
-        async move { stub.list(v1::ListBindingsRequest {}).await }
-    });
-    Ok(answer.await?.bindings)
+pub(super) async fn list(client: &Client) -> Result<Vec<v1::VolumeBinding>> {
+    let answer = call!(client, "volume ls", bindings.list(v1::ListBindingsRequest {}));
+    Ok(answer?.bindings)
 }
 
 /// Returns all bindings if the daemon is a manager, and says so if it gets no answer from the leader.
 pub(super) async fn list_if_known(
     client: &Client,
     context: &mut Context<'_>,
-) -> Result<Vec<v1::VolumeBinding>, CliError> {
+) -> Result<Vec<v1::VolumeBinding>> {
     let mut stub = client.bindings();
     match tokio::time::timeout(EXTRA_TIMEOUT, stub.list(v1::ListBindingsRequest {})).await {
         Ok(Ok(answer)) => return Ok(answer.into_inner().bindings),

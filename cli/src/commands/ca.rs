@@ -2,26 +2,25 @@
 
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
-use weft_client::{Client, request_id, text_file};
+use weft_client::{Client, call, request_id, text_file};
 use weft_docker_types::{protobuf::duration, text::escape::one_line};
 use weft_proto::v1::{
-    InspectClusterRequest, InspectClusterResponse, NodeState, RootRotation, RootRotationNode,
-    RotateRootRequest,
+    InspectClusterRequest, NodeState, RootRotation, RootRotationNode, RotateRootRequest,
 };
 
 use super::Context;
-use crate::{args::cluster::CaArgs, error::CliError};
+use crate::{
+    args::cluster::CaArgs,
+    error::{CliError, Result},
+};
 
 /// Interval between progress checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Number of checks after which a reachable node is reported as pending.
 const SLOW: u32 = 40;
 
-pub async fn run(
-    client: &Client,
-    args: &CaArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, args: &CaArgs, context: &mut Context<'_>) -> Result {
+    let inspect = async || call!(client, "cluster ca", cluster.inspect(InspectClusterRequest {}));
     if args.rotate {
         let started = rotate(client, args).await?;
         let mut progress = Progress { quiet: args.quiet, ..Progress::default() };
@@ -29,7 +28,7 @@ pub async fn run(
         if args.detach {
             return Ok(());
         }
-        while let Some(rotation) = inspect(client).await?.root_rotation {
+        while let Some(rotation) = inspect().await?.root_rotation {
             progress.show(&rotation, context)?;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -44,19 +43,11 @@ pub async fn run(
             return Ok(());
         }
     }
-    let cluster = inspect(client).await?.cluster.unwrap_or_default();
+    let cluster = inspect().await?.cluster.unwrap_or_default();
     context.line(cluster.root_certificate.trim_end())
 }
 
-async fn inspect(client: &Client) -> Result<InspectClusterResponse, CliError> {
-    let call = || {
-        let mut stub = client.cluster();
-        async move { stub.inspect(InspectClusterRequest {}).await }
-    };
-    Ok(client.call("cluster ca", call).await?)
-}
-
-async fn rotate(client: &Client, args: &CaArgs) -> Result<Option<RootRotation>, CliError> {
+async fn rotate(client: &Client, args: &CaArgs) -> Result<Option<RootRotation>> {
     let request = RotateRootRequest {
         ca_certificate: read("--ca-cert", args.ca_cert.as_ref())?,
         ca_key: read("--ca-key", args.ca_key.as_ref())?,
@@ -64,14 +55,10 @@ async fn rotate(client: &Client, args: &CaArgs) -> Result<Option<RootRotation>, 
         keep_clients: args.keep_clients,
         request_id: request_id(),
     };
-    let call = || {
-        let (mut stub, request) = (client.cluster(), request.clone());
-        async move { stub.rotate_root(request).await }
-    };
-    Ok(client.call("cluster ca --rotate", call).await?.root_rotation)
+    Ok(call!(client, "cluster ca --rotate", cluster.rotate_root(request))?.root_rotation)
 }
 
-fn read(flag: &str, path: Option<&PathBuf>) -> Result<String, CliError> {
+fn read(flag: &str, path: Option<&PathBuf>) -> Result<String> {
     let Some(path) = path else { return Ok(String::new()) };
     let what = format!("{flag} {}", path.display());
     let text = text_file::read(path).map_err(|source| CliError::io(&what, source))?;
@@ -92,18 +79,14 @@ struct Progress {
 }
 
 impl Progress {
-    fn line(&mut self, text: &str, context: &mut Context<'_>) -> Result<(), CliError> {
+    fn line(&mut self, text: &str, context: &mut Context<'_>) -> Result {
         if !self.quiet && self.printed.insert(text.to_owned()) {
             writeln!(context.err, "{}", one_line(text))?;
         }
         Ok(())
     }
 
-    fn start(
-        &mut self,
-        rotation: Option<&RootRotation>,
-        context: &mut Context<'_>,
-    ) -> Result<(), CliError> {
+    fn start(&mut self, rotation: Option<&RootRotation>, context: &mut Context<'_>) -> Result {
         let Some(rotation) = rotation else { return Ok(()) };
         self.root.clone_from(&rotation.root_certificate);
         if rotation.clients.is_empty() || rotation.keep_clients {
@@ -117,7 +100,7 @@ impl Progress {
         self.line(&text, context)
     }
 
-    fn show(&mut self, rotation: &RootRotation, context: &mut Context<'_>) -> Result<(), CliError> {
+    fn show(&mut self, rotation: &RootRotation, context: &mut Context<'_>) -> Result {
         self.checks += 1;
         if self.root != rotation.root_certificate {
             self.line("Superseded by another rotation", context)?;

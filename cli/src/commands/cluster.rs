@@ -2,35 +2,32 @@
 
 use std::{io::Write, net::SocketAddr, os::unix::fs::OpenOptionsExt, path::Path};
 
-use weft_client::{Client, request_id};
+use weft_client::{Client, call, once, request_id};
 use weft_docker_types::{json as docker, protobuf::duration};
 use weft_identity::{Identity, NodeKey, Role};
 use weft_proto::v1;
 
-use super::notices::print_notices;
 use super::{
     Context, autolock, availability,
     backup::{backup, restore},
-    ca, details, role, style,
+    ca, details,
+    notices::print_notices,
+    role, style,
 };
 use crate::{
     args::{
         ListArgs,
         cluster::{
             ClientCertArgs, ClientRoleArg, ClusterCommand, InitArgs, JoinArgs, JoinTokenArgs,
-            RoleArg, UpdateArgs,
+            UpdateArgs,
         },
     },
-    error::CliError,
+    error::{CliError, Result},
     output::list,
 };
 
 /// Runs a cluster command.
-pub async fn run(
-    client: &Client,
-    command: ClusterCommand,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, command: ClusterCommand, context: &mut Context<'_>) -> Result {
     match command {
         ClusterCommand::Init(args) => init(client, args, context).await,
         ClusterCommand::Join(args) => join(client, args, context).await,
@@ -39,14 +36,18 @@ pub async fn run(
         ClusterCommand::Leave(args) => {
             // Not retried: after leaving, the daemon answers differently.
             let request = v1::LeaveRequest { force: args.force, request_id: request_id() };
-            let result = client.cluster().leave(request).await;
-            result.map_err(|status| client.refused("cluster leave", &status))?;
+            once!(client, "cluster leave", cluster.leave(request))?;
             context.line("Node left the cluster.")
         }
         ClusterCommand::Inspect(args) => {
             let name = ["cluster".to_owned()];
             details::print(&name, args.format.as_deref(), context, async |_| {
-                Ok(docker::swarm::Swarm::new(&get(client).await?))
+                let answer = call!(
+                    client,
+                    "cluster inspect",
+                    cluster.inspect(v1::InspectClusterRequest {})
+                )?;
+                Ok(docker::swarm::Swarm::new(&answer))
             })
             .await
         }
@@ -59,7 +60,7 @@ pub async fn run(
     }
 }
 
-async fn init(client: &Client, args: InitArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+async fn init(client: &Client, args: InitArgs, context: &mut Context<'_>) -> Result {
     let request = v1::InitRequest {
         advertise_addr: args.addresses.advertise_addr,
         data_path_addr: args.addresses.data_path_addr,
@@ -79,8 +80,7 @@ async fn init(client: &Client, args: InitArgs, context: &mut Context<'_>) -> Res
         autolock: args.autolock,
         ..Default::default()
     };
-    let result = client.cluster().init(request).await;
-    let answer = result.map_err(|status| client.refused("cluster init", &status))?.into_inner();
+    let answer = once!(client, "cluster init", cluster.init(request))?;
     print_notices(&answer.warnings, context)?;
     let mut text =
         format!("Cluster initialized: current node ({}) is now a manager.\n", answer.node_id);
@@ -113,7 +113,7 @@ fn join_command(token: &str, addr: &str) -> String {
     format!("weft cluster join --token {token} {addr}")
 }
 
-async fn join(client: &Client, args: JoinArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+async fn join(client: &Client, args: JoinArgs, context: &mut Context<'_>) -> Result {
     let request = v1::JoinRequest {
         token: args.token,
         remote_addr: args.remote,
@@ -124,8 +124,7 @@ async fn join(client: &Client, args: JoinArgs, context: &mut Context<'_>) -> Res
         listen_addr: args.addresses.listen_addr,
         request_id: request_id(),
     };
-    let result = client.cluster().join(request).await;
-    let answer = result.map_err(|status| client.refused("cluster join", &status))?.into_inner();
+    let answer = once!(client, "cluster join", cluster.join(request))?;
     for warning in &answer.warnings {
         writeln!(context.err, "warning: {warning}")?;
     }
@@ -133,11 +132,7 @@ async fn join(client: &Client, args: JoinArgs, context: &mut Context<'_>) -> Res
     context.line(&format!("This node joined a cluster as a {role}."))
 }
 
-async fn join_token(
-    client: &Client,
-    args: &JoinTokenArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn join_token(client: &Client, args: &JoinTokenArgs, context: &mut Context<'_>) -> Result {
     let request = v1::JoinTokenRequest {
         role: role(args.role).into(),
         rotate: args.rotate,
@@ -145,19 +140,11 @@ async fn join_token(
         uses: args.uses.unwrap_or(0),
         request_id: request_id(),
     };
-    let answer = client
-        .call("cluster join-token", || {
-            let (mut stub, request) = (client.cluster(), request.clone());
-            async move { stub.join_token(request).await }
-        })
-        .await?;
+    let answer = call!(client, "cluster join-token", cluster.join_token(request))?;
     if args.quiet {
         return context.line(&answer.token);
     }
-    let name = match args.role {
-        RoleArg::Worker => "worker",
-        RoleArg::Manager => "manager",
-    };
+    let name = docker::node::role(role(args.role));
     if args.rotate {
         context.line(&format!("Successfully rotated {name} join token.\n"))?;
     }
@@ -167,20 +154,7 @@ async fn join_token(
     ))
 }
 
-async fn get(client: &Client) -> Result<v1::InspectClusterResponse, CliError> {
-    Ok(client
-        .call("cluster inspect", || {
-            let mut stub = client.cluster();
-            async move { stub.inspect(v1::InspectClusterRequest {}).await }
-        })
-        .await?)
-}
-
-async fn update(
-    client: &Client,
-    args: &UpdateArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn update(client: &Client, args: &UpdateArgs, context: &mut Context<'_>) -> Result {
     let request = v1::UpdateClusterRequest {
         task_history_limit: args.task_history_limit,
         cert_expiry: args.cert_expiry.map(duration),
@@ -192,12 +166,7 @@ async fn update(
         request_id: request_id(),
         ..Default::default()
     };
-    client
-        .call("cluster update", || {
-            let (mut stub, request) = (client.cluster(), request.clone());
-            async move { stub.update(request).await }
-        })
-        .await?;
+    call!(client, "cluster update", cluster.update(request))?;
     context.line("Cluster updated.")?;
     match args.autolock {
         Some(true) => autolock::show_key(client, context).await,
@@ -207,11 +176,7 @@ async fn update(
 
 /// Generates a key, gets it certified, and writes the three files for `--tls-*`. The key never
 /// leaves this machine.
-async fn client_cert(
-    client: &Client,
-    args: &ClientCertArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn client_cert(client: &Client, args: &ClientCertArgs, context: &mut Context<'_>) -> Result {
     if args.ls {
         return client_certs(client, args, context).await;
     }
@@ -232,12 +197,7 @@ async fn client_cert(
         },
         request_id: request_id(),
     };
-    let answer = client
-        .call("cluster client-cert", || {
-            let (mut stub, request) = (client.cluster(), request.clone());
-            async move { stub.client_certificate(request).await }
-        })
-        .await?;
+    let answer = call!(client, "cluster client-cert", cluster.client_certificate(request))?;
     let (cert, secret, ca) = (
         args.dir.join(format!("{name}.crt")),
         args.dir.join(format!("{name}.key")),
@@ -263,45 +223,29 @@ async fn client_cert(
     Ok(())
 }
 
-async fn client_certs(
-    client: &Client,
-    args: &ClientCertArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
-    let answer = client
-        .call("cluster client-cert", || {
-            let mut stub = client.cluster();
-            async move { stub.list_client_certificates(v1::ListClientCertificatesRequest {}).await }
-        })
-        .await?;
+async fn client_certs(client: &Client, args: &ClientCertArgs, context: &mut Context<'_>) -> Result {
+    let request = v1::ListClientCertificatesRequest {};
+    let answer = call!(client, "cluster client-cert", cluster.list_client_certificates(request))?;
     let row = |certificate| docker::cluster::client_row(certificate, (context.now)());
     let rows: Vec<_> = answer.certificates.iter().map(row).collect();
     let list = ListArgs { format: args.format.clone(), ..ListArgs::default() };
     list::print(docker::cluster::CLIENT_COLUMNS, &rows, style(&list), context.out)
 }
 
-async fn revoke(
-    client: &Client,
-    certificate: &str,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn revoke(client: &Client, certificate: &str, context: &mut Context<'_>) -> Result {
     let request = v1::RevokeClientCertificateRequest {
         certificate: certificate.to_owned(),
         request_id: request_id(),
     };
-    let answer = client
-        .call("cluster client-cert --revoke", || {
-            let (mut stub, request) = (client.cluster(), request.clone());
-            async move { stub.revoke_client_certificate(request).await }
-        })
-        .await?;
+    let answer =
+        call!(client, "cluster client-cert --revoke", cluster.revoke_client_certificate(request))?;
     for serial in &answer.serials {
         context.line(serial)?;
     }
     Ok(())
 }
 
-fn write_file(path: &Path, text: &str, mode: u32) -> Result<(), CliError> {
+fn write_file(path: &Path, text: &str, mode: u32) -> Result {
     let failed = |source| CliError::io(path.display(), source);
     // An existing file would keep its mode, so it is replaced.
     match std::fs::remove_file(path) {

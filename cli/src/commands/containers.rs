@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tonic::Status;
-use weft_client::{Client, request_id};
+use weft_client::{Client, call, request_id, retry};
 use weft_docker_types::{
     json::{self as docker, Trunc},
     protobuf::duration,
@@ -18,7 +18,7 @@ use weft_proto::v1;
 
 use super::{
     Context,
-    reach::{Side, explain, reach, running_task},
+    reach::{Side, of_own, reach, running_task},
     style,
 };
 use crate::{
@@ -26,21 +26,16 @@ use crate::{
         container::{KillArgs, PsArgs, StopArgs},
         run::{P2pArgs, PortArgs, RmArgs, WaitArgs},
     },
-    error::CliError,
+    error::{CliError, Result},
     output::list,
 };
 
-pub async fn ps(client: &Client, args: &PsArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+pub async fn ps(client: &Client, args: &PsArgs, context: &mut Context<'_>) -> Result {
     let selection = Selection::new(client, &args.list.filters).await?;
     let most = if args.latest { Some(1) } else { args.last };
     let all = args.all || most.is_some() || selection.includes_stopped();
-    let mut containers = client
-        .call("ps", || {
-            let mut stub = client.containers();
-            async move { stub.list(v1::ListContainersRequest { all }).await }
-        })
-        .await?
-        .containers;
+    let mut containers =
+        call!(client, "ps", containers.list(v1::ListContainersRequest { all }))?.containers;
     let here: BTreeSet<String> = containers.iter().map(|container| container.id.clone()).collect();
     containers.retain(|container| selection.matches(container));
     if containers.is_empty() {
@@ -97,11 +92,7 @@ fn grace(args: &StopArgs) -> Option<weft_docker_types::protobuf::ProtoDuration> 
     args.timeout.map(|seconds| duration(std::time::Duration::from_secs(seconds.into())))
 }
 
-pub async fn stop(
-    client: &Client,
-    args: &StopArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn stop(client: &Client, args: &StopArgs, context: &mut Context<'_>) -> Result {
     let grace = grace(args);
     context
         .all(&args.containers, |name| async move {
@@ -118,11 +109,7 @@ pub async fn stop(
         .await
 }
 
-pub async fn kill(
-    client: &Client,
-    args: &KillArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn kill(client: &Client, args: &KillArgs, context: &mut Context<'_>) -> Result {
     let signal = args.signal;
     context
         .all(&args.containers, |name| async move {
@@ -139,86 +126,44 @@ pub async fn kill(
         .await
 }
 
-pub async fn restart(
-    client: &Client,
-    args: &StopArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn restart<'a>(client: &Client, args: &'a StopArgs, context: &mut Context<'_>) -> Result {
     let grace = grace(args);
-    context
-        .all(&args.containers, |name| async move {
-            let container = name.to_owned();
-            let request =
-                v1::RestartContainerRequest { container, grace, request_id: request_id() };
-            let result = client
-                .try_call(|| {
-                    let (mut stub, request) = (client.containers(), request.clone());
-                    async move { stub.restart(request).await }
-                })
-                .await;
-            match result {
-                Ok(_) => Ok(name.to_owned()),
-                Err(status) => {
-                    let status = explain(client, name, status).await;
-                    Err(client.refused(&what("restart", name), &status).into())
-                }
-            }
-        })
-        .await
+    let restart = |name: &'a str| async move {
+        let container = name.to_owned();
+        let request = v1::RestartContainerRequest { container, grace, request_id: request_id() };
+        let answer = retry!(client, containers.restart(request)).await;
+        of_own(client, "restart", name, answer).await?;
+        Ok(name.to_owned())
+    };
+    context.all(&args.containers, restart).await
 }
 
-pub async fn rm(client: &Client, args: &RmArgs, context: &mut Context<'_>) -> Result<(), CliError> {
-    let (force, volumes) = (args.force, args.volumes);
-    context
-        .all(&args.containers, |name| async move {
-            // Without an answer they stay, for `weft volume prune`.
-            let anonymous = match volumes {
-                true => volumes::anonymous_of(client, name).await.unwrap_or_default(),
-                false => Vec::new(),
-            };
-            let container = name.to_owned();
-            let request = v1::RemoveContainerRequest { container, force, request_id: request_id() };
-            let result = client
-                .try_call(|| {
-                    let (mut stub, request) = (client.containers(), request.clone());
-                    async move { stub.remove(request).await }
-                })
-                .await;
-            match result {
-                Ok(_) => {
-                    for volume in anonymous {
-                        let removed = volumes::remove(client, volume).await;
-                        removed.map_err(|status| client.refused(&what("rm", name), &status))?;
-                    }
-                    Ok(name.to_owned())
-                }
-                Err(status) => {
-                    let status = explain(client, name, status).await;
-                    Err(client.refused(&what("rm", name), &status).into())
-                }
-            }
-        })
-        .await
+pub async fn rm<'a>(client: &Client, args: &'a RmArgs, context: &mut Context<'_>) -> Result {
+    let remove = |name: &'a str| async move {
+        // Without an answer they stay, for `weft volume prune`.
+        let anonymous = match args.volumes {
+            true => volumes::anonymous_of(client, name).await.unwrap_or_default(),
+            false => Vec::new(),
+        };
+        let (container, force) = (name.to_owned(), args.force);
+        let request = v1::RemoveContainerRequest { container, force, request_id: request_id() };
+        of_own(client, "rm", name, retry!(client, containers.remove(request)).await).await?;
+        for volume in anonymous {
+            let removed = volumes::remove(client, volume).await;
+            removed.map_err(|status| client.refused(&what("rm", name), &status))?;
+        }
+        Ok(name.to_owned())
+    };
+    context.all(&args.containers, remove).await
 }
 
-pub async fn wait(
-    client: &Client,
-    args: &WaitArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
-    context
-        .all(&args.containers, |name| async move {
-            let request = v1::WaitContainerRequest { container: name.to_owned() };
-            let result = client.containers().wait(request).await;
-            match result {
-                Ok(answer) => Ok(answer.into_inner().exit_code.to_string()),
-                Err(status) => {
-                    let status = explain(client, name, status).await;
-                    Err(client.refused(&what("wait", name), &status).into())
-                }
-            }
-        })
-        .await
+pub async fn wait<'a>(client: &Client, args: &'a WaitArgs, context: &mut Context<'_>) -> Result {
+    let wait = |name: &'a str| async move {
+        let request = v1::WaitContainerRequest { container: name.to_owned() };
+        let answer = client.containers().wait(request).await;
+        Ok(of_own(client, "wait", name, answer).await?.into_inner().exit_code.to_string())
+    };
+    context.all(&args.containers, wait).await
 }
 
 /// Returns a container of this node, or of a task on any node.
@@ -231,11 +176,7 @@ pub async fn get(client: &Client, name: &str) -> Result<v1::Container, Status> {
     Ok(answer.await?.into_inner().container.unwrap_or_default())
 }
 
-pub async fn port(
-    client: &Client,
-    args: &PortArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn port(client: &Client, args: &PortArgs, context: &mut Context<'_>) -> Result {
     let what = what("port", &args.container);
     let container = get(client, &args.container).await;
     let mut ports = container.map_err(|status| client.refused(&what, &status))?.ports;
@@ -267,22 +208,13 @@ pub async fn port(
     Ok(())
 }
 
-pub async fn p2p(
-    client: &Client,
-    args: &P2pArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn p2p(client: &Client, args: &P2pArgs, context: &mut Context<'_>) -> Result {
     let request = v1::ConnectPairRequest {
         containers: vec![args.first.clone(), args.second.clone()],
         subnet: args.subnet.map(|subnet| subnet.to_string()).unwrap_or_default(),
         request_id: request_id(),
     };
-    let answer = client
-        .call("p2p", || {
-            let (mut stub, request) = (client.containers(), request.clone());
-            async move { stub.connect_pair(request).await }
-        })
-        .await?;
+    let answer = call!(client, "p2p", containers.connect_pair(request))?;
     for end in &answer.ends {
         context.line(&format!("{} {} {}", end.container_name, end.interface, end.address))?;
     }
@@ -295,7 +227,7 @@ pub(super) async fn on_node<T>(
     command: &str,
     name: &str,
     work: impl AsyncFnOnce(Client, String) -> Result<T, Status>,
-) -> Result<T, CliError> {
+) -> Result<T> {
     let refused = |status| CliError::from(client.refused(&what(command, name), &status));
     let container = get(client, name).await.map_err(refused)?;
     let node = if container.node_id.is_empty() {

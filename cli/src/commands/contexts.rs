@@ -14,7 +14,7 @@ use weft_model::spec::{Field, check_name};
 use super::{Context, details};
 use crate::{
     args::context::{ContextCommand, DEFAULT},
-    error::CliError,
+    error::{CliError, Result},
     output::list::{self, Style},
 };
 
@@ -46,7 +46,7 @@ struct Endpoint {
 }
 
 /// Points the connection to the chosen context, or else to the current one.
-pub fn apply(chosen: Option<String>, connection: &mut Connection) -> Result<(), CliError> {
+pub fn apply(chosen: Option<String>, connection: &mut Connection) -> Result {
     if chosen.as_deref() == Some(DEFAULT) {
         return Ok(());
     }
@@ -67,7 +67,7 @@ pub async fn run(
     command: ContextCommand,
     chosen: Option<String>,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let mut saved = Saved::load()?;
     let current = saved.current(chosen);
     let changed = match command {
@@ -100,7 +100,7 @@ pub async fn run(
     context.line(&changed)
 }
 
-fn parse(text: &str) -> Result<Endpoint, CliError> {
+fn parse(text: &str) -> Result<Endpoint> {
     let mut endpoint = Endpoint::default();
     for part in text.split(',') {
         match part.split_once('=').unwrap_or(("host", part)) {
@@ -132,7 +132,7 @@ fn file() -> Option<PathBuf> {
 }
 
 impl Saved {
-    fn load() -> Result<Self, CliError> {
+    fn load() -> Result<Self> {
         let Some(path) = file().filter(|path| path.exists()) else { return Ok(Self::default()) };
         let read = text_file::read(&path).and_then(|text| Ok(serde_json::from_str(&text)?));
         read.map_err(|source| CliError::io(path.display(), source))
@@ -151,7 +151,7 @@ impl Saved {
             .unwrap_or_else(|| DEFAULT.to_owned())
     }
 
-    fn get(&self, name: &str) -> Result<Endpoint, CliError> {
+    fn get(&self, name: &str) -> Result<Endpoint> {
         if name == DEFAULT {
             return Ok(Endpoint { host: DEFAULT_HOST.to_owned(), ..Endpoint::default() });
         }
@@ -160,7 +160,7 @@ impl Saved {
         })
     }
 
-    fn add(&mut self, name: &str, endpoint: Endpoint) -> Result<(), CliError> {
+    fn add(&mut self, name: &str, endpoint: Endpoint) -> Result {
         check_name(Field::ContextName, name)
             .map_err(|why| CliError::usage("context create", why))?;
         if self.get(name).is_ok() {
@@ -170,7 +170,7 @@ impl Saved {
         Ok(())
     }
 
-    fn remove(&mut self, name: &str, force: bool) -> Result<(), CliError> {
+    fn remove(&mut self, name: &str, force: bool) -> Result {
         self.get(name)?;
         let refused = |why| CliError::refused(what("context rm", name), why);
         self.contexts.remove(name).ok_or_else(|| refused("it is built in"))?;
@@ -180,7 +180,7 @@ impl Saved {
         Ok(())
     }
 
-    fn rows(&self, current: &str, quiet: bool) -> Result<Vec<Row>, CliError> {
+    fn rows(&self, current: &str, quiet: bool) -> Result<Vec<Row>> {
         let row = |name: &str| {
             let Endpoint { description, host, .. } = self.get(name)?;
             let mut row = Row::new([

@@ -25,7 +25,7 @@ use self::{
     track::{Tracker, Verdict, View},
 };
 use super::{Context, MAX_PARALLEL};
-use crate::error::CliError;
+use crate::error::{CliError, Result};
 
 /// How long all tasks must run before the services count as stable. A command that fails at once
 /// has failed by then.
@@ -45,7 +45,7 @@ pub async fn wait(
     targets: Vec<Target>,
     quiet: bool,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     if targets.is_empty() {
         return Ok(());
     }
@@ -151,7 +151,7 @@ impl Waiter<'_> {
     }
 
     /// Follows the stream, and reopens it when it breaks.
-    async fn run(&mut self, context: &mut Context<'_>) -> Result<End, CliError> {
+    async fn run(&mut self, context: &mut Context<'_>) -> Result<End> {
         loop {
             let end = match self.open().await {
                 Ok(stream) => self.follow(stream, context).await?,
@@ -195,7 +195,7 @@ impl Waiter<'_> {
         &mut self,
         mut stream: Streaming<v1::WatchResponse>,
         context: &mut Context<'_>,
-    ) -> Result<Result<End, Status>, CliError> {
+    ) -> Result<Result<End, Status>> {
         let (mut stable_since, mut settled_at) = (None::<Instant>, Instant::now() + SETTLE);
         loop {
             let limit = self.time_limit();
@@ -264,7 +264,7 @@ impl Waiter<'_> {
         progressed
     }
 
-    fn print(&mut self, context: &mut Context<'_>) -> Result<(), CliError> {
+    fn print(&mut self, context: &mut Context<'_>) -> Result {
         if let [only] = &self.services[..] {
             return self.printer.update(&only.view, context.err);
         }
@@ -286,7 +286,7 @@ impl Waiter<'_> {
     }
 
     /// Prints the warnings and all errors but the last one, which it returns.
-    async fn report(&mut self, context: &mut Context<'_>) -> Result<(), CliError> {
+    async fn report(&mut self, context: &mut Context<'_>) -> Result {
         let (failed, converged): (Vec<_>, Vec<_>) =
             self.services.iter().partition(|it| it.has_failed());
         if failed.is_empty() {

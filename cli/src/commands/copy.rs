@@ -18,14 +18,17 @@ use weft_image::copy::{Owners, entry_name, pack, unpack};
 use weft_proto::v1;
 
 use super::{Context, containers::on_node};
-use crate::{args::runtime::CpArgs, error::CliError};
+use crate::{
+    args::runtime::CpArgs,
+    error::{CliError, Result},
+};
 
 /// Stands for a tar archive on standard input or output.
 const STREAM: &str = "-";
 const PART: usize = 64 << 10;
 const QUEUE: usize = 16;
 
-pub async fn cp(client: &Client, args: &CpArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+pub async fn cp(client: &Client, args: &CpArgs, context: &mut Context<'_>) -> Result {
     let owners = if args.archive { Owners::Keep } else { Owners::Drop };
     let copier = |node, container| Copier { node, container, owners, follow: args.follow_link };
     match (split(&args.source), split(&args.destination)) {

@@ -3,15 +3,18 @@
 use serde_json::Value;
 
 use super::Context;
-use crate::{error::CliError, output::list};
+use crate::{
+    error::{CliError, Result},
+    output::list,
+};
 
 /// Prints the objects found by `get`, even if others are not found.
 pub async fn print<T: Into<Value>>(
     names: &[String],
     format: Option<&str>,
     context: &mut Context<'_>,
-    get: impl AsyncFn(&str) -> Result<T, CliError>,
-) -> Result<(), CliError> {
+    get: impl AsyncFn(&str) -> Result<T>,
+) -> Result {
     let template = match format.map(str::trim).filter(|format| !format.is_empty()) {
         None => None,
         Some("json") => Some(None),
@@ -21,11 +24,7 @@ pub async fn print<T: Into<Value>>(
     for name in names {
         match get(name).await {
             Ok(value) => found.push(value.into()),
-            Err(error) => {
-                if let Some(earlier) = failed.replace(error) {
-                    CliError::report(&earlier, context.err);
-                }
-            }
+            Err(error) => context.go_on(&mut failed, error),
         }
     }
     match template {
@@ -46,7 +45,7 @@ pub async fn print<T: Into<Value>>(
 }
 
 /// Formats JSON with an indent of four spaces, as Docker does.
-fn pretty(value: &Value) -> Result<String, CliError> {
+fn pretty(value: &Value) -> Result<String> {
     use serde::Serialize;
     let mut out = Vec::new();
     let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");

@@ -9,9 +9,9 @@ use std::{
 
 use weft_client::Error;
 
-use crate::error::CliError;
+use crate::error::{CliError, Result};
 
-pub fn dial_stdio(uri: &str) -> Result<(), CliError> {
+pub fn dial_stdio(uri: &str) -> Result {
     let path = uri
         .strip_prefix("unix://")
         .ok_or_else(|| CliError::usage("--host", "expected unix:///PATH"))?;

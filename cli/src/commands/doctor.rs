@@ -12,7 +12,7 @@ use weft_proto::v1::{self, DoctorFinding, DoctorSeverity};
 use super::Context;
 use crate::{
     args::FormatArgs,
-    error::{CliError, EXIT_REFUSED},
+    error::{CliError, EXIT_REFUSED, Result},
     output::list::{self, Style},
 };
 
@@ -32,11 +32,7 @@ const COLUMNS: Columns = Columns {
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the checks in the daemon.
-pub async fn doctor(
-    client: &Client,
-    args: &FormatArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn doctor(client: &Client, args: &FormatArgs, context: &mut Context<'_>) -> Result {
     let mut agent = client.agent();
     let asked = tokio::time::timeout(TIMEOUT, agent.doctor(v1::DoctorRequest {})).await;
     let late = |_| CliError::refused("doctor", format!("no answer within {TIMEOUT:?}"));
@@ -45,11 +41,7 @@ pub async fn doctor(
 }
 
 /// Prints the findings, and fails if one of them is a problem.
-pub fn print(
-    findings: &[DoctorFinding],
-    args: &FormatArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub fn print(findings: &[DoctorFinding], args: &FormatArgs, context: &mut Context<'_>) -> Result {
     match args.format.as_deref() {
         None => {
             let text = render(findings, context.terminal.out);

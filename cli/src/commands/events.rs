@@ -10,13 +10,9 @@ use weft_docker_types::{
 use weft_proto::v1;
 
 use super::Context;
-use crate::{args::runtime::EventsArgs, error::CliError, output::list};
+use crate::{args::runtime::EventsArgs, error::Result, output::list};
 
-pub async fn events(
-    client: &Client,
-    args: EventsArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn events(client: &Client, args: EventsArgs, context: &mut Context<'_>) -> Result {
     let format =
         args.format.as_deref().map(|text| if text.trim() == "json" { "{{json .}}" } else { text });
     let template = format.map(list::compile).transpose()?;

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     args::container::ExecArgs,
-    error::{CliError, EXIT_DAEMON},
+    error::{CliError, EXIT_DAEMON, Result},
 };
 
 /// Maximum number of queued messages to the daemon. Limits how far standard input can run ahead of
@@ -26,11 +26,7 @@ use crate::{
 const QUEUE: usize = 16;
 
 /// Runs the command and returns its exit code. All failures of Weft itself use exit code 125.
-pub async fn exec(
-    client: &Client,
-    args: ExecArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn exec(client: &Client, args: ExecArgs, context: &mut Context<'_>) -> Result {
     let result = run(client, &args, context).await;
     match result {
         Ok(0) => Ok(()),
@@ -45,7 +41,7 @@ pub async fn exec(
     }
 }
 
-async fn run(client: &Client, args: &ExecArgs, context: &mut Context<'_>) -> Result<u8, CliError> {
+async fn run(client: &Client, args: &ExecArgs, context: &mut Context<'_>) -> Result<u8> {
     use std::io::IsTerminal;
     if args.tty && args.interactive && !args.detach && !std::io::stdin().is_terminal() {
         return Err(CliError::refused("exec", "the input device is not a terminal"));
@@ -117,11 +113,7 @@ fn message(request: Request) -> ExecRequest {
 }
 
 /// Prints a message; returns the exit code if it was the last one.
-fn show(
-    answer: ExecResponse,
-    detach: bool,
-    context: &mut Context<'_>,
-) -> Result<Option<u8>, CliError> {
+fn show(answer: ExecResponse, detach: bool, context: &mut Context<'_>) -> Result<Option<u8>> {
     match answer.response {
         Some(Response::Stdout(bytes)) => {
             context.out.write_all(&bytes)?;

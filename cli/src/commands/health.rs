@@ -4,7 +4,10 @@ use weft_docker_types::protobuf::duration;
 use weft_model::spec::ROOTFS;
 use weft_proto::v1;
 
-use crate::{args::run::HealthFlags, error::CliError};
+use crate::{
+    args::run::HealthFlags,
+    error::{CliError, Result},
+};
 
 /// First element of a health test, as in Docker.
 const NO_TEST: &str = "NONE";
@@ -20,7 +23,7 @@ pub fn apply(
     known: Option<v1::Health>,
     flags: &HealthFlags,
     image: &str,
-) -> Result<Option<v1::Health>, CliError> {
+) -> Result<Option<v1::Health>> {
     let spans = [
         ("--health-interval", flags.health_interval.is_some()),
         ("--health-timeout", flags.health_timeout.is_some()),
@@ -84,10 +87,7 @@ mod tests {
         }
     }
 
-    fn apply(
-        known: Option<v1::Health>,
-        flags: &HealthFlags,
-    ) -> Result<Option<v1::Health>, CliError> {
+    fn apply(known: Option<v1::Health>, flags: &HealthFlags) -> Result<Option<v1::Health>> {
         super::apply(known, flags, "rootfs:/")
     }
 

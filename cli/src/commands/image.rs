@@ -10,7 +10,7 @@ mod transfer;
 pub mod usage;
 
 use tonic::{Code, Status};
-use weft_client::{Client, request_id, status::is_forbidden};
+use weft_client::{Client, once, request_id, status::is_forbidden};
 use weft_docker_types::{
     json::{self as docker, Trunc, image::familiar},
     text::{
@@ -33,7 +33,7 @@ use crate::{
         HistoryArgs, ImageCommand, ImageInspectArgs, ImagePruneArgs, ImageRmArgs, ImageVerb,
         ImagesArgs, TagArgs,
     },
-    error::CliError,
+    error::{CliError, Result},
     output::list::{Style, print},
 };
 
@@ -43,11 +43,7 @@ const WARNING_ALL: &str =
     "WARNING! This will remove all images without at least one container associated to them.";
 
 /// Runs an image command.
-pub async fn run(
-    client: &Client,
-    command: ImageCommand,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, command: ImageCommand, context: &mut Context<'_>) -> Result {
     match command {
         ImageCommand::Ls(args) => images(client, &args, context).await,
         ImageCommand::Inspect(args) => inspect_images(client, &args, context).await,
@@ -58,11 +54,7 @@ pub async fn run(
 }
 
 /// Runs an image command that also exists without `image`.
-pub async fn verb(
-    client: &Client,
-    command: ImageVerb,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn verb(client: &Client, command: ImageVerb, context: &mut Context<'_>) -> Result {
     match command {
         ImageVerb::Pull(args) => transfer::pull(client, &args, context).await,
         ImageVerb::Push(args) => transfer::push(client, &args, context).await,
@@ -74,11 +66,7 @@ pub async fn verb(
 }
 
 /// `weft images`
-pub async fn images(
-    client: &Client,
-    args: &ImagesArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn images(client: &Client, args: &ImagesArgs, context: &mut Context<'_>) -> Result {
     let mut given = args.list.filters.clone();
     given.extend(args.name.iter().map(|name| ("reference".to_owned(), name.clone())));
     let images = selected(client, &given).await?;
@@ -98,7 +86,7 @@ async fn inspect_images(
     client: &Client,
     args: &ImageInspectArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     details::print(&args.images, args.format.as_deref(), context, async |name| {
         let (image, config) = get(client, &what("image inspect", name), name).await?;
         Ok(docker::image::Image::new(image, &config))
@@ -106,11 +94,7 @@ async fn inspect_images(
     .await
 }
 
-async fn history(
-    client: &Client,
-    args: &HistoryArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn history(client: &Client, args: &HistoryArgs, context: &mut Context<'_>) -> Result {
     let what = what("history", &args.image);
     let found = lookup(client, &what, &args.image).await?;
     let (image, config) = (found.image.unwrap_or_default(), parse_config(&what, &found.config)?);
@@ -120,20 +104,16 @@ async fn history(
     print(docker::image::HISTORY, &rows, style, context.out)
 }
 
-async fn tag(client: &Client, args: TagArgs) -> Result<(), CliError> {
+async fn tag(client: &Client, args: TagArgs) -> Result {
     let what = what("tag", &args.source);
     let request =
         v1::TagImageRequest { image: args.source, name: args.target, request_id: request_id() };
-    let answer = client.images().tag(request).await;
-    answer.map(drop).map_err(|status| client.refused(&what, &status).into())
+    once!(client, &what, images.tag(request))?;
+    Ok(())
 }
 
 /// `weft rmi`
-pub async fn rm(
-    client: &Client,
-    args: &ImageRmArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn rm(client: &Client, args: &ImageRmArgs, context: &mut Context<'_>) -> Result {
     let mut failed = None;
     for name in &args.images {
         let request = v1::RemoveImageRequest {
@@ -156,8 +136,8 @@ pub async fn rm(
                 // As in Docker, a missing image is reported, but no failure.
                 if args.force && status.code() == Code::NotFound {
                     error.report(context.err);
-                } else if let Some(earlier) = failed.replace(error) {
-                    CliError::report(&earlier, context.err);
+                } else {
+                    context.go_on(&mut failed, error);
                 }
             }
         }
@@ -165,11 +145,7 @@ pub async fn rm(
     failed.map_or(Ok(()), Err)
 }
 
-async fn prune(
-    client: &Client,
-    args: &ImagePruneArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn prune(client: &Client, args: &ImagePruneArgs, context: &mut Context<'_>) -> Result {
     let only = Matching::new(&args.only, context)?;
     let warning = if args.all { WARNING_ALL } else { WARNING };
     if !args.force && !terminal::confirm(context, warning)? {
@@ -177,11 +153,10 @@ async fn prune(
     }
     let answer = match only {
         Some(only) => only.images(client, args.all).await,
-        None => client
-            .images()
-            .prune(v1::PruneImagesRequest { all: args.all, request_id: request_id() })
-            .await
-            .map(tonic::Response::into_inner),
+        None => {
+            let request = v1::PruneImagesRequest { all: args.all, request_id: request_id() };
+            client.images().prune(request).await.map(tonic::Response::into_inner)
+        }
     };
     let answer = answer.map_err(|status| client.refused("image prune", &status))?;
     print_pruned(&answer, context)?;
@@ -198,10 +173,7 @@ pub async fn prune_all(client: &Client, all: bool) -> Result<v1::PruneImagesResp
 }
 
 /// Prints the names and digests of removed images.
-pub fn print_pruned(
-    pruned: &v1::PruneImagesResponse,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub fn print_pruned(pruned: &v1::PruneImagesResponse, context: &mut Context<'_>) -> Result {
     let untagged = pruned.untagged.iter().map(|name| format!("untagged: {}", familiar(name)));
     let deleted = pruned.deleted.iter().map(|id| format!("deleted: {id}"));
     print_removed("Deleted Images:", &untagged.chain(deleted).collect::<Vec<_>>(), context)

@@ -7,7 +7,7 @@ use std::{
 };
 
 use ipnet::IpNet;
-use weft_client::{Client, request_id};
+use weft_client::{Client, call, request_id};
 use weft_compose::{
     Diagnostic, Project,
     swarm::{self, Export, Swarm},
@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     args::stack::ImportSwarmArgs,
-    error::CliError,
+    error::{CliError, Result},
     stack_file::{Converter, Deployment, Purpose},
 };
 
@@ -31,7 +31,7 @@ const EDIT: &str =
     "write the files with --output DIR, edit them, and deploy each with weft stack deploy -c FILE";
 
 /// Prints or writes the stack files. Needs no daemon.
-pub async fn print(args: &ImportSwarmArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+pub async fn print(args: &ImportSwarmArgs, context: &mut Context<'_>) -> Result {
     let swarm = docker::read(&args.from).await?;
     let files = export(&swarm, args, &[], context)?.files;
     let (_, errors) = convert(&files, args.output.is_some(), context)?;
@@ -63,11 +63,7 @@ fn file_name(stack: &str) -> String {
     if stack.is_empty() { "_standalone.yml".into() } else { stack.replace('/', "_") + ".yml" }
 }
 
-pub async fn run(
-    client: &Client,
-    args: &ImportSwarmArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, args: &ImportSwarmArgs, context: &mut Context<'_>) -> Result {
     if args.only_prints() {
         return print(args, context).await;
     }
@@ -92,7 +88,7 @@ fn convert(
     files: &BTreeMap<String, String>,
     written: bool,
     context: &mut Context<'_>,
-) -> Result<(Deployment, usize), CliError> {
+) -> Result<(Deployment, usize)> {
     let (mut all, mut errors) = (Deployment::default(), Vec::new());
     let place = |message: &mut Diagnostic| message.line = if written { message.line } else { 0 };
     with_warnings(context, |warnings| {
@@ -129,7 +125,7 @@ fn export(
     args: &ImportSwarmArgs,
     networks: &[v1::Network],
     context: &mut Context<'_>,
-) -> Result<Export, CliError> {
+) -> Result<Export> {
     let secrets = args.secrets.as_deref().map(Path::canonicalize).transpose();
     let secrets = secrets.map_err(|source| CliError::io("--secrets", source))?;
     let options = swarm::Options {
@@ -164,13 +160,10 @@ fn keeps_subnet(networks: &[v1::Network], name: &str, subnet: &str) -> bool {
 }
 
 /// Names all missing secrets at once; the deployment would stop at the first.
-async fn check_secrets(client: &Client, export: &Export) -> Result<(), CliError> {
-    let list = client.call(WHAT, || {
-        let mut stub = client.secrets();
-        async move { stub.list(v1::ListSecretsRequest::default()).await }
-    });
+async fn check_secrets(client: &Client, export: &Export) -> Result {
+    let list = call!(client, WHAT, secrets.list(v1::ListSecretsRequest::default()));
     let mut missing = export.external_secrets.clone();
-    for spec in list.await?.secrets.into_iter().filter_map(|secret| secret.spec) {
+    for spec in list?.secrets.into_iter().filter_map(|secret| secret.spec) {
         missing.remove(&spec.name);
     }
     if missing.is_empty() {
@@ -189,7 +182,7 @@ async fn copy_node_labels(
     nodes: &[v1::Node],
     plan: bool,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     for source in &swarm.nodes {
         let hostname = &source.description.hostname;
         let Some(node) = nodes.iter().find(|node| node.hostname.eq_ignore_ascii_case(hostname))
@@ -210,12 +203,8 @@ async fn copy_node_labels(
         context.line(&one_line(&format!("{verb} node {hostname} (labels)")))?;
         let (node, request_id) = (node.id.clone(), request_id());
         let request = v1::UpdateNodeRequest { node, label_add, request_id, ..Default::default() };
-        let update = || {
-            let (mut stub, request) = (client.nodes(), request.clone());
-            async move { stub.update(request).await }
-        };
         if !plan {
-            client.call(WHAT, update).await?;
+            call!(client, WHAT, nodes.update(request))?;
         }
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! `weft info` and `weft version`.
 
 use serde_json::Value;
-use weft_client::Client;
+use weft_client::{Client, once};
 use weft_docker_types::{
     json::{
         info::{self, Info},
@@ -12,21 +12,20 @@ use weft_docker_types::{
 use weft_proto::v1;
 
 use super::Context;
-use crate::{args::FormatArgs, error::CliError, output::list};
+use crate::{
+    args::FormatArgs,
+    error::{CliError, Result},
+    output::list,
+};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-pub(super) async fn get(client: &Client, what: &str) -> Result<v1::InfoResponse, CliError> {
+pub(super) async fn get(client: &Client, what: &str) -> Result<v1::InfoResponse> {
     // Not retried: the node answers for itself, even without a leader.
-    let answer = client.cluster().info(v1::InfoRequest {}).await;
-    answer.map(tonic::Response::into_inner).map_err(|status| client.refused(what, &status).into())
+    Ok(once!(client, what, cluster.info(v1::InfoRequest {}))?)
 }
 
-pub async fn info(
-    client: &Client,
-    args: &FormatArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn info(client: &Client, args: &FormatArgs, context: &mut Context<'_>) -> Result {
     let info = get(client, "info").await?;
     match args.format.as_deref() {
         None => {
@@ -38,7 +37,7 @@ pub async fn info(
 }
 
 /// Prints a value as one line of JSON, or with a template.
-fn formatted(value: &Value, format: &str, context: &mut Context<'_>) -> Result<(), CliError> {
+fn formatted(value: &Value, format: &str, context: &mut Context<'_>) -> Result {
     if format.trim() == "json" {
         return context.line(&value.to_string());
     }
@@ -46,18 +45,14 @@ fn formatted(value: &Value, format: &str, context: &mut Context<'_>) -> Result<(
     context.line(&text)
 }
 
-pub async fn version(
-    client: &Client,
-    args: &FormatArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn version(client: &Client, args: &FormatArgs, context: &mut Context<'_>) -> Result {
     let info = get(client, "version").await?;
     print_version(args, Some(&info), context)
 }
 
 /// Prints only the client version if there is no daemon. Fails like Docker; the connection error
 /// has already been printed.
-pub fn client_version(args: &FormatArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+pub fn client_version(args: &FormatArgs, context: &mut Context<'_>) -> Result {
     print_version(args, None, context)?;
     Err(CliError::Exit(crate::error::EXIT_DAEMON))
 }
@@ -66,7 +61,7 @@ fn print_version(
     args: &FormatArgs,
     server: Option<&v1::InfoResponse>,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let (os, arch) = (std::env::consts::OS, std::env::consts::ARCH);
     if let Some(format) = args.format.as_deref() {
         let client = version::Client { version: VERSION, os, arch };

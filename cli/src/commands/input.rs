@@ -10,7 +10,7 @@ use weft_docker_types::detach_keys::{Escape, Typed};
 use weft_proto::v1::exec_request::WindowSize;
 
 use super::terminal;
-use crate::error::CliError;
+use crate::error::{CliError, Result};
 
 /// Maximum bytes of input per message.
 const CHUNK: usize = 32 * 1024;
@@ -80,14 +80,14 @@ pub struct Signals {
 
 impl Signals {
     /// Signals for `exec`: only those that terminate a process.
-    pub fn terminating(tty: bool) -> Result<Self, CliError> {
+    pub fn terminating(tty: bool) -> Result<Self> {
         // With a terminal, Ctrl-C is sent as a key.
         let interrupt = (!tty).then_some(SignalKind::interrupt());
         Self::listen(tty, interrupt.into_iter().chain([SignalKind::terminate()]))
     }
 
     /// Signals for a container's main process: all common ones, if `proxied`.
-    pub fn all(tty: bool, proxied: bool) -> Result<Self, CliError> {
+    pub fn all(tty: bool, proxied: bool) -> Result<Self> {
         let kinds = [
             SignalKind::hangup(),
             SignalKind::interrupt(),
@@ -99,7 +99,7 @@ impl Signals {
         Self::listen(tty, kinds.into_iter().filter(|_| proxied))
     }
 
-    fn listen(tty: bool, kinds: impl IntoIterator<Item = SignalKind>) -> Result<Self, CliError> {
+    fn listen(tty: bool, kinds: impl IntoIterator<Item = SignalKind>) -> Result<Self> {
         let made = (|| {
             let resize = if tty { Some(signal(SignalKind::window_change())?) } else { None };
             let others = kinds

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     args::container::{ContainerInspectArgs, InspectArgs, ObjectKind},
-    error::CliError,
+    error::Result,
 };
 
 /// Order in which object types are searched.
@@ -39,11 +39,7 @@ const KINDS: [ObjectKind; 9] = [
 ];
 
 /// `weft inspect NAME...`
-pub async fn any(
-    client: &Client,
-    args: &InspectArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn any(client: &Client, args: &InspectArgs, context: &mut Context<'_>) -> Result {
     print(&args.objects, args.format.as_deref(), context, async |name| {
         find(client, name, args.kind).await
     })
@@ -54,7 +50,7 @@ pub async fn containers(
     client: &Client,
     args: &ContainerInspectArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     print(&args.containers, args.format.as_deref(), context, async |name| {
         find(client, name, Some(ObjectKind::Container)).await
     })
@@ -63,7 +59,7 @@ pub async fn containers(
 
 /// Returns the first object with this exact name or ID, otherwise the first one whose ID starts
 /// with it.
-async fn find(client: &Client, name: &str, kind: Option<ObjectKind>) -> Result<Value, CliError> {
+async fn find(client: &Client, name: &str, kind: Option<ObjectKind>) -> Result<Value> {
     if kind == Some(ObjectKind::Container) {
         let container = super::containers::get(client, name).await;
         let container = container.map_err(|status| client.refused(&what("inspect", name), &status));

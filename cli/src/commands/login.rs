@@ -15,17 +15,13 @@ use weft_proto::v1;
 use super::{Context, image::credentials::message, terminal};
 use crate::{
     args::image::{LoginArgs, LogoutArgs},
-    error::CliError,
+    error::{CliError, Result},
 };
 
 /// Address that Docker shows for Docker Hub.
 const HUB_URL: &str = "https://index.docker.io/v1/";
 
-pub async fn login(
-    client: &Client,
-    args: &LoginArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn login(client: &Client, args: &LoginArgs, context: &mut Context<'_>) -> Result {
     let host = host(args.server.as_deref());
     let file = config_file("login", context)?;
     let password = given_password(args, context)?;
@@ -84,7 +80,7 @@ async fn check(client: &Client, host: &str, credentials: &Credentials) -> Result
 }
 
 /// Returns the password given by the flags.
-fn given_password(args: &LoginArgs, context: &mut Context<'_>) -> Result<Option<String>, CliError> {
+fn given_password(args: &LoginArgs, context: &mut Context<'_>) -> Result<Option<String>> {
     if !args.password_stdin {
         if args.password.is_some() {
             writeln!(
@@ -116,8 +112,8 @@ fn given_password(args: &LoginArgs, context: &mut Context<'_>) -> Result<Option<
 fn answer(
     context: &mut Context<'_>,
     prompt: &str,
-    ask: impl Fn(&mut Context<'_>, &str) -> Result<String, CliError>,
-) -> Result<String, CliError> {
+    ask: impl Fn(&mut Context<'_>, &str) -> Result<String>,
+) -> Result<String> {
     if !io::stdin().is_terminal() {
         return Err(CliError::refused("login", "cannot ask for a password without a terminal")
             .or_hint("weft login --username USER --password-stdin SERVER"));
@@ -131,7 +127,7 @@ fn answer(
 }
 
 /// `weft logout`; needs no daemon.
-pub fn logout(args: &LogoutArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+pub fn logout(args: &LogoutArgs, context: &mut Context<'_>) -> Result {
     let host = host(args.server.as_deref());
     let file = config_file("logout", context)?;
     let known = file.erase(&host).map_err(|error| CliError::refused("logout", error))?;
@@ -143,7 +139,7 @@ pub fn logout(args: &LogoutArgs, context: &mut Context<'_>) -> Result<(), CliErr
     }
 }
 
-fn config_file(command: &str, context: &Context<'_>) -> Result<ConfigFile, CliError> {
+fn config_file(command: &str, context: &Context<'_>) -> Result<ConfigFile> {
     context.docker_config.clone().ok_or_else(|| {
         CliError::refused(command, "there is no home directory to store credentials in")
             .or_hint("set HOME or DOCKER_CONFIG")

@@ -26,7 +26,7 @@ use crate::{
         container::{LogFlags, LogsArgs},
         service::ServiceLogsArgs,
     },
-    error::CliError,
+    error::Result,
     output::lines::Lines,
 };
 
@@ -45,11 +45,7 @@ fn tail(flags: &LogFlags) -> Option<u64> {
 }
 
 /// `weft logs`
-pub async fn container(
-    client: &Client,
-    args: &LogsArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn container(client: &Client, args: &LogsArgs, context: &mut Context<'_>) -> Result {
     let refused = |status: tonic::Status| client.refused(&what("logs", &args.container), &status);
     let now = (context.now)();
     let until = args.until.map(|until| until.at(now));
@@ -85,11 +81,7 @@ pub async fn container(
 }
 
 /// `weft service logs`
-pub async fn service(
-    client: &Client,
-    args: &ServiceLogsArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn service(client: &Client, args: &ServiceLogsArgs, context: &mut Context<'_>) -> Result {
     let refused =
         |status: tonic::Status| client.refused(&what("service logs", &args.target), &status);
     let request = v1::ServiceLogsRequest {
@@ -149,7 +141,7 @@ impl Outputs {
         prefix: &str,
         flags: &LogFlags,
         context: &mut Context<'_>,
-    ) -> Result<(), CliError> {
+    ) -> Result {
         let time = flags.timestamps.then(|| format!("{} ", time::rfc3339(record.time.as_ref())));
         let details = flags.details.then(|| details(record, &[]) + " ");
         let head = time.unwrap_or_default() + prefix + &details.unwrap_or_default();

@@ -69,7 +69,7 @@ use crate::{
         stack::ImportCommand,
         system::SystemCommand,
     },
-    error::CliError,
+    error::{CliError, Result},
     output::list::Style,
 };
 
@@ -95,67 +95,57 @@ pub struct Context<'a> {
 
 impl Context<'_> {
     /// Prints a line to standard output.
-    pub fn line(&mut self, text: &str) -> Result<(), CliError> {
+    pub fn line(&mut self, text: &str) -> Result {
         writeln!(self.out, "{text}")?;
         Ok(())
     }
 
+    /// Keeps an error as the result of a command that goes on, and reports the one before it.
+    pub fn go_on(&mut self, last: &mut Option<CliError>, error: impl Into<CliError>) {
+        if let Some(earlier) = last.replace(error.into()) {
+            earlier.report(self.err);
+        }
+    }
+
     /// Runs `one` for each name in sequence. Reports failures, continues, and fails at the end if
     /// any failed.
-    pub async fn each<'n, F>(
+    pub async fn each<'n, F: Future<Output = Result<String>>>(
         &mut self,
         names: &'n [String],
         one: impl FnMut(&'n str) -> F,
-    ) -> Result<(), CliError>
-    where
-        F: Future<Output = Result<String, CliError>>,
-    {
+    ) -> Result {
         self.run_buffered(1, names, one).await
     }
 
     /// Like [`Context::each`], but in parallel; the output keeps the order of the names.
-    pub async fn all<'n, F>(
+    pub async fn all<'n, F: Future<Output = Result<String>>>(
         &mut self,
         names: &'n [String],
         one: impl FnMut(&'n str) -> F,
-    ) -> Result<(), CliError>
-    where
-        F: Future<Output = Result<String, CliError>>,
-    {
+    ) -> Result {
         self.run_buffered(MAX_PARALLEL, names, one).await
     }
 
-    async fn run_buffered<'n, F>(
+    async fn run_buffered<'n, F: Future<Output = Result<String>>>(
         &mut self,
         most: usize,
         names: &'n [String],
         one: impl FnMut(&'n str) -> F,
-    ) -> Result<(), CliError>
-    where
-        F: Future<Output = Result<String, CliError>>,
-    {
+    ) -> Result {
         let mut failed = None;
         let names = names.iter().map(String::as_str);
         let mut results = futures::stream::iter(names.map(one)).buffered(most);
         while let Some(result) = results.next().await {
             match result {
                 Ok(text) => self.line(&text)?,
-                Err(error) => {
-                    if let Some(earlier) = failed.replace(error) {
-                        earlier.report(self.err);
-                    }
-                }
+                Err(error) => self.go_on(&mut failed, error),
             }
         }
         failed.map_or(Ok(()), Err)
     }
 }
 
-pub async fn run(
-    client: &Client,
-    command: Command,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -> Result {
     match command {
         Command::Cluster(command) => cluster::run(client, command, context).await,
         Command::Node(command) => node::run(client, command, context).await,
@@ -203,11 +193,7 @@ pub async fn run(
     }
 }
 
-async fn container_verb(
-    client: &Client,
-    verb: Verb,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn container_verb(client: &Client, verb: Verb, context: &mut Context<'_>) -> Result {
     match verb {
         Verb::Run(args) => run::run(client, args.args, context).await,
         Verb::Create(args) => run::create(client, &args.args, context).await,
@@ -236,7 +222,7 @@ async fn container(
     client: &Client,
     command: ContainerCommand,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     match command {
         ContainerCommand::Ls(args) => containers::ps(client, &args, context).await,
         ContainerCommand::Verb(verb) => container_verb(client, verb, context).await,

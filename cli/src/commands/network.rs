@@ -24,11 +24,11 @@ use crate::{
             NetworkInspectArgs, NetworkPruneArgs, NetworkRmArgs,
         },
     },
-    error::CliError,
+    error::{CliError, Result},
     output::list,
 };
 use options::missing_parent;
-use weft_client::{Client, request_id, status::is_forbidden};
+use weft_client::{Client, call, request_id, retry, status::is_forbidden};
 use weft_docker_types::{
     filter::Filters,
     json::{self as docker, Trunc},
@@ -37,11 +37,7 @@ use weft_docker_types::{
 };
 
 /// Runs a network command.
-pub async fn run(
-    client: &Client,
-    command: NetworkCommand,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, command: NetworkCommand, context: &mut Context<'_>) -> Result {
     match command {
         NetworkCommand::Create(args) => create(client, &args, context).await,
         NetworkCommand::Ls(args) => ls(client, &args, context).await,
@@ -60,11 +56,7 @@ pub async fn run(
     }
 }
 
-async fn create(
-    client: &Client,
-    args: &NetworkCreateArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn create(client: &Client, args: &NetworkCreateArgs, context: &mut Context<'_>) -> Result {
     let mut spec = spec(args)?;
     // Other words are refused: Swarm would encrypt even with `no`.
     let is_yes = |value: &String| ["yes", "y", "on"].contains(&value.to_ascii_lowercase().as_str());
@@ -88,7 +80,7 @@ async fn create(
     context.line(&answer.network.unwrap_or_default().id)
 }
 
-async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
     let keys = ["name", "id", "driver", "scope", "label", "type", "dangling"];
     let filters = Filters::new(&args.filters, &keys)?;
     filters.check("dangling", boolean)?;
@@ -124,7 +116,7 @@ async fn inspect_networks(
     client: &Client,
     args: &NetworkInspectArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let (verbose, omitted) = (args.verbose, RefCell::<Vec<String>>::default());
     let result = details::print(&args.networks, args.format.as_deref(), context, async |name| {
         let (network, value) = with_details(client, name, verbose).await?;
@@ -149,14 +141,9 @@ pub async fn all(
     client: &Client,
     what: &str,
     context: &mut Context<'_>,
-) -> Result<Vec<v1::Network>, CliError> {
+) -> Result<Vec<v1::Network>> {
     let own = client.local_networks().list(v1::ListNetworksRequest::default()).await;
-    let shared = client
-        .try_call(|| {
-            let mut stub = client.networks();
-            async move { stub.list(v1::ListNetworksRequest::default()).await }
-        })
-        .await;
+    let shared = retry!(client, networks.list(v1::ListNetworksRequest::default())).await;
     match (own, shared) {
         (Ok(own), Ok(shared)) => {
             Ok(own.into_inner().networks.into_iter().chain(shared.networks).collect())
@@ -174,11 +161,7 @@ pub async fn all(
     }
 }
 
-async fn connect(
-    client: &Client,
-    args: &NetworkConnectArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn connect(client: &Client, args: &NetworkConnectArgs, context: &mut Context<'_>) -> Result {
     let endpoint = v1::EndpointSpec {
         network: args.network.clone(),
         aliases: args.aliases.clone(),
@@ -192,12 +175,7 @@ async fn connect(
         request_id: request_id(),
     };
     let what = what("network connect", &args.network);
-    let connected = client
-        .call(&what, || {
-            let (mut stub, request) = (client.local_networks(), request.clone());
-            async move { stub.connect_container(request).await }
-        })
-        .await?;
+    let connected = call!(client, &what, local_networks.connect_container(request))?;
     let given = connected.network.map(|it| it.mac_address).filter(|it| !it.is_empty());
     if let (Some(asked), Some(given)) = (&args.mac_address, given)
         && !asked.replace('-', ":").eq_ignore_ascii_case(&given)
@@ -212,7 +190,7 @@ async fn connect(
     Ok(())
 }
 
-async fn disconnect(client: &Client, args: &NetworkDisconnectArgs) -> Result<(), CliError> {
+async fn disconnect(client: &Client, args: &NetworkDisconnectArgs) -> Result {
     let request = v1::DisconnectNetworkRequest {
         container: args.container.clone(),
         network: args.network.clone(),
@@ -220,30 +198,18 @@ async fn disconnect(client: &Client, args: &NetworkDisconnectArgs) -> Result<(),
         request_id: request_id(),
     };
     let what = what("network disconnect", &args.network);
-    client
-        .call(&what, || {
-            let (mut stub, request) = (client.local_networks(), request.clone());
-            async move { stub.disconnect_container(request).await }
-        })
-        .await?;
+    call!(client, &what, local_networks.disconnect_container(request))?;
     Ok(())
 }
 
-async fn rm(
-    client: &Client,
-    args: &NetworkRmArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn rm(client: &Client, args: &NetworkRmArgs, context: &mut Context<'_>) -> Result {
     let mut failed = None;
     for name in &args.networks {
         match remove(client, name).await {
             Ok(()) => context.line(name)?,
             Err(status) if args.force && status.code() == Code::NotFound => {}
             Err(status) => {
-                let error = CliError::from(client.refused(&what("network rm", name), &status));
-                if let Some(earlier) = failed.replace(error) {
-                    CliError::report(&earlier, context.err);
-                }
+                context.go_on(&mut failed, client.refused(&what("network rm", name), &status))
             }
         }
     }
@@ -254,28 +220,12 @@ async fn remove(client: &Client, name: &str) -> Result<(), Status> {
     let (scope, network) = find(client, name).await?;
     let request = v1::RemoveNetworkRequest { network: network.id, request_id: request_id() };
     match scope {
-        NetworkScope::Node => client
-            .try_call(|| {
-                let (mut stub, request) = (client.local_networks(), request.clone());
-                async move { stub.remove(request).await }
-            })
-            .await
-            .map(drop),
-        NetworkScope::Cluster => client
-            .try_call(|| {
-                let (mut stub, request) = (client.networks(), request.clone());
-                async move { stub.remove(request).await }
-            })
-            .await
-            .map(drop),
+        NetworkScope::Node => retry!(client, local_networks.remove(request)).await.map(drop),
+        NetworkScope::Cluster => retry!(client, networks.remove(request)).await.map(drop),
     }
 }
 
-async fn prune(
-    client: &Client,
-    args: &NetworkPruneArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn prune(client: &Client, args: &NetworkPruneArgs, context: &mut Context<'_>) -> Result {
     let only = Matching::new(&args.only, context)?;
     if !args.force
         && !super::terminal::confirm(
@@ -295,29 +245,19 @@ pub async fn prune_all(
     what: &str,
     only: Option<&Matching>,
     context: &mut Context<'_>,
-) -> Result<Vec<String>, CliError> {
+) -> Result<Vec<String>> {
     if let Some(only) = only {
         return only.networks(client).await.map_err(|status| client.refused(what, &status).into());
     }
     let request = v1::PruneNetworksRequest { request_id: request_id() };
-    let own = client
-        .try_call(|| {
-            let (mut stub, request) = (client.local_networks(), request.clone());
-            async move { stub.prune(request).await }
-        })
-        .await;
+    let own = retry!(client, local_networks.prune(request)).await;
     let mut removed = match own {
         Ok(own) => own.removed,
         Err(status) if is_forbidden(&status) => Vec::new(),
         Err(status) => return Err(client.refused(what, &status).into()),
     };
     let request = v1::PruneNetworksRequest { request_id: request_id() };
-    let shared = client
-        .try_call(|| {
-            let (mut stub, request) = (client.networks(), request.clone());
-            async move { stub.prune(request).await }
-        })
-        .await;
+    let shared = retry!(client, networks.prune(request)).await;
     match shared {
         Ok(shared) => removed.extend(shared.removed),
         Err(status) if has_no_cluster(&status) => {}
@@ -365,11 +305,7 @@ pub(super) async fn network_value(
 }
 
 /// Returns a network with its details.
-async fn with_details(
-    client: &Client,
-    name: &str,
-    verbose: bool,
-) -> Result<(v1::Network, Value), CliError> {
+async fn with_details(client: &Client, name: &str, verbose: bool) -> Result<(v1::Network, Value)> {
     network_value(client, name, verbose)
         .await
         .map_err(|status| client.refused(&what("network inspect", name), &status).into())

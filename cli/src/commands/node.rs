@@ -4,7 +4,7 @@ use std::{cell::RefCell, time::Duration};
 
 use tokio::time::Instant;
 use tonic::Status;
-use weft_client::{Client, request_id};
+use weft_client::{Client, call, request_id};
 use weft_docker_types::{
     filter::Filters,
     json::{self as docker, Trunc, task::Resolve},
@@ -12,14 +12,13 @@ use weft_docker_types::{
 };
 use weft_proto::v1;
 
-use super::notices::print_notices;
-use super::{Context, availability, details, role, service, style};
+use super::{Context, availability, details, notices::print_notices, role, service, style};
 use crate::{
     args::{
         ListArgs,
         node::{NodeCommand, NodeInspectArgs, NodePsArgs, NodeUpdateArgs},
     },
-    error::CliError,
+    error::{CliError, Result},
     output::list,
 };
 
@@ -30,11 +29,7 @@ const RETURN_WAIT: Duration = Duration::from_secs(3);
 const VOTE_POLL: Duration = Duration::from_millis(100);
 
 /// Runs a node command.
-pub async fn run(
-    client: &Client,
-    command: NodeCommand,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, command: NodeCommand, context: &mut Context<'_>) -> Result {
     match command {
         NodeCommand::Ls(args) => ls(client, &args, context).await,
         NodeCommand::Inspect(args) => inspect_nodes(client, &args, context).await,
@@ -63,17 +58,13 @@ pub async fn run(
             change_role(client, "node demote", &args.nodes, change, context).await
         }
         NodeCommand::Rm(args) => {
-            let (force, warnings) = (args.force, RefCell::<Vec<String>>::default());
-            let removed = context
-                .each(&args.nodes, |name| {
-                    let warnings = &warnings;
-                    async move {
-                        let warning = remove(client, name, force).await?;
-                        warnings.borrow_mut().extend(warning);
-                        Ok(name.to_owned())
-                    }
-                })
-                .await;
+            let (force, warnings) = (args.force, &RefCell::<Vec<String>>::default());
+            let removed = context.each(&args.nodes, |name| async move {
+                let warning = remove(client, name, force).await?;
+                warnings.borrow_mut().extend(warning);
+                Ok(name.to_owned())
+            });
+            let removed = removed.await;
             for warning in warnings.take() {
                 writeln!(context.err, "{warning}")?;
             }
@@ -83,17 +74,11 @@ pub async fn run(
 }
 
 /// Returns all nodes.
-pub async fn list(client: &Client) -> Result<Vec<v1::Node>, CliError> {
-    let answer = client
-        .call("node ls", || {
-            let mut stub = client.nodes();
-            async move { stub.list(v1::ListNodesRequest::default()).await }
-        })
-        .await?;
-    Ok(answer.nodes)
+pub async fn list(client: &Client) -> Result<Vec<v1::Node>> {
+    Ok(call!(client, "node ls", nodes.list(v1::ListNodesRequest::default()))?.nodes)
 }
 
-async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
     let filters =
         Filters::new(&args.filters, &["id", "name", "role", "membership", "label", "node.label"])?;
     let mut nodes = list(client).await?;
@@ -118,7 +103,7 @@ async fn inspect_nodes(
     client: &Client,
     args: &NodeInspectArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     if args.pretty {
         return pretty(client, &args.nodes, context).await;
     }
@@ -132,11 +117,7 @@ async fn inspect_nodes(
     result
 }
 
-async fn pretty(
-    client: &Client,
-    nodes: &[String],
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn pretty(client: &Client, nodes: &[String], context: &mut Context<'_>) -> Result {
     for name in nodes {
         let notes = RefCell::default();
         let (node, links) = with_links(client, name, &notes).await?;
@@ -152,7 +133,7 @@ async fn with_links(
     client: &Client,
     name: &str,
     notes: &RefCell<Vec<String>>,
-) -> Result<(v1::Node, Option<v1::NodeLinksResponse>), CliError> {
+) -> Result<(v1::Node, Option<v1::NodeLinksResponse>)> {
     let node = get_node(client, name).await?;
     match links(client, &node).await {
         Ok(links) => Ok((node, links)),
@@ -164,7 +145,7 @@ async fn with_links(
     }
 }
 
-fn print_notes(notes: RefCell<Vec<String>>, context: &mut Context<'_>) -> Result<(), CliError> {
+fn print_notes(notes: RefCell<Vec<String>>, context: &mut Context<'_>) -> Result {
     for note in notes.into_inner() {
         writeln!(context.err, "note: {}", one_line(&note))?;
     }
@@ -184,7 +165,7 @@ pub async fn links(
     client.nodes().links(request).await.map(|answer| Some(answer.into_inner()))
 }
 
-async fn ps(client: &Client, args: &NodePsArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+async fn ps(client: &Client, args: &NodePsArgs, context: &mut Context<'_>) -> Result {
     let mut tasks = Vec::new();
     for name in &args.nodes {
         let node = get_node(client, name).await?;
@@ -201,14 +182,9 @@ fn has_spec_changes(args: &NodeUpdateArgs) -> bool {
     args.availability.is_some() || args.role.is_some() || labels > 0
 }
 
-async fn rotate_key(client: &Client, name: &str) -> Result<(), CliError> {
+async fn rotate_key(client: &Client, name: &str) -> Result {
     let request = v1::RotateKeyRequest { node: name.to_owned(), request_id: request_id() };
-    client
-        .call(&what("node update", name), || {
-            let (mut stub, request) = (client.nodes(), request.clone());
-            async move { stub.rotate_key(request).await }
-        })
-        .await?;
+    call!(client, &what("node update", name), nodes.rotate_key(request))?;
     Ok(())
 }
 
@@ -229,14 +205,8 @@ async fn update(
     client: &Client,
     command: &str,
     request: v1::UpdateNodeRequest,
-) -> Result<Vec<String>, CliError> {
-    let answer = client
-        .call(&what(command, &request.node), || {
-            let (mut stub, request) = (client.nodes(), request.clone());
-            async move { stub.update(request).await }
-        })
-        .await?;
-    Ok(answer.notices)
+) -> Result<Vec<String>> {
+    Ok(call!(client, &what(command, &request.node), nodes.update(request))?.notices)
 }
 
 async fn change_role(
@@ -245,7 +215,7 @@ async fn change_role(
     nodes: &[String],
     (role, done): (v1::Role, &str),
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     context
         .each(nodes, |name| async move {
             let node = get_node(client, name).await?;
@@ -275,7 +245,7 @@ async fn change_role(
 
 /// Waits until a manager is a voter. Returns false if it is not connected, and fails if it is
 /// connected and gets no vote.
-async fn wait_for_vote(client: &Client, command: &str, name: &str) -> Result<bool, CliError> {
+async fn wait_for_vote(client: &Client, command: &str, name: &str) -> Result<bool> {
     let began = Instant::now();
     loop {
         let node = get_node(client, name).await?;
@@ -309,14 +279,9 @@ fn note_on_even_managers(nodes: &[v1::Node]) -> Option<String> {
 }
 
 /// Removes a node; returns a warning if addresses stay reserved.
-async fn remove(client: &Client, name: &str, force: bool) -> Result<Vec<String>, CliError> {
+async fn remove(client: &Client, name: &str, force: bool) -> Result<Vec<String>> {
     let request = v1::RemoveNodeRequest { node: name.to_owned(), force, request_id: request_id() };
-    let answer = client
-        .call(&what("node rm", name), || {
-            let (mut stub, request) = (client.nodes(), request.clone());
-            async move { stub.remove(request).await }
-        })
-        .await?;
+    let answer = call!(client, &what("node rm", name), nodes.remove(request))?;
     let warning = format!(
         "warning: {} addresses stay reserved until node {name} confirms its removal\n\
          hint: if the node is gone for good: weft node rm --force {}",
@@ -327,13 +292,7 @@ async fn remove(client: &Client, name: &str, force: bool) -> Result<Vec<String>,
 }
 
 /// Returns a node by name.
-pub async fn get_node(client: &Client, name: &str) -> Result<v1::Node, CliError> {
-    let answer = client
-        .call(&what("node inspect", name), || {
-            let request = v1::GetNodeRequest { node: name.to_owned() };
-            let mut stub = client.nodes();
-            async move { stub.get(request).await }
-        })
-        .await?;
-    Ok(answer.node.unwrap_or_default())
+pub async fn get_node(client: &Client, name: &str) -> Result<v1::Node> {
+    let request = v1::GetNodeRequest { node: name.to_owned() };
+    Ok(call!(client, &what("node inspect", name), nodes.get(request))?.node.unwrap_or_default())
 }

@@ -5,14 +5,14 @@ use std::cell::RefCell;
 use super::Context;
 use weft_docker_types::text::escape::one_line;
 
-use crate::error::CliError;
+use crate::error::Result;
 
-pub fn warn(text: &str, context: &mut Context<'_>) -> Result<(), CliError> {
+pub fn warn(text: &str, context: &mut Context<'_>) -> Result {
     Ok(writeln!(context.err, "warning: {}", one_line(text))?)
 }
 
 /// Prints what the managers have to say about the data in volumes.
-pub fn print_notices(notices: &[String], context: &mut Context<'_>) -> Result<(), CliError> {
+pub fn print_notices(notices: &[String], context: &mut Context<'_>) -> Result {
     context.out.flush()?;
     notices.iter().try_for_each(|text| warn(text, context))
 }
@@ -20,9 +20,9 @@ pub fn print_notices(notices: &[String], context: &mut Context<'_>) -> Result<()
 /// Runs `one` for each name and prints the name, then the notices that the calls have returned.
 pub(super) async fn each_with_notices(
     names: &[String],
-    one: impl AsyncFn(&str) -> Result<Vec<String>, CliError>,
+    one: impl AsyncFn(&str) -> Result<Vec<String>>,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let (one, all) = (&one, &RefCell::new(Vec::new()));
     let done = context.each(names, |name| async move {
         let notices = one(name).await?;

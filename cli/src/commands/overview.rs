@@ -6,13 +6,13 @@ use weft_docker_types::text::{escape::one_line, table::align};
 use weft_operations::overview::{INTERVAL, Overview, Sampler};
 
 use super::Context;
-use crate::error::CliError;
+use crate::error::Result;
 
 /// Moves the cursor to the top and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[J";
 
 /// Redraws a terminal until interrupted; prints one sample to anything else.
-pub async fn top(client: &Client, context: &mut Context<'_>) -> Result<(), CliError> {
+pub async fn top(client: &Client, context: &mut Context<'_>) -> Result {
     let refused = |status| client.refused("top", &status);
     let mut sampler = Sampler::default();
     let mut text = render(&sampler.sample(client).await.map_err(refused)?);

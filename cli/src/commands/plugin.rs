@@ -3,7 +3,7 @@
 use std::io::IsTerminal as _;
 
 use tonic::{Status, Streaming};
-use weft_client::{Client, request_id};
+use weft_client::{Client, call, once, request_id, retry};
 use weft_docker_types::{
     filter::Filters,
     json as docker,
@@ -13,10 +13,10 @@ use weft_docker_types::{
 use weft_image::name::ImageName;
 use weft_proto::v1::{self, install_plugin_response::Event};
 
-use super::notices::print_notices;
 use super::{
     Context, details,
     image::{credentials, progress::Printer},
+    notices::print_notices,
     style, terminal,
 };
 use crate::{
@@ -24,7 +24,7 @@ use crate::{
         ListArgs,
         managed_plugin::{InstallArgs, ManagedPluginCommand, UpgradeArgs},
     },
-    error::CliError,
+    error::{CliError, Result},
     output::list,
 };
 
@@ -32,7 +32,7 @@ pub async fn run(
     client: &Client,
     command: ManagedPluginCommand,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let refused = |verb: &str, name: &str, status: Status| {
         CliError::from(client.refused(&what(verb, name), &status))
     };
@@ -75,13 +75,10 @@ pub async fn run(
 
 /// Returns a plugin by name or ID.
 pub async fn get(client: &Client, name: &str) -> Result<v1::ManagedPlugin, Status> {
-    let answer = client
-        .try_call(|| {
-            let (mut stub, plugin) = (client.plugins(), name.to_owned());
-            async move { stub.get(v1::GetPluginRequest { plugin }).await }
-        })
-        .await?;
-    Ok(answer.plugin.unwrap_or_default())
+    Ok(retry!(client, plugins.get(v1::GetPluginRequest { plugin: name.to_owned() }))
+        .await?
+        .plugin
+        .unwrap_or_default())
 }
 
 async fn enable(client: &Client, name: &str, timeout_seconds: u32) -> Result<(), Status> {
@@ -90,23 +87,17 @@ async fn enable(client: &Client, name: &str, timeout_seconds: u32) -> Result<(),
     client.plugins().enable(request).await.map(drop)
 }
 
-async fn remove(client: &Client, name: &str, force: bool) -> Result<String, CliError> {
+async fn remove(client: &Client, name: &str, force: bool) -> Result<String> {
     let request =
         v1::RemovePluginRequest { plugin: name.to_owned(), force, request_id: request_id() };
-    let answer = client.plugins().remove(request).await;
-    answer.map_err(|status| client.refused(&what("plugin rm", name), &status))?;
+    once!(client, &what("plugin rm", name), plugins.remove(request))?;
     Ok(one_line(name))
 }
 
-async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
     let filters = Filters::new(&args.filters, &["capability", "enabled"])?;
     filters.check("enabled", boolean)?;
-    let answer = client
-        .call("plugin ls", || {
-            let mut stub = client.plugins();
-            async move { stub.list(v1::ListPluginsRequest {}).await }
-        })
-        .await?;
+    let answer = call!(client, "plugin ls", plugins.list(v1::ListPluginsRequest {}))?;
     let (mut rows, mut notices) = (Vec::new(), Vec::new());
     for plugin in &answer.plugins {
         if filters.any("enabled", |value| boolean(value) == Ok(plugin.enabled))
@@ -122,7 +113,7 @@ async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Resu
     print_notices(&notices, context)
 }
 
-fn agrees(context: &mut Context<'_>, question: &str) -> Result<bool, CliError> {
+fn agrees(context: &mut Context<'_>, question: &str) -> Result<bool> {
     let answer = terminal::line(context, &format!("{question} [y/N] "))?;
     // Only a terminal echoes the end of the answer.
     if !std::io::stdin().is_terminal() {
@@ -138,10 +129,9 @@ async fn grant(
     request: v1::PluginPrivilegesRequest,
     is_granted: bool,
     context: &mut Context<'_>,
-) -> Result<Vec<v1::PluginPrivilege>, CliError> {
+) -> Result<Vec<v1::PluginPrivilege>> {
     let name = one_line(&request.remote);
-    let answer = client.plugins().privileges(request).await;
-    let privileges = answer.map_err(|it| client.refused(what, &it))?.into_inner().privileges;
+    let privileges = once!(client, what, plugins.privileges(request))?.privileges;
     if is_granted || privileges.is_empty() {
         return Ok(privileges);
     }
@@ -163,7 +153,7 @@ async fn follow(
     what: &str,
     answer: Result<tonic::Response<Streaming<v1::InstallPluginResponse>>, Status>,
     context: &mut Context<'_>,
-) -> Result<v1::ManagedPlugin, CliError> {
+) -> Result<v1::ManagedPlugin> {
     let refused = |status: Status| client.refused(what, &status);
     let mut events = answer.map_err(refused)?.into_inner();
     let mut printer = Printer::new(context.terminal.out);
@@ -181,11 +171,7 @@ async fn follow(
     Err(CliError::refused(what, "the daemon ended the download"))
 }
 
-async fn install(
-    client: &Client,
-    args: InstallArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn install(client: &Client, args: InstallArgs, context: &mut Context<'_>) -> Result {
     let (what, remote) = (what("plugin install", &args.plugin), args.plugin.clone());
     let credentials = credentials::of_image(&remote, context);
     let asked =
@@ -201,11 +187,7 @@ async fn install(
     context.line(&format!("Installed plugin {}", one_line(&args.plugin)))
 }
 
-async fn upgrade(
-    client: &Client,
-    args: UpgradeArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn upgrade(client: &Client, args: UpgradeArgs, context: &mut Context<'_>) -> Result {
     let what = what("plugin upgrade", &args.plugin);
     let old = get(client, &args.plugin).await.map_err(|status| client.refused(&what, &status))?;
     let name = one_line(&old.name);

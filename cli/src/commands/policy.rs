@@ -1,6 +1,6 @@
 //! `weft policy ...`
 
-use weft_client::{Client, request_id};
+use weft_client::{Client, call, request_id};
 use weft_docker_types::{
     filter::Filters,
     row::{Columns, Row},
@@ -14,7 +14,7 @@ use crate::{
         ListArgs,
         policy::{PolicyCommand, PolicyCreateArgs},
     },
-    error::CliError,
+    error::Result,
     output::list,
 };
 
@@ -30,11 +30,7 @@ const COLUMNS: Columns = Columns {
     id: "Name",
 };
 
-pub async fn run(
-    client: &Client,
-    command: PolicyCommand,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, command: PolicyCommand, context: &mut Context<'_>) -> Result {
     match command {
         PolicyCommand::Create(args) => create(client, args, context).await,
         PolicyCommand::Ls(args) => ls(client, &args, context).await,
@@ -44,11 +40,7 @@ pub async fn run(
     }
 }
 
-async fn create(
-    client: &Client,
-    args: PolicyCreateArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn create(client: &Client, args: PolicyCreateArgs, context: &mut Context<'_>) -> Result {
     let ranges = args.port.into_iter();
     let ports = ranges.flat_map(|(range, protocol)| range.map(move |n| format!("{n}/{protocol}")));
     let policy = Some(v1::Policy {
@@ -60,12 +52,7 @@ async fn create(
     });
     let request =
         v1::CreatePolicyRequest { policy, dry_run: args.dry_run, request_id: request_id() };
-    let answer = client
-        .call("policy create", || {
-            let (mut stub, request) = (client.policies(), request.clone());
-            async move { stub.create(request).await }
-        })
-        .await?;
+    let answer = call!(client, "policy create", policies.create(request))?;
     let policy = answer.policy.unwrap_or_default();
     if !args.dry_run {
         return context.line(&policy.name);
@@ -78,14 +65,9 @@ async fn create(
         .try_for_each(|from| context.line(&format!("deny  {from} -> {to}")))
 }
 
-async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
     let filters = Filters::new(&args.filters, &["name", "network", "from", "to"])?;
-    let answer = client
-        .call("policy ls", || {
-            let mut stub = client.policies();
-            async move { stub.list(v1::ListPoliciesRequest {}).await }
-        })
-        .await?;
+    let answer = call!(client, "policy ls", policies.list(v1::ListPoliciesRequest {}))?;
     let mut policies = answer.policies;
     policies.retain(|policy| {
         filters.prefix_of("name", &policy.name)
@@ -112,13 +94,8 @@ fn ports_text(policy: &v1::Policy) -> String {
     if policy.ports.is_empty() { "all".to_owned() } else { policy.ports.join(", ") }
 }
 
-async fn remove(client: &Client, name: &str) -> Result<String, CliError> {
+async fn remove(client: &Client, name: &str) -> Result<String> {
     let request = v1::RemovePolicyRequest { name: name.to_owned(), request_id: request_id() };
-    client
-        .call(&what("policy rm", name), || {
-            let (mut stub, request) = (client.policies(), request.clone());
-            async move { stub.remove(request).await }
-        })
-        .await?;
+    call!(client, &what("policy rm", name), policies.remove(request))?;
     Ok(name.to_owned())
 }

@@ -1,7 +1,7 @@
 //! `weft system prune` and `weft container prune`.
 
 use tonic::Status;
-use weft_client::{Client, request_id};
+use weft_client::{Client, call, request_id};
 use weft_docker_types::text::size::human;
 use weft_proto::v1;
 
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     args::{container::ContainerPruneArgs, system::SystemPruneArgs},
-    error::CliError,
+    error::Result,
 };
 
 /// Shown before the confirmation prompt.
@@ -23,7 +23,7 @@ pub async fn containers(
     client: &Client,
     args: &ContainerPruneArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let only = Matching::new(&args.only, context)?;
     if !args.force && !terminal::confirm(context, WARNING_CONTAINERS)? {
         return Ok(());
@@ -32,11 +32,7 @@ pub async fn containers(
 }
 
 /// `weft system prune`
-pub async fn system(
-    client: &Client,
-    args: &SystemPruneArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn system(client: &Client, args: &SystemPruneArgs, context: &mut Context<'_>) -> Result {
     let only = Matching::new(&args.only, context)?;
     if !args.force && !terminal::confirm(context, &warning(args))? {
         return Ok(());
@@ -84,18 +80,13 @@ async fn prune_containers(
     what: &str,
     only: Option<&Matching>,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     if let Some(only) = only {
         let removed =
             only.containers(client).await.map_err(|status| client.refused(what, &status))?;
         return print_removed("Deleted Containers:", &removed, context);
     }
     let request = v1::PruneContainersRequest { request_id: request_id() };
-    let containers = client
-        .call(what, || {
-            let (mut stub, request) = (client.containers(), request.clone());
-            async move { stub.prune(request).await }
-        })
-        .await?;
+    let containers = call!(client, what, containers.prune(request))?;
     print_removed("Deleted Containers:", &containers.removed, context)
 }

@@ -6,16 +6,16 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use tonic::{Code, Status};
 use weft_client::{Client, request_id};
-use weft_docker_types::json::image;
 use weft_docker_types::{
     filter::Filters,
+    json::image,
     protobuf::ProtoTimestamp,
     text::{escape::one_line, time::timestamp},
     values,
 };
 use weft_proto::v1;
 
-use crate::{args::PruneFilterArgs, commands::Context, error::CliError};
+use crate::{args::PruneFilterArgs, commands::Context, error::Result};
 
 pub struct Matching {
     filters: Filters,
@@ -25,7 +25,7 @@ pub struct Matching {
 
 impl Matching {
     /// Returns `None` without filters.
-    pub fn new(args: &PruneFilterArgs, context: &Context<'_>) -> Result<Option<Self>, CliError> {
+    pub fn new(args: &PruneFilterArgs, context: &Context<'_>) -> Result<Option<Self>> {
         let filters = Filters::new(&args.filters, &["label", "label!", "until"])?;
         filters.check("until", values::since)?;
         let until = filters
@@ -46,13 +46,8 @@ impl Matching {
 
     pub async fn containers(&self, client: &Client) -> Result<Vec<String>, Status> {
         let mut removed = Vec::new();
-        for one in client
-            .containers()
-            .list(v1::ListContainersRequest { all: true })
-            .await?
-            .into_inner()
-            .containers
-        {
+        let listed = client.containers().list(v1::ListContainersRequest { all: true }).await?;
+        for one in listed.into_inner().containers {
             let request = v1::RemoveContainerRequest {
                 container: one.id.clone(),
                 force: false,
@@ -69,22 +64,11 @@ impl Matching {
     }
 
     pub async fn networks(&self, client: &Client) -> Result<Vec<String>, Status> {
-        let own = client
-            .local_networks()
-            .list(v1::ListNetworksRequest::default())
-            .await?
-            .into_inner()
-            .networks;
+        let request = v1::ListNetworksRequest::default;
+        let own = client.local_networks().list(request()).await?.into_inner().networks;
         let is_manager = client.cluster().info(v1::InfoRequest {}).await?.into_inner().is_manager;
         let shared = match is_manager {
-            true => {
-                client
-                    .networks()
-                    .list(v1::ListNetworksRequest::default())
-                    .await?
-                    .into_inner()
-                    .networks
-            }
+            true => client.networks().list(request()).await?.into_inner().networks,
             false => Vec::new(),
         };
         let mut removed = Vec::new();
@@ -114,13 +98,8 @@ impl Matching {
         all: bool,
     ) -> Result<v1::PruneVolumesResponse, Status> {
         let mut pruned = v1::PruneVolumesResponse::default();
-        for one in client
-            .volumes()
-            .list(v1::ListVolumesRequest { sizes: true })
-            .await?
-            .into_inner()
-            .volumes
-        {
+        let listed = client.volumes().list(v1::ListVolumesRequest { sizes: true }).await?;
+        for one in listed.into_inner().volumes {
             let request = v1::RemoveVolumeRequest {
                 name: one.name.clone(),
                 force: false,
@@ -154,12 +133,8 @@ impl Matching {
         for one in
             images.into_iter().filter(|one| one.containers == 0 && (all || one.tags.is_empty()))
         {
-            let config = client
-                .images()
-                .get(v1::GetImageRequest { image: one.id.clone() })
-                .await?
-                .into_inner()
-                .config;
+            let request = v1::GetImageRequest { image: one.id.clone() };
+            let config = client.images().get(request).await?.into_inner().config;
             let labels = serde_json::from_value(image::labels(&config)).unwrap_or_default();
             // Force is needed for an image with several names.
             let request =
@@ -187,11 +162,7 @@ fn unless_used<T>(answer: Result<tonic::Response<T>, Status>) -> Result<Option<T
 }
 
 /// Prints the names under a heading; nothing if there are none.
-pub fn print_removed(
-    heading: &str,
-    names: &[String],
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub fn print_removed(heading: &str, names: &[String], context: &mut Context<'_>) -> Result {
     if names.is_empty() {
         return Ok(());
     }

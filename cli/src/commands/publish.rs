@@ -4,18 +4,14 @@ use weft_docker_types::values::port::Ports;
 use weft_model::spec::SERVICE_PORTS_MAX;
 use weft_proto::v1;
 
-use crate::error::CliError;
+use crate::error::{CliError, Result};
 
 pub fn all(flags: &[Ports]) -> Vec<v1::ServicePort> {
     flags.iter().flat_map(|ports| ports.0.clone()).collect()
 }
 
 /// Applies `--publish-rm` and `--publish-add`. An added port replaces one with the same number.
-pub fn change(
-    ports: &mut Vec<v1::ServicePort>,
-    add: &[Ports],
-    remove: &[Ports],
-) -> Result<(), CliError> {
+pub fn change(ports: &mut Vec<v1::ServicePort>, add: &[Ports], remove: &[Ports]) -> Result {
     let (add, remove) = (all(add), all(remove));
     if let Some(unknown) = remove.iter().find(|it| !ports.iter().any(|port| selects(it, port))) {
         let what = format!("--publish-rm {}/{}", unknown.target_port, unknown.protocol);

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use tonic::{Code, Status};
-use weft_client::{Client, status::is_forbidden};
+use weft_client::{Client, Error, status::is_forbidden};
+use weft_docker_types::text::escape::what;
 use weft_proto::{
     convert::{
         details::reason_of,
@@ -154,6 +155,21 @@ pub async fn explain(client: &Client, name: &str, own: Status) -> Status {
         format!("{} is a task of service {}, which manages it", task.name, task.service_name);
     let hint = format!("weft service update --force {}", task.service_name);
     hinted(Code::FailedPrecondition, message, Some(&hint))
+}
+
+/// Converts the answer to a command that only works on this node's own containers.
+pub async fn of_own<T>(
+    client: &Client,
+    command: &str,
+    name: &str,
+    answer: Result<T, Status>,
+) -> Result<T, Error> {
+    match answer {
+        Ok(answer) => Ok(answer),
+        Err(status) => {
+            Err(client.refused(&what(command, name), &explain(client, name, status).await))
+        }
+    }
 }
 
 fn is_absent(status: &Status) -> bool {

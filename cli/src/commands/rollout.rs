@@ -7,11 +7,11 @@ use weft_proto::v1;
 
 use crate::{
     args::rollout::{FailureArg, OrderArg, RolloutFlags},
-    error::CliError,
+    error::{CliError, Result},
 };
 
 /// Changes the settings for which a flag is given.
-pub(super) fn apply(spec: &mut v1::ServiceSpec, flags: &RolloutFlags) -> Result<(), CliError> {
+pub(super) fn apply(spec: &mut v1::ServiceSpec, flags: &RolloutFlags) -> Result {
     if is_job(spec) && *flags != RolloutFlags::default() {
         let why = "do not apply to a job, which runs again when it is updated";
         return Err(CliError::usage("--update-* and --rollback-*", why));

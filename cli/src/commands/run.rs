@@ -2,7 +2,7 @@
 
 use std::{fs::OpenOptions, io::Write as _, path::Path};
 
-use weft_client::{Client, Error, request_id, status::exit_code};
+use weft_client::{Client, Error, request_id, retry, status::exit_code};
 use weft_docker_types::text::escape::{shown, what};
 use weft_proto::v1;
 
@@ -18,7 +18,7 @@ use crate::{
         container::AttachFlags,
         run::{CreateArgs, RunArgs, SpecArgs, StartArgs},
     },
-    error::{CliError, EXIT_DAEMON},
+    error::{CliError, EXIT_DAEMON, Result},
 };
 
 /// Same text as Docker.
@@ -26,11 +26,7 @@ const PORTS_DISCARDED: &str = "published ports are discarded when using host net
 
 /// `weft run`. As in Docker, exit code 125 is a failure of Weft itself, 126 a command that cannot
 /// be executed and 127 one that is not found.
-pub async fn run(
-    client: &Client,
-    args: RunArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, args: RunArgs, context: &mut Context<'_>) -> Result {
     match try_run(client, &args, context).await {
         Ok(0) => Ok(()),
         Ok(code) => Err(CliError::Exit(code)),
@@ -39,7 +35,7 @@ pub async fn run(
 }
 
 /// Reports a failure that occurred before the command ran and returns Docker's exit code.
-fn failed(error: Failure, context: &mut Context<'_>) -> Result<(), CliError> {
+fn failed(error: Failure, context: &mut Context<'_>) -> Result {
     match error {
         Failure::Error(
             error @ CliError::Failed(Error::Unreachable { .. } | Error::Unsupported { .. }),
@@ -114,7 +110,7 @@ async fn create_container(
     spec: v1::RunSpec,
     command: &str,
     context: &mut Context<'_>,
-) -> Result<String, CliError> {
+) -> Result<String> {
     // Created first, because the file must not exist.
     let file = args.cidfile.as_deref().map(new_file).transpose()?;
     let made = image::create_container(client, args, spec, command, context).await;
@@ -138,7 +134,7 @@ async fn create_container(
     Ok(made.container_id)
 }
 
-fn new_file(path: &Path) -> Result<std::fs::File, CliError> {
+fn new_file(path: &Path) -> Result<std::fs::File> {
     OpenOptions::new().write(true).create_new(true).open(path).map_err(|source| {
         let what = format!("--cidfile {}", path.display());
         if source.kind() == std::io::ErrorKind::AlreadyExists {
@@ -163,12 +159,7 @@ async fn start_new(client: &Client, id: &str, args: &SpecArgs) -> Result<(), Fai
 
 async fn start_one(client: &Client, id: &str, name: &str) -> Result<(), Failure> {
     let request = v1::StartContainerRequest { container: id.to_owned(), request_id: request_id() };
-    let started = client
-        .try_call(|| {
-            let (mut stub, request) = (client.containers(), request.clone());
-            async move { stub.start(request).await }
-        })
-        .await;
+    let started = retry!(client, containers.start(request)).await;
     match started {
         Ok(_) => Ok(()),
         Err(status) => {
@@ -190,11 +181,7 @@ async fn wait_removed(client: &Client, id: &str) {
     let _ = client.containers().wait(request).await;
 }
 
-pub async fn create(
-    client: &Client,
-    args: &CreateArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn create(client: &Client, args: &CreateArgs, context: &mut Context<'_>) -> Result {
     let spec = run_spec::spec(&args.spec)?;
     if run_spec::discards_ports(&args.spec) {
         // A closed standard error cannot be reported.
@@ -209,7 +196,7 @@ pub async fn attach(
     name: &str,
     flags: AttachFlags,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let (container, spec) = attached::find(client, "attach", name).await?;
     if container.status != "running" {
         let why = format!("the container is {}, not running", container.status);
@@ -229,11 +216,7 @@ pub async fn attach(
     }
 }
 
-pub async fn start(
-    client: &Client,
-    args: &StartArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn start(client: &Client, args: &StartArgs, context: &mut Context<'_>) -> Result {
     if !args.attach && !args.interactive {
         return context
             .all(&args.containers, |name| async move {

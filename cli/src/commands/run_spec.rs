@@ -10,13 +10,13 @@ use weft_docker_types::{protobuf::duration, text::escape::shown, values::run::Ne
 use weft_proto::v1;
 
 use super::health;
-use crate::options::security::secure;
 use crate::{
     args::run::{NetworkFlags, ProcessFlags, SpecArgs},
-    error::CliError,
+    error::{CliError, Result},
+    options::security::secure,
 };
 
-pub fn spec(args: &SpecArgs) -> Result<v1::RunSpec, CliError> {
+pub fn spec(args: &SpecArgs) -> Result<v1::RunSpec> {
     let (network_mode, networks) = networks(&args.network)?;
     let publishes = args.network.publish_all || !args.network.publish.is_empty();
     if publishes && network_mode.starts_with("container:") {
@@ -51,7 +51,7 @@ pub fn discards_ports(args: &SpecArgs) -> bool {
 }
 
 /// Starts from no default, so that a new option does not compile until it has a place here.
-fn container(args: &SpecArgs) -> Result<v1::ContainerSpec, CliError> {
+fn container(args: &SpecArgs) -> Result<v1::ContainerSpec> {
     let (image, command) = args.image_and_args.split_first().map_or(("", &[][..]), |(i, c)| (i, c));
     let SpecArgs { process, network, security, sharing, .. } = args;
     let mut volumes = args.files.volume.clone();
@@ -119,7 +119,7 @@ fn container(args: &SpecArgs) -> Result<v1::ContainerSpec, CliError> {
 }
 
 /// Returns the image as the daemon needs it, which has another working directory.
-pub(super) fn image(text: &str) -> Result<String, CliError> {
+pub(super) fn image(text: &str) -> Result<String> {
     weft_docker_types::values::image(text).map_err(|why| CliError::usage("IMAGE", why))
 }
 
@@ -145,7 +145,7 @@ fn entrypoint(
 }
 
 /// Returns the network mode and the networks. Flags like `--ip` apply to the first network.
-fn networks(flags: &NetworkFlags) -> Result<(String, Vec<v1::EndpointSpec>), CliError> {
+fn networks(flags: &NetworkFlags) -> Result<(String, Vec<v1::EndpointSpec>)> {
     let modes: Vec<&String> = flags
         .network
         .iter()
@@ -204,7 +204,7 @@ fn networks(flags: &NetworkFlags) -> Result<(String, Vec<v1::EndpointSpec>), Cli
     Ok((String::new(), networks))
 }
 
-pub(super) fn environment(files: &[PathBuf], pairs: &[String]) -> Result<Vec<String>, CliError> {
+pub(super) fn environment(files: &[PathBuf], pairs: &[String]) -> Result<Vec<String>> {
     let mut all = Vec::new();
     for file in files {
         each_line("--env-file", file, |line| variable(line).map(|found| all.extend(found)))?;
@@ -226,7 +226,7 @@ fn variable(line: &str) -> Result<Option<String>, String> {
     })
 }
 
-fn labels(flags: &ProcessFlags) -> Result<Vec<(String, String)>, CliError> {
+fn labels(flags: &ProcessFlags) -> Result<Vec<(String, String)>> {
     let mut all = Vec::new();
     for file in &flags.label_file {
         let label =
@@ -239,11 +239,7 @@ fn labels(flags: &ProcessFlags) -> Result<Vec<(String, String)>, CliError> {
 
 /// Passes on the lines of a file, without empty lines and comments. An error has the number of its
 /// line and not the text, which may be a part of a password.
-fn each_line(
-    flag: &str,
-    file: &Path,
-    mut take: impl FnMut(&str) -> Result<(), String>,
-) -> Result<(), CliError> {
+fn each_line(flag: &str, file: &Path, mut take: impl FnMut(&str) -> Result<(), String>) -> Result {
     let text = text_file::read(file)
         .map_err(|source| CliError::io(format!("{flag} {}", file.display()), source))?;
     for (line, number) in text.lines().map(str::trim_start).zip(1_usize..) {

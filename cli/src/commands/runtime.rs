@@ -7,15 +7,11 @@ use weft_proto::v1;
 use super::{Context, containers::on_node, copy, stats};
 use crate::{
     args::runtime::{RuntimeVerb, TopArgs, UpdateArgs},
-    error::CliError,
+    error::{CliError, Result},
     options::resources::ResourceFlags,
 };
 
-pub async fn run(
-    client: &Client,
-    verb: RuntimeVerb,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, verb: RuntimeVerb, context: &mut Context<'_>) -> Result {
     match verb {
         RuntimeVerb::Cp(args) => copy::cp(client, &args, context).await,
         RuntimeVerb::Stats(args) => stats::stats(client, &args, context).await,
@@ -35,20 +31,16 @@ pub async fn run(
         }
         RuntimeVerb::Rename { container, new_name: name } => {
             let rename = async |node: Client, container| {
-                node.runtime()
-                    .rename(v1::RenameContainerRequest {
-                        container,
-                        name,
-                        request_id: request_id(),
-                    })
-                    .await
+                let request =
+                    v1::RenameContainerRequest { container, name, request_id: request_id() };
+                node.runtime().rename(request).await
             };
             on_node(client, "rename", &container, rename).await.map(drop)
         }
     }
 }
 
-async fn set_paused(client: &Client, name: &str, paused: bool) -> Result<String, CliError> {
+async fn set_paused(client: &Client, name: &str, paused: bool) -> Result<String> {
     let change = async |node: Client, container| {
         let request = v1::PauseContainerRequest { container, request_id: request_id() };
         if paused {
@@ -61,7 +53,7 @@ async fn set_paused(client: &Client, name: &str, paused: bool) -> Result<String,
     Ok(name.to_owned())
 }
 
-async fn update(client: &Client, name: &str, args: &UpdateArgs) -> Result<String, CliError> {
+async fn update(client: &Client, name: &str, args: &UpdateArgs) -> Result<String> {
     let flags = &args.resources;
     let update = async |node: Client, container| {
         let request = v1::UpdateContainerRequest {
@@ -79,11 +71,7 @@ async fn update(client: &Client, name: &str, args: &UpdateArgs) -> Result<String
     Ok(name.to_owned())
 }
 
-pub async fn top(
-    client: &Client,
-    args: TopArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn top(client: &Client, args: TopArgs, context: &mut Context<'_>) -> Result {
     let name = args.container.ok_or_else(|| CliError::usage("top", "a container is required"))?;
     let ps_args = args.ps_options;
     let top = async |node: Client, container| {

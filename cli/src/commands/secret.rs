@@ -7,7 +7,7 @@ use std::{
 };
 
 use tonic::Status;
-use weft_client::{Client, request_id};
+use weft_client::{Client, call, pages, request_id, retry};
 use weft_docker_types::{
     filter::Filters,
     json::{self as docker, Trunc, node::capitalize},
@@ -28,7 +28,7 @@ use crate::{
         ListArgs,
         secret::{SecretCommand, SecretCreateArgs, SecretInspectArgs, SecretUpdateArgs},
     },
-    error::CliError,
+    error::{CliError, Result},
     output::list,
 };
 
@@ -38,7 +38,7 @@ pub async fn run(
     kind: SecretKind,
     command: SecretCommand,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let secrets = Secrets { client, kind };
     match command {
         SecretCommand::Create(args) => context.line(&secrets.create(args).await?),
@@ -53,8 +53,7 @@ pub async fn run(
 /// Returns a secret or config by name.
 pub async fn get(client: &Client, kind: SecretKind, name: &str) -> Result<v1::Secret, Status> {
     let request = v1::GetSecretRequest { kind: convert::kind(kind).into(), secret: name.into() };
-    let answer = client.try_call(|| async { client.secrets().get(request.clone()).await }).await?;
-    Ok(answer.secret.unwrap_or_default())
+    Ok(retry!(client, secrets.get(request)).await?.secret.unwrap_or_default())
 }
 
 /// The commands for one kind.
@@ -73,7 +72,7 @@ impl Secrets<'_> {
     }
 
     /// Reads the content byte for byte, but not beyond its limit: the input may be endless.
-    fn read(&self, what: &str, file: &Path) -> Result<Vec<u8>, CliError> {
+    fn read(&self, what: &str, file: &Path) -> Result<Vec<u8>> {
         let (mut data, most) = (Vec::new(), self.kind.max_bytes());
         let limit = most as u64 + 1;
         let read = match file == Path::new("-") {
@@ -93,7 +92,7 @@ impl Secrets<'_> {
     }
 
     /// Returns the ID.
-    async fn create(&self, args: SecretCreateArgs) -> Result<String, CliError> {
+    async fn create(&self, args: SecretCreateArgs) -> Result<String> {
         let what = what(&self.command("create"), &args.name);
         let spec = v1::SecretSpec {
             kind: self.wire_kind(),
@@ -103,28 +102,13 @@ impl Secrets<'_> {
             template: args.template_driver.is_some(),
         };
         let request = v1::CreateSecretRequest { spec: Some(spec), request_id: request_id() };
-        let call = || async { self.client.secrets().create(request.clone()).await };
-        Ok(self.client.call(&what, call).await?.secret.unwrap_or_default().id)
+        Ok(call!(self.client, &what, secrets.create(request))?.secret.unwrap_or_default().id)
     }
 
-    async fn all(&self) -> Result<Vec<v1::Secret>, CliError> {
-        let (kind, page_size) = (self.wire_kind(), service::PAGE);
-        let mut request = v1::ListSecretsRequest { kind, page_size, ..Default::default() };
-        let mut secrets = Vec::new();
-        loop {
-            let call = || async { self.client.secrets().list(request.clone()).await };
-            let answer = self.client.call(&self.command("ls"), call).await?;
-            secrets.extend(answer.secrets);
-            request.page_token = answer.next_page_token;
-            if request.page_token.is_empty() {
-                return Ok(secrets);
-            }
-        }
-    }
-
-    async fn ls(&self, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+    async fn ls(&self, args: &ListArgs, context: &mut Context<'_>) -> Result {
         let filters = Filters::new(&args.filters, &["id", "label", "name", "names"])?;
-        let mut secrets = self.all().await?;
+        let request = v1::ListSecretsRequest { kind: self.wire_kind(), ..Default::default() };
+        let mut secrets = pages!(self.client, &self.command("ls"), secrets, request)?;
         secrets.retain(|secret| {
             let spec = secret.spec.clone().unwrap_or_default();
             filters.prefix_of("id", &secret.id)
@@ -138,18 +122,14 @@ impl Secrets<'_> {
         list::print(docker::secret::columns(self.kind), &rows, style(args), context.out)
     }
 
-    async fn get(&self, verb: &str, name: &str) -> Result<v1::Secret, CliError> {
+    async fn get(&self, verb: &str, name: &str) -> Result<v1::Secret> {
         let found = get(self.client, self.kind, name).await;
         found.map_err(|status| {
             CliError::from(self.client.refused(&what(&self.command(verb), name), &status))
         })
     }
 
-    async fn inspect(
-        &self,
-        args: &SecretInspectArgs,
-        context: &mut Context<'_>,
-    ) -> Result<(), CliError> {
+    async fn inspect(&self, args: &SecretInspectArgs, context: &mut Context<'_>) -> Result {
         if args.pretty {
             let pretty =
                 |name| async move { Ok(docker::secret::pretty(&self.get("inspect", name).await?)) };
@@ -161,11 +141,7 @@ impl Secrets<'_> {
         .await
     }
 
-    async fn update(
-        &self,
-        args: SecretUpdateArgs,
-        context: &mut Context<'_>,
-    ) -> Result<(), CliError> {
+    async fn update(&self, args: SecretUpdateArgs, context: &mut Context<'_>) -> Result {
         let what = what(&self.command("update"), &args.name);
         let data = args.file.map(|file| self.read(&what, &file)).transpose()?;
         let before = self.get("update", &args.name).await?;
@@ -178,8 +154,8 @@ impl Secrets<'_> {
             label_rm: args.label_rm,
             request_id: request_id(),
         };
-        let call = || async { self.client.secrets().update(request.clone()).await };
-        let mut users = self.client.call(&what, call).await?.secret.unwrap_or_default().services;
+        let mut users =
+            call!(self.client, &what, secrets.update(request))?.secret.unwrap_or_default().services;
         context.line(&args.name)?;
         users.retain(|name, version| before.services.get(name) != Some(version));
         let mut targets = Vec::new();
@@ -196,15 +172,14 @@ impl Secrets<'_> {
         converge::wait(self.client, targets, args.wait.quiet, context).await
     }
 
-    async fn remove(&self, name: &str) -> Result<String, CliError> {
+    async fn remove(&self, name: &str) -> Result<String> {
         let (kind, secret) = (self.wire_kind(), name.to_owned());
         let request = v1::RemoveSecretRequest { kind, secret, request_id: request_id() };
-        let call = || async { self.client.secrets().remove(request.clone()).await };
-        self.client.call(&what(&self.command("rm"), name), call).await?;
+        call!(self.client, &what(&self.command("rm"), name), secrets.remove(request.clone()))?;
         Ok(request.secret)
     }
 
-    async fn prune(&self, force: bool, context: &mut Context<'_>) -> Result<(), CliError> {
+    async fn prune(&self, force: bool, context: &mut Context<'_>) -> Result {
         let word = self.kind.word();
         let warning =
             format!("WARNING! This will remove all {word}s not used by at least one service.");
@@ -212,8 +187,7 @@ impl Secrets<'_> {
             return Ok(());
         }
         let request = v1::PruneSecretsRequest { kind: self.wire_kind(), request_id: request_id() };
-        let call = || async { self.client.secrets().prune(request.clone()).await };
-        let answer = self.client.call(&self.command("prune"), call).await?;
+        let answer = call!(self.client, &self.command("prune"), secrets.prune(request))?;
         print_removed(&format!("Deleted {}s:", capitalize(word)), &answer.removed, context)
     }
 }

@@ -1,7 +1,7 @@
 //! `weft service ...`
 
 use tonic::Code;
-use weft_client::{Client, request_id};
+use weft_client::{Client, call, pages, request_id, retry};
 use weft_docker_types::{
     filter::Filters,
     json::{self as docker, Trunc, task::Resolve},
@@ -12,13 +12,14 @@ use weft_model::spec::UnusedLog;
 use weft_operations::condition;
 use weft_proto::{v1, well_known::FieldMask};
 
-use super::notices::{each_with_notices, print_notices, warn};
 use super::{
     Context,
     converge::{self, Goal, Target},
     details,
     image::{credentials, pin},
-    logs, network, service_plan, service_spec, style,
+    logs, network,
+    notices::{each_with_notices, print_notices, warn},
+    service_plan, service_spec, style,
 };
 use crate::{
     args::{
@@ -29,16 +30,12 @@ use crate::{
             ServiceRollbackArgs, ServiceScaleArgs, ServiceUpdateArgs,
         },
     },
-    error::CliError,
+    error::{CliError, Result},
     output::list,
 };
 
 /// Runs a service command.
-pub async fn run(
-    client: &Client,
-    command: ServiceCommand,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, command: ServiceCommand, context: &mut Context<'_>) -> Result {
     match command {
         ServiceCommand::Create(args) => create(client, &args, context).await,
         ServiceCommand::Ls(args) => ls(client, &args, context).await,
@@ -70,11 +67,7 @@ fn random_name() -> String {
     format!("{left}_{right}_{:04x}", random >> 16)
 }
 
-async fn create(
-    client: &Client,
-    args: &ServiceCreateArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn create(client: &Client, args: &ServiceCreateArgs, context: &mut Context<'_>) -> Result {
     let mut spec = service_spec::create(args, &random_name())?;
     let what = what("service create", &spec.name);
     warn_of_unused(&spec, context)?;
@@ -82,19 +75,14 @@ async fn create(
     let missing = pin::Missing::of(true, args.wait.detach);
     pin::resolve(client, &what, image, args.settings.pin, missing, context).await?.apply(&mut spec);
     let request = v1::CreateServiceRequest { spec: Some(spec), request_id: request_id() };
-    let answer = client
-        .call(&what, || {
-            let (mut stub, request) = (client.services(), request.clone());
-            async move { stub.create(request).await }
-        })
-        .await?;
+    let answer = call!(client, &what, services.create(request))?;
     let service = answer.service.unwrap_or_default();
     context.line(&service.id)?;
     wait_converged(client, service, None, Goal::Converge, args.wait, context).await
 }
 
 /// Names the log settings that have no effect.
-fn warn_of_unused(spec: &v1::ServiceSpec, context: &mut Context<'_>) -> Result<(), CliError> {
+fn warn_of_unused(spec: &v1::ServiceSpec, context: &mut Context<'_>) -> Result {
     let logs = spec.container.iter().flat_map(|container| &container.log);
     logs.flat_map(|log| UnusedLog::among(&log.driver, &log.options).warnings())
         .try_for_each(|warning| warn(&warning, context))
@@ -108,7 +96,7 @@ async fn wait_converged(
     goal: Goal,
     wait: WaitArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     // Also flushes the results before progress is printed to standard error.
     print_notices(&service.notices, context)?;
     if wait.detach {
@@ -117,7 +105,7 @@ async fn wait_converged(
     converge::wait(client, vec![Target::new(service, before, goal)], wait.quiet, context).await
 }
 
-async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
     print_services(client, all(client, "service ls").await?, args, context).await
 }
 
@@ -140,7 +128,7 @@ pub async fn print_services(
     mut services: Vec<v1::Service>,
     args: &ListArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let filters = Filters::new(&args.filters, &["id", "name", "mode", "label"])?;
     services.retain(|service| {
         let spec = service.spec.clone().unwrap_or_default();
@@ -170,62 +158,26 @@ pub async fn print_services(
     list::print(columns, &rows, style(args), context.out)
 }
 
-pub async fn all(client: &Client, what: &str) -> Result<Vec<v1::Service>, CliError> {
-    let (mut services, mut page_token) = (Vec::new(), String::new());
-    loop {
-        let request = v1::ListServicesRequest { page_size: PAGE, page_token, ..Default::default() };
-        let answer = client
-            .call(what, || {
-                let (mut stub, request) = (client.services(), request.clone());
-                async move { stub.list(request).await }
-            })
-            .await?;
-        services.extend(answer.services);
-        page_token = answer.next_page_token;
-        if page_token.is_empty() {
-            return Ok(services);
-        }
-    }
+pub async fn all(client: &Client, what: &str) -> Result<Vec<v1::Service>> {
+    Ok(pages!(client, what, services, v1::ListServicesRequest::default())?)
 }
 
 /// Returns all tasks selected by a request.
 pub async fn tasks(
     client: &Client,
     what: &str,
-    mut request: v1::ListTasksRequest,
-) -> Result<Vec<v1::Task>, CliError> {
-    let mut tasks = Vec::new();
-    request.page_size = PAGE;
-    loop {
-        let answer = client
-            .call(what, || {
-                let (mut stub, request) = (client.tasks(), request.clone());
-                async move { stub.list(request).await }
-            })
-            .await?;
-        tasks.extend(answer.tasks);
-        request.page_token = answer.next_page_token;
-        if request.page_token.is_empty() {
-            return Ok(tasks);
-        }
-    }
+    request: v1::ListTasksRequest,
+) -> Result<Vec<v1::Task>> {
+    Ok(pages!(client, what, tasks, request)?)
 }
 
-async fn ps(
-    client: &Client,
-    args: &ServicePsArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn ps(client: &Client, args: &ServicePsArgs, context: &mut Context<'_>) -> Result {
     let (mut all, mut failed) = (Vec::new(), None);
     for name in &args.services {
         let request = v1::ListTasksRequest { service: name.clone(), ..Default::default() };
         match tasks(client, &what("service ps", name), request).await {
             Ok(tasks) => all.extend(tasks),
-            Err(error) => {
-                if let Some(earlier) = failed.replace(error) {
-                    CliError::report(&earlier, context.err);
-                }
-            }
+            Err(error) => context.go_on(&mut failed, error),
         }
     }
     if failed.is_none() || !all.is_empty() {
@@ -239,7 +191,7 @@ pub fn print_tasks(
     args: &ListArgs,
     resolve: Resolve,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let filters = Filters::new(&args.filters, &["id", "name", "node", "desired-state"])?;
     tasks.retain(|task| {
         filters.prefix_of("id", &task.id)
@@ -255,26 +207,16 @@ pub fn print_tasks(
 }
 
 /// Returns a service by name.
-pub(super) async fn get(
-    client: &Client,
-    command: &str,
-    name: &str,
-) -> Result<v1::Service, CliError> {
-    let answer = client
-        .call(&what(command, name), || {
-            let request = v1::GetServiceRequest { service: name.to_owned() };
-            let mut stub = client.services();
-            async move { stub.get(request).await }
-        })
-        .await?;
-    Ok(answer.service.unwrap_or_default())
+pub(super) async fn get(client: &Client, command: &str, name: &str) -> Result<v1::Service> {
+    let request = v1::GetServiceRequest { service: name.to_owned() };
+    Ok(call!(client, &what(command, name), services.get(request))?.service.unwrap_or_default())
 }
 
 async fn inspect_services(
     client: &Client,
     args: &ServiceInspectArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     if args.pretty {
         let networks = network::names(client).await;
         for name in &args.services {
@@ -295,8 +237,6 @@ async fn inspect_services(
 
 /// Maximum number of retries after concurrent changes.
 const MAX_CONFLICTS: usize = 5;
-/// Page size for lists.
-pub(super) const PAGE: u32 = 1_000;
 
 /// Returns the request that replaces the whole spec of a service.
 fn update_request(
@@ -322,8 +262,8 @@ async fn change(
     command: &str,
     name: &str,
     (force, refuse_if_stuck): (bool, bool),
-    change: impl Fn(&mut v1::ServiceSpec) -> Result<(), CliError>,
-) -> Result<(v1::Service, v1::Service), CliError> {
+    change: impl Fn(&mut v1::ServiceSpec) -> Result,
+) -> Result<(v1::Service, v1::Service)> {
     let mut conflicts = 0;
     loop {
         let before = get(client, command, name).await?;
@@ -331,12 +271,7 @@ async fn change(
         change(&mut spec)?;
         let request =
             v1::UpdateServiceRequest { refuse_if_stuck, ..update_request(&before, spec, force) };
-        let result = client
-            .try_call(|| {
-                let (mut stub, request) = (client.services(), request.clone());
-                async move { stub.update(request).await }
-            })
-            .await;
+        let result = retry!(client, services.update(request)).await;
         match result {
             Ok(answer) => return Ok((before, answer.service.unwrap_or_default())),
             Err(status) if status.code() == Code::Aborted && conflicts < MAX_CONFLICTS => {
@@ -347,11 +282,7 @@ async fn change(
     }
 }
 
-async fn update(
-    client: &Client,
-    args: &ServiceUpdateArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn update(client: &Client, args: &ServiceUpdateArgs, context: &mut Context<'_>) -> Result {
     if args.rollback {
         if args.plan {
             return Err(CliError::usage("--rollback", "cannot be combined with --plan"));
@@ -398,7 +329,7 @@ async fn pin_update(
     client: &Client,
     args: &ServiceUpdateArgs,
     context: &mut Context<'_>,
-) -> Result<pin::Pinned, CliError> {
+) -> Result<pin::Pinned> {
     let (flags, mut pinned) = (args.changes.settings.pin, pin::Pinned::default());
     if let Some(image) = &args.changes.image {
         let what = what("service update", &args.service);
@@ -412,11 +343,7 @@ async fn pin_update(
     Ok(pinned)
 }
 
-async fn scale(
-    client: &Client,
-    args: &ServiceScaleArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn scale(client: &Client, args: &ServiceScaleArgs, context: &mut Context<'_>) -> Result {
     let mut scaled = Vec::new();
     let mut failed = None;
     for (name, replicas) in &args.scales {
@@ -431,18 +358,13 @@ async fn scale(
                 scaled.retain(|earlier: &Target| earlier.id() != after.id);
                 scaled.push(Target::new(after, Some(&before), Goal::Converge));
             }
-            Err(error) => {
-                if let Some(earlier) = failed.replace(error) {
-                    CliError::report(&earlier, context.err);
-                }
-            }
+            Err(error) => context.go_on(&mut failed, error),
         }
     }
     if !args.wait.detach
         && let Err(error) = converge::wait(client, scaled, args.wait.quiet, context).await
-        && let Some(earlier) = failed.replace(error)
     {
-        earlier.report(context.err);
+        context.go_on(&mut failed, error);
     }
     failed.map_or(Ok(()), Err)
 }
@@ -451,28 +373,18 @@ async fn rollback(
     client: &Client,
     args: &ServiceRollbackArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let before = get(client, "service rollback", &args.service).await?;
     let request =
         v1::RollbackServiceRequest { service: before.id.clone(), request_id: request_id() };
-    let answer = client
-        .call(&what("service rollback", &args.service), || {
-            let (mut stub, request) = (client.services(), request.clone());
-            async move { stub.rollback(request).await }
-        })
-        .await?;
+    let answer =
+        call!(client, &what("service rollback", &args.service), services.rollback(request))?;
     context.line(&args.service)?;
     let after = answer.service.unwrap_or_default();
     wait_converged(client, after, Some(&before), Goal::Rollback, args.wait, context).await
 }
 
-async fn remove(client: &Client, name: &str) -> Result<Vec<String>, CliError> {
+async fn remove(client: &Client, name: &str) -> Result<Vec<String>> {
     let request = v1::RemoveServiceRequest { service: name.to_owned(), request_id: request_id() };
-    let answer = client
-        .call(&what("service rm", name), || {
-            let (mut stub, request) = (client.services(), request.clone());
-            async move { stub.remove(request).await }
-        })
-        .await?;
-    Ok(answer.notices)
+    Ok(call!(client, &what("service rm", name), services.remove(request))?.notices)
 }

@@ -1,6 +1,6 @@
 //! `weft service update --plan`
 
-use weft_client::Client;
+use weft_client::{Client, call};
 use weft_docker_types::{
     protobuf::nanos,
     text::{
@@ -11,7 +11,7 @@ use weft_docker_types::{
 use weft_proto::v1;
 
 use super::Context;
-use crate::error::CliError;
+use crate::error::Result;
 
 /// Prints what the update would do.
 pub(super) async fn print(
@@ -19,13 +19,8 @@ pub(super) async fn print(
     name: &str,
     request: v1::UpdateServiceRequest,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
-    let plan = client
-        .call(&what("service update", name), || {
-            let (mut stub, request) = (client.services(), request.clone());
-            async move { stub.plan_update(request).await }
-        })
-        .await?;
+) -> Result {
+    let plan = call!(client, &what("service update", name), services.plan_update(request))?;
     if plan.changes.is_empty() {
         context.line("No changes to the spec.")?;
     }

@@ -19,10 +19,10 @@ use crate::{
         secret::SecretChanges,
         service::{EndpointModeArg, RestartArg, ServiceChanges, ServiceCreateArgs, Settings},
     },
-    error::CliError,
+    error::{CliError, Result},
 };
 
-pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec, CliError> {
+pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec> {
     let mode = match args.mode {
         ModeArg::Replicated => replicated(1),
         ModeArg::Global | ModeArg::GlobalJob if args.settings.replicas.is_some() => {
@@ -66,7 +66,7 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec, C
 }
 
 /// Starts from no default, so that a new option does not compile until it has a place here.
-fn container(args: &ServiceCreateArgs) -> Result<v1::ContainerSpec, CliError> {
+fn container(args: &ServiceCreateArgs) -> Result<v1::ContainerSpec> {
     let (image, command) = match args.image_and_args.split_first() {
         Some((image, command)) => (run_spec::image(image)?, command.to_vec()),
         None => return Err(CliError::usage("IMAGE", "missing")),
@@ -132,7 +132,7 @@ fn replicated(replicas: u32) -> Mode {
 }
 
 /// Sets the number of replicas. Fails for global services.
-pub fn scale(spec: &mut v1::ServiceSpec, replicas: u32) -> Result<(), CliError> {
+pub fn scale(spec: &mut v1::ServiceSpec, replicas: u32) -> Result {
     match spec.mode.as_mut().and_then(|mode| mode.mode.as_mut()) {
         Some(Mode::ReplicatedJob(job)) => {
             job.total_completions = replicas;
@@ -149,7 +149,7 @@ pub fn scale(spec: &mut v1::ServiceSpec, replicas: u32) -> Result<(), CliError> 
     }
 }
 
-fn settings(spec: &mut v1::ServiceSpec, given: &Settings) -> Result<(), CliError> {
+fn settings(spec: &mut v1::ServiceSpec, given: &Settings) -> Result {
     if let Some(replicas) = given.replicas {
         scale(spec, replicas)?;
     }
@@ -252,7 +252,7 @@ pub fn update(
     spec: &mut v1::ServiceSpec,
     args: &ServiceChanges,
     network_ids: impl Fn(&str) -> Option<String>,
-) -> Result<(), CliError> {
+) -> Result {
     let same = |a: &str, b: &str| {
         a == b || network_ids(a).as_deref() == Some(b) || network_ids(b).as_deref() == Some(a)
     };
@@ -287,10 +287,7 @@ pub fn update(
     settings(spec, &args.settings)
 }
 
-fn update_container(
-    container: &mut v1::ContainerSpec,
-    args: &ServiceChanges,
-) -> Result<(), CliError> {
+fn update_container(container: &mut v1::ContainerSpec, args: &ServiceChanges) -> Result {
     if let Some(image) = &args.image {
         container.image = run_spec::image(image)?;
     }
@@ -383,10 +380,7 @@ fn replace_by_key(
 }
 
 /// Applies the changes of `service update`.
-fn change_secrets(
-    container: &mut v1::ContainerSpec,
-    changes: &SecretChanges,
-) -> Result<(), CliError> {
+fn change_secrets(container: &mut v1::ContainerSpec, changes: &SecretChanges) -> Result {
     for (kind, list, add, remove) in [
         (SecretKind::Secret, &mut container.secrets, &changes.secret_add, &changes.secret_rm),
         (SecretKind::Config, &mut container.configs, &changes.config_add, &changes.config_rm),

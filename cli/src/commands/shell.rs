@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use crate::error::CliError;
+use crate::error::{CliError, Result};
 
 /// Prints a completion script.
-pub fn completion(mut weft: clap::Command, shell: clap_complete::Shell) -> Result<(), CliError> {
+pub fn completion(mut weft: clap::Command, shell: clap_complete::Shell) -> Result {
     let mut text = Vec::new();
     clap_complete::generate(shell, &mut weft, "weft", &mut text);
     std::io::Write::write_all(&mut std::io::stdout(), &text)?;
@@ -13,7 +13,7 @@ pub fn completion(mut weft: clap::Command, shell: clap_complete::Shell) -> Resul
 }
 
 /// Writes one man page per command into a directory, creating it if missing.
-pub fn man(weft: clap::Command, dir: &Path) -> Result<(), CliError> {
+pub fn man(weft: clap::Command, dir: &Path) -> Result {
     let failed = |source| CliError::io(dir.display(), source);
     std::fs::create_dir_all(dir).map_err(failed)?;
     clap_mangen::generate_to(weft, dir).map_err(failed)

@@ -16,25 +16,20 @@ use weft_docker_types::{
 use weft_model::stack;
 use weft_proto::v1::{self, StackAction};
 
-use super::notices::print_notices;
-use super::{Context, service, style};
+use super::{Context, notices::print_notices, service, style};
 use crate::{
     args::{
         ListArgs,
         stack::{StackCommand, StackListArgs, StackPsArgs},
     },
-    error::CliError,
+    error::{CliError, Result},
     output::list,
 };
 
 const COLUMNS: Columns =
     Columns { shown: &[("Name", "NAME"), ("Services", "SERVICES")], more: &[], id: "Name" };
 
-pub async fn run(
-    client: &Client,
-    command: StackCommand,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, command: StackCommand, context: &mut Context<'_>) -> Result {
     match command {
         StackCommand::Deploy(args) => {
             let (what, deployment) = ("stack deploy", files::deployment(&args, context)?);
@@ -53,17 +48,13 @@ fn stack_of(service: &v1::Service) -> Option<&str> {
     stack::name(&service.spec.as_ref()?.labels)
 }
 
-async fn services_of(
-    client: &Client,
-    what: &str,
-    stack: &str,
-) -> Result<Vec<v1::Service>, CliError> {
+async fn services_of(client: &Client, what: &str, stack: &str) -> Result<Vec<v1::Service>> {
     let mut services = service::all(client, what).await?;
     services.retain(|service| stack_of(service) == Some(stack));
     Ok(services)
 }
 
-async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
     let filters = Filters::new(&args.filters, &["name"])?;
     let services = service::all(client, "stack ls").await?;
     let mut counts = BTreeMap::<&str, usize>::new();
@@ -78,11 +69,7 @@ async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Resu
     list::print(COLUMNS, &rows, style(args), context.out)
 }
 
-async fn services(
-    client: &Client,
-    args: &StackListArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn services(client: &Client, args: &StackListArgs, context: &mut Context<'_>) -> Result {
     let services = services_of(client, &what("stack services", &args.stack), &args.stack).await?;
     if services.is_empty() {
         return nothing_found(&args.stack, context);
@@ -90,15 +77,11 @@ async fn services(
     service::print_services(client, services, &args.list, context).await
 }
 
-fn nothing_found(stack: &str, context: &mut Context<'_>) -> Result<(), CliError> {
+fn nothing_found(stack: &str, context: &mut Context<'_>) -> Result {
     Ok(writeln!(context.err, "Nothing found in stack: {}", shown(stack))?)
 }
 
-async fn ps(
-    client: &Client,
-    args: &StackPsArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn ps(client: &Client, args: &StackPsArgs, context: &mut Context<'_>) -> Result {
     let (stack, what) = (&args.of.stack, "stack ps");
     let mut tasks = Vec::new();
     for service in services_of(client, what, stack).await? {
@@ -116,7 +99,7 @@ async fn ps(
 fn print_made(
     changes: Vec<v1::StackChange>,
     context: &mut Context<'_>,
-) -> Result<Vec<v1::StackChange>, CliError> {
+) -> Result<Vec<v1::StackChange>> {
     let (mut in_use, mut notices) = (Vec::new(), Vec::new());
     for change in changes {
         let v1::StackChange { kind, name, id, .. } = &change;

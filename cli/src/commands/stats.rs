@@ -15,7 +15,7 @@ use weft_proto::v1::{self, ContainerStats};
 use super::{Context, containers::on_node};
 use crate::{
     args::runtime::StatsArgs,
-    error::CliError,
+    error::{CliError, Result},
     output::list::{self, Style},
 };
 
@@ -36,11 +36,7 @@ const COLUMNS: Columns = Columns {
     id: "ID",
 };
 
-pub async fn stats(
-    client: &Client,
-    args: &StatsArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn stats(client: &Client, args: &StatsArgs, context: &mut Context<'_>) -> Result {
     let mut named = Vec::new();
     for name in &args.containers {
         named.push(on_node(client, "stats", name, async |node, id| Ok((node, id))).await?);

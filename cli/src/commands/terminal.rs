@@ -9,10 +9,10 @@ use nix::sys::termios::{self, LocalFlags, SetArg, Termios};
 use weft_proto::v1::exec_request::WindowSize;
 
 use super::Context;
-use crate::error::CliError;
+use crate::error::{CliError, Result};
 
 /// Asks for confirmation on standard error. The default is no.
-pub fn confirm(context: &mut Context<'_>, warning: &str) -> Result<bool, CliError> {
+pub fn confirm(context: &mut Context<'_>, warning: &str) -> Result<bool> {
     write!(context.err, "{warning}\nAre you sure you want to continue? [y/N] ")?;
     context.err.flush()?;
     let mut answer = String::new();
@@ -21,7 +21,7 @@ pub fn confirm(context: &mut Context<'_>, warning: &str) -> Result<bool, CliErro
 }
 
 /// Reads a line from standard input, after a prompt on standard error.
-pub fn line(context: &mut Context<'_>, prompt: &str) -> Result<String, CliError> {
+pub fn line(context: &mut Context<'_>, prompt: &str) -> Result<String> {
     write!(context.err, "{prompt}")?;
     context.err.flush()?;
     let mut line = String::new();
@@ -33,7 +33,7 @@ pub fn line(context: &mut Context<'_>, prompt: &str) -> Result<String, CliError>
 }
 
 /// Reads a line from standard input, without echo on a terminal.
-pub fn secret(context: &mut Context<'_>, prompt: &str) -> Result<String, CliError> {
+pub fn secret(context: &mut Context<'_>, prompt: &str) -> Result<String> {
     let input = io::stdin();
     let mut line = String::new();
     let silent = match termios::tcgetattr(input.as_fd()) {
@@ -55,7 +55,7 @@ pub fn secret(context: &mut Context<'_>, prompt: &str) -> Result<String, CliErro
     Ok(line.trim().to_owned())
 }
 
-fn set(terminal: &Termios) -> Result<(), CliError> {
+fn set(terminal: &Termios) -> Result {
     let done = termios::tcsetattr(io::stdin().as_fd(), SetArg::TCSADRAIN, terminal);
     done.map_err(|source| CliError::io("cannot configure the terminal", source.into()))
 }
@@ -67,7 +67,7 @@ pub struct Raw {
 
 impl Raw {
     /// Switches the terminal on standard input to raw mode.
-    pub fn enter() -> Result<Self, CliError> {
+    pub fn enter() -> Result<Self> {
         let failed =
             |source: nix::Error| CliError::io("cannot configure the terminal", source.into());
         let input = io::stdin();

@@ -5,13 +5,12 @@ use weft_docker_types::text::{escape::one_line, table::align};
 use weft_proto::v1;
 
 use super::{Context, containers::on_node, stand_in};
-use crate::{args::trace::TraceArgs, error::CliError};
+use crate::{
+    args::trace::TraceArgs,
+    error::{CliError, Result},
+};
 
-pub async fn trace(
-    client: &Client,
-    args: &TraceArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn trace(client: &Client, args: &TraceArgs, context: &mut Context<'_>) -> Result {
     let ((destination, port), ipv6) = (args.destination.clone(), args.ipv6);
     let ask = async |node: Client, container| {
         let request = v1::TraceRequest { container, destination, port: port.into(), ipv6 };

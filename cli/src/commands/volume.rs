@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tonic::{Code, Status};
-use weft_client::{Client, request_id, status::is_forbidden};
+use weft_client::{Client, call, once, request_id, status::is_forbidden};
 use weft_docker_types::{
     filter::Filters,
     json::{
@@ -19,9 +19,9 @@ use weft_docker_types::{
 use weft_operations::volumes::{get, remove};
 use weft_proto::{convert::status::hint_of, v1};
 
-use super::notices::{each_with_notices, print_notices};
 use super::{
     Context, binding, details,
+    notices::{each_with_notices, print_notices},
     prune_filter::{Matching, print_removed},
     style, terminal,
 };
@@ -30,7 +30,7 @@ use crate::{
         VolumeCommand, VolumeCreateArgs, VolumeInspectArgs, VolumeLsArgs, VolumePruneArgs,
         VolumeRmArgs,
     },
-    error::CliError,
+    error::{CliError, Result},
     output::list,
 };
 
@@ -41,11 +41,7 @@ const WARNING_ALL: &str =
     "WARNING! This will remove all local volumes not used by at least one container.";
 
 /// Runs a volume command.
-pub async fn run(
-    client: &Client,
-    command: VolumeCommand,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, command: VolumeCommand, context: &mut Context<'_>) -> Result {
     match command {
         VolumeCommand::Create(args) => create(client, args, context).await,
         VolumeCommand::Ls(args) => ls(client, &args, context).await,
@@ -57,11 +53,7 @@ pub async fn run(
     }
 }
 
-async fn create(
-    client: &Client,
-    args: VolumeCreateArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn create(client: &Client, args: VolumeCreateArgs, context: &mut Context<'_>) -> Result {
     let name = args.name.unwrap_or_default();
     let what = match name.as_str() {
         "" => "volume create".to_owned(),
@@ -70,8 +62,7 @@ async fn create(
     let (labels, options) = (args.label.into_iter().collect(), args.opt.into_iter().collect());
     let (driver, request_id) = (args.driver, request_id());
     let request = v1::CreateVolumeRequest { name, labels, options, driver, request_id };
-    let answer = client.volumes().create(request.clone()).await;
-    let answer = answer.map_err(|status| client.refused(&what, &status))?.into_inner();
+    let answer = once!(client, &what, volumes.create(request.clone()))?;
     let volume = answer.volume.unwrap_or_default();
     if !request.driver.is_empty() && volume.driver.is_empty() {
         let why = "the daemon has no volume plugins, and has created a local volume";
@@ -87,11 +78,7 @@ async fn create(
     print_notices(&[notice], context)
 }
 
-async fn ls(
-    client: &Client,
-    args: &VolumeLsArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn ls(client: &Client, args: &VolumeLsArgs, context: &mut Context<'_>) -> Result {
     let VolumeLsArgs { list: args, cluster } = args;
     let filters = Filters::new(&args.filters, &["dangling", "driver", "label", "name"])?;
     filters.check("dangling", boolean)?;
@@ -99,12 +86,7 @@ async fn ls(
     let asks_for = |field| args.format.as_deref().is_some_and(|format| format.contains(field));
     // Sizes take time.
     let sizes = asks_for(".Size");
-    let answer = client
-        .call("volume ls", || {
-            let mut stub = client.volumes();
-            async move { stub.list(v1::ListVolumesRequest { sizes }).await }
-        })
-        .await?;
+    let answer = call!(client, "volume ls", volumes.list(v1::ListVolumesRequest { sizes }))?;
     // Scripts pass the names to commands that work on one node, so they get others only on request.
     let is_table = !args.quiet && args.format.is_none() && !client.has_target_node();
     let asks_for_bindings = *cluster || asks_for(".Node") || asks_for(".Services");
@@ -160,7 +142,7 @@ async fn inspect_volumes(
     client: &Client,
     args: &VolumeInspectArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     details::print(&args.volumes, args.format.as_deref(), context, async |name| {
         let volume = match get(client, name).await {
             Ok(volume) => volume,
@@ -175,11 +157,7 @@ async fn inspect_volumes(
     .await
 }
 
-async fn rm(
-    client: &Client,
-    args: &VolumeRmArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn rm(client: &Client, args: &VolumeRmArgs, context: &mut Context<'_>) -> Result {
     let remove_one = async |name: &str| {
         // Without force, to learn whether the volume was here.
         let request = v1::RemoveVolumeRequest {
@@ -202,11 +180,7 @@ async fn rm(
     each_with_notices(&args.volumes, remove_one, context).await
 }
 
-async fn prune(
-    client: &Client,
-    args: &VolumePruneArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn prune(client: &Client, args: &VolumePruneArgs, context: &mut Context<'_>) -> Result {
     let only = Matching::new(&args.only, context)?;
     let warning = if args.all { WARNING_ALL } else { WARNING };
     if !args.force && !terminal::confirm(context, warning)? {
@@ -214,11 +188,10 @@ async fn prune(
     }
     let answer = match only {
         Some(only) => only.volumes(client, args.all).await,
-        None => client
-            .volumes()
-            .prune(v1::PruneVolumesRequest { all: args.all, request_id: request_id() })
-            .await
-            .map(tonic::Response::into_inner),
+        None => {
+            let request = v1::PruneVolumesRequest { all: args.all, request_id: request_id() };
+            client.volumes().prune(request).await.map(tonic::Response::into_inner)
+        }
     };
     let answer = answer.map_err(|status| client.refused("volume prune", &status))?;
     print_pruned(&answer, context)?;
@@ -226,10 +199,7 @@ async fn prune(
 }
 
 /// Prints the volumes that were removed, and those that were kept because they are bound.
-pub fn print_pruned(
-    answer: &v1::PruneVolumesResponse,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub fn print_pruned(answer: &v1::PruneVolumesResponse, context: &mut Context<'_>) -> Result {
     print_removed("Deleted Volumes:", &answer.removed, context)?;
     let kept = |name: &String| {
         format!(
@@ -242,11 +212,8 @@ pub fn print_pruned(
 /// Removes unused anonymous volumes for `system prune`. A client that may not change volumes
 /// removes none.
 pub async fn prune_anonymous(client: &Client) -> Result<v1::PruneVolumesResponse, Status> {
-    match client
-        .volumes()
-        .prune(v1::PruneVolumesRequest { all: false, request_id: request_id() })
-        .await
-    {
+    let request = v1::PruneVolumesRequest { all: false, request_id: request_id() };
+    match client.volumes().prune(request).await {
         Ok(answer) => Ok(answer.into_inner()),
         Err(status) if is_forbidden(&status) => Ok(v1::PruneVolumesResponse::default()),
         Err(status) => Err(status),

@@ -5,9 +5,9 @@ use weft_client::text_file;
 use weft_docker_types::{text::escape::shown, values::run::SecurityOpt};
 use weft_proto::v1;
 
-use crate::error::CliError;
+use crate::error::{CliError, Result};
 
-pub fn secure(spec: &mut v1::ContainerSpec, option: &SecurityOpt) -> Result<(), CliError> {
+pub fn secure(spec: &mut v1::ContainerSpec, option: &SecurityOpt) -> Result {
     match option {
         SecurityOpt::NoNewPrivileges(set) => spec.no_new_privileges = *set,
         SecurityOpt::SeccompUnconfined(set) => {

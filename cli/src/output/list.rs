@@ -9,7 +9,7 @@ use weft_docker_types::{
 };
 use weft_template::Template;
 
-use crate::error::CliError;
+use crate::error::{CliError, Result};
 
 fn cell(row: &Row, key: &str) -> String {
     if let Some(text) = row.table.get(key) {
@@ -47,18 +47,13 @@ pub struct Style<'a> {
 }
 
 /// Prints the rows. If the template fails, nothing is printed.
-pub fn print(
-    columns: Columns,
-    rows: &[Row],
-    style: Style<'_>,
-    out: &mut dyn Write,
-) -> Result<(), CliError> {
+pub fn print(columns: Columns, rows: &[Row], style: Style<'_>, out: &mut dyn Write) -> Result {
     let text = render(columns, rows, style)?;
     out.write_all(text.as_bytes())?;
     Ok(())
 }
 
-fn render(columns: Columns, rows: &[Row], style: Style<'_>) -> Result<String, CliError> {
+fn render(columns: Columns, rows: &[Row], style: Style<'_>) -> Result<String> {
     let format = style.format.map(str::trim).filter(|format| !format.is_empty());
     match format {
         None | Some("table") if style.quiet => {
@@ -74,7 +69,7 @@ fn render(columns: Columns, rows: &[Row], style: Style<'_>) -> Result<String, Cl
             }
             _ => {
                 let template = compile(format)?;
-                let rendered: Result<Vec<String>, CliError> =
+                let rendered: Result<Vec<String>> =
                     rows.iter().map(|row| apply(&template, &data(row, format))).collect();
                 Ok(lines(rendered?))
             }
@@ -93,7 +88,7 @@ fn default_table(columns: Columns, rows: &[Row]) -> String {
     table::align(&std::iter::once(head).chain(body).collect::<Vec<_>>())
 }
 
-fn template_table(columns: Columns, rows: &[Row], text: &str) -> Result<String, CliError> {
+fn template_table(columns: Columns, rows: &[Row], text: &str) -> Result<String> {
     let template = compile(text)?;
     let headings = columns.shown.iter().chain(columns.more);
     let mut head: Map<String, Value> =
@@ -112,11 +107,11 @@ fn cells(line: &str) -> Vec<String> {
     line.split('\t').map(str::to_owned).collect()
 }
 
-pub fn compile(text: &str) -> Result<Template, CliError> {
+pub fn compile(text: &str) -> Result<Template> {
     Template::parse(text).map_err(|error| CliError::usage("--format", error))
 }
 
-pub fn apply(template: &Template, data: &Value) -> Result<String, CliError> {
+pub fn apply(template: &Template, data: &Value) -> Result<String> {
     template.render(data).map_err(|error| CliError::refused("--format", error))
 }
 

@@ -11,11 +11,7 @@ macro_rules! rpc {
     ($call:expr, $stub:ident.$method:ident($request:ident { $($field:ident $(: $value:expr)?),* $(,)? })) => {{
         #[allow(clippy::needless_update, reason = "some callers set every field")]
         let request = weft_proto::v1::$request { $($field $(: $value)?,)* ..Default::default() };
-        let client = $call.client();
-        client.try_call(move || {
-            let (mut stub, request) = (client.$stub(), Clone::clone(&request));
-            async move { stub.$method(request).await }
-        })
+        weft_client::retry!($call.client(), $stub.$method(request))
     }};
 }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, io::Write};
 use super::track::{Line, Verdict, View};
 use weft_docker_types::text::escape::one_line;
 
-use crate::error::CliError;
+use crate::error::Result;
 
 /// Maximum number of bars; of more tasks only the total is shown, as in Docker.
 const MAX_BARS: usize = 20;
@@ -60,7 +60,7 @@ impl Printer {
         self.is_idle = true;
     }
 
-    pub fn update(&mut self, view: &View, err: &mut dyn Write) -> Result<(), CliError> {
+    pub fn update(&mut self, view: &View, err: &mut dyn Write) -> Result {
         self.is_idle &= view.verdict == Verdict::Converged;
         let now = (view.running, view.wanted, view.lines.clone());
         if self.quiet || self.is_idle || self.last.as_ref() == Some(&now) {
@@ -71,7 +71,7 @@ impl Printer {
     }
 
     /// Prints the final line.
-    pub fn done(&self, text: &str, err: &mut dyn Write) -> Result<(), CliError> {
+    pub fn done(&self, text: &str, err: &mut dyn Write) -> Result {
         if !self.quiet && !self.is_idle {
             writeln!(err, "{text}")?;
             err.flush()?;
@@ -97,7 +97,7 @@ impl Printer {
         }
     }
 
-    fn print(&mut self, view: &View, err: &mut dyn Write) -> Result<(), CliError> {
+    fn print(&mut self, view: &View, err: &mut dyn Write) -> Result {
         let overall = self.overall(view);
         if overall != self.overall {
             writeln!(err, "{overall}")?;
@@ -114,7 +114,7 @@ impl Printer {
         Ok(())
     }
 
-    fn draw(&mut self, view: &View, err: &mut dyn Write) -> Result<(), CliError> {
+    fn draw(&mut self, view: &View, err: &mut dyn Write) -> Result {
         let mut text = String::new();
         if self.drawn > 0 {
             // Move the cursor up to the first line.

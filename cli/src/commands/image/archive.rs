@@ -18,7 +18,7 @@ use weft_proto::v1;
 use crate::{
     args::image::{LoadArgs, SaveArgs},
     commands::Context,
-    error::CliError,
+    error::{CliError, Result},
 };
 
 /// Bytes of an archive per message. gRPC implementations accept 4 MiB by default.
@@ -26,11 +26,7 @@ const PART_BYTES: u64 = 1024 * 1024;
 /// Maximum number of queued messages.
 const QUEUE: usize = 4;
 
-pub(super) async fn load(
-    client: &Client,
-    args: &LoadArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn load(client: &Client, args: &LoadArgs, context: &mut Context<'_>) -> Result {
     let what = match &args.input {
         Some(path) => format!("load {}", path.display()),
         None => "load".to_owned(),
@@ -91,11 +87,7 @@ fn send_parts(
     }
 }
 
-pub(super) async fn save(
-    client: &Client,
-    args: SaveArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn save(client: &Client, args: SaveArgs, context: &mut Context<'_>) -> Result {
     let request = v1::SaveImagesRequest { images: args.images };
     let mut stub = client.images();
     receive(client, ("save", "IMAGE"), stub.save(request), args.output, context).await
@@ -108,7 +100,7 @@ pub(super) async fn receive(
     call: impl Future<Output = Result<Response<Streaming<v1::SaveImagesResponse>>, Status>>,
     output: Option<PathBuf>,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     if output.is_none() && context.terminal.out {
         let why = "cowardly refusing to save to a terminal";
         let hint =
@@ -143,7 +135,7 @@ struct Archive<'a> {
 }
 
 impl Archive<'_> {
-    async fn write(mut self, what: &str, out: &mut (dyn Write + Send)) -> Result<(), CliError> {
+    async fn write(mut self, what: &str, out: &mut (dyn Write + Send)) -> Result {
         let failed = |source| CliError::io(what, source);
         let mut next = self.first.take();
         while let Some(part) = next {

@@ -1,6 +1,6 @@
 //! `weft commit`, `weft diff` and `weft export`.
 
-use weft_client::{Client, request_id};
+use weft_client::{Client, once, request_id};
 use weft_docker_types::text::escape::{one_line, what};
 use weft_proto::v1;
 
@@ -8,15 +8,11 @@ use super::archive;
 use crate::{
     args::layer::{CommitArgs, LayerVerb},
     commands::Context,
-    error::CliError,
+    error::Result,
 };
 
 /// Runs a command for the writable layer of a container.
-pub async fn run(
-    client: &Client,
-    verb: LayerVerb,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, verb: LayerVerb, context: &mut Context<'_>) -> Result {
     match verb {
         LayerVerb::Commit(args) => commit(client, args, context).await,
         LayerVerb::Diff { container } => diff(client, container, context).await,
@@ -28,11 +24,7 @@ pub async fn run(
     }
 }
 
-async fn commit(
-    client: &Client,
-    args: CommitArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn commit(client: &Client, args: CommitArgs, context: &mut Context<'_>) -> Result {
     let what = what("commit", &args.container);
     let request = v1::CommitContainerRequest {
         container: args.container,
@@ -43,18 +35,13 @@ async fn commit(
         pause: args.pause && !args.no_pause,
         request_id: request_id(),
     };
-    let answer = client.layers().commit(request).await;
-    context.line(&answer.map_err(|status| client.refused(&what, &status))?.into_inner().id)
+    context.line(&once!(client, &what, layers.commit(request))?.id)
 }
 
-async fn diff(
-    client: &Client,
-    container: String,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+async fn diff(client: &Client, container: String, context: &mut Context<'_>) -> Result {
     let what = what("diff", &container);
-    let answer = client.layers().diff(v1::DiffContainerRequest { container }).await;
-    for change in answer.map_err(|status| client.refused(&what, &status))?.into_inner().changes {
+    for change in once!(client, &what, layers.diff(v1::DiffContainerRequest { container }))?.changes
+    {
         context.line(&one_line(&format!("{} {}", change.kind, change.path)))?;
     }
     Ok(())

@@ -4,7 +4,7 @@
 use std::io::{self, Write};
 
 use tonic::Status;
-use weft_client::{Client, request_id};
+use weft_client::{Client, request_id, retry};
 use weft_docker_types::{json::image::familiar, text::escape::one_line};
 use weft_model::spec::ROOTFS;
 use weft_operations::images::other_platform;
@@ -14,7 +14,7 @@ use super::{credentials, transfer};
 use crate::{
     args::{image::PullPolicy, run::SpecArgs},
     commands::Context,
-    error::CliError,
+    error::{CliError, Result},
 };
 
 /// Creates a container. By the policy of `--pull`, pulls the image before, or if it is missing.
@@ -24,7 +24,7 @@ pub async fn create_container(
     spec: v1::RunSpec,
     command: &str,
     context: &mut Context<'_>,
-) -> Result<v1::CreateContainerResponse, CliError> {
+) -> Result<v1::CreateContainerResponse> {
     let image = spec.container.as_ref().map_or("", |container| &container.image);
     let refused = |status: Status| CliError::from(client.refused(command, &status));
     let request = v1::CreateContainerRequest {
@@ -69,12 +69,7 @@ async fn create(
     request: &v1::CreateContainerRequest,
 ) -> Result<v1::CreateContainerResponse, Status> {
     let request = v1::CreateContainerRequest { request_id: request_id(), ..request.clone() };
-    client
-        .try_call(|| {
-            let (mut stub, request) = (client.containers(), request.clone());
-            async move { stub.create(request).await }
-        })
-        .await
+    retry!(client, containers.create(request)).await
 }
 
 /// Pulls the image with progress on standard error: standard output belongs to the container.
@@ -84,7 +79,7 @@ async fn pull(
     image: &str,
     command: &str,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let request = v1::PullImageRequest {
         name: image.to_owned(),
         platform: args.platform.clone().unwrap_or_default(),

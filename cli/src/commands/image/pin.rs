@@ -1,13 +1,17 @@
 //! Pins the images of services, and passes on the user's registry credentials.
 
 use tonic::Code;
-use weft_client::Client;
+use weft_client::{Client, retry};
 use weft_docker_types::text::escape::one_line;
 use weft_model::spec::ROOTFS;
 use weft_proto::v1;
 
 use super::credentials;
-use crate::{args::image::PinArgs, commands::Context, error::CliError};
+use crate::{
+    args::image::PinArgs,
+    commands::Context,
+    error::{CliError, Result},
+};
 
 /// Additions to the spec of a service. Absent ones leave the spec as it is.
 #[derive(Debug, Clone, Default)]
@@ -52,7 +56,7 @@ pub async fn resolve(
     args: PinArgs,
     missing: Missing,
     context: &mut Context<'_>,
-) -> Result<Pinned, CliError> {
+) -> Result<Pinned> {
     if image.starts_with(ROOTFS) {
         return Ok(Pinned::default());
     }
@@ -63,10 +67,7 @@ pub async fn resolve(
         return Ok(Pinned { pin: Some(v1::ImagePin::default()), credentials });
     }
     let request = v1::ResolveImageRequest { image: image.to_owned(), credentials: own };
-    let answer = client.try_call(|| {
-        let (mut stub, request) = (client.service_images(), request.clone());
-        async move { stub.resolve(request).await }
-    });
+    let answer = retry!(client, service_images.resolve(request));
     let answer = match answer.await {
         // Release 0.1.0 says why it refuses the image when it gets the spec.
         Err(status) if status.code() == Code::Unimplemented => v1::ResolveImageResponse::default(),

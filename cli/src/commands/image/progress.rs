@@ -6,7 +6,7 @@ use std::io::Write;
 use weft_docker_types::text::{escape::one_line, size::human};
 use weft_proto::v1::LayerProgress;
 
-use crate::{commands::terminal, error::CliError};
+use crate::{commands::terminal, error::Result};
 
 /// Maximum width of a bar in characters, as in Docker.
 const BAR: usize = 50;
@@ -38,7 +38,7 @@ impl Printer {
         &mut self,
         layer: LayerProgress,
         out: &mut dyn Write,
-    ) -> Result<(), CliError> {
+    ) -> Result {
         let known = self.layers.iter_mut().find(|known| known.layer == layer.layer);
         let new = known.as_ref().is_none_or(|known| known.state != layer.state);
         if new && !self.terminal {
@@ -53,11 +53,11 @@ impl Printer {
     }
 
     /// Leaves all layers on the terminal, also if they do not fit.
-    pub(in crate::commands) fn finish(&mut self, out: &mut dyn Write) -> Result<(), CliError> {
+    pub(in crate::commands) fn finish(&mut self, out: &mut dyn Write) -> Result {
         if self.terminal && !self.layers.is_empty() { self.draw(true, out) } else { Ok(()) }
     }
 
-    fn draw(&mut self, all: bool, out: &mut dyn Write) -> Result<(), CliError> {
+    fn draw(&mut self, all: bool, out: &mut dyn Write) -> Result {
         let (columns, rows) = (self.screen)();
         let room = rows.saturating_sub(1).max(1);
         // Lines that have left the screen cannot be redrawn: of too many, only those in progress

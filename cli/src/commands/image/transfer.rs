@@ -16,14 +16,10 @@ use super::{credentials, progress::Printer};
 use crate::{
     args::image::{PullArgs, PushArgs},
     commands::Context,
-    error::CliError,
+    error::{CliError, Result},
 };
 
-pub(super) async fn pull(
-    client: &Client,
-    args: &PullArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn pull(client: &Client, args: &PullArgs, context: &mut Context<'_>) -> Result {
     let what = what("pull", &args.image);
     if !args.image.starts_with(OCI_LAYOUT) {
         parse(&what, &args.image)?;
@@ -42,7 +38,7 @@ pub(super) async fn pull(
     context.line(&one_line(&pulled.name))
 }
 
-fn parse(what: &str, image: &str) -> Result<ImageName, CliError> {
+fn parse(what: &str, image: &str) -> Result<ImageName> {
     ImageName::parse(image).map_err(|error| CliError::refused(what, error))
 }
 
@@ -71,7 +67,7 @@ pub(super) async fn download(
     request: v1::PullImageRequest,
     terminal: bool,
     out: &mut (dyn Write + Send),
-) -> Result<v1::PulledImage, CliError> {
+) -> Result<v1::PulledImage> {
     let image = request.name.clone();
     let refused = |status: Status| refused_by_registry(client, what, &image, &status);
     // A layout has no registry to name.
@@ -102,11 +98,7 @@ pub(super) async fn download(
     Err(CliError::refused(what, "the daemon ended the pull"))
 }
 
-pub(super) async fn push(
-    client: &Client,
-    args: &PushArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn push(client: &Client, args: &PushArgs, context: &mut Context<'_>) -> Result {
     let what = what("push", &args.image);
     let name = parse(&what, &args.image)?;
     let names = if args.all_tags {
@@ -143,11 +135,7 @@ fn without_tag(name: &ImageName) -> String {
 }
 
 /// Returns the node's images of a repository.
-async fn all_tags(
-    client: &Client,
-    what: &str,
-    repository: &ImageName,
-) -> Result<Vec<ImageName>, CliError> {
+async fn all_tags(client: &Client, what: &str, repository: &ImageName) -> Result<Vec<ImageName>> {
     let images = weft_operations::images::all(client, what).await?;
     let tags = images.iter().flat_map(|image| &image.tags);
     let mut names: Vec<ImageName> = tags
@@ -169,7 +157,7 @@ async fn upload(
     request: v1::PushImageRequest,
     terminal: bool,
     out: &mut (dyn Write + Send),
-) -> Result<(), CliError> {
+) -> Result {
     let image = request.name.clone();
     let refused = |status: Status| refused_by_registry(client, what, &image, &status);
     let tag = ImageName::parse(&image).map(|name| name.reference()).unwrap_or_default();

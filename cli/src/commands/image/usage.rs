@@ -16,7 +16,7 @@ use weft_proto::v1;
 use crate::{
     args::layer::DiskUsageArgs,
     commands::Context,
-    error::CliError,
+    error::Result,
     output::list::{Style, print},
 };
 
@@ -53,11 +53,7 @@ const CONTAINERS: Columns = columns(&[
 ]);
 const VOLUMES: Columns = columns(&[("Name", "VOLUME NAME"), ("Links", "LINKS"), ("Size", "SIZE")]);
 
-pub async fn df(
-    client: &Client,
-    args: &DiskUsageArgs,
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub async fn df(client: &Client, args: &DiskUsageArgs, context: &mut Context<'_>) -> Result {
     let usage = Usage::read(client).await.map_err(|status| client.refused("system df", &status))?;
     let style = Style { format: args.format.as_deref(), quiet: false };
     if !args.verbose {

@@ -13,14 +13,14 @@ use weft_docker_types::{
     read::{Read, answer},
 };
 
-use crate::error::CliError;
+use crate::error::{CliError, Result};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_MAX: usize = 256 << 20;
 const HINT: &str = "run this as root on a manager of the Swarm, or forward its socket for --from: \
                     ssh -NL ./swarm.sock:/var/run/docker.sock MANAGER";
 
-pub(super) async fn read(uri: &str) -> Result<Swarm, CliError> {
+pub(super) async fn read(uri: &str) -> Result<Swarm> {
     let failed = |why: String| CliError::refused(format!("Docker at {uri}"), why).or_hint(HINT);
     let socket = uri.strip_prefix("unix://").unwrap_or(uri);
     if socket.contains("://") {

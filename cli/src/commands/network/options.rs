@@ -5,7 +5,7 @@ use weft_proto::v1;
 
 use crate::{
     args::network::{NetworkCreateArgs, ScopeArg},
-    error::CliError,
+    error::{CliError, Result},
 };
 
 /// Returns the parent device of a new network if this host lacks it. A VLAN such as `eth0.10` is
@@ -17,7 +17,7 @@ pub(super) fn missing_parent(args: &NetworkCreateArgs) -> Option<&str> {
     (!exists(parent) && !vlan.is_some_and(|(device, _)| exists(device))).then_some(parent.as_str())
 }
 
-pub fn spec(args: &NetworkCreateArgs) -> Result<v1::NetworkSpec, CliError> {
+pub fn spec(args: &NetworkCreateArgs) -> Result<v1::NetworkSpec> {
     let scope = match (args.scope, args.driver.as_str()) {
         (Some(ScopeArg::Local), "overlay") => {
             return Err(CliError::usage("--scope", "overlay networks always have cluster scope"));
@@ -43,7 +43,7 @@ pub fn spec(args: &NetworkCreateArgs) -> Result<v1::NetworkSpec, CliError> {
 }
 
 /// Assigns ranges, gateways and auxiliary addresses to the subnets that contain them.
-fn ipam(args: &NetworkCreateArgs) -> Result<Vec<v1::IpamConfig>, CliError> {
+fn ipam(args: &NetworkCreateArgs) -> Result<Vec<v1::IpamConfig>> {
     let mut configs: Vec<(IpNet, v1::IpamConfig)> = Vec::new();
     for subnet in &args.subnet {
         if let Some((other, _)) =

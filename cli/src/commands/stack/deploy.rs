@@ -2,25 +2,25 @@
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
-use weft_client::{Client, request_id};
+use weft_client::{Client, request_id, retry};
 use weft_docker_types::text::escape::one_line;
 use weft_model::stack;
 use weft_proto::v1::{self, StackAction};
 
 use super::{print_made, remove};
-use crate::commands::notices::{print_notices, warn};
 use crate::{
     args::{
         image::PinArgs,
         stack::{DeployFlags, ResolveImage},
     },
+    commands::notices::{print_notices, warn},
     commands::{
         Context,
         converge::{self, Goal, Target},
         image::pin,
         service, service_plan,
     },
-    error::CliError,
+    error::{CliError, Result},
     stack_file::Deployment,
 };
 
@@ -32,16 +32,13 @@ pub async fn deploy(
     mut deployment: Deployment,
     flags: &DeployFlags,
     context: &mut Context<'_>,
-) -> Result<Deployed, CliError> {
+) -> Result<Deployed> {
     let mut request = std::mem::take(&mut deployment.request);
     let before = services(client, what).await?;
     pin_images(client, &mut request.services, &before, flags, context).await?;
     (request.plan, request.request_id) = (flags.plan, request_id());
     request.refuse_if_stuck = !flags.wait.detach;
-    let answer = client.try_call(|| {
-        let (mut stub, request) = (client.stacks(), request.clone());
-        async move { stub.deploy(request).await }
-    });
+    let answer = retry!(client, stacks.deploy(request.clone()));
     let refused = |status: tonic::Status| {
         CliError::from(client.refused(deployment.origin(&status).unwrap_or(what), &status))
     };
@@ -89,7 +86,7 @@ impl Deployed {
         what: &str,
         flags: &DeployFlags,
         context: &mut Context<'_>,
-    ) -> Result<(), CliError> {
+    ) -> Result {
         let Self { request, before, mut in_use } = self;
         if flags.plan || flags.wait.detach {
             return remove::warn_in_use(&in_use, context);
@@ -110,7 +107,7 @@ impl Deployed {
     }
 }
 
-async fn services(client: &Client, what: &str) -> Result<Services, CliError> {
+async fn services(client: &Client, what: &str) -> Result<Services> {
     let all = service::all(client, what).await?.into_iter();
     Ok(all.filter_map(|service| Some((service.spec.as_ref()?.name.clone(), service))).collect())
 }
@@ -131,7 +128,7 @@ async fn pin_images(
     before: &Services,
     flags: &DeployFlags,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     let mut pins = BTreeMap::new();
     for spec in specs {
         let image = pin::image_of(spec).to_owned();
@@ -156,7 +153,7 @@ async fn pin_images(
     Ok(())
 }
 
-fn print_planned(change: &v1::StackChange, context: &mut Context<'_>) -> Result<(), CliError> {
+fn print_planned(change: &v1::StackChange, context: &mut Context<'_>) -> Result {
     let sign = match change.action() {
         StackAction::Create => '+',
         StackAction::Update | StackAction::Unspecified => '~',

@@ -8,11 +8,11 @@ use weft_compose::{Diagnostic, Options, Project, STANDALONE};
 use crate::{
     args::stack::{StackConfigArgs, StackDeployArgs, StackFiles, stack_name},
     commands::{Context, notices::warn},
-    error::CliError,
+    error::{CliError, Result},
     stack_file::{Converter, Deployment, Purpose},
 };
 
-pub fn config(args: &StackConfigArgs, context: &mut Context<'_>) -> Result<(), CliError> {
+pub fn config(args: &StackConfigArgs, context: &mut Context<'_>) -> Result {
     let text = with_warnings(context, |warnings| {
         let project = &load(&args.files, args.skip_interpolation, warnings)?;
         if !args.skip_interpolation {
@@ -26,10 +26,7 @@ pub fn config(args: &StackConfigArgs, context: &mut Context<'_>) -> Result<(), C
     Ok(context.out.write_all(text.as_bytes())?)
 }
 
-pub(super) fn deployment(
-    args: &StackDeployArgs,
-    context: &mut Context<'_>,
-) -> Result<Deployment, CliError> {
+pub(super) fn deployment(args: &StackDeployArgs, context: &mut Context<'_>) -> Result<Deployment> {
     let mut all = Deployment::default();
     with_warnings(context, |warnings| {
         let project = &load(&args.files, false, warnings)?;
@@ -48,7 +45,7 @@ pub(super) fn deployment(
     Ok(all)
 }
 
-fn name(args: &StackDeployArgs, project: &Project) -> Result<Option<String>, CliError> {
+fn name(args: &StackDeployArgs, project: &Project) -> Result<Option<String>> {
     match (project.root.get(STANDALONE).filter(|key| key.is_true()), &args.stack) {
         (Some(_), None) if !args.prune => Ok(None),
         (Some(key), _) => {
@@ -66,8 +63,8 @@ fn name(args: &StackDeployArgs, project: &Project) -> Result<Option<String>, Cli
 /// Prints the warnings of `work`, also if it fails.
 pub fn with_warnings<T>(
     context: &mut Context<'_>,
-    work: impl FnOnce(&mut Vec<Diagnostic>) -> Result<T, CliError>,
-) -> Result<T, CliError> {
+    work: impl FnOnce(&mut Vec<Diagnostic>) -> Result<T>,
+) -> Result<T> {
     let mut warnings = Vec::new();
     let result = work(&mut warnings);
     warnings.sort();
@@ -80,7 +77,7 @@ fn load(
     files: &StackFiles,
     skip_interpolation: bool,
     warnings: &mut Vec<Diagnostic>,
-) -> Result<Project, CliError> {
+) -> Result<Project> {
     let environment = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
     let current_dir =

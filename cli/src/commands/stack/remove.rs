@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use weft_client::{Client, request_id};
+use weft_client::{Client, call, request_id};
 use weft_docker_types::text::escape::what;
 use weft_proto::v1;
 
@@ -10,7 +10,7 @@ use super::{nothing_found, print_made};
 use crate::{
     args::stack::StackRmArgs,
     commands::{Context, notices::warn},
-    error::CliError,
+    error::{CliError, Result},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -20,7 +20,7 @@ pub(super) async fn stacks(
     client: &Client,
     args: &StackRmArgs,
     context: &mut Context<'_>,
-) -> Result<(), CliError> {
+) -> Result {
     for stack in &args.stacks {
         let changes = remove(client, stack, Vec::new()).await?.changes;
         if changes.is_empty() {
@@ -54,7 +54,7 @@ pub(super) async fn finish(
     stack: &str,
     only: Vec<String>,
     context: &mut Context<'_>,
-) -> Result<Vec<v1::StackChange>, CliError> {
+) -> Result<Vec<v1::StackChange>> {
     loop {
         let answer = remove(client, stack, only.clone()).await?;
         let in_use = print_made(answer.changes, context)?;
@@ -65,10 +65,7 @@ pub(super) async fn finish(
     }
 }
 
-pub(super) fn warn_in_use(
-    objects: &[v1::StackChange],
-    context: &mut Context<'_>,
-) -> Result<(), CliError> {
+pub(super) fn warn_in_use(objects: &[v1::StackChange], context: &mut Context<'_>) -> Result {
     objects.iter().try_for_each(|v1::StackChange { kind, name, note, .. }| {
         warn(&format!("{kind} {name} is {note}; repeat the command later to remove it"), context)
     })
@@ -78,13 +75,8 @@ async fn remove(
     client: &Client,
     stack: &str,
     only: Vec<String>,
-) -> Result<v1::RemoveStackResponse, CliError> {
+) -> Result<v1::RemoveStackResponse> {
     let request =
         v1::RemoveStackRequest { stack: stack.to_owned(), only, request_id: request_id() };
-    Ok(client
-        .call(&what("stack rm", stack), || {
-            let (mut stub, request) = (client.stacks(), request.clone());
-            async move { stub.remove(request).await }
-        })
-        .await?)
+    Ok(call!(client, &what("stack rm", stack), stacks.remove(request))?)
 }
