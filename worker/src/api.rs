@@ -159,3 +159,9 @@ impl Sources {
         Ok(all.swap_remove(at))
     }
 }
+
+type Reply<T> = Result<tonic::Response<T>, Status>;
+
+fn internal(error: impl ToString) -> Status {
+    Status::internal(error.to_string())
+}

@@ -19,7 +19,7 @@ use weft_worker_runtime::{ContainerId, Found};
 use super::actions::{self, Actions};
 use super::exec::{self, Answers};
 use super::logs::{self, Records};
-use super::{RetryCache, Sources, refusal};
+use super::{Reply, RetryCache, Sources, internal, refusal};
 use crate::diagnostics::doctor::{Facts, Finding, Severity, examine, ports};
 use crate::{network::desired::AssignmentIndex, worker::Worker};
 
@@ -89,10 +89,7 @@ impl AgentService for AgentApi {
     type LogsStream = Records;
     type ExecStream = Answers;
 
-    async fn logs(
-        &self,
-        request: Request<AgentLogsRequest>,
-    ) -> Result<Response<Self::LogsStream>, Status> {
+    async fn logs(&self, request: Request<AgentLogsRequest>) -> Reply<Self::LogsStream> {
         let AgentLogsRequest { task_id, follow, tail, since } = request.into_inner();
         let id = ContainerId::new(self::task_id(&task_id)?.to_string())
             .map_err(|error| refusal::status(error.into()))?;
@@ -108,7 +105,7 @@ impl AgentService for AgentApi {
     async fn get_container(
         &self,
         request: Request<GetContainerRequest>,
-    ) -> Result<Response<GetContainerResponse>, Status> {
+    ) -> Reply<GetContainerResponse> {
         let found = self.of_task(&request.get_ref().container).await?;
         let (_, assignments) = self.sources.assigned.borrow().clone();
         let container = Some(self.actions.describe(&found, &AssignmentIndex::new(&assignments)));
@@ -118,7 +115,7 @@ impl AgentService for AgentApi {
     async fn stop_container(
         &self,
         request: Request<StopContainerRequest>,
-    ) -> Result<Response<StopContainerResponse>, Status> {
+    ) -> Reply<StopContainerResponse> {
         let request = request.into_inner();
         let stop = async {
             let StopContainerRequest { container, grace, .. } = request.clone();
@@ -134,7 +131,7 @@ impl AgentService for AgentApi {
     async fn kill_container(
         &self,
         request: Request<KillContainerRequest>,
-    ) -> Result<Response<KillContainerResponse>, Status> {
+    ) -> Reply<KillContainerResponse> {
         let request = request.into_inner();
         let kill = async {
             let KillContainerRequest { container, signal, .. } = request.clone();
@@ -146,10 +143,7 @@ impl AgentService for AgentApi {
         self.retries.once(&request.request_id, &request, kill).await.map(Response::new)
     }
 
-    async fn exec(
-        &self,
-        request: Request<Streaming<ExecRequest>>,
-    ) -> Result<Response<Self::ExecStream>, Status> {
+    async fn exec(&self, request: Request<Streaming<ExecRequest>>) -> Reply<Self::ExecStream> {
         let mut requests = request.into_inner();
         let start = exec::first(&mut requests).await?;
         let config = exec::config(&start)?;
@@ -158,20 +152,14 @@ impl AgentService for AgentApi {
         exec::once(&self.retries, &start, run).await.map(Response::new)
     }
 
-    async fn links(
-        &self,
-        _request: Request<AgentLinksRequest>,
-    ) -> Result<Response<NodeLinksResponse>, Status> {
+    async fn links(&self, _request: Request<AgentLinksRequest>) -> Reply<NodeLinksResponse> {
         match &self.sources.links {
             Some(links) => links.look().await.map(Response::new),
             None => Ok(Response::new(NodeLinksResponse::default())),
         }
     }
 
-    async fn probe(
-        &self,
-        request: Request<ProbeRequest>,
-    ) -> Result<Response<ProbeResponse>, Status> {
+    async fn probe(&self, request: Request<ProbeRequest>) -> Reply<ProbeResponse> {
         let (_, assignments) = self.sources.assigned.borrow().clone();
         let own = AssignmentIndex::new(&assignments).node.map(|node| node.data_path);
         let own = own.ok_or_else(|| {
@@ -185,14 +173,11 @@ impl AgentService for AgentApi {
         let zones = self.sources.firewalls.as_ref().map(|it| it.status().zones).unwrap_or_default();
         let answer = move || ports::answer(own, mtu, zones, &request);
         let answer = tokio::task::spawn_blocking(answer).await;
-        let own_ports = answer.map_err(|error| Status::internal(error.to_string()))??;
+        let own_ports = answer.map_err(internal)??;
         Ok(Response::new(ProbeResponse { own_ports }))
     }
 
-    async fn doctor(
-        &self,
-        _request: Request<DoctorRequest>,
-    ) -> Result<Response<DoctorResponse>, Status> {
+    async fn doctor(&self, _request: Request<DoctorRequest>) -> Reply<DoctorResponse> {
         let missing = || Status::unimplemented("not supported on a simulated node");
         let facts = (self.gather.as_ref().ok_or_else(missing)?)().await?;
         let findings = examine(&facts).iter().map(doctor_finding).collect();

@@ -13,7 +13,7 @@ use weft_proto::{
     },
 };
 
-use super::{RetryCache, describe};
+use super::{Reply, RetryCache, describe, internal};
 use crate::attach::{
     AttachError, AttachmentManager, AttachmentRequest, Device, DeviceKind, Intent, Progress,
 };
@@ -43,23 +43,17 @@ impl AttachmentApi {
 
 #[tonic::async_trait]
 impl AttachmentService for AttachmentApi {
-    async fn attach(
-        &self,
-        request: Request<AttachRequest>,
-    ) -> Result<Response<AttachResponse>, Status> {
+    async fn attach(&self, request: Request<AttachRequest>) -> Reply<AttachResponse> {
         let attachment_request = attachment_request(request.into_inner())?;
         let of = Arc::clone(&self.manager);
         // Continues if the caller disconnects, so that no attachment is left half done.
         let attached = tokio::spawn(async move { of.attach(attachment_request).await }).await;
-        let attached = attached.map_err(|error| Status::internal(error.to_string()))?;
+        let attached = attached.map_err(internal)?;
         let intent = attached.map_err(status)?;
         Ok(Response::new(AttachResponse { attachment: Some(shown(&self.manager, &intent)) }))
     }
 
-    async fn detach(
-        &self,
-        request: Request<DetachRequest>,
-    ) -> Result<Response<DetachResponse>, Status> {
+    async fn detach(&self, request: Request<DetachRequest>) -> Reply<DetachResponse> {
         let request = request.into_inner();
         let detach = async {
             let intent = self.manager.detach(&request.attachment).await.map_err(status)?;
@@ -71,7 +65,7 @@ impl AttachmentService for AttachmentApi {
     async fn list(
         &self,
         _request: Request<ListAttachmentsRequest>,
-    ) -> Result<Response<ListAttachmentsResponse>, Status> {
+    ) -> Reply<ListAttachmentsResponse> {
         let manager = &self.manager;
         let attachments = manager.intents().iter().map(|intent| shown(manager, intent)).collect();
         Ok(Response::new(ListAttachmentsResponse { attachments }))

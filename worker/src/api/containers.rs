@@ -19,7 +19,7 @@ use super::actions::{self, Actions, has_ended};
 use super::exec::{self, Answers};
 use super::logs::{self, Records};
 use super::own::{self, Resolver, named};
-use super::{RetryCache, Sources, attach};
+use super::{Reply, RetryCache, Sources, attach, internal};
 use crate::{
     local::CallError, local::live::StopOptions, network::desired::AssignmentIndex, worker::Worker,
 };
@@ -119,10 +119,7 @@ impl ContainerService for ContainerApi {
     type ExecStream = Answers;
     type AttachStream = attach::Attached;
 
-    async fn list(
-        &self,
-        request: Request<ListContainersRequest>,
-    ) -> Result<Response<ListContainersResponse>, Status> {
+    async fn list(&self, request: Request<ListContainersRequest>) -> Reply<ListContainersResponse> {
         let all = request.get_ref().all;
         let found = self.sources.all().await?;
         let (_, assignments) = self.sources.assigned.borrow().clone();
@@ -147,10 +144,7 @@ impl ContainerService for ContainerApi {
         Ok(Response::new(ListContainersResponse { containers }))
     }
 
-    async fn get(
-        &self,
-        request: Request<GetContainerRequest>,
-    ) -> Result<Response<GetContainerResponse>, Status> {
+    async fn get(&self, request: Request<GetContainerRequest>) -> Reply<GetContainerResponse> {
         let (_, caller, request) = request.into_parts();
         let text = request.container;
         let (_, assignments) = self.sources.assigned.borrow().clone();
@@ -167,38 +161,26 @@ impl ContainerService for ContainerApi {
         Ok(Response::new(GetContainerResponse { container }))
     }
 
-    async fn logs(
-        &self,
-        request: Request<ContainerLogsRequest>,
-    ) -> Result<Response<Self::LogsStream>, Status> {
+    async fn logs(&self, request: Request<ContainerLogsRequest>) -> Reply<Self::LogsStream> {
         let (_, caller, request) = request.into_parts();
         let query = logs::query(&request)?;
         let found = self.sources.find_container(&request.container).await?;
         logs::read(&self.sources, &found.id, query, caller).await.map(Response::new)
     }
 
-    async fn stop(
-        &self,
-        request: Request<StopContainerRequest>,
-    ) -> Result<Response<StopContainerResponse>, Status> {
+    async fn stop(&self, request: Request<StopContainerRequest>) -> Reply<StopContainerResponse> {
         let request = request.into_inner();
         let stop = self.stop_one(request.clone());
         self.retries.once(&request.request_id, &request, stop).await.map(Response::new)
     }
 
-    async fn kill(
-        &self,
-        request: Request<KillContainerRequest>,
-    ) -> Result<Response<KillContainerResponse>, Status> {
+    async fn kill(&self, request: Request<KillContainerRequest>) -> Reply<KillContainerResponse> {
         let request = request.into_inner();
         let kill = self.kill_one(request.clone());
         self.retries.once(&request.request_id, &request, kill).await.map(Response::new)
     }
 
-    async fn exec(
-        &self,
-        request: Request<Streaming<ExecRequest>>,
-    ) -> Result<Response<Self::ExecStream>, Status> {
+    async fn exec(&self, request: Request<Streaming<ExecRequest>>) -> Reply<Self::ExecStream> {
         let mut requests = request.into_inner();
         let start = exec::first(&mut requests).await?;
         let config = exec::config(&start)?;
@@ -210,7 +192,7 @@ impl ContainerService for ContainerApi {
     async fn create(
         &self,
         request: Request<v1::CreateContainerRequest>,
-    ) -> Result<Response<v1::CreateContainerResponse>, Status> {
+    ) -> Reply<v1::CreateContainerResponse> {
         let v1::CreateContainerRequest { spec, starts_next, platform_chosen, request_id } =
             request.into_inner();
         let (local, request) = (Arc::clone(self.sources.local()?), named(&request_id)?);
@@ -235,7 +217,7 @@ impl ContainerService for ContainerApi {
     async fn start(
         &self,
         request: Request<v1::StartContainerRequest>,
-    ) -> Result<Response<v1::StartContainerResponse>, Status> {
+    ) -> Reply<v1::StartContainerResponse> {
         let v1::StartContainerRequest { container, request_id } = request.into_inner();
         let (local, own) = self.sources.require_own(&container).await?;
         let started = local.start(named(&request_id)?, own.id).await;
@@ -246,7 +228,7 @@ impl ContainerService for ContainerApi {
     async fn restart(
         &self,
         request: Request<v1::RestartContainerRequest>,
-    ) -> Result<Response<v1::RestartContainerResponse>, Status> {
+    ) -> Reply<v1::RestartContainerResponse> {
         let v1::RestartContainerRequest { container, grace, request_id } = request.into_inner();
         let grace = value::span(Field::Grace, grace.as_ref()).map_err(|error| invalid(&error))?;
         let (local, own) = self.sources.require_own(&container).await?;
@@ -265,7 +247,7 @@ impl ContainerService for ContainerApi {
     async fn remove(
         &self,
         request: Request<v1::RemoveContainerRequest>,
-    ) -> Result<Response<v1::RemoveContainerResponse>, Status> {
+    ) -> Reply<v1::RemoveContainerResponse> {
         let request = request.into_inner();
         let remove = self.remove_one(request.clone());
         self.retries.once(&request.request_id, &request, remove).await.map(Response::new)
@@ -274,7 +256,7 @@ impl ContainerService for ContainerApi {
     async fn wait(
         &self,
         request: Request<v1::WaitContainerRequest>,
-    ) -> Result<Response<v1::WaitContainerResponse>, Status> {
+    ) -> Reply<v1::WaitContainerResponse> {
         let (local, own) = self.sources.require_own(&request.get_ref().container).await?;
         let (exit_code, error) = local.wait(own.id).await.map_err(own::status)?;
         Ok(Response::new(v1::WaitContainerResponse { exit_code, error }))
@@ -283,7 +265,7 @@ impl ContainerService for ContainerApi {
     async fn attach(
         &self,
         request: Request<Streaming<v1::AttachContainerRequest>>,
-    ) -> Result<Response<Self::AttachStream>, Status> {
+    ) -> Reply<Self::AttachStream> {
         let mut requests = request.into_inner();
         let start = attach::first(&mut requests).await?;
         let (local, own) = self.sources.require_own(&start.container).await?;
@@ -294,7 +276,7 @@ impl ContainerService for ContainerApi {
     async fn prune(
         &self,
         request: Request<v1::PruneContainersRequest>,
-    ) -> Result<Response<v1::PruneContainersResponse>, Status> {
+    ) -> Reply<v1::PruneContainersResponse> {
         let request = request.into_inner();
         let local = Arc::clone(self.sources.local()?);
         let prune = async {
@@ -308,7 +290,7 @@ impl ContainerService for ContainerApi {
     async fn connect_pair(
         &self,
         request: Request<v1::ConnectPairRequest>,
-    ) -> Result<Response<v1::ConnectPairResponse>, Status> {
+    ) -> Reply<v1::ConnectPairResponse> {
         let v1::ConnectPairRequest { containers, subnet, request_id } = request.into_inner();
         let pair: [String; 2] = containers
             .try_into()
@@ -340,5 +322,5 @@ pub(super) async fn run_detached<T: Send + 'static>(
     work: impl Future<Output = Result<T, CallError>> + Send + 'static,
 ) -> Result<T, Status> {
     let done = tokio::spawn(work).await;
-    done.map_err(|error| Status::internal(error.to_string()))?.map_err(own::status)
+    done.map_err(internal)?.map_err(own::status)
 }

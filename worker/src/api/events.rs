@@ -23,16 +23,15 @@ use weft_worker_runtime::events;
 
 use filter::Filter;
 
+use super::Reply;
+
 pub struct EventApi;
 
 #[tonic::async_trait]
 impl EventService for EventApi {
     type EventsStream = BoxStream<'static, Result<Event, Status>>;
 
-    async fn events(
-        &self,
-        request: Request<EventsRequest>,
-    ) -> Result<Response<Self::EventsStream>, Status> {
+    async fn events(&self, request: Request<EventsRequest>) -> Reply<Self::EventsStream> {
         let request = request.into_inner();
         let filter = Filter::parse(&request.filters).map_err(|error| invalid(&error))?;
         let (since, until) = (time(request.since), time(request.until));

@@ -12,6 +12,7 @@ use weft_image::{
 use weft_proto::v1::{self, image_peer_service_server::ImagePeerService};
 
 use super::{
+    Reply,
     parts::{self, Answers, PART},
     refusal::image_status,
 };
@@ -63,7 +64,7 @@ impl ImagePeerService for ImagePeerApi {
     async fn resolve_remote(
         &self,
         request: Request<v1::ResolveImageRequest>,
-    ) -> Result<Response<v1::ImagePin>, Status> {
+    ) -> Reply<v1::ImagePin> {
         let v1::ResolveImageRequest { image, credentials } = request.into_inner();
         let lookup = self.0.pin_remote(image, credentials.and_then(credentials_of));
         let late = |_| Status::deadline_exceeded("the registry does not answer");
@@ -73,14 +74,14 @@ impl ImagePeerService for ImagePeerApi {
     async fn resolve_local(
         &self,
         request: Request<v1::ResolveImageRequest>,
-    ) -> Result<Response<v1::ImagePin>, Status> {
+    ) -> Reply<v1::ImagePin> {
         self.0.pin_local(request.into_inner().image).map(Response::new).map_err(image_status)
     }
 
     async fn list_blobs(
         &self,
         request: Request<v1::SearchBlobsRequest>,
-    ) -> Result<Response<v1::ListBlobsResponse>, Status> {
+    ) -> Reply<v1::ListBlobsResponse> {
         let keys: BTreeSet<String> = request.into_inner().keys.into_iter().collect();
         let store = self.0.store();
         let mut all = store.layers().map_err(|error| image_status(error.into()))?;
@@ -93,7 +94,7 @@ impl ImagePeerService for ImagePeerApi {
     async fn read_blob(
         &self,
         request: Request<v1::ReadBlobRequest>,
-    ) -> Result<Response<Self::ReadBlobStream>, Status> {
+    ) -> Reply<Self::ReadBlobStream> {
         let invalid = |error: DigestError| Status::invalid_argument(error.to_string());
         let image: Digest = request.get_ref().image_id.parse().map_err(invalid)?;
         let blob: Digest = request.get_ref().digest.parse().map_err(invalid)?;

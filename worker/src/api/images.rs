@@ -24,7 +24,7 @@ use weft_proto::{
 };
 
 use super::{
-    RetryCache, Sources,
+    Reply, RetryCache, Sources,
     parts::{self, Answers, QUEUE},
     refusal::image_status,
 };
@@ -75,10 +75,7 @@ impl ImageService for ImageApi {
     type PushStream = Answers<v1::PushImageResponse>;
     type SaveStream = Answers<v1::SaveImagesResponse>;
 
-    async fn pull(
-        &self,
-        request: Request<v1::PullImageRequest>,
-    ) -> Result<Response<Self::PullStream>, Status> {
+    async fn pull(&self, request: Request<v1::PullImageRequest>) -> Reply<Self::PullStream> {
         let v1::PullImageRequest { name, platform, credentials } = request.into_inner();
         let platform = match platform.as_str() {
             "" => Platform::host(),
@@ -119,10 +116,7 @@ impl ImageService for ImageApi {
         Ok(Response::new(events.flatten().map(move |event| event.map(answer)).boxed()))
     }
 
-    async fn push(
-        &self,
-        request: Request<v1::PushImageRequest>,
-    ) -> Result<Response<Self::PushStream>, Status> {
+    async fn push(&self, request: Request<v1::PushImageRequest>) -> Reply<Self::PushStream> {
         let v1::PushImageRequest { name, credentials } = request.into_inner();
         let name = parse(&name)?;
         let push = self.images().push(&name, credentials.and_then(credentials_of));
@@ -148,15 +142,12 @@ impl ImageService for ImageApi {
     async fn list(
         &self,
         _request: Request<v1::ListImagesRequest>,
-    ) -> Result<Response<v1::ListImagesResponse>, Status> {
+    ) -> Reply<v1::ListImagesResponse> {
         let images = self.describe(self.images().store().images()).await?;
         Ok(Response::new(v1::ListImagesResponse { images }))
     }
 
-    async fn get(
-        &self,
-        request: Request<v1::GetImageRequest>,
-    ) -> Result<Response<v1::GetImageResponse>, Status> {
+    async fn get(&self, request: Request<v1::GetImageRequest>) -> Reply<v1::GetImageResponse> {
         let id = self.images().find(&request.get_ref().image).await.map_err(image_status)?;
         let read = move |store: &Store| Ok((store.image(&id)?, store.config_bytes(&id)?));
         let (image, config) = self.images().blocking(read).await.map_err(image_status)?;
@@ -170,10 +161,7 @@ impl ImageService for ImageApi {
         Ok(Response::new(v1::GetImageResponse { image, config, layer_sizes }))
     }
 
-    async fn tag(
-        &self,
-        request: Request<v1::TagImageRequest>,
-    ) -> Result<Response<v1::TagImageResponse>, Status> {
+    async fn tag(&self, request: Request<v1::TagImageRequest>) -> Reply<v1::TagImageResponse> {
         let request = request.into_inner();
         let tag = async {
             let name = parse_tag(&request.name)?;
@@ -190,7 +178,7 @@ impl ImageService for ImageApi {
     async fn remove(
         &self,
         request: Request<v1::RemoveImageRequest>,
-    ) -> Result<Response<v1::RemoveImageResponse>, Status> {
+    ) -> Reply<v1::RemoveImageResponse> {
         let request = request.into_inner();
         let (image, force) = (request.image.clone(), request.force);
         let remove = async {
@@ -206,7 +194,7 @@ impl ImageService for ImageApi {
     async fn prune(
         &self,
         request: Request<v1::PruneImagesRequest>,
-    ) -> Result<Response<v1::PruneImagesResponse>, Status> {
+    ) -> Reply<v1::PruneImagesResponse> {
         let request = request.into_inner();
         let all = request.all;
         let prune = async {
@@ -220,7 +208,7 @@ impl ImageService for ImageApi {
     async fn load(
         &self,
         request: Request<Streaming<v1::LoadImagesRequest>>,
-    ) -> Result<Response<v1::LoadImagesResponse>, Status> {
+    ) -> Reply<v1::LoadImagesResponse> {
         let mut parts = request.into_inner();
         let (to, from) = mpsc::channel(QUEUE);
         let archive = Archive { from, now: io::Cursor::default(), ended: false };
@@ -248,10 +236,7 @@ impl ImageService for ImageApi {
         Ok(Response::new(v1::LoadImagesResponse { images: images.collect() }))
     }
 
-    async fn save(
-        &self,
-        request: Request<v1::SaveImagesRequest>,
-    ) -> Result<Response<Self::SaveStream>, Status> {
+    async fn save(&self, request: Request<v1::SaveImagesRequest>) -> Reply<Self::SaveStream> {
         let names = request.into_inner().images;
         if names.is_empty() {
             return Err(Status::invalid_argument("at least one image is required"));
@@ -266,7 +251,7 @@ impl ImageService for ImageApi {
     async fn login(
         &self,
         request: Request<v1::RegistryLoginRequest>,
-    ) -> Result<Response<v1::RegistryLoginResponse>, Status> {
+    ) -> Reply<v1::RegistryLoginResponse> {
         let v1::RegistryLoginRequest { server, credentials } = request.into_inner();
         let credentials = credentials.and_then(credentials_of);
         let credentials =

@@ -17,7 +17,7 @@ use weft_worker_runtime::{self as runtime, ContainerConfig, Image};
 
 use super::parts::{self, Answers};
 use super::refusal::{image_status, status};
-use super::{RetryCache, Sources, images::parse_tag};
+use super::{Reply, RetryCache, Sources, images::parse_tag};
 use crate::{images::Error, worker::Worker};
 
 #[derive(Clone)]
@@ -93,7 +93,7 @@ impl ContainerLayerService for LayerApi {
     async fn diff(
         &self,
         request: Request<v1::DiffContainerRequest>,
-    ) -> Result<Response<v1::DiffContainerResponse>, Status> {
+    ) -> Reply<v1::DiffContainerResponse> {
         let container = self.sources.config(&request.get_ref().container).await?;
         let changes = self.changes(&container).await?.iter().map(shown).collect();
         Ok(Response::new(v1::DiffContainerResponse { changes }))
@@ -102,7 +102,7 @@ impl ContainerLayerService for LayerApi {
     async fn export(
         &self,
         request: Request<v1::ExportContainerRequest>,
-    ) -> Result<Response<Self::ExportStream>, Status> {
+    ) -> Reply<Self::ExportStream> {
         let container = self.sources.config(&request.get_ref().container).await?;
         let all = Trees { image: None, mount_points: Vec::new(), ..self.trees(&container).await? };
         let pack =
@@ -113,7 +113,7 @@ impl ContainerLayerService for LayerApi {
     async fn commit(
         &self,
         request: Request<v1::CommitContainerRequest>,
-    ) -> Result<Response<v1::CommitContainerResponse>, Status> {
+    ) -> Reply<v1::CommitContainerResponse> {
         // A client that disconnects must not leave the container paused.
         let (layers, request) = (self.clone(), request.into_inner());
         let created = tokio::spawn(async move {
@@ -129,7 +129,7 @@ impl ContainerLayerService for LayerApi {
     async fn disk_usage(
         &self,
         _request: Request<v1::DiskUsageRequest>,
-    ) -> Result<Response<v1::DiskUsageResponse>, Status> {
+    ) -> Reply<v1::DiskUsageResponse> {
         let sizes = |store: &Store| {
             let size = |id: Digest| Some((id.to_string(), store.layer(&id).ok()?.size));
             Ok(store.layers()?.into_iter().filter_map(size).collect())

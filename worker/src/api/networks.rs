@@ -19,8 +19,9 @@ use weft_proto::{
     },
 };
 
+use super::containers::run_detached;
 use super::own::{self, Namer, Resolver, named};
-use super::{RetryCache, Sources};
+use super::{Reply, RetryCache, Sources};
 use crate::local::{CallError, LocalEngine, of_container};
 use crate::{network::desired::AssignmentIndex, worker::Worker};
 
@@ -33,61 +34,42 @@ impl NetworkApi {
     pub fn new(worker: &Worker) -> Self {
         Self { sources: worker.into(), retries: RetryCache::default() }
     }
-
-    fn local(&self) -> Result<&Arc<LocalEngine>, Status> {
-        self.sources.local()
-    }
 }
 
 #[tonic::async_trait]
 impl LocalNetworkService for NetworkApi {
-    async fn create(
-        &self,
-        request: Request<CreateNetworkRequest>,
-    ) -> Result<Response<CreateNetworkResponse>, Status> {
+    async fn create(&self, request: Request<CreateNetworkRequest>) -> Reply<CreateNetworkResponse> {
         let CreateNetworkRequest { spec, request_id } = request.into_inner();
         let spec = local_spec_of(&spec.unwrap_or_default()).map_err(|error| invalid(&error))?;
-        let (local, request) = (self.local()?, named(&request_id)?);
+        let (local, request) = (self.sources.local()?, named(&request_id)?);
         let id = local.create_network(request, spec).await.map_err(own::status)?;
         let network = Some(shown(&local.state(), &id.to_string())?);
         Ok(Response::new(CreateNetworkResponse { network }))
     }
 
-    async fn list(
-        &self,
-        _request: Request<ListNetworksRequest>,
-    ) -> Result<Response<ListNetworksResponse>, Status> {
-        let state = self.local()?.state();
+    async fn list(&self, _request: Request<ListNetworksRequest>) -> Reply<ListNetworksResponse> {
+        let state = self.sources.local()?.state();
         let networks = state.networks().map(|network| to_wire(&state, network)).collect();
         let next_page_token = String::new();
         Ok(Response::new(ListNetworksResponse { networks, next_page_token }))
     }
 
-    async fn get(
-        &self,
-        request: Request<GetNetworkRequest>,
-    ) -> Result<Response<GetNetworkResponse>, Status> {
-        let network = Some(shown(&self.local()?.state(), &request.get_ref().network)?);
+    async fn get(&self, request: Request<GetNetworkRequest>) -> Reply<GetNetworkResponse> {
+        let network = Some(shown(&self.sources.local()?.state(), &request.get_ref().network)?);
         Ok(Response::new(GetNetworkResponse { network }))
     }
 
-    async fn remove(
-        &self,
-        request: Request<RemoveNetworkRequest>,
-    ) -> Result<Response<RemoveNetworkResponse>, Status> {
+    async fn remove(&self, request: Request<RemoveNetworkRequest>) -> Reply<RemoveNetworkResponse> {
         let RemoveNetworkRequest { network, request_id } = request.into_inner();
-        let removed = self.local()?.remove_network(named(&request_id)?, network).await;
+        let removed = self.sources.local()?.remove_network(named(&request_id)?, network).await;
         let network_id = removed.map_err(own::status)?;
         Ok(Response::new(RemoveNetworkResponse { network_id }))
     }
 
-    async fn prune(
-        &self,
-        request: Request<PruneNetworksRequest>,
-    ) -> Result<Response<PruneNetworksResponse>, Status> {
+    async fn prune(&self, request: Request<PruneNetworksRequest>) -> Reply<PruneNetworksResponse> {
         let request = request.into_inner();
         let prune = async {
-            let removed = self.local()?.prune_networks().await.map_err(own::status)?;
+            let removed = self.sources.local()?.prune_networks().await.map_err(own::status)?;
             Ok(PruneNetworksResponse { removed })
         };
         self.retries.once(&request.request_id, &request, prune).await.map(Response::new)
@@ -96,9 +78,9 @@ impl LocalNetworkService for NetworkApi {
     async fn connect_container(
         &self,
         request: Request<ConnectNetworkRequest>,
-    ) -> Result<Response<ConnectNetworkResponse>, Status> {
+    ) -> Reply<ConnectNetworkResponse> {
         let ConnectNetworkRequest { container, endpoint, request_id } = request.into_inner();
-        let (local, request) = (Arc::clone(self.local()?), named(&request_id)?);
+        let (local, request) = (Arc::clone(self.sources.local()?), named(&request_id)?);
         let id = local.find(&container).map_err(|error| refused(&error))?.id;
         let endpoint = endpoint.unwrap_or_default();
         let is_repeated = request.as_ref().is_some_and(|it| local.state().repeated(it).is_some());
@@ -107,9 +89,7 @@ impl LocalNetworkService for NetworkApi {
         let of = Arc::clone(&local);
         // Continues if the caller disconnects, so that no connection is left half done.
         let work = async move { connect(&of, request, id, endpoint, replaced).await };
-        let connected = tokio::spawn(work).await;
-        let connected = connected.map_err(|error| Status::internal(error.to_string()))?;
-        let network = connected.map_err(own::status)?;
+        let network = run_detached(work).await?;
         let (_, assignments) = self.sources.assigned.borrow().clone();
         let (state, indexed) = (local.state(), AssignmentIndex::new(&assignments));
         let mut network = state.container(id).and_then(|container| {
@@ -122,15 +102,14 @@ impl LocalNetworkService for NetworkApi {
     async fn disconnect_container(
         &self,
         request: Request<DisconnectNetworkRequest>,
-    ) -> Result<Response<DisconnectNetworkResponse>, Status> {
+    ) -> Reply<DisconnectNetworkResponse> {
         let DisconnectNetworkRequest { container, network, force: _, request_id } =
             request.into_inner();
-        let (local, request) = (Arc::clone(self.local()?), named(&request_id)?);
+        let (local, request) = (Arc::clone(self.sources.local()?), named(&request_id)?);
         let container = local.find(&container).map_err(|error| refused(&error))?;
         let network = self.network_of(&local, &container, &network)?;
         let work = async move { local.disconnect(request, container.id, network).await };
-        let done = tokio::spawn(work).await;
-        done.map_err(|error| Status::internal(error.to_string()))?.map_err(own::status)?;
+        run_detached(work).await?;
         Ok(Response::new(DisconnectNetworkResponse {}))
     }
 }

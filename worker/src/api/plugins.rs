@@ -13,7 +13,9 @@ use weft_proto::{
     v1::{self, install_plugin_response::Event, plugin_service_server::PluginService},
 };
 
-use super::{RetryCache, images::pull_progress, parts::Answers, refusal::image_status};
+use super::{
+    Reply, RetryCache, images::pull_progress, internal, parts::Answers, refusal::image_status,
+};
 use crate::{
     images::credentials_of,
     plugins::{InstallError, Plugins, Source},
@@ -37,7 +39,7 @@ impl PluginApi {
 async fn complete<T: Send + 'static>(
     change: impl Future<Output = Result<T, Rejected>> + Send + 'static,
 ) -> Result<T, Status> {
-    let done = tokio::spawn(change).await.map_err(|error| Status::internal(error.to_string()))?;
+    let done = tokio::spawn(change).await.map_err(internal)?;
     done.map_err(|rejected| refused(&rejected))
 }
 
@@ -79,7 +81,7 @@ impl PluginService for PluginApi {
     async fn privileges(
         &self,
         request: Request<v1::PluginPrivilegesRequest>,
-    ) -> Result<Response<v1::PluginPrivilegesResponse>, Status> {
+    ) -> Reply<v1::PluginPrivilegesResponse> {
         let v1::PluginPrivilegesRequest { remote, credentials } = request.into_inner();
         let privileges = self.plugins.privileges(source(remote, credentials)).await;
         Ok(Response::new(v1::PluginPrivilegesResponse { privileges: privileges.map_err(status)? }))
@@ -88,7 +90,7 @@ impl PluginService for PluginApi {
     async fn install(
         &self,
         request: Request<v1::InstallPluginRequest>,
-    ) -> Result<Response<Self::InstallStream>, Status> {
+    ) -> Reply<Self::InstallStream> {
         let v1::InstallPluginRequest { remote, credentials, privileges, alias, settings } =
             request.into_inner();
         let (plugins, source) = (self.plugins.clone(), source(remote, credentials));
@@ -100,7 +102,7 @@ impl PluginService for PluginApi {
     async fn upgrade(
         &self,
         request: Request<v1::UpgradePluginRequest>,
-    ) -> Result<Response<Self::UpgradeStream>, Status> {
+    ) -> Reply<Self::UpgradeStream> {
         let v1::UpgradePluginRequest { remote, credentials, privileges, plugin } =
             request.into_inner();
         let (plugins, source) = (self.plugins.clone(), source(remote, credentials));
@@ -112,24 +114,18 @@ impl PluginService for PluginApi {
     async fn list(
         &self,
         request: Request<v1::ListPluginsRequest>,
-    ) -> Result<Response<v1::ListPluginsResponse>, Status> {
+    ) -> Reply<v1::ListPluginsResponse> {
         let plugins = shown_to(request.extensions(), self.plugins.list());
         Ok(Response::new(v1::ListPluginsResponse { plugins }))
     }
 
-    async fn get(
-        &self,
-        request: Request<v1::GetPluginRequest>,
-    ) -> Result<Response<v1::GetPluginResponse>, Status> {
+    async fn get(&self, request: Request<v1::GetPluginRequest>) -> Reply<v1::GetPluginResponse> {
         let plugin = self.plugins.inspect(&request.get_ref().plugin).map_err(|it| refused(&it))?;
         let plugin = Some(shown_to(request.extensions(), plugin));
         Ok(Response::new(v1::GetPluginResponse { plugin }))
     }
 
-    async fn set(
-        &self,
-        request: Request<v1::SetPluginRequest>,
-    ) -> Result<Response<v1::SetPluginResponse>, Status> {
+    async fn set(&self, request: Request<v1::SetPluginRequest>) -> Reply<v1::SetPluginResponse> {
         let request = request.into_inner();
         let (plugins, asked) = (self.plugins.clone(), request.clone());
         let set = complete(async move {
@@ -141,7 +137,7 @@ impl PluginService for PluginApi {
     async fn enable(
         &self,
         request: Request<v1::EnablePluginRequest>,
-    ) -> Result<Response<v1::EnablePluginResponse>, Status> {
+    ) -> Reply<v1::EnablePluginResponse> {
         let request = request.into_inner();
         let (plugins, name) = (self.plugins.clone(), request.plugin.clone());
         let seconds = u64::from(request.timeout_seconds);
@@ -155,7 +151,7 @@ impl PluginService for PluginApi {
     async fn disable(
         &self,
         request: Request<v1::DisablePluginRequest>,
-    ) -> Result<Response<v1::DisablePluginResponse>, Status> {
+    ) -> Reply<v1::DisablePluginResponse> {
         let request = request.into_inner();
         let (plugins, asked) = (self.plugins.clone(), request.clone());
         let disable = complete(async move {
@@ -167,7 +163,7 @@ impl PluginService for PluginApi {
     async fn remove(
         &self,
         request: Request<v1::RemovePluginRequest>,
-    ) -> Result<Response<v1::RemovePluginResponse>, Status> {
+    ) -> Reply<v1::RemovePluginResponse> {
         let request = request.into_inner();
         let (plugins, asked) = (self.plugins.clone(), request.clone());
         let remove = complete(async move {

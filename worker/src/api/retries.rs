@@ -12,6 +12,7 @@ use tonic::Status;
 use weft_model::Rejected;
 use weft_proto::{Message, convert::status::refused};
 
+use super::internal;
 use super::own::named;
 
 const ANSWERS_MAX: usize = 1_024;
@@ -47,7 +48,7 @@ impl RetryCache {
         let answer = self.answer(id, request)?;
         let call = || async { Ok::<_, Status>(call.await?.encode_to_vec()) };
         let bytes = answer.get_or_try_init(call).await?;
-        A::decode(bytes.as_slice()).map_err(|error| Status::internal(error.to_string()))
+        A::decode(bytes.as_slice()).map_err(internal)
     }
 
     fn answer<Q: Message>(&self, id: &str, request: &Q) -> Result<Arc<OnceCell<Vec<u8>>>, Status> {

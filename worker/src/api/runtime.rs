@@ -16,13 +16,11 @@ use weft_proto::{
 };
 use weft_worker_runtime::{CopyAction, Copying};
 
-use super::{RetryCache, Sources, containers::run_detached, refusal::status};
+use super::{Reply, RetryCache, Sources, containers::run_detached, internal, refusal::status};
 use crate::{plugins::volumes::VolumeDrivers, worker::Worker};
 
 /// Maximum size of a part of an archive: the capacity of a pipe.
 const PART: usize = 64 << 10;
-
-type Answer<T> = Result<Response<T>, Status>;
 
 pub struct RuntimeApi {
     sources: Sources,
@@ -40,7 +38,7 @@ impl RuntimeApi {
         &self,
         request: &v1::PauseContainerRequest,
         paused: bool,
-    ) -> Answer<v1::PauseContainerResponse> {
+    ) -> Reply<v1::PauseContainerResponse> {
         let change = async {
             let found = self.sources.find_container(&request.container).await?;
             self.sources.embedded()?.set_paused(&found.id, paused).await.map_err(status)?;
@@ -68,21 +66,21 @@ impl RuntimeService for RuntimeApi {
     async fn pause(
         &self,
         request: Request<v1::PauseContainerRequest>,
-    ) -> Answer<v1::PauseContainerResponse> {
+    ) -> Reply<v1::PauseContainerResponse> {
         self.set_paused(request.get_ref(), true).await
     }
 
     async fn unpause(
         &self,
         request: Request<v1::PauseContainerRequest>,
-    ) -> Answer<v1::PauseContainerResponse> {
+    ) -> Reply<v1::PauseContainerResponse> {
         self.set_paused(request.get_ref(), false).await
     }
 
     async fn rename(
         &self,
         request: Request<v1::RenameContainerRequest>,
-    ) -> Answer<v1::RenameContainerResponse> {
+    ) -> Reply<v1::RenameContainerResponse> {
         let request = request.get_ref();
         let rename = async {
             let (local, own) = self.sources.require_own(&request.container).await?;
@@ -96,7 +94,7 @@ impl RuntimeService for RuntimeApi {
     async fn update(
         &self,
         request: Request<v1::UpdateContainerRequest>,
-    ) -> Answer<v1::UpdateContainerResponse> {
+    ) -> Reply<v1::UpdateContainerResponse> {
         let request = request.get_ref();
         let update = async {
             let (local, own) = self.sources.require_own(&request.container).await?;
@@ -107,29 +105,27 @@ impl RuntimeService for RuntimeApi {
         self.retries.once(&request.request_id, request, update).await.map(Response::new)
     }
 
-    async fn top(&self, request: Request<v1::TopRequest>) -> Answer<v1::TopResponse> {
+    async fn top(&self, request: Request<v1::TopRequest>) -> Reply<v1::TopResponse> {
         let v1::TopRequest { container, ps_args } = request.into_inner();
         let found = self.sources.find_container(&container).await?;
         let pids = self.sources.embedded()?.processes(&found.id).map_err(status)?;
         blocking(move || top::table(&pids, &ps_args)).await?.map(Response::new)
     }
 
-    async fn stats(&self, request: Request<v1::StatsRequest>) -> Answer<v1::StatsResponse> {
+    async fn stats(&self, request: Request<v1::StatsRequest>) -> Reply<v1::StatsResponse> {
         let chosen = stats::choose(&self.sources, &request.get_ref().containers).await?;
         let runtime = self.sources.embedded()?.clone();
         let stats = blocking(move || stats::measure(&runtime, chosen)).await?;
         Ok(Response::new(v1::StatsResponse { stats }))
     }
 
-    async fn stat_path(&self, request: Request<v1::ContainerPath>) -> Answer<v1::PathStat> {
+    async fn stat_path(&self, request: Request<v1::ContainerPath>) -> Reply<v1::PathStat> {
         let copying = self.copy(CopyAction::Stat, request.into_inner()).await?;
         let bytes = copying.finish().await.map_err(status)?;
-        v1::PathStat::decode(&bytes[..])
-            .map(Response::new)
-            .map_err(|error| Status::internal(error.to_string()))
+        v1::PathStat::decode(&bytes[..]).map(Response::new).map_err(internal)
     }
 
-    async fn copy_from(&self, request: Request<v1::ContainerPath>) -> Answer<Self::CopyFromStream> {
+    async fn copy_from(&self, request: Request<v1::ContainerPath>) -> Reply<Self::CopyFromStream> {
         let copying = self.copy(CopyAction::Pack, request.into_inner()).await?;
         Ok(Response::new(stream::try_unfold(copying, next_part).boxed()))
     }
@@ -137,7 +133,7 @@ impl RuntimeService for RuntimeApi {
     async fn copy_to(
         &self,
         request: Request<Streaming<v1::CopyToRequest>>,
-    ) -> Answer<v1::CopyToResponse> {
+    ) -> Reply<v1::CopyToResponse> {
         let mut parts = request.into_inner();
         let mut part = parts.message().await?;
         let directory = part.as_mut().and_then(|first| first.directory.take()).unwrap_or_default();
@@ -168,5 +164,5 @@ async fn next_part(
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| Status::internal(error.to_string()))
+    tokio::task::spawn_blocking(work).await.map_err(internal)
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Request, Response};
 use weft_model::spec::{Field, Invalid};
 use weft_proto::{
     convert::status::{hinted, invalid},
@@ -11,14 +11,12 @@ use weft_proto::{
 use weft_worker_runtime::Phase;
 
 use super::Sources;
+use super::{Reply, internal};
 use crate::{diagnostics::trace::Trace, network::desired::AssignmentIndex};
 
 #[tonic::async_trait]
 impl TraceService for Sources {
-    async fn trace(
-        &self,
-        request: Request<TraceRequest>,
-    ) -> Result<Response<TraceResponse>, Status> {
+    async fn trace(&self, request: Request<TraceRequest>) -> Reply<TraceResponse> {
         let TraceRequest { container, destination, port, ipv6 } = request.into_inner();
         let port = u16::try_from(port)
             .map_err(|_| invalid(&Invalid::new(Field::TracedPort, port, "at most 65535")))?;
@@ -34,7 +32,7 @@ impl TraceService for Sources {
             let assigned = AssignmentIndex::new(&assignments);
             Trace { netns, etc, assigned, port, ipv6 }.run(&destination)
         });
-        let hops = hops.await.map_err(|error| Status::internal(error.to_string()))?;
+        let hops = hops.await.map_err(internal)?;
         Ok(Response::new(TraceResponse { hops }))
     }
 }

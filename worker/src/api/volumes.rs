@@ -15,7 +15,7 @@ use weft_proto::{
 use weft_worker_runtime::chain;
 use weft_worker_runtime::volumes::{self, Error, Volume};
 
-use super::{RetryCache, Sources};
+use super::{Reply, RetryCache, Sources, internal};
 use crate::plugins::volumes::{Details, Error as DriverError, Listed, VolumeDrivers};
 use crate::usage::{Usage, Use};
 use crate::worker::Worker;
@@ -45,7 +45,7 @@ impl VolumeApi {
     ) -> Result<T, Status> {
         let volumes = volumes::Volumes::new(&self.sources.state_dir);
         let done = tokio::task::spawn_blocking(move || work(&volumes)).await;
-        done.map_err(|error| Status::internal(error.to_string()))?.map_err(status)
+        done.map_err(internal)?.map_err(status)
     }
 
     /// Returns the names of the volumes that are bound to this node.
@@ -128,7 +128,7 @@ impl VolumeService for VolumeApi {
     async fn create(
         &self,
         request: Request<v1::CreateVolumeRequest>,
-    ) -> Result<Response<v1::CreateVolumeResponse>, Status> {
+    ) -> Reply<v1::CreateVolumeResponse> {
         let request = request.into_inner();
         let v1::CreateVolumeRequest { mut name, mut labels, options, driver, .. } = request.clone();
         if name.is_empty() {
@@ -155,7 +155,7 @@ impl VolumeService for VolumeApi {
     async fn list(
         &self,
         request: Request<v1::ListVolumesRequest>,
-    ) -> Result<Response<v1::ListVolumesResponse>, Status> {
+    ) -> Reply<v1::ListVolumesResponse> {
         let sizes = if request.get_ref().sizes { Sizes::Count } else { Sizes::Skip };
         let recorded = self.blocking(volumes::Volumes::list).await?;
         let Listed { volumes, warnings } = self.drivers.list(recorded).await;
@@ -171,10 +171,7 @@ impl VolumeService for VolumeApi {
         Ok(Response::new(v1::ListVolumesResponse { volumes, warnings }))
     }
 
-    async fn get(
-        &self,
-        request: Request<v1::GetVolumeRequest>,
-    ) -> Result<Response<v1::GetVolumeResponse>, Status> {
+    async fn get(&self, request: Request<v1::GetVolumeRequest>) -> Reply<v1::GetVolumeResponse> {
         let (_, caller, v1::GetVolumeRequest { name }) = request.into_parts();
         let recorded = name.clone();
         let get = move |volumes: &volumes::Volumes| {
@@ -196,7 +193,7 @@ impl VolumeService for VolumeApi {
     async fn remove(
         &self,
         request: Request<v1::RemoveVolumeRequest>,
-    ) -> Result<Response<v1::RemoveVolumeResponse>, Status> {
+    ) -> Reply<v1::RemoveVolumeResponse> {
         let request = request.into_inner();
         let remove = async {
             match self.remove_one(&request.name, request.force).await? {
@@ -212,7 +209,7 @@ impl VolumeService for VolumeApi {
     async fn prune(
         &self,
         request: Request<v1::PruneVolumesRequest>,
-    ) -> Result<Response<v1::PruneVolumesResponse>, Status> {
+    ) -> Reply<v1::PruneVolumesResponse> {
         let request = request.into_inner();
         let prune = self.remove_unused(request.all);
         self.retries.once(&request.request_id, &request, prune).await.map(Response::new)
