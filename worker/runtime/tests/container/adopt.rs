@@ -1,39 +1,17 @@
 //! Tests of containers that survive their daemon, and of leftovers.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use tokio::io::AsyncReadExt;
 use weft_worker_runtime::{Error, Phase, Runtime};
 
-use crate::lab::{Lab, block_on, eventually, helper};
-
-/// Starts a daemon in a process of its own, which has finished the step `upto`.
-fn daemon(lab: &Lab, upto: &str, script: &str) -> Child {
-    let mut child = Command::new(helper())
-        .args([lab.run_dir(), lab.state_dir(), lab.rootfs()])
-        .args([lab.id("a").as_str(), upto, "sh", "-c", script])
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("spawn");
-    let mut line = String::new();
-    let out = child.stdout.take().expect("piped");
-    BufReader::new(out).read_line(&mut line).expect("read");
-    assert_eq!(line, "done\n");
-    child
-}
-
-fn kill_9(mut child: Child) {
-    child.kill().expect("kill");
-    child.wait().expect("wait");
-}
+use crate::lab::{Lab, eventually, helper, kill_9};
 
 #[test]
 fn container_survives_its_daemon() {
-    let lab = Lab::new("adopt");
-    block_on(async {
+    Lab::test("adopt", async |lab| {
         let go = "until test -e /go; do sleep 0.02; done; echo went; exit 5";
-        kill_9(daemon(&lab, "start", go));
+        lab.crash_daemon_after("start", go);
         let id = lab.id("a");
         let found = lab.embedded.list().await.expect("list");
         assert_eq!(found.len(), 1);
@@ -56,9 +34,8 @@ fn container_survives_its_daemon() {
 
 #[test]
 fn exit_code_is_known_after_an_end_without_a_daemon() {
-    let lab = Lab::new("missed");
-    block_on(async {
-        kill_9(daemon(&lab, "start", "exit 9"));
+    Lab::test("missed", async |lab| {
+        lab.crash_daemon_after("start", "exit 9");
         let status = lab.state_dir().join("containers").join(lab.id("a").as_str()).join("status");
         eventually("the exit is on the disk", || {
             std::fs::read_to_string(&status).is_ok_and(|t| t.contains("phase=exited"))
@@ -67,11 +44,7 @@ fn exit_code_is_known_after_an_end_without_a_daemon() {
         let found = lab.embedded.list().await.expect("list");
         assert!(matches!(&found[0].status.phase, Phase::Exited(e) if e.code == 9));
         // Without the shim, the exit code is still known.
-        nix::sys::signal::kill(
-            nix::unistd::Pid::from_raw(found[0].status.shim_pid),
-            nix::sys::signal::Signal::SIGKILL,
-        )
-        .expect("kill");
+        kill_9(found[0].status.shim_pid);
         eventually("the shim is gone", || lab.processes().is_empty()).await;
         let found = lab.reopen().list().await.expect("list");
         assert!(matches!(&found[0].status.phase, Phase::Exited(e) if e.code == 9));
@@ -81,9 +54,8 @@ fn exit_code_is_known_after_an_end_without_a_daemon() {
 
 #[test]
 fn next_daemon_can_start_a_created_container() {
-    let lab = Lab::new("half");
-    block_on(async {
-        kill_9(daemon(&lab, "create", "exit 4"));
+    Lab::test("half", async |lab| {
+        lab.crash_daemon_after("create", "exit 4");
         let id = lab.id("a");
         assert_eq!(lab.embedded.list().await.expect("list")[0].status.phase, Phase::Created);
         lab.embedded.start(&id).await.expect("start");
@@ -93,13 +65,10 @@ fn next_daemon_can_start_a_created_container() {
 
 #[test]
 fn container_dies_with_its_shim() {
-    let lab = Lab::new("shimdeath");
-    block_on(async {
+    Lab::test("shimdeath", async |lab| {
         let mut ended = lab.embedded.ended();
-        let (id, pid) = lab.started(lab.config("a", &["sleep", "1000"])).await;
-        let shim = lab.embedded.status(&id).await.expect("status").shim_pid;
-        let kill = nix::sys::signal::Signal::SIGKILL;
-        nix::sys::signal::kill(nix::unistd::Pid::from_raw(shim), kill).expect("kill");
+        let (id, pid) = lab.sleeper().await;
+        kill_9(lab.embedded.status(&id).await.expect("status").shim_pid);
         let told = ended.recv().await.expect("told");
         assert!(matches!(told.phase, Phase::Failed { .. }), "{told:?}");
         eventually("the container is dead", || {
@@ -117,8 +86,7 @@ fn container_dies_with_its_shim() {
 /// A daemon that dies between any two steps of `create` leaves only a part of a container's files.
 #[test]
 fn partly_created_containers_can_be_listed_and_removed() {
-    let lab = Lab::new("parts");
-    block_on(async {
+    Lab::test("parts", async |lab| {
         let id = lab.id("a");
         let state = lab.state_dir().join("containers").join(id.as_str());
         let run = lab.run_dir().join("containers").join(id.as_str());
@@ -134,14 +102,12 @@ fn partly_created_containers_can_be_listed_and_removed() {
                 std::fs::create_dir_all(run.join("bundle")).expect("mkdir");
             },
             // Died before the start: a configuration, a socket without a shim, cgroups.
-            &|| kill_9(daemon(&lab, "create", "true")),
+            &|| lab.crash_daemon_after("create", "true"),
         ];
         for (n, part) in parts.iter().enumerate() {
             part();
             if n == 4 {
-                let pid = lab.reopen().status(&id).await.expect("status").shim_pid;
-                let kill = nix::sys::signal::Signal::SIGKILL;
-                nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), kill).expect("kill");
+                kill_9(lab.reopen().status(&id).await.expect("status").shim_pid);
                 eventually("the shim is gone", || lab.processes().is_empty()).await;
             }
             let found = lab.embedded.list().await.expect("list");
@@ -160,8 +126,7 @@ fn partly_created_containers_can_be_listed_and_removed() {
 #[test]
 fn leftovers_of_a_killed_daemon_can_be_removed() {
     const KILLS: u32 = 40;
-    let lab = Lab::new("anytime");
-    block_on(async {
+    Lab::test("anytime", async |lab| {
         for n in 0..KILLS {
             let id = lab.id(&n.to_string());
             let mut child = Command::new(helper())
@@ -190,10 +155,9 @@ fn leftovers_of_a_killed_daemon_can_be_removed() {
 
 #[test]
 fn dns_query_waits_for_the_next_daemon() {
-    let lab = Lab::new("query");
-    block_on(async {
+    Lab::test("query", async |lab| {
         let id = lab.id("a");
-        kill_9(daemon(&lab, "start", "sleep 1000"));
+        lab.crash_daemon_after("start", "sleep 1000");
         let status = lab.embedded.status(&id).await.expect("status");
         let to = ("127.0.0.11", status.dns_port.expect("a port"));
         let netns =

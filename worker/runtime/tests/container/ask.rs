@@ -2,13 +2,12 @@
 
 use std::fs;
 
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::mount::{MsFlags, mount};
 use weft_worker_runtime::{
-    Access, ContainerConfig, Error, ExecConfig, ExecIo, Missing, Mount, NetNamespace, Runtime,
-    Terminal, Ulimit,
+    Access, Error, ExecConfig, Missing, Mount, NetNamespace, Runtime, Ulimit,
 };
 
-use crate::lab::{Lab, block_on, eventually};
+use crate::lab::{Lab, Mounted, bind, block_on, command, eventually};
 
 fn with_users(lab: &Lab) {
     let etc = lab.rootfs().join("etc");
@@ -19,9 +18,8 @@ fn with_users(lab: &Lab) {
 
 #[test]
 fn user_is_looked_up_in_the_container() {
-    let lab = Lab::new("user");
-    with_users(&lab);
-    block_on(async {
+    Lab::test("user", async |lab| {
+        with_users(lab);
         let script =
             "id; echo $HOME; grep -E '^Cap(Eff|Prm)' /proc/self/status; echo out >/dev/stdout";
         for (n, (user, said, home)) in [
@@ -42,37 +40,12 @@ fn user_is_looked_up_in_the_container() {
         }
         let mut config = lab.shell("bad", "true");
         config.spec.user = "nosuch".into();
-        let id = config.id.clone();
-        lab.embedded.create(config).await.expect("create");
+        let id = lab.created(config).await;
         let error = lab.embedded.start(&id).await.expect_err("nobody");
         assert_eq!(error.exit_code(), 126, "{error}");
         let words = "unable to find user nosuch: no matching entries in passwd file";
         assert!(error.to_string().contains(words), "{error}");
     });
-}
-
-async fn exec(
-    lab: &Lab,
-    config: &ContainerConfig,
-    user: &str,
-    script: &str,
-) -> Result<String, Error> {
-    let exec = ExecConfig {
-        args: ["sh", "-c", script].map(str::to_owned).to_vec(),
-        env: Vec::new(),
-        cwd: None,
-        terminal: Terminal::No,
-        stdin: true,
-        user: user.into(),
-        privileged: false,
-        supervised: false,
-    };
-    let mut session = lab.embedded.exec(&config.id, exec).await?;
-    let ExecIo::Pipes { stdout, .. } = &mut session.io else { panic!("a terminal") };
-    let mut text = String::new();
-    tokio::io::AsyncReadExt::read_to_string(stdout, &mut text).await.expect("read");
-    session.wait().await.expect("wait");
-    Ok(text)
 }
 
 #[test]
@@ -85,31 +58,26 @@ fn exec_uses_the_containers_user_by_default() {
         config.spec.ulimits = vec![Ulimit { name: "nofile".into(), soft: 100, hard: 200 }];
         lab.started(config.clone()).await;
         let script = "id -u; echo $HOME; ulimit -n; echo x >/dev/stdout";
-        assert_eq!(exec(&lab, &config, "", script).await.expect("own"), "33\n/var/www\n100\nx\n");
-        assert_eq!(exec(&lab, &config, "0", script).await.expect("root"), "0\n/root\n100\nx\n");
-        let error = exec(&lab, &config, "nosuch", script).await.expect_err("nobody");
+        assert_eq!(
+            lab.exec_shell(&config.id, "", script).await.expect("own"),
+            "33\n/var/www\n100\nx\n"
+        );
+        assert_eq!(
+            lab.exec_shell(&config.id, "0", script).await.expect("root"),
+            "0\n/root\n100\nx\n"
+        );
+        let error = lab.exec_shell(&config.id, "nosuch", script).await.expect_err("nobody");
         assert_eq!(error.exit_code(), 126, "{error}");
-        let mut privileged = ExecConfig {
-            args: vec!["true".into()],
-            env: Vec::new(),
-            cwd: None,
-            terminal: Terminal::No,
-            stdin: true,
-            user: String::new(),
-            privileged: true,
-            supervised: false,
-        };
-        let refused = lab.embedded.exec(&config.id, privileged.clone()).await;
+        let privileged = ExecConfig { privileged: true, ..command(&["true"]) };
+        let refused = lab.embedded.exec(&config.id, privileged).await;
         assert!(matches!(refused, Err(Error::PrivilegedExec { .. })));
-        privileged.privileged = false;
-        assert!(lab.embedded.exec(&config.id, privileged).await.is_ok());
+        assert!(lab.embedded.exec(&config.id, command(&["true"])).await.is_ok());
     });
 }
 
 #[test]
 fn privileged_container_is_unrestricted() {
-    let lab = Lab::new("priv");
-    block_on(async {
+    Lab::test("priv", async |lab| {
         let script = "grep -E '^(CapEff|CapBnd|Seccomp:|NoNewPrivs)' /proc/self/status; \
                       mount -t tmpfs x /tmp && echo mounted; test -w /proc/sys/kernel/hostname && echo sys; \
                       grep -c ' /proc/sys ' /proc/self/mountinfo; grep ' /sys ' /proc/self/mountinfo; \
@@ -129,8 +97,7 @@ fn privileged_container_is_unrestricted() {
 
 #[test]
 fn init_reaps_orphans_and_forwards_signals() {
-    let lab = Lab::new("init");
-    block_on(async {
+    Lab::test("init", async |lab| {
         let script = "cat /proc/1/comm; echo $$; trap 'exit 7' USR1; (sleep 0.01 &); echo ready; \
                       while :; do sleep 0.02; done";
         let mut config = lab.shell("a", script);
@@ -161,8 +128,7 @@ fn init_reaps_orphans_and_forwards_signals() {
         {
             let mut config = lab.config(&n.to_string(), args);
             config.spec.init = true;
-            let id = config.id.clone();
-            lab.embedded.create(config).await.expect("create");
+            let id = lab.created(config).await;
             let started = lab.embedded.start(&id).await;
             assert_eq!(started.is_err(), code == 127, "{started:?}");
             assert_eq!(lab.embedded.wait(&id).await.expect("wait").code, code, "{args:?}");
@@ -172,8 +138,7 @@ fn init_reaps_orphans_and_forwards_signals() {
 
 #[test]
 fn tmpfs_and_ulimits_are_applied() {
-    let lab = Lab::new("tmpfs");
-    block_on(async {
+    Lab::test("tmpfs", async |lab| {
         let mut config =
             lab.shell("a", "grep ' /t ' /proc/mounts; ls -ld /t; ulimit -n; ulimit -Hn");
         let (size, mode) = (Some(64 << 10), Some(0o700));
@@ -193,45 +158,29 @@ fn tmpfs_and_ulimits_are_applied() {
     });
 }
 
-/// A mount that is removed when dropped.
-struct Mounted(std::path::PathBuf);
-
-impl Drop for Mounted {
-    fn drop(&mut self) {
-        umount2(&self.0, MntFlags::MNT_DETACH).expect("umount");
-    }
-}
-
 #[test]
 fn bind_mounts_of_files_missing_sources_and_recursive_read_only() {
-    let lab = Lab::new("bind");
-    let at = |name: &str| lab.dir.path().join(name);
-    fs::create_dir_all(at("outer/inner")).expect("mkdir");
-    let none = None::<&str>;
-    mount(Some("tmpfs"), &at("outer/inner"), Some("tmpfs"), MsFlags::empty(), none).expect("tmpfs");
-    let mounted = Mounted(at("outer/inner"));
-    fs::write(at("file"), "text\n").expect("write");
-    block_on(async {
-        let bind = |source: &str, target: &str, access, missing| Mount::Bind {
-            source: at(source).to_string_lossy().into_owned(),
-            target: target.into(),
-            access,
-            missing,
-            propagation: Default::default(),
-        };
+    Lab::test("bind", async |lab| {
+        let at = |name: &str| lab.dir.path().join(name);
+        fs::create_dir_all(at("outer/inner")).expect("mkdir");
+        let none = None::<&str>;
+        mount(Some("tmpfs"), &at("outer/inner"), Some("tmpfs"), MsFlags::empty(), none)
+            .expect("tmpfs");
+        let mounted = Mounted(at("outer/inner"));
+        fs::write(at("file"), "text\n").expect("write");
         let mut config =
             lab.shell("a", "cat /f; touch /ro/x /ro/inner/x; echo $?; touch /new/x; echo $?");
         config.spec.mounts = vec![
-            bind("file", "/f", Access::ReadOnly, Missing::Refuse),
-            bind("outer", "/ro", Access::ReadOnly, Missing::Refuse),
-            bind("made/deep", "/new", Access::ReadWrite, Missing::Make),
+            bind(at("file"), "/f", Access::ReadOnly, Missing::Refuse),
+            bind(at("outer"), "/ro", Access::ReadOnly, Missing::Refuse),
+            bind(at("made/deep"), "/new", Access::ReadWrite, Missing::Make),
         ];
         let (_, out, err) = lab.run(config).await;
         assert_eq!(out, "text\n1\n0\n", "{err}");
         assert_eq!(err.matches("Read-only file system").count(), 2, "{err}");
         assert!(at("made/deep/x").exists() && !at("outer/inner/x").exists());
         let mut config = lab.shell("b", "true");
-        config.spec.mounts = vec![bind("nowhere", "/x", Access::ReadWrite, Missing::Refuse)];
+        config.spec.mounts = vec![bind(at("nowhere"), "/x", Access::ReadWrite, Missing::Refuse)];
         let error = lab.embedded.create(config).await.expect_err("refused");
         let words = "invalid mount config for type \"bind\": bind source path does not exist: ";
         assert_eq!(error.to_string(), format!("{words}{}", at("nowhere").display()));
@@ -243,8 +192,7 @@ fn bind_mounts_of_files_missing_sources_and_recursive_read_only() {
 
 #[test]
 fn joined_namespace_outlives_its_owner() {
-    let lab = Lab::new("join");
-    block_on(async {
+    Lab::test("join", async |lab| {
         let owner = lab.config("owner", &["sleep", "1000"]);
         let created = lab.embedded.create(owner).await.expect("create");
         let owner = lab.id("owner");

@@ -1,15 +1,11 @@
 //! Tests of clients attached to a container's main process.
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
 use weft_worker_runtime::{
-    AttachConfig, AttachOutput, AttachRecord, AttachSession, ContainerConfig, ContainerId, Error,
-    OutputStream, Runtime, WindowSize,
+    AttachConfig, AttachOutput, AttachRecord, AttachSession, ContainerId, Error, OutputStream,
+    Runtime, WindowSize,
 };
 
-use crate::lab::{Lab, block_on, eventually};
+use crate::lab::{Lab, eventually, kill_9};
 
 const OUTPUT: AttachConfig = AttachConfig { stdin: false, stdout: true, stderr: true, size: None };
 const ALL: AttachConfig = AttachConfig { stdin: true, ..OUTPUT };
@@ -47,20 +43,13 @@ async fn until(output: &mut AttachOutput, text: &str) -> String {
     seen
 }
 
-async fn created(lab: &Lab, config: ContainerConfig) -> ContainerId {
-    let id = config.id.clone();
-    lab.embedded.create(config).await.expect("create");
-    id
-}
-
 #[test]
 fn client_attached_before_the_start_gets_all_output() {
-    let lab = Lab::new("attach");
-    block_on(async {
+    Lab::test("attach", async |lab| {
         for n in 0..5 {
             let script = "echo first; echo err >&2; seq 1 20000; printf last";
-            let id = created(&lab, lab.shell(&n.to_string(), script)).await;
-            let clients = [attached(&lab, &id, OUTPUT).await, attached(&lab, &id, OUTPUT).await];
+            let id = lab.created(lab.shell(&n.to_string(), script)).await;
+            let clients = [attached(lab, &id, OUTPUT).await, attached(lab, &id, OUTPUT).await];
             lab.embedded.start(&id).await.expect("start");
             let numbers: String = (1..=20000).map(|n| format!("{n}\n")).collect();
             for client in clients {
@@ -78,10 +67,9 @@ fn client_attached_before_the_start_gets_all_output() {
 
 #[test]
 fn only_requested_streams_are_sent() {
-    let lab = Lab::new("attachone");
-    block_on(async {
-        let id = created(&lab, lab.shell("a", "echo out; echo err >&2")).await;
-        let client = attached(&lab, &id, AttachConfig { stdout: false, ..OUTPUT }).await;
+    Lab::test("attachone", async |lab| {
+        let id = lab.created(lab.shell("a", "echo out; echo err >&2")).await;
+        let client = attached(lab, &id, AttachConfig { stdout: false, ..OUTPUT }).await;
         lab.embedded.start(&id).await.expect("start");
         let (out, err, _) = all(client.output).await;
         assert_eq!((out.as_slice(), err.as_slice()), (b"".as_slice(), b"err\n".as_slice()));
@@ -90,12 +78,11 @@ fn only_requested_streams_are_sent() {
 
 #[test]
 fn input_and_its_end_are_forwarded() {
-    let lab = Lab::new("feed");
-    block_on(async {
+    Lab::test("feed", async |lab| {
         let mut config = lab.shell("a", "cat; echo end");
         (config.spec.open_stdin, config.stdin_once) = (true, true);
-        let id = created(&lab, config).await;
-        let AttachSession { output, stdin, .. } = attached(&lab, &id, ALL).await;
+        let id = lab.created(config).await;
+        let AttachSession { output, stdin, .. } = attached(lab, &id, ALL).await;
         let mut stdin = stdin.expect("an input");
         // More than all buffers hold, so that both directions must work at the same time.
         let text = "0123456789abcdef".repeat(64 << 10);
@@ -109,8 +96,8 @@ fn input_and_its_end_are_forwarded() {
         assert_eq!(lost, 0);
         assert!(out == format!("{text}end\n").as_bytes(), "{} bytes", out.len());
         // Without an open input, clients get none.
-        let id = created(&lab, lab.shell("b", "cat; echo end")).await;
-        let client = attached(&lab, &id, ALL).await;
+        let id = lab.created(lab.shell("b", "cat; echo end")).await;
+        let client = attached(lab, &id, ALL).await;
         assert!(client.stdin.is_none());
         lab.embedded.start(&id).await.expect("start");
         assert_eq!(all(client.output).await.0, b"end\n");
@@ -119,13 +106,12 @@ fn input_and_its_end_are_forwarded() {
 
 #[test]
 fn shared_input_stays_open_after_a_client() {
-    let lab = Lab::new("keepin");
-    block_on(async {
+    Lab::test("keepin", async |lab| {
         let mut config = lab.shell("a", "while read a; do echo got $a; done");
         config.spec.open_stdin = true;
         let (id, _) = lab.started(config).await;
         for name in ["one", "two"] {
-            let mut client = attached(&lab, &id, ALL).await;
+            let mut client = attached(lab, &id, ALL).await;
             let mut stdin = client.stdin.take().expect("an input");
             stdin.write_all(format!("{name}\n").as_bytes()).await.expect("fed");
             drop(stdin);
@@ -137,13 +123,12 @@ fn shared_input_stays_open_after_a_client() {
 
 #[test]
 fn slow_client_slows_the_container_down_and_gets_all_output() {
-    let lab = Lab::new("slow");
-    block_on(async {
+    Lab::test("slow", async |lab| {
         // Far more than the log keeps.
         let mut config = lab.shell("a", "head -c 5000000 /dev/zero; echo end >&2");
         config.spec.log.options.insert("max-size".into(), "100k".into());
-        let id = created(&lab, config).await;
-        let slow = attached(&lab, &id, OUTPUT).await;
+        let id = lab.created(config).await;
+        let slow = attached(lab, &id, OUTPUT).await;
         let pid = lab.embedded.start(&id).await.expect("start");
         waits_for_its_reader(pid).await;
         let (out, err, lost) = all(slow.output).await;
@@ -165,12 +150,11 @@ async fn waits_for_its_reader(pid: i32) {
 
 #[test]
 fn output_outlives_the_container_and_a_deaf_client_holds_up_no_removal() {
-    let lab = Lab::new("parting");
-    block_on(async {
+    Lab::test("parting", async |lab| {
         let mut config = lab.shell("a", "yes; true");
         config.spec.open_stdin = true;
-        let id = created(&lab, config).await;
-        let AttachSession { output, stdin, .. } = attached(&lab, &id, ALL).await;
+        let id = lab.created(config).await;
+        let AttachSession { output, stdin, .. } = attached(lab, &id, ALL).await;
         let pid = lab.embedded.start(&id).await.expect("start");
         // More than the process's pipe holds, so that the shim leaves input unread.
         stdin.expect("an input").write_all(&[0; 100_000]).await.expect("fed");
@@ -186,12 +170,10 @@ fn output_outlives_the_container_and_a_deaf_client_holds_up_no_removal() {
 
 #[test]
 fn client_learns_that_its_output_is_cut_when_the_shim_dies() {
-    let lab = Lab::new("cutoff");
-    block_on(async {
+    Lab::test("cutoff", async |lab| {
         let (id, _) = lab.started(lab.shell("a", "exec sleep 1000")).await;
-        let mut client = attached(&lab, &id, OUTPUT).await;
-        let shim = lab.embedded.status(&id).await.expect("status").shim_pid;
-        kill(Pid::from_raw(shim), Signal::SIGKILL).expect("kill");
+        let mut client = attached(lab, &id, OUTPUT).await;
+        kill_9(lab.embedded.status(&id).await.expect("status").shim_pid);
         let end = client.output.next().await.expect("an error").expect_err("no record");
         assert_eq!(end.kind(), std::io::ErrorKind::UnexpectedEof);
     });
@@ -199,21 +181,20 @@ fn client_learns_that_its_output_is_cut_when_the_shim_dies() {
 
 #[test]
 fn main_process_has_a_terminal() {
-    let lab = Lab::new("maintty");
-    block_on(async {
+    Lab::test("maintty", async |lab| {
         let script =
             "tty; stty size; echo $TERM; read a; stty size; echo got $a; echo e >&2; exit 4";
         let mut config = lab.shell("a", script);
         (config.spec.tty, config.spec.open_stdin, config.stdin_once) = (true, true, true);
-        let id = created(&lab, config).await;
+        let id = lab.created(config).await;
         let size = Some(WindowSize { rows: 30, columns: 90 });
-        let mut client = attached(&lab, &id, AttachConfig { size, ..ALL }).await;
+        let mut client = attached(lab, &id, AttachConfig { size, ..ALL }).await;
         lab.embedded.start(&id).await.expect("start");
         let seen = until(&mut client.output, "xterm").await;
         assert!(seen.contains("/dev/pts/0") && seen.contains("30 90"), "{seen}");
         // Closing one client's input does not close the terminal's.
         drop(client.stdin.take());
-        let mut second = attached(&lab, &id, ALL).await;
+        let mut second = attached(lab, &id, ALL).await;
         let terminal = second.terminal.take().expect("a terminal");
         terminal.resize(WindowSize { rows: 40, columns: 100 }).await.expect("resize");
         second.stdin.as_mut().expect("an input").write_all(b"hello\n").await.expect("write");
@@ -228,14 +209,13 @@ fn main_process_has_a_terminal() {
 
 #[test]
 fn control_c_reaches_the_main_process_with_and_without_init() {
-    let lab = Lab::new("mainctrlc");
-    block_on(async {
+    Lab::test("mainctrlc", async |lab| {
         for (name, init) in [("a", false), ("b", true)] {
             let mut config =
                 lab.shell(name, "trap 'exit 9' INT; echo ready; while :; do sleep 0.02; done");
             (config.spec.tty, config.spec.open_stdin, config.spec.init) = (true, true, init);
-            let id = created(&lab, config).await;
-            let mut client = attached(&lab, &id, ALL).await;
+            let id = lab.created(config).await;
+            let mut client = attached(lab, &id, ALL).await;
             lab.embedded.start(&id).await.expect("start");
             until(&mut client.output, "ready").await;
             client.stdin.as_mut().expect("an input").write_all(&[3]).await.expect("write");
@@ -246,13 +226,12 @@ fn control_c_reaches_the_main_process_with_and_without_init() {
 
 #[test]
 fn disconnecting_clients_do_not_affect_the_container() {
-    let lab = Lab::new("goaway");
-    block_on(async {
+    Lab::test("goaway", async |lab| {
         let mut config = lab.shell("a", "until test -e /go; do echo x; sleep 0.01; done; exit 5");
         config.spec.open_stdin = true;
         let (id, pid) = lab.started(config).await;
         for _ in 0..100 {
-            drop(attached(&lab, &id, ALL).await);
+            drop(attached(lab, &id, ALL).await);
         }
         std::fs::write(format!("/proc/{pid}/root/go"), "").expect("touch");
         assert_eq!(lab.embedded.wait(&id).await.expect("wait").code, 5);

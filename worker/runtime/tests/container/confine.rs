@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use weft_worker_runtime::{Limits, NetNamespace, Runtime};
 
-use crate::lab::{Lab, block_on};
+use crate::lab::Lab;
 
 /// Docker's default capabilities as a mask.
 const DOCKER_CAPS: u64 = 0xa804_25fb;
@@ -13,8 +13,7 @@ const CAP_MKNOD: u64 = 1 << 27;
 
 #[test]
 fn container_has_its_own_namespaces() {
-    let lab = Lab::new("ns");
-    block_on(async {
+    Lab::test("ns", async |lab| {
         let mut config = lab.shell(
             "a",
             "echo $$; hostname; cat /etc/hostname; ls /proc/self/ns >/dev/null; sleep 1000",
@@ -38,8 +37,7 @@ fn container_has_its_own_namespaces() {
 
 #[test]
 fn network_namespace_has_loopback_and_dns_sockets() {
-    let lab = Lab::new("dns");
-    block_on(async {
+    Lab::test("dns", async |lab| {
         let config = lab.shell("a", "ifconfig lo; cat /proc/net/udp /proc/net/tcp");
         let id = config.id.clone();
         let created = lab.embedded.create(config).await.expect("create");
@@ -51,9 +49,7 @@ fn network_namespace_has_loopback_and_dns_sockets() {
         );
         assert_eq!(dns.tcp.local_addr().expect("addr"), dns.udp.local_addr().expect("addr"));
         assert!(dns.port > 1024);
-        lab.embedded.start(&id).await.expect("start");
-        lab.embedded.wait(&id).await.expect("wait");
-        let (out, _) = lab.output(&id).await;
+        let (_, out, _) = lab.finish(&id).await;
         assert!(out.contains("127.0.0.1"), "{out}");
         let socket = format!("0B00007F:{:04X}", dns.port);
         assert_eq!(out.matches(&socket).count(), 2, "{out}");
@@ -74,15 +70,12 @@ fn network_namespace_has_loopback_and_dns_sockets() {
 
 #[test]
 fn capabilities_and_system_call_filter_match_docker() {
-    let lab = Lab::new("caps");
-    block_on(async {
+    Lab::test("caps", async |lab| {
         let script = "grep -E '^(Cap|NoNewPrivs|Seccomp:|SigIgn|SigBlk)' /proc/self/status; mount -t tmpfs x /tmp; \
                       echo mount $?; unshare -U true; echo unshare $?; mkdir /tmp/r; chroot / true; echo chroot $?";
         let created = lab.embedded.create(lab.shell("a", script)).await.expect("create");
         let id = lab.id("a");
-        lab.embedded.start(&id).await.expect("start");
-        lab.embedded.wait(&id).await.expect("wait");
-        let (out, err) = lab.output(&id).await;
+        let (_, out, err) = lab.finish(&id).await;
         let field = |name: &str| -> u64 {
             let line = out.lines().find(|l| l.starts_with(name)).expect(name);
             u64::from_str_radix(line.rsplit('\t').next().expect("value"), 16).expect("hex")
@@ -106,13 +99,12 @@ fn capabilities_and_system_call_filter_match_docker() {
 
 #[test]
 fn setuid_works_unless_no_new_privileges_is_set() {
-    let lab = Lab::new("setuid");
-    let su = lab.rootfs().join("bin/su");
-    fs::copy("/bin/busybox", &su).expect("copy");
-    fs::set_permissions(&su, fs::Permissions::from_mode(0o4755)).expect("chmod");
-    let passwd = "root::0:0::/root:/bin/sh\nwww:x:1000:1000::/tmp:/bin/sh\n";
-    fs::write(lab.rootfs().join("etc/passwd"), passwd).expect("write");
-    block_on(async {
+    Lab::test("setuid", async |lab| {
+        let su = lab.rootfs().join("bin/su");
+        fs::copy("/bin/busybox", &su).expect("copy");
+        fs::set_permissions(&su, fs::Permissions::from_mode(0o4755)).expect("chmod");
+        let passwd = "root::0:0::/root:/bin/sh\nwww:x:1000:1000::/tmp:/bin/sh\n";
+        fs::write(lab.rootfs().join("etc/passwd"), passwd).expect("write");
         for (forbidden, wanted) in [(false, "0\na80425fb\n"), (true, "")] {
             let script = "id -u; grep CapEff /proc/self/status | tail -c 9";
             let mut config = lab.config(&forbidden.to_string(), &["su", "-c", script, "root"]);
@@ -150,11 +142,10 @@ fn program_of_i386() -> Vec<u8> {
 #[cfg(target_arch = "x86_64")]
 #[test]
 fn programs_of_i386_run() {
-    let lab = Lab::new("i386");
-    let program = lab.rootfs().join("bin/small");
-    fs::write(&program, program_of_i386()).expect("write");
-    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("chmod");
-    block_on(async {
+    Lab::test("i386", async |lab| {
+        let program = lab.rootfs().join("bin/small");
+        fs::write(&program, program_of_i386()).expect("write");
+        fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("chmod");
         let code = lab.run(lab.config("a", &["small"])).await.0.code;
         assert_eq!(code, 42, "the kernel needs CONFIG_IA32_EMULATION for this test");
     });
@@ -162,8 +153,7 @@ fn programs_of_i386_run() {
 
 #[test]
 fn host_devices_cannot_be_opened() {
-    let lab = Lab::new("devices");
-    block_on(async {
+    Lab::test("devices", async |lab| {
         // The usual number of a virtual disk. mknod works without one.
         let script = "for d in /dev /tmp; do mknod $d/disk b 254 0; cat $d/disk >/dev/null 2>&1 && echo open $d; done; \
                       echo x >/dev/null && head -c 1 /dev/zero | wc -c; \
@@ -183,8 +173,7 @@ fn host_devices_cannot_be_opened() {
 
 #[test]
 fn kernel_files_are_masked_or_read_only() {
-    let lab = Lab::new("masked");
-    block_on(async {
+    Lab::test("masked", async |lab| {
         let script = "cat /proc/kcore | wc -c; ls /sys/firmware | wc -l; echo 1 >/proc/sys/kernel/domainname; echo sys $?; \
                       echo b >/proc/sysrq-trigger; echo sysrq $?; mkdir /sys/x; echo sysfs $?; \
                       ls /sys/class/net; echo done";
@@ -195,14 +184,11 @@ fn kernel_files_are_masked_or_read_only() {
 
 #[test]
 fn helper_program_is_not_writable_from_the_container() {
-    let lab = Lab::new("self");
-    block_on(async {
+    Lab::test("self", async |lab| {
         // The image's program is a link to the helper itself (CVE-2019-5736).
         std::os::unix::fs::symlink("/proc/self/exe", lab.rootfs().join("bin/me")).expect("symlink");
         let before = std::fs::metadata(crate::lab::helper()).expect("helper");
-        let config = lab.config("a", &["/bin/me", "__container-create"]);
-        let id = config.id.clone();
-        lab.embedded.create(config).await.expect("create");
+        let id = lab.created(lab.config("a", &["/bin/me", "__container-create"])).await;
         // The program fails, because its loader is missing from the image or it rejects its
         // arguments.
         if lab.embedded.start(&id).await.is_ok() {
@@ -220,16 +206,13 @@ fn helper_program_is_not_writable_from_the_container() {
 
 #[test]
 fn limits_are_applied_or_reported_missing() {
-    let lab = Lab::new("limits");
-    block_on(async {
+    Lab::test("limits", async |lab| {
         let mut config =
             lab.shell("mem", "dd if=/dev/zero of=/dev/null bs=60M count=1; echo dd $?");
         config.spec.limits = Limits { memory: 16 << 20, nano_cpus: 500_000_000, pids: 20 };
         let id = config.id.clone();
         let created = lab.embedded.create(config).await.expect("create");
-        lab.embedded.start(&id).await.expect("start");
-        let exit = lab.embedded.wait(&id).await.expect("wait");
-        let (out, _) = lab.output(&id).await;
+        let (exit, out, _) = lab.finish(&id).await;
         if created.missing.iter().any(|m| m.contains("memory")) {
             assert!(out.contains("dd 0"), "{out}");
         } else {
@@ -256,9 +239,8 @@ fn limits_are_applied_or_reported_missing() {
 
 #[test]
 fn no_descriptors_are_inherited() {
-    let lab = Lab::new("fds");
-    block_on(async {
-        let (_, pid) = lab.started(lab.config("a", &["sleep", "1000"])).await;
+    Lab::test("fds", async |lab| {
+        let (_, pid) = lab.sleeper().await;
         let open = std::fs::read_dir(format!("/proc/{pid}/fd")).expect("fd").flatten();
         let mut open: Vec<String> =
             open.map(|e| e.file_name().to_string_lossy().into_owned()).collect();
@@ -269,8 +251,7 @@ fn no_descriptors_are_inherited() {
 
 #[test]
 fn own_cgroups_are_visible_but_read_only() {
-    let lab = Lab::new("cgroups");
-    block_on(async {
+    Lab::test("cgroups", async |lab| {
         let mut config = lab.shell(
             "a",
             "cat /sys/fs/cgroup/memory/memory.limit_in_bytes /sys/fs/cgroup/memory.max; \
@@ -281,9 +262,7 @@ fn own_cgroups_are_visible_but_read_only() {
         config.spec.limits.memory = 64 << 20;
         let id = config.id.clone();
         let created = lab.embedded.create(config).await.expect("create");
-        lab.embedded.start(&id).await.expect("start");
-        lab.embedded.wait(&id).await.expect("wait");
-        let (out, err) = lab.output(&id).await;
+        let (_, out, err) = lab.finish(&id).await;
         assert!(
             out.ends_with("done\n") && !out.contains("writable") && !out.contains("made"),
             "{out}"

@@ -1,28 +1,9 @@
 //! Tests of commands in a running container.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use weft_worker_runtime::{
-    ContainerId, Error, ExecConfig, ExecIo, ExecSession, Runtime, Terminal, WindowSize,
-};
+use weft_worker_runtime::{Error, ExecConfig, ExecIo, ExecSession, Runtime, Terminal, WindowSize};
 
-use crate::lab::{Lab, block_on, eventually};
-
-fn command(args: &[&str]) -> ExecConfig {
-    ExecConfig {
-        args: args.iter().map(|a| (*a).to_owned()).collect(),
-        env: Vec::new(),
-        cwd: None,
-        terminal: Terminal::No,
-        stdin: true,
-        user: String::new(),
-        privileged: false,
-        supervised: false,
-    }
-}
-
-async fn sleeper(lab: &Lab) -> (ContainerId, i32) {
-    lab.started(lab.config("a", &["sleep", "1000"])).await
-}
+use crate::lab::{Lab, command, eventually};
 
 /// Writes the input and returns exit code, stdout and stderr.
 async fn talk(mut session: ExecSession, input: &str) -> (i32, String, String) {
@@ -42,9 +23,8 @@ async fn talk(mut session: ExecSession, input: &str) -> (i32, String, String) {
 
 #[test]
 fn input_output_and_exit_code() {
-    let lab = Lab::new("exec");
-    block_on(async {
-        let (id, _) = sleeper(&lab).await;
+    Lab::test("exec", async |lab| {
+        let (id, _) = lab.sleeper().await;
         let mut config =
             command(&["sh", "-c", "cat; echo err >&2; echo $A $HOSTNAME $PWD; exit 6"]);
         config.env = vec!["A=1".into()];
@@ -64,9 +44,8 @@ fn input_output_and_exit_code() {
 
 #[test]
 fn exec_is_isolated_like_the_container() {
-    let lab = Lab::new("execns");
-    block_on(async {
-        let (id, pid) = sleeper(&lab).await;
+    Lab::test("execns", async |lab| {
+        let (id, pid) = lab.sleeper().await;
         let script = "for n in pid mnt uts ipc net cgroup; do readlink /proc/self/ns/$n; done; \
                       grep -E '^(CapEff|CapBnd|CapInh|NoNewPrivs|Seccomp:|SigIgn)' /proc/self/status; \
                       grep -E '^(CapEff|CapBnd|CapInh|NoNewPrivs|Seccomp:|SigIgn)' /proc/1/status; ls /proc/self/fd; \
@@ -90,9 +69,8 @@ fn exec_is_isolated_like_the_container() {
 
 #[test]
 fn exec_with_a_terminal() {
-    let lab = Lab::new("tty");
-    block_on(async {
-        let (id, _) = sleeper(&lab).await;
+    Lab::test("tty", async |lab| {
+        let (id, _) = lab.sleeper().await;
         let mut config =
             command(&["sh", "-c", "tty; stty size; read a; stty size; echo got $a; exit 4"]);
         config.terminal = Terminal::Yes(WindowSize { rows: 30, columns: 90 });
@@ -123,9 +101,8 @@ fn exec_with_a_terminal() {
 
 #[test]
 fn control_c_reaches_the_command() {
-    let lab = Lab::new("ctrlc");
-    block_on(async {
-        let (id, _) = sleeper(&lab).await;
+    Lab::test("ctrlc", async |lab| {
+        let (id, _) = lab.sleeper().await;
         let mut config = command(&["sh", "-c", "echo ready; sleep 1000"]);
         config.terminal = Terminal::Yes(WindowSize { rows: 1, columns: 1 });
         let mut session = lab.embedded.exec(&id, config).await.expect("exec");
@@ -139,9 +116,8 @@ fn control_c_reaches_the_command() {
 
 #[test]
 fn missing_commands_are_named_in_the_error() {
-    let lab = Lab::new("execbad");
-    block_on(async {
-        let (id, _) = sleeper(&lab).await;
+    Lab::test("execbad", async |lab| {
+        let (id, _) = lab.sleeper().await;
         for (args, code) in [(["nosuch"], 127), (["/no/such"], 127), (["/etc"], 126)] {
             let error = lab.embedded.exec(&id, command(&args)).await.expect_err("must fail");
             assert_eq!(error.exit_code(), code, "{error}");
@@ -162,9 +138,8 @@ fn missing_commands_are_named_in_the_error() {
 
 #[test]
 fn dropped_session_kills_its_command_and_signals_are_forwarded() {
-    let lab = Lab::new("execdrop");
-    block_on(async {
-        let (id, first) = sleeper(&lab).await;
+    Lab::test("execdrop", async |lab| {
+        let (id, first) = lab.sleeper().await;
         let mut session = lab.embedded.exec(&id, command(&["sleep", "1001"])).await.expect("exec");
         session.kill(libc::SIGTERM).await;
         assert_eq!(session.wait().await.expect("wait"), 143);
@@ -204,9 +179,8 @@ fn inside(first: i32) -> usize {
 
 #[test]
 fn supervised_command_leaves_no_process() {
-    let lab = Lab::new("supervised");
-    block_on(async {
-        let (id, first) = sleeper(&lab).await;
+    Lab::test("supervised", async |lab| {
+        let (id, first) = lab.sleeper().await;
         let script = "(setsid sh -c 'sleep 1001; true' &); sleep 1002; true";
         let config = ExecConfig { supervised: true, ..command(&["sh", "-c", script]) };
         let session = lab.embedded.exec(&id, config).await.expect("exec");
@@ -224,9 +198,8 @@ fn supervised_command_leaves_no_process() {
 
 #[test]
 fn container_cannot_fake_a_terminal() {
-    let lab = Lab::new("falsetty");
-    block_on(async {
-        let (id, pid) = sleeper(&lab).await;
+    Lab::test("falsetty", async |lab| {
+        let (id, pid) = lab.sleeper().await;
         let script = "rm -f /dev/ptmx; mknod /dev/ptmx c 1 3 || echo x >/dev/ptmx; ls -l /dev/ptmx";
         let session = lab.embedded.exec(&id, command(&["sh", "-c", script])).await.expect("exec");
         talk(session, "").await;

@@ -3,27 +3,16 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use tokio::io::AsyncReadExt;
+use nix::mount::{MsFlags, mount};
 use weft_worker_runtime::{
-    Access, Embedded, EmbeddedConfig, EtcFile, ExecConfig, ExecIo, Image, Missing, Mount, Phase,
-    Runtime, Terminal,
+    Access, Embedded, EmbeddedConfig, EtcFile, Image, Missing, Phase, Runtime,
 };
 
-use crate::lab::{Lab, block_on, helper, make_rootfs};
-
-fn text(path: &std::path::Path) -> String {
-    path.to_string_lossy().into_owned()
-}
-
-fn tmpfs(target: &str) -> Mount {
-    Mount::Tmpfs { target: target.into(), size: None, mode: None, options: Vec::new() }
-}
+use crate::lab::{Lab, Mounted, bind, helper, make_rootfs, tmpfs};
 
 #[test]
 fn each_container_has_its_own_layer() {
-    let lab = Lab::new("layer");
-    block_on(async {
+    Lab::test("layer", async |lab| {
         let write = "echo mine >/own; echo changed >/etc/passwd; rm -r /root; echo ok";
         fs::write(lab.rootfs().join("etc/passwd"), "root").expect("write");
         let (_, out, err) = lab.run(lab.shell("a", write)).await;
@@ -40,8 +29,7 @@ fn each_container_has_its_own_layer() {
 
 #[test]
 fn configured_files_are_in_etc() {
-    let lab = Lab::new("etc");
-    block_on(async {
+    Lab::test("etc", async |lab| {
         let mut config = lab.shell(
             "a",
             "cat /etc/resolv.conf /etc/hosts /etc/hostname; echo more >>/etc/hosts; echo $?",
@@ -56,8 +44,7 @@ fn configured_files_are_in_etc() {
 
 #[test]
 fn links_and_fifos_of_an_image_are_not_followed() {
-    let lab = Lab::new("links");
-    block_on(async {
+    Lab::test("links", async |lab| {
         let victim = lab.dir.path().join("victim");
         fs::write(&victim, "untouched").expect("write");
         let bad: [(&str, &dyn Fn(&std::path::Path)); 5] = [
@@ -96,8 +83,7 @@ fn links_and_fifos_of_an_image_are_not_followed() {
 
 #[test]
 fn host_root_file_system_hides_weft_keys() {
-    let lab = Lab::new("host");
-    block_on(async {
+    Lab::test("host", async |lab| {
         let key = lab.state_dir().join("key");
         fs::write(&key, "secret").expect("write");
         let script = format!(
@@ -125,21 +111,14 @@ fn host_root_file_system_hides_weft_keys() {
 
 #[test]
 fn mounts_working_directory_and_environment() {
-    let lab = Lab::new("mounts");
-    block_on(async {
+    Lab::test("mounts", async |lab| {
         let shared = lab.dir.path().join("shared");
         fs::create_dir(&shared).expect("mkdir");
         fs::write(shared.join("f"), "from the host\n").expect("write");
         let script = "cat /in/f; echo x >/in/g; echo ro $?; echo y >/rw/g; echo rw $?; pwd; echo $HOME $HOSTNAME $A; \
                       echo z >/t/x && ls /t; touch /root/x; echo root $?; cat /proc/sys/net/ipv4/ip_unprivileged_port_start";
         let mut config = lab.shell("a", script);
-        let mount = |target: &str, access| Mount::Bind {
-            source: text(&shared),
-            target: target.into(),
-            access,
-            missing: Missing::Refuse,
-            propagation: Default::default(),
-        };
+        let mount = |target, access| bind(&shared, target, access, Missing::Refuse);
         config.spec.mounts =
             vec![mount("/in", Access::ReadOnly), mount("/rw", Access::ReadWrite), tmpfs("/t")];
         config.spec.workdir = "/made/for/me".into();
@@ -160,23 +139,16 @@ fn mounts_working_directory_and_environment() {
 
 #[test]
 fn nested_mounts_work_in_any_order() {
-    let lab = Lab::new("nested-mounts");
-    let dir = |name: &str| {
-        let dir = lab.dir.path().join(name);
-        fs::create_dir(&dir).expect("mkdir");
-        fs::write(dir.join(name), "").expect("write");
-        dir
-    };
-    let (app, uploads, etc) = (dir("app"), dir("uploads"), dir("etc"));
-    block_on(async {
-        let mut config = lab.shell("a", "ls /app /app/uploads; cat /etc/resolv.conf; pwd");
-        let mount = |source: &std::path::Path, target: &str| Mount::Bind {
-            source: text(source),
-            target: target.into(),
-            access: Access::ReadWrite,
-            missing: Missing::Refuse,
-            propagation: Default::default(),
+    Lab::test("nested-mounts", async |lab| {
+        let dir = |name: &str| {
+            let dir = lab.dir.path().join(name);
+            fs::create_dir(&dir).expect("mkdir");
+            fs::write(dir.join(name), "").expect("write");
+            dir
         };
+        let (app, uploads, etc) = (dir("app"), dir("uploads"), dir("etc"));
+        let mut config = lab.shell("a", "ls /app /app/uploads; cat /etc/resolv.conf; pwd");
+        let mount = |source, target| bind(source, target, Access::ReadWrite, Missing::Refuse);
         config.spec.mounts = vec![
             mount(&uploads, "/app/uploads"),
             mount(&app, "/app"),
@@ -196,19 +168,12 @@ fn nested_mounts_work_in_any_order() {
 fn file_modes_do_not_depend_on_the_daemons_umask() {
     // Affects only this test, which has its own process.
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
-    let lab = Lab::new("umask");
-    let volume = lab.dir.path().join("new/volume");
-    block_on(async {
+    Lab::test("umask", async |lab| {
+        let volume = lab.dir.path().join("new/volume");
         let script = "umask; touch /v/file; stat -c %a / /etc /etc/hosts /made /made/dir /v /v/file; sleep 1000";
         let mut config = lab.shell("a", script);
         config.spec.workdir = "/made/dir".into();
-        config.spec.mounts = vec![Mount::Bind {
-            source: text(&volume),
-            target: "/v".into(),
-            access: Access::ReadWrite,
-            missing: Missing::Make,
-            propagation: Default::default(),
-        }];
+        config.spec.mounts = vec![bind(&volume, "/v", Access::ReadWrite, Missing::Make)];
         // The image was made with this umask too, and a container keeps its modes.
         for dir in [".", "etc"] {
             let mode = fs::Permissions::from_mode(0o755);
@@ -225,28 +190,13 @@ fn file_modes_do_not_depend_on_the_daemons_umask() {
             fs::metadata(path).expect("it is there").permissions().mode() & 0o777
         };
         assert_eq!((mode(&volume), mode(&volume.join("file"))), (0o755, 0o644));
-        let command = ExecConfig {
-            args: ["sh", "-c", "umask"].map(str::to_owned).into(),
-            env: Vec::new(),
-            cwd: None,
-            terminal: Terminal::No,
-            stdin: true,
-            user: String::new(),
-            privileged: false,
-            supervised: false,
-        };
-        let mut session = lab.embedded.exec(&id, command).await.expect("exec");
-        let ExecIo::Pipes { stdout, .. } = &mut session.io else { panic!("a terminal") };
-        let mut said = String::new();
-        stdout.read_to_string(&mut said).await.expect("read");
-        assert_eq!(said, "0022\n");
+        assert_eq!(lab.exec_shell(&id, "", "umask").await.expect("exec"), "0022\n");
     });
 }
 
 #[test]
 fn files_in_etc_can_be_replaced_while_running() {
-    let lab = Lab::new("rewrite");
-    block_on(async {
+    Lab::test("rewrite", async |lab| {
         let script = "until grep -q new /etc/hosts; do sleep 0.02; done; cat /etc/hosts";
         let mut config = lab.shell("a", script);
         config.hosts = "a longer old text\n".into();
@@ -257,33 +207,23 @@ fn files_in_etc_can_be_replaced_while_running() {
     });
 }
 
-/// A mount that is removed when dropped.
-struct Mounted(std::path::PathBuf);
-
-impl Drop for Mounted {
-    fn drop(&mut self) {
-        umount2(&self.0, MntFlags::MNT_DETACH).expect("umount");
-    }
-}
-
 #[test]
 fn layer_is_in_memory_on_an_overlay() {
-    let lab = Lab::new("nested");
-    let at = |name: &str| lab.dir.path().join(name);
-    for name in ["lower", "upper", "work", "merged"] {
-        fs::create_dir(at(name)).expect("mkdir");
-    }
-    let options = format!(
-        "lowerdir={},upperdir={},workdir={}",
-        at("lower").display(),
-        at("upper").display(),
-        at("work").display()
-    );
-    let merged = at("merged");
-    mount(Some("overlay"), &merged, Some("overlay"), MsFlags::empty(), Some(options.as_str()))
-        .expect("overlay");
-    let _mounted = Mounted(merged.clone());
-    block_on(async {
+    Lab::test("nested", async |lab| {
+        let at = |name: &str| lab.dir.path().join(name);
+        for name in ["lower", "upper", "work", "merged"] {
+            fs::create_dir(at(name)).expect("mkdir");
+        }
+        let options = format!(
+            "lowerdir={},upperdir={},workdir={}",
+            at("lower").display(),
+            at("upper").display(),
+            at("work").display()
+        );
+        let merged = at("merged");
+        mount(Some("overlay"), &merged, Some("overlay"), MsFlags::empty(), Some(options.as_str()))
+            .expect("overlay");
+        let _mounted = Mounted(merged.clone());
         let config = EmbeddedConfig {
             helper: helper(),
             ..EmbeddedConfig::new(at("run2"), merged.join("state"))

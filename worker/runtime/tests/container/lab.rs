@@ -2,13 +2,18 @@
 
 use std::fs;
 use std::future::Future;
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use nix::mount::{MntFlags, umount2};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use weft_worker_runtime::{
-    ContainerConfig, ContainerId, Embedded, EmbeddedConfig, Exit, Image, LogQuery, OutputStream,
-    Runtime,
+    Access, ContainerConfig, ContainerId, Embedded, EmbeddedConfig, Error, ExecConfig, ExecIo,
+    Exit, Image, LogQuery, Missing, Mount, OutputStream, Runtime, Terminal,
 };
 
 pub const PATIENCE: Duration = Duration::from_secs(20);
@@ -32,6 +37,12 @@ impl Lab {
         make_rootfs(&dir.path().join("rootfs"));
         let embedded = open(&dir.path().join("run"), &dir.path().join("state"));
         Self { embedded, tag: format!("t-{name}-{}", std::process::id()), dir }
+    }
+
+    /// Runs a test in a new environment.
+    pub fn test(name: &str, test: impl AsyncFnOnce(&Self)) {
+        let lab = Self::new(name);
+        block_on(test(&lab));
     }
 
     pub fn rootfs(&self) -> PathBuf {
@@ -64,25 +75,71 @@ impl Lab {
         self.config(suffix, &["sh", "-c", script])
     }
 
-    /// Creates and starts a container and waits for its end; returns exit, stdout and stderr.
-    pub async fn run(&self, config: ContainerConfig) -> (Exit, String, String) {
+    pub async fn created(&self, config: ContainerConfig) -> ContainerId {
         let id = config.id.clone();
         self.embedded.create(config).await.expect("create");
-        self.embedded.start(&id).await.expect("start");
-        let exit = self.embedded.wait(&id).await.expect("wait");
-        let (out, err) = self.output(&id).await;
-        (exit, out, err)
+        id
     }
 
     pub async fn started(&self, config: ContainerConfig) -> (ContainerId, i32) {
-        let id = config.id.clone();
-        self.embedded.create(config).await.expect("create");
+        let id = self.created(config).await;
         let pid = self.embedded.start(&id).await.expect("start");
         (id, pid)
     }
 
+    pub async fn sleeper(&self) -> (ContainerId, i32) {
+        self.started(self.config("a", &["sleep", "1000"])).await
+    }
+
+    /// Starts a container and waits for its end; returns exit, stdout and stderr.
+    pub async fn finish(&self, id: &ContainerId) -> (Exit, String, String) {
+        self.embedded.start(id).await.expect("start");
+        let exit = self.embedded.wait(id).await.expect("wait");
+        let (out, err) = self.output(id).await;
+        (exit, out, err)
+    }
+
+    pub async fn run(&self, config: ContainerConfig) -> (Exit, String, String) {
+        self.finish(&self.created(config).await).await
+    }
+
+    /// Runs a script in a container, and returns its stdout.
+    pub async fn exec_shell(
+        &self,
+        id: &ContainerId,
+        user: &str,
+        script: &str,
+    ) -> Result<String, Error> {
+        let config = ExecConfig { user: user.into(), ..command(&["sh", "-c", script]) };
+        let mut session = self.embedded.exec(id, config).await?;
+        let ExecIo::Pipes { stdout, .. } = &mut session.io else { panic!("a terminal") };
+        let mut text = String::new();
+        tokio::io::AsyncReadExt::read_to_string(stdout, &mut text).await.expect("read");
+        session.wait().await.expect("wait");
+        Ok(text)
+    }
+
+    /// Lets a daemon in a process of its own take container `a` through `step`, and kills it.
+    pub fn crash_daemon_after(&self, step: &str, script: &str) {
+        let mut child = Command::new(helper())
+            .args([self.run_dir(), self.state_dir(), self.rootfs()])
+            .args([self.id("a").as_str(), step, "sh", "-c", script])
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("spawn");
+        let mut line = String::new();
+        let read = BufReader::new(child.stdout.take().expect("piped")).read_line(&mut line);
+        child.kill().expect("kill");
+        child.wait().expect("wait");
+        assert_eq!(line, "done\n", "{read:?}");
+    }
+
     pub async fn output(&self, id: &ContainerId) -> (String, String) {
-        let mut stream = self.embedded.logs(id, LogQuery::default()).await.expect("logs");
+        self.read_log(id, LogQuery::default()).await
+    }
+
+    pub async fn read_log(&self, id: &ContainerId, query: LogQuery) -> (String, String) {
+        let mut stream = self.embedded.logs(id, query).await.expect("logs");
         let (mut out, mut err) = (String::new(), String::new());
         while let Some(record) = stream.next().await {
             let record = record.expect("record");
@@ -193,4 +250,39 @@ pub async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
         assert!(Instant::now() < deadline, "never: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+}
+
+pub fn command(args: &[&str]) -> ExecConfig {
+    ExecConfig {
+        args: args.iter().map(|a| (*a).to_owned()).collect(),
+        env: Vec::new(),
+        cwd: None,
+        terminal: Terminal::No,
+        stdin: true,
+        user: String::new(),
+        privileged: false,
+        supervised: false,
+    }
+}
+
+pub fn bind(source: impl AsRef<Path>, target: &str, access: Access, missing: Missing) -> Mount {
+    let (source, target) = (source.as_ref().display().to_string(), target.to_owned());
+    Mount::Bind { source, target, access, missing, propagation: Default::default() }
+}
+
+pub fn tmpfs(target: &str) -> Mount {
+    Mount::Tmpfs { target: target.into(), size: None, mode: None, options: Vec::new() }
+}
+
+/// A mount that is removed when dropped.
+pub struct Mounted(pub PathBuf);
+
+impl Drop for Mounted {
+    fn drop(&mut self) {
+        umount2(&self.0, MntFlags::MNT_DETACH).expect("umount");
+    }
+}
+
+pub fn kill_9(pid: i32) {
+    kill(Pid::from_raw(pid), Signal::SIGKILL).expect("kill");
 }

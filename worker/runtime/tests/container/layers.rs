@@ -7,7 +7,7 @@ use std::path::Path;
 use nix::sys::stat::{Mode, SFlag, mknod};
 use weft_worker_runtime::{ContainerConfig, Error, Image, Runtime};
 
-use crate::lab::{Lab, block_on};
+use crate::lab::Lab;
 
 /// A layer that replaces /old, removes /gone and sets the attributes of the root directory.
 fn top_layer(lab: &Lab) {
@@ -30,11 +30,10 @@ fn image(lab: &Lab) -> Image {
 
 #[test]
 fn upper_layers_cover_lower_ones() {
-    let lab = Lab::new("layers");
-    top_layer(&lab);
-    block_on(async {
+    Lab::test("layers", async |lab| {
+        top_layer(lab);
         let script = "cat /old /stays; ls /gone; stat -c '%u %g %a' /; echo mine >/old";
-        let config = ContainerConfig { image: image(&lab), ..lab.shell("a", script) };
+        let config = ContainerConfig { image: image(lab), ..lab.shell("a", script) };
         let id = config.id.clone();
         let (exit, out, err) = lab.run(config).await;
         assert_eq!((exit.code, out.as_str()), (0, "upper\nlower\n33 34 751\n"), "{err}");
@@ -48,7 +47,7 @@ fn upper_layers_cover_lower_ones() {
         assert!(lab.output(&id).await.0.contains("mine\nlower\n"), "the writable layer is kept");
 
         fs::rename(lab.state_dir().join("top"), lab.state_dir().join("lost")).expect("rename");
-        let config = ContainerConfig { image: image(&lab), ..lab.shell("b", "true") };
+        let config = ContainerConfig { image: image(lab), ..lab.shell("b", "true") };
         let error = lab.embedded.create(config).await.expect_err("a layer is missing");
         assert!(matches!(&error, Error::LayerMissing { name, .. } if name == "web:1"), "{error}");
     });
@@ -56,9 +55,8 @@ fn upper_layers_cover_lower_ones() {
 
 #[test]
 fn shared_memory_groups_and_devices() {
-    let lab = Lab::new("options");
-    fs::write(lab.rootfs().join("etc/group"), "audio:x:63:\n").expect("write");
-    block_on(async {
+    Lab::test("options", async |lab| {
+        fs::write(lab.rootfs().join("etc/group"), "audio:x:63:\n").expect("write");
         let script = "grep ' /dev/shm ' /proc/mounts; id -G; ls /dev/log-in /dev/kmsg; \
                       (: </dev/log-in) || echo unreadable; (: >/dev/log-in) && echo writable";
         let mut config = lab.shell("a", script);

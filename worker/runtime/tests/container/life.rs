@@ -4,12 +4,11 @@ use std::time::{Duration, Instant};
 
 use weft_worker_runtime::{ContainerId, Error, Image, LogQuery, Phase, Runtime};
 
-use crate::lab::{Lab, block_on};
+use crate::lab::Lab;
 
 #[test]
 fn output_and_exit_code_are_returned_and_nothing_is_left() {
-    let lab = Lab::new("life");
-    block_on(async {
+    Lab::test("life", async |lab| {
         let (exit, out, err) = lab.run(lab.shell("a", "echo out; echo err >&2; exit 7")).await;
         assert_eq!((exit.code, exit.signal, exit.oom, exit.error), (7, None, false, None));
         assert_eq!((out.as_str(), err.as_str()), ("out\n", "err\n"));
@@ -26,17 +25,14 @@ fn output_and_exit_code_are_returned_and_nothing_is_left() {
 
 #[test]
 fn missing_command_is_named_and_exits_with_127() {
-    let lab = Lab::new("notfound");
-    block_on(async {
+    Lab::test("notfound", async |lab| {
         for (n, (args, code)) in
             [(["nosuch"], 127), (["/nosuch"], 127), (["/etc"], 126), (["/plain"], 126)]
                 .iter()
                 .enumerate()
         {
             std::fs::write(lab.rootfs().join("plain"), "x").expect("write");
-            let config = lab.config(&n.to_string(), args);
-            let id = config.id.clone();
-            lab.embedded.create(config).await.expect("create");
+            let id = lab.created(lab.config(&n.to_string(), args)).await;
             let error = lab.embedded.start(&id).await.expect_err("must fail");
             assert_eq!(error.exit_code(), *code, "{error}");
             assert!(error.to_string().contains(args[0]), "{error}");
@@ -51,15 +47,12 @@ fn missing_command_is_named_and_exits_with_127() {
 
 #[test]
 fn invalid_executable_exits_with_126() {
-    let lab = Lab::new("noexec");
-    block_on(async {
+    Lab::test("noexec", async |lab| {
         let file = lab.rootfs().join("bin/garbage");
         std::fs::write(&file, "\u{1}\u{2}").expect("write");
         let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(&file, mode).expect("chmod");
-        let config = lab.config("a", &["garbage"]);
-        let id = config.id.clone();
-        lab.embedded.create(config).await.expect("create");
+        let id = lab.created(lab.config("a", &["garbage"])).await;
         let error = lab.embedded.start(&id).await.expect_err("must fail");
         assert_eq!(error.exit_code(), 126, "{error}");
         assert_eq!(lab.embedded.wait(&id).await.expect("wait").code, 126);
@@ -68,18 +61,17 @@ fn invalid_executable_exits_with_126() {
 
 #[test]
 fn stop_kills_after_the_grace_period() {
-    let lab = Lab::new("stop");
-    block_on(async {
+    Lab::test("stop", async |lab| {
         let polite =
             lab.shell("polite", "trap 'exit 3' TERM; echo ready; while :; do sleep 0.05; done");
         let (id, _) = lab.started(polite).await;
-        ready(&lab, &id).await;
+        ready(lab, &id).await;
         let exit = lab.embedded.stop(&id, Duration::from_secs(10)).await.expect("stop");
         assert_eq!((exit.code, exit.signal), (3, None));
 
         let (id, _) =
             lab.started(lab.shell("deaf", "echo ready; while :; do sleep 0.05; done")).await;
-        ready(&lab, &id).await;
+        ready(lab, &id).await;
         let since = Instant::now();
         let exit = lab.embedded.stop(&id, Duration::from_millis(200)).await.expect("stop");
         assert_eq!((exit.code, exit.signal), (137, Some(9)));
@@ -97,10 +89,9 @@ async fn ready(lab: &Lab, id: &ContainerId) {
 
 #[test]
 fn end_is_reported_immediately() {
-    let lab = Lab::new("ended");
-    block_on(async {
+    Lab::test("ended", async |lab| {
         let mut ended = lab.embedded.ended();
-        let (id, _) = lab.started(lab.config("a", &["sleep", "1000"])).await;
+        let (id, _) = lab.sleeper().await;
         let killed = Instant::now();
         lab.embedded.kill(&id, libc::SIGKILL).await.expect("kill");
         let told = ended.recv().await.expect("told");
@@ -113,32 +104,20 @@ fn end_is_reported_immediately() {
 
 #[test]
 fn follower_gets_all_output() {
-    let lab = Lab::new("follow");
-    block_on(async {
+    Lab::test("follow", async |lab| {
         let (id, _) = lab
             .started(lab.shell("a", "for i in 1 2 3; do echo $i; sleep 0.1; done; printf end"))
             .await;
         let query = LogQuery { follow: true, ..LogQuery::default() };
-        let mut log = lab.embedded.logs(&id, query).await.expect("logs");
-        let mut text = String::new();
-        while let Some(record) = log.next().await {
-            text.push_str(&String::from_utf8_lossy(&record.expect("good").data));
-        }
-        assert_eq!(text, "1\n2\n3\nend");
+        assert_eq!(lab.read_log(&id, query).await.0, "1\n2\n3\nend");
         let query = LogQuery { tail: Some(2), ..LogQuery::default() };
-        let mut log = lab.embedded.logs(&id, query).await.expect("logs");
-        let mut text = String::new();
-        while let Some(record) = log.next().await {
-            text.push_str(&String::from_utf8_lossy(&record.expect("good").data));
-        }
-        assert_eq!(text, "3\nend");
+        assert_eq!(lab.read_log(&id, query).await.0, "3\nend");
     });
 }
 
 #[test]
 fn log_size_is_limited() {
-    let lab = Lab::new("rotate");
-    block_on(async {
+    Lab::test("rotate", async |lab| {
         // 40 MiB, more than the three files of 8 MiB.
         let (exit, out, _) = lab
             .run(lab.shell("a", "yes 0123456789abcde | head -c 41943040; echo; echo last"))
@@ -157,8 +136,7 @@ fn log_size_is_limited() {
 
 #[test]
 fn invalid_configurations_are_rejected_and_leave_nothing() {
-    let lab = Lab::new("refuse");
-    block_on(async {
+    Lab::test("refuse", async |lab| {
         let good = || lab.config("a", &["true"]);
         let mut missing = good();
         missing.image = Image::Rootfs(lab.dir.path().join("nowhere"));
@@ -195,8 +173,7 @@ fn invalid_configurations_are_rejected_and_leave_nothing() {
 
 #[test]
 fn renewed_container_keeps_its_files() {
-    let lab = Lab::new("renew");
-    block_on(async {
+    Lab::test("renew", async |lab| {
         let script = "echo run >>/tmp/runs; cat /tmp/runs; cat /etc/hosts";
         let (_, out, _) = lab.run(lab.shell("a", script)).await;
         assert_eq!(out, "run\n");

@@ -2,9 +2,9 @@
 
 use std::os::unix::net::UnixListener;
 
-use weft_worker_runtime::{Access, Missing, Mount};
+use weft_worker_runtime::{Access, Missing};
 
-use crate::lab::{Lab, block_on};
+use crate::lab::{Lab, bind, block_on, tmpfs};
 
 /// Makes mount_setattr(2) fail with ENOSYS in this thread and its children.
 fn lose_mount_setattr() {
@@ -27,13 +27,8 @@ fn lose_mount_setattr() {
 fn mounts_in(lab: &Lab, name: &str) -> Vec<String> {
     let script = "cat /proc/self/mountinfo; ls -la /dev /app; cat /app/file /etc/hosts; echo x >/app/file; \
                   echo x >/data/file; echo /proc/[0-9]*; wc -l </proc/self/cgroup";
-    let bind = |source: &str, target: &str, access| Mount::Bind {
-        source: lab.rootfs().join(source).to_string_lossy().into_owned(),
-        target: target.into(),
-        access,
-        missing: Missing::Refuse,
-        propagation: Default::default(),
-    };
+    let bind =
+        |source, target, access| bind(lab.rootfs().join(source), target, access, Missing::Refuse);
     std::fs::write(lab.rootfs().join("plain"), "text\n").expect("write");
     let mut config = lab.shell(name, script);
     config.spec.mounts = vec![
@@ -41,7 +36,7 @@ fn mounts_in(lab: &Lab, name: &str) -> Vec<String> {
         bind("plain", "/app/file", Access::ReadOnly),
         bind("root", "/new/place", Access::ReadOnly),
         bind("tmp/socket", "/run/socket", Access::ReadWrite),
-        Mount::Tmpfs { target: "/data".into(), size: None, mode: None, options: Vec::new() },
+        tmpfs("/data"),
     ];
     let mut found = Vec::new();
     block_on(async {

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use weft_worker_runtime::{ContainerId, Error, HostPort, NetNamespace, Protocol, Runtime};
 
-use crate::lab::{Lab, block_on};
+use crate::lab::Lab;
 
 /// Moves the calling thread and its children to a new network namespace.
 fn new_netns() {
@@ -37,7 +37,7 @@ async fn with_inside<F: Future<Output = ()> + 'static>(
     lab: &Lab,
     inside: impl FnOnce() -> F + Send + 'static,
 ) -> (ContainerId, i32) {
-    let (id, pid) = lab.started(lab.config("a", &["sleep", "1000"])).await;
+    let (id, pid) = lab.sleeper().await;
     let netns = std::fs::File::open(format!("/proc/{pid}/ns/net")).expect("netns");
     let (told, ready) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || {
@@ -91,9 +91,8 @@ async fn talk(to: &str, text: &[u8]) -> Vec<u8> {
 #[test]
 fn tcp_is_forwarded_in_both_directions_with_half_close() {
     new_netns();
-    let lab = Lab::new("tcp");
-    block_on(async {
-        let (id, _) = with_inside(&lab, || {
+    Lab::test("tcp", async |lab| {
+        let (id, _) = with_inside(lab, || {
             let (four, six) = (listener("127.0.0.1:80"), listener("[::1]:80"));
             async {
                 tokio::join!(echo(four), echo(six));
@@ -124,9 +123,8 @@ fn tcp_is_forwarded_in_both_directions_with_half_close() {
 #[test]
 fn udp_responses_return_to_their_sender() {
     new_netns();
-    let lab = Lab::new("udp");
-    block_on(async {
-        let (id, _) = with_inside(&lab, || {
+    Lab::test("udp", async |lab| {
+        let (id, _) = with_inside(lab, || {
             let socket = std::net::UdpSocket::bind("127.0.0.1:53").expect("bind");
             socket.set_nonblocking(true).expect("nonblocking");
             let socket = UdpSocket::from_std(socket).expect("socket");
@@ -158,11 +156,8 @@ fn udp_responses_return_to_their_sender() {
 #[test]
 fn unavailable_port_is_reported_and_others_stay() {
     new_netns();
-    let lab = Lab::new("taken");
-    block_on(async {
-        let config = lab.config("a", &["sleep", "1000"]);
-        let id = config.id.clone();
-        lab.embedded.create(config).await.expect("create");
+    Lab::test("taken", async |lab| {
+        let id = lab.created(lab.config("a", &["sleep", "1000"])).await;
         let good = tcp("127.0.0.1:7000", 80);
         lab.embedded.publish(&id, &[good]).await.expect("before the start");
         let _taken = listener("127.0.0.1:7001");
@@ -188,9 +183,8 @@ fn unavailable_port_is_reported_and_others_stay() {
 #[test]
 fn publishing_replaces_all_ports() {
     new_netns();
-    let lab = Lab::new("replace");
-    block_on(async {
-        let (id, _) = with_inside(&lab, || echo(listener("127.0.0.1:80"))).await;
+    Lab::test("replace", async |lab| {
+        let (id, _) = with_inside(lab, || echo(listener("127.0.0.1:80"))).await;
         let publish = async |ports: &[HostPort]| {
             lab.embedded.publish(&id, ports).await.expect("publish");
         };
@@ -219,9 +213,8 @@ fn thousands_of_ports_need_little_memory() {
     /// Excludes the program, which all shims of the host share.
     const OWN: &str = "Anonymous:";
     new_netns();
-    let lab = Lab::new("manyports");
-    block_on(async {
-        let (id, _) = with_inside(&lab, || echo(listener("127.0.0.1:80"))).await;
+    Lab::test("manyports", async |lab| {
+        let (id, _) = with_inside(lab, || echo(listener("127.0.0.1:80"))).await;
         let shim = lab.embedded.status(&id).await.expect("status").shim_pid;
         let idle = crate::speed::rollup(shim, OWN);
         let ports: Vec<HostPort> =
@@ -243,21 +236,8 @@ fn thousands_of_ports_need_little_memory() {
 #[test]
 fn ports_work_without_a_daemon() {
     new_netns();
-    let lab = Lab::new("alone");
-    block_on(async {
-        let mut child = Command::new(crate::lab::helper())
-            .args([lab.run_dir(), lab.state_dir(), lab.rootfs()])
-            .args([lab.id("a").as_str(), "publish", "sh", "-c"])
-            .arg("while :; do echo hello | nc -l -p 80; done")
-            .stdout(std::process::Stdio::piped())
-            .spawn()
-            .expect("spawn");
-        let mut line = String::new();
-        let out = child.stdout.take().expect("piped");
-        std::io::BufRead::read_line(&mut std::io::BufReader::new(out), &mut line).expect("read");
-        assert_eq!(line, "done\n");
-        child.kill().expect("kill");
-        child.wait().expect("wait");
+    Lab::test("alone", async |lab| {
+        lab.crash_daemon_after("publish", "while :; do echo hello | nc -l -p 80; done");
         let hello = async {
             loop {
                 let mut stream = TcpStream::connect("127.0.0.1:8080").await.expect("connect");

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use weft_worker_runtime::Runtime;
 
-use crate::lab::{Lab, block_on};
+use crate::lab::Lab;
 
 const CONTAINERS: usize = 30;
 /// Memory limit of a shim, in bytes.
@@ -16,8 +16,7 @@ const START_LIMIT: Duration = Duration::from_secs(10);
 
 #[test]
 fn thirty_containers_start_quickly_with_small_shims() {
-    let lab = Lab::new("speed");
-    block_on(async {
+    Lab::test("speed", async |lab| {
         let (cpu, since) = (children_cpu(), Instant::now());
         let mut starts = tokio::task::JoinSet::new();
         for n in 0..CONTAINERS {

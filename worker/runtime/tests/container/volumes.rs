@@ -78,9 +78,7 @@ fn volume_with_options_is_mounted_for_the_container_alone() {
         assert_eq!(out, "from the image\n0\n", "{err}");
         assert_eq!(fs::read_to_string(outside.join("new")).expect("read"), "mine\n");
 
-        let config = with("missing", &missing);
-        let id = config.id.clone();
-        lab.embedded.create(config).await.expect("create");
+        let id = lab.created(with("missing", &missing)).await;
         let error = lab.embedded.start(&id).await.expect_err("no such device").to_string();
         assert!(error.contains("volume missing: failed to mount \"/nothing/here\""), "{error}");
 
