@@ -178,11 +178,7 @@ impl Node {
 
     pub(crate) fn forget_lines(&mut self) {
         self.line = 0;
-        match &mut self.value {
-            Value::List(items) => items.iter_mut().for_each(Node::forget_lines),
-            Value::Map(map) => map.values_mut().for_each(Node::forget_lines),
-            Value::Null | Value::Text(_) | Value::Literal(_) => {}
-        }
+        self.children_mut().into_iter().for_each(Node::forget_lines);
     }
 
     /// Returns another value at the same place.

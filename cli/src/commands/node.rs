@@ -121,7 +121,7 @@ async fn pretty(client: &Client, nodes: &[String], context: &mut Context<'_>) ->
     for name in nodes {
         let notes = RefCell::default();
         let (node, links) = with_links(client, name, &notes).await?;
-        let text = docker::node::pretty(&node, links.as_ref(), (context.now)());
+        let text = docker::pretty::node(&node, links.as_ref(), (context.now)());
         context.out.write_all(text.as_bytes())?;
         print_notes(notes, context)?;
     }

@@ -132,7 +132,7 @@ impl Secrets<'_> {
     async fn inspect(&self, args: &SecretInspectArgs, context: &mut Context<'_>) -> Result {
         if args.pretty {
             let pretty =
-                |name| async move { Ok(docker::secret::pretty(&self.get("inspect", name).await?)) };
+                |name| async move { Ok(docker::pretty::secret(&self.get("inspect", name).await?)) };
             return context.each(&args.names, pretty).await;
         }
         details::print(&args.names, args.format.as_deref(), context, async |name| {

@@ -224,7 +224,7 @@ async fn inspect_services(
             for usage in service.spec.iter_mut().flat_map(|spec| &mut spec.networks) {
                 usage.network = networks.get(&usage.network).unwrap_or(&usage.network).clone();
             }
-            context.out.write_all(docker::service::pretty(&service).as_bytes())?;
+            context.out.write_all(docker::pretty::service(&service).as_bytes())?;
         }
         return Ok(());
     }

@@ -167,8 +167,7 @@ fn cgroup(options: &mut v1::CgroupOptions, key: &str, node: &Node) -> Result<()>
         "cpu_period" => options.cpu_period = node.parse(number)?,
         "cpuset" => options.cpuset_cpus = node.text().to_owned(),
         "mem_reservation" => options.memory_reservation = node.parse(values::bytes)?,
-        "memswap_limit" if node.text() == "-1" => options.memory_swap = -1,
-        "memswap_limit" => options.memory_swap = node.parse(values::bytes)?.cast_signed(),
+        "memswap_limit" => options.memory_swap = node.parse(values::swap::limit)?,
         _ => return Err(node.diagnostic("not supported")),
     }
     Ok(())

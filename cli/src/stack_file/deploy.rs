@@ -37,11 +37,9 @@ impl Converter<'_> {
                 Err(why) => self.ignore(preference, why),
             }
         }
-        let constraints = node.items_of("constraints").iter();
+        let constraints = node.get("constraints").map(|all| all.parse_items(values::constraint));
         Ok(v1::Placement {
-            constraints: constraints
-                .map(|one| one.parse(values::constraint))
-                .collect::<Result<_>>()?,
+            constraints: constraints.transpose()?.unwrap_or_default(),
             max_replicas_per_node: node.parse_key("max_replicas_per_node", number)?.unwrap_or(0),
             preferences,
         })

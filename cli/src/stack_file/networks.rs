@@ -101,12 +101,10 @@ impl Converter<'_> {
             self.warnings.push(node.get("driver_opts").unwrap_or(node).diagnostic(warning));
         }
         if let Some(ipam) = node.get("ipam") {
-            spec.ipam_driver =
-                ipam.get("driver").map(|it| it.text().to_owned()).unwrap_or_default();
+            spec.ipam_driver = ipam.text_of("driver").to_owned();
             spec.ipam_options = pairs(ipam, "options");
+            spec.ipam = ipam.items_of("config").iter().map(pool).collect::<Result<_>>()?;
         }
-        let pools = node.get("ipam").map_or(&[][..], |ipam| ipam.items_of("config"));
-        spec.ipam = pools.iter().map(pool).collect::<Result<_>>()?;
         let checked = convert::network::spec_of(&spec).and_then(|spec| spec.check());
         checked.map(|()| spec).map_err(|error| {
             let ipam = node.get("ipam").filter(|_| error.field == Field::IpamDriver);

@@ -1,5 +1,5 @@
-//! Converts API objects to JSON with Docker's field names, for `inspect` and `--format json`. Pure
-//! functions.
+//! Docker's JSON objects, their conversions from and to the API's messages, and the rows and pages
+//! that show them. Pure functions.
 
 pub mod answer;
 pub mod attachment;
@@ -17,7 +17,7 @@ pub mod network;
 pub mod node;
 pub mod plugin;
 pub mod port;
-mod pretty;
+pub mod pretty;
 pub mod process;
 pub mod registry;
 pub mod rollout;
@@ -75,10 +75,4 @@ pub fn prefix(cidr: &str) -> u8 {
 /// Returns the first address of a family. IPv6 addresses contain a colon.
 pub fn of_family(cidrs: &[String], v6: bool) -> &str {
     cidrs.iter().find(|cidr| cidr.contains(':') == v6).map_or("", String::as_str)
-}
-
-/// Escapes control characters in a line, except for its own tabs.
-fn printable(line: &str) -> String {
-    let parts: Vec<String> = line.split('\t').map(crate::text::escape::one_line).collect();
-    parts.join("\t")
 }

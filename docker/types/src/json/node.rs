@@ -5,18 +5,12 @@ use std::collections::BTreeSet;
 use weft_model::spec::LogDriver;
 use weft_proto::v1;
 
-use super::{
-    Trunc,
-    meta::Meta,
-    task_spec::Reservations,
-    tunnel::{self, Tunnel},
-};
+use super::{Trunc, meta::Meta, task_spec::Reservations, tunnel::Tunnel};
 use crate::{
     object::Labels,
     objects,
     report::Report,
     row::{Columns, Row},
-    text::escape::one_line,
 };
 
 objects! {
@@ -283,55 +277,4 @@ fn host(addr: &str) -> &str {
         return addr;
     }
     addr.rsplit_once(':').map_or(addr, |(host, _)| host)
-}
-
-pub fn pretty(
-    node: &v1::Node,
-    links: Option<&v1::NodeLinksResponse>,
-    now: jiff::Timestamp,
-) -> String {
-    let spec = node.spec.clone().unwrap_or_default();
-    let created = Meta::new(node.meta.as_ref()).created_at;
-    let mut lines = vec![format!("ID:\t\t\t{}", node.id)];
-    if !spec.labels.is_empty() {
-        lines.push("Labels:".to_owned());
-        lines.extend(spec.labels.iter().map(|(key, value)| format!(" - {key}={value}")));
-    }
-    lines.push(format!("Hostname:\t\t{}", node.hostname));
-    lines.push(format!("Joined at:\t\t{created}"));
-    lines.push("Status:".to_owned());
-    lines.push(format!(" State:\t\t\t{}", capitalize(state(node.state()))));
-    if !node.message.is_empty() {
-        lines.push(format!(" Message:\t\t{}", node.message));
-    }
-    lines.push(format!(" Availability:\t\t{}", capitalize(availability(spec.availability()))));
-    lines.push(format!(" Address:\t\t{}", host(&node.addr)));
-    if !node.private_addr.is_empty() {
-        lines.push(format!(" Private Address:\t{}", host(&node.private_addr)));
-    }
-    if let Some(manager) = &node.manager {
-        lines.push("Manager Status:".to_owned());
-        lines.push(format!(" Address:\t\t{}", manager.addr));
-        lines
-            .push(format!(" Raft Status:\t\t{}", capitalize(reachability(manager.reachability()))));
-        lines.push(format!(" Leader:\t\t{}", if manager.leader { "Yes" } else { "No" }));
-    }
-    lines.push("Platform:".to_owned());
-    lines.push(format!(" Operating System:\t{}", node.os));
-    lines.push(format!(" Architecture:\t\t{}", node.architecture));
-    lines.push("Resources:".to_owned());
-    lines.push(format!(" CPUs:\t\t\t{}", node.nano_cpus / 1_000_000_000));
-    lines.push(format!(" Memory:\t\t{}MiB", node.memory_bytes >> 20));
-    lines.push("Plugins:".to_owned());
-    for kind in ["Log", "Network", "IPAM", "Volume"] {
-        let names = Vec::from_iter(plugins(node).filter(|it| it.0 == kind).map(|it| it.1));
-        if !names.is_empty() {
-            lines.push(format!(" {kind}:\t\t{}", one_line(&names.join(", "))));
-        }
-    }
-    lines.push(format!("Engine Version:\t\t{}", node.engine_version));
-    if let Some(own) = &node.tunnel {
-        lines.extend(tunnel::pretty(own, links, now));
-    }
-    lines.iter().map(|line| super::printable(line) + "\n").collect()
 }

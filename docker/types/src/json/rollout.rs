@@ -6,7 +6,7 @@ use weft_proto::{
 };
 
 use super::meta::{nanoseconds, nonzero_span, span};
-use crate::{objects, protobuf::nanos, report::Report, text::time::go_duration};
+use crate::{objects, report::Report};
 
 objects! {
     pub struct UpdateConfig: Read {
@@ -55,28 +55,8 @@ impl UpdateConfig {
     }
 }
 
-/// Formats the settings for `--pretty`.
-pub(super) fn lines(spec: &v1::ServiceSpec) -> Vec<String> {
-    let mut lines = Vec::new();
-    for (name, config) in [("Update", spec.update), ("Rollback", spec.rollback)] {
-        let Some(config) = config else { continue };
-        lines.push(format!("{name}Config:"));
-        lines.push(format!(" Parallelism:\t{}", parallelism(&config)));
-        lines.push(format!(" Delay:\t\t{}", go_duration(nanos(config.delay.as_ref()))));
-        lines.push(format!(" On failure:\t{}", failure_action(config.failure_action())));
-        if let Some(monitor) = &config.monitor {
-            lines.push(format!(" Monitoring Period: {}", go_duration(nanos(Some(monitor)))));
-        }
-        if config.max_failure_ratio > 0.0 {
-            lines.push(format!(" Max failure ratio: {}", config.max_failure_ratio));
-        }
-        lines.push(format!(" {name} order:\t{}", order(config.order())));
-    }
-    lines
-}
-
 /// Returns the action in Docker's terms.
-fn failure_action(action: FailureAction) -> &'static str {
+pub(super) fn failure_action(action: FailureAction) -> &'static str {
     match action {
         FailureAction::Unspecified | FailureAction::Pause => "pause",
         FailureAction::Continue => "continue",
@@ -85,7 +65,7 @@ fn failure_action(action: FailureAction) -> &'static str {
 }
 
 /// Returns the order in Docker's terms.
-fn order(order: UpdateOrder) -> &'static str {
+pub(super) fn order(order: UpdateOrder) -> &'static str {
     match order {
         UpdateOrder::Unspecified | UpdateOrder::StopFirst => "stop-first",
         UpdateOrder::StartFirst => "start-first",

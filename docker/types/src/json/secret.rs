@@ -10,7 +10,6 @@ use weft_proto::v1;
 use super::{
     Trunc, label_text,
     meta::{Meta, View},
-    printable,
 };
 use crate::{
     object::Labels,
@@ -149,37 +148,4 @@ pub fn row(secret: &v1::Secret, now: Timestamp, trunc: Trunc) -> Row {
     ]);
     row.labels = spec.labels;
     row
-}
-
-pub fn pretty(secret: &v1::Secret) -> String {
-    let Meta { created_at: created, updated_at: updated, .. } = Meta::new(secret.meta.as_ref());
-    let spec = secret.spec.clone().unwrap_or_default();
-    let mut lines = vec![format!("ID:\t\t{}", secret.id), format!("Name:\t\t{}", spec.name)];
-    if !spec.labels.is_empty() {
-        lines.push("Labels:".to_owned());
-        lines.extend(spec.labels.iter().map(|(key, value)| format!(" - {key}={value}")));
-    }
-    lines.push(format!("Created at:\t{created}"));
-    lines.push(format!("Updated at:\t{updated}"));
-    lines.push(format!("Version:\t{}", secret.content_version));
-    let users = secret.services.iter();
-    lines.extend(users.map(|(name, version)| format!("Used by:\t{name} (version {version})")));
-    if !spec.data.is_empty() {
-        lines.push("Data:".to_owned());
-        lines.extend(String::from_utf8_lossy(&spec.data).lines().map(str::to_owned));
-    }
-    lines.iter().map(|line| printable(line)).collect::<Vec<_>>().join("\n")
-}
-
-/// Formats the references of a service for `--pretty`.
-pub(super) fn reference_lines(container: &v1::ContainerSpec) -> Vec<String> {
-    let mut lines = Vec::new();
-    for (heading, list) in [("Secrets:", &container.secrets), ("Configs:", &container.configs)] {
-        lines.extend((!list.is_empty()).then(|| heading.to_owned()));
-        for one in list {
-            lines.push(format!(" Target:\t{}", one.target));
-            lines.push(format!("  Source:\t{} (version {})", one.source, one.content_version));
-        }
-    }
-    lines
 }

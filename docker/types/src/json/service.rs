@@ -3,20 +3,15 @@
 use weft_proto::v1::{self, service_mode::Mode};
 
 use super::{
-    Trunc,
-    container_spec::pinned_image,
-    label_text,
+    Trunc, label_text,
     meta::{Meta, Version, View},
     port::{self, PortConfig},
-    printable, rollout, secret,
-    service_spec::{EndpointSpec, ServiceSpec, endpoint_mode},
-    task_spec::condition,
+    service_spec::{EndpointSpec, ServiceSpec},
 };
 use crate::{
     objects,
-    protobuf::nanos,
     row::{Columns, Row},
-    text::time::{go_duration, rfc3339},
+    text::time::rfc3339,
 };
 
 objects! {
@@ -201,15 +196,11 @@ pub fn replicas_text(service: &v1::Service, spec: &v1::ServiceSpec) -> String {
     }
 }
 
-fn image(spec: &v1::ServiceSpec) -> &str {
-    spec.container.as_ref().map_or("", |container| &container.image)
-}
-
 pub fn row(service: &v1::Service, trunc: Trunc) -> Row {
     let spec = service.spec.clone().unwrap_or_default();
     let mut row = Row::new([
         ("ID", trunc.id(&service.id)),
-        ("Image", image(&spec).to_owned()),
+        ("Image", spec.container.clone().unwrap_or_default().image),
         ("Labels", label_text(&spec.labels)),
         ("Mode", mode(&spec).to_owned()),
         ("Name", spec.name.clone()),
@@ -218,78 +209,4 @@ pub fn row(service: &v1::Service, trunc: Trunc) -> Row {
     ]);
     row.labels = spec.labels.clone();
     row
-}
-
-pub fn pretty(service: &v1::Service) -> String {
-    let spec = service.spec.clone().unwrap_or_default();
-    let container = spec.container.clone().unwrap_or_default();
-    let mut lines = vec![format!("ID:\t\t{}", service.id), format!("Name:\t\t{}", spec.name)];
-    if !spec.labels.is_empty() {
-        lines.push("Labels:".to_owned());
-        lines.extend(spec.labels.iter().map(|(key, value)| format!(" {key}={value}")));
-    }
-    lines.push(format!("Service Mode:\t{}", super::node::capitalize(mode(&spec))));
-    if let Some(replicas) = replicas(&spec) {
-        lines.push(format!(" Replicas:\t{replicas}"));
-    }
-    if let Some(status) = service.update_status.as_ref().filter(|s| !s.state.is_empty()) {
-        lines.push("UpdateStatus:".to_owned());
-        lines.push(format!(" State:\t\t{}", status.state));
-        lines.push(format!(" Message:\t{}", status.message));
-    }
-    lines.extend(spec.placement.iter().flat_map(super::pretty::placement));
-    lines.extend(
-        spec.restart.iter().flat_map(|it| super::pretty::restart(it, condition(it.condition()))),
-    );
-    lines.extend(rollout::lines(&spec));
-    lines.push("ContainerSpec:".to_owned());
-    lines.push(format!(" Image:\t\t{}", pinned_image(&container)));
-    if !container.entrypoint.is_empty() {
-        lines.push(format!(" Entrypoint:\t{}", container.entrypoint.join(" ")));
-    }
-    if !container.args.is_empty() {
-        lines.push(format!(" Args:\t\t{}", container.args.join(" ")));
-    }
-    if !container.env.is_empty() {
-        lines.push(format!(" Env:\t\t{}", container.env.join(" ")));
-    }
-    if let Some(health) = &container.health {
-        lines.extend(health_lines(health));
-    }
-    lines.extend(super::pretty::container(&spec, &container));
-    lines.extend(secret::reference_lines(&container));
-    if !spec.networks.is_empty() {
-        let names: Vec<&str> = spec.networks.iter().map(|n| n.network.as_str()).collect();
-        lines.push(format!("Networks:\t{}", names.join(" ")));
-    }
-    lines.push(format!("Endpoint Mode:\t{}", endpoint_mode(spec.endpoint_mode())));
-    if !service.ports.is_empty() {
-        lines.push(format!("Ports:\t\t{}", port::text(&service.ports)));
-    }
-    if let Some(stuck) = &service.stuck {
-        lines.push(format!("Stuck:\t\t{}", stuck.reason));
-    }
-    lines.extend(super::pretty::end(service, &spec));
-    let text: Vec<String> = lines.iter().map(|line| printable(line)).collect();
-    text.join("\n") + "\n"
-}
-
-/// Formats a health check; values left to the node's defaults are omitted.
-fn health_lines(health: &v1::Health) -> Vec<String> {
-    let mut lines = vec![" Healthcheck:".to_owned()];
-    if !health.test.is_empty() {
-        lines.push(format!("  Test:\t\t{}", health.test.join(" ")));
-    }
-    let spans = [
-        ("Interval:\t", &health.interval),
-        ("Timeout:\t", &health.timeout),
-        ("Start period:\t", &health.start_period),
-        ("Start interval:\t", &health.start_interval),
-    ];
-    let set = spans.iter().filter(|(_, span)| nanos(span.as_ref()) > 0);
-    lines.extend(set.map(|(name, span)| format!("  {name}{}", go_duration(nanos(span.as_ref())))));
-    if health.retries > 0 {
-        lines.push(format!("  Retries:\t{}", health.retries));
-    }
-    lines
 }

@@ -3,7 +3,7 @@
 //! Some settings only tune Swarm. They are stored and shown, because tools compare them with what
 //! they have set, and have no effect.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value};
 use weft_proto::v1::{self, SwarmTuning};
 
 use super::{
@@ -206,8 +206,8 @@ impl SwarmSpec {
             raft: _,
         } = self;
         store(NAME, name.into(), "default".into());
-        store(LABELS, json!(labels), json!({}));
-        store(EXTERNAL_CAS, external.into(), json!([]));
+        store(LABELS, labels.into_iter().collect(), Map::new().into());
+        store(EXTERNAL_CAS, external.into(), Value::Array(Vec::new()));
         let next_root = (force_rotate > 0 || !key.is_empty()).then_some((certificate, key));
         let cert_expiry = nonzero_span(Some(cert_expiry));
         Settings { task_history_limit, cert_expiry, autolock, next_root, tuning }

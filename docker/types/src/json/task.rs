@@ -80,12 +80,8 @@ pub fn pull_progress(task: &v1::Task) -> Option<&str> {
 
 /// Returns the error of a task or what it is waiting for; empty if there is no problem.
 pub fn reason(task: &v1::Task) -> String {
-    let error = task.status.as_ref().map_or("", |status| &status.error);
-    match (&task.stuck, error) {
-        (_, error) if !error.is_empty() => error.to_owned(),
-        (Some(stuck), _) => stuck.reason.clone(),
-        (None, _) => String::new(),
-    }
+    let error = task.status.as_ref().map(|status| &status.error).filter(|it| !it.is_empty());
+    error.or(task.stuck.as_ref().map(|stuck| &stuck.reason)).cloned().unwrap_or_default()
 }
 
 /// Sorts tasks by service and slot (or node): the one that runs, then its successor, then the
