@@ -20,6 +20,8 @@ use weft_model::{
     },
 };
 
+use crate::support::{apply, apply_at, subnet};
+
 /// Few objects of each kind, so that commands affect each other.
 const FEW: u8 = 4;
 
@@ -64,20 +66,7 @@ fn few() -> impl Strategy<Value = u8> {
 /// Subnets that sometimes overlap; small, so that they fill up.
 fn subnets() -> impl Strategy<Value = Vec<Subnet>> {
     let one = (0u8..6, any::<bool>()).prop_map(|(number, v6)| {
-        let (cidr, gateway) = if v6 {
-            (format!("fd00:0:0:{number}::/64"), format!("fd00:0:0:{number}::1"))
-        } else {
-            (format!("10.0.{number}.0/29"), format!("10.0.{number}.1"))
-        };
-        let cidr: ipnet::IpNet = cidr.parse().unwrap();
-        Subnet {
-            cidr,
-            gateway: gateway.parse().unwrap(),
-            range: cidr,
-            auxiliary: Default::default(),
-            cursor: None,
-            resting: Default::default(),
-        }
+        subnet(&if v6 { format!("fd00:0:0:{number}::/64") } else { format!("10.0.{number}.0/29") })
     });
     prop::collection::vec(one, 0..3)
 }
@@ -367,12 +356,8 @@ fn command(state: &State, what: Try) -> Command {
 
 fn started() -> State {
     let mut state = State::default();
-    let command = Command::CreateCluster {
-        cluster: Box::new(weft_model::fixtures::cluster()),
-        node: new_node(0, 1, Role::Manager),
-    };
-    let proposal = Proposal { request: None, now: Time(1), commands: vec![command] };
-    state.apply(1, &proposal).into_result().unwrap();
+    let (cluster, node) = (weft_model::fixtures::cluster().into(), new_node(0, 1, Role::Manager));
+    apply_at(&mut state, Time(1), Command::CreateCluster { cluster, node }).unwrap();
     state
 }
 
@@ -494,11 +479,8 @@ fn late_update_status_does_not_affect_the_next_update() {
         let container = ContainerSpec::new("rootfs:/srv", &["sh", words]);
         Arc::new(ServiceSpec::replicated("web", 1, container))
     };
-    let mut apply = |index, command| {
-        let commands = vec![command];
-        let proposal = Proposal { request: None, now: Time(index), commands };
-        let result = state.apply(index, &proposal).into_result();
-        (result, state.service(id).cloned().unwrap())
+    let mut apply = |now, command| {
+        (apply_at(&mut state, Time(now), command), state.service(id).cloned().unwrap())
     };
     let update = |words| Command::UpdateService {
         id,
@@ -548,25 +530,13 @@ fn stored_results_use_bounded_memory() {
 #[test]
 fn released_address_is_reused_last() {
     let mut state = started();
-    let mut index = 1;
-    let mut apply = |state: &mut State, now: u64, command: Command| {
-        index += 1;
-        let proposal = Proposal { request: None, now: Time(now), commands: vec![command] };
-        state.apply(index, &proposal).into_result().unwrap();
-    };
-    let cidr: ipnet::IpNet = "10.0.0.0/29".parse().unwrap();
-    let subnet = Subnet {
-        cidr,
-        gateway: "10.0.0.1".parse().unwrap(),
-        range: cidr,
-        auxiliary: Default::default(),
-        cursor: None,
-        resting: Default::default(),
-    };
-    let spec = NetworkSpec::overlay("net");
-    let made =
-        Command::CreateNetwork { id: network(1), spec, vni: Some(65_536), subnets: vec![subnet] };
-    apply(&mut state, 1_000, made);
+    let apply = |state: &mut State, now, command| apply_at(state, Time(now), command).unwrap();
+    let (spec, subnets) = (NetworkSpec::overlay("net"), vec![subnet("10.0.0.0/29")]);
+    apply(
+        &mut state,
+        1_000,
+        Command::CreateNetwork { id: network(1), spec, vni: Some(65_536), subnets },
+    );
     let spec = |name: &str| {
         let container = ContainerSpec::new("rootfs:/srv", &["sh"]);
         let mut spec = ServiceSpec::replicated(name, 0, container);
@@ -592,12 +562,7 @@ fn released_address_is_reused_last() {
 #[test]
 fn demotion_must_keep_a_quorum() {
     let mut state = started();
-    let mut index = 1;
-    let mut apply = |command| {
-        index += 1;
-        let proposal = Proposal { request: None, now: Time(index), commands: vec![command] };
-        state.apply(index, &proposal).into_result()
-    };
+    let mut apply = |command| apply(&mut state, command);
     for number in [1, 2] {
         let host = number + 1;
         let command =
@@ -606,7 +571,7 @@ fn demotion_must_keep_a_quorum() {
     }
     let mut set = |number, state| {
         let message = String::new();
-        apply(Command::SetNodeState { id: node(number), state, message }).map(drop)
+        apply(Command::SetNodeState { id: node(number), state, message })
     };
     set(0, NodeState::Ready).unwrap();
     set(1, NodeState::Ready).unwrap();
@@ -651,47 +616,28 @@ fn managers_that_went_down_before_they_got_a_vote_can_be_demoted() {
 #[test]
 fn machine_can_join_again_after_leaving() {
     let mut state = started();
-    let mut apply = |index: u64, command: Command| {
-        let proposal = Proposal { request: None, now: Time(index), commands: vec![command] };
-        let result = state.apply(index, &proposal).into_result();
-        (result, state.nodes().map(|node| node.id).collect::<Vec<_>>(), state.check())
-    };
     let join =
         |number| Command::AddNode { node: new_node(number, 2, Role::Worker), secret: [1; 16] };
-    assert!(apply(2, join(1)).0.is_ok());
-    let (refused, _, _) = apply(3, join(2));
+    apply(&mut state, join(1)).unwrap();
+    let refused = apply(&mut state, join(2));
     assert!(refused.unwrap_err().to_string().contains("uses it"), "the address is in use");
     let (id, message) = (node(1), String::new());
-    assert!(apply(4, Command::SetNodeState { id, state: NodeState::Down, message }).0.is_ok());
-    let (joined, nodes, violations) = apply(5, join(2));
-    assert!(joined.is_ok());
+    apply(&mut state, Command::SetNodeState { id, state: NodeState::Down, message }).unwrap();
+    apply(&mut state, join(2)).unwrap();
+    let nodes = Vec::from_iter(state.nodes().map(|node| node.id));
     assert_eq!(nodes, [node(0), node(2)], "the old entry is deleted");
-    assert_eq!(violations, vec![]);
 }
 
 #[test]
 fn segment_network_has_a_parent_and_no_vni() {
     let mut state = started();
-    let mut index = 1;
-    let mut apply = |state: &mut State, command: Command| {
-        index += 1;
-        let proposal = Proposal { request: None, now: Time(index), commands: vec![command] };
-        state.apply(index, &proposal).into_result().map(drop)
-    };
-    let cidr: ipnet::IpNet = "10.99.0.0/24".parse().unwrap();
-    let subnet = Subnet {
-        cidr,
-        gateway: "10.99.0.254".parse().unwrap(),
-        range: "10.99.0.128/26".parse().unwrap(),
-        auxiliary: Default::default(),
-        cursor: None,
-        resting: Default::default(),
-    };
+    let (gateway, range) = ("10.99.0.254".parse().unwrap(), "10.99.0.128/26".parse().unwrap());
+    let subnet = Subnet { gateway, range, ..subnet("10.99.0.0/24") };
     let mut spec = NetworkSpec::new("lan", Driver::Macvlan);
     (spec.scope, spec.attachable) = (Some(Scope::Cluster), true);
     spec.options.insert("parent".into(), "eth0".into());
     spec.options.insert("macvlan_mode".into(), "private".into());
-    spec.pools.push(PoolSpec::of(cidr));
+    spec.pools.push(PoolSpec::of(subnet.cidr));
     let create = |spec: &NetworkSpec, vni| {
         let (spec, subnets) = (spec.clone(), vec![subnet.clone()]);
         Command::CreateNetwork { id: network(1), spec, vni, subnets }
@@ -717,7 +663,6 @@ fn segment_network_has_a_parent_and_no_vni() {
     let Item::Network(item) = &items[&Key::Network(network(1))] else { panic!("{items:?}") };
     let segment = Segment::Macvlan { parent: "eth0".into(), mode: MacvlanMode::Private };
     assert_eq!((item.vni, &item.segment), (None, &Some(segment)));
-    assert_eq!(state.check(), vec![]);
 }
 
 #[test]

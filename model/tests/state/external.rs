@@ -3,13 +3,15 @@
 use std::{net::IpAddr, sync::Arc};
 
 use weft_model::{
-    AttachmentId, Cluster, ClusterId, Command, NetworkId, NodeId, Proposal, Rejected, ServiceId,
-    State, Subnet, TaskId, Time,
+    AttachmentId, Cluster, ClusterId, Command, NetworkId, NodeId, Rejected, ServiceId, State,
+    TaskId, Time,
     assignments::{Item, Key, Visibility, label_hash},
     command::{Force, NewAttachment, NewExternalAttachment, NewNode},
     object::{Holder, NodeState, Slot},
     spec::{ContainerSpec, NetworkSpec, NetworkUse, NodeSpec, Role, ServiceSpec},
 };
+
+use crate::support::{apply, subnet};
 
 const OPEN: NetworkId = NetworkId::from_bytes([1; 32]);
 const CLOSED: NetworkId = NetworkId::from_bytes([2; 32]);
@@ -18,19 +20,13 @@ const WORKER: NodeId = NodeId::from_bytes([4; 32]);
 const WEB: ServiceId = ServiceId::from_bytes([5; 32]);
 const CLUSTER: ClusterId = ClusterId::from_bytes([6; 32]);
 
-/// A state with the index of its last log entry.
 struct World {
     state: State,
-    index: u64,
 }
 
 impl World {
     fn try_(&mut self, command: Command) -> Result<(), Rejected> {
-        self.index += 1;
-        let proposal = Proposal { request: None, now: Time(self.index), commands: vec![command] };
-        let result = self.state.apply(self.index, &proposal).into_result().map(drop);
-        assert_eq!(self.state.check(), vec![], "after {proposal:?}");
-        result
+        apply(&mut self.state, command)
     }
 
     fn make(&mut self, command: Command) {
@@ -40,7 +36,7 @@ impl World {
     /// Returns a cluster with two connected nodes, an attachable network and one that is not, and a
     /// service on the first network.
     fn new() -> Self {
-        let mut world = Self { state: State::default(), index: 0 };
+        let mut world = Self { state: State::default() };
         let cluster = Cluster { id: CLUSTER, ..weft_model::fixtures::cluster() };
         let node = new_node(MANAGER, 1, Role::Manager);
         world.make(Command::CreateCluster { cluster: Box::new(cluster), node });
@@ -53,7 +49,7 @@ impl World {
         for (number, id, attachable) in [(1, OPEN, true), (2, CLOSED, false)] {
             let mut spec = NetworkSpec::overlay(&format!("net{number}"));
             spec.attachable = attachable;
-            let subnets = vec![subnet(&format!("10.0.{number}.0/29"), &format!("10.0.{number}.1"))];
+            let subnets = vec![subnet(&format!("10.0.{number}.0/29"))];
             world.make(Command::CreateNetwork { id, spec, vni: Some(65_536 + number), subnets });
         }
         let mut spec = ServiceSpec::replicated("web", 0, ContainerSpec::new("rootfs:/", &["sh"]));
@@ -127,18 +123,6 @@ fn id(number: u8) -> AttachmentId {
     AttachmentId::from_bytes([number; 32])
 }
 
-fn subnet(cidr: &str, gateway: &str) -> Subnet {
-    let cidr = cidr.parse().unwrap();
-    Subnet {
-        cidr,
-        gateway: gateway.parse().unwrap(),
-        range: cidr,
-        auxiliary: Default::default(),
-        cursor: None,
-        resting: Default::default(),
-    }
-}
-
 fn new_node(id: NodeId, host: u8, role: Role) -> NewNode {
     let description = weft_model::fixtures::description(host);
     NewNode { id, spec: NodeSpec { role, ..NodeSpec::default() }, description }
@@ -188,7 +172,7 @@ fn given_addresses_are_kept_and_missing_ones_chosen() {
     let mut world = World::new();
     let given: Vec<IpAddr> = vec!["10.0.1.6".parse().unwrap()];
     assert_eq!(world.state.choose_addresses_beside(OPEN, &given).unwrap(), given);
-    let subnets = vec![subnet("10.9.0.0/24", "10.9.0.1"), subnet("fd09::/64", "fd09::1")];
+    let subnets = vec![subnet("10.9.0.0/24"), subnet("fd09::/64")];
     let both = NetworkId::from_bytes([7; 32]);
     let spec = NetworkSpec::overlay("both");
     world.make(Command::CreateNetwork { id: both, spec, vni: Some(65_600), subnets });

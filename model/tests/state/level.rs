@@ -3,40 +3,17 @@
 use std::sync::Arc;
 
 use weft_model::{
-    Command, NodeId, Proposal, Rejected, ServiceId, State, Time,
-    command::NewNode,
+    Command, Proposal, ServiceId, State, Time,
     object::{ClusterSpec, NodeDescription, SecretKey},
     schema::{self, LEVEL, VERSION, level_of, release},
     spec::{ContainerSpec, ServiceSpec},
 };
 
-fn description(number: u8, version: &str) -> NodeDescription {
-    NodeDescription { engine_version: version.into(), ..weft_model::fixtures::description(number) }
-}
+use crate::support::{apply, cluster_of, node_id, proposal, running};
 
-fn node_id(number: u8) -> NodeId {
-    NodeId::from_bytes([number; 32])
-}
-
-fn apply(state: &mut State, command: Command) -> Result<(), Rejected> {
-    let proposal = Proposal { request: None, now: Time(1), commands: vec![command] };
-    state.apply(state.revision() + 1, &proposal).into_result().map(drop)
-}
-
-/// Returns a cluster of two managers, the second of which runs `version`.
+/// Returns a cluster of two nodes, the second of which runs `version`.
 fn with(version: &str) -> State {
-    let mut state = State::default();
-    let new = |number: u8, version: &str| NewNode {
-        id: node_id(number),
-        spec: Default::default(),
-        description: description(number, version),
-    };
-    let cluster = weft_model::fixtures::cluster();
-    let secret = cluster.tokens.worker;
-    apply(&mut state, Command::CreateCluster { cluster: Box::new(cluster), node: new(1, VERSION) })
-        .unwrap();
-    apply(&mut state, Command::AddNode { node: new(2, version), secret }).unwrap();
-    state
+    cluster_of([(node_id(1), running(1, VERSION)), (node_id(2), running(2, version))])
 }
 
 fn create(change: impl FnOnce(&mut ContainerSpec)) -> Proposal {
@@ -44,7 +21,7 @@ fn create(change: impl FnOnce(&mut ContainerSpec)) -> Proposal {
     change(&mut spec.container);
     let id = ServiceId::from_bytes([1; 32]);
     let create = Command::CreateService { id, spec: Arc::new(spec), vips: Default::default() };
-    Proposal { request: None, now: Time(2), commands: vec![create] }
+    proposal(Time(2), create)
 }
 
 #[test]
@@ -68,7 +45,7 @@ fn feature_requires_support_on_all_nodes_and_then_excludes_older_ones() {
     assert_eq!(raise, Some(Command::RaiseLevel { level: 1 }));
     apply(&mut state, raise.unwrap()).unwrap();
     assert_eq!(state.raise_for(&create(|spec| spec.host_network = true)), Ok(None));
-    let description = description(2, "0.1.0");
+    let description = running(2, "0.1.0");
     let back = Command::DescribeNode { id: node_id(2), description, raft_incarnation: None };
     let refused = apply(&mut state, back).unwrap_err().to_string();
     assert!(refused.contains("it runs Weft 0.1.0"), "{refused}");
@@ -78,7 +55,7 @@ fn feature_requires_support_on_all_nodes_and_then_excludes_older_ones() {
 fn autolock_requires_support_on_all_nodes() {
     let spec = ClusterSpec { autolock: Some(SecretKey([7; 32])), ..ClusterSpec::default() };
     let update = Command::UpdateCluster { expect: None, spec };
-    let proposal = Proposal { request: None, now: Time(2), commands: vec![update] };
+    let proposal = proposal(Time(2), update);
     let refused = with("0.1.0").raise_for(&proposal).unwrap_err().to_string();
     assert_eq!(refused, "autolock needs Weft 0.2.0 on every node: n2 runs 0.1.0");
     assert_eq!(with(VERSION).raise_for(&proposal), Ok(Some(Command::RaiseLevel { level: 1 })));
@@ -98,9 +75,9 @@ fn constraint_on_engine_labels_requires_support_on_all_nodes() {
 fn new_fields_in_a_node_description_require_no_level() {
     let state = with("0.1.0");
     let description =
-        NodeDescription { machine: "m".to_owned(), no_ipv6: true, ..description(1, VERSION) };
+        NodeDescription { machine: "m".to_owned(), no_ipv6: true, ..running(1, VERSION) };
     let describe = Command::DescribeNode { id: node_id(1), description, raft_incarnation: None };
-    let proposal = Proposal { request: None, now: Time(2), commands: vec![describe] };
+    let proposal = proposal(Time(2), describe);
     assert_eq!(state.raise_for(&proposal), Ok(None));
 }
 
@@ -136,16 +113,11 @@ fn secret_does_not_hide_a_newer_feature_in_the_same_proposal() {
 
 #[test]
 fn public_address_needs_all_nodes_although_descriptions_do_not() {
-    let plain = description(1, VERSION);
-    let private = Some(description(9, VERSION).announced());
-    let describe = |description| Proposal {
-        request: None,
-        now: Time(2),
-        commands: vec![Command::DescribeNode {
-            id: node_id(1),
-            description,
-            raft_incarnation: None,
-        }],
+    let plain = running(1, VERSION);
+    let private = Some(running(9, VERSION).announced());
+    let describe = |description| {
+        let id = node_id(1);
+        proposal(Time(2), Command::DescribeNode { id, description, raft_incarnation: None })
     };
     let public = describe(NodeDescription { private, ..plain.clone() });
     assert!(matches!(with("0.2.0").raise_for(&describe(plain)), Ok(None)));

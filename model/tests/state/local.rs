@@ -7,8 +7,7 @@ use std::{net::IpAddr, sync::Arc};
 use proptest::prelude::*;
 use weft_ipam::default_pools;
 use weft_model::{
-    Attachment, AttachmentId, Command, ContainerId, NetworkId, Proposal, Rejected, State, Subnet,
-    Time,
+    Attachment, AttachmentId, Command, ContainerId, NetworkId, Proposal, Rejected, State, Time,
     command::{Force, NewEndpoint, Readdressed},
     mac,
     object::{LastRun, PortBinding, Wanted},
@@ -18,6 +17,8 @@ use weft_model::{
     },
     state::SubnetConstraints,
 };
+
+use crate::support::{proposal, subnet};
 
 /// Few objects of each kind, so that commands affect each other.
 const FEW: u8 = 4;
@@ -30,10 +31,6 @@ fn network(number: u8) -> NetworkId {
 
 fn container(number: u8) -> ContainerId {
     ContainerId::from_bytes([number + 1; 32])
-}
-
-fn subnet(cidr: &str) -> Subnet {
-    Subnet::of(cidr.parse().unwrap(), &PoolSpec::default())
 }
 
 /// A state with the index of its last log entry.
@@ -73,7 +70,7 @@ impl World {
 
     fn proposal(&mut self, command: Command) -> Proposal {
         self.index += 1;
-        Proposal { request: None, now: Time(self.index * 1_000), commands: vec![command] }
+        proposal(Time(self.index * 1_000), command)
     }
 
     fn try_(&mut self, command: Command) -> Result<(), Rejected> {

@@ -7,4 +7,5 @@ mod level;
 mod local;
 mod point_to_point;
 mod root;
+mod support;
 mod tunnel;

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use weft_model::{
-    Command, ContainerId, PointToPointEnd, PointToPointId, Proposal, Rejected, State, Time,
+    Command, ContainerId, PointToPointEnd, PointToPointId, State,
     command::Force,
     object::Wanted,
     spec::{ContainerSpec, NetworkMode, RunSpec},
 };
+
+use crate::support::apply;
 
 fn container(number: u8) -> ContainerId {
     ContainerId::from_bytes([number; 32])
@@ -37,14 +39,6 @@ fn end(number: u8, ifname: &str, address: &str) -> PointToPointEnd {
 
 fn pair(id: u8, ends: [PointToPointEnd; 2]) -> Command {
     Command::ConnectPair { id: PointToPointId::from_bytes([id; 32]), ends }
-}
-
-fn apply(state: &mut State, command: Command) -> Result<(), Rejected> {
-    let index = state.revision() + 1;
-    let proposal = Proposal { request: None, now: Time(index), commands: vec![command] };
-    let result = state.apply(index, &proposal).into_result().map(drop);
-    assert_eq!(state.check(), vec![], "after {proposal:?}");
-    result
 }
 
 fn commands() -> impl Strategy<Value = Command> {

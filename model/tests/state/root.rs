@@ -3,23 +3,16 @@
 use std::time::Duration;
 
 use weft_model::{
-    Command, NodeId, Proposal, Rejected, State, Time,
+    Command, State, Time,
     assignments::{Item, Key},
     command::{Force, NewNode},
     object::{ClientCertificate, ClientRole, ExtraToken, NodeDescription, NodeState},
     root::{FormerRoot, RootRotation, RootsItem},
     schema::VERSION,
-    spec::Role,
+    spec::{NodeSpec, Role},
 };
 
-fn node_id(number: u8) -> NodeId {
-    NodeId::from_bytes([number; 32])
-}
-
-fn apply(state: &mut State, command: Command) -> Result<(), Rejected> {
-    let proposal = Proposal { request: None, now: Time(1000), commands: vec![command] };
-    state.apply(state.revision() + 1, &proposal).into_result().map(drop)
-}
+use crate::support::{apply, node_id, proposal, running};
 
 /// Returns a cluster of three nodes, the first a manager, with certificates of the first root.
 fn cluster(version: &str) -> State {
@@ -27,18 +20,15 @@ fn cluster(version: &str) -> State {
     let mut cluster = weft_model::fixtures::cluster();
     cluster.root_certificate = "root 0".into();
     let secret = cluster.tokens.worker;
-    let new = |number: u8, version: &str| NewNode {
-        id: node_id(number),
-        spec: Default::default(),
-        description: NodeDescription {
-            engine_version: version.into(),
-            ..weft_model::fixtures::description(number)
-        },
-    };
-    let create = Command::CreateCluster { cluster: Box::new(cluster), node: new(1, VERSION) };
+    let (id, description) = (node_id(1), running(1, VERSION));
+    let node =
+        NewNode { id, spec: NodeSpec { role: Role::Manager, ..Default::default() }, description };
+    let create = Command::CreateCluster { cluster: Box::new(cluster), node };
     apply(&mut state, create).unwrap();
     for number in [2, 3] {
-        apply(&mut state, Command::AddNode { node: new(number, version), secret }).unwrap();
+        let (id, description) = (node_id(number), running(number, version));
+        let node = NewNode { id, spec: Default::default(), description };
+        apply(&mut state, Command::AddNode { node, secret }).unwrap();
     }
     for number in 1..=3 {
         has_certificate_of(&mut state, number, "0");
@@ -191,7 +181,7 @@ fn rotation_revokes_old_client_certificates_and_can_wait_for_clients() {
 #[test]
 fn rotation_requires_support_on_all_nodes() {
     let old = cluster("0.1.0");
-    let proposal = |command| Proposal { request: None, now: Time(1), commands: vec![command] };
+    let proposal = |command| proposal(Time(1), command);
     let refused = old.raise_for(&proposal(rotate(to_root("1", "0")))).unwrap_err().to_string();
     let wanted = "a rotation of the root certificate needs Weft 0.2.0 on every node: \
                   n2 runs 0.1.0, n3 runs 0.1.0";

@@ -1,35 +1,25 @@
 //! WireGuard keys: reports of the nodes, phases of a rotation, and distribution to other nodes.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use weft_model::{
-    AttachmentId, Command, NetworkId, NodeId, NodeKey, Proposal, PublicKey, Rejected, Rotation,
-    State, Time, Tunnel, TunnelReport, WireguardBackend,
+    AttachmentId, Command, NetworkId, NodeId, NodeKey, PublicKey, Rejected, Rotation, State,
+    Tunnel, TunnelReport, WireguardBackend,
     assignments::{Item, Key},
-    command::{Force, NewExternalAttachment, NewNode},
-    object::{ClusterSpec, Subnet},
-    spec::{NetworkSpec, NodeSpec, Role},
+    command::{Force, NewExternalAttachment},
+    fixtures::description,
+    object::ClusterSpec,
+    spec::NetworkSpec,
 };
+
+use crate::support::{apply, cluster_of, node_id as id, subnet};
 
 const NET: NetworkId = NetworkId::from_bytes([7; 32]);
 
 /// A cluster of three nodes, to which commands are applied one by one.
 struct World {
     state: State,
-    now: Time,
-}
-
-fn id(number: u8) -> NodeId {
-    NodeId::from_bytes([number; 32])
-}
-
-fn new_node(number: u8, role: Role) -> NewNode {
-    NewNode {
-        id: id(number),
-        spec: NodeSpec { role, ..NodeSpec::default() },
-        description: weft_model::fixtures::description(number),
-    }
 }
 
 /// Returns a distinct key for each node, generation and attempt.
@@ -50,23 +40,11 @@ fn report(keys: impl IntoIterator<Item = (u64, PublicKey)>) -> TunnelReport {
 
 impl World {
     fn new() -> Self {
-        let mut world = Self { state: State::default(), now: Time(1_000) };
-        let cluster = weft_model::fixtures::cluster();
-        let node = new_node(1, Role::Manager);
-        world.done(Command::CreateCluster { cluster: Box::new(cluster), node });
-        for number in 2..=3 {
-            let node = new_node(number, Role::Worker);
-            world.done(Command::AddNode { node, secret: [1; 16] });
-        }
-        world
+        Self { state: cluster_of([1, 2, 3].map(|number| (id(number), description(number)))) }
     }
 
     fn apply(&mut self, command: Command) -> Result<(), Rejected> {
-        self.now = self.now + Duration::from_secs(1);
-        let proposal = Proposal { request: None, now: self.now, commands: vec![command] };
-        let result = self.state.apply(self.state.revision() + 1, &proposal).into_result();
-        assert_eq!(self.state.check(), vec![]);
-        result.map(drop)
+        apply(&mut self.state, command)
     }
 
     fn done(&mut self, command: Command) {
@@ -96,16 +74,7 @@ impl World {
     }
 
     fn create(&mut self, id: NetworkId, spec: NetworkSpec) -> Result<(), Rejected> {
-        let cidr: ipnet::IpNet = "10.0.0.0/24".parse().unwrap();
-        let subnet = Subnet {
-            cidr,
-            gateway: "10.0.0.1".parse().unwrap(),
-            range: cidr,
-            auxiliary: Default::default(),
-            cursor: None,
-            resting: Default::default(),
-        };
-        let subnets = vec![subnet];
+        let subnets = vec![subnet("10.0.0.0/24")];
         self.apply(Command::CreateNetwork { id, spec, vni: Some(65_536), subnets })
     }
 
@@ -157,7 +126,7 @@ fn rotation_uses_both_keys_in_between() {
     assert_eq!(world.tunnel(1).rotation, Rotation::Distributed { next, at });
     assert_eq!((world.told(2).0, world.told(1).1), (vec![(id(1), vec![1, 2])], vec![1, 2]));
     world.rotate(1);
-    assert_eq!(world.tunnel(1).since, world.now);
+    assert_eq!(world.tunnel(1).since, world.state.now());
     assert_eq!((world.told(2).0, world.told(1).1), (vec![(id(1), vec![2, 1])], vec![2, 1]));
     world.rotate(1);
     assert_eq!((world.told(2).0, world.told(1).1), (vec![(id(1), vec![2])], vec![2]));
