@@ -15,6 +15,13 @@ macro_rules! rpc {
     }};
 }
 
+/// Like `rpc!`, with a new request ID, so that a retry does not repeat the change.
+macro_rules! change {
+    ($call:expr, $stub:ident.$method:ident($request:ident { $($field:ident $(: $value:expr)?),* $(,)? })) => {
+        rpc!($call, $stub.$method($request { $($field $(: $value)?,)* request_id: weft_client::request_id() }))
+    };
+}
+
 mod api;
 mod body;
 mod call;
@@ -31,3 +38,10 @@ mod words;
 pub use body::check_body;
 pub use call::Access;
 pub use server::serve;
+
+use {
+    call::Call,
+    error::{Error, Result},
+    filter::Rule,
+    reply::Reply,
+};

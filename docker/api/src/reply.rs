@@ -25,7 +25,7 @@ pub fn created(value: impl Into<Value>) -> Reply {
     Ok(with_status(StatusCode::CREATED, &value.into()))
 }
 
-pub fn with_status(status: StatusCode, value: &Value) -> Response {
+fn with_status(status: StatusCode, value: &Value) -> Response {
     complete(status, JSON, line(value))
 }
 

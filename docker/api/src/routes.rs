@@ -40,7 +40,10 @@ async fn handle<'a>(call: &'a Call, path: Vec<&'a str>) -> Reply {
     let handler = match call.method {
         Method::GET | Method::HEAD => sensitive(call, &path),
         Method::POST => post_container(call, &path).or_else(|| post(call, &path)),
-        Method::PUT => put(call, &path),
+        Method::PUT => match path[..] {
+            ["containers", name, "archive"] => Some(files::upload(call, name).boxed()),
+            _ => None,
+        },
         Method::DELETE => delete(call, &path),
         _ => None,
     };
@@ -180,13 +183,6 @@ fn post<'a>(call: &'a Call, path: &[&'a str]) -> Handler<'a> {
         ["secrets" | "configs", name, "update"] => secrets::update(call, name).boxed(),
         _ => return None,
     })
-}
-
-fn put<'a>(call: &'a Call, path: &[&'a str]) -> Handler<'a> {
-    match *path {
-        ["containers", name, "archive"] => Some(files::upload(call, name).boxed()),
-        _ => None,
-    }
 }
 
 fn delete<'a>(call: &'a Call, path: &[&'a str]) -> Handler<'a> {

@@ -15,10 +15,9 @@ use weft_proto::v1::{
 
 use super::{containers, logs};
 use crate::{
-    call::Call,
-    error::{Error, Result},
+    Call, Error, Reply, Result,
     hijack::{self, Input, QUEUE},
-    reply::{self, Reply},
+    reply,
 };
 
 fn message(request: Request) -> AttachContainerRequest {

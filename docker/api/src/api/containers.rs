@@ -15,11 +15,7 @@ use weft_operations::containers::{Selection, details};
 use weft_proto::v1;
 
 use super::sizes::Sizes;
-use crate::{
-    call::Call,
-    error::{Error, Result},
-    reply::{self, Reply},
-};
+use crate::{Call, Error, Reply, Result, reply};
 
 pub async fn get(call: &Call, name: &str) -> Result<v1::Container> {
     match rpc!(call, containers.get(GetContainerRequest { container: name.into() })).await {

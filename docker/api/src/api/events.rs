@@ -15,12 +15,7 @@ use weft_docker_types::{
 use weft_proto::v1;
 
 use super::containers::get;
-use crate::{
-    call::Call,
-    error::Error,
-    query,
-    reply::{self, Reply},
-};
+use crate::{Call, Error, Reply, query, reply};
 
 /// Maximum time between the event of an exit and its effect on the state of the container.
 const SETTLE_TIME: Duration = Duration::from_secs(2);

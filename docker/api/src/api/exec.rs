@@ -20,8 +20,7 @@ use weft_proto::v1::{
 
 use super::{attach::window_size, containers};
 use crate::{
-    call::Call,
-    error::Error,
+    Call, Error,
     execs::{Exec, State},
     hijack::{self, Input, QUEUE},
     reply::{self, Output, Reply},

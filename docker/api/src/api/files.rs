@@ -9,9 +9,8 @@ use weft_proto::v1;
 
 use super::containers::get;
 use crate::{
-    call::Call,
-    error::{Error, Result},
-    reply::{self, Reply, TAR},
+    Call, Error, Reply, Result,
+    reply::{self, TAR},
 };
 
 async fn path(call: &Call, name: &str) -> Result<v1::ContainerPath> {

@@ -4,7 +4,6 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
 use jiff::Timestamp;
 use tonic::Code;
-use weft_client::request_id;
 use weft_docker_types::{
     json::{
         answer::Pruned,
@@ -20,10 +19,8 @@ use weft_proto::v1;
 
 use super::sizes::Sizes;
 use crate::{
-    call::Call,
-    error::{Error, Result},
-    filter::{self, Rule},
-    reply::{self, Reply, TAR},
+    Call, Error, Reply, Result, Rule, filter,
+    reply::{self, TAR},
 };
 
 async fn get(call: &Call, name: &str) -> Result<(v1::Image, String)> {
@@ -100,8 +97,7 @@ pub async fn history(call: &Call, name: &str) -> Reply {
 
 pub async fn tag(call: &Call, image: &str) -> Reply {
     let name = tagged(call, call.query.text("repo"));
-    rpc!(call, images.tag(TagImageRequest { image: image.into(), name, request_id: request_id() }))
-        .await?;
+    change!(call, images.tag(TagImageRequest { image: image.into(), name })).await?;
     reply::empty(StatusCode::CREATED)
 }
 
@@ -113,11 +109,8 @@ fn removals(answer: &v1::RemoveImageResponse) -> Vec<Removal> {
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
     let force = call.query.flag("force");
-    let answer = rpc!(
-        call,
-        images.remove(RemoveImageRequest { image: name.into(), force, request_id: request_id() })
-    )
-    .await?;
+    let answer =
+        change!(call, images.remove(RemoveImageRequest { image: name.into(), force })).await?;
     reply::json(removals(&answer))
 }
 
@@ -138,11 +131,7 @@ pub async fn prune(call: &Call) -> Reply {
     let before = Sizes::measure(call).await?.of_images();
     let mut removed = Vec::new();
     for (image, ..) in filter::select(call, &rules, unused)? {
-        let removal = rpc!(
-            call,
-            images.remove(RemoveImageRequest { image, force: true, request_id: request_id() })
-        )
-        .await;
+        let removal = change!(call, images.remove(RemoveImageRequest { image, force: true })).await;
         removed.extend(filter::pruned(removal)?.iter().flat_map(removals));
     }
     let reclaimed = before.saturating_sub(Sizes::measure(call).await?.of_images());

@@ -1,7 +1,6 @@
 //! Writable layers of containers, and disk usage.
 
 use futures::TryStreamExt as _;
-use weft_client::request_id;
 use weft_docker_types::json::{
     answer::{Change, Created, DiskUsage},
     volume::Volume,
@@ -14,8 +13,8 @@ use super::{
     volumes,
 };
 use crate::{
-    call::Call,
-    reply::{self, Reply, TAR},
+    Call, Reply,
+    reply::{self, TAR},
 };
 
 pub async fn disk_usage(call: &Call) -> Reply {
@@ -49,7 +48,7 @@ pub async fn commit(call: &Call) -> Reply {
     let query = &call.query;
     let container = get(call, query.text("container")).await?.id;
     let changes = query.all("changes").join("\n").lines().map(String::from).collect();
-    let answer = rpc!(
+    let answer = change!(
         call,
         layers.commit(CommitContainerRequest {
             container,
@@ -58,7 +57,6 @@ pub async fn commit(call: &Call) -> Reply {
             message: query.text("comment").into(),
             changes,
             pause: query.flag_or_true("pause"),
-            request_id: request_id(),
         })
     )
     .await?;

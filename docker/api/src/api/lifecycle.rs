@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use http::StatusCode;
 use tonic::{Code, Status};
-use weft_client::request_id;
 use weft_docker_types::{
     json::{
         answer::{Created, Pruned},
@@ -17,12 +16,7 @@ use weft_operations::{images::other_platform, volumes};
 use weft_proto::{convert::status::is_missing_image, v1};
 
 use super::containers::{self, get};
-use crate::{
-    call::Call,
-    error::{Error, Result},
-    filter,
-    reply::{self, Reply},
-};
+use crate::{Call, Error, Reply, Result, filter, reply};
 
 pub async fn create(call: &Call) -> Reply {
     let (mut spec, mut warnings) = call.body_with_warnings(Create::into_proto).await?;
@@ -33,18 +27,9 @@ pub async fn create(call: &Call) -> Reply {
     {
         return Err(Error::no_such("image", &format!("{image} for {platform}, only for {other}")));
     }
-    let (spec, request_id) = (Some(spec), request_id());
-    let (starts_next, platform_chosen) = (false, !call.query.text("platform").is_empty());
-    let answer = rpc!(
-        call,
-        containers.create(CreateContainerRequest {
-            spec,
-            starts_next,
-            platform_chosen,
-            request_id
-        })
-    )
-    .await;
+    let (spec, platform_chosen) = (Some(spec), !call.query.text("platform").is_empty());
+    let answer =
+        change!(call, containers.create(CreateContainerRequest { spec, platform_chosen })).await;
     let answer = answer.map_err(|status| match status.code() {
         // Clients take 404 for a missing image, and pull it.
         Code::NotFound if !is_missing_image(&status) => Error::invalid(Error::from(status).message),
@@ -61,10 +46,7 @@ pub async fn start(call: &Call, name: &str) -> Reply {
     if status == "running" {
         return reply::empty(StatusCode::NOT_MODIFIED);
     }
-    let start = rpc!(
-        call,
-        containers.start(StartContainerRequest { container: id.clone(), request_id: request_id() })
-    );
+    let start = change!(call, containers.start(StartContainerRequest { container: id.clone() }));
     let Err(failure) = start.await else { return reply::no_content() };
     if run.is_some_and(|run| run.auto_remove) {
         // The client waits for the removal. The daemon may have been faster.
@@ -96,34 +78,30 @@ fn grace(call: &Call) -> Result<Option<ProtoDuration>> {
 }
 
 pub async fn stop(call: &Call, name: &str) -> Reply {
-    let (grace, request_id) = (grace(call)?, request_id());
+    let grace = grace(call)?;
     let found = get(call, name).await?;
     let status = if is_stopped(&found) { StatusCode::NOT_MODIFIED } else { StatusCode::NO_CONTENT };
     // A container that looks stopped may be starting.
-    rpc!(call, containers.stop(StopContainerRequest { container: found.id, grace, request_id }))
-        .await?;
+    change!(call, containers.stop(StopContainerRequest { container: found.id, grace })).await?;
     reply::empty(status)
 }
 
 pub async fn restart(call: &Call, name: &str) -> Reply {
-    let (grace, container, request_id) = (grace(call)?, get(call, name).await?.id, request_id());
-    rpc!(call, containers.restart(RestartContainerRequest { container, grace, request_id }))
-        .await?;
+    let (grace, container) = (grace(call)?, get(call, name).await?.id);
+    change!(call, containers.restart(RestartContainerRequest { container, grace })).await?;
     reply::no_content()
 }
 
 pub async fn kill(call: &Call, name: &str) -> Reply {
     let signal = call.query.parsed("signal", values::signal)?.unwrap_or(0);
-    let (container, request_id) = (get(call, name).await?.id, request_id());
-    rpc!(call, containers.kill(KillContainerRequest { container, signal, request_id })).await?;
+    let container = get(call, name).await?.id;
+    change!(call, containers.kill(KillContainerRequest { container, signal })).await?;
     reply::no_content()
 }
 
 async fn remove_one(call: &Call, id: &str, force: bool) -> std::result::Result<(), Status> {
-    let (container, request_id) = (id.to_owned(), request_id());
-    rpc!(call, containers.remove(RemoveContainerRequest { container, force, request_id }))
-        .await
-        .map(drop)
+    let container = id.to_owned();
+    change!(call, containers.remove(RemoveContainerRequest { container, force })).await.map(drop)
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {

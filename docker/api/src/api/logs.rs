@@ -14,9 +14,7 @@ use weft_proto::{convert::environment::Environment as _, v1};
 
 use super::{containers, services, tasks};
 use crate::{
-    call::Call,
-    error::{Error, Result},
-    query,
+    Call, Error, Result, query,
     reply::{self, Output, Reply},
 };
 

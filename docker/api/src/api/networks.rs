@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use http::StatusCode;
 use tonic::{Code, Status};
-use weft_client::request_id;
 use weft_docker_types::{
     json::{
         answer::{Created, Pruned},
@@ -18,10 +17,9 @@ use weft_operations::networks::{NetworkScope, create_in, find};
 use weft_proto::v1;
 
 use crate::{
-    call::Call,
+    Call, Reply, Rule,
     error::{Error, Result, needs_manager},
-    filter::{self, Rule},
-    reply::{self, Reply},
+    filter, reply,
 };
 
 /// Maximum time that the removal of a network waits for tasks to stop.
@@ -123,13 +121,12 @@ async fn remove_one(
     name: &str,
 ) -> std::result::Result<v1::RemoveNetworkResponse, Status> {
     let (scope, v1::Network { id: network, .. }) = find(call.client(), name).await?;
-    let request_id = request_id();
     match scope {
         NetworkScope::Cluster => {
-            rpc!(call, networks.remove(RemoveNetworkRequest { network, request_id })).await
+            change!(call, networks.remove(RemoveNetworkRequest { network })).await
         }
         NetworkScope::Node => {
-            rpc!(call, local_networks.remove(RemoveNetworkRequest { network, request_id })).await
+            change!(call, local_networks.remove(RemoveNetworkRequest { network })).await
         }
     }
 }
@@ -171,8 +168,8 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
     })?;
     if is_ingress {
         // As in Swarm, it stays removed. Nodes of older releases cannot store that.
-        let (manual_ingress, request_id) = (Some(true), request_id());
-        let kept = rpc!(call, cluster.update(UpdateClusterRequest { manual_ingress, request_id }));
+        let manual_ingress = Some(true);
+        let kept = change!(call, cluster.update(UpdateClusterRequest { manual_ingress }));
         if let Err(status) = kept.await {
             tracing::warn!(
                 error = status.message(),
@@ -212,26 +209,18 @@ pub async fn connect(call: &Call, name: &str) -> Reply {
             Some(report.within("EndpointConfig", |report| endpoint.into_proto(name, report))),
         )
     };
-    let ((container, endpoint), request_id) = (call.body(read).await?, request_id());
-    rpc!(
-        call,
-        local_networks.connect_container(ConnectNetworkRequest { container, endpoint, request_id })
-    )
-    .await?;
+    let (container, endpoint) = call.body(read).await?;
+    change!(call, local_networks.connect_container(ConnectNetworkRequest { container, endpoint }))
+        .await?;
     reply::ok()
 }
 
 pub async fn disconnect(call: &Call, name: &str) -> Reply {
     let Disconnect { container, force } = call.body(|body, _| body).await?;
-    let (network, request_id) = (name.to_owned(), request_id());
-    rpc!(
+    let network = name.to_owned();
+    change!(
         call,
-        local_networks.disconnect_container(DisconnectNetworkRequest {
-            container,
-            network,
-            force,
-            request_id
-        })
+        local_networks.disconnect_container(DisconnectNetworkRequest { container, network, force })
     )
     .await?;
     reply::ok()

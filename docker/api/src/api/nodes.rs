@@ -1,18 +1,12 @@
 //! `/nodes`
 
-use weft_client::request_id;
 use weft_docker_types::json::node::{Node, NodeSpec, TlsInfo};
 use weft_proto::{
     v1::{self, Role},
     well_known::FieldMask,
 };
 
-use crate::{
-    call::Call,
-    error::Error,
-    filter::{self, Rule},
-    reply::{self, Reply},
-};
+use crate::{Call, Error, Reply, Rule, filter, reply};
 
 const RULES: [(&str, Rule<Node>); 6] = [
     ("id", Rule::Prefix(|it| &it.id)),
@@ -49,14 +43,13 @@ pub async fn update(call: &Call, name: &str) -> Reply {
     let spec = call.body(NodeSpec::into_proto).await?;
     let demotes = spec.role() == Role::Worker;
     let paths = ["role", "availability", "labels"].map(String::from).into();
-    rpc!(
+    change!(
         call,
         nodes.update(UpdateNodeRequest {
             node: name.into(),
             version: call.query.object_version()?,
             spec: Some(spec),
             update_mask: Some(FieldMask { paths }),
-            request_id: request_id(),
         })
     )
     .await
@@ -70,7 +63,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
-    let (force, request_id) = (call.query.flag("force"), request_id());
-    rpc!(call, nodes.remove(RemoveNodeRequest { node: name.into(), force, request_id })).await?;
+    let force = call.query.flag("force");
+    change!(call, nodes.remove(RemoveNodeRequest { node: name.into(), force })).await?;
     reply::ok()
 }

@@ -4,7 +4,6 @@ use futures::TryStreamExt as _;
 use http::HeaderValue;
 use serde_json::Value;
 use tonic::Streaming;
-use weft_client::request_id;
 use weft_docker_types::{
     json::{
         plugin::{Plugin, Privilege, has_capability},
@@ -16,12 +15,7 @@ use weft_image::name::ImageName;
 use weft_proto::v1::{self, install_plugin_response::Event};
 
 use super::registry::{credentials, progress};
-use crate::{
-    call::Call,
-    error::{Error, Result},
-    filter::{self, Rule},
-    reply::{self, Reply},
-};
+use crate::{Call, Error, Reply, Result, Rule, filter, reply};
 
 const RULES: [(&str, Rule<v1::ManagedPlugin>); 3] = [
     ("capability", Rule::Test(has_capability)),
@@ -53,14 +47,13 @@ pub async fn privileges(call: &Call) -> Reply {
 async fn granted(call: &Call) -> Result<Vec<v1::PluginPrivilege>> {
     let invalid = |error| Error::invalid(format!("expected a list of privileges: {error}"));
     let list: Option<Vec<Value>> = serde_json::from_value(call.json().await?).map_err(invalid)?;
-    let mut all = Vec::new();
-    for privilege in list.unwrap_or_default() {
-        let read = read::request(privilege, |Privilege { name, description, values }, _| {
-            v1::PluginPrivilege { name, description, values }
-        });
-        all.push(read.map_err(Error::invalid)?.0);
-    }
-    Ok(all)
+    let convert = |Privilege { name, description, values }, _: &mut _| v1::PluginPrivilege {
+        name,
+        description,
+        values,
+    };
+    let read = |one| Ok(read::request(one, convert).map_err(Error::invalid)?.0);
+    list.into_iter().flatten().map(read).collect()
 }
 
 async fn download(events: Streaming<v1::InstallPluginResponse>) -> Reply {
@@ -107,27 +100,26 @@ pub async fn set(call: &Call, name: &str) -> Reply {
     // The error of the parser would show a value.
     let settings = serde_json::from_value(call.json().await?)
         .map_err(|_| Error::invalid("expected a list of KEY=VALUE"))?;
-    let (plugin, request_id) = (name.into(), request_id());
-    rpc!(call, plugins.set(SetPluginRequest { plugin, settings, request_id })).await?;
+    let plugin = name.into();
+    change!(call, plugins.set(SetPluginRequest { plugin, settings })).await?;
     reply::no_content()
 }
 
 pub async fn enable(call: &Call, name: &str) -> Reply {
     let timeout_seconds = call.query.number("timeout")?.unwrap_or(0);
-    let (plugin, request_id) = (name.into(), request_id());
-    rpc!(call, plugins.enable(EnablePluginRequest { plugin, timeout_seconds, request_id })).await?;
+    let plugin = name.into();
+    change!(call, plugins.enable(EnablePluginRequest { plugin, timeout_seconds })).await?;
     reply::ok()
 }
 
 pub async fn disable(call: &Call, name: &str) -> Reply {
-    let (plugin, force, request_id) = (name.into(), call.query.flag("force"), request_id());
-    rpc!(call, plugins.disable(DisablePluginRequest { plugin, force, request_id })).await?;
+    let (plugin, force) = (name.into(), call.query.flag("force"));
+    change!(call, plugins.disable(DisablePluginRequest { plugin, force })).await?;
     reply::ok()
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
-    let (plugin, force, request_id) = (name.into(), call.query.flag("force"), request_id());
-    let answer =
-        rpc!(call, plugins.remove(RemovePluginRequest { plugin, force, request_id })).await?;
+    let (plugin, force) = (name.into(), call.query.flag("force"));
+    let answer = change!(call, plugins.remove(RemovePluginRequest { plugin, force })).await?;
     reply::json(Plugin::new(answer.plugin.unwrap_or_default()))
 }

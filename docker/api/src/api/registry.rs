@@ -16,11 +16,7 @@ use weft_image::name::ImageName;
 use weft_proto::v1::{self, pull_image_response as pulling, push_image_response as pushing};
 
 use super::images::tagged;
-use crate::{
-    call::Call,
-    error::{Error, Result},
-    reply::{self, Reply},
-};
+use crate::{Call, Error, Reply, Result, reply};
 
 /// Reads a server and the credentials for it.
 fn login(login: Login, report: &mut Report) -> (String, Option<v1::RegistryCredentials>) {

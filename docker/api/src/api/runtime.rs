@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use tonic::{Code, Status};
-use weft_client::request_id;
 use weft_docker_types::json::{
     answer::{Top, Updated},
     container::create::Update,
@@ -13,29 +12,26 @@ use weft_docker_types::json::{
 use weft_proto::v1;
 
 use super::containers::get;
-use crate::{
-    call::Call,
-    reply::{self, Reply},
-};
+use crate::{Call, Reply, reply};
 
 const STATS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub async fn pause(call: &Call, name: &str) -> Reply {
-    let (container, request_id) = (get(call, name).await?.id, request_id());
-    rpc!(call, runtime.pause(PauseContainerRequest { container, request_id })).await?;
+    let container = get(call, name).await?.id;
+    change!(call, runtime.pause(PauseContainerRequest { container })).await?;
     reply::no_content()
 }
 
 pub async fn unpause(call: &Call, name: &str) -> Reply {
-    let (container, request_id) = (get(call, name).await?.id, request_id());
-    rpc!(call, runtime.unpause(PauseContainerRequest { container, request_id })).await?;
+    let container = get(call, name).await?.id;
+    change!(call, runtime.unpause(PauseContainerRequest { container })).await?;
     reply::no_content()
 }
 
 pub async fn rename(call: &Call, name: &str) -> Reply {
-    let (container, request_id) = (get(call, name).await?.id, request_id());
+    let container = get(call, name).await?.id;
     let name = call.query.text("name").trim_start_matches('/').to_owned();
-    rpc!(call, runtime.rename(RenameContainerRequest { container, name, request_id })).await?;
+    change!(call, runtime.rename(RenameContainerRequest { container, name })).await?;
     reply::no_content()
 }
 

@@ -1,19 +1,13 @@
 //! `/secrets` and `/configs`.
 
 use tonic::Code;
-use weft_client::request_id;
 use weft_docker_types::{
     json::secret::{Secret, SecretSpec},
     objects,
 };
 use weft_proto::v1::{self, SecretKind};
 
-use crate::{
-    call::Call,
-    error::{Error, Result},
-    filter::{self, Rule},
-    reply::{self, Reply},
-};
+use crate::{Call, Error, Reply, Result, Rule, filter, reply};
 
 objects! {
     struct Created {
@@ -83,8 +77,8 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
 }
 
 pub async fn create(call: &Call) -> Reply {
-    let (spec, request_id) = (Some(spec(call).await?), request_id());
-    let answer = rpc!(call, secrets.create(CreateSecretRequest { spec, request_id })).await?;
+    let spec = Some(spec(call).await?);
+    let answer = change!(call, secrets.create(CreateSecretRequest { spec })).await?;
     reply::created(Created { id: answer.secret.unwrap_or_default().id })
 }
 
@@ -95,7 +89,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
     if new.name != old.name || new.template != old.template {
         return Err(Error::invalid("only updates to Labels are allowed, and in Weft to Data"));
     }
-    rpc!(
+    change!(
         call,
         secrets.update(UpdateSecretRequest {
             kind: new.kind,
@@ -104,7 +98,6 @@ pub async fn update(call: &Call, name: &str) -> Reply {
             data: Some(new.data).filter(|data| !data.is_empty()),
             label_rm: old.labels.into_keys().filter(|key| !new.labels.contains_key(key)).collect(),
             label_add: new.labels,
-            request_id: request_id(),
         })
     )
     .await?;
@@ -112,7 +105,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
-    let (kind, secret, request_id) = (kind(call).into(), get(call, name).await?.id, request_id());
-    rpc!(call, secrets.remove(RemoveSecretRequest { kind, secret, request_id })).await?;
+    let (kind, secret) = (kind(call).into(), get(call, name).await?.id);
+    change!(call, secrets.remove(RemoveSecretRequest { kind, secret })).await?;
     reply::no_content()
 }

@@ -9,12 +9,7 @@ use weft_docker_types::{
 };
 use weft_proto::{v1, well_known::FieldMask};
 
-use crate::{
-    call::Call,
-    error::{Error, Result},
-    filter::{self, Rule},
-    reply::{self, Reply},
-};
+use crate::{Call, Error, Reply, Result, Rule, filter, reply};
 
 objects! {
     /// The answer to a request that creates or updates a service.
@@ -112,7 +107,7 @@ pub async fn create(call: &Call) -> Reply {
 }
 
 pub async fn update(call: &Call, name: &str) -> Reply {
-    let (version, request_id) = (call.query.object_version()?, request_id());
+    let version = call.query.object_version()?;
     let v1::Service { id: service, spec, meta, .. } = get(call, name).await?;
     let current = meta.unwrap_or_default().version;
     if version != current {
@@ -121,7 +116,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
     match call.query.text("rollback") {
         "" | "none" => {}
         "previous" => {
-            rpc!(call, services.rollback(RollbackServiceRequest { service, request_id })).await?;
+            change!(call, services.rollback(RollbackServiceRequest { service })).await?;
             return reply::json(Changed::default());
         }
         _ => return Err(Error::invalid("invalid rollback: expected previous or none")),
@@ -129,7 +124,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
     let mut spec = spec.unwrap_or_default();
     let (force, mut warnings) = apply(call, &mut spec).await?;
     let (spec, update_mask) = (Some(spec), Some(FieldMask { paths: vec!["*".into()] }));
-    let answer = rpc!(
+    let answer = change!(
         call,
         services.update(UpdateServiceRequest {
             service,
@@ -137,8 +132,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
             spec,
             force,
             update_mask,
-            refuse_if_stuck: false,
-            request_id
+            refuse_if_stuck: false
         })
     )
     .await?;
@@ -147,7 +141,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
-    let (service, request_id) = (name.to_owned(), request_id());
-    rpc!(call, services.remove(RemoveServiceRequest { service, request_id })).await?;
+    let service = name.to_owned();
+    change!(call, services.remove(RemoveServiceRequest { service })).await?;
     reply::ok()
 }

@@ -3,7 +3,7 @@
 use weft_docker_types::json::{container::details::Size, image::Summary};
 use weft_proto::v1;
 
-use crate::{call::Call, error::Result};
+use crate::{Call, Result};
 
 pub struct Sizes {
     usage: v1::DiskUsageResponse,

@@ -20,10 +20,9 @@ use weft_proto::{
 };
 
 use crate::{
-    call::Call,
+    Call, Reply,
     error::{Error, Result, message, needs_manager},
-    reply::{self, Reply},
-    words,
+    reply, words,
 };
 
 objects! {
@@ -143,8 +142,8 @@ fn log_warning(tuning: &v1::SwarmTuning) {
 }
 
 async fn token(call: &Call, role: Role, rotate: bool) -> Result<String> {
-    let (role, request_id) = (role.into(), request_id());
-    Ok(rpc!(call, cluster.join_token(JoinTokenRequest { role, rotate, request_id })).await?.token)
+    let role = role.into();
+    Ok(change!(call, cluster.join_token(JoinTokenRequest { role, rotate })).await?.token)
 }
 
 pub async fn inspect(call: &Call) -> Reply {
@@ -202,8 +201,8 @@ pub async fn join(call: &Call) -> Reply {
 }
 
 pub async fn leave(call: &Call) -> Reply {
-    let (force, request_id) = (call.query.flag("force"), request_id());
-    let left = rpc!(call, cluster.leave(LeaveRequest { force, request_id })).await;
+    let force = call.query.flag("force");
+    let left = change!(call, cluster.leave(LeaveRequest { force })).await;
     left.map_err(|status| match status.code() {
         _ if has_no_cluster(&status) => {
             Error::new(StatusCode::SERVICE_UNAVAILABLE, "This node is not part of a swarm")
@@ -223,23 +222,20 @@ pub async fn update(call: &Call) -> Reply {
     let Settings { task_history_limit, cert_expiry, autolock, next_root, tuning } =
         call.body(|spec: SwarmSpec, _| spec.into_settings()).await?;
     let version = call.query.object_version()?;
-    rpc!(
+    change!(
         call,
         cluster.update(UpdateClusterRequest {
             task_history_limit,
             cert_expiry,
             autolock,
             swarm_tuning: Some(tuning.clone()),
-            version,
-            request_id: request_id()
+            version
         })
     )
     .await?;
     log_warning(&tuning);
     if let Some((ca_certificate, ca_key)) = next_root {
-        let request_id = request_id();
-        rpc!(call, cluster.rotate_root(RotateRootRequest { ca_certificate, ca_key, request_id }))
-            .await?;
+        change!(call, cluster.rotate_root(RotateRootRequest { ca_certificate, ca_key })).await?;
     }
     for (flag, role) in [("rotateWorkerToken", Role::Worker), ("rotateManagerToken", Role::Manager)]
     {
@@ -248,8 +244,7 @@ pub async fn update(call: &Call) -> Reply {
         }
     }
     if call.query.flag("rotateManagerUnlockKey") {
-        let request_id = request_id();
-        rpc!(call, cluster.unlock_key(UnlockKeyRequest { rotate: true, request_id })).await?;
+        change!(call, cluster.unlock_key(UnlockKeyRequest { rotate: true })).await?;
     }
     reply::ok()
 }

@@ -14,9 +14,9 @@ use weft_image::platform::Platform;
 use weft_proto::v1;
 
 use crate::{
-    call::Call,
+    Call, Reply,
     query::{MIN_VERSION, VERSION},
-    reply::{self, Reply},
+    reply,
 };
 
 /// Maximum time that a ping waits for the state of the swarm.

@@ -6,12 +6,7 @@ use weft_docker_types::{filter::Filters, json::task::Task};
 use weft_proto::v1;
 
 use super::services;
-use crate::{
-    call::Call,
-    error::Result,
-    filter::{self, Rule},
-    reply::{self, Reply},
-};
+use crate::{Call, Reply, Result, Rule, filter, reply};
 
 const RULES: [(&str, Rule<Task>); 8] = [
     ("_up-to-date", Rule::Applied),

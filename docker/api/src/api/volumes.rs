@@ -1,18 +1,12 @@
 //! `/volumes`
 
-use weft_client::request_id;
 use weft_docker_types::json::{
     answer::{Pruned, Volumes},
     volume::{Create, Volume},
 };
 use weft_proto::v1;
 
-use crate::{
-    call::Call,
-    error::Result,
-    filter::{self, Rule},
-    reply::{self, Reply},
-};
+use crate::{Call, Reply, Result, Rule, filter, reply};
 
 const RULES: [(&str, Rule<Volume>); 4] = [
     ("dangling", Rule::Is(|it| it.usage.iter().all(|usage| usage.users == 0))),
@@ -41,29 +35,17 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
 }
 
 pub async fn create(call: &Call) -> Reply {
-    let v1::CreateVolumeRequest { name, driver, labels, options, .. } =
-        call.body(Create::into_proto).await?;
-    let answer = rpc!(
-        call,
-        volumes.create(CreateVolumeRequest {
-            name,
-            driver,
-            labels,
-            options,
-            request_id: request_id()
-        })
-    )
-    .await?;
+    let request = v1::CreateVolumeRequest {
+        request_id: weft_client::request_id(),
+        ..call.body(Create::into_proto).await?
+    };
+    let answer = weft_client::retry!(call.client(), volumes.create(request)).await?;
     reply::created(Volume::new(answer.volume.unwrap_or_default()))
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
     let force = call.query.flag("force");
-    rpc!(
-        call,
-        volumes.remove(RemoveVolumeRequest { name: name.into(), force, request_id: request_id() })
-    )
-    .await?;
+    change!(call, volumes.remove(RemoveVolumeRequest { name: name.into(), force })).await?;
     reply::no_content()
 }
 
@@ -79,11 +61,8 @@ pub async fn prune(call: &Call) -> Reply {
     let (mut removed, mut reclaimed) = (Vec::new(), 0);
     let volumes = volumes.into_iter().map(Volume::with_usage).collect();
     for Volume { name, usage, .. } in filter::select(call, &rules, volumes)? {
-        let removal = rpc!(
-            call,
-            volumes.remove(RemoveVolumeRequest { name: name.clone(), request_id: request_id() })
-        )
-        .await;
+        let removal =
+            change!(call, volumes.remove(RemoveVolumeRequest { name: name.clone() })).await;
         if filter::pruned(removal)?.is_some() {
             removed.push(name);
             reclaimed += usage.map_or(0, |usage| usage.size);
