@@ -1,6 +1,7 @@
 //! Common interface to Weft and Docker Swarm, so that one script measures both.
 
 use std::{
+    fs::File,
     io::{BufRead as _, BufReader},
     process::{Child, Command, Stdio},
     sync::mpsc::{Receiver, RecvTimeoutError, channel},
@@ -27,11 +28,8 @@ pub trait Cluster {
     /// Returns the name of the image of the lab.
     fn image(&self) -> String;
 
-    /// Returns the ID of the only container of a service on a host.
-    fn container(&self, host: usize, service: &str) -> Result<String, String>;
-
-    /// Returns the number of containers of a service on a host, in any state.
-    fn containers(&self, host: usize, service: &str) -> Result<usize, String>;
+    /// Returns the filter of `ps` that selects the containers of a service.
+    fn filter(&self, service: &str) -> String;
 
     /// Returns flags of `service create` that only this cluster needs.
     fn extra_flags(&self) -> &[&str];
@@ -44,6 +42,16 @@ pub trait Cluster {
 
     /// Returns the shim processes of all containers.
     fn shims(&self) -> Vec<i32>;
+
+    /// Returns the ID of the only container of a service on a host.
+    fn container(&self, host: usize, service: &str) -> Result<String, String> {
+        let filter = self.filter(service);
+        let list = self.cli(host, &["ps", "-q", "--no-trunc", "--filter", &filter]).text()?;
+        match list.lines().collect::<Vec<_>>()[..] {
+            [only] => Ok(only.to_owned()),
+            _ => Err(format!("expected one container of {service}: {list:?}")),
+        }
+    }
 
     /// Runs a command of the command line on a host.
     fn cli(&self, host: usize, args: &[&str]) -> Output {
@@ -110,7 +118,9 @@ pub trait Cluster {
         self.cli(1, &["service", "rm", service]).ok();
         for host in 1..=self.lab().hosts().count() {
             eventually("all containers of the service are removed", PATIENCE, || {
-                match self.containers(host, service)? {
+                let list =
+                    self.cli(host, &["ps", "-aq", "--filter", &self.filter(service)]).text()?;
+                match list.lines().count() {
                     0 => Ok(()),
                     left => Err(format!("{left} containers on n{host}")),
                 }
@@ -211,6 +221,15 @@ fn parse(line: &str) -> Option<NameChange> {
     let addresses = words.nth(1).unwrap_or_default();
     let addresses = addresses.split(',').filter(|word| !word.is_empty()).map(str::to_owned);
     Some(NameChange { at, addresses: addresses.collect() })
+}
+
+/// Starts a program on a host, with its output in the host's log.
+pub fn spawn_logged(host: &Host, argv: &[&str]) -> Child {
+    let log = File::options().create(true).append(true).open(host.log());
+    let log = log.expect("the log can be written");
+    let mut command = host.command(argv);
+    command.stdout(log.try_clone().expect("a file can be shared")).stderr(log);
+    command.spawn().unwrap_or_else(|error| panic!("{argv:?}: {error}"))
 }
 
 /// Returns the current time since 1970, on the clock of the watch programs.

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use weft_tests::{Lab, eventually};
+use weft_tests::{Lab, eventually, inside};
 
 use crate::{
     cluster::PATIENCE,
@@ -23,7 +23,7 @@ use crate::{
     stats::Sample,
 };
 
-use crowd::{Crowd, ENGINE, in_netns};
+use crowd::{Crowd, ENGINE};
 use node::{Node, address, mac, ports, shown};
 
 /// Runs per number of lanes, in turns.
@@ -183,7 +183,7 @@ fn sender(lab: &Lab, node: &Node<'_>) -> UdpSocket {
         .collect();
     let script = format!("nsenter -t {pid} -n ip -batch - <<'EOF'\n{entries}EOF");
     lab.host(ENGINE.into()).sh(&script).ok();
-    in_netns(pid, || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))).expect("a UDP port is free")
+    inside(pid, || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))).expect("a UDP port is free")
 }
 
 /// Sends a packet to each of the other nodes.

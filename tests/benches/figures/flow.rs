@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use crate::{
     cluster::Cluster,
+    encrypted::load,
     figure::Bench,
     manual_overlay::ManualOverlay,
     report::Row,
@@ -13,8 +14,7 @@ use crate::{
 const PORT: u16 = 5201;
 
 pub fn run(bench: &Bench) {
-    let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    let load = load.split(' ').next().unwrap_or_default();
+    let load = load();
     let ours = bench.ours("bench-flow", 1, 1);
     let peer = bench.peer("bench-flow-peer", 1, 1);
     let manual = ManualOverlay::new("bench-flow-hand");
@@ -34,7 +34,7 @@ pub fn run(bench: &Bench) {
             Row::ratio("the same on a network with a VIP", "Gbit/s", with_vip, manual),
             Row::ratio("against Docker Swarm's overlay", "Gbit/s", ours, peer),
         ],
-        &[format!("{}; load {load} at the start.", stream::method())],
+        &[format!("{}; load {load:.2} at the start.", stream::method())],
     );
 }
 

@@ -46,10 +46,11 @@ pub fn remove(engine: &dyn Cluster, names: &[String]) {
 pub fn timed(commands: Vec<Command>, parallel: usize) -> Duration {
     let clock = Instant::now();
     let left = Mutex::new(commands.into_iter());
+    let next = || left.lock().ok()?.next();
     thread::scope(|scope| {
         for _ in 0..parallel {
             scope.spawn(|| {
-                while let Some(mut command) = next(&left) {
+                while let Some(mut command) = next() {
                     let shown = format!("{command:?}");
                     Output::of(&mut command, &[&shown]).ok();
                 }
@@ -57,10 +58,6 @@ pub fn timed(commands: Vec<Command>, parallel: usize) -> Duration {
         }
     });
     clock.elapsed()
-}
-
-fn next(left: &Mutex<std::vec::IntoIter<Command>>) -> Option<Command> {
-    left.lock().ok()?.next()
 }
 
 /// Location of a client.

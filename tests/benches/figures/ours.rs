@@ -1,11 +1,11 @@
 //! Weft cluster as users install it: the release build with the default log level.
 
-use std::{cell::RefCell, collections::BTreeMap, fs::File, process::Child};
+use std::{cell::RefCell, collections::BTreeMap, process::Child};
 
 use weft_tests::{Lab, eventually};
 
 use crate::{
-    cluster::{Cluster, PATIENCE, processes},
+    cluster::{Cluster, PATIENCE, processes, spawn_logged},
     image,
 };
 
@@ -78,10 +78,7 @@ impl Ours {
             "--node-name",
             &name,
         ];
-        let log = File::create(host.log()).expect("the log can be written");
-        let mut command = host.command(&argv);
-        command.stdout(log.try_clone().expect("a file can be shared")).stderr(log);
-        command.spawn().expect("the daemon can be started")
+        spawn_logged(host, &argv)
     }
 }
 
@@ -99,19 +96,8 @@ impl Cluster for Ours {
         self.lab.image()
     }
 
-    fn container(&self, host: usize, service: &str) -> Result<String, String> {
-        let filter = format!("service={service}");
-        let list = self.cli(host, &["ps", "-q", "--no-trunc", "--filter", &filter]).text()?;
-        match list.lines().collect::<Vec<_>>()[..] {
-            [only] => Ok(only.to_owned()),
-            _ => Err(format!("expected one container of {service}: {list:?}")),
-        }
-    }
-
-    fn containers(&self, host: usize, service: &str) -> Result<usize, String> {
-        let filter = format!("service={service}");
-        let list = self.cli(host, &["ps", "-a", "-q", "--filter", &filter]).text()?;
-        Ok(list.lines().count())
+    fn filter(&self, service: &str) -> String {
+        format!("service={service}")
     }
 
     fn extra_flags(&self) -> &[&str] {

@@ -6,7 +6,7 @@
 use std::{
     cell::RefCell,
     collections::BTreeMap,
-    fs::{self, File},
+    fs,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
@@ -14,7 +14,7 @@ use std::{
 use weft_tests::{Lab, eventually};
 
 use crate::{
-    cluster::{Cluster, PATIENCE, home, processes},
+    cluster::{Cluster, PATIENCE, home, processes, spawn_logged},
     image,
 };
 
@@ -99,10 +99,7 @@ impl Swarm {
             "--cgroup-parent",
             &parent,
         ];
-        let log = File::create(host.log()).expect("the log can be written");
-        let mut command = host.command(&argv);
-        command.stdout(log.try_clone().expect("a file can be shared")).stderr(log);
-        command.spawn().expect("the engine can be started")
+        spawn_logged(host, &argv)
     }
 
     fn import(&self, host: usize, root: &Path) {
@@ -125,10 +122,6 @@ impl Swarm {
             "importing the image failed: {status}"
         );
     }
-
-    fn label(service: &str) -> String {
-        format!("label=com.docker.swarm.service.name={service}")
-    }
 }
 
 impl Cluster for Swarm {
@@ -144,19 +137,8 @@ impl Cluster for Swarm {
         IMAGE.to_owned()
     }
 
-    fn container(&self, host: usize, service: &str) -> Result<String, String> {
-        let filter = Self::label(service);
-        let list = self.cli(host, &["ps", "-q", "--no-trunc", "--filter", &filter]).text()?;
-        match list.lines().collect::<Vec<_>>()[..] {
-            [only] => Ok(only.to_owned()),
-            _ => Err(format!("expected one container of {service}: {list:?}")),
-        }
-    }
-
-    fn containers(&self, host: usize, service: &str) -> Result<usize, String> {
-        let filter = Self::label(service);
-        let list = self.cli(host, &["ps", "-a", "-q", "--filter", &filter]).text()?;
-        Ok(list.lines().count())
+    fn filter(&self, service: &str) -> String {
+        format!("label=com.docker.swarm.service.name={service}")
     }
 
     fn extra_flags(&self) -> &[&str] {

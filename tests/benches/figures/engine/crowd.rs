@@ -3,11 +3,9 @@
 //! port each.
 
 use std::{
-    fs::File,
     io,
     net::{Ipv4Addr, SocketAddr, UdpSocket},
     os::fd::AsFd as _,
-    thread,
     time::{Duration, Instant},
 };
 
@@ -15,10 +13,8 @@ use boringtun::{
     noise::{Tunn, TunnResult},
     x25519::{PublicKey, StaticSecret},
 };
-use nix::{
-    poll::{PollFd, PollFlags, PollTimeout, poll},
-    sched::{CloneFlags, setns},
-};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use weft_tests::inside;
 
 use super::node::key;
 
@@ -52,7 +48,7 @@ struct Peer {
 impl Crowd {
     /// Creates nodes with the address `own` in the network namespace of process `pid`.
     pub fn new(count: u16, pid: u32, own: Ipv4Addr, engine: SocketAddr) -> Self {
-        let sockets = in_netns(pid, move || {
+        let sockets = inside(pid, move || {
             let sockets = (1..=count).map(|at| socket(own, PORT + ENGINE + at, engine));
             sockets.collect::<io::Result<Vec<_>>>()
         });
@@ -188,17 +184,4 @@ fn socket(own: Ipv4Addr, port: u16, engine: SocketAddr) -> io::Result<UdpSocket>
     socket.connect(engine)?;
     socket.set_nonblocking(true)?;
     Ok(socket)
-}
-
-/// Runs `work` in the network namespace of a process. Sockets that it creates stay there.
-pub fn in_netns<T: Send>(pid: u32, work: impl FnOnce() -> T + Send) -> T {
-    thread::scope(|scope| {
-        // A separate thread, because it cannot return to the original namespace.
-        let there = scope.spawn(|| {
-            let file = File::open(format!("/proc/{pid}/ns/net")).expect("the process runs");
-            setns(file, CloneFlags::CLONE_NEWNET).expect("root may enter a namespace");
-            work()
-        });
-        there.join().expect("the thread does not panic")
-    })
 }

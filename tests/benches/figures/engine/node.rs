@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
+    fs,
     net::{IpAddr, Ipv4Addr},
     path::PathBuf,
     process::Child,
@@ -14,7 +14,7 @@ use weft_tests::{Host, Lab, eventually};
 use weft_wireguard::{Client, Config, Identity, Key, Mac, Member, Network, PeerIdentity};
 
 use crate::{
-    cluster::{PATIENCE, home},
+    cluster::{PATIENCE, home, spawn_logged},
     image,
     netns::Netns,
 };
@@ -156,12 +156,8 @@ impl Drop for Node<'_> {
 }
 
 fn start(host: &Host, run_dir: &std::path::Path) -> Child {
-    let log = File::options().create(true).append(true).open(host.log());
-    let log = log.expect("the log can be written");
     let argv = [image::release().display().to_string(), run_dir.display().to_string()];
-    let mut command = host.command(&[&argv[0], "wire", "--run-dir", &argv[1]]);
-    command.stdout(log.try_clone().expect("a file can be shared")).stderr(log);
-    command.spawn().expect("the WireGuard process starts")
+    spawn_logged(host, &[&argv[0], "wire", "--run-dir", &argv[1]])
 }
 
 /// Returns the UDP ports for a number of lanes.
