@@ -52,6 +52,8 @@ use crate::{
     manager::{Manager, ManagerSlot},
 };
 
+type Answer<T> = Result<tonic::Response<T>, Status>;
+
 /// All services of a manager, which they look up in the slot.
 #[derive(Clone)]
 pub struct Api {

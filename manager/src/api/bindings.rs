@@ -17,15 +17,12 @@ use weft_proto::{
     v1::{self, binding_service_server::BindingService},
 };
 
-use super::{Api, origin_of};
+use super::{Answer, Api, origin_of};
 use crate::{api::calling_node, resolve, shared::named};
 
 #[tonic::async_trait]
 impl BindingService for Api {
-    async fn list(
-        &self,
-        _: Request<v1::ListBindingsRequest>,
-    ) -> Result<Response<v1::ListBindingsResponse>, Status> {
+    async fn list(&self, _: Request<v1::ListBindingsRequest>) -> Answer<v1::ListBindingsResponse> {
         let state = self.manager()?.current().await?;
         let mut users = volumes::users(&state);
         let with_users = |binding: &VolumeBinding| v1::VolumeBinding {
@@ -39,7 +36,7 @@ impl BindingService for Api {
     async fn locate(
         &self,
         request: Request<v1::LocateVolumeRequest>,
-    ) -> Result<Response<v1::LocateVolumeResponse>, Status> {
+    ) -> Answer<v1::LocateVolumeResponse> {
         let (state, name) = (self.manager()?.current().await?, &request.get_ref().name);
         let binding = state.binding(name).map(|binding| v1::VolumeBinding {
             services: volumes::users(&state).remove(name).into_iter().flatten().collect(),
@@ -56,7 +53,7 @@ impl BindingService for Api {
     async fn bind(
         &self,
         request: Request<v1::BindVolumeRequest>,
-    ) -> Result<Response<v1::BindVolumeResponse>, Status> {
+    ) -> Answer<v1::BindVolumeResponse> {
         let asked = origin_of(&request)?.asked;
         let request = request.into_inner();
         let name = &request.name;
@@ -84,7 +81,7 @@ impl BindingService for Api {
     async fn forget(
         &self,
         request: Request<v1::ForgetVolumeRequest>,
-    ) -> Result<Response<v1::ForgetVolumeResponse>, Status> {
+    ) -> Answer<v1::ForgetVolumeResponse> {
         let request = request.into_inner();
         let name = &request.name;
         check_volume_name(name).map_err(|error| invalid(&error))?;
@@ -111,7 +108,7 @@ impl BindingService for Api {
     async fn release(
         &self,
         request: Request<v1::ReleaseVolumeRequest>,
-    ) -> Result<Response<v1::ReleaseVolumeResponse>, Status> {
+    ) -> Answer<v1::ReleaseVolumeResponse> {
         let (node, name) = (calling_node(&request)?, &request.get_ref().name);
         let choice = |state: &State, _: &mut dyn IdSource| {
             if state.binding(name).is_none_or(|binding| binding.node != node) {

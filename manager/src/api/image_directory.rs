@@ -17,7 +17,7 @@ use weft_proto::{
     },
 };
 
-use super::Api;
+use super::{Answer, Api};
 use crate::{api::calling_node, manager::Manager};
 
 /// Time for one node to answer from its store.
@@ -34,7 +34,7 @@ impl ImageDirectoryService for Api {
     async fn sources(
         &self,
         request: Request<v1::ImageSourcesRequest>,
-    ) -> Result<Response<v1::ImageSourcesResponse>, Status> {
+    ) -> Answer<v1::ImageSourcesResponse> {
         let caller = calling_node(&request)?;
         let state = self.manager()?.current().await?;
         let task = request.get_ref().task_id.parse().ok().and_then(|id| state.task(id));
@@ -54,7 +54,7 @@ impl ImageDirectoryService for Api {
     async fn search(
         &self,
         request: Request<v1::SearchBlobsRequest>,
-    ) -> Result<Response<v1::SearchBlobsResponse>, Status> {
+    ) -> Answer<v1::SearchBlobsResponse> {
         let (caller, request) = (calling_node(&request)?, request.into_inner());
         if request.keys.len() > KEYS_MAX {
             return Err(Status::invalid_argument(format!("at most {KEYS_MAX} keys")));
@@ -78,7 +78,7 @@ impl ImageDirectoryService for Api {
     async fn pinned(
         &self,
         request: Request<v1::PinnedImagesRequest>,
-    ) -> Result<Response<v1::PinnedImagesResponse>, Status> {
+    ) -> Answer<v1::PinnedImagesResponse> {
         let state = self.manager()?.current().await?;
         let specs = state.services().flat_map(|found| found.previous.iter().chain([&found.spec]));
         let pins = specs.filter_map(|spec| spec.container.image_pin.as_ref());
@@ -132,7 +132,7 @@ pub(super) async fn ask_nodes<T, F>(
     call: impl Fn(Client) -> F,
 ) -> Vec<(Arc<Node>, T)>
 where
-    F: Future<Output = Result<Response<T>, Status>>,
+    F: Future<Output = Answer<T>>,
 {
     let mut calls = Vec::new();
     for node in manager.view().nodes().filter(|node| node.in_touch() && selected(node)) {

@@ -17,7 +17,7 @@ use weft_proto::{
 };
 
 use super::{
-    Api,
+    Answer, Api,
     image_directory::{Client, ask_nodes, client},
 };
 use crate::manager::Manager;
@@ -27,7 +27,7 @@ impl ServiceImageService for Api {
     async fn resolve(
         &self,
         request: Request<v1::ResolveImageRequest>,
-    ) -> Result<Response<v1::ResolveImageResponse>, Status> {
+    ) -> Answer<v1::ResolveImageResponse> {
         let (manager, request) = (self.manager()?, request.into_inner());
         let spec = ContainerSpec::new(&request.image, &[]);
         if !spec.by_name || spec.image.starts_with(OCI_LAYOUT) {

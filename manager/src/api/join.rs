@@ -25,7 +25,7 @@ use weft_proto::{
 };
 
 use crate::{
-    api::{Api, caller_of, cluster, origin_of},
+    api::{Answer, Api, caller_of, cluster, origin_of},
     ca::{
         Grant, IssueError, JoinRefused, MAX_VALIDITY, RefusalReason, Subject, check_token,
         csr::proven_key, prove_member, valid_roots,
@@ -44,7 +44,7 @@ impl JoinService for Api {
     async fn root_certificate(
         &self,
         _request: Request<RootCertificateRequest>,
-    ) -> Result<Response<RootCertificateResponse>, Status> {
+    ) -> Answer<RootCertificateResponse> {
         let certificate = self.manager()?.core.identity.current().roots_pem();
         Ok(Response::new(RootCertificateResponse { certificate }))
     }
@@ -52,7 +52,7 @@ impl JoinService for Api {
     async fn issue_certificate(
         &self,
         request: Request<IssueCertificateRequest>,
-    ) -> Result<Response<IssueCertificateResponse>, Status> {
+    ) -> Answer<IssueCertificateResponse> {
         let manager = self.manager()?;
         let source = origin_of(&request)?.source;
         check_throttle(&manager, source)?;
@@ -65,7 +65,7 @@ impl JoinService for Api {
     async fn renew_certificate(
         &self,
         request: Request<RenewCertificateRequest>,
-    ) -> Result<Response<RenewCertificateResponse>, Status> {
+    ) -> Answer<RenewCertificateResponse> {
         let manager = self.manager()?;
         let id = caller_of(&request)?.node();
         let id =
@@ -78,7 +78,7 @@ impl JoinService for Api {
     async fn renew_expired_certificate(
         &self,
         request: Request<RenewExpiredCertificateRequest>,
-    ) -> Result<Response<RenewCertificateResponse>, Status> {
+    ) -> Answer<RenewCertificateResponse> {
         let manager = self.manager()?;
         let source = origin_of(&request)?.source;
         let state = manager.current().await?;

@@ -24,7 +24,7 @@ pub(super) use self::{
     allocated::{Allocated, with_allocations},
     local_names::refuse_local_names,
 };
-use super::{Api, pages};
+use super::{Answer, Api, pages};
 use crate::{resolve, shared::named};
 
 #[tonic::async_trait]
@@ -32,7 +32,7 @@ impl NetworkService for Api {
     async fn create(
         &self,
         request: Request<CreateNetworkRequest>,
-    ) -> Result<Response<CreateNetworkResponse>, Status> {
+    ) -> Answer<CreateNetworkResponse> {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
         let CreateNetworkRequest { spec, .. } = request.into_inner();
@@ -49,10 +49,7 @@ impl NetworkService for Api {
         Ok(Response::new(CreateNetworkResponse { network: Some(to_wire(&state, &network)) }))
     }
 
-    async fn list(
-        &self,
-        request: Request<ListNetworksRequest>,
-    ) -> Result<Response<ListNetworksResponse>, Status> {
+    async fn list(&self, request: Request<ListNetworksRequest>) -> Answer<ListNetworksResponse> {
         let state = self.manager()?.current().await?;
         let ListNetworksRequest { page_size, page_token, labels } = request.get_ref();
         let wanted =
@@ -66,10 +63,7 @@ impl NetworkService for Api {
         Ok(Response::new(ListNetworksResponse { networks, next_page_token }))
     }
 
-    async fn get(
-        &self,
-        request: Request<GetNetworkRequest>,
-    ) -> Result<Response<GetNetworkResponse>, Status> {
+    async fn get(&self, request: Request<GetNetworkRequest>) -> Answer<GetNetworkResponse> {
         let state = self.manager()?.current().await?;
         let network = resolve::network(&state, &request.get_ref().network)?;
         Ok(Response::new(GetNetworkResponse { network: Some(to_wire(&state, &network)) }))
@@ -78,7 +72,7 @@ impl NetworkService for Api {
     async fn remove(
         &self,
         request: Request<RemoveNetworkRequest>,
-    ) -> Result<Response<RemoveNetworkResponse>, Status> {
+    ) -> Answer<RemoveNetworkResponse> {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
         let RemoveNetworkRequest { network, .. } = request.into_inner();
@@ -93,10 +87,7 @@ impl NetworkService for Api {
 
     /// Removes all unused networks in one write; those that came into use meanwhile stay. A retry
     /// returns the same networks by ID, because their names are gone.
-    async fn prune(
-        &self,
-        request: Request<PruneNetworksRequest>,
-    ) -> Result<Response<PruneNetworksResponse>, Status> {
+    async fn prune(&self, request: Request<PruneNetworksRequest>) -> Answer<PruneNetworksResponse> {
         let manager = self.manager()?;
         let unused = |state: &State| {
             let unused = state.networks().filter(|n| state.network_users(n.id).is_empty());

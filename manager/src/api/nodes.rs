@@ -26,17 +26,14 @@ use weft_proto::{
     },
 };
 
-use super::{Api, changes, origin_of, pages, votes};
+use super::{Answer, Api, changes, origin_of, pages, votes};
 use crate::{manager::Manager, resolve, shared::named, store::Status as StoreStatus};
 
 const LINKS_WAIT: Duration = Duration::from_secs(5);
 
 #[tonic::async_trait]
 impl NodeService for Api {
-    async fn list(
-        &self,
-        request: Request<ListNodesRequest>,
-    ) -> Result<Response<ListNodesResponse>, Status> {
+    async fn list(&self, request: Request<ListNodesRequest>) -> Answer<ListNodesResponse> {
         let manager = self.manager()?;
         let state = manager.current().await?;
         let status = manager.store().status();
@@ -51,10 +48,7 @@ impl NodeService for Api {
         Ok(Response::new(ListNodesResponse { nodes, next_page_token }))
     }
 
-    async fn get(
-        &self,
-        request: Request<GetNodeRequest>,
-    ) -> Result<Response<GetNodeResponse>, Status> {
+    async fn get(&self, request: Request<GetNodeRequest>) -> Answer<GetNodeResponse> {
         let manager = self.manager()?;
         let asked = origin_of(&request)?.asked;
         let state = manager.current().await?;
@@ -63,10 +57,7 @@ impl NodeService for Api {
         Ok(Response::new(GetNodeResponse { node }))
     }
 
-    async fn update(
-        &self,
-        request: Request<UpdateNodeRequest>,
-    ) -> Result<Response<UpdateNodeResponse>, Status> {
+    async fn update(&self, request: Request<UpdateNodeRequest>) -> Answer<UpdateNodeResponse> {
         let manager = self.manager()?;
         let asked = origin_of(&request)?.asked;
         let request = request.into_inner();
@@ -103,10 +94,7 @@ impl NodeService for Api {
         Ok(Response::new(UpdateNodeResponse { node, notices }))
     }
 
-    async fn remove(
-        &self,
-        request: Request<RemoveNodeRequest>,
-    ) -> Result<Response<RemoveNodeResponse>, Status> {
+    async fn remove(&self, request: Request<RemoveNodeRequest>) -> Answer<RemoveNodeResponse> {
         let manager = self.manager()?;
         let asked = origin_of(&request)?.asked;
         let name = named(request.get_ref())?;
@@ -133,10 +121,7 @@ impl NodeService for Api {
         Ok(Response::new(RemoveNodeResponse { node_id, held, notices }))
     }
 
-    async fn rotate_key(
-        &self,
-        request: Request<RotateKeyRequest>,
-    ) -> Result<Response<RotateKeyResponse>, Status> {
+    async fn rotate_key(&self, request: Request<RotateKeyRequest>) -> Answer<RotateKeyResponse> {
         let manager = self.manager()?;
         let asked = origin_of(&request)?.asked;
         let name = named(request.get_ref())?;
@@ -153,10 +138,7 @@ impl NodeService for Api {
         Ok(Response::new(RotateKeyResponse { node }))
     }
 
-    async fn links(
-        &self,
-        request: Request<NodeLinksRequest>,
-    ) -> Result<Response<NodeLinksResponse>, Status> {
+    async fn links(&self, request: Request<NodeLinksRequest>) -> Answer<NodeLinksResponse> {
         let manager = self.manager()?;
         let asked = origin_of(&request)?.asked;
         let state = manager.current().await?;

@@ -13,7 +13,7 @@ use weft_proto::{
     v1::{self, policy_service_server::PolicyService},
 };
 
-use super::Api;
+use super::{Answer, Api};
 use crate::{resolve, shared::named};
 
 #[tonic::async_trait]
@@ -21,7 +21,7 @@ impl PolicyService for Api {
     async fn create(
         &self,
         request: Request<v1::CreatePolicyRequest>,
-    ) -> Result<Response<v1::CreatePolicyResponse>, Status> {
+    ) -> Answer<v1::CreatePolicyResponse> {
         let manager = self.manager()?;
         let request_name = named(request.get_ref())?;
         let v1::CreatePolicyRequest { policy, dry_run, .. } = request.into_inner();
@@ -44,10 +44,7 @@ impl PolicyService for Api {
         }))
     }
 
-    async fn list(
-        &self,
-        _: Request<v1::ListPoliciesRequest>,
-    ) -> Result<Response<v1::ListPoliciesResponse>, Status> {
+    async fn list(&self, _: Request<v1::ListPoliciesRequest>) -> Answer<v1::ListPoliciesResponse> {
         let state = self.manager()?.current().await?;
         let policies = state.policies().map(|(network, policy)| to_wire(network, policy)).collect();
         Ok(Response::new(v1::ListPoliciesResponse { policies }))
@@ -56,7 +53,7 @@ impl PolicyService for Api {
     async fn remove(
         &self,
         request: Request<v1::RemovePolicyRequest>,
-    ) -> Result<Response<v1::RemovePolicyResponse>, Status> {
+    ) -> Answer<v1::RemovePolicyResponse> {
         let request = request.into_inner();
         let choice = |_: &State, _: &mut dyn IdSource| {
             Ok(Command::RemovePolicy { name: request.name.clone() })

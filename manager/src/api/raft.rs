@@ -5,17 +5,14 @@ use tonic::{Request, Response, Status, Streaming};
 use weft_model::NodeId;
 use weft_proto::v1::{RaftCallRequest, RaftCallResponse, raft_service_server::RaftService};
 
-use super::{Api, caller_of};
+use super::{Answer, Api, caller_of};
 use crate::shared::STREAM_LIFETIME;
 
 #[tonic::async_trait]
 impl RaftService for Api {
     type ExchangeStream = BoxStream<'static, Result<RaftCallResponse, Status>>;
 
-    async fn call(
-        &self,
-        request: Request<RaftCallRequest>,
-    ) -> Result<Response<RaftCallResponse>, Status> {
+    async fn call(&self, request: Request<RaftCallRequest>) -> Answer<RaftCallResponse> {
         let sender = sender_of(&request)?;
         self.handle_raft(sender, request.into_inner()).await.map(Response::new)
     }
@@ -23,7 +20,7 @@ impl RaftService for Api {
     async fn exchange(
         &self,
         request: Request<Streaming<RaftCallRequest>>,
-    ) -> Result<Response<Self::ExchangeStream>, Status> {
+    ) -> Answer<Self::ExchangeStream> {
         let (api, sender) = (self.clone(), sender_of(&request)?);
         let requests = request.into_inner().take_until(tokio::time::sleep(STREAM_LIFETIME * 2));
         let responses = requests.then(move |request| {

@@ -15,7 +15,7 @@ use weft_proto::{
 };
 
 use super::{
-    Api,
+    Answer, Api,
     networks::{cluster, pruned},
     pages,
 };
@@ -26,7 +26,7 @@ impl SecretService for Api {
     async fn create(
         &self,
         request: Request<v1::CreateSecretRequest>,
-    ) -> Result<Response<v1::CreateSecretResponse>, Status> {
+    ) -> Answer<v1::CreateSecretResponse> {
         let name = named(request.get_ref())?;
         let wire = request.into_inner().spec.unwrap_or_default();
         let choice = |_: &State, ids: &mut dyn IdSource| create(&wire, ids);
@@ -38,7 +38,7 @@ impl SecretService for Api {
     async fn list(
         &self,
         request: Request<v1::ListSecretsRequest>,
-    ) -> Result<Response<v1::ListSecretsResponse>, Status> {
+    ) -> Answer<v1::ListSecretsResponse> {
         let state = self.manager()?.current().await?;
         let v1::ListSecretsRequest { kind, page_size, page_token, labels } = request.get_ref();
         let wanted = state
@@ -50,10 +50,7 @@ impl SecretService for Api {
         Ok(Response::new(v1::ListSecretsResponse { secrets, next_page_token }))
     }
 
-    async fn get(
-        &self,
-        request: Request<v1::GetSecretRequest>,
-    ) -> Result<Response<v1::GetSecretResponse>, Status> {
+    async fn get(&self, request: Request<v1::GetSecretRequest>) -> Answer<v1::GetSecretResponse> {
         let state = self.manager()?.current().await?;
         let found = find(&state, request.get_ref().kind, &request.get_ref().secret)?;
         let mut secret = convert::secret(&state, &found);
@@ -69,7 +66,7 @@ impl SecretService for Api {
     async fn update(
         &self,
         request: Request<v1::UpdateSecretRequest>,
-    ) -> Result<Response<v1::UpdateSecretResponse>, Status> {
+    ) -> Answer<v1::UpdateSecretResponse> {
         let request = request.into_inner();
         let choice = |state: &State, _: &mut dyn IdSource| {
             let secret = find(state, request.kind, &request.secret)?;
@@ -87,7 +84,7 @@ impl SecretService for Api {
     async fn remove(
         &self,
         request: Request<v1::RemoveSecretRequest>,
-    ) -> Result<Response<v1::RemoveSecretResponse>, Status> {
+    ) -> Answer<v1::RemoveSecretResponse> {
         let request = request.into_inner();
         let choice = |state: &State, _: &mut dyn IdSource| {
             Ok(Command::RemoveSecret { id: find(state, request.kind, &request.secret)?.id })
@@ -99,7 +96,7 @@ impl SecretService for Api {
     async fn prune(
         &self,
         request: Request<v1::PruneSecretsRequest>,
-    ) -> Result<Response<v1::PruneSecretsResponse>, Status> {
+    ) -> Answer<v1::PruneSecretsResponse> {
         let (name, kind) = (named(request.get_ref())?, kind_of(request.get_ref().kind)?);
         let unused = |state: &State| {
             let ids = state.secrets(kind).map(|secret| secret.id);

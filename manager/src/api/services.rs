@@ -30,7 +30,7 @@ use weft_proto::{
     },
 };
 
-use super::{Api, changes, logs, pages, plan, secrets};
+use super::{Answer, Api, changes, logs, pages, plan, secrets};
 use crate::{resolve, shared::named};
 
 #[tonic::async_trait]
@@ -40,7 +40,7 @@ impl ServiceService for Api {
     async fn create(
         &self,
         request: Request<CreateServiceRequest>,
-    ) -> Result<Response<CreateServiceResponse>, Status> {
+    ) -> Answer<CreateServiceResponse> {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
         let CreateServiceRequest { spec, .. } = request.into_inner();
@@ -51,10 +51,7 @@ impl ServiceService for Api {
         Ok(Response::new(CreateServiceResponse { service }))
     }
 
-    async fn list(
-        &self,
-        request: Request<ListServicesRequest>,
-    ) -> Result<Response<ListServicesResponse>, Status> {
+    async fn list(&self, request: Request<ListServicesRequest>) -> Answer<ListServicesResponse> {
         let state = self.manager()?.current().await?;
         let ListServicesRequest { page_size, page_token, labels } = request.get_ref();
         let page = (*page_size, page_token.as_str());
@@ -69,10 +66,7 @@ impl ServiceService for Api {
         Ok(Response::new(ListServicesResponse { services, next_page_token }))
     }
 
-    async fn get(
-        &self,
-        request: Request<GetServiceRequest>,
-    ) -> Result<Response<GetServiceResponse>, Status> {
+    async fn get(&self, request: Request<GetServiceRequest>) -> Answer<GetServiceResponse> {
         let state = self.manager()?.current().await?;
         let service = shown(&state, &request.get_ref().service)?;
         let service = Some(shown_to(request.extensions(), service));
@@ -82,7 +76,7 @@ impl ServiceService for Api {
     async fn update(
         &self,
         request: Request<UpdateServiceRequest>,
-    ) -> Result<Response<UpdateServiceResponse>, Status> {
+    ) -> Answer<UpdateServiceResponse> {
         let manager = self.manager()?;
         let request = request.into_inner();
         let name = named(&request)?;
@@ -102,7 +96,7 @@ impl ServiceService for Api {
     async fn plan_update(
         &self,
         request: Request<UpdateServiceRequest>,
-    ) -> Result<Response<v1::PlanUpdateResponse>, Status> {
+    ) -> Answer<v1::PlanUpdateResponse> {
         let state = self.manager()?.current().await?;
         let service = resolve::service(&state, &request.get_ref().service)?;
         let command = requested_update(&state, &service, request.get_ref())?;
@@ -112,7 +106,7 @@ impl ServiceService for Api {
     async fn rollback(
         &self,
         request: Request<RollbackServiceRequest>,
-    ) -> Result<Response<RollbackServiceResponse>, Status> {
+    ) -> Answer<RollbackServiceResponse> {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
         let RollbackServiceRequest { service, .. } = request.into_inner();
@@ -133,7 +127,7 @@ impl ServiceService for Api {
     async fn remove(
         &self,
         request: Request<RemoveServiceRequest>,
-    ) -> Result<Response<RemoveServiceResponse>, Status> {
+    ) -> Answer<RemoveServiceResponse> {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
         let RemoveServiceRequest { service, .. } = request.into_inner();
@@ -147,10 +141,7 @@ impl ServiceService for Api {
         Ok(Response::new(RemoveServiceResponse { service_id, notices }))
     }
 
-    async fn logs(
-        &self,
-        request: Request<ServiceLogsRequest>,
-    ) -> Result<Response<logs::Lines>, Status> {
+    async fn logs(&self, request: Request<ServiceLogsRequest>) -> Answer<logs::Lines> {
         let manager = self.manager()?;
         let state = manager.current().await?;
         let (_, caller, request) = request.into_parts();

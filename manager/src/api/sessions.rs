@@ -26,8 +26,8 @@ use weft_proto::{
 };
 
 use super::{
-    Api, caller_of, calling_node, cluster, external, origin_of, probe, root, secrets, stopped,
-    worker_view,
+    Answer, Api, caller_of, calling_node, cluster, external, origin_of, probe, root, secrets,
+    stopped, worker_view,
 };
 use crate::{
     dispatcher::{FromWorker, SessionEnd, Start, ToWorker},
@@ -41,16 +41,13 @@ const INBOUND_MAX: usize = 64;
 /// Maximum number of queued messages to a worker.
 const OUTBOUND_MAX: usize = 16;
 
-type Answers = ReceiverStream<Result<SessionResponse, Status>>;
+type Outbound = ReceiverStream<Result<SessionResponse, Status>>;
 
 #[tonic::async_trait]
 impl DispatcherService for Api {
-    type SessionStream = Answers;
+    type SessionStream = Outbound;
 
-    async fn session(
-        &self,
-        request: Request<Streaming<SessionRequest>>,
-    ) -> Result<Response<Answers>, Status> {
+    async fn session(&self, request: Request<Streaming<SessionRequest>>) -> Answer<Outbound> {
         let manager = self.manager()?;
         let node = calling_node(&request)?;
         let seen_from = origin_of(&request)?.source;
@@ -60,10 +57,7 @@ impl DispatcherService for Api {
         Ok(Response::new(ReceiverStream::new(answers)))
     }
 
-    async fn leave(
-        &self,
-        request: Request<LeaveClusterRequest>,
-    ) -> Result<Response<LeaveClusterResponse>, Status> {
+    async fn leave(&self, request: Request<LeaveClusterRequest>) -> Answer<LeaveClusterResponse> {
         let manager = self.manager()?;
         let id = calling_node(&request)?;
         let LeaveClusterRequest { boot_id, machine, abandon, .. } = request.into_inner();
@@ -81,10 +75,7 @@ impl DispatcherService for Api {
         Ok(Response::new(LeaveClusterResponse {}))
     }
 
-    async fn stopped(
-        &self,
-        request: Request<StoppedRequest>,
-    ) -> Result<Response<StoppedResponse>, Status> {
+    async fn stopped(&self, request: Request<StoppedRequest>) -> Answer<StoppedResponse> {
         let node = calling_node(&request)?;
         stopped::take(&self.manager()?, node, request.get_ref()).await.map(Response::new)
     }
@@ -92,7 +83,7 @@ impl DispatcherService for Api {
     async fn attach_foreign(
         &self,
         request: Request<AttachForeignRequest>,
-    ) -> Result<Response<AttachForeignResponse>, Status> {
+    ) -> Answer<AttachForeignResponse> {
         let manager = self.manager()?;
         let caller = caller_of(&request)?.clone();
         let node = calling_node(&request)?;
@@ -103,7 +94,7 @@ impl DispatcherService for Api {
     async fn foreign_ready(
         &self,
         request: Request<ForeignReadyRequest>,
-    ) -> Result<Response<ForeignReadyResponse>, Status> {
+    ) -> Answer<ForeignReadyResponse> {
         let manager = self.manager()?;
         let node = calling_node(&request)?;
         let id = external::id_of(&request.get_ref().id)?;
@@ -114,7 +105,7 @@ impl DispatcherService for Api {
     async fn detach_foreign(
         &self,
         request: Request<DetachForeignRequest>,
-    ) -> Result<Response<DetachForeignResponse>, Status> {
+    ) -> Answer<DetachForeignResponse> {
         let manager = self.manager()?;
         let node = calling_node(&request)?;
         let id = external::id_of(&request.get_ref().id)?;
@@ -122,10 +113,7 @@ impl DispatcherService for Api {
         Ok(Response::new(DetachForeignResponse {}))
     }
 
-    async fn probe_nodes(
-        &self,
-        request: Request<ProbeNodesRequest>,
-    ) -> Result<Response<ProbeNodesResponse>, Status> {
+    async fn probe_nodes(&self, request: Request<ProbeNodesRequest>) -> Answer<ProbeNodesResponse> {
         let node = calling_node(&request)?;
         let answer = probe::nodes(&self.manager()?, node, request.into_inner()).await;
         Ok(Response::new(answer))
@@ -134,7 +122,7 @@ impl DispatcherService for Api {
     async fn inspect_cluster(
         &self,
         _: Request<InspectClusterRequest>,
-    ) -> Result<Response<InspectClusterResponse>, Status> {
+    ) -> Answer<InspectClusterResponse> {
         let mut answer = cluster::inspect(&self.manager()?).await?;
         answer.root_rotation = answer.root_rotation.map(root::for_worker);
         Ok(Response::new(answer))
@@ -143,49 +131,34 @@ impl DispatcherService for Api {
     async fn list_networks(
         &self,
         request: Request<ListNetworksRequest>,
-    ) -> Result<Response<ListNetworksResponse>, Status> {
+    ) -> Answer<ListNetworksResponse> {
         let node = calling_node(&request)?;
         worker_view::networks(&self.manager()?, node).await.map(Response::new)
     }
 
-    async fn get_network(
-        &self,
-        request: Request<GetNetworkRequest>,
-    ) -> Result<Response<GetNetworkResponse>, Status> {
+    async fn get_network(&self, request: Request<GetNetworkRequest>) -> Answer<GetNetworkResponse> {
         let node = calling_node(&request)?;
         let name = &request.get_ref().network;
         worker_view::network(&self.manager()?, node, name).await.map(Response::new)
     }
 
-    async fn get_node(
-        &self,
-        request: Request<GetNodeRequest>,
-    ) -> Result<Response<GetNodeResponse>, Status> {
+    async fn get_node(&self, request: Request<GetNodeRequest>) -> Answer<GetNodeResponse> {
         let node = calling_node(&request)?;
         worker_view::node(&self.manager()?, node, request.get_ref()).await.map(Response::new)
     }
 
-    async fn list_tasks(
-        &self,
-        request: Request<ListTasksRequest>,
-    ) -> Result<Response<ListTasksResponse>, Status> {
+    async fn list_tasks(&self, request: Request<ListTasksRequest>) -> Answer<ListTasksResponse> {
         let node = calling_node(&request)?;
         worker_view::tasks(&self.manager()?, node, request.get_ref()).await.map(Response::new)
     }
 
-    async fn read_secret(
-        &self,
-        request: Request<GetSecretRequest>,
-    ) -> Result<Response<SecretSpec>, Status> {
+    async fn read_secret(&self, request: Request<GetSecretRequest>) -> Answer<SecretSpec> {
         let state = self.manager()?.current().await?;
         let secret = secrets::find(&state, request.get_ref().kind, &request.get_ref().secret)?;
         Ok(Response::new(secrets::with_content(&secret)))
     }
 
-    async fn get_task(
-        &self,
-        request: Request<GetTaskRequest>,
-    ) -> Result<Response<GetTaskResponse>, Status> {
+    async fn get_task(&self, request: Request<GetTaskRequest>) -> Answer<GetTaskResponse> {
         let node = calling_node(&request)?;
         let name = &request.get_ref().task;
         worker_view::task(&self.manager()?, node, name).await.map(Response::new)

@@ -15,7 +15,7 @@ use weft_proto::{
 };
 
 use super::{
-    Api,
+    Answer, Api,
     networks::{Allocated, with_allocations},
 };
 use crate::{manager::Manager, shared::named};
@@ -25,7 +25,7 @@ impl StackService for Api {
     async fn deploy(
         &self,
         request: Request<v1::DeployStackRequest>,
-    ) -> Result<Response<v1::DeployStackResponse>, Status> {
+    ) -> Answer<v1::DeployStackResponse> {
         let request = request.into_inner();
         let networks: Vec<_> =
             request.networks.iter().map(|network| network.name.as_str()).collect();
@@ -51,7 +51,7 @@ impl StackService for Api {
     async fn remove(
         &self,
         request: Request<v1::RemoveStackRequest>,
-    ) -> Result<Response<v1::RemoveStackResponse>, Status> {
+    ) -> Answer<v1::RemoveStackResponse> {
         let (manager, request) = (self.manager()?, request.into_inner());
         let v1::RemoveStackRequest { stack, only, .. } = &request;
         let answer = |state: &State, changes| v1::RemoveStackResponse {

@@ -3,7 +3,7 @@
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, future, stream};
-use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
+use tonic::{Code, Request, Status, Streaming, transport::Channel};
 use weft_model::{Node, Task, object::NodeState};
 use weft_proto::{
     convert::{
@@ -20,7 +20,7 @@ use weft_proto::{
     },
 };
 
-use super::Api;
+use super::{Answer, Api};
 use crate::{
     resolve,
     shared::{self, Reserved},
@@ -71,10 +71,7 @@ impl ContainerLocation {
     }
 
     /// Awaits the node's first answer.
-    async fn answer<T>(
-        &self,
-        call: impl Future<Output = Result<Response<T>, Status>>,
-    ) -> Result<Response<T>, Status> {
+    async fn answer<T>(&self, call: impl Future<Output = Answer<T>>) -> Answer<T> {
         match tokio::time::timeout(ANSWER, call).await {
             Ok(answer) => answer.map_err(|status| self.refused(&status)),
             Err(_) => Err(self.unreachable(&format!("no answer for {ANSWER:?}"))),
@@ -123,10 +120,7 @@ impl TaskContainerService for Api {
     type LogsStream = Messages<LogRecord>;
     type ExecStream = Messages<ExecResponse>;
 
-    async fn get(
-        &self,
-        request: Request<GetContainerRequest>,
-    ) -> Result<Response<GetContainerResponse>, Status> {
+    async fn get(&self, request: Request<GetContainerRequest>) -> Answer<GetContainerResponse> {
         let (_, caller, request) = request.into_parts();
         let location = self.locate(&request.container).await?;
         let request = GetContainerRequest { container: location.id() };
@@ -141,10 +135,7 @@ impl TaskContainerService for Api {
         Ok(answer)
     }
 
-    async fn logs(
-        &self,
-        request: Request<ContainerLogsRequest>,
-    ) -> Result<Response<Self::LogsStream>, Status> {
+    async fn logs(&self, request: Request<ContainerLogsRequest>) -> Answer<Self::LogsStream> {
         let (_, caller, ContainerLogsRequest { container, follow, tail, since }) =
             request.into_parts();
         let location = self.locate(&container).await?;
@@ -156,10 +147,7 @@ impl TaskContainerService for Api {
         Ok(answer.map(|records| location.messages(records).map(shown).boxed()))
     }
 
-    async fn stop(
-        &self,
-        request: Request<StopContainerRequest>,
-    ) -> Result<Response<StopContainerResponse>, Status> {
+    async fn stop(&self, request: Request<StopContainerRequest>) -> Answer<StopContainerResponse> {
         let request = request.into_inner();
         let location = self.locate(&request.container).await?;
         let request = StopContainerRequest { container: location.id(), ..request };
@@ -169,20 +157,14 @@ impl TaskContainerService for Api {
         answer.map_err(|status| location.refused(&status))
     }
 
-    async fn kill(
-        &self,
-        request: Request<KillContainerRequest>,
-    ) -> Result<Response<KillContainerResponse>, Status> {
+    async fn kill(&self, request: Request<KillContainerRequest>) -> Answer<KillContainerResponse> {
         let request = request.into_inner();
         let location = self.locate(&request.container).await?;
         let request = KillContainerRequest { container: location.id(), ..request };
         location.answer(location.client.clone().kill_container(request)).await
     }
 
-    async fn exec(
-        &self,
-        request: Request<Streaming<ExecRequest>>,
-    ) -> Result<Response<Self::ExecStream>, Status> {
+    async fn exec(&self, request: Request<Streaming<ExecRequest>>) -> Answer<Self::ExecStream> {
         let mut requests = request.into_inner();
         let start = first(&mut requests).await?;
         let location = self.locate(&start.container).await?;

@@ -1,6 +1,6 @@
 //! The task service.
 
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 use weft_proto::{
     convert::{environment::shown_to, task::task as to_wire},
     v1::{
@@ -9,15 +9,12 @@ use weft_proto::{
     },
 };
 
-use super::{Api, origin_of, pages};
+use super::{Answer, Api, origin_of, pages};
 use crate::resolve;
 
 #[tonic::async_trait]
 impl TaskService for Api {
-    async fn list(
-        &self,
-        request: Request<ListTasksRequest>,
-    ) -> Result<Response<ListTasksResponse>, Status> {
+    async fn list(&self, request: Request<ListTasksRequest>) -> Answer<ListTasksResponse> {
         let asked = origin_of(&request)?.asked;
         let state = self.manager()?.current().await?;
         let ListTasksRequest { service, node, page_size, page_token } = request.get_ref();
@@ -35,10 +32,7 @@ impl TaskService for Api {
         Ok(Response::new(ListTasksResponse { tasks, next_page_token }))
     }
 
-    async fn get(
-        &self,
-        request: Request<GetTaskRequest>,
-    ) -> Result<Response<GetTaskResponse>, Status> {
+    async fn get(&self, request: Request<GetTaskRequest>) -> Answer<GetTaskResponse> {
         let state = self.manager()?.current().await?;
         let task = resolve::task(&state, &request.get_ref().task)?;
         let task = shown_to(request.extensions(), Some(to_wire(&state, &task)));

@@ -24,7 +24,7 @@ use weft_proto::{
     },
 };
 
-use super::{Api, nodes};
+use super::{Answer, Api, nodes};
 use crate::{
     history::{Event, Kind, Next, Object, Step, listing},
     manager::Manager,
@@ -44,7 +44,7 @@ type Changes = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>
 impl WatchService for Api {
     type WatchStream = Changes;
 
-    async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Changes>, Status> {
+    async fn watch(&self, request: Request<WatchRequest>) -> Answer<Changes> {
         let manager = self.manager()?;
         let (_, caller, request) = request.into_parts();
         // Include everything that the caller may already have seen.
