@@ -355,7 +355,7 @@ async fn container_output_matches_docker() {
         ("{{json .HostConfig.PortBindings}}", ""),
     ];
     for (template, wanted) in templates {
-        let found = daemon.run(&format!("inspect -f {template} web")).await;
+        let found = daemon.run(&format!("inspect -f '{template}' web")).await;
         assert_eq!(found.code, 0, "{template}: {}", found.err);
         assert!(wanted.is_empty() || found.out == wanted, "{template}: {}", found.out);
     }
