@@ -93,7 +93,7 @@ fn run(seed: u64) -> (String, bool) {
 fn command(seed: u64) -> String {
     let length = if weft_tests::soak() { "WEFT_SOAK=1 " } else { "" };
     format!(
-        "{length}{SEED}={seed} cargo test -p weft-tests --test simulation -- {ONE} --exact --ignored \
+        "{length}{SEED}={seed} cargo test --workspace --test simulation -- {ONE} --exact --ignored \
          --nocapture"
     )
 }
