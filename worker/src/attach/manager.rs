@@ -251,6 +251,9 @@ impl AttachmentManager {
                 }
                 let now = assigned.borrow_and_update().1.clone();
                 if is_ready(&AssignmentIndex::new(&now), id)? {
+                    // The reconciler publishes the names of these assignments a moment later.
+                    let mut status = self.context.reconciler.status();
+                    let _ = status.wait_for(|status| status.seen >= now.revision).await;
                     return Ok(());
                 }
                 tokio::select! {
