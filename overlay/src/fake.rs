@@ -12,8 +12,8 @@ use crate::dataplane::MacvlanMode;
 use crate::dataplane::NetnsRef;
 use crate::kernel::engine::WireEngine;
 use crate::kernel::state::{
-    self, Fdb, Flows, KernelState, Link, LinkKind, Netns, Object, Objects, Op, Setting, Switch,
-    Table, Verb, put,
+    self, Fdb, KernelState, Link, LinkKind, Netns, Object, Objects, Op, Setting, Switch, Table,
+    Verb, put, setting,
 };
 use crate::kernel::{Facts, Kernel, KernelError, Look, Observation, route, wireguard};
 use crate::names::{self, ALIAS_PREFIX, Mac};
@@ -33,10 +33,6 @@ pub struct FakeKernel {
     pub facts: Facts,
     /// Injected failures of the next operations: `true` makes one fail without any effect.
     pub failures: VecDeque<bool>,
-    /// VIPs and backends whose flows were removed, in order.
-    pub forgotten: Vec<(std::net::IpAddr, std::net::IpAddr)>,
-    /// Published ports whose UDP flows were removed, in order.
-    pub forgotten_ports: Vec<(std::net::IpAddr, u16)>,
     /// Kinds of devices that this kernel does not support.
     pub without: Vec<&'static str>,
     /// Userspace WireGuard engine.
@@ -58,10 +54,8 @@ pub struct FakeEngine {
 
 impl FakeEngine {
     fn answer(&self) -> Result<(), KernelError> {
-        match self.away {
-            true => Err(KernelError::engine("the userspace WireGuard engine is not reachable")),
-            false => Ok(()),
-        }
+        let message = "the userspace WireGuard engine is not reachable".to_owned();
+        if self.away { Err(KernelError::Engine { message }) } else { Ok(()) }
     }
 }
 
@@ -87,7 +81,7 @@ impl FakeKernel {
         let mut fake = Self::default();
         let host = fake.state.namespaces.entry(Netns::Host).or_default();
         for (path, value) in parameters {
-            put(host, Object::Sysctl(path.to_owned(), Setting::Is(value.to_owned())));
+            put(host, setting(path, value));
         }
         fake
     }
@@ -101,7 +95,7 @@ impl FakeKernel {
             ("net/ipv4/ip_unprivileged_port_start", "1024"),
             ("net/ipv4/tcp_mtu_probing", "0"),
         ] {
-            put(inside, Object::Sysctl(path.to_owned(), Setting::Is(value.to_owned())));
+            put(inside, setting(path, value));
         }
     }
 
@@ -195,13 +189,7 @@ impl FakeKernel {
 
     fn remove(&mut self, netns: &Netns, object: &Object) -> Result<(), KernelError> {
         match object {
-            Object::Flows(Flows::Balanced { vip, backend, .. }) => {
-                self.forgotten.push((*vip, *backend))
-            }
-            Object::Flows(Flows::Direct { .. } | Flows::Unmarked { .. }) => {}
-            Object::Flows(Flows::Datagrams { host, port }) => {
-                self.forgotten_ports.push((*host, *port))
-            }
+            Object::Flows(_) => {}
             Object::Wire(_) => self.engine.configure(&Config::default())?,
             Object::Link(name, _) => {
                 if state::link(self.objects(netns), name).is_none() {

@@ -124,11 +124,8 @@ mod tests {
             (None, v4, None, 1390),
         ];
         for (device, vtep, option, expected) in table {
-            assert_eq!(
-                encrypted(device, vtep, dual(option)),
-                expected,
-                "{device:?} {vtep:?} {option:?}"
-            );
+            let found = encrypted(device, vtep, dual(option));
+            assert_eq!(found, expected, "{device:?} {vtep:?} {option:?}");
         }
         // Header, tag and outer headers fill the underlay's MTU exactly.
         assert_eq!(tunnel(Some(1500), v4) + 16 + 16 + 8 + 20, 1500);

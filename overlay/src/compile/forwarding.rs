@@ -3,7 +3,7 @@
 use super::{Facts, element, put_all};
 use crate::dataplane::{Dataplane, Kind};
 use crate::kernel::forwarding::{BRIDGE_FILTER, FORWARD, Forwarding};
-use crate::kernel::state::{Family, Field, Integrity, Object, Objects, Set, Setting, Table, put};
+use crate::kernel::state::{Family, Field, Integrity, Object, Objects, Set, Table, put, setting};
 use crate::kernel::uapi::{NFPROTO_IPV4, NFPROTO_IPV6};
 
 pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) {
@@ -37,8 +37,4 @@ fn has_gateway(dataplane: &Dataplane, family: Family) -> bool {
     let routed = |kind: &Kind| matches!(kind, Kind::Overlay(_) | Kind::Bridge(_) | Kind::Ovs(_));
     let networks = dataplane.networks.values().filter(|network| routed(&network.kind));
     networks.flat_map(|network| &network.subnets).any(|subnet| Family::of(subnet.gateway) == family)
-}
-
-fn setting(path: &str, value: &str) -> Object {
-    Object::Sysctl(path.to_owned(), Setting::Is(value.to_owned()))
 }

@@ -1,7 +1,7 @@
 //! Objects that a node has once, whatever its networks: nftables tables, the filter of the VXLAN
 //! port, and kernel parameters.
 
-use super::{Facts, by_family, element};
+use super::{Facts, address_in, element, put_all};
 use crate::dataplane::{Dataplane, NetworkKey, Overlay, Underlay};
 use crate::kernel::state::{Family, Field, Integrity, Object, Objects, Set, Setting, Table, put};
 
@@ -15,13 +15,9 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) {
         guard(host, underlay, dataplane);
     }
     neighbour_limits(host, dataplane);
-    for (there, family) in
-        [(facts.iptables_accept4, Family::V4), (facts.iptables_accept6, Family::V6)]
-    {
-        if there {
-            put(host, Object::ForwardAccept(family, Integrity::Intact));
-        }
-    }
+    let accept = |family| Object::ForwardAccept(family, Integrity::Intact);
+    put_all(host, facts.iptables_accept4.then(|| accept(Family::V4)));
+    put_all(host, facts.iptables_accept6.then(|| accept(Family::V6)));
 }
 
 /// Accepts the frames of our overlays from cluster members only, because a VXLAN socket listens on every address.
@@ -32,13 +28,9 @@ fn guard(host: &mut Objects, underlay: &Underlay, dataplane: &Dataplane) {
         }
     }
     put(host, element(Set::Vxlan, vec![Field::Port(underlay.port)]));
-    put(
-        host,
-        element(by_family(underlay.vtep, Set::Vtep4, Set::Vtep6), vec![underlay.vtep.into()]),
-    );
+    put(host, address_in(underlay.vtep, Set::Vtep4, Set::Vtep6));
     for member in &underlay.members {
-        let set = by_family(*member, Set::Members4, Set::Members6);
-        put(host, element(set, vec![(*member).into()]));
+        put(host, address_in(*member, Set::Members4, Set::Members6));
     }
 }
 

@@ -8,10 +8,10 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 
-use super::{by_family, element, put_all, vip};
+use super::{address_in, by_family, element, entry, put_all, vip};
 use crate::dataplane::{BalancedPort, Dataplane, IngressNetwork, Network, Port, Protocol};
 use crate::kernel::state::{
-    Element, Family, Field, Object, Objects, Route, Rule, RuleAction, RuleMatch, Set, put,
+    Family, Field, Object, Objects, Route, Rule, RuleAction, RuleMatch, Set, put,
 };
 use crate::names::{self, ENTRY_MARK, ENTRY_PRIORITY, SLOTS, mac_for, stable_hash};
 
@@ -26,7 +26,7 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane) {
     }
     put_all(host, ingress.proxied.map(|address| element(Set::Proxied, vec![address.into()])));
     for &task in &ingress.draining {
-        put(host, element(by_family(task, Set::Draining4, Set::Draining6), vec![task.into()]));
+        put(host, address_in(task, Set::Draining4, Set::Draining6));
     }
     let node = dataplane.underlay.as_ref().map(|underlay| underlay.vtep);
     for (&(protocol, number), port) in &ingress.ports {
@@ -36,7 +36,7 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane) {
         }
         put_all(host, slot_choice(port).map(|set| element(set, key.to_vec())));
         for task in port.backends.iter().map(SocketAddr::ip) {
-            put(host, element(by_family(task, Set::Serving4, Set::Serving6), vec![task.into()]));
+            put(host, address_in(task, Set::Serving4, Set::Serving6));
         }
         for family in [Family::V4, Family::V6] {
             let slots = slots(port, family, &format!("{node:?}")).into_iter();
@@ -86,8 +86,7 @@ fn slot_element(protocol: Protocol, port: u16, (slot, task): (u32, SocketAddr)) 
         Protocol::Sctp => return None,
     };
     let key = vec![Field::Port(port), Field::Number(slot)];
-    let value = vec![task.ip().into(), Field::Port(task.port())];
-    Some(Object::Element(Element { set, key, value }))
+    Some(entry(set, key, vec![task.ip().into(), Field::Port(task.port())]))
 }
 
 /// Adds a mark, a rule and a route for each of the other nodes to a task's namespace. Replies
@@ -98,10 +97,10 @@ pub(super) fn return_paths(
     ingress: &IngressNetwork,
     port: &Port,
 ) {
-    put(inside, entry(network.subnets.iter().map(|subnet| subnet.gateway), 0));
+    put(inside, gateway_mark(network.subnets.iter().map(|subnet| subnet.gateway), 0));
     for gateway in &ingress.gateways {
         let Some(mark) = gateway.iter().find_map(mark_of) else { continue };
-        put(inside, entry(gateway.iter().copied(), mark));
+        put(inside, gateway_mark(gateway.iter().copied(), mark));
         for &via in gateway {
             let (on, action) = (RuleMatch::ExactMark(mark), RuleAction::Lookup(mark));
             let rule = Rule { family: Family::of(via), priority: ENTRY_PRIORITY, on, action };
@@ -120,9 +119,8 @@ fn mark_of(gateway: &IpAddr) -> Option<u32> {
     }
 }
 
-fn entry(gateway: impl Iterator<Item = IpAddr>, mark: u32) -> Object {
-    let (key, value) = (vec![Field::Mac(mac_for(gateway))], vec![Field::Number(mark)]);
-    Object::Element(Element { set: Set::Entries, key, value })
+fn gateway_mark(gateway: impl Iterator<Item = IpAddr>, mark: u32) -> Object {
+    entry(Set::Entries, vec![Field::Mac(mac_for(gateway))], vec![Field::Number(mark)])
 }
 
 #[cfg(test)]
@@ -134,11 +132,8 @@ mod tests {
         let task = |n: u8| SocketAddr::from(([198, 19, 0, n], 80));
         let filled = |count: u8, node: &str| {
             let backends = (1..=count).map(task).collect();
-            slots(
-                &BalancedPort { affinity: true, backends, ..Default::default() },
-                Family::V4,
-                node,
-            )
+            let port = BalancedPort { affinity: true, backends, ..Default::default() };
+            slots(&port, Family::V4, node)
         };
         let (before, mut moved) = (filled(3, "a"), filled(4, "b"));
         moved.retain(|slot| !before.contains(slot));

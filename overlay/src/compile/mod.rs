@@ -50,7 +50,7 @@ pub struct Wanted {
 pub const TUNNEL_USERS: &str = "the tunnel";
 
 /// The end of a veth inside a sandbox.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct InnerEnd {
     pub sandbox: String,
     /// Interface name inside the sandbox.
@@ -148,14 +148,11 @@ pub(crate) fn sandbox_inputs(
         let kind = inner_kind(network);
         Some((network.id.clone(), network.subnets.clone(), network.internal, mtu, kind))
     };
+    let ingress = |on| dataplane.ingress.networks.get(on).cloned();
     Some(SandboxInputs {
         sandbox: sandbox.clone(),
         networks: sandbox.attachments.keys().map(network).collect(),
-        ingress: sandbox
-            .attachments
-            .keys()
-            .map(|on| dataplane.ingress.networks.get(on).cloned())
-            .collect(),
+        ingress: sandbox.attachments.keys().map(ingress).collect(),
         host: dataplane.host,
         draining: vip::draining(sandbox, dataplane).collect(),
         on_demand: dataplane.on_demand.get(key).cloned(),
@@ -219,10 +216,7 @@ pub(crate) fn host_parameters(dataplane: &Dataplane) -> BTreeSet<String> {
     forwarding::compile(&mut host, dataplane, Facts::default());
     unrouted::compile(&mut host, dataplane, Facts::default());
     for (key, network) in dataplane.networks.iter().filter(|(_, network)| network.has_ipv6()) {
-        put_all(
-            &mut host,
-            device::bridge(*key, network).map(|bridge| network::enable_ipv6(&bridge)),
-        );
+        put_all(&mut host, device::bridge(*key, network).as_deref().map(network::enable_ipv6));
     }
     for network in dataplane.networks.values() {
         if let Kind::Bridge(bridge) = &network.kind {
@@ -255,13 +249,20 @@ fn network_mtu(dataplane: &Dataplane, key: NetworkKey, facts: Facts) -> u32 {
 }
 
 fn put_all(objects: &mut Objects, new: impl IntoIterator<Item = Object>) {
-    for object in new {
-        put(objects, object);
-    }
+    new.into_iter().for_each(|object| put(objects, object));
 }
 
 fn element(set: Set, key: Vec<Field>) -> Object {
-    Object::Element(Element { set, key, value: vec![] })
+    entry(set, key, vec![])
+}
+
+fn entry(set: Set, key: Vec<Field>, value: Vec<Field>) -> Object {
+    Object::Element(Element { set, key, value })
+}
+
+/// Returns the element for an address in the set of its family.
+fn address_in(address: IpAddr, v4: Set, v6: Set) -> Object {
+    element(by_family(address, v4, v6), vec![address.into()])
 }
 
 fn by_family(address: IpAddr, v4: Set, v6: Set) -> Set {

@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use super::{Facts, network_mtu};
+use super::{Facts, entry, network_mtu};
 use crate::dataplane::{Dataplane, Network, NetworkKey, Overlay};
-use crate::kernel::state::{Element, Field, Object, Objects, Set, put};
+use crate::kernel::state::{Field, Objects, Set, put};
 use crate::mtu;
 
 /// The MSS of each step, from step 1; also in `bridge.nft`. The first fits an encrypted network on
@@ -25,8 +25,7 @@ pub(super) fn compile(
     for (mac, node) in dataplane.remote_members(overlay) {
         let Some(path) = dataplane.path_mtus.get(&node) else { continue };
         if let Some(step) = step(overlay, node, inner, *path) {
-            let (key, value) = (vec![Field::Mac(mac)], vec![Field::Number(step)]);
-            put(host, Object::Element(Element { set: Set::Narrow, key, value }));
+            put(host, entry(Set::Narrow, vec![Field::Mac(mac)], vec![Field::Number(step)]));
         }
     }
 }

@@ -9,13 +9,13 @@ use std::net::IpAddr;
 
 use weft_wireguard::Member;
 
-use super::{Facts, device, element, network_mtu, put_all, tunnel, unrouted};
+use super::{Facts, by_family, device, element, network_mtu, put_all, tunnel, unrouted};
 use crate::dataplane::{
     Bridge, Dataplane, Kind, Network, NetworkKey, Overlay, Plain, Remote, Subnet,
 };
 use crate::kernel::state::{
     Family, Fdb, Field, Link, LinkKind, Neighbour, Object, Objects, PortFlags, ProhibitRoute, Rule,
-    RuleAction, RuleMatch, Set, Setting, Switch, put,
+    RuleAction, RuleMatch, Set, Switch, put, setting,
 };
 use crate::names::{self, INTERNAL_PRIORITY, ISOLATION_PRIORITY, ISOLATION_TABLE, Mac};
 
@@ -61,13 +61,8 @@ pub(super) fn compile(
             put(host, Object::Link(bridge.device.clone(), bridge_link(network, mtu)));
             gateways(host, &bridge.device, network, |_| true, facts);
             let is_used = dataplane.sandboxes.values().any(|it| it.attachments.contains_key(&key));
-            add_isolation(
-                host,
-                &bridge.device,
-                network,
-                |it| is_used || it.gateway.is_ipv6(),
-                facts,
-            );
+            let routed = |subnet: &Subnet| is_used || subnet.gateway.is_ipv6();
+            add_isolation(host, &bridge.device, network, routed, facts);
             put(host, ignore_unused_route(&bridge.device));
             let masked = bridge.masquerade && !network.internal;
             put_all(host, masked.then(|| masquerade(&bridge.device)));
@@ -95,15 +90,8 @@ pub(super) fn compile(
 }
 
 fn bridge_link(network: &Network, mtu: u32) -> Link {
-    Link {
-        kind: LinkKind::Bridge,
-        alias: names::alias(&network.id),
-        mac: Some(device::gateway_mac(network)),
-        mtu,
-        master: None,
-        port: None,
-        up: true,
-    }
+    let mac = Some(device::gateway_mac(network));
+    Link { mac, ..Link::new(LinkKind::Bridge, names::alias(&network.id), mtu) }
 }
 
 /// Connects a network to the other nodes: a VXLAN device, and entries for the remote attachments.
@@ -121,8 +109,9 @@ fn vxlan(
     let (master, port) = (Some(bridge.to_owned()), Some(TUNNEL_PORT));
     let link = Link { kind, mac: None, master, port, ..like.clone() };
     put(host, Object::Link(device.clone(), link));
-    for remote in &overlay.remotes {
-        put_all(host, rows(bridge, &device, remote));
+    for Remote { addresses, mac, vtep } in &overlay.remotes {
+        put_all(host, bridge_entries(bridge, &device, *mac, addresses));
+        put(host, Object::Fdb(Fdb::Tunnel { link: device.clone(), mac: *mac, dst: *vtep }));
     }
     let copies = overlay.peers.iter().map(|dst| Fdb::Copy { link: device.clone(), dst: *dst });
     put_all(host, copies.map(Object::Fdb));
@@ -152,15 +141,6 @@ fn encrypted(
     }
 }
 
-/// Returns the three entries of a remote attachment.
-fn rows(bridge: &str, device: &str, remote: &Remote) -> Vec<Object> {
-    let mac = remote.mac;
-    let tunnel = Fdb::Tunnel { link: device.to_owned(), mac, dst: remote.vtep };
-    let mut rows = bridge_entries(bridge, device, mac, &remote.addresses);
-    rows.push(Object::Fdb(tunnel));
-    rows
-}
-
 /// Returns the bridge's entries for a remote attachment. Without them ARP is not suppressed, and
 /// unicast frames are flooded to all ports.
 fn bridge_entries(bridge: &str, device: &str, mac: Mac, addresses: &[IpAddr]) -> Vec<Object> {
@@ -175,15 +155,13 @@ fn bridge_entries(bridge: &str, device: &str, mac: Mac, addresses: &[IpAddr]) ->
 
 /// Enables IPv6 on a device, in case an administrator disabled it for new devices.
 pub(super) fn enable_ipv6(bridge: &str) -> Object {
-    let path = format!("net/ipv6/conf/{bridge}/disable_ipv6");
-    Object::Sysctl(path, Setting::Is("0".to_owned()))
+    setting(format!("net/ipv6/conf/{bridge}/disable_ipv6"), "0")
 }
 
 /// Makes the host ignore the IPv4 route of a bridge without members. The default bridge exists on
 /// every host, and real machines may be in its subnet.
 pub(super) fn ignore_unused_route(bridge: &str) -> Object {
-    let path = format!("net/ipv4/conf/{bridge}/ignore_routes_with_linkdown");
-    Object::Sysctl(path, Setting::Is("1".to_owned()))
+    setting(format!("net/ipv4/conf/{bridge}/ignore_routes_with_linkdown"), "1")
 }
 
 /// Adds the gateway addresses; the bridge gets those of the subnets that are `routed`.
@@ -198,18 +176,13 @@ fn gateways(
         put(host, enable_ipv6(bridge));
     }
     for subnet in &network.subnets {
-        let set = match subnet.gateway {
-            IpAddr::V4(_) => Set::Gateways4,
-            IpAddr::V6(_) => Set::Gateways6,
-        };
+        let set = by_family(subnet.gateway, Set::Gateways4, Set::Gateways6);
         put(host, element(set, vec![Field::Name(bridge.to_owned()), subnet.gateway.into()]));
         let net = ipnet::IpNet::new(subnet.gateway, subnet.cidr.prefix_len());
         // The prefix length comes from a network of the same family; otherwise the subnet is
         // invalid.
-        put_all(
-            host,
-            net.ok().filter(|_| routed(subnet)).map(|net| Object::Address(bridge.to_owned(), net)),
-        );
+        let net = net.ok().filter(|_| routed(subnet));
+        put_all(host, net.map(|net| Object::Address(bridge.to_owned(), net)));
     }
 }
 
@@ -247,10 +220,7 @@ fn add_isolation(
 /// Adds the connections that are allowed between members of a bridge without `icc`.
 fn openings(host: &mut Objects, bridge: &Bridge) {
     for opening in bridge.openings.iter().filter(|_| !bridge.icc) {
-        let set = match opening.from {
-            IpAddr::V4(_) => Set::Openings4,
-            IpAddr::V6(_) => Set::Openings6,
-        };
+        let set = by_family(opening.from, Set::Openings4, Set::Openings6);
         let key = vec![
             opening.from.into(),
             opening.to.into(),

@@ -51,24 +51,15 @@ pub(super) fn compile(
         return;
     }
     wanted.users.entry(parent.clone()).or_default().extend(members.into_iter().cloned());
-    let link = |kind| Link {
-        kind,
-        alias: names::alias(&network.id),
-        mac: None,
-        mtu: mtu::OF_THE_PARENT,
-        master: None,
-        port: None,
-        up: true,
-    };
+    let link = |kind, mtu| Link::new(kind, names::alias(&network.id), mtu);
     let [first, second] = names::stub(key);
     if parent == first {
         for (name, peer) in [(&first, &second), (&second, &first)] {
-            let stub = link(LinkKind::Stub { peer: peer.clone() });
             let mtu = network.mtu.unwrap_or(mtu::ETHERNET);
-            put(host, Object::Link(name.clone(), Link { mtu, ..stub }));
+            put(host, Object::Link(name.clone(), link(LinkKind::Stub { peer: peer.clone() }, mtu)));
         }
     } else if let Some((device, tag)) = split_tag(&parent) {
-        let vlan = link(LinkKind::Vlan { parent: device.to_owned(), tag });
+        let vlan = link(LinkKind::Vlan { parent: device.to_owned(), tag }, mtu::OF_THE_PARENT);
         put(host, Object::Link(parent.clone(), vlan));
         wanted.if_missing.insert(parent);
     }

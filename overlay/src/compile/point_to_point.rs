@@ -2,7 +2,7 @@
 
 use super::InnerEnd;
 use crate::dataplane::{Dataplane, PointToPointEnd, PointToPointLink};
-use crate::kernel::state::{Link, LinkKind, Object, Objects, Setting, put};
+use crate::kernel::state::{Link, LinkKind, Object, Objects, put, setting};
 use crate::mtu;
 use crate::names;
 
@@ -25,20 +25,15 @@ pub(super) fn of<'a>(
 pub(super) fn pairs(dataplane: &Dataplane) -> Vec<(InnerEnd, InnerEnd)> {
     let known = |end: &PointToPointEnd| dataplane.sandboxes.contains_key(&end.sandbox);
     let links = dataplane.point_to_point.values().filter(|link| link.ends.iter().all(known));
-    links
-        .map(|link| {
-            let end = |end: &PointToPointEnd| InnerEnd {
-                sandbox: end.sandbox.clone(),
-                ifname: end.ifname.clone(),
-            };
-            let mut ends = [end(&link.ends[0]), end(&link.ends[1])];
-            // The order in which changes are executed: the end that is created comes before the one
-            // that is only configured.
-            ends.sort_by(|a, b| (&a.sandbox, &a.ifname).cmp(&(&b.sandbox, &b.ifname)));
-            let [first, second] = ends;
-            (first, second)
-        })
-        .collect()
+    let pairs = links.map(|link| {
+        let mut ends =
+            link.ends.clone().map(|it| InnerEnd { sandbox: it.sandbox, ifname: it.ifname });
+        // The order in which changes are executed: the end that is created comes before the one
+        // that is only configured.
+        ends.sort();
+        ends.into()
+    });
+    pairs.collect()
 }
 
 /// Adds the ends inside one sandbox.
@@ -52,23 +47,17 @@ pub(super) fn compile(inside: &mut Objects, key: &str, dataplane: &Dataplane) {
 
 fn put_end(inside: &mut Objects, name: &str, end: &PointToPointEnd) {
     let mac = names::mac_for(end.addresses.iter().map(|net| net.addr()));
-    let link = Link {
-        kind: LinkKind::PointToPointLink,
-        alias: names::point_to_point_alias(name),
-        // Without addresses both ends would derive the same MAC: let the kernel choose.
-        mac: (!end.addresses.is_empty()).then_some(mac),
-        mtu: mtu::ETHERNET,
-        master: None,
-        port: None,
-        up: true,
-    };
+    // Without addresses both ends would derive the same MAC: let the kernel choose.
+    let mac = (!end.addresses.is_empty()).then_some(mac);
+    let alias = names::point_to_point_alias(name);
+    let link = Link { mac, ..Link::new(LinkKind::PointToPointLink, alias, mtu::ETHERNET) };
     put(inside, Object::Link(end.ifname.clone(), link));
     for net in &end.addresses {
         put(inside, Object::Address(end.ifname.clone(), *net));
     }
     let conf = |name: &str| format!("net/ipv6/conf/{}/{name}", end.ifname);
-    put(inside, Object::Sysctl(conf("accept_ra"), Setting::Is("0".to_owned())));
+    put(inside, setting(conf("accept_ra"), "0"));
     if end.addresses.iter().any(|net| net.addr().is_ipv6()) {
-        put(inside, Object::Sysctl(conf("disable_ipv6"), Setting::Is("0".to_owned())));
+        put(inside, setting(conf("disable_ipv6"), "0"));
     }
 }

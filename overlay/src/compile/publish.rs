@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::{Facts, device, put_all};
+use super::{Facts, device, entry, put_all};
 use crate::dataplane::{Dataplane, Protocol, Publish};
 use crate::kernel::state::{
-    Element, Family, Field, Object, Objects, Rule, RuleAction, RuleMatch, Set, Setting, put,
+    Family, Field, Object, Objects, Rule, RuleAction, RuleMatch, Set, put, setting,
 };
 use crate::names::{PUBLISHED_MARK, PUBLISHED_PRIORITY, REJOIN_PRIORITY};
 
@@ -29,10 +29,8 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) {
 /// of our bridges prohibited, and drops the packets of containers to published ports.
 pub(super) fn source_checks(dataplane: &Dataplane) -> impl Iterator<Item = Object> {
     let own = dataplane.networks.iter().filter(|(_, it)| device::borrowed(it).is_none());
-    own.filter_map(|(key, it)| device::bridge(*key, it)).map(|bridge| {
-        let path = format!("net/ipv4/conf/{bridge}/src_valid_mark");
-        Object::Sysctl(path, Setting::Is("1".to_owned()))
-    })
+    own.filter_map(|(key, it)| device::bridge(*key, it))
+        .map(|bridge| setting(format!("net/ipv4/conf/{bridge}/src_valid_mark"), "1"))
 }
 
 /// Returns the addresses that published ports are translated to.
@@ -67,26 +65,18 @@ fn translated(publish: &Publish) -> Object {
         (IpAddr::V6(_), Protocol::Udp) => Set::PublishedUdp6,
         (IpAddr::V6(_), Protocol::Sctp) => Set::PublishedSctp6,
     };
-    let key = address(publish).chain([Field::Port(publish.host_port)]).collect();
-    let value = vec![publish.target.into(), Field::Port(publish.port)];
-    Object::Element(Element { set, key, value })
-}
-
-/// Returns the host address that a port is published on; nothing for all addresses.
-fn address(publish: &Publish) -> impl Iterator<Item = Field> {
-    (!publish.host.is_unspecified()).then(|| publish.host.into()).into_iter()
+    let address = (!everywhere).then(|| Field::from(publish.host));
+    let key = address.into_iter().chain([Field::Port(publish.host_port)]).collect();
+    entry(set, key, vec![publish.target.into(), Field::Port(publish.port)])
 }
 
 /// Returns the rules that let translated packets bypass isolation: they jump over the rules of
 /// every bridge.
 fn isolation_bypass(family: Family) -> [Object; 2] {
-    let past = Rule {
-        family,
-        priority: PUBLISHED_PRIORITY,
-        on: RuleMatch::Mark(PUBLISHED_MARK),
-        action: RuleAction::Goto(REJOIN_PRIORITY),
-    };
-    let rejoin =
-        Rule { family, priority: REJOIN_PRIORITY, on: RuleMatch::All, action: RuleAction::Nop };
-    [Object::Rule(past), Object::Rule(rejoin)]
+    let rule = |priority, on, action| Object::Rule(Rule { family, priority, on, action });
+    let past = RuleAction::Goto(REJOIN_PRIORITY);
+    [
+        rule(PUBLISHED_PRIORITY, RuleMatch::Mark(PUBLISHED_MARK), past),
+        rule(REJOIN_PRIORITY, RuleMatch::All, RuleAction::Nop),
+    ]
 }

@@ -6,13 +6,13 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::{
-    Facts, InnerEnd, TUNNEL_USERS, Wanted, by_family, device, element, ingress, network_mtu,
-    parent, policy, tunnel, unrouted, vip,
+    Facts, InnerEnd, TUNNEL_USERS, Wanted, address_in, by_family, device, element, entry, ingress,
+    network_mtu, parent, policy, tunnel, unrouted, vip,
 };
 use crate::dataplane::{Bridge, Dataplane, IpvlanMode, Kind, Network, NetworkKey, Port, Sandbox};
 use crate::kernel::state::{
-    Element, Family, Fdb, Field, Integrity, Key, Link, LinkKind, Neighbour, Object, Objects,
-    PortFlags, Route, Set, Setting, SwitchPort, Table, put,
+    Family, Fdb, Field, Integrity, Key, Link, LinkKind, Neighbour, Object, Objects, PortFlags,
+    Route, Set, SwitchPort, Table, put, setting,
 };
 use crate::names::{self, DNS_PORT};
 
@@ -66,9 +66,14 @@ pub(super) fn outside(
         let reflected = facts.foreign_forward
             && port.addresses.iter().any(|net| published.contains(&net.addr()));
         let flags = PortFlags { hairpin: reflected, ..port_flags(network, port) };
-        match device::switch(network) {
-            Some(_) => switch_end(host, key, &outer, &bridge, network, mtu),
-            None => outer_end(host, &outer, &bridge, network, port, mtu, flags),
+        let veth = Link::new(LinkKind::Veth, names::alias(&network.id), mtu);
+        if device::switch(network).is_some() {
+            put(host, Object::Link(outer.clone(), veth));
+            put(host, switch_port(&outer, &bridge, key));
+        } else {
+            let link = Link { master: Some(bridge.clone()), port: Some(flags), ..veth };
+            put(host, Object::Link(outer.clone(), link));
+            bridge_port(host, &outer, &bridge, network, port);
         }
         if device::borrowed(network).is_none() {
             neighbours(host, &bridge, port, unrouted::is_unrouted(*on, network, dataplane));
@@ -84,7 +89,7 @@ pub(super) fn outside(
 /// Lets the host forward for a member that is not behind one of our bridges.
 fn allow_forwarding(host: &mut Objects, port: &Port) {
     for ip in port.addresses.iter().map(IpNet::addr) {
-        put(host, element(by_family(ip, Set::Borrowers4, Set::Borrowers6), vec![ip.into()]));
+        put(host, address_in(ip, Set::Borrowers4, Set::Borrowers6));
     }
 }
 
@@ -110,7 +115,7 @@ pub(super) fn inside(key: &str, sandbox: &Sandbox, dataplane: &Dataplane, facts:
             // The path MTU between the nodes may shrink without notice. Over IPv4 routers fragment
             // packets; over IPv6 only the sender can (RFC 8200, section 5), and TCP detects by
             // itself that its packets are too large (RFC 4821).
-            put(&mut inside, setting("net/ipv4/tcp_mtu_probing".to_owned(), "1"));
+            put(&mut inside, setting("net/ipv4/tcp_mtu_probing", "1"));
         }
         unrouted::gateway_neighbours(&mut inside, on, network, port, dataplane);
         default_routes(&mut inside, &mut routed, network, port);
@@ -118,7 +123,7 @@ pub(super) fn inside(key: &str, sandbox: &Sandbox, dataplane: &Dataplane, facts:
             ingress::return_paths(&mut inside, network, ingress, port);
         }
         if port.addresses.iter().any(|net| net.addr().is_ipv6()) {
-            put(&mut inside, setting("net/ipv6/conf/lo/disable_ipv6".to_owned(), "0"));
+            put(&mut inside, setting("net/ipv6/conf/lo/disable_ipv6", "0"));
         }
     }
     for (vip, backend) in vip::draining(sandbox, dataplane) {
@@ -164,50 +169,26 @@ fn basics(sandbox: &Sandbox, facts: Facts) -> Objects {
     }
     // As in Docker: any user may ping, and bind any port.
     let groups = format!("0 {}", facts.last_group.unwrap_or(i32::MAX));
-    put(&mut inside, setting("net/ipv4/ping_group_range".to_owned(), &groups));
-    put(&mut inside, setting("net/ipv4/ip_unprivileged_port_start".to_owned(), "0"));
+    put(&mut inside, setting("net/ipv4/ping_group_range", &groups));
+    put(&mut inside, setting("net/ipv4/ip_unprivileged_port_start", "0"));
     if let Some(port) = sandbox.dns_port {
         put(&mut inside, Object::Table(Table::Resolver, Integrity::Intact));
         let [standard, own] = [DNS_PORT, port].map(|port| vec![Field::Port(port)]);
-        let asked = Element { set: Set::Asked, key: standard.clone(), value: own.clone() };
-        let answered = Element { set: Set::Answered, key: own, value: standard };
-        put(&mut inside, Object::Element(asked));
-        put(&mut inside, Object::Element(answered));
+        put(&mut inside, entry(Set::Asked, standard.clone(), own.clone()));
+        put(&mut inside, entry(Set::Answered, own, standard));
     }
     inside
 }
 
-fn outer_end(
-    host: &mut Objects,
-    name: &str,
-    bridge: &str,
-    network: &Network,
-    port: &Port,
-    mtu: u32,
-    flags: PortFlags,
-) {
-    let link = Link {
-        kind: LinkKind::Veth,
-        alias: names::alias(&network.id),
-        mac: None,
-        mtu,
-        master: Some(bridge.to_owned()),
-        port: Some(flags),
-        up: true,
-    };
-    put(host, Object::Link(name.to_owned(), link));
-    if isolated_bridge(network).is_some() {
-        put(host, element(Set::Filtered, vec![Field::Name(name.to_owned())]));
-        put(host, element(Set::Closed, vec![Field::Name(name.to_owned())]));
-    }
-    let behind = Fdb::Behind {
-        bridge: bridge.to_owned(),
-        port: name.to_owned(),
-        mac: port.mac,
-        learned: false,
-    };
-    put(host, Object::Fdb(behind));
+/// Adds the filters and the entry of a port on a Linux bridge.
+fn bridge_port(host: &mut Objects, name: &str, bridge: &str, network: &Network, port: &Port) {
     let field = || Field::Name(name.to_owned());
+    if isolated_bridge(network).is_some() {
+        put(host, element(Set::Filtered, vec![field()]));
+        put(host, element(Set::Closed, vec![field()]));
+    }
+    let (mac, learned) = (port.mac, false);
+    put(host, Object::Fdb(Fdb::Behind { bridge: bridge.into(), port: name.into(), mac, learned }));
     put(host, element(Set::Ports, vec![field()]));
     put(host, element(Set::Macs, vec![field(), Field::Mac(port.mac)]));
     for net in &port.addresses {
@@ -234,28 +215,11 @@ fn outer_end(
     }
 }
 
-/// Adds the host's end on an Open vSwitch bridge. The bridge learns MACs itself, and our tables do
-/// not see the frames it forwards.
-fn switch_end(
-    host: &mut Objects,
-    key: &str,
-    name: &str,
-    bridge: &str,
-    network: &Network,
-    mtu: u32,
-) {
-    let link = Link {
-        kind: LinkKind::Veth,
-        alias: names::alias(&network.id),
-        mac: None,
-        mtu,
-        master: None,
-        port: None,
-        up: true,
-    };
-    put(host, Object::Link(name.to_owned(), link));
+/// Returns a port of an Open vSwitch bridge. The bridge learns MACs itself, and our tables do not
+/// see the frames it forwards.
+fn switch_port(name: &str, bridge: &str, key: &str) -> Object {
     let [name, bridge, sandbox] = [name, bridge, key].map(str::to_owned);
-    put(host, Object::SwitchPort(SwitchPort { name, bridge, sandbox, works: true }));
+    Object::SwitchPort(SwitchPort { name, bridge, sandbox, works: true })
 }
 
 /// Adds the neighbour entries that a bridge cannot ask for. For IPv6 that takes a link-local address
@@ -288,15 +252,8 @@ fn port_flags(network: &Network, port: &Port) -> PortFlags {
 }
 
 fn inner_end(inside: &mut Objects, kind: LinkKind, network: &Network, port: &Port, mtu: u32) {
-    let link = Link {
-        kind,
-        alias: names::alias(&network.id),
-        mac: parent::has_own_mac(network).then_some(port.mac),
-        mtu,
-        master: None,
-        port: None,
-        up: true,
-    };
+    let mac = parent::has_own_mac(network).then_some(port.mac);
+    let link = Link { mac, ..Link::new(kind, names::alias(&network.id), mtu) };
     put(inside, Object::Link(port.ifname.clone(), link));
     for net in &port.addresses {
         put(inside, Object::Address(port.ifname.clone(), *net));
@@ -322,10 +279,7 @@ fn default_routes(
         let family = Family::of(subnet.gateway);
         let member = port.addresses.iter().any(|net| subnet.cidr.contains(&net.addr()));
         if member && routed.insert(family) {
-            let any = match subnet.gateway {
-                IpAddr::V4(_) => IpNet::V4(ipnet::Ipv4Net::default()),
-                IpAddr::V6(_) => IpNet::V6(ipnet::Ipv6Net::default()),
-            };
+            let any = IpNet::new_assert(subnet.gateway, 0).trunc();
             let link = port.ifname.clone();
             // In layer 3 modes there is no neighbour that could be a gateway.
             let flat =
@@ -335,8 +289,4 @@ fn default_routes(
             put(inside, Object::Route(route));
         }
     }
-}
-
-fn setting(path: String, value: &str) -> Object {
-    Object::Sysctl(path, Setting::Is(value.to_owned()))
 }

@@ -13,11 +13,14 @@ use weft_wireguard::{Config, Identity, Member};
 use super::{Facts, element, put_all};
 use crate::dataplane::{Dataplane, Network, NetworkKey, Overlay, Tunnel, WireguardBackend};
 use crate::kernel::state::{
-    Fdb, Field, Integrity, Link, LinkKind, Object, Objects, Peer, Route, Secret, Set, Setting,
-    Table, put,
+    Fdb, Field, Integrity, Link, LinkKind, Object, Objects, Peer, Route, Secret, Set, Table, put,
+    setting,
 };
 use crate::mtu;
 use crate::names::{self, Mac, TUNNEL_ID, VXLAN_PORT};
+
+/// The remote members of each encrypted network, by VNI.
+type Networks<'a> = BTreeMap<u32, &'a BTreeMap<Mac, Member>>;
 
 /// Kernel parameters of the tunnel's namespace: no forwarding and no IPv6. Packets of a peer may
 /// arrive on the device of either of our keys, whichever the return path uses (`rp_filter`).
@@ -56,7 +59,7 @@ pub(super) fn rows(device: &str, members: &BTreeMap<Mac, Member>, tunnel: &Tunne
 /// its namespace.
 pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) -> Option<Objects> {
     let tunnel = dataplane.tunnel.as_ref()?;
-    let networks: BTreeMap<u32, &BTreeMap<Mac, Member>> = encrypted(dataplane).collect();
+    let networks: Networks<'_> = encrypted(dataplane).collect();
     if networks.is_empty() {
         return None;
     }
@@ -91,7 +94,7 @@ pub(super) fn members(network: &Network) -> Option<&BTreeMap<Mac, Member>> {
     }
 }
 
-fn config(tunnel: &Tunnel, networks: &BTreeMap<u32, &BTreeMap<Mac, Member>>) -> Config {
+fn config(tunnel: &Tunnel, networks: &Networks<'_>) -> Config {
     let network = |(vni, members): (&u32, &&BTreeMap<Mac, Member>)| {
         let members = members.iter().map(|(mac, member)| (mac.0, member.clone())).collect();
         (*vni, weft_wireguard::Network { device: names::vxlan(*vni), members })
@@ -103,16 +106,15 @@ fn config(tunnel: &Tunnel, networks: &BTreeMap<u32, &BTreeMap<Mac, Member>>) -> 
     }
 }
 
-fn namespace(
-    tunnel: &Tunnel,
-    networks: &BTreeMap<u32, &BTreeMap<Mac, Member>>,
-    mtu: u32,
-) -> Objects {
+fn namespace(tunnel: &Tunnel, networks: &Networks<'_>, mtu: u32) -> Objects {
     let mut inside = Objects::new();
-    put(&mut inside, Object::Link("lo".to_owned(), link(LinkKind::Loopback, String::new(), 0)));
+    put(
+        &mut inside,
+        Object::Link("lo".to_owned(), Link::new(LinkKind::Loopback, String::new(), 0)),
+    );
     put(&mut inside, Object::Table(Table::Tunnel, Integrity::Intact));
     for (path, value) in PARAMETERS {
-        put(&mut inside, setting((*path).to_owned(), value));
+        put(&mut inside, setting(*path, value));
     }
     for identity in &tunnel.identities {
         device(&mut inside, identity, tunnel, mtu);
@@ -131,7 +133,7 @@ fn namespace(
 fn device(inside: &mut Objects, identity: &Identity, tunnel: &Tunnel, mtu: u32) {
     let name = names::wireguard(identity.address);
     let alias = names::alias(TUNNEL_ID);
-    put(inside, Object::Link(name.clone(), link(LinkKind::WireGuard, alias, mtu)));
+    put(inside, Object::Link(name.clone(), Link::new(LinkKind::WireGuard, alias, mtu)));
     put(inside, setting(format!("net/ipv4/conf/{name}/rp_filter"), "0"));
     put(inside, Object::Address(name.clone(), single_address(identity.address)));
     if let Some(port) = identity.ports.first() {
@@ -167,11 +169,7 @@ fn route(to: Ipv4Addr, source: &Identity) -> Object {
 
 /// Returns the elements that bind each remote MAC to its node, with any of the node's keys. Frames
 /// from unknown interfaces are counted separately from frames of networks that are not shared.
-fn senders(
-    inside: &mut Objects,
-    tunnel: &Tunnel,
-    networks: &BTreeMap<u32, &BTreeMap<Mac, Member>>,
-) {
+fn senders(inside: &mut Objects, tunnel: &Tunnel, networks: &Networks<'_>) {
     for (vni, members) in networks {
         for (mac, member) in *members {
             let keys = tunnel.nodes.get(&member.node).map(|node| node.identities.iter());
@@ -188,12 +186,4 @@ fn senders(
 /// Returns the network that consists of this address only.
 fn single_address(address: Ipv4Addr) -> IpNet {
     Ipv4Net::from(address).into()
-}
-
-fn link(kind: LinkKind, alias: String, mtu: u32) -> Link {
-    Link { kind, alias, mac: None, mtu, master: None, port: None, up: true }
-}
-
-fn setting(path: String, value: &str) -> Object {
-    Object::Sysctl(path, Setting::Is(value.to_owned()))
 }

@@ -9,11 +9,11 @@ use std::net::IpAddr;
 
 use ipnet::{IpNet, Ipv4Net};
 
-use super::{Facts, device, element, put_all};
+use super::{Facts, device, element, entry, put_all};
 use crate::dataplane::{Dataplane, Network, NetworkKey, Port, Subnet};
 use crate::kernel::state::{
-    Element, Family, Field, Neighbour, Object, Objects, Route, Rule, RuleAction, RuleMatch, Set,
-    Setting, put,
+    Family, Field, Neighbour, Object, Objects, Route, Rule, RuleAction, RuleMatch, Set, put,
+    setting,
 };
 use crate::names::{
     self, LAST_RESORT_PRIORITY, OVERLAY_BRIDGE_ADDRESS, OVERLAY_MARK, OVERLAY_PRIORITY,
@@ -62,23 +62,20 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) {
 
 fn bridge(host: &mut Objects, bridge: &str, network: &Network, dataplane: &Dataplane) {
     let name = || Field::Name(bridge.to_owned());
-    let map = |set, key, to: IpAddr| Object::Element(Element { set, key, value: vec![to.into()] });
+    let map = |set, key, to: IpAddr| entry(set, key, vec![to.into()]);
     let own = IpAddr::V4(OVERLAY_BRIDGE_ADDRESS);
     put(host, element(Set::Unrouted, vec![name()]));
     put(host, Object::Address(bridge.to_owned(), own.into()));
     // The way back to a member seems to lead elsewhere, and the host may have a member's address.
     for (parameter, value) in [("rp_filter", "2"), ("arp_ignore", "1")] {
-        let path = format!("net/ipv4/conf/{bridge}/{parameter}");
-        put(host, Object::Sysctl(path, Setting::Is(value.to_owned())));
+        put(host, setting(format!("net/ipv4/conf/{bridge}/{parameter}"), value));
     }
     // A UDP server that leaves the choice to the kernel usually replies from the node's address.
     let node = dataplane.underlay.as_ref().map(|underlay| underlay.vtep).filter(IpAddr::is_ipv4);
     for subnet in ipv4_subnets(network) {
         let (net, link) = (subnet.cidr.trunc(), bridge.to_owned());
-        put(
-            host,
-            Object::Route(Route { table: OVERLAY_TABLE, net, via: None, link, source: None }),
-        );
+        let route = Route { table: OVERLAY_TABLE, net, via: None, link, source: None };
+        put(host, Object::Route(route));
         put(host, map(Set::GatewayHosts, vec![name(), subnet.gateway.into()], node.unwrap_or(own)));
     }
     let first = ipv4_subnets(network).next();

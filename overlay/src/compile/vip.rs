@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use super::{by_family, element, put_all};
+use super::{address_in, element, entry, put_all};
 use crate::dataplane::{Dataplane, OnDemand, Sandbox, Vips};
-use crate::kernel::state::{Element, Field, Object, Objects, Set, put};
+use crate::kernel::state::{Field, Objects, Set, put};
 use crate::names::{SLOTS, stable_hash};
 
 /// The sets that [`compile`] fills.
@@ -20,19 +20,16 @@ pub(crate) fn compile(inside: &mut Objects, key: &str, vips: &Vips) {
             IpAddr::V6(_) => (Set::Vips6, Set::Only6, Set::Backends6),
         };
         let address = Field::from(*vip);
-        let element = Element { set: all, key: vec![address.clone()], value: vec![] };
-        put(inside, Object::Element(element));
+        put(inside, element(all, vec![address.clone()]));
         let same: Vec<IpAddr> =
             backends.iter().copied().filter(|backend| backend.is_ipv4() == vip.is_ipv4()).collect();
         if let [backend] = same[..] {
-            let element = Element { set: only, key: vec![address], value: vec![backend.into()] };
-            put(inside, Object::Element(element));
+            put(inside, entry(only, vec![address], vec![backend.into()]));
             continue;
         }
         for (slot, backend) in slots(key, *vip, &same) {
             let key = vec![address.clone(), Field::Number(slot)];
-            let element = Element { set: map, key, value: vec![backend.into()] };
-            put(inside, Object::Element(element));
+            put(inside, entry(map, key, vec![backend.into()]));
         }
     }
 }
@@ -44,14 +41,8 @@ pub(crate) fn element_count(backends: &[IpAddr]) -> usize {
 
 /// Adds the elements that select the packets for the queue.
 pub(crate) fn on_demand(inside: &mut Objects, OnDemand { blocks, direct }: &OnDemand) {
-    for (addresses, v4, v6) in
-        [(blocks, Set::Blocks4, Set::Blocks6), (direct, Set::Direct4, Set::Direct6)]
-    {
-        put_all(
-            inside,
-            addresses.iter().map(|it| element(by_family(*it, v4, v6), vec![(*it).into()])),
-        );
-    }
+    put_all(inside, blocks.iter().map(|it| address_in(*it, Set::Blocks4, Set::Blocks6)));
+    put_all(inside, direct.iter().map(|it| address_in(*it, Set::Direct4, Set::Direct6)));
 }
 
 /// Returns the VIPs of a sandbox with each of their draining backends.

@@ -45,7 +45,7 @@ impl FakeKernel {
         let inside = self.objects(&Netns::Tunnel);
         put(inside, loopback());
         for (path, value) in [("net/ipv4/ip_forward", "1"), ("net/ipv4/conf/all/rp_filter", "2")] {
-            put(inside, Object::Sysctl(path.to_owned(), Setting::Is(value.to_owned())));
+            put(inside, setting(path, value));
         }
     }
 
@@ -77,15 +77,7 @@ impl FakeKernel {
         name: &str,
         mac: Option<Mac>,
     ) -> Result<(), KernelError> {
-        let link = Link {
-            kind: LinkKind::Internal,
-            alias: String::new(),
-            mac,
-            mtu: crate::mtu::ETHERNET,
-            master: None,
-            port: None,
-            up: false,
-        };
+        let link = Link { mac, mtu: crate::mtu::ETHERNET, ..Link::bare(LinkKind::Internal) };
         self.add_link(netns, name, &link)
     }
 
@@ -212,11 +204,9 @@ fn half_made(link: &Link) -> Link {
 
 fn add_parameters(objects: &mut Objects, name: &str) {
     for (parameter, value) in [("rp_filter", "2"), ("src_valid_mark", "0")] {
-        let path = format!("net/ipv4/conf/{name}/{parameter}");
-        put(objects, Object::Sysctl(path, Setting::Is(value.to_owned())));
+        put(objects, setting(format!("net/ipv4/conf/{name}/{parameter}"), value));
     }
     for (parameter, value) in [("disable_ipv6", "0"), ("accept_ra", "1")] {
-        let path = format!("net/ipv6/conf/{name}/{parameter}");
-        put(objects, Object::Sysctl(path, Setting::Is(value.to_owned())));
+        put(objects, setting(format!("net/ipv6/conf/{name}/{parameter}"), value));
     }
 }

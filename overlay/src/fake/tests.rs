@@ -18,7 +18,7 @@ use crate::reconcile::{Completeness, KernelReconciler, Scope};
 mod params;
 mod parent;
 mod vips;
-use params::{Params, Secret, dataplane, ip, params};
+use params::{Params, Secret, dataplane, ip, lan, params, port, subnet};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -56,21 +56,22 @@ const PARAMETERS: &[(&str, &str)] = &[
 
 /// Objects of others: a bridge with an address, and one that has a name like ours but no mark.
 fn foreign() -> Vec<Object> {
-    let link = Link {
-        kind: LinkKind::Bridge,
-        alias: String::new(),
-        mac: None,
-        mtu: 1500,
-        master: None,
-        port: None,
-        up: true,
-    };
+    let link = Link::new(LinkKind::Bridge, String::new(), 1500);
     vec![
         Object::Link("docker0".into(), link.clone()),
         Object::Address("docker0".into(), "172.17.0.1/16".parse().unwrap()),
         Object::Link("wbcafe00".into(), link),
         Object::Address("wbcafe00".into(), "172.18.0.1/16".parse().unwrap()),
     ]
+}
+
+/// Returns a host with the objects of others, and the sandboxes `s0` to `s2`.
+fn kernel() -> FakeKernel {
+    let mut kernel = FakeKernel::new(PARAMETERS.iter().copied());
+    kernel.facts.underlay_mtu = Some(1500);
+    (0..3).for_each(|number| kernel.open_sandbox(&format!("s{number}")));
+    foreign().into_iter().for_each(|object| put(kernel.objects(&Netns::Host), object));
+    kernel
 }
 
 fn is_foreign(object: &Object) -> bool {
@@ -143,13 +144,7 @@ proptest! {
 
     #[test]
     fn any_history_converges(steps in prop::collection::vec(step(), 1..14), last in params()) {
-        let mut kernel = FakeKernel::new(PARAMETERS.iter().copied());
-        kernel.facts.underlay_mtu = Some(1500);
-        (0..3).for_each(|number| kernel.open_sandbox(&format!("s{number}")));
-        for object in foreign() {
-            put(kernel.state.namespaces.get_mut(&Netns::Host).unwrap(), object);
-        }
-        let mut reconciler = KernelReconciler::new(kernel);
+        let mut reconciler = KernelReconciler::new(kernel());
         let mut desired = Dataplane::default();
         for step in steps {
             apply_step(&mut reconciler, &mut desired, step);
@@ -167,11 +162,8 @@ proptest! {
 
     #[test]
     fn incomplete_state_removes_nothing(first in params(), second in params()) {
-        let mut kernel = FakeKernel::new(PARAMETERS.iter().copied());
-        (0..3).for_each(|number| kernel.open_sandbox(&format!("s{number}")));
-        for object in foreign() {
-            put(kernel.state.namespaces.get_mut(&Netns::Host).unwrap(), object);
-        }
+        let mut kernel = kernel();
+        kernel.facts.underlay_mtu = None;
         let mut reconciler = KernelReconciler::new(kernel);
         // The same endpoint and names, because objects of the wrong kind are created anew in any
         // case.
@@ -264,14 +256,8 @@ proptest! {
     fn encrypted_network_never_sends_in_the_clear(
         states in prop::collection::vec((params(), prop::option::of(0usize..80)), 2..6),
     ) {
-        let mut kernel = FakeKernel::new(PARAMETERS.iter().copied());
-        kernel.facts.underlay_mtu = Some(1500);
-        (0..3).for_each(|number| kernel.open_sandbox(&format!("s{number}")));
-        for object in foreign() {
-            put(kernel.state.namespaces.get_mut(&Netns::Host).unwrap(), object);
-        }
         let watched =
-            CheckedKernel { inner: kernel, encrypted: BTreeSet::new(), left: 0, seen: Vec::new() };
+            CheckedKernel { inner: kernel(), encrypted: BTreeSet::new(), left: 0, seen: Vec::new() };
         let mut reconciler = KernelReconciler::new(watched);
         for (params, killed) in states {
             let desired = dataplane(&params);
@@ -331,36 +317,18 @@ fn check(kernel: &FakeKernel, desired: &Dataplane) -> Result<(), TestCaseError> 
 #[test]
 fn attaching_one_of_200_sandboxes_only_changes_its_own_objects() {
     let mut kernel = FakeKernel::new(PARAMETERS.iter().copied());
-    let network = Network {
-        id: "many".into(),
-        subnets: vec![Subnet {
-            cidr: "10.5.0.0/16".parse().unwrap(),
-            gateway: ip("10.5.0.1".into()),
-        }],
-        kind: Kind::Bridge(Bridge {
-            device: "weft0".into(),
-            owned: true,
-            icc: true,
-            masquerade: true,
-            openings: BTreeSet::new(),
-        }),
-        ..Network::default()
-    };
+    let (device, openings) = ("weft0".into(), BTreeSet::new());
+    let kind = Kind::Bridge(Bridge { device, owned: true, icc: true, masquerade: true, openings });
+    let subnets = vec![subnet("10.5.0.0/16", "10.5.0.1")];
+    let network = Network { id: "many".into(), subnets, kind, ..Network::default() };
     let key = NetworkKey::Local([5; 6]);
     let mut desired = Dataplane { networks: [(key, network)].into(), ..Dataplane::default() };
     let add = |kernel: &mut FakeKernel, desired: &mut Dataplane, number: u8| {
         kernel.open_sandbox(&format!("s{number}"));
         let own: IpNet = format!("10.5.1.{number}/16").parse().unwrap();
-        let port = Port {
-            ifname: "eth0".into(),
-            mac: mac_for([own.addr()]),
-            addresses: vec![own],
-            default_gateway: true,
-            rank: 0,
-        };
         let sandbox = Sandbox {
             netns: NetnsRef(format!("/proc/{number}/ns/net").into()),
-            attachments: [(key, port)].into(),
+            attachments: [(key, port("eth0", vec![own]))].into(),
             vips: Default::default(),
             dns_port: Some(5353),
         };

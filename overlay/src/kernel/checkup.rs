@@ -4,7 +4,7 @@
 pub(super) mod available;
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 
 use super::firewall::{self, Chain, Hook};
 use super::netns::in_new_namespace;
@@ -14,7 +14,7 @@ use super::socket::Socket;
 use super::{KernelError, wireguard};
 use crate::kernel::state::{Integrity, Link, LinkKind, Table};
 use crate::mtu;
-use crate::names::{ALIAS_PREFIX, VXLAN_PORT};
+use crate::names::VXLAN_PORT;
 
 /// Kernel feature that Weft needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,8 +61,10 @@ pub fn policy_drops() -> Result<u64, KernelError> {
 /// Checks the calling thread's network namespace. Blocks for a few hundred milliseconds.
 pub fn checkup() -> Result<Checkup, KernelError> {
     let mut found = Checkup::default();
+    let stub = LinkKind::Stub { peer: "peer".to_owned() };
+    let vxlan = LinkKind::Vxlan { vni: 1, local: Ipv4Addr::LOCALHOST.into(), port: VXLAN_PORT };
     let tries =
-        [(Feature::Bridge, LinkKind::Bridge), (Feature::Veth, stub()), (Feature::Vxlan, vxlan())];
+        [(Feature::Bridge, LinkKind::Bridge), (Feature::Veth, stub), (Feature::Vxlan, vxlan)];
     for (feature, kind) in tries {
         if let Err(error) = in_new_namespace(move || make(kind, feature)) {
             found.missing.insert(feature, error);
@@ -97,38 +99,18 @@ pub fn checkup() -> Result<Checkup, KernelError> {
     Ok(found)
 }
 
-fn stub() -> LinkKind {
-    LinkKind::Stub { peer: "peer".to_owned() }
-}
-
-fn vxlan() -> LinkKind {
-    LinkKind::Vxlan { vni: 1, local: IpAddr::V4(Ipv4Addr::LOCALHOST), port: VXLAN_PORT }
-}
-
 fn make(kind: LinkKind, feature: Feature) -> Result<(), KernelError> {
-    let link = Link {
-        kind,
-        alias: ALIAS_PREFIX.to_owned(),
-        mac: None,
-        mtu: mtu::ETHERNET,
-        master: None,
-        port: None,
-        up: false,
-    };
+    let link = Link { mtu: mtu::ETHERNET, ..Link::bare(kind) };
     let create = link::create("try", &link).ok_or_else(|| wireguard::refusal(libc::EINVAL))?;
-    let answers = Socket::open(libc::NETLINK_ROUTE)?.request(vec![create]);
-    let answers = answers.map_err(|error| KernelError::io("rtnetlink", &error))?;
+    let answer = Socket::open(libc::NETLINK_ROUTE)?.answer("rtnetlink", create)?;
+    let missing = |what, option| KernelError::Missing { what, option };
     let refused = |errno| match (errno, feature) {
         (libc::EOPNOTSUPP, Feature::Bridge) => missing("bridges", "CONFIG_BRIDGE"),
         (libc::EOPNOTSUPP, Feature::Veth) => missing("veth devices", "CONFIG_VETH"),
         (libc::EOPNOTSUPP, Feature::Vxlan) => missing("VXLAN", "CONFIG_VXLAN"),
         _ => KernelError::errno(format!("creating a device ({})", feature.word()), errno),
     };
-    answers.into_iter().find(Result::is_err).unwrap_or(Ok(())).map_err(refused)
-}
-
-fn missing(what: &'static str, option: &'static str) -> KernelError {
-    KernelError::Missing { what, option }
+    answer.map_err(refused)
 }
 
 #[cfg(test)]

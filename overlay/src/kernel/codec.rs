@@ -65,9 +65,7 @@ impl Message {
 
     /// Adds a string attribute with a trailing zero.
     pub(crate) fn text(&mut self, kind: u16, value: &str) -> &mut Self {
-        let mut bytes = value.as_bytes().to_vec();
-        bytes.push(0);
-        self.put(kind, &bytes)
+        self.put(kind, &[value.as_bytes(), &[0]].concat())
     }
 
     /// Adds a number in host order.
@@ -180,6 +178,13 @@ pub(crate) fn get_ip(bytes: &[u8]) -> Option<std::net::IpAddr> {
         return Some(v4.into());
     }
     <[u8; 16]>::try_from(bytes).ok().map(Into::into)
+}
+
+pub(crate) fn octets(address: std::net::IpAddr) -> Vec<u8> {
+    match address {
+        std::net::IpAddr::V4(address) => address.octets().to_vec(),
+        std::net::IpAddr::V6(address) => address.octets().to_vec(),
+    }
 }
 
 /// Returns AF_INET or AF_INET6, as the byte in fixed parts.

@@ -99,8 +99,8 @@ impl Entry {
         let (original, reply) = (get(CTA_TUPLE_ORIG)?, get(CTA_TUPLE_REPLY)?);
         let status = get(CTA_STATUS).and_then(|value| get_u32(value, 0)).map(u32::from_be);
         Some(Self {
-            destination: end(original, End::Destination)?,
-            backend: end(reply, End::Source)?,
+            destination: end(original, DESTINATION)?,
+            backend: end(reply, SOURCE)?,
             original: original.to_vec(),
             reply: reply.to_vec(),
             id: get(CTA_ID).map(<[u8]>::to_vec),
@@ -119,7 +119,7 @@ impl Entry {
     /// Returns the source and destination of the client's packets, for TCP.
     fn tcp_ends(&self) -> Option<(SocketAddr, SocketAddr)> {
         let at = |address, which| Some(SocketAddr::new(address, self.port(Protocol::Tcp, which)?));
-        let client = end(&self.original, End::Source)?;
+        let client = end(&self.original, SOURCE)?;
         at(client, CTA_PROTO_SRC_PORT).zip(at(self.destination, CTA_PROTO_DST_PORT))
     }
 
@@ -190,7 +190,7 @@ pub(crate) fn mark_overlays(socket: &mut Socket, subnets: &[IpNet]) -> Result<()
         return Ok(());
     }
     let update = |entry: Entry| {
-        let client = end(&entry.original, End::Source)?;
+        let client = end(&entry.original, SOURCE)?;
         let (mut message, (mark, mask)) = (entry.request(IPCTNL_MSG_CT_NEW), OVERLAY_MARK);
         message.put(CTA_MARK, &mark.to_be_bytes()).put(CTA_MARK_MASK, &mask.to_be_bytes());
         subnets.iter().any(|subnet| subnet.contains(&client)).then_some(message)
@@ -229,17 +229,12 @@ fn count(socket: &mut Socket) -> Result<Option<u32>, KernelError> {
     Ok(entries)
 }
 
-enum End {
-    Source,
-    Destination,
-}
+/// Attributes of the two addresses of a tuple, for IPv4 and IPv6.
+const SOURCE: [u16; 2] = [CTA_IP_V4_SRC, CTA_IP_V6_SRC];
+const DESTINATION: [u16; 2] = [CTA_IP_V4_DST, CTA_IP_V6_DST];
 
-fn end(tuple: &[u8], end: End) -> Option<IpAddr> {
+fn end(tuple: &[u8], [v4, v6]: [u16; 2]) -> Option<IpAddr> {
     let ip = attribute(tuple, 0, CTA_TUPLE_IP)?;
-    let (v4, v6) = match end {
-        End::Source => (CTA_IP_V4_SRC, CTA_IP_V6_SRC),
-        End::Destination => (CTA_IP_V4_DST, CTA_IP_V6_DST),
-    };
     attribute(ip, 0, v4).or(attribute(ip, 0, v6)).and_then(get_ip)
 }
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::{KernelError, sysctl};
-use crate::kernel::state::{Family, Setting};
+use crate::kernel::state::Family;
 
 /// Parameters that enable forwarding, for IPv4 and IPv6.
 pub(crate) const FORWARD: [&str; 2] = ["net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding"];
@@ -57,10 +57,7 @@ pub(crate) fn claim(run_dir: &Path, family: Family) -> Result<(), KernelError> {
         Family::V4 => vec![REDIRECTS.to_owned()],
         Family::V6 => sysctl::advertisement_listeners(),
     };
-    let line = |path: &String| {
-        let value = fs::read_to_string(format!("/proc/sys/{path}")).ok()?;
-        Some(format!("{path} {}\n", value.trim()))
-    };
+    let line = |path: &String| Some(format!("{path} {}\n", sysctl::read(path)?));
     let record: String = paths.iter().filter_map(line).collect();
     create(&file(run_dir, FORWARD[family as usize]), &record)
 }
@@ -70,12 +67,12 @@ pub(crate) fn release(run_dir: &Path, family: Family) -> Result<(), KernelError>
     let path = FORWARD[family as usize];
     let file = file(run_dir, path);
     if !has_other_engine() {
-        set(path, "0")?;
+        sysctl::write(path, "0")?;
         let record = fs::read_to_string(&file).unwrap_or_default();
         for (path, value) in record.lines().filter_map(|line| line.split_once(' ')) {
             // The parameter's device may be gone.
             if Path::new("/proc/sys").join(path).exists() {
-                set(path, value)?;
+                sysctl::write(path, value)?;
             }
         }
     }
@@ -96,14 +93,10 @@ pub(crate) fn note(run_dir: &Path, path: &str, value: &str) -> Result<(), Kernel
 pub fn restore_bridge_filter(run_dir: &Path) -> Result<(), KernelError> {
     for path in BRIDGE_FILTER {
         if remove(&file(run_dir, path))? {
-            set(path, "1")?;
+            sysctl::write(path, "1")?;
         }
     }
     Ok(())
-}
-
-fn set(path: &str, value: &str) -> Result<(), KernelError> {
-    sysctl::write(path, &Setting::Is(value.to_owned()))
 }
 
 fn create(file: &Path, text: &str) -> Result<(), KernelError> {
@@ -125,9 +118,7 @@ fn file(run_dir: &Path, path: &str) -> PathBuf {
 
 /// IPv4 forwarding can also be enabled for single devices.
 fn forwards_nothing(path: &str) -> bool {
-    let is = |path: &str, value: &str| {
-        fs::read_to_string(format!("/proc/sys/{path}")).is_ok_and(|text| text.trim() == value)
-    };
+    let is = |path: &str, value: &str| sysctl::read(path).as_deref() == Some(value);
     let forwards = |device: String| is(&format!("net/ipv4/conf/{device}/forwarding"), "1");
     is(path, "0") && (path != FORWARD[0] || !devices().any(forwards))
 }

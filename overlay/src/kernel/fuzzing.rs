@@ -62,13 +62,7 @@ pub fn ask(question: Question, answers: &[Vec<u8>]) -> Result<usize, KernelError
         Question::Host => {
             let vtep = Some(Ipv4Addr::new(192, 0, 2, 1).into());
             let look = HostLook { vtep, links: wanted, ..HostLook::default() };
-            objects = route::observe_host(
-                socket,
-                &look,
-                Some(0),
-                &mut route::path_mtu::PathMtu::default(),
-            )?
-            .objects;
+            objects = route::observe_host(socket, &look, Some(0), &mut Default::default())?.objects;
         }
         Question::Tunnel => objects = route::observe_tunnel(socket)?.objects,
         Question::Sandbox => objects = route::observe_sandbox(socket, netns, &wanted, &known)?.0,
@@ -86,9 +80,7 @@ pub fn ask(question: Question, answers: &[Vec<u8>]) -> Result<usize, KernelError
             let family = super::nft::family(crate::kernel::state::Table::Host);
             return Ok(usize::from(ruleset::dump(socket, family)?.is_some()));
         }
-        Question::Chains => {
-            return Ok(foreign::bases(socket, Hook::Forward)?.len());
-        }
+        Question::Chains => return Ok(foreign::bases(socket, Hook::Forward)?.len()),
         Question::Conntrack => {
             let own = Ipv4Addr::new(192, 0, 2, 1).into();
             let bindings = vec![(Ipv4Addr::UNSPECIFIED.into(), 53)];

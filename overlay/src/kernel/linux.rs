@@ -181,7 +181,7 @@ impl LinuxKernel {
         }
         self.host.indexes = links.indexes;
         self.host.tables(&[Table::Host, Table::Bridge], &[], &self.skeletons, &mut objects)?;
-        sysctl::read(&look.sysctls).into_iter().for_each(|object| put(&mut objects, object));
+        sysctl::observe(&look.sysctls, &mut objects);
         seen.facts.underlay_mtu = links.underlay_mtu;
         seen.facts.forwarding = forwarding::observe(&self.run_dir);
         for (family, forwarding) in [Family::V4, Family::V6].into_iter().zip(seen.facts.forwarding)
@@ -198,8 +198,7 @@ impl LinuxKernel {
         seen.facts.no_ipv6 = !sysctl::has_ipv6();
         seen.facts.last_group = sysctl::last_group();
         self.look_at_others(&mut objects, &mut seen.facts)?;
-        let switches = self.switches.look(look, links.switched);
-        match switches {
+        match self.switches.look(look, links.switched) {
             Ok(switches) => switches.into_iter().for_each(|object| put(&mut objects, object)),
             Err(error) => seen.switch_error = Some(error),
         }
@@ -255,8 +254,7 @@ impl LinuxKernel {
         let tables = [Table::Resolver, Table::Sandbox];
         inside.sockets.tables(&tables, look.known_sets, &inside.skeletons, &mut objects)?;
         if !look.sysctls.is_empty() {
-            let read = inside.netns.enter(home, || sysctl::read(&look.sysctls))?;
-            read.into_iter().for_each(|object| put(&mut objects, object));
+            inside.netns.enter(home, || sysctl::observe(&look.sysctls, &mut objects))?;
         }
         Ok(objects)
     }

@@ -202,10 +202,6 @@ impl KernelError {
         Self::Refused { what: what.into(), errno: error.raw_os_error().unwrap_or(libc::EIO) }
     }
 
-    pub(crate) fn engine(message: impl Into<String>) -> Self {
-        Self::Engine { message: message.into() }
-    }
-
     pub(crate) fn errno(what: impl Into<String>, errno: i32) -> Self {
         Self::Refused { what: what.into(), errno }
     }

@@ -44,8 +44,7 @@ impl Netlink {
         request: Message,
         harmless: &[i32],
     ) -> Result<bool, KernelError> {
-        let answers = self.0.request(vec![request]).map_err(|error| KernelError::io(what, &error));
-        match answers?.into_iter().find_map(Result::err) {
+        match self.0.answer(what, request)?.err() {
             Some(errno) if !harmless.contains(&errno) => Err(KernelError::errno(what, errno)),
             error => Ok(error.is_none()),
         }

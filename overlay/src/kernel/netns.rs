@@ -99,23 +99,14 @@ impl NetnsHandle {
     fn open_path(path: &str) -> Result<Self, KernelError> {
         let fail = |error: std::io::Error| KernelError::io(path, &error);
         let file = File::open(path).map_err(fail)?;
-        match sys::namespace_kind(file.as_fd()) {
-            Ok(libc::CLONE_NEWNET) => {}
-            Ok(_) => {
-                return Err(KernelError::NotASandbox {
-                    path: path.to_owned(),
-                    what: "not a network namespace",
-                });
+        let what = match sys::namespace_kind(file.as_fd()) {
+            Ok(libc::CLONE_NEWNET) => {
+                return Ok(Self { inode: file.metadata().map_err(fail)?.ino(), file });
             }
-            Err(_) => {
-                return Err(KernelError::NotASandbox {
-                    path: path.to_owned(),
-                    what: "not a namespace",
-                });
-            }
-        }
-        let inode = file.metadata().map_err(fail)?.ino();
-        Ok(Self { file, inode })
+            Ok(_) => "not a network namespace",
+            Err(_) => "not a namespace",
+        };
+        Err(KernelError::NotASandbox { path: path.to_owned(), what })
     }
 
     /// Returns the descriptor, for netlink attributes that refer to a namespace.

@@ -261,13 +261,7 @@ fn ids(value: &Value) -> Vec<&str> {
     let one = |value: &'_ Value| value.get(0).and_then(Value::as_str) == Some("uuid");
     let all = match one(value) {
         true => vec![value],
-        false => value
-            .get(1)
-            .and_then(Value::as_array)
-            .map(Vec::as_slice)
-            .unwrap_or_default()
-            .iter()
-            .collect(),
+        false => value.get(1).and_then(Value::as_array).into_iter().flatten().collect(),
     };
     all.into_iter().filter_map(|value| value.get(1)?.as_str()).collect()
 }

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use super::netlink::Netlink;
 use super::netns::{self, NetnsHandle};
 use super::{KernelError, sysctl};
-use crate::kernel::state::Setting;
 use crate::names::stable_hash;
 
 mod device;
@@ -131,10 +130,9 @@ impl Router {
 
 /// Sets a parameter below `net/`, if the kernel has it. Writing an unchanged value may cause events.
 fn set(path: &str, value: &str) -> Result<(), KernelError> {
-    match std::fs::read_to_string(format!("/proc/sys/net/{path}")) {
-        Ok(found) if found.trim() != value => {
-            sysctl::write(&format!("net/{path}"), &Setting::Is(value.to_owned()))
-        }
+    let path = format!("net/{path}");
+    match sysctl::read(&path) {
+        Some(found) if found != value => sysctl::write(&path, value),
         _ => Ok(()),
     }
 }

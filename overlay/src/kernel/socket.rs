@@ -34,6 +34,9 @@ const SEND_BUFFER: i32 = 8 << 20;
 /// Timeout for an answer. It is normally ready when a request returns.
 const ANSWER_SECONDS: i64 = 5;
 
+/// Success, or an error number.
+type Answer = Result<(), i32>;
+
 /// A bound netlink socket of one protocol in one namespace.
 pub(crate) struct Socket {
     fd: OwnedFd,
@@ -80,8 +83,8 @@ impl Socket {
         self.port
     }
 
-    /// Sends requests and returns the kernel's answer to each: success, or an error number.
-    pub(crate) fn request(&mut self, requests: Vec<Message>) -> io::Result<Vec<Result<(), i32>>> {
+    /// Sends requests and returns the kernel's answer to each.
+    pub(crate) fn request(&mut self, requests: Vec<Message>) -> io::Result<Vec<Answer>> {
         let mut answers = Vec::with_capacity(requests.len());
         let mut requests = requests.into_iter().peekable();
         while requests.peek().is_some() {
@@ -98,6 +101,12 @@ impl Socket {
             answers.extend(self.collect(first, count)?);
         }
         Ok(answers)
+    }
+
+    /// Sends one request and returns the kernel's answer. `what` names a failure to get one.
+    pub(crate) fn answer(&mut self, what: &str, request: Message) -> Result<Answer, KernelError> {
+        let answers = self.request(vec![request]).map_err(|error| KernelError::io(what, &error))?;
+        Ok(answers.into_iter().collect())
     }
 
     /// Sends one buffer of messages whose sequence numbers are `first..first + count`, all asking for acks.
@@ -161,7 +170,7 @@ impl Socket {
         Ok(())
     }
 
-    fn collect(&mut self, first: u32, count: usize) -> io::Result<Vec<Result<(), i32>>> {
+    fn collect(&mut self, first: u32, count: usize) -> io::Result<Vec<Answer>> {
         let mut answers = vec![None; count];
         while answers.iter().any(Option::is_none) {
             let (length, _) = sys::receive(&self.fd, &mut self.buffer, 0)?;
@@ -181,13 +190,12 @@ impl Socket {
     pub(crate) fn ask(
         &mut self,
         what: &'static str,
-        mut question: Message,
+        question: Message,
         mut each: impl FnMut(&Received<'_>),
     ) -> Result<(), KernelError> {
         let fail = |error: io::Error| KernelError::io(what, &error);
         self.sequence = self.sequence.wrapping_add(1);
         let sequence = self.sequence;
-        question.raw(&[]);
         self.send(&question.finish(sequence)).map_err(fail)?;
         let mut interrupted = false;
         loop {
@@ -232,7 +240,7 @@ impl Socket {
 }
 
 /// Returns the error number in an ack, if it is not zero.
-fn error_of(message: &Received<'_>) -> Result<(), i32> {
+fn error_of(message: &Received<'_>) -> Answer {
     match get_u32(message.body, 0).map(u32::cast_signed) {
         Some(0) => Ok(()),
         // The kernel's numbers are negative, and small.

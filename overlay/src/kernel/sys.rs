@@ -4,31 +4,19 @@
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
-use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
+use nix::errno::Errno;
+use nix::sys::socket::{AddressFamily, NetlinkAddr, SockFlag, SockType, bind, getsockname, socket};
 
 /// Opens and binds a netlink socket in the calling thread's network namespace; returns it and its port.
 pub(crate) fn netlink_socket(protocol: i32) -> io::Result<(OwnedFd, u32)> {
     // SAFETY: plain integers in; a non-negative result is a new descriptor nobody else owns.
     let fd =
         unsafe { libc::socket(libc::AF_NETLINK, libc::SOCK_RAW | libc::SOCK_CLOEXEC, protocol) };
-    if fd < 0 {
-        return Err(io::Error::last_os_error());
-    }
     // SAFETY: see above.
-    let fd = unsafe { OwnedFd::from_raw_fd(fd) };
-    // SAFETY: all-zero is a valid sockaddr_nl.
-    let mut address: libc::sockaddr_nl = unsafe { std::mem::zeroed() };
-    address.nl_family = libc::AF_NETLINK as u16;
-    let mut length = size_of::<libc::sockaddr_nl>() as libc::socklen_t;
-    // SAFETY: `address` is a sockaddr_nl of `length` bytes that outlives both calls.
-    let result = unsafe {
-        let generic = (&raw mut address).cast::<libc::sockaddr>();
-        match libc::bind(fd.as_raw_fd(), generic, length) {
-            0 => libc::getsockname(fd.as_raw_fd(), generic, &raw mut length),
-            error => error,
-        }
-    };
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok((fd, address.nl_pid)) }
+    let fd = unsafe { OwnedFd::from_raw_fd(Errno::result(fd)?) };
+    bind(fd.as_raw_fd(), &NetlinkAddr::new(0, 0))?;
+    let port = getsockname::<NetlinkAddr>(fd.as_raw_fd())?.pid();
+    Ok((fd, port))
 }
 
 /// Opens a non-blocking socket for the Ethernet frames of one type on one device (packet(7)).
@@ -161,9 +149,6 @@ pub(crate) fn namespace_owner(fd: BorrowedFd<'_>) -> io::Result<OwnedFd> {
     const NS_GET_USERNS: libc::c_ulong = 0xb701;
     // SAFETY: the request takes no argument.
     let owner = unsafe { libc::ioctl(fd.as_raw_fd(), NS_GET_USERNS as _) };
-    if owner < 0 {
-        return Err(io::Error::last_os_error());
-    }
     // SAFETY: the descriptor is new, and has no other owner.
-    Ok(unsafe { OwnedFd::from_raw_fd(owner) })
+    Ok(unsafe { OwnedFd::from_raw_fd(Errno::result(owner)?) })
 }

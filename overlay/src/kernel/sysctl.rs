@@ -4,23 +4,25 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use super::KernelError;
-use crate::kernel::state::{Object, Setting};
+use crate::kernel::state::{Objects, put, setting};
 
-/// Reads parameters, and skips missing ones.
-pub(crate) fn read<'a>(paths: impl IntoIterator<Item = &'a String>) -> Vec<Object> {
-    let value = |path: &String| {
-        let text = fs::read_to_string(format!("/proc/sys/{path}")).ok()?;
-        let blanks: Vec<&str> = text.split_whitespace().collect();
-        Some(Object::Sysctl(path.clone(), Setting::Is(blanks.join(" "))))
-    };
-    paths.into_iter().collect::<BTreeSet<_>>().into_iter().filter_map(value).collect()
+/// Returns the value of a parameter, unless it is missing.
+pub(crate) fn read(path: &str) -> Option<String> {
+    let text = fs::read_to_string(format!("/proc/sys/{path}")).ok()?;
+    Some(text.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
-pub(crate) fn write(path: &str, setting: &Setting) -> Result<(), KernelError> {
-    if path == "net/ipv6/conf/all/forwarding" && setting.text() == "1" {
+/// Adds those of the parameters that exist.
+pub(crate) fn observe(paths: &BTreeSet<String>, objects: &mut Objects) {
+    let found = paths.iter().filter_map(|path| Some(setting(path, &read(path)?)));
+    found.for_each(|object| put(objects, object));
+}
+
+pub(crate) fn write(path: &str, value: &str) -> Result<(), KernelError> {
+    if path == "net/ipv6/conf/all/forwarding" && value == "1" {
         keep_router_advertisements();
     }
-    fs::write(format!("/proc/sys/{path}"), setting.text())
+    fs::write(format!("/proc/sys/{path}"), value)
         .map_err(|error| KernelError::io(format!("writing /proc/sys/{path}"), &error))
 }
 
@@ -38,13 +40,9 @@ fn keep_router_advertisements() {
 /// Returns the parameters `accept_ra` that accept router advertisements only without forwarding.
 pub(crate) fn advertisement_listeners() -> Vec<String> {
     let links = fs::read_dir("/proc/sys/net/ipv6/conf").into_iter().flatten().flatten();
-    let listens = |path: &String| {
-        fs::read_to_string(format!("/proc/sys/{path}")).is_ok_and(|text| text.trim() == "1")
-    };
-    links
-        .map(|link| format!("net/ipv6/conf/{}/accept_ra", link.file_name().to_string_lossy()))
-        .filter(listens)
-        .collect()
+    let path =
+        |link: fs::DirEntry| format!("net/ipv6/conf/{}/accept_ra", link.file_name().display());
+    links.map(path).filter(|path| read(path).as_deref() == Some("1")).collect()
 }
 
 /// Returns whether the legacy `iptables` (without nftables) has a filter table here, which sees

@@ -5,6 +5,14 @@
 
 #![allow(missing_docs, reason = "the headers document them")]
 
+pub use libc::{
+    IFA_ADDRESS, IFA_LOCAL, NDA_DST, NDA_LLADDR, NETLINK_ADD_MEMBERSHIP, NETLINK_CAP_ACK,
+    NETLINK_LISTEN_ALL_NSID, NFNLGRP_NFTABLES, NTF_SELF, NUD_FAILED, NUD_NOARP, NUD_PERMANENT,
+    RTA_CACHEINFO, RTA_DST, RTA_GATEWAY, RTA_METRICS, RTA_OIF, RTA_PREFSRC, RTA_TABLE, RTM_NEWADDR,
+    RTM_NEWLINK, RTM_NEWNEIGH, RTM_NEWNETCONF, RTM_NEWNSID, RTM_NEWROUTE, RTM_NEWRULE,
+    RTN_PROHIBIT, RTN_UNICAST, SOL_NETLINK,
+};
+
 // netlink.h
 pub const NLM_F_REQUEST: u16 = 0x1;
 pub const NLM_F_ACK: u16 = 0x4;
@@ -18,19 +26,8 @@ pub const NLMSG_ERROR: u16 = 2;
 pub const NLMSG_DONE: u16 = 3;
 pub const NLA_F_NESTED: u16 = 1 << 15;
 pub const NLA_TYPE_MASK: u16 = 0x3fff;
-pub const NETLINK_ADD_MEMBERSHIP: i32 = 1;
-pub const NETLINK_LISTEN_ALL_NSID: i32 = 8;
-pub const NETLINK_CAP_ACK: i32 = 10;
-pub const SOL_NETLINK: i32 = 270;
 
 // rtnetlink.h
-pub const RTM_NEWLINK: u16 = 16;
-pub const RTM_NEWADDR: u16 = 20;
-pub const RTM_NEWROUTE: u16 = 24;
-pub const RTM_NEWNEIGH: u16 = 28;
-pub const RTM_NEWRULE: u16 = 32;
-pub const RTM_NEWNSID: u16 = 88;
-pub const RTM_NEWNETCONF: u16 = 80;
 pub const RTM_DELNETCONF: u16 = 81;
 
 pub const RTNLGRP_LINK: i32 = 1;
@@ -42,16 +39,7 @@ pub const RTNLGRP_IPV6_IFADDR: i32 = 9;
 pub const RTNLGRP_IPV6_ROUTE: i32 = 11;
 pub const RTNLGRP_IPV6_RULE: i32 = 19;
 pub const RTNLGRP_IPV4_NETCONF: i32 = 24;
-pub const RTA_DST: u16 = 1;
-pub const RTA_OIF: u16 = 4;
-pub const RTA_GATEWAY: u16 = 5;
-pub const RTA_PREFSRC: u16 = 7;
-pub const RTA_METRICS: u16 = 8;
-pub const RTA_CACHEINFO: u16 = 12;
-pub const RTA_TABLE: u16 = 15;
 pub const RTAX_MTU: u16 = 2;
-pub const RTN_UNICAST: u8 = 1;
-pub const RTN_PROHIBIT: u8 = 8;
 
 // if_link.h
 pub const IFLA_ADDRESS: u16 = 1;
@@ -118,19 +106,9 @@ pub const WGPEER_A_ALLOWEDIPS: u16 = 9;
 pub const WGALLOWEDIP_A_IPADDR: u16 = 2;
 pub const WGALLOWEDIP_A_CIDR_MASK: u16 = 3;
 
-// if_addr.h
-pub const IFA_ADDRESS: u16 = 1;
-pub const IFA_LOCAL: u16 = 2;
-
 // neighbour.h
-pub const NDA_DST: u16 = 1;
-pub const NDA_LLADDR: u16 = 2;
 pub const NDA_MASTER: u16 = 9;
 pub const NDA_PROTOCOL: u16 = 12;
-pub const NTF_SELF: u8 = 0x02;
-pub const NUD_FAILED: u16 = 0x20;
-pub const NUD_NOARP: u16 = 0x40;
-pub const NUD_PERMANENT: u16 = 0x80;
 
 // fib_rules.h
 pub const FRA_IIFNAME: u16 = 3;
@@ -155,7 +133,6 @@ pub const NFNL_SUBSYS_CTNETLINK: u16 = 1;
 pub const NFNL_SUBSYS_NFTABLES: u16 = 10;
 pub const NFNL_MSG_BATCH_BEGIN: u16 = 0x10;
 pub const NFNL_MSG_BATCH_END: u16 = 0x11;
-pub const NFNLGRP_NFTABLES: i32 = 7;
 
 // nf_tables.h
 pub const NFPROTO_INET: u8 = 1;

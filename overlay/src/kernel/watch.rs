@@ -8,7 +8,6 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tokio::sync::watch;
@@ -20,7 +19,7 @@ use super::{KernelError, sys};
 /// Large enough for any notification.
 const BUFFER: usize = 64 * 1024;
 /// Events come in bursts: the first one waits this long for the others.
-const DEBOUNCE: Duration = Duration::from_millis(20);
+const DEBOUNCE_MS: u16 = 20;
 /// Room for a burst of events. If it overflows, events are lost, and everything is observed again.
 const RECEIVE_BUFFER: i32 = 4 << 20;
 
@@ -101,22 +100,19 @@ impl Watcher {
     /// burst of relevant events.
     pub fn start(dirty: Arc<Mutex<Dirty>>) -> Result<(Self, watch::Receiver<u64>), KernelError> {
         let fail = |error: io::Error| KernelError::io("netlink notifications", &error);
-        let route = listen(
-            libc::NETLINK_ROUTE,
-            &[
-                RTNLGRP_LINK,
-                RTNLGRP_NEIGH,
-                RTNLGRP_IPV4_IFADDR,
-                RTNLGRP_IPV4_ROUTE,
-                RTNLGRP_IPV4_RULE,
-                // udev resets the `rp_filter` of a new device shortly after we have set it.
-                RTNLGRP_IPV4_NETCONF,
-                RTNLGRP_IPV6_IFADDR,
-                RTNLGRP_IPV6_ROUTE,
-                RTNLGRP_IPV6_RULE,
-            ],
-        )
-        .map_err(fail)?;
+        let groups = [
+            RTNLGRP_LINK,
+            RTNLGRP_NEIGH,
+            RTNLGRP_IPV4_IFADDR,
+            RTNLGRP_IPV4_ROUTE,
+            RTNLGRP_IPV4_RULE,
+            // udev resets the `rp_filter` of a new device shortly after we have set it.
+            RTNLGRP_IPV4_NETCONF,
+            RTNLGRP_IPV6_IFADDR,
+            RTNLGRP_IPV6_ROUTE,
+            RTNLGRP_IPV6_RULE,
+        ];
+        let route = listen(libc::NETLINK_ROUTE, &groups).map_err(fail)?;
         let netfilter = listen(libc::NETLINK_NETFILTER, &[NFNLGRP_NFTABLES]).map_err(fail)?;
         let (sender, receiver) = watch::channel(0);
         // Closed on exec: a program started by this process must not keep it open.
@@ -154,23 +150,17 @@ fn run(sockets: &[OwnedFd; 2], stop: &OwnedFd, dirty: &Mutex<Dirty>, sender: &wa
     let mut buffer = vec![0; BUFFER];
     loop {
         let [route, netfilter] = sockets;
-        let wait = |fd: &OwnedFd, timeout| {
-            let interest = |fd| PollFd::new(fd, PollFlags::POLLIN);
-            let mut all =
-                [interest(fd.as_fd()), interest(route.as_fd()), interest(netfilter.as_fd())];
-            let result = poll(&mut all, timeout);
-            (result, all[0].any().unwrap_or(false))
-        };
-        let (result, stopped) = wait(stop, PollTimeout::NONE);
+        let mut all = [stop, route, netfilter].map(|fd| PollFd::new(fd.as_fd(), PollFlags::POLLIN));
+        let result = poll(&mut all, PollTimeout::NONE);
+        let stopped = all[0].any().unwrap_or(false);
         if stopped || result.is_err_and(|errno| errno != nix::errno::Errno::EINTR) {
             return;
         }
         let relevant = sockets.iter().filter(|socket| drain(socket, &mut buffer, dirty)).count();
         if relevant > 0 {
             // Waits for the rest of the burst; only the pipe ends the wait early.
-            let debounce = u16::try_from(DEBOUNCE.as_millis()).unwrap_or(u16::MAX);
             let mut only = [PollFd::new(stop.as_fd(), PollFlags::POLLIN)];
-            let _ = poll(&mut only, PollTimeout::from(debounce));
+            let _ = poll(&mut only, DEBOUNCE_MS);
             for socket in sockets {
                 drain(socket, &mut buffer, dirty);
             }

@@ -229,16 +229,9 @@ mod tests {
         }
     }
 
-    fn write_peer(peer: Peer) -> Message {
-        change(FAMILY, 3, &Object::Peer(peer).device_changes(&Verb::Add).unwrap())
-    }
-
     fn secret() -> Object {
-        Object::Secret(Secret {
-            link: "weft-wg0".into(),
-            key: weft_wireguard::Key([9; 32]),
-            port: 51820,
-        })
+        let key = weft_wireguard::Key([9; 32]);
+        Object::Secret(Secret { link: "weft-wg0".into(), key, port: 51820 })
     }
 
     fn read_back(objects: &[Object]) -> Device {
@@ -250,7 +243,8 @@ mod tests {
     /// The bytes that `wg set` of wireguard-tools sends, except for our sequence number.
     #[test]
     fn peer_is_encoded_like_wg_set() {
-        let bytes = write_peer(peer("192.0.2.2:51822")).finish(1);
+        let changes = Object::Peer(peer("192.0.2.2:51822")).device_changes(&Verb::Add).unwrap();
+        let bytes = change(FAMILY, 3, &changes).finish(1);
         let mut expected: Vec<u8> = vec![
             140, 0, 0, 0, 0x21, 0, 5, 0, 1, 0, 0, 0, 0, 0, 0, 0, // nlmsghdr
             1, 1, 0, 0, // WG_CMD_SET_DEVICE
@@ -286,9 +280,7 @@ mod tests {
     #[test]
     fn split_peer_continues_in_the_next_part() {
         let one = |net: &str| {
-            let allowed = vec![net.parse().unwrap()];
-            let bytes = write_peer(Peer { allowed, ..peer("") }).finish(1);
-            parse(messages(&bytes).next().unwrap().body)
+            read_back(&[Object::Peer(Peer { allowed: vec![net.parse().unwrap()], ..peer("") })])
         };
         let whole = joined(joined(Device::default(), one("100.64.0.4/32")), one("100.64.0.5/32"));
         assert_eq!(whole.peers.len(), 1);
@@ -298,8 +290,7 @@ mod tests {
 
     #[test]
     fn session_expires_after_three_minutes() {
-        let bytes = write_peer(peer("")).finish(1);
-        let mut seen = parse(messages(&bytes).next().unwrap().body).peers.remove(0);
+        let mut seen = read_back(&[Object::Peer(peer(""))]).peers.remove(0);
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1000);
         assert!(!seen.is_alive(now));
         seen.handshake = get_time(&[821i64.to_ne_bytes(), 0i64.to_ne_bytes()].concat());

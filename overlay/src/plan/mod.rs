@@ -182,11 +182,8 @@ fn remove_links(
         let Some(link) = state::link(objects, &name).cloned() else { continue };
         // A port whose link is created anew is removed first, or it keeps the state of the old
         // link.
-        ops.extend(
-            objects
-                .get(&Key::SwitchPort(name.clone()))
-                .map(|port| Op::remove(netns.clone(), port.clone())),
-        );
+        let port = objects.get(&Key::SwitchPort(name.clone()));
+        ops.extend(port.map(|port| Op::remove(netns.clone(), port.clone())));
         state::remove_link(objects, &name);
         // An internal link is removed with its bridge.
         if link.kind == LinkKind::Internal {

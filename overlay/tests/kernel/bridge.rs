@@ -5,15 +5,6 @@ use weft_overlay::*;
 
 use super::lab::*;
 
-const ONE: &[(&str, &str)] = &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")];
-const TWO: &[(&str, &str)] = &[("10.2.0.0/24", "10.2.0.1"), ("fd02::/64", "fd02::1")];
-
-fn alone() -> Lab {
-    let mut lab = Lab::new(1, false);
-    lab.nodes[0].desired.underlay = None;
-    lab
-}
-
 fn change(lab: &mut Lab, network: NetworkKey, edit: impl FnOnce(&mut Bridge)) {
     match &mut lab.nodes[0].desired.networks.get_mut(&network).unwrap().kind {
         Kind::Bridge(bridge) => edit(bridge),
@@ -23,7 +14,7 @@ fn change(lab: &mut Lab, network: NetworkKey, edit: impl FnOnce(&mut Bridge)) {
 
 #[test]
 fn members_reach_each_other_the_host_and_external_addresses() {
-    let mut lab = alone();
+    let mut lab = Lab::alone();
     let one = lab.local(1, ONE, Kind::Bridge(bridge("weft0")));
     let a = lab.join("a", &[(one, "eth0", &["10.1.0.2/24", "fd01::2/64"], 0)]);
     let b = lab.join("b", &[(one, "eth0", &["10.1.0.3/24", "fd01::3/64"], 0)]);
@@ -32,16 +23,13 @@ fn members_reach_each_other_the_host_and_external_addresses() {
     for target in ["10.1.0.3", "fd01::3", "10.1.0.1", "fd01::1"] {
         assert!(a.reaches(target), "a cannot reach {target}");
     }
-    b.serve_tcp("10.1.0.3:80", "b");
-    b.serve_tcp("[fd01::3]:80", "b");
+    b.serve_tcp("[::]:80", "b");
     let host = &lab.nodes[0].space;
     assert_eq!(host.ask_tcp("10.1.0.3:80").unwrap(), "b 10.1.0.1");
     assert_eq!(host.ask_tcp("[fd01::3]:80").unwrap(), "b fd01::1");
     assert!(host.sh("ip -d link show weft0").contains("mtu 1400"));
     assert!(a.sh("ip link show eth0").contains("mtu 1400"));
-    let outside = plug(&lab.switch, 9);
-    outside.serve_tcp("192.0.2.9:80", "out");
-    outside.serve_tcp("[2001:db8::9]:80", "out");
+    let outside = lab.outside();
     assert_eq!(a.ask_tcp("192.0.2.9:80").unwrap(), "out 192.0.2.1");
     assert_eq!(a.ask_tcp("[2001:db8::9]:80").unwrap(), "out 2001:db8::1");
     // Without masquerading, containers keep their own addresses.
@@ -55,8 +43,7 @@ fn members_reach_each_other_the_host_and_external_addresses() {
 
 #[test]
 fn networks_of_one_host_are_isolated_even_without_nftables() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.9.0.0/24", "10.9.0.1")], false);
+    let mut lab = Lab::with_overlay(1, &[("10.9.0.0/24", "10.9.0.1")]);
     let one = lab.local(1, ONE, Kind::Bridge(bridge("weft0")));
     let two = lab.local(2, TWO, Kind::Bridge(bridge("br-000000000002")));
     let a = lab.join("a", &[(one, "eth0", &["10.1.0.2/24", "fd01::2/64"], 0)]);
@@ -71,10 +58,8 @@ fn networks_of_one_host_are_isolated_even_without_nftables() {
     );
     lab.nodes[0].desired.networks.get_mut(&two).unwrap().internal = true;
     lab.settle();
-    let outside = plug(&lab.switch, 9);
-    outside.serve_tcp("192.0.2.9:80", "out");
-    b.serve_tcp("10.2.0.2:80", "b");
-    b.serve_tcp("[fd02::2]:80", "b");
+    let _outside = lab.outside();
+    b.serve_tcp("[::]:80", "b");
     c.serve_tcp("10.9.0.2:80", "c");
     let apart = |when| {
         for target in ["10.2.0.2:80", "[fd02::2]:80", "10.9.0.2:80"] {
@@ -91,7 +76,7 @@ fn networks_of_one_host_are_isolated_even_without_nftables() {
 
 #[test]
 fn interfaces_are_added_and_removed_while_a_container_runs() {
-    let mut lab = alone();
+    let mut lab = Lab::alone();
     let one = lab.local(1, ONE, Kind::Bridge(bridge("weft0")));
     let two = lab.local(2, TWO, Kind::Bridge(bridge("br-000000000002")));
     let a = lab.join("a", &[(one, "eth0", &["10.1.0.2/24", "fd01::2/64"], 5)]);
@@ -104,7 +89,7 @@ fn interfaces_are_added_and_removed_while_a_container_runs() {
     let ports = |lab: &mut Lab,
                  edit: &dyn Fn(&mut std::collections::BTreeMap<NetworkKey, Port>)| {
         edit(&mut lab.nodes[0].desired.sandboxes.get_mut("a").unwrap().attachments);
-        let report = lab.nodes[0].look(Completeness::Complete, Scope::Changed([].into()));
+        let report = lab.nodes[0].look_at_changes();
         assert!(report.is_settled(), "{:?}", report.failed);
         report
     };
@@ -135,12 +120,12 @@ fn interfaces_are_added_and_removed_while_a_container_runs() {
 #[test]
 fn administrators_bridge_is_used_but_not_changed() {
     const STATE: &str = "ip -d link show br0 | grep -v ether; ip addr show br0; ip rule";
-    let mut lab = alone();
+    let mut lab = Lab::alone();
     let own = Bridge { owned: false, masquerade: false, ..bridge("br0") };
-    let one = lab.local(1, &[("10.1.0.0/24", "10.1.0.1")], Kind::Bridge(own));
+    let one = lab.local(1, ONE_V4, Kind::Bridge(own));
     let a = lab.join("a", &[(one, "eth0", &["10.1.0.2/24"], 0)]);
     let b = lab.join("b", &[(one, "eth0", &["10.1.0.3/24"], 0)]);
-    let report = lab.nodes[0].look(Completeness::Complete, Scope::Full);
+    let report = lab.nodes[0].look_fully();
     let troubled = report.troubled();
     assert_eq!(troubled.keys().collect::<Vec<_>>(), ["a", "b"]);
     assert!(troubled["a"].ends_with("link br0 not found"), "{}", troubled["a"]);
@@ -157,9 +142,7 @@ fn administrators_bridge_is_used_but_not_changed() {
     lab.nodes[0].desired.sandboxes.remove("b");
     lab.settle();
     assert!(b.try_sh("ip link show eth0").is_err());
-    lab.nodes[0].desired.networks.clear();
-    lab.nodes[0].desired.sandboxes.clear();
-    lab.settle();
+    lab.nodes[0].tear_down();
     assert!(a.try_sh("ip link show eth0").is_err());
     let plain = |text: String| text.replace("LOWER_UP", "").replace("state UP", "state DOWN");
     let after = plain(lab.nodes[0].space.sh(STATE));
@@ -170,12 +153,12 @@ fn administrators_bridge_is_used_but_not_changed() {
 
 #[test]
 fn administrators_bridge_masquerades_only_containers() {
-    let mut lab = alone();
+    let mut lab = Lab::alone();
     lab.nodes[0]
         .space
         .sh("ip link add br0 type bridge; ip link set br0 up; ip addr add 10.1.0.1/24 dev br0");
     let own = Bridge { owned: false, ..bridge("br0") };
-    let one = lab.local(1, &[("10.1.0.0/24", "10.1.0.1")], Kind::Bridge(own));
+    let one = lab.local(1, ONE_V4, Kind::Bridge(own));
     let a = lab.join("a", &[(one, "eth0", &["10.1.0.2/24"], 0)]);
     lab.settle();
     // A machine of the administrator on the same bridge.
@@ -187,9 +170,8 @@ fn administrators_bridge_masquerades_only_containers() {
     other.sh(
         "ip link set eth0 up; ip addr add 10.1.0.9/24 dev eth0; ip route add default via 10.1.0.1",
     );
-    let outside = plug(&lab.switch, 9);
+    let outside = lab.outside();
     outside.sh("ip route add 10.1.0.0/24 via 192.0.2.1");
-    outside.serve_tcp("192.0.2.9:80", "out");
     assert_eq!(a.ask_tcp("192.0.2.9:80").unwrap(), "out 192.0.2.1");
     assert!(!other.tcp_passes("192.0.2.9:80"), "the host did not forward before");
     lab.nodes[0].desired.host.forward_all = true;
@@ -199,11 +181,11 @@ fn administrators_bridge_masquerades_only_containers() {
 
 #[test]
 fn name_conflict_is_reported_for_the_sandboxes() {
-    let mut lab = alone();
+    let mut lab = Lab::alone();
     lab.nodes[0].space.sh("ip link add weft0 type bridge");
     let one = lab.local(1, ONE, Kind::Bridge(bridge("weft0")));
     let _a = lab.join("a", &[(one, "eth0", &["10.1.0.2/24"], 0)]);
-    let report = lab.nodes[0].look(Completeness::Complete, Scope::Full);
+    let report = lab.nodes[0].look_fully();
     assert!(report.troubled()["a"].contains("weft0"), "{:?}", report.troubled());
     lab.nodes[0].space.sh("ip link show weft0; ip link del weft0");
     lab.settle();
@@ -211,22 +193,16 @@ fn name_conflict_is_reported_for_the_sandboxes() {
 
 #[test]
 fn isolated_members_use_allowed_connections_only() {
-    let mut lab = alone();
+    let mut lab = Lab::alone();
     let one = lab.local(1, ONE, Kind::Bridge(Bridge { icc: false, ..bridge("weft0") }));
     let a = lab.join("a", &[(one, "eth0", &["10.1.0.2/24", "fd01::2/64"], 0)]);
     let b = lab.join("b", &[(one, "eth0", &["10.1.0.3/24", "fd01::3/64"], 0)]);
     let c = lab.join("c", &[(one, "eth0", &["10.1.0.4/24", "fd01::4/64"], 0)]);
     lab.settle();
-    for (space, name, v4, v6) in [
-        (&a, "a", "10.1.0.2", "fd01::2"),
-        (&b, "b", "10.1.0.3", "fd01::3"),
-        (&c, "c", "10.1.0.4", "fd01::4"),
-    ] {
-        for port in [80, 81] {
-            space.serve_tcp(&format!("{v4}:{port}"), name);
-            space.serve_tcp(&format!("[{v6}]:{port}"), name);
-        }
-        space.serve_udp(&format!("{v4}:53"), name);
+    for (space, name) in [(&a, "a"), (&b, "b"), (&c, "c")] {
+        space.serve_tcp("[::]:80", name);
+        space.serve_tcp("[::]:81", name);
+        space.serve_udp("0.0.0.0:53", name);
     }
     let host = &lab.nodes[0].space;
     let closed = |when| {
@@ -238,12 +214,7 @@ fn isolated_members_use_allowed_connections_only() {
     closed("with the firewall");
     host.sh("nft flush ruleset");
     closed("with the firewall flushed");
-    let opening = |from: &str, to: &str, protocol, port| Opening {
-        from: ip(from),
-        to: ip(to),
-        protocol,
-        port,
-    };
+    let opening = |from, to, protocol, port| Opening { from: ip(from), to: ip(to), protocol, port };
     change(&mut lab, one, |bridge| {
         bridge.openings = [
             opening("10.1.0.2", "10.1.0.3", Protocol::Tcp, 80),
@@ -267,7 +238,7 @@ fn isolated_members_use_allowed_connections_only() {
 
 #[test]
 fn host_policy_is_respected() {
-    let mut lab = alone();
+    let mut lab = Lab::alone();
     let one = lab.local(1, ONE, Kind::Bridge(bridge("weft0")));
     let two = lab.local(2, TWO, Kind::Bridge(bridge("br-000000000002")));
     let a = lab.join("a", &[(one, "eth0", &["10.1.0.2/24", "fd01::2/64"], 0)]);
@@ -291,22 +262,16 @@ fn host_policy_is_respected() {
 fn local_network_is_adopted_after_restart_and_removed_by_teardown() {
     const STATE: &str = "ip -o link | sed 's/@.*//' | cut -d' ' -f2; ip rule; ip -6 rule; \
         ip -4 route show table all; nft list ruleset";
-    let mut lab = alone();
+    let mut lab = Lab::alone();
     lab.nodes[0].space.sh("echo 1 > /proc/sys/net/ipv6/conf/all/forwarding");
     let before = lab.nodes[0].space.sh(STATE);
     let one = lab.local(1, ONE, Kind::Bridge(bridge("weft0")));
     let _a = lab.join("a", &[(one, "eth0", &["10.1.0.2/24", "fd01::2/64"], 0)]);
     lab.settle();
-    let Lab { mut nodes, switch: _switch } = lab;
-    let Node { run, space, reconciler, desired, runtime } = nodes.remove(0);
-    drop((reconciler, runtime));
-    let mut node = Node::in_dir(space, run);
-    node.desired = desired;
-    let report = node.look(Completeness::Complete, Scope::Full);
-    let ops: Vec<String> = report.executed.iter().map(ToString::to_string).collect();
+    let mut node = lab.nodes.remove(0).restart();
+    let report = node.look_fully();
+    let ops = texts(&report.executed);
     assert!(ops.is_empty(), "{ops:#?}");
-    node.desired.networks.clear();
-    node.desired.sandboxes.clear();
-    node.settle();
+    node.tear_down();
     assert_eq!(node.space.sh(STATE), before);
 }

@@ -30,8 +30,7 @@ fn measure(what: &str, count: u32, work: impl FnOnce()) {
 #[test]
 #[ignore = "manual: a measurement"]
 fn thirty_containers() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")], false);
+    let mut lab = Lab::with_overlay(1, ONE);
     let remotes = (0..1000u32).map(|n| {
         let address = ip(&format!("10.1.{}.{}", 4 + n / 250, n % 250));
         Remote { addresses: vec![address], mac: mac_for([address]), vtep: ip("192.0.2.1") }
@@ -51,24 +50,17 @@ fn thirty_containers() {
     let all = std::mem::take(&mut node.desired.sandboxes);
     let mut waiting = all.into_iter();
     node.desired.sandboxes.extend(waiting.by_ref().take(30));
-    let changed = || Scope::Changed([].into());
-    measure("30 containers at once", 30, || drop(node.look(Completeness::Complete, changed())));
+    measure("30 containers at once", 30, || drop(node.look_at_changes()));
     measure("30 containers one by one", 30, || {
         for (key, sandbox) in waiting {
             node.desired.sandboxes.insert(key, sandbox);
-            assert!(node.look(Completeness::Complete, changed()).is_settled());
+            assert!(node.look_at_changes().is_settled());
         }
     });
-    measure("a look at the host, nothing to do", 1, || {
-        drop(node.look(Completeness::Complete, changed()))
-    });
-    measure("a full look at 60, nothing to do", 60, || {
-        drop(node.look(Completeness::Complete, Scope::Full))
-    });
+    measure("a look at the host, nothing to do", 1, || drop(node.look_at_changes()));
+    measure("a full look at 60, nothing to do", 60, || drop(node.look_fully()));
     for sandbox in node.desired.sandboxes.values_mut() {
         std::sync::Arc::make_mut(&mut sandbox.vips).insert(ip("10.1.0.200"), vec![ip("10.1.0.3")]);
     }
-    measure("a backend leaves 60 sandboxes", 60, || {
-        drop(node.look(Completeness::Complete, changed()))
-    });
+    measure("a backend leaves 60 sandboxes", 60, || drop(node.look_at_changes()));
 }

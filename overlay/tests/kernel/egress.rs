@@ -6,15 +6,12 @@ const OTHER: u32 = VNI + 1;
 
 #[test]
 fn egress_is_masqueraded_and_internal_networks_have_none() {
-    let mut lab = Lab::new(2, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")], false);
-    lab.network(OTHER, &[("10.2.0.0/24", "10.2.0.1"), ("fd02::/64", "fd02::1")], true);
+    let mut lab = Lab::with_overlay(2, ONE);
+    lab.network(OTHER, TWO, true);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
     let inside = lab.attach(0, "i", &[(OTHER, &["10.2.0.2/24", "fd02::2/64"])]);
     lab.settle();
-    let outside = plug(&lab.switch, 9);
-    outside.serve_tcp("192.0.2.9:80", "out");
-    outside.serve_tcp("[2001:db8::9]:80", "out");
+    let outside = lab.outside();
     assert_eq!(a.ask_tcp("192.0.2.9:80").unwrap(), "out 192.0.2.1");
     assert_eq!(a.ask_tcp("[2001:db8::9]:80").unwrap(), "out 2001:db8::1");
     assert!(!inside.tcp_passes("192.0.2.9:80"));
@@ -31,14 +28,12 @@ fn egress_is_masqueraded_and_internal_networks_have_none() {
 
 #[test]
 fn networks_are_isolated_even_without_nftables() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")], false);
-    lab.network(OTHER, &[("10.2.0.0/24", "10.2.0.1"), ("fd02::/64", "fd02::1")], false);
+    let mut lab = Lab::with_overlay(1, ONE);
+    lab.network(OTHER, TWO, false);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
     let b = lab.attach(0, "b", &[(OTHER, &["10.2.0.2/24", "fd02::2/64"])]);
     lab.settle();
-    b.serve_tcp("10.2.0.2:80", "b");
-    b.serve_tcp("[fd02::2]:80", "b");
+    b.serve_tcp("[::]:80", "b");
     let refused = |when| {
         for target in ["10.2.0.2:80", "[fd02::2]:80"] {
             assert!(!a.tcp_passes(target), "{target} {when}");
@@ -53,8 +48,7 @@ fn networks_are_isolated_even_without_nftables() {
 
 #[test]
 fn host_services_are_reachable_except_from_internal_networks() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1")], false);
+    let mut lab = Lab::with_overlay(1, ONE_V4);
     lab.network(OTHER, &[("10.2.0.0/24", "10.2.0.1")], true);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24"])]);
     let b = lab.attach(0, "b", &[(OTHER, &["10.2.0.2/24"])]);
@@ -69,12 +63,10 @@ fn host_services_are_reachable_except_from_internal_networks() {
 
 #[test]
 fn lan_neighbour_does_not_reach_containers() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")], false);
+    let mut lab = Lab::with_overlay(1, ONE);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
     lab.settle();
-    a.serve_tcp("10.1.0.2:80", "a");
-    a.serve_tcp("[fd01::2]:80", "a");
+    a.serve_tcp("[::]:80", "a");
     let neighbour = plug(&lab.switch, 9);
     neighbour
         .sh("ip route add 10.1.0.0/24 via 192.0.2.1; ip -6 route add fd01::/64 via 2001:db8::1");
@@ -85,8 +77,7 @@ fn lan_neighbour_does_not_reach_containers() {
 
 #[test]
 fn vxlan_frames_from_outsiders_are_dropped() {
-    let mut lab = Lab::new(2, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1")], false);
+    let mut lab = Lab::with_overlay(2, ONE_V4);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24"])]);
     lab.settle();
     let count = || {
@@ -118,8 +109,7 @@ fn vxlan_frames_from_outsiders_are_dropped() {
 
 #[test]
 fn container_cannot_spoof_addresses() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")], false);
+    let mut lab = Lab::with_overlay(1, ONE);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
     let b = lab.attach(0, "b", &[(VNI, &["10.1.0.3/24", "fd01::3/64"])]);
     lab.settle();
@@ -159,8 +149,7 @@ fn container_cannot_spoof_addresses() {
 
 #[test]
 fn bridged_frames_pass_with_br_netfilter_on_and_off() {
-    let mut lab = Lab::new(2, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")], false);
+    let mut lab = Lab::with_overlay(2, ONE);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
     let _b = lab.attach(0, "b", &[(VNI, &["10.1.0.3/24", "fd01::3/64"])]);
     let _c = lab.attach(1, "c", &[(VNI, &["10.1.0.4/24", "fd01::4/64"])]);
@@ -180,12 +169,10 @@ fn bridged_frames_pass_with_br_netfilter_on_and_off() {
 
 #[test]
 fn docker_forward_drop_accepts_our_packets_and_keeps_its_rules() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1")], false);
+    let mut lab = Lab::with_overlay(1, ONE_V4);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24"])]);
     let _b = lab.attach(0, "b", &[(VNI, &["10.1.0.3/24"])]);
-    let outside = plug(&lab.switch, 9);
-    outside.serve_tcp("192.0.2.9:80", "out");
+    let _outside = lab.outside();
     let host = &lab.nodes[0].space;
     // The rules that Docker creates.
     host.sh(
@@ -206,11 +193,8 @@ fn docker_forward_drop_accepts_our_packets_and_keeps_its_rules() {
     assert!(!a.pings("192.0.2.9"), "without the rule Docker drops: the test can fail");
     lab.settle();
     assert!(a.reaches("192.0.2.9"));
-    let node = &mut lab.nodes[0];
-    node.desired.networks.clear();
-    node.desired.sandboxes.clear();
-    node.settle();
-    let after = node.space.sh("iptables-save | grep -v '^#'");
+    lab.nodes[0].tear_down();
+    let after = lab.nodes[0].space.sh("iptables-save | grep -v '^#'");
     let plain = |text: &str| {
         text.lines().map(|l| l.split(" [").next().unwrap().to_owned()).collect::<Vec<_>>()
     };
@@ -219,11 +203,9 @@ fn docker_forward_drop_accepts_our_packets_and_keeps_its_rules() {
 
 #[test]
 fn accept_rule_is_appended_to_a_dropping_iptables_forward_chain() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1")], false);
+    let mut lab = Lab::with_overlay(1, ONE_V4);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24"])]);
-    let outside = plug(&lab.switch, 9);
-    outside.serve_tcp("192.0.2.9:80", "out");
+    let outside = lab.outside();
     outside.sh("ip addr add 192.0.2.8/32 dev lo");
     let host = &lab.nodes[0].space;
     let rules = "iptables-save | grep -v '^#' | sed 's/ \\[.*//'";
@@ -243,30 +225,24 @@ fn accept_rule_is_appended_to_a_dropping_iptables_forward_chain() {
     assert!(a.reaches("192.0.2.9"));
     let node = &mut lab.nodes[0];
     node.space.sh("iptables -A FORWARD -d 192.0.2.8 -j DROP");
-    node.desired.networks.clear();
-    node.desired.sandboxes.clear();
-    node.settle();
+    node.tear_down();
     assert_eq!(node.space.sh(rules), before);
 }
 
 #[test]
 fn accept_rule_is_removed_when_iptables_no_longer_drops() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1")], false);
-    let ours = |lab: &mut Lab| {
-        lab.nodes[0].settle();
-        lab.nodes[0].space.sh("nft list table ip filter").matches("weft").count()
-    };
-    lab.nodes[0].space.sh("iptables -P FORWARD DROP");
-    assert_eq!(ours(&mut lab), 1);
-    lab.nodes[0].space.sh("iptables -P FORWARD ACCEPT");
-    assert_eq!(ours(&mut lab), 0);
+    let lab = Lab::with_overlay(1, ONE_V4);
+    let node = &lab.nodes[0];
+    for (policy, ours) in [("DROP", 1), ("ACCEPT", 0)] {
+        node.space.sh(&format!("iptables -P FORWARD {policy}"));
+        node.settle();
+        assert_eq!(node.space.sh("nft list table ip filter").matches("weft").count(), ours);
+    }
 }
 
 #[test]
 fn accept_rule_survives_saving_and_restoring() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1")], false);
+    let lab = Lab::with_overlay(1, ONE_V4);
     lab.nodes[0].space.sh("iptables -P FORWARD DROP");
     lab.settle();
     let node = &lab.nodes[0];
@@ -287,8 +263,7 @@ fn accept_rule_survives_saving_and_restoring() {
 
 #[test]
 fn dropping_firewall_without_exception_is_reported() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1")], false);
+    let lab = Lab::with_overlay(1, ONE_V4);
     // Packets have no mark yet at this priority.
     lab.nodes[0].space.sh("nft add table inet fw; \
          nft add chain inet fw f '{ type filter hook forward priority -50; policy drop; }'");
@@ -299,8 +274,7 @@ fn dropping_firewall_without_exception_is_reported() {
 
 #[test]
 fn accept_rule_of_an_earlier_release_is_replaced() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1")], false);
+    let lab = Lab::with_overlay(1, ONE_V4);
     lab.nodes[0].space.sh("iptables -P FORWARD DROP; \
          iptables -A FORWARD -m mark --mark 0x800/0x800 -m comment --comment weft -j ACCEPT");
     lab.settle();
@@ -321,8 +295,7 @@ fn container_cannot_act_as_router_or_dhcp_server() {
         AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, sendto, socket,
     };
     use std::os::fd::AsRawFd;
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")], false);
+    let mut lab = Lab::with_overlay(1, ONE);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
     let b = lab.attach(0, "b", &[(VNI, &["10.1.0.3/24", "fd01::3/64"])]);
     lab.settle();
@@ -350,25 +323,17 @@ fn container_cannot_act_as_router_or_dhcp_server() {
     });
     // These two were sent last: once they have arrived, the others were dropped.
     let passed = || (count(&b, "icmpv6 type echo-request"), count(&b, "udp sport 69"));
-    for _ in 0..200 {
-        if passed() == (1, 1) {
-            break;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(10));
-    }
-    assert_eq!(passed(), (1, 1), "the test's own packets do not arrive");
+    until("the test's own packets arrive", || passed() == (1, 1));
     assert_eq!(count(&b, "icmpv6 type nd-router-advert"), 0);
     assert_eq!(count(&b, "udp sport 67"), 0);
 }
 
 #[test]
 fn mss_is_clamped_to_the_path_mtu() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1")], false);
+    let mut lab = Lab::with_overlay(1, ONE_V4);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24"])]);
     lab.settle();
-    let outside = plug(&lab.switch, 9);
-    outside.serve_tcp("192.0.2.9:80", "out");
+    let outside = lab.outside();
     // A path MTU of 1300 bytes leaves 1260 for TCP's payload (RFC 9293, section 3.7.1).
     lab.nodes[0].space.sh("ip route add 192.0.2.9/32 dev up0 mtu 1300");
     outside.sh("nft add table inet tally; \

@@ -5,18 +5,13 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use weft_overlay::kernel::wireguard_available;
 use weft_overlay::wireguard::{Client, Identity, Key, Member, Node as Far, PeerIdentity, Reason};
 use weft_overlay::*;
 
 use super::lab::*;
-
-const SUBNETS: &[(&str, &str)] = &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")];
-/// Time limit for engines and handshakes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Makes two tests of each function that takes the engines of two nodes.
 macro_rules! with_each_engine {
@@ -56,13 +51,6 @@ const LISTENING: &str = "cat /proc/net/udp /proc/net/udp6";
 fn listens(sockets: &str, port: u16) -> bool {
     let local = |line: &str| line.split_whitespace().nth(1).map(ToOwned::to_owned);
     sockets.lines().filter_map(local).any(|local| local.ends_with(&format!(":{port:04X}")))
-}
-
-fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let end = Instant::now() + PATIENCE;
-    while !condition() {
-        assert!(Instant::now() < end, "not within {PATIENCE:?}: {what}");
-    }
 }
 
 fn key(number: u64, generation: u8) -> Key {
@@ -126,9 +114,6 @@ fn encrypt(lab: &mut Lab) {
     }
 }
 
-/// A node's userspace engine, killed when this value is dropped.
-struct Process(Child);
-
 /// Run directory of the engine, for the process that becomes one.
 const ENGINE_DIR: &str = "WEFT_ENGINE_DIR";
 
@@ -139,39 +124,24 @@ fn engine_process() {
     weft_overlay::wireguard::run(Path::new(&run)).unwrap();
 }
 
-impl Process {
-    fn start(node: &Node) -> Self {
-        let run = node.run.path().to_owned();
-        let at = run.clone();
-        let child = node.space.run(move || {
-            let mut command = Command::new(std::env::current_exe().unwrap());
-            command.args(["--exact", "encrypted::engine_process", "--ignored"]).env(ENGINE_DIR, at);
-            command.stdout(Stdio::null()).spawn().unwrap()
-        });
-        until("the engine answers", || Client::connect(&run).is_ok());
-        Self(child)
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let killed = self.0.kill().and_then(|()| self.0.wait());
-        assert!(killed.is_ok() || std::thread::panicking(), "{killed:?}");
-    }
+fn start_engine(node: &Node) -> Process {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", "encrypted::engine_process", "--ignored"]);
+    command.env(ENGINE_DIR, node.run.path());
+    let engine = node.space.spawn(command);
+    until("the engine answers", || Client::connect(node.run.path()).is_ok());
+    engine
 }
 
 fn processes(lab: &Lab, engines: &[WireguardBackend]) -> Vec<Process> {
     let nodes = lab.nodes.iter().zip(engines);
     let own = nodes.filter(|(_, engine)| **engine == WireguardBackend::Userspace);
-    own.map(|(node, _)| Process::start(node)).collect()
+    own.map(|(node, _)| start_engine(node)).collect()
 }
 
 /// Returns two nodes with a container each on an encrypted network.
 fn pair(engines: [WireguardBackend; 2], v6: bool) -> (Lab, Space, Space) {
-    let mut lab = Lab::new(2, v6);
-    lab.network(VNI, SUBNETS, false);
-    let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
-    let b = lab.attach(1, "b", &[(VNI, &["10.1.0.3/24", "fd01::3/64"])]);
+    let (mut lab, a, b) = Lab::pair(v6);
     encrypt(&mut lab);
     tunnels(&mut lab, &engines, &[&[0], &[0]]);
     (lab, a, b)
@@ -248,7 +218,7 @@ fn members_reach_each_other_without_plain_text_on_the_underlay(engines: [Wiregua
         let status = status.unwrap().unwrap();
         let peer = &status.peers[&2];
         assert!(peer.sent > 1 << 20 && peer.received > 0, "{peer:?}");
-        assert!(peer.handshake_age.is_some_and(|age| age < PATIENCE), "{peer:?}");
+        assert!(peer.handshake_age.is_some_and(|age| age.as_secs() < 20), "{peer:?}");
         assert_eq!(
             peer.endpoint.map(|at| at.ip()),
             Some(ip(if v6 { "2001:db8::2" } else { "192.0.2.2" }))
@@ -266,10 +236,8 @@ fn teardown_leaves_nothing(engines: [WireguardBackend; 2]) {
     lab.settle();
     until("the first answer", || a.pings("10.1.0.3"));
     let node = &mut lab.nodes[0];
-    node.desired.networks.clear();
-    node.desired.sandboxes.clear();
     node.desired.tunnel = None;
-    node.settle();
+    node.tear_down();
     until("the kernel has finished", || {
         let listening = node.space.sh(LISTENING);
         node.space.sh(STATE) == before && !ports.iter().any(|port| listens(&listening, *port))
@@ -314,8 +282,8 @@ fn nothing_leaves_without_a_running_engine() {
     let engines = [WireguardBackend::Userspace; 2];
     let (lab, a, _b) = pair(engines, false);
     count(&lab);
-    let report = lab.nodes[0].look(Completeness::Complete, Scope::Full);
-    let failed: Vec<String> = report.failed.iter().map(ToString::to_string).collect();
+    let report = lab.nodes[0].look_fully();
+    let failed = texts(&report.failed);
     let [failure] = &failed[..] else { panic!("{failed:#?}") };
     assert!(failure.contains("the userspace WireGuard engine is not reachable"), "{failure}");
     assert!(report.troubled()["a"].contains("not reachable"), "{:?}", report.troubled());
@@ -347,18 +315,14 @@ fn nothing_leaves_without_a_running_engine() {
 
 /// A restarted daemon adopts everything without changes, and the containers are not affected.
 fn tunnel_is_adopted_after_restart(engines: [WireguardBackend; 2]) {
-    let (lab, a, _b) = pair(engines, false);
+    let (mut lab, a, _b) = pair(engines, false);
     let _processes = processes(&lab, &engines);
     lab.settle();
     until("the first answer", || a.pings("10.1.0.3"));
-    let Lab { mut nodes, switch: _switch } = lab;
-    let Node { run, space, reconciler, desired, runtime } = nodes.remove(0);
-    drop((reconciler, runtime));
-    let mut node = Node::in_dir(space, run);
-    node.desired = desired;
+    let node = lab.nodes.remove(0).restart();
     for completeness in [Completeness::Partial, Completeness::Complete] {
         let report = node.look(completeness, Scope::Changed([].into()));
-        let ops: Vec<String> = report.executed.iter().map(ToString::to_string).collect();
+        let ops = texts(&report.executed);
         assert!(report.is_settled() && ops.is_empty(), "{engines:?} {ops:#?}");
     }
     assert!(a.reaches("10.1.0.3"));
@@ -382,13 +346,9 @@ fn wrong_tap_device_is_replaced() {
          ip link set wx010000 alias weft:net65536 master wb010000",
     ] {
         node.space.sh(command);
-        let report = node.look(Completeness::Complete, Scope::Full);
-        assert!(
-            report.is_settled() && !report.executed.is_empty(),
-            "{command}: {:?}",
-            report.failed
-        );
-        let left = node.look(Completeness::Complete, Scope::Full).executed;
+        let report = node.look_fully();
+        assert!(report.is_settled() && !report.executed.is_empty(), "{command}: {report:?}");
+        let left = node.look_fully().executed;
         assert!(left.is_empty(), "{command}: {left:?}");
         until(command, || a.pings("10.1.0.3"));
     }
@@ -409,7 +369,7 @@ fn newly_encrypted_network_loses_its_plain_device_first() {
         for (node, state) in lab.nodes.iter_mut().zip(state) {
             node.desired = state.clone();
             let report = node.settle();
-            let lines: Vec<String> = report.executed.iter().map(ToString::to_string).collect();
+            let lines = texts(&report.executed);
             // The engine forgets the network, its device is removed, and only then anything new is
             // created.
             let first = lines.iter().find(|line| !line.starts_with("weft wire del"));
@@ -427,7 +387,7 @@ fn encrypted_vxlan_device_sends_only_through_the_tunnel() {
     count(&lab);
     let without = wireguard_available().is_err();
     for node in &lab.nodes {
-        let report = node.look(Completeness::Complete, Scope::Full);
+        let report = node.look_fully();
         if without {
             let why = report.troubled().into_values().next().unwrap();
             assert!(why.ends_with("this kernel has no WireGuard (CONFIG_WIREGUARD)"), "{why}");
@@ -471,7 +431,7 @@ fn encrypted_vxlan_device_sends_only_through_the_tunnel() {
     assert_eq!(drops().get(&Reason::ForeignInside), Some(&1));
     // A repaired table keeps its counters.
     lab.nodes[1].inside("nft flush chain inet weft input");
-    lab.nodes.iter().for_each(|node| drop(node.look(Completeness::Complete, Scope::Full)));
+    lab.nodes.iter().for_each(|node| drop(node.look_fully()));
     assert_eq!(drops().get(&Reason::ForeignInside), Some(&1));
     until("through the tunnel again", || a.pings("10.1.0.3"));
     let (encrypted, plain) = counted(&lab);

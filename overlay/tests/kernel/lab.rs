@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use weft_overlay::*;
 
-pub use crate::space::Space;
+pub use crate::space::{PATIENCE, Process, Space, wait_until as until};
 
 impl Space {
     /// Returns whether `target` answers. Waits long enough for one lost packet on a busy machine,
@@ -25,7 +25,7 @@ impl Space {
             use std::io::Write;
             for stream in listener.incoming() {
                 let Ok(mut stream) = stream else { return };
-                let peer = stream.peer_addr().unwrap().ip();
+                let peer = stream.peer_addr().unwrap().ip().to_canonical();
                 let _ = write!(stream, "{name} {peer}");
             }
         });
@@ -55,9 +55,8 @@ impl Space {
 
     /// Answers each UDP packet with `name`.
     pub fn serve_udp(&self, address: &str, name: &str) {
-        let address: SocketAddr = address.parse().unwrap();
-        let name = name.to_owned();
-        let socket = self.run(move || UdpSocket::bind(address).unwrap());
+        let (socket, name) = (self.udp(address), name.to_owned());
+        socket.set_read_timeout(None).unwrap();
         std::thread::spawn(move || {
             let mut buffer = [0; 1500];
             while let Ok((_, peer)) = socket.recv_from(&mut buffer) {
@@ -90,7 +89,7 @@ pub fn ask_udp(socket: &UdpSocket, address: &str) -> std::io::Result<String> {
 
 /// A node: its namespace, its reconciler, and its desired state.
 pub struct Node {
-    pub run: Arc<tempfile::TempDir>,
+    pub run: tempfile::TempDir,
     pub space: Space,
     pub reconciler: Reconciler,
     pub desired: Dataplane,
@@ -98,11 +97,7 @@ pub struct Node {
 }
 
 impl Node {
-    pub fn new(space: Space) -> Self {
-        Self::in_dir(space, Arc::new(tempfile::tempdir().unwrap()))
-    }
-
-    pub fn in_dir(space: Space, run: Arc<tempfile::TempDir>) -> Self {
+    pub fn new(space: Space, run: tempfile::TempDir) -> Self {
         let path = run.path().to_owned();
         let reconciler = space.run(move || Reconciler::new(&path).unwrap());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -120,15 +115,34 @@ impl Node {
         self.runtime.block_on(self.reconciler.reconcile(desired, completeness, scope)).unwrap()
     }
 
+    pub fn look_fully(&self) -> Report {
+        self.look(Completeness::Complete, Scope::Full)
+    }
+
+    pub fn look_at_changes(&self) -> Report {
+        self.look(Completeness::Complete, Scope::Changed([].into()))
+    }
+
     /// Reconciles fully and expects success.
     pub fn settle(&self) -> Report {
-        let report = self.look(Completeness::Complete, Scope::Full);
-        let failed: Vec<String> = report.failed.iter().map(ToString::to_string).collect();
-        assert!(report.is_settled(), "{failed:#?} {:#?}", report.unreachable);
-        let again = self.look(Completeness::Complete, Scope::Full);
-        let left: Vec<String> = again.executed.iter().map(ToString::to_string).collect();
+        let report = self.look_fully();
+        assert!(report.is_settled(), "{:#?} {:#?}", texts(&report.failed), report.unreachable);
+        let left = texts(&self.look_fully().executed);
         assert!(left.is_empty(), "a second look still plans {left:#?}");
         report
+    }
+
+    /// Removes all networks and sandboxes.
+    pub fn tear_down(&mut self) {
+        self.desired.networks.clear();
+        self.desired.sandboxes.clear();
+        self.settle();
+    }
+
+    /// Replaces the reconciler, as a restart of the daemon does.
+    pub fn restart(self) -> Self {
+        drop((self.reconciler, self.runtime));
+        Self { desired: self.desired, ..Self::new(self.space, self.run) }
     }
 }
 
@@ -149,6 +163,16 @@ pub struct Lab {
 
 pub const VNI: u32 = 65536;
 
+/// Subnets of a network, each with its gateway.
+pub type Subnets<'a> = &'a [(&'a str, &'a str)];
+pub const ONE: Subnets<'_> = &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")];
+pub const ONE_V4: Subnets<'_> = &[ONE[0]];
+pub const TWO: Subnets<'_> = &[("10.2.0.0/24", "10.2.0.1"), ("fd02::/64", "fd02::1")];
+
+pub fn texts(all: &[impl ToString]) -> Vec<String> {
+    all.iter().map(ToString::to_string).collect()
+}
+
 pub fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
@@ -157,7 +181,9 @@ impl Lab {
     pub fn new(count: usize, v6: bool) -> Self {
         let switch = Space::new();
         switch.sh("ip link add sw0 type bridge mcast_snooping 0; ip link set sw0 up");
-        let nodes: Vec<Node> = (1..=count).map(|n| Node::new(plug(&switch, n))).collect();
+        let nodes: Vec<Node> = (1..=count)
+            .map(|n| Node::new(plug(&switch, n), tempfile::tempdir().unwrap()))
+            .collect();
         let mut lab = Self { nodes, switch };
         let vtep =
             |n: usize| if v6 { ip(&format!("2001:db8::{n}")) } else { ip(&format!("192.0.2.{n}")) };
@@ -169,12 +195,44 @@ impl Lab {
         lab
     }
 
-    pub fn network(&mut self, vni: u32, subnets: &[(&str, &str)], internal: bool) {
+    /// Returns a node without a cluster.
+    pub fn alone() -> Self {
+        let mut lab = Self::new(1, false);
+        lab.nodes[0].desired.underlay = None;
+        lab
+    }
+
+    /// Returns nodes that have the network [`VNI`].
+    pub fn with_overlay(count: usize, subnets: Subnets<'_>) -> Self {
+        let mut lab = Self::new(count, false);
+        lab.network(VNI, subnets, false);
+        lab
+    }
+
+    /// Returns two nodes with a container each on the network [`VNI`].
+    pub fn pair(v6: bool) -> (Self, Space, Space) {
+        let mut lab = Self::new(2, v6);
+        lab.network(VNI, ONE, false);
+        let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
+        let b = lab.attach(1, "b", &[(VNI, &["10.1.0.3/24", "fd01::3/64"])]);
+        (lab, a, b)
+    }
+
+    /// Adds machine 9 to the switch, with a server called `out` on port 80.
+    pub fn outside(&self) -> Space {
+        let outside = plug(&self.switch, 9);
+        outside.serve_tcp("[::]:80", "out");
+        outside
+    }
+
+    /// Gives sandbox `a` of node 0 a VIP.
+    pub fn set_vip(&mut self, vip: &str, backends: &[&str]) {
+        let vips = &mut self.nodes[0].desired.sandboxes.get_mut("a").unwrap().vips;
+        Arc::make_mut(vips).insert(ip(vip), backends.iter().map(|backend| ip(backend)).collect());
+    }
+
+    pub fn network(&mut self, vni: u32, subnets: Subnets<'_>, internal: bool) {
         for node in &mut self.nodes {
-            let subnet = |(cidr, gateway): &(&str, &str)| Subnet {
-                cidr: cidr.parse().unwrap(),
-                gateway: gateway.parse().unwrap(),
-            };
             let subnets = subnets.iter().map(subnet).collect();
             let id = format!("net{vni}");
             let underlay = node.desired.underlay.clone().unwrap();
@@ -188,29 +246,22 @@ impl Lab {
 
     /// Attaches a new sandbox on node `on`, and announces it to all others.
     pub fn attach(&mut self, on: usize, key: &str, ports: &[(u32, &[&str])]) -> Space {
-        let space = Space::new();
+        let vtep = self.nodes[on].desired.underlay.as_ref().unwrap().vtep;
         let mut attachments = BTreeMap::new();
         for (number, (vni, addresses)) in ports.iter().enumerate() {
-            let addresses: Vec<ipnet::IpNet> =
-                addresses.iter().map(|a| a.parse().unwrap()).collect();
-            let plain: Vec<IpAddr> = addresses.iter().map(|net| net.addr()).collect();
-            let mac = mac_for(plain.iter().copied());
-            let vtep = self.nodes[on].desired.underlay.as_ref().unwrap().vtep;
-            for (index, node) in self.nodes.iter_mut().enumerate().filter(|(index, _)| *index != on)
-            {
-                let _ = index;
-                let remote = Remote { addresses: plain.clone(), mac, vtep };
-                overlay(&mut node.desired, *vni).remotes.insert(remote);
+            let port = port(&format!("eth{number}"), addresses, 0);
+            let addresses = port.addresses.iter().map(|net| net.addr()).collect();
+            let remote = Remote { addresses, mac: port.mac, vtep };
+            for other in (0..self.nodes.len()).filter(|other| *other != on) {
+                overlay(&mut self.nodes[other].desired, *vni).remotes.insert(remote.clone());
             }
-            let port = Port {
-                ifname: format!("eth{number}"),
-                mac,
-                addresses,
-                default_gateway: true,
-                rank: 0,
-            };
             attachments.insert(NetworkKey::Vni(*vni), port);
         }
+        self.sandbox(on, key, attachments)
+    }
+
+    fn sandbox(&mut self, on: usize, key: &str, attachments: BTreeMap<NetworkKey, Port>) -> Space {
+        let space = Space::new();
         let netns = NetnsRef(space.path.clone().into());
         let sandbox = Sandbox { netns, attachments, vips: Default::default(), dns_port: None };
         self.nodes[on].desired.sandboxes.insert(key.to_owned(), sandbox);
@@ -219,37 +270,16 @@ impl Lab {
 
     /// Attaches a new sandbox to networks of node 0, with interface, addresses and rank on each.
     pub fn join(&mut self, key: &str, ports: &[(NetworkKey, &str, &[&str], u32)]) -> Space {
-        let space = Space::new();
-        let attachments = ports.iter().map(|(on, ifname, addresses, rank)| {
-            let port = port(ifname, addresses, *rank);
-            (*on, port)
-        });
-        let sandbox = Sandbox {
-            netns: NetnsRef(space.path.clone().into()),
-            attachments: attachments.collect(),
-            vips: Default::default(),
-            dns_port: None,
-        };
-        self.nodes[0].desired.sandboxes.insert(key.to_owned(), sandbox);
-        space
+        let ports = ports.iter().map(|(on, name, own, rank)| (*on, port(name, own, *rank)));
+        self.sandbox(0, key, ports.collect())
     }
 
     /// Adds a local network to node 0.
-    pub fn local(&mut self, number: u8, subnets: &[(&str, &str)], kind: Kind) -> NetworkKey {
-        let key = local(number);
-        let subnet = |(cidr, gateway): &(&str, &str)| Subnet {
-            cidr: cidr.parse().unwrap(),
-            gateway: ip(gateway),
-        };
-        let network = Network {
-            id: format!("local{number}"),
-            subnets: subnets.iter().map(subnet).collect(),
-            internal: false,
-            mtu: None,
-            kind,
-        };
-        self.nodes[0].desired.networks.insert(key, network);
-        key
+    pub fn local(&mut self, number: u8, subnets: Subnets<'_>, kind: Kind) -> NetworkKey {
+        let (id, subnets) = (format!("local{number}"), subnets.iter().map(subnet).collect());
+        let network = Network { id, subnets, internal: false, mtu: None, kind };
+        self.nodes[0].desired.networks.insert(local(number), network);
+        local(number)
     }
 
     pub fn settle(&self) {
@@ -257,18 +287,17 @@ impl Lab {
     }
 }
 
+fn subnet((cidr, gateway): &(&str, &str)) -> Subnet {
+    Subnet { cidr: cidr.parse().unwrap(), gateway: ip(gateway) }
+}
+
 pub fn local(number: u8) -> NetworkKey {
     NetworkKey::Local([0, 0, 0, 0, 0, number])
 }
 
 pub fn bridge(device: &str) -> Bridge {
-    Bridge {
-        device: device.to_owned(),
-        owned: true,
-        icc: true,
-        masquerade: true,
-        openings: BTreeSet::new(),
-    }
+    let device = device.to_owned();
+    Bridge { device, owned: true, icc: true, masquerade: true, openings: BTreeSet::new() }
 }
 
 pub fn port(ifname: &str, addresses: &[&str], rank: u32) -> Port {

@@ -6,16 +6,10 @@ use weft_overlay::*;
 
 use super::lab::*;
 
-const SUBNETS: &[(&str, &str)] = &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")];
-
 fn pair() -> (Lab, Space, Space) {
-    let mut lab = Lab::new(2, false);
-    lab.network(VNI, SUBNETS, false);
-    let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
-    let b = lab.attach(1, "b", &[(VNI, &["10.1.0.3/24", "fd01::3/64"])]);
-    let sandbox = lab.nodes[0].desired.sandboxes.get_mut("a").unwrap();
-    std::sync::Arc::make_mut(&mut sandbox.vips).insert(ip("10.1.0.200"), vec![ip("10.1.0.3")]);
-    sandbox.dns_port = Some(5353);
+    let (mut lab, a, b) = Lab::pair(false);
+    lab.set_vip("10.1.0.200", &["10.1.0.3"]);
+    lab.nodes[0].desired.sandboxes.get_mut("a").unwrap().dns_port = Some(5353);
     lab.settle();
     (lab, a, b)
 }
@@ -73,13 +67,11 @@ fn manual_changes_are_reported_and_repaired() {
             tokio::time::timeout(Duration::from_secs(1), changes.next()).await.is_ok()
         });
         assert!(told, "no notification after: {command}");
-        let report = node.look(Completeness::Complete, Scope::Changed([].into()));
-        let failed: Vec<String> = report.failed.iter().map(ToString::to_string).collect();
-        assert!(report.is_settled(), "{command}: {failed:?}");
+        let report = node.look_at_changes();
+        assert!(report.is_settled(), "{command}: {:?}", texts(&report.failed));
         assert!(!report.executed.is_empty(), "nothing was repaired after: {command}");
         assert!(start.elapsed() < Duration::from_secs(1), "{command} took {:?}", start.elapsed());
-        let left = node.look(Completeness::Complete, Scope::Full).executed;
-        let left: Vec<String> = left.iter().map(ToString::to_string).collect();
+        let left = texts(&node.look_fully().executed);
         assert!(left.is_empty(), "after {command}: {left:#?}");
     }
     assert_eq!(a.ask_tcp("10.1.0.200:80").unwrap(), "b 10.1.0.2");
@@ -104,16 +96,11 @@ fn idle_kernel_sends_no_notifications() {
 
 #[test]
 fn existing_objects_are_adopted_after_restart() {
-    let (lab, a, _b) = pair();
-    let Lab { mut nodes, switch: _switch } = lab;
-    let Node { run, space, reconciler, desired, runtime } = nodes.remove(0);
-    drop(reconciler);
-    drop(runtime);
-    let mut node = Node::in_dir(space, run);
-    node.desired = desired;
+    let (mut lab, a, _b) = pair();
+    let node = lab.nodes.remove(0).restart();
     for completeness in [Completeness::Partial, Completeness::Complete] {
         let report = node.look(completeness, Scope::Changed([].into()));
-        let ops: Vec<String> = report.executed.iter().map(ToString::to_string).collect();
+        let ops = texts(&report.executed);
         assert!(report.is_settled() && ops.is_empty(), "{ops:#?} {:?}", report.unreachable);
     }
     assert!(a.reaches("10.1.0.3"));
@@ -131,7 +118,7 @@ fn routes_rules_and_neighbours_of_others_on_our_links_are_kept() {
          ip route add 203.0.113.0/24 dev eth0 protocol 219 table 7; \
          ip neigh add 10.1.0.9 lladdr 02:00:00:00:00:09 dev eth0",
     );
-    let report = node.look(Completeness::Complete, Scope::Full);
+    let report = node.look_fully();
     assert!(report.is_settled() && report.executed.is_empty(), "{report:#?}");
 }
 
@@ -142,7 +129,7 @@ fn incomplete_state_removes_nothing() {
     let known = std::mem::take(&mut node.desired);
     node.desired.underlay = known.underlay.clone();
     let report = node.look(Completeness::Partial, Scope::Full);
-    let ops: Vec<String> = report.executed.iter().map(ToString::to_string).collect();
+    let ops = texts(&report.executed);
     assert!(ops.is_empty(), "{ops:#?}");
     assert!(a.reaches("10.1.0.3"));
 }
@@ -165,14 +152,12 @@ fn teardown_restores_the_namespace() {
          ip neigh add 172.31.0.2 lladdr 02:00:00:00:00:09 dev wb0",
     );
     let before = host.sh(STATE);
-    lab.network(VNI, SUBNETS, false);
+    lab.network(VNI, ONE, false);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
     lab.settle();
     assert_ne!(lab.nodes[0].space.sh(STATE), before);
     let node = &mut lab.nodes[0];
-    node.desired.networks.clear();
-    node.desired.sandboxes.clear();
-    node.settle();
+    node.tear_down();
     assert_eq!(node.space.sh(STATE), before);
     assert_eq!(a.sh("nft list ruleset").trim(), "");
     assert!(a.try_sh("ip link show eth0").is_err());
@@ -197,7 +182,7 @@ fn missing_or_invalid_sandbox_does_not_affect_others() {
         node.desired.sandboxes.insert(key.into(), sandbox);
     }
     a.sh("ip addr flush dev eth0");
-    let report = node.look(Completeness::Complete, Scope::Full);
+    let report = node.look_fully();
     let unreachable: Vec<_> = report.unreachable.keys().flatten().cloned().collect();
     assert_eq!(unreachable, ["file", "gone", "host", "kind"]);
     assert!(report.failed.is_empty(), "{:?}", report.failed);

@@ -6,19 +6,16 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
-use std::time::Duration;
 
-use weft_overlay::{Completeness, Scope, Vips};
+use weft_overlay::{Completeness, Scope};
 
 use super::lab::*;
 
-const PATIENCE: Duration = Duration::from_secs(10);
 const SUBNETS: &[(&str, &str)] = &[("10.1.0.0/16", "10.1.0.1"), ("fd01::/64", "fd01::1")];
 
 /// A client, and two servers `b` and `c`, on a network with five VIPs.
 fn client_and_servers() -> (Lab, [Space; 3]) {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, SUBNETS, false);
+    let mut lab = Lab::with_overlay(1, SUBNETS);
     let spaces = [("a", 2), ("b", 3), ("c", 4)].map(|(name, host)| {
         let addresses = [format!("10.1.0.{host}/16"), format!("fd01::{host}/64")];
         let space = lab.attach(0, name, &[(VNI, &[&addresses[0], &addresses[1]])]);
@@ -26,26 +23,19 @@ fn client_and_servers() -> (Lab, [Space; 3]) {
         space.serve_udp("[::]:81", name);
         space
     });
-    set_vip(&mut lab, "10.1.0.200", &["10.1.0.3"]);
-    set_vip(&mut lab, "10.1.0.201", &["10.1.0.3", "10.1.0.4"]);
-    set_vip(&mut lab, "10.1.0.202", &[]);
-    set_vip(&mut lab, "fd01::20", &["fd01::3"]);
-    set_vip(&mut lab, "fd01::21", &["fd01::3", "fd01::4"]);
+    lab.set_vip("10.1.0.200", &["10.1.0.3"]);
+    lab.set_vip("10.1.0.201", &["10.1.0.3", "10.1.0.4"]);
+    lab.set_vip("10.1.0.202", &[]);
+    lab.set_vip("fd01::20", &["fd01::3"]);
+    lab.set_vip("fd01::21", &["fd01::3", "fd01::4"]);
     (lab, spaces)
-}
-
-fn vips(lab: &mut Lab) -> &mut Vips {
-    Arc::make_mut(&mut lab.nodes[0].desired.sandboxes.get_mut("a").unwrap().vips)
-}
-
-fn set_vip(lab: &mut Lab, vip: &str, backends: &[&str]) {
-    vips(lab).insert(ip(vip), backends.iter().map(|backend| ip(backend)).collect());
 }
 
 /// Adds 3,000 VIPs from 10.1.1.0 on, with `c` as their backend.
 fn grow(lab: &mut Lab) {
     let vip = |n: u32| IpAddr::from(Ipv4Addr::from_bits(0x0a01_0100 + n));
-    vips(lab).extend((0..3000).map(|n| (vip(n), vec![ip("10.1.0.4")])));
+    let vips = &mut lab.nodes[0].desired.sandboxes.get_mut("a").unwrap().vips;
+    Arc::make_mut(vips).extend((0..3000).map(|n| (vip(n), vec![ip("10.1.0.4")])));
     lab.settle();
 }
 
@@ -98,7 +88,7 @@ fn only_used_vips_are_loaded_and_no_first_packet_is_lost() {
 #[test]
 fn datagrams_that_wait_together_reach_one_backend_from_their_own_port() {
     let (mut lab, [a, b, c]) = client_and_servers();
-    (1..=10).for_each(|n| set_vip(&mut lab, &format!("10.1.99.{n}"), &["10.1.0.3", "10.1.0.4"]));
+    (1..=10).for_each(|n| lab.set_vip(&format!("10.1.99.{n}"), &["10.1.0.3", "10.1.0.4"]));
     grow(&mut lab);
     let (tell, told) = std::sync::mpsc::channel();
     for (name, space) in [("b", &b), ("c", &c)] {
@@ -126,17 +116,16 @@ fn datagrams_that_wait_together_reach_one_backend_from_their_own_port() {
 fn changes_touch_a_sandbox_only_if_it_has_used_the_address() {
     let (mut lab, [a, _b, _c]) = client_and_servers();
     grow(&mut lab);
-    let apply = |lab: &Lab| lab.nodes[0].look(Completeness::Complete, Scope::Changed([].into()));
-    set_vip(&mut lab, "10.1.1.1", &["10.1.0.3"]);
-    let executed = apply(&lab).executed;
+    lab.set_vip("10.1.1.1", &["10.1.0.3"]);
+    let executed = lab.nodes[0].look_at_changes().executed;
     assert_eq!(executed.is_empty(), has_queues(&a), "{executed:?}");
     let socket = a.udp("0.0.0.0:0");
     assert_eq!(ask_udp(&socket, "10.1.1.1:81").unwrap(), "b");
     assert!(!a.tcp_passes("10.1.0.99:80"));
-    set_vip(&mut lab, "10.1.1.1", &["10.1.0.4"]);
-    set_vip(&mut lab, "10.1.0.99", &["10.1.0.3"]);
-    set_vip(&mut lab, "10.1.200.1", &["10.1.0.3"]);
-    assert!(apply(&lab).is_settled());
+    lab.set_vip("10.1.1.1", &["10.1.0.4"]);
+    lab.set_vip("10.1.0.99", &["10.1.0.3"]);
+    lab.set_vip("10.1.200.1", &["10.1.0.3"]);
+    assert!(lab.nodes[0].look_at_changes().is_settled());
     assert_eq!(ask_udp(&socket, "10.1.1.1:81").unwrap(), "c", "the backend left");
     assert_eq!(server(&a, "10.1.0.99:80"), "b", "the address became a VIP");
     assert_eq!(server(&a, "10.1.200.1:80"), "b", "the block is new");
@@ -154,7 +143,7 @@ fn used_vips_work_without_a_daemon_and_others_wait_for_it() {
     let socket = a.udp("0.0.0.0:0");
     let unused = if has_queues(&a) { Err(ErrorKind::WouldBlock) } else { Ok("c".to_owned()) };
     assert_eq!(ask_udp(&socket, "10.1.1.1:81").map_err(|error| error.kind()), unused);
-    let node = Node { desired, ..Node::in_dir(space, run) };
+    let node = Node { desired, ..Node::new(space, run) };
     assert_eq!(node.look(Completeness::Partial, Scope::Full).executed, []);
     assert_eq!(ask_udp(&socket, "10.1.1.1:81").unwrap(), "c", "the same flow");
     assert_eq!(node.settle().executed, []);

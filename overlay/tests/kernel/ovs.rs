@@ -1,10 +1,8 @@
 //! Networks on Open vSwitch, with a separate daemon for the test that switches frames itself, so
 //! that the kernel module is not needed.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::process::{Command, Stdio};
 
 use weft_overlay::*;
 
@@ -36,9 +34,10 @@ fn apart(name: &str, test: impl FnOnce(Lab, Daemons)) {
     assert!(text.contains("test result: ok. 1 passed"), "{text}");
 }
 
+/// The switch comes first, so that it is killed before its database.
 struct Daemons {
-    database: Child,
-    switch: Child,
+    switch: Option<Process>,
+    _database: Process,
 }
 
 impl Daemons {
@@ -50,44 +49,19 @@ impl Daemons {
         let log = format!("--log-file={}", at("log"));
         let remote = format!("--remote=punix:{socket}");
         let database = spawn(space, "ovsdb-server", [database, remote, log.clone()]);
-        wait(|| std::path::Path::new(&socket).exists());
+        until("the database listens", || std::path::Path::new(&socket).exists());
         space.sh("ovs-vsctl --timeout=10 --no-wait init");
         let pid = format!("--pidfile={}", at("ovs-vswitchd.pid"));
         let switch = spawn(space, "ovs-vswitchd", [format!("unix:{socket}"), pid, log]);
-        wait(|| rundir.join("ovs-vswitchd.pid").exists());
-        Self { database, switch }
+        until("the switch runs", || rundir.join("ovs-vswitchd.pid").exists());
+        Self { switch: Some(switch), _database: database }
     }
 }
 
-impl Drop for Daemons {
-    fn drop(&mut self) {
-        for child in [&mut self.switch, &mut self.database] {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-}
-
-fn spawn(space: &Space, program: &'static str, arguments: [String; 3]) -> Child {
-    space.run(move || {
-        let mut command = Command::new(program);
-        command.args(arguments).arg("--no-chdir").stdout(Stdio::null()).stderr(Stdio::null());
-        command.spawn().unwrap()
-    })
-}
-
-fn wait(condition: impl Fn() -> bool) {
-    for _ in 0..1000 {
-        if condition() {
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    panic!("not within 10 s");
-}
-
-fn changed() -> Scope {
-    Scope::Changed(BTreeSet::new())
+fn spawn(space: &Space, program: &str, arguments: [String; 3]) -> Process {
+    let mut command = Command::new(program);
+    command.args(arguments).arg("--no-chdir").stderr(Stdio::null());
+    space.spawn(command)
 }
 
 #[test]
@@ -114,7 +88,7 @@ fn own_bridge_is_repaired_and_removed_with_its_network() {
         let port = host.sh(&format!("ovs-vsctl list-ports {OURS} | head -1")).trim().to_owned();
         host.sh(&format!("ovs-vsctl --timeout=10 del-port {port}"));
         assert!(!a.pings("10.4.0.3"), "the test can fail");
-        let report = lab.nodes[0].look(Completeness::Complete, changed());
+        let report = lab.nodes[0].look_at_changes();
         assert!(report.is_settled() && !report.executed.is_empty(), "{:?}", report.failed);
         assert!(a.reaches("10.4.0.3"));
         // A new process adopts the bridge.
@@ -129,9 +103,7 @@ fn own_bridge_is_repaired_and_removed_with_its_network() {
         node.desired.sandboxes.remove("b");
         node.settle();
         assert_eq!(node.space.sh(&format!("ovs-vsctl list-ports {OURS}")).lines().count(), 1);
-        node.desired.sandboxes.clear();
-        node.desired.networks.clear();
-        node.settle();
+        node.tear_down();
         assert_eq!(node.space.sh("ovs-vsctl list-br"), "");
         assert!(node.space.try_sh(&format!("ip link show {OURS}")).is_err());
     });
@@ -144,7 +116,7 @@ fn administrators_bridge_only_gets_ports() {
         let net = lab.local(4, NET, Kind::Ovs(theirs));
         let a = lab.join("a", &[(net, "eth0", &["10.4.0.2/24"], 0)]);
         let _b = lab.join("b", &[(net, "eth0", &["10.4.0.3/24"], 0)]);
-        let missing = lab.nodes[0].look(Completeness::Complete, Scope::Full).troubled();
+        let missing = lab.nodes[0].look_fully().troubled();
         assert!(missing["a"].contains("ovs0"), "{}", missing["a"]);
         lab.nodes[0]
             .space
@@ -153,18 +125,15 @@ fn administrators_bridge_only_gets_ports() {
         lab.settle();
         assert!(a.reaches("10.4.0.3") && a.reaches("10.4.0.9") && !a.pings("10.4.0.1"));
         let node = &mut lab.nodes[0];
-        node.desired.sandboxes.clear();
-        node.desired.networks.clear();
-        node.settle();
+        node.tear_down();
         assert_eq!(node.space.sh("ovs-vsctl list-ports ovs0"), "");
         assert!(node.space.sh("ip addr show ovs0").contains("10.4.0.9/24"));
         // The same while the daemon is not running.
         let theirs = Ovs { bridge: "ovs0".into(), owned: false };
         let net = lab.local(4, NET, Kind::Ovs(theirs));
         let _c = lab.join("c", &[(net, "eth0", &["10.4.0.4/24"], 0)]);
-        let _ = ovs.switch.kill();
-        let _ = ovs.switch.wait();
-        let troubled = lab.nodes[0].look(Completeness::Complete, Scope::Full).troubled();
+        drop(ovs.switch.take());
+        let troubled = lab.nodes[0].look_fully().troubled();
         let why = "Open vSwitch is not running: apt-get install openvswitch-switch";
         assert_eq!(troubled["c"], why);
     });

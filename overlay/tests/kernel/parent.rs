@@ -12,8 +12,7 @@ fn macvlan(parent: Option<&str>, mode: MacvlanMode) -> Kind {
 
 /// A node without a cluster, and another machine on its LAN.
 fn on_a_lan() -> (Lab, Space) {
-    let mut lab = Lab::new(1, false);
-    lab.nodes[0].desired.underlay = None;
+    let lab = Lab::alone();
     let neighbour = plug(&lab.switch, 9);
     (lab, neighbour)
 }
@@ -36,9 +35,7 @@ fn macvlan_members_join_the_lan_of_their_parent() {
     network.kind = macvlan(Some("up0"), MacvlanMode::Private);
     lab.settle();
     assert!(a.reaches("192.0.2.9") && !a.pings("192.0.2.51"), "private");
-    lab.nodes[0].desired.sandboxes.clear();
-    lab.nodes[0].desired.networks.clear();
-    lab.settle();
+    lab.nodes[0].tear_down();
     assert!(a.try_sh("ip link show eth0").is_err());
     lab.nodes[0].space.sh("ip link show up0");
 }
@@ -51,7 +48,7 @@ fn passthru_network_has_a_single_member() {
     let _a = lab.join("a", &[(one, "eth0", &["192.0.2.50/24"], 0)]);
     lab.settle();
     let _b = lab.join("b", &[(one, "eth0", &["192.0.2.51/24"], 0)]);
-    let troubled = lab.nodes[0].look(Completeness::Complete, Scope::Full).troubled();
+    let troubled = lab.nodes[0].look_fully().troubled();
     assert_eq!(troubled.keys().collect::<Vec<_>>(), ["b"]);
     assert!(troubled["b"].contains("spare is in use"), "{troubled:?}");
 }
@@ -85,7 +82,7 @@ fn missing_or_invalid_parent_is_named_in_the_error() {
     let _b = lab.join("b", &[(two, "eth0", &["192.0.2.51/24"], 0)]);
     let _c = lab.join("c", &[(tagged, "eth0", &["192.0.2.52/24"], 0)]);
     let _d = lab.join("d", &[(ovs, "eth0", &["192.0.2.53/24"], 0)]);
-    let report = lab.nodes[0].look(Completeness::Complete, Scope::Full);
+    let report = lab.nodes[0].look_fully();
     let troubled = report.troubled();
     assert!(troubled["a"].contains("link nope0 not found"), "{}", troubled["a"]);
     assert!(troubled["d"].contains("Open vSwitch"), "{}", troubled["d"]);
@@ -119,7 +116,7 @@ fn point_to_point_link_exists_while_both_sandboxes_do() {
     lab.settle();
     assert!(a.try_sh("ip link show p0").is_err(), "there is no other end");
     let b = lab.join("b", &[]);
-    let report = lab.nodes[0].look(Completeness::Complete, Scope::Changed([].into()));
+    let report = lab.nodes[0].look_at_changes();
     assert!(report.is_settled(), "{:?}", report.failed);
     assert!(a.reaches("10.8.0.2") && b.reaches("10.8.0.1"));
     assert_eq!(a.sh("ip route show default").trim(), "");

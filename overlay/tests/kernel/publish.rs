@@ -5,9 +5,6 @@ use weft_overlay::*;
 
 use super::lab::*;
 
-const ONE: &[(&str, &str)] = &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")];
-const TWO: &[(&str, &str)] = &[("10.2.0.0/24", "10.2.0.1"), ("fd02::/64", "fd02::1")];
-
 fn publish(protocol: Protocol, host: &str, host_port: u16, target: &str, port: u16) -> Publish {
     Publish { protocol, host: ip(host), host_port, network: local(1), target: ip(target), port }
 }
@@ -24,8 +21,7 @@ struct World {
 
 impl World {
     fn new(edit: impl FnOnce(&mut Bridge)) -> Self {
-        let mut lab = Lab::new(1, false);
-        lab.nodes[0].desired.underlay = None;
+        let mut lab = Lab::alone();
         let mut first = bridge("weft0");
         edit(&mut first);
         let one = lab.local(1, ONE, Kind::Bridge(first));
@@ -42,8 +38,7 @@ impl World {
         ]
         .into();
         lab.settle();
-        a.serve_tcp("10.1.0.2:80", "a");
-        a.serve_tcp("[fd01::2]:80", "a");
+        a.serve_tcp("[::]:80", "a");
         a.serve_udp("10.1.0.2:53", "a");
         Self { lab, a, peer, b, outside }
     }
@@ -88,8 +83,8 @@ fn published_port_is_reachable_and_sees_client_addresses() {
     // If a binding is removed, only its own elements are removed.
     let first = world.lab.nodes[0].desired.publish.iter().next().copied().unwrap();
     world.lab.nodes[0].desired.publish.remove(&first);
-    let changed = world.lab.nodes[0].look(Completeness::Complete, Scope::Changed([].into()));
-    let ops: Vec<String> = changed.executed.iter().map(ToString::to_string).collect();
+    let changed = world.lab.nodes[0].look_at_changes();
+    let ops = texts(&changed.executed);
     assert_eq!(ops.len(), 1, "{ops:#?}");
     assert!(!world.outside.tcp_passes("192.0.2.1:8080"));
 }

@@ -6,10 +6,7 @@ use super::lab::*;
 
 #[test]
 fn containers_reach_each_other_across_hosts() {
-    let mut lab = Lab::new(2, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")], false);
-    let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
-    let b = lab.attach(1, "b", &[(VNI, &["10.1.0.3/24", "fd01::3/64"])]);
+    let (mut lab, a, b) = Lab::pair(false);
     let c = lab.attach(0, "c", &[(VNI, &["10.1.0.4/24", "fd01::4/64"])]);
     lab.settle();
     for target in ["10.1.0.3", "fd01::3", "10.1.0.4", "fd01::4", "10.1.0.1", "fd01::1"] {
@@ -23,8 +20,7 @@ fn containers_reach_each_other_across_hosts() {
 
 #[test]
 fn attachment_moves_to_another_node() {
-    let mut lab = Lab::new(2, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1")], false);
+    let mut lab = Lab::with_overlay(2, ONE_V4);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24"])]);
     let _b = lab.attach(0, "b", &[(VNI, &["10.1.0.3/24"])]);
     lab.settle();
@@ -46,12 +42,9 @@ fn attachment_moves_to_another_node() {
 #[test]
 fn sandbox_has_the_settings_that_containers_expect() {
     let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1")], true);
+    lab.network(VNI, ONE_V4, true);
     lab.network(VNI + 1, &[("10.2.0.0/24", "10.2.0.1")], false);
-    for node in &mut lab.nodes {
-        node.desired.networks.get_mut(&NetworkKey::Vni(VNI)).unwrap().internal = true;
-        node.desired.networks.get_mut(&NetworkKey::Vni(VNI + 1)).unwrap().mtu = Some(1400);
-    }
+    lab.nodes[0].desired.networks.get_mut(&NetworkKey::Vni(VNI + 1)).unwrap().mtu = Some(1400);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24"]), (VNI + 1, &["10.2.0.2/24"])]);
     lab.settle();
     // The first network is internal, so the second one has the default route.
@@ -67,10 +60,7 @@ fn sandbox_has_the_settings_that_containers_expect() {
 
 #[test]
 fn remote_addresses_are_resolved_locally() {
-    let mut lab = Lab::new(2, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")], false);
-    let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
-    let _b = lab.attach(1, "b", &[(VNI, &["10.1.0.3/24", "fd01::3/64"])]);
+    let (lab, a, _b) = Lab::pair(false);
     lab.settle();
     let host = &lab.nodes[0].space;
     host.sh("nft -f - <<E
@@ -92,8 +82,7 @@ E");
 
 #[test]
 fn interfaces_with_swapped_names_are_recreated() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("10.1.0.0/24", "10.1.0.1")], false);
+    let mut lab = Lab::with_overlay(1, ONE_V4);
     lab.network(VNI + 1, &[("10.2.0.0/24", "10.2.0.1")], false);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24"]), (VNI + 1, &["10.2.0.2/24"])]);
     lab.settle();
@@ -107,8 +96,7 @@ fn interfaces_with_swapped_names_are_recreated() {
 
 #[test]
 fn spoofed_neighbour_advertisement_is_dropped() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("fd01::/64", "fd01::1")], false);
+    let mut lab = Lab::with_overlay(1, &[("fd01::/64", "fd01::1")]);
     let a = lab.attach(0, "a", &[(VNI, &["fd01::2/64"])]);
     let b = lab.attach(0, "b", &[(VNI, &["fd01::3/64"])]);
     lab.settle();

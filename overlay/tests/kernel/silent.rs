@@ -13,8 +13,7 @@ fn node_is_unreachable_only_while_its_tasks_do_not_answer() {
         ("10.1.0.0/24", "10.1.0.1", "10.1.0.2/24", "10.1.0.3/24"),
         ("fd01::/64", "fd01::1", "fd01::2/64", "fd01::3/64"),
     ] {
-        let mut lab = Lab::new(2, false);
-        lab.network(VNI, &[(subnet, gateway)], false);
+        let mut lab = Lab::with_overlay(2, &[(subnet, gateway)]);
         let a = lab.attach(0, "a", &[(VNI, &[own])]);
         let b = lab.attach(1, "b", &[(VNI, &[theirs])]);
         lab.settle();

@@ -4,8 +4,6 @@ use weft_overlay::*;
 
 use super::lab::*;
 
-const SUBNETS: &[(&str, &str)] = &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")];
-
 #[test]
 fn mtu_follows_the_path_to_the_other_nodes() {
     let mut lab = Lab::new(2, false);
@@ -19,7 +17,7 @@ fn mtu_follows_the_path_to_the_other_nodes() {
         underlay.vtep = ip(&format!("198.51.100.{own}"));
         underlay.members = [1, 2].map(|n| ip(&format!("198.51.100.{n}"))).into();
     }
-    lab.network(VNI, SUBNETS, false);
+    lab.network(VNI, ONE, false);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
     let _b = lab.attach(1, "b", &[(VNI, &["10.1.0.3/24", "fd01::3/64"])]);
     lab.settle();
@@ -44,7 +42,7 @@ fn ipv6_is_enabled_if_new_devices_have_it_disabled() {
         "sysctl -qw net.ipv6.conf.all.disable_ipv6=1 net.ipv6.conf.default.disable_ipv6=1";
     let mut lab = Lab::new(2, false);
     lab.nodes.iter().for_each(|node| drop(node.space.sh(OFF)));
-    lab.network(VNI, SUBNETS, false);
+    lab.network(VNI, ONE, false);
     let own = lab.local(1, &[("fd02::/64", "fd02::1")], Kind::Bridge(bridge("br-own")));
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
     let b = lab.attach(1, "b", &[(VNI, &["10.1.0.3/24", "fd01::3/64"])]);
@@ -57,13 +55,10 @@ fn ipv6_is_enabled_if_new_devices_have_it_disabled() {
 
 #[test]
 fn conflicting_device_is_named() {
-    let mut lab = Lab::new(2, false);
-    lab.network(VNI, SUBNETS, false);
-    let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
-    let b = lab.attach(1, "b", &[(VNI, &["10.1.0.3/24", "fd01::3/64"])]);
+    let (lab, a, b) = Lab::pair(false);
     let host = &lab.nodes[0];
     let trouble = |device: &str| {
-        let report = host.look(Completeness::Complete, Scope::Full);
+        let report = host.look_fully();
         let troubled = report.troubled();
         let why = troubled.get("a").expect("the container cannot be attached");
         assert!(why.contains(&format!("ip link del {device}")), "{why}");

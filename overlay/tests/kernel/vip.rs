@@ -4,29 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::lab::*;
 
-const SUBNETS: &[(&str, &str)] = &[("10.1.0.0/24", "10.1.0.1"), ("fd01::/64", "fd01::1")];
-
-fn with_vip(lab: &mut Lab, on: usize, key: &str, vip: &str, backends: &[&str]) {
-    let sandbox = lab.nodes[on].desired.sandboxes.get_mut(key).unwrap();
-    std::sync::Arc::make_mut(&mut sandbox.vips)
-        .insert(ip(vip), backends.iter().map(|backend| ip(backend)).collect());
-}
-
 #[test]
 fn connections_rotate_over_all_backends_including_the_client() {
-    let mut lab = Lab::new(2, false);
-    lab.network(VNI, SUBNETS, false);
-    let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
-    let b = lab.attach(1, "b", &[(VNI, &["10.1.0.3/24", "fd01::3/64"])]);
-    with_vip(&mut lab, 0, "a", "10.1.0.200", &["10.1.0.2", "10.1.0.3"]);
-    with_vip(&mut lab, 0, "a", "fd01::200", &["fd01::2", "fd01::3"]);
+    let (mut lab, a, b) = Lab::pair(false);
+    lab.set_vip("10.1.0.200", &["10.1.0.2", "10.1.0.3"]);
+    lab.set_vip("fd01::200", &["fd01::2", "fd01::3"]);
     lab.settle();
-    for (space, name, v4, v6) in
-        [(&a, "a", "10.1.0.2", "[fd01::2]"), (&b, "b", "10.1.0.3", "[fd01::3]")]
-    {
-        space.serve_tcp(&format!("{v4}:80"), name);
-        space.serve_tcp(&format!("{v6}:80"), name);
-        space.serve_udp(&format!("{v4}:81"), name);
+    for (space, name) in [(&a, "a"), (&b, "b")] {
+        space.serve_tcp("[::]:80", name);
+        space.serve_udp("0.0.0.0:81", name);
     }
     for (address, own) in [("10.1.0.200:80", "10.1.0.2"), ("[fd01::200]:80", "fd01::2")] {
         let mut answers = BTreeMap::new();
@@ -48,11 +34,10 @@ fn connections_rotate_over_all_backends_including_the_client() {
 
 #[test]
 fn vip_without_backends_refuses_immediately() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, SUBNETS, false);
+    let mut lab = Lab::with_overlay(1, ONE);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24", "fd01::2/64"])]);
-    with_vip(&mut lab, 0, "a", "10.1.0.200", &[]);
-    with_vip(&mut lab, 0, "a", "fd01::200", &[]);
+    lab.set_vip("10.1.0.200", &[]);
+    lab.set_vip("fd01::200", &[]);
     lab.settle();
     assert!(a.reaches("fd01::1"), "the interface is ready");
     for address in ["10.1.0.200:80", "[fd01::200]:80"] {
@@ -69,29 +54,27 @@ fn vip_without_backends_refuses_immediately() {
 
 #[test]
 fn flows_of_a_removed_backend_move_to_another() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, SUBNETS, false);
+    let mut lab = Lab::with_overlay(1, ONE);
     let a = lab.attach(0, "a", &[(VNI, &["10.1.0.2/24"])]);
     let b = lab.attach(0, "b", &[(VNI, &["10.1.0.3/24"])]);
     let c = lab.attach(0, "c", &[(VNI, &["10.1.0.4/24"])]);
-    with_vip(&mut lab, 0, "a", "10.1.0.200", &["10.1.0.3"]);
+    lab.set_vip("10.1.0.200", &["10.1.0.3"]);
     lab.settle();
     b.serve_udp("10.1.0.3:81", "b");
     c.serve_udp("10.1.0.4:81", "c");
     let socket = a.udp("0.0.0.0:0");
     assert_eq!(ask_udp(&socket, "10.1.0.200:81").unwrap(), "b");
-    with_vip(&mut lab, 0, "a", "10.1.0.200", &["10.1.0.3", "10.1.0.4"]);
+    lab.set_vip("10.1.0.200", &["10.1.0.3", "10.1.0.4"]);
     lab.settle();
     assert_eq!(ask_udp(&socket, "10.1.0.200:81").unwrap(), "b", "a flow keeps its backend");
-    with_vip(&mut lab, 0, "a", "10.1.0.200", &["10.1.0.4"]);
+    lab.set_vip("10.1.0.200", &["10.1.0.4"]);
     lab.settle();
     assert_eq!(ask_udp(&socket, "10.1.0.200:81").unwrap(), "c", "the backend left");
 }
 
 #[test]
 fn dns_is_redirected_and_port_53_stays_free() {
-    let mut lab = Lab::new(1, false);
-    lab.network(VNI, &[("fd01::/64", "fd01::1")], false);
+    let mut lab = Lab::with_overlay(1, &[("fd01::/64", "fd01::1")]);
     let a = lab.attach(0, "a", &[(VNI, &["fd01::2/64"])]);
     lab.nodes[0].desired.sandboxes.get_mut("a").unwrap().dns_port = Some(5353);
     lab.settle();

@@ -90,16 +90,19 @@ pub(super) fn ip(text: String) -> IpAddr {
     text.parse().unwrap()
 }
 
+pub(super) fn subnet(cidr: &str, gateway: &str) -> Subnet {
+    Subnet { cidr: cidr.parse().unwrap(), gateway: gateway.parse().unwrap() }
+}
+
+pub(super) fn port(ifname: &str, addresses: Vec<IpNet>) -> Port {
+    let mac = mac_for(addresses.iter().map(IpNet::addr));
+    Port { ifname: ifname.into(), mac, addresses, default_gateway: true, rank: 0 }
+}
+
 /// Network 0 is dual-stack, 1 is IPv6 only and internal, 2 is IPv4 only.
 fn subnets(number: usize) -> Vec<Subnet> {
-    let v4 = Subnet {
-        cidr: format!("10.{number}.0.0/24").parse().unwrap(),
-        gateway: ip(format!("10.{number}.0.1")),
-    };
-    let v6 = Subnet {
-        cidr: format!("fd0{number}::/64").parse().unwrap(),
-        gateway: ip(format!("fd0{number}::1")),
-    };
+    let v4 = subnet(&format!("10.{number}.0.0/24"), &format!("10.{number}.0.1"));
+    let v6 = subnet(&format!("fd0{number}::/64"), &format!("fd0{number}::1"));
     match number {
         0 => vec![v4, v6],
         1 => vec![v6],
@@ -175,13 +178,15 @@ fn on_a_parent(params: &Params) -> Network {
         1 => Some("docker0".to_owned()),
         _ => Some("docker0.10".to_owned()),
     };
-    let kind = if params.swapped {
+    lan(if params.swapped {
         Kind::Ipvlan(Ipvlan { parent, mode: IpvlanMode::L3 })
     } else {
         Kind::Macvlan(Macvlan { parent, mode: MacvlanMode::Bridge })
-    };
-    let (cidr, gateway) = ("10.3.0.0/24".parse().unwrap(), ip("10.3.0.1".into()));
-    let subnets = vec![Subnet { cidr, gateway }];
+    })
+}
+
+pub(super) fn lan(kind: Kind) -> Network {
+    let subnets = vec![subnet("10.3.0.0/24", "10.3.0.1")];
     Network { id: "n3".into(), subnets, internal: false, mtu: None, kind }
 }
 
@@ -243,24 +248,12 @@ fn sandbox(params: &Params, number: usize) -> Sandbox {
         let widen = |address: &IpAddr| {
             ipnet::IpNet::new(*address, if address.is_ipv4() { 24 } else { 64 }).unwrap()
         };
-        let port = Port {
-            ifname: format!("eth{}", if params.swapped { 2 - net } else { net }),
-            mac: mac_for(own.iter().copied()),
-            addresses: own.iter().map(widen).collect(),
-            default_gateway: true,
-            rank: 0,
-        };
-        attachments.insert(network_key(net), port);
+        let ifname = format!("eth{}", if params.swapped { 2 - net } else { net });
+        attachments.insert(network_key(net), port(&ifname, own.iter().map(widen).collect()));
     }
     if params.sandboxes[number][0] {
         let own: IpNet = format!("10.3.0.{}/24", 10 + number).parse().unwrap();
-        let port = Port {
-            ifname: "lan0".into(),
-            mac: mac_for([own.addr()]),
-            addresses: vec![own],
-            default_gateway: params.moved,
-            rank: 7,
-        };
+        let port = Port { default_gateway: params.moved, rank: 7, ..port("lan0", vec![own]) };
         attachments.insert(NetworkKey::Local([3; 6]), port);
     }
     let backends = (0..params.backends).map(|n| ip(format!("10.0.0.{}", 50 + n))).collect();

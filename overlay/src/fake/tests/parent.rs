@@ -6,27 +6,11 @@ use super::*;
 /// one belongs to its owner. A kernel without ipvlan says so, once for each look.
 #[test]
 fn only_our_parent_devices_go_with_their_last_member() {
-    let lan = |kind| Network {
-        id: "lan".into(),
-        subnets: vec![Subnet {
-            cidr: "10.3.0.0/24".parse().unwrap(),
-            gateway: ip("10.3.0.1".into()),
-        }],
-        kind,
-        ..Network::default()
-    };
     let parent = Some("docker0.10".to_owned());
     let key = NetworkKey::Local([3; 6]);
-    let port = Port {
-        ifname: "eth0".into(),
-        mac: mac_for([ip("10.3.0.2".into())]),
-        addresses: vec!["10.3.0.2/24".parse().unwrap()],
-        default_gateway: true,
-        rank: 0,
-    };
     let sandbox = Sandbox {
         netns: NetnsRef("/proc/1/ns/net".into()),
-        attachments: [(key, port)].into(),
+        attachments: [(key, port("eth0", vec!["10.3.0.2/24".parse().unwrap()]))].into(),
         vips: Default::default(),
         dns_port: None,
     };
@@ -36,11 +20,8 @@ fn only_our_parent_devices_go_with_their_last_member() {
         sandboxes: [("s".to_owned(), sandbox)].into(),
         ..Dataplane::default()
     };
-    let mut kernel = FakeKernel::new(PARAMETERS.iter().copied());
+    let mut kernel = kernel();
     kernel.open_sandbox("s");
-    foreign()
-        .into_iter()
-        .for_each(|o| put(kernel.state.namespaces.get_mut(&Netns::Host).unwrap(), o));
     let mut reconciler = KernelReconciler::new(kernel);
     let look = |desired: &Dataplane, reconciler: &mut KernelReconciler<FakeKernel>| {
         reconciler.reconcile(desired, Completeness::Complete, &Scope::Full)

@@ -17,16 +17,6 @@ fn with_vips(params: &Params, vips: Vips) -> Dataplane {
     desired
 }
 
-fn reconciler() -> KernelReconciler<FakeKernel> {
-    let mut kernel = FakeKernel::new(PARAMETERS.iter().copied());
-    kernel.facts.underlay_mtu = Some(1500);
-    (0..3).for_each(|number| kernel.open_sandbox(&format!("s{number}")));
-    foreign()
-        .into_iter()
-        .for_each(|it| put(kernel.state.namespaces.get_mut(&Netns::Host).unwrap(), it));
-    KernelReconciler::new(kernel)
-}
-
 fn apply(
     reconciler: &mut KernelReconciler<FakeKernel>,
     desired: &Dataplane,
@@ -42,7 +32,7 @@ proptest! {
     fn differences_take_the_same_operations_as_full_comparisons(
         steps in prop::collection::vec((params(), vips(), vips()), 1..4),
     ) {
-        let (mut partly, mut fully) = (reconciler(), reconciler());
+        let (mut partly, mut fully) = (KernelReconciler::new(kernel()), KernelReconciler::new(kernel()));
         let in_tables = |ops: Vec<Op>| -> Vec<Op> {
             let is_kept = |op: &Op| matches!(op.object, Object::Table(..) | Object::Element(_) | Object::Flows(_));
             ops.into_iter().filter(is_kept).collect()
@@ -60,7 +50,7 @@ proptest! {
     #[test]
     fn elements_are_read_again_only_after_a_change_of_their_table(params in params()) {
         let desired = with_vips(&params, [(ip("10.0.0.200".into()), Vec::new())].into());
-        let mut reconciler = reconciler();
+        let mut reconciler = KernelReconciler::new(kernel());
         apply(&mut reconciler, &desired, Scope::Full);
         let is_vip = |op: &Op| matches!(&op.object, Object::Element(it) if it.set == Set::Vips4);
         let removals = Vec::from_iter(removable(reconciler.kernel()).into_iter().filter(is_vip));

@@ -25,8 +25,6 @@ fn try_out() -> Result<(), KernelError> {
     let mut route = Socket::open(libc::NETLINK_ROUTE)?;
     let create = link::create("wg", &Link::bare(LinkKind::WireGuard))
         .ok_or_else(|| refusal(libc::EINVAL))?;
-    let answers = route.request(vec![create]);
-    let answers = answers.map_err(|error| KernelError::io("rtnetlink", &error))?;
-    answers.into_iter().find(Result::is_err).unwrap_or(Ok(())).map_err(refusal)?;
+    route.answer("rtnetlink", create)?.map_err(refusal)?;
     family(&mut Socket::open(libc::NETLINK_GENERIC)?).map(drop)
 }

@@ -16,7 +16,7 @@ use weft_wireguard::packet::checksum::Sum;
 
 use super::abort::Connections;
 use crate::dataplane::Protocol;
-use crate::kernel::sys;
+use crate::kernel::{codec::octets, sys};
 
 /// Length of a TCP header without options.
 const TCP: u8 = 20;
@@ -58,11 +58,7 @@ fn address(ip: IpAddr) -> SockaddrStorage {
 /// Returns an IP packet with a SYN-ACK. The kernel completes the header of IPv4 (raw(7)).
 fn packet(from: SocketAddr, to: SocketAddr) -> Vec<u8> {
     let protocol = Protocol::Tcp.number();
-    let addresses = [from, to].map(|end| match end.ip() {
-        IpAddr::V4(address) => address.octets().to_vec(),
-        IpAddr::V6(address) => address.octets().to_vec(),
-    });
-    let addresses = addresses.concat();
+    let addresses = [octets(from.ip()), octets(to.ip())].concat();
     let mut segment = [0; TCP as usize];
     segment[0..2].copy_from_slice(&from.port().to_be_bytes());
     segment[2..4].copy_from_slice(&to.port().to_be_bytes());

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use crate::kernel::KernelError;
-use crate::kernel::codec::{Message, attribute, encode, get_text};
+use crate::kernel::codec::{Message, attribute, encode, get_text, octets};
 use crate::kernel::nft::expression::{self, list, number};
 use crate::kernel::nft::{message, transaction};
 use crate::kernel::socket::Socket;
@@ -93,10 +93,6 @@ fn chain(name: &str, priority: i32) -> Message {
 }
 
 fn rule(chain: &str, (from, to): (IpAddr, IpAddr), drops: bool) -> Message {
-    let octets = |address| match address {
-        IpAddr::V4(address) => address.octets().to_vec(),
-        IpAddr::V6(address) => address.octets().to_vec(),
-    };
     // The offsets of the two addresses in the header.
     let (family, offsets) =
         if from.is_ipv4() { (NFPROTO_IPV4, [12, 16]) } else { (NFPROTO_IPV6, [8, 24]) };

@@ -79,7 +79,7 @@ fn nft(kernel: &mut LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results, 
 
 fn sysctls(kernel: &LinuxKernel, netns: &Netns, ops: &[&Op]) -> Result<Results, KernelError> {
     let write = |op: &&Op| match &op.object {
-        Object::Sysctl(path, setting) => sysctl::write(path, setting),
+        Object::Sysctl(path, setting) => sysctl::write(path, &setting.text()),
         _ => Ok(()),
     };
     let handle = match netns {

@@ -13,7 +13,7 @@ use crate::kernel::netns::NetnsHandle;
 use crate::kernel::nft::{family, ruleset, ruleset::Skeletons};
 use crate::kernel::route::link::Losses;
 use crate::kernel::socket::Socket;
-use crate::kernel::state::{Object, Objects, Op, Table, Verb, put};
+use crate::kernel::state::{Object, Objects, Op, Table, Verb};
 use crate::kernel::wireguard::{self, Device, Family, SeenPeer};
 use crate::kernel::{KernelError, route, sysctl};
 
@@ -68,8 +68,7 @@ impl TunnelNamespace {
         self.devices = links.devices;
         self.sockets.tables(&[Table::Tunnel], &[], skeletons, &mut objects)?;
         if !parameters.is_empty() {
-            let read = self.netns.enter(home, || sysctl::read(parameters))?;
-            read.into_iter().for_each(|object| put(&mut objects, object));
+            self.netns.enter(home, || sysctl::observe(parameters, &mut objects))?;
         }
         let now = SystemTime::now();
         for name in self.devices.clone() {
@@ -116,10 +115,8 @@ impl TunnelNamespace {
             self.endpoints.remove(&(peer.link.clone(), peer.key));
         }
         let message = wireguard::change(family, self.sockets.index(link)?, &changes);
-        let answers = self.generic.request(vec![message]);
-        let answers = answers.map_err(|error| KernelError::io("WireGuard", &error))?;
-        let refused = |errno| KernelError::errno("WireGuard", errno);
-        answers.into_iter().find(Result::is_err).unwrap_or(Ok(())).map_err(refused)?;
+        let answer = self.generic.answer("WireGuard", message)?;
+        answer.map_err(|errno| KernelError::errno("WireGuard", errno))?;
         if let (Object::Peer(peer), Verb::Add | Verb::Change) = (&op.object, &op.verb)
             && let Some(endpoint) = peer.endpoint
         {
@@ -149,10 +146,8 @@ impl TunnelNamespace {
     fn status(&mut self, tunnel: &Tunnel) -> Result<Status, KernelError> {
         let links = route::observe_tunnel(&mut self.sockets.route)?;
         self.sockets.indexes = links.indexes;
-        let mut devices = Vec::new();
-        for name in links.devices {
-            devices.push(self.device(&name)?);
-        }
+        let devices: Vec<Device> =
+            links.devices.iter().map(|name| self.device(name)).collect::<Result<_, _>>()?;
         let peers = tunnel.nodes.iter().map(|(number, node)| {
             let keys: BTreeSet<Key> = node.identities.iter().map(|key| key.public_key).collect();
             let peers = devices.iter().flat_map(|device| &device.peers);

@@ -4,8 +4,6 @@
 //! Values that begin with `0x` are bytes, those with a quotation mark are strings, and all others
 //! are signed 32-bit numbers in network order.
 
-use std::collections::BTreeMap;
-
 use super::NAME;
 use super::ruleset::{Attributes, Ruleset};
 use crate::kernel::codec::encode;
@@ -78,21 +76,12 @@ pub(crate) fn read(text: &str) -> Option<Ruleset> {
             }
         }
     }
-    ruleset.rules = by_chain(rules);
-    Some(ruleset)
-}
-
-fn by_chain(rules: Vec<(String, Vec<u8>)>) -> BTreeMap<String, Vec<Attributes>> {
-    let mut chains: BTreeMap<String, Vec<Attributes>> = BTreeMap::new();
     for (chain, expressions) in rules {
-        let attributes = vec![
-            (NFTA_RULE_TABLE, string(NAME)),
-            (NFTA_RULE_CHAIN, string(&chain)),
-            (NFTA_RULE_EXPRESSIONS, expressions),
-        ];
-        chains.entry(chain).or_default().push(attributes);
+        let mut rule = vec![(NFTA_RULE_TABLE, string(NAME)), (NFTA_RULE_CHAIN, string(&chain))];
+        rule.push((NFTA_RULE_EXPRESSIONS, expressions));
+        ruleset.rules.entry(chain).or_default().push(rule);
     }
-    chains
+    Some(ruleset)
 }
 
 /// Parses a set or a chain: its name, then its other attributes.

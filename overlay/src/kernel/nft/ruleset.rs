@@ -143,11 +143,10 @@ fn text(attributes: &Attributes, wanted: u16) -> String {
 fn table_flags(socket: &mut Socket, family: u8) -> Result<Option<Vec<u8>>, KernelError> {
     let question = message(NFT_MSG_GETTABLE, NLM_F_REQUEST | NLM_F_DUMP, family);
     let found = socket.dump("nftables tables", &question, |message, rows| {
-        let name = attribute(message.body, NFGENMSG_LEN, NFTA_TABLE_NAME).map(get_text);
+        let get = |kind| attribute(message.body, NFGENMSG_LEN, kind);
+        let name = get(NFTA_TABLE_NAME).map(get_text);
         if name.as_deref() == Some(NAME) && message.body.first() == Some(&family) {
-            rows.push(
-                attribute(message.body, NFGENMSG_LEN, NFTA_TABLE_FLAGS).unwrap_or(&[]).to_vec(),
-            );
+            rows.push(get(NFTA_TABLE_FLAGS).unwrap_or(&[]).to_vec());
         }
     })?;
     Ok(found.into_iter().next())
@@ -223,15 +222,16 @@ fn clear(family: u8, ruleset: &Ruleset, found: &Ruleset) -> Vec<Message> {
         FORMER.contains(&name.as_str()) && !rules.any(|rule| mentions(rule, name))
     };
     let chains = || found.chains.iter().filter(|(name, chain)| known(name, chain) || former(name));
-    let mut messages: Vec<Message> = chains()
-        .map(|(name, _)| {
-            named_message(family, NFT_MSG_DELRULE, NFTA_RULE_TABLE, NFTA_RULE_CHAIN, name)
-        })
-        .collect();
-    let wrong = |name: &String, chain: &Attributes| ruleset.chains.get(name) != Some(chain);
-    messages.extend(chains().filter(|(name, chain)| wrong(name, chain)).map(|(name, _)| {
-        named_message(family, NFT_MSG_DELCHAIN, NFTA_CHAIN_TABLE, NFTA_CHAIN_NAME, name)
-    }));
+    let mut messages = Vec::new();
+    let mut delete = |kind, table, attribute, name: &str| {
+        let mut delete = message(kind, NLM_F_REQUEST | NLM_F_ACK, family);
+        delete.text(table, NAME).text(attribute, name);
+        messages.push(delete);
+    };
+    chains().for_each(|(name, _)| delete(NFT_MSG_DELRULE, NFTA_RULE_TABLE, NFTA_RULE_CHAIN, name));
+    for (name, _) in chains().filter(|(name, chain)| ruleset.chains.get(*name) != Some(*chain)) {
+        delete(NFT_MSG_DELCHAIN, NFTA_CHAIN_TABLE, NFTA_CHAIN_NAME, name);
+    }
     let sets = found.sets.iter();
     for (name, set) in sets.filter(|(name, _)| ruleset.sets.contains_key(*name) || former(name)) {
         // Without a list, all elements are deleted.
@@ -239,7 +239,7 @@ fn clear(family: u8, ruleset: &Ruleset, found: &Ruleset) -> Vec<Message> {
             true => NFT_MSG_DELSETELEM,
             false => NFT_MSG_DELSET,
         };
-        messages.push(named_message(family, kind, NFTA_SET_TABLE, NFTA_SET_NAME, name));
+        delete(kind, NFTA_SET_TABLE, NFTA_SET_NAME, name);
     }
     messages
 }
@@ -270,12 +270,6 @@ pub(crate) fn remove(table: Table, skeleton: &Skeleton, found: Option<&Ruleset>)
 
 fn is_base(chain: &Attributes) -> bool {
     chain.iter().any(|(kind, _)| *kind == NFTA_CHAIN_HOOK)
-}
-
-fn named_message(family: u8, kind: u16, table: u16, attribute: u16, name: &str) -> Message {
-    let mut message = message(kind, NLM_F_REQUEST | NLM_F_ACK, family);
-    message.text(table, NAME).text(attribute, name);
-    message
 }
 
 fn item(family: u8, kind: u16, attributes: &Attributes) -> Message {

@@ -13,12 +13,8 @@ pub(crate) fn send(socket: &mut Socket, changes: Vec<Message>) -> Result<(), Ker
     messages.push(batch(NFNL_MSG_BATCH_END));
     let fail = |error: io::Error| KernelError::io("nftables transaction", &error);
     let errors = socket.transact(messages).map_err(fail)?;
-    match errors.first() {
-        None => Ok(()),
-        Some((index, errno)) => {
-            Err(KernelError::errno(format!("nftables transaction, message {index}"), *errno))
-        }
-    }
+    let Some((index, errno)) = errors.first() else { return Ok(()) };
+    Err(KernelError::errno(format!("nftables transaction, message {index}"), *errno))
 }
 
 /// Returns the begin or end message of a transaction; both name the subsystem in network order

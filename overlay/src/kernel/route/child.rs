@@ -137,15 +137,7 @@ mod tests {
     #[test]
     fn missing_device_kind_is_named() {
         let kind = LinkKind::Ipvlan { parent: "eth0".into(), mode: IpvlanMode::L3 };
-        let link = Link {
-            kind,
-            alias: String::new(),
-            mac: None,
-            mtu: 0,
-            master: None,
-            port: None,
-            up: true,
-        };
+        let link = Link::bare(kind);
         let error = refusal(&link, libc::EOPNOTSUPP);
         assert_eq!(error.to_string(), "this kernel has no ipvlan (CONFIG_IPVLAN)");
         let kind = LinkKind::Vlan { parent: "eth0".into(), tag: 10 };

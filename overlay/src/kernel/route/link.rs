@@ -26,7 +26,7 @@ const FIXED: usize = 16;
 const UP: u32 = libc::IFF_UP as u32;
 
 /// One link as dumped, ours or not.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct RawLink {
     pub(crate) index: u32,
     pub(crate) name: String,
@@ -100,23 +100,10 @@ fn parse(body: &[u8]) -> Option<RawLink> {
     let flags = get_u32(body, 8)?;
     let mut link = RawLink {
         index: get_u32(body, 4)?,
-        name: String::new(),
-        mtu: 0,
-        group: 0,
         up: flags & UP != 0,
         loopback: flags & libc::IFF_LOOPBACK as u32 != 0,
-        alias: String::new(),
-        mac: None,
-        master: None,
-        peer: None,
-        kind: String::new(),
         switched: flags & libc::IFF_PROMISC as u32 != 0,
-        vxlan: None,
-        elsewhere: None,
-        tap: false,
-        child: None,
-        port: None,
-        losses: Losses::default(),
+        ..RawLink::default()
     };
     for (kind, value) in attributes(body, FIXED) {
         match kind {

@@ -30,6 +30,11 @@ impl Link {
         let (alias, mac, mtu) = (String::new(), None, 0);
         Self { kind, alias, mac, mtu, master: None, port: None, up: false }
     }
+
+    /// Returns a device that is up, is no port, and has a MAC of the kernel's choice.
+    pub(crate) fn new(kind: LinkKind, alias: String, mtu: u32) -> Self {
+        Self { alias, mtu, up: true, ..Self::bare(kind) }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -40,6 +40,7 @@ pub use route::{ProhibitRoute, Route};
 pub use rule::{Rule, RuleAction, RuleMatch};
 pub use switch::{Switch, SwitchPort};
 pub use sysctl::Setting;
+pub(crate) use sysctl::setting;
 pub use tunnel::{Peer, Secret};
 
 /// Behaviour of one kind of object, implemented for references to the fields of its variant of

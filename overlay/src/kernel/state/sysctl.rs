@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{Backend, Key, ObjectKind, Objects, Verb};
+use super::{Backend, Key, Object, ObjectKind, Objects, Verb};
 
 /// Value of a kernel parameter, observed or desired.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +20,11 @@ impl Setting {
             Setting::AtLeast(value) => value.to_string(),
         }
     }
+}
+
+/// Returns a parameter with exactly this value.
+pub(crate) fn setting(path: impl Into<String>, value: &str) -> Object {
+    Object::Sysctl(path.into(), Setting::Is(value.to_owned()))
 }
 
 impl<'a> ObjectKind<'a> for (&'a String, &'a Setting) {

@@ -5,13 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use boringtun::{
-    noise::{Tunn, TunnResult},
-    x25519::{PublicKey, StaticSecret},
-};
+use boringtun::noise::{Tunn, TunnResult};
 use weft_wireguard::{Config, Key, Member, Node, PeerIdentity, Reason};
 
-use crate::lab::{PORT, Space, VNI, World, key, wait_until};
+use crate::lab::{PORT, Space, VNI, World, initiation, tunn, wait_until};
 
 /// Number of other nodes in the largest supported cluster.
 const CROWD: u16 = 199;
@@ -50,10 +47,7 @@ impl Peer {
         let engine: SocketAddr = format!("10.99.0.1:{PORT}").parse().unwrap();
         socket.connect(engine).unwrap();
         socket.set_nonblocking(true).unwrap();
-        let secret = StaticSecret::from(secret(number).0);
-        let engine = PublicKey::from(key(1, 0).public().0);
-        let tunn = Tunn::new(secret, engine, None, None, number.into(), None);
-        Self { socket, tunn, met: false, reached: false }
+        Self { socket, tunn: tunn(secret(number), number.into()), met: false, reached: false }
     }
 
     /// Starts a handshake, whether or not there is a session.
@@ -61,11 +55,8 @@ impl Peer {
         // Packets left by a killed engine belong to no session.
         self.receive();
         self.met = false;
-        let mut buffer = [0; 2048];
-        let begun = self.tunn.format_handshake_initiation(&mut buffer, true);
-        let TunnResult::WriteToNetwork(packet) = begun else { panic!("{begun:?}") };
         // The engine may not be running yet, which WireGuard treats as packet loss.
-        let _ = self.socket.send(packet);
+        let _ = self.socket.send(&initiation(&mut self.tunn));
     }
 
     fn receive(&mut self) {

@@ -1,23 +1,10 @@
 //! All kinds of packets arrive unchanged.
 
-use std::{net::UdpSocket, thread};
+use std::net::UdpSocket;
 
-use crate::lab::{Host, World, check_stream, send_stream, wait_until};
+use crate::lab::{World, flow, wait_until};
 
 const FLOW: usize = 64 << 20;
-
-/// Sends a stream from one container to another, and compares it there.
-fn flow(from: &Host, to: &Host, address: &str, port: u16, bytes: usize) -> thread::JoinHandle<()> {
-    let seed = u64::from(port) * 7919;
-    let listener = to.guest.listen(&format!("{address}:{port}"));
-    let stream = from.guest.connect(&format!("{address}:{port}"));
-    let (accepted, _) = listener.accept().unwrap();
-    let sender = thread::spawn(move || send_stream(stream, seed, |sent| sent < bytes));
-    thread::spawn(move || {
-        assert_eq!(check_stream(accepted, seed), bytes);
-        sender.join().unwrap();
-    })
-}
 
 #[test]
 fn tcp_arrives_unchanged_in_both_directions() {
@@ -56,10 +43,9 @@ fn several_lanes_carry_many_flows() {
 #[test]
 fn node_with_fewer_lanes_is_reachable() {
     let mut world = World::new(2, 3);
-    let full = world.config(1);
+    let mut config = world.config(1);
     world.lanes = 1;
     // Node 2 has one lane; node 1 keeps three, and knows about it.
-    let mut config = full;
     config.nodes.get_mut(&2).unwrap().identities = vec![world.peer(2, 0)];
     world.hosts[0].client().set(config).unwrap();
     let mut config = world.config(2);

@@ -12,10 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use boringtun::{
-    noise::{Tunn, TunnResult},
-    x25519::{PublicKey, StaticSecret},
-};
+use boringtun::noise::{Tunn, TunnResult};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrIn, recv, sendto,
     setsockopt, socket, sockopt,
@@ -27,7 +24,7 @@ use weft_wireguard::{
 
 use crate::{
     keys::Numbered,
-    lab::{Host, Space, VNI, World, key, mac, member, tunnel, wait_until},
+    lab::{Host, Space, VNI, World, initiation, key, mac, member, tunn, tunnel, wait_until},
 };
 
 /// Number of the malicious node.
@@ -48,9 +45,7 @@ impl Bad {
     /// Establishes a session with the first node.
     fn meet(space: &Space) -> Self {
         let socket = space.udp("0.0.0.0:51820");
-        let secret = StaticSecret::from(key(BAD, 0).0);
-        let public = PublicKey::from(key(1, 0).public().0);
-        let tunn = Tunn::new(secret, public, None, None, 1, None);
+        let tunn = tunn(key(BAD, 0), 1);
         let mut bad = Self { socket, tunn, target: "10.99.0.1:51820".parse().unwrap() };
         wait_until("the bad node has a session", || bad.shake_hands());
         bad
@@ -58,12 +53,7 @@ impl Bad {
 
     fn shake_hands(&mut self) -> bool {
         let (mut out, mut datagram) = ([0; 2048], [0; 2048]);
-        let TunnResult::WriteToNetwork(first) =
-            self.tunn.format_handshake_initiation(&mut out, true)
-        else {
-            panic!("no initiation")
-        };
-        self.socket.send_to(first, self.target).unwrap();
+        self.socket.send_to(&initiation(&mut self.tunn), self.target).unwrap();
         let Ok((length, _)) = self.socket.recv_from(&mut datagram) else { return false };
         match self.tunn.decapsulate(None, &datagram[..length], &mut out) {
             TunnResult::WriteToNetwork(keepalive) => {
@@ -89,7 +79,7 @@ impl Bad {
 }
 
 /// Fields that the malicious node can forge; the default is allowed.
-#[derive(Clone)]
+#[derive(Clone, Copy)]
 struct Forgery {
     from: [u8; 4],
     to: [u8; 4],
@@ -158,7 +148,7 @@ fn world_with_bad() -> (World, Space) {
     }
     // A packet that is sent only once requires that the bridges' ports are forwarding.
     let [a, b] = &world.hosts[..] else { unreachable!() };
-    wait_until("the good ones have met", || a.guest.pings(&b.inner()) && b.guest.pings(&a.inner()));
+    a.meet(b);
     (world, space)
 }
 
@@ -185,15 +175,15 @@ fn malicious_node_cannot_spoof_others() {
     assert_eq!(next(&inbox), 1, "what is allowed is delivered");
     let good = Forgery::none();
     let forgeries = [
-        (Reason::ForeignInside, Forgery { from: tunnel(2, 0), ..good.clone() }),
-        (Reason::ForeignInside, Forgery { to: tunnel(2, 0), ..good.clone() }),
-        (Reason::ForeignNetwork, Forgery { vni: 70_000, ..good.clone() }),
-        (Reason::ForeignNetwork, Forgery { vni: OTHER_VNI, ..good.clone() }),
-        (Reason::SpoofedSource, Forgery { mac: mac(2), ..good.clone() }),
-        (Reason::SpoofedSource, Forgery { mac: [2; 6], ..good.clone() }),
-        (Reason::SpoofedSource, Forgery { mac: mac(1), ..good.clone() }),
-        (Reason::SpoofedSource, Forgery { address: [10, 0, 0, 2], ..good.clone() }),
-        (Reason::SpoofedSource, Forgery { address: [10, 0, 0, 1], ..good.clone() }),
+        (Reason::ForeignInside, Forgery { from: tunnel(2, 0), ..good }),
+        (Reason::ForeignInside, Forgery { to: tunnel(2, 0), ..good }),
+        (Reason::ForeignNetwork, Forgery { vni: 70_000, ..good }),
+        (Reason::ForeignNetwork, Forgery { vni: OTHER_VNI, ..good }),
+        (Reason::SpoofedSource, Forgery { mac: mac(2), ..good }),
+        (Reason::SpoofedSource, Forgery { mac: [2; 6], ..good }),
+        (Reason::SpoofedSource, Forgery { mac: mac(1), ..good }),
+        (Reason::SpoofedSource, Forgery { address: [10, 0, 0, 2], ..good }),
+        (Reason::SpoofedSource, Forgery { address: [10, 0, 0, 1], ..good }),
     ];
     for (reason, forgery) in &forgeries {
         let before = drops(victim, *reason);
@@ -244,17 +234,9 @@ fn modified_and_replayed_packets_are_dropped() {
 fn unknown_keys_get_no_answer() {
     let (world, space) = world_with_bad();
     let socket = space.udp("0.0.0.0:51820");
-    let secret = StaticSecret::from([99; 32]);
-    let public = PublicKey::from(key(1, 0).public().0);
-    let mut tunn = Tunn::new(secret, public, None, None, 1, None);
-    let mut out = [0; 256];
-    let TunnResult::WriteToNetwork(first) = tunn.format_handshake_initiation(&mut out, false)
-    else {
-        panic!("no initiation")
-    };
     let forged = || world.hosts[0].status().drops.get(&Reason::Forged).copied().unwrap_or(0);
     let before = forged();
-    socket.send_to(first, "10.99.0.1:51820").unwrap();
+    socket.send_to(&initiation(&mut tunn(Key([99; 32]), 1)), "10.99.0.1:51820").unwrap();
     wait_until("it is counted", || forged() > before);
     // The address belongs to the malicious node, so the others may start a handshake with it, but
     // must not answer.
@@ -269,8 +251,7 @@ const ADDRESSES: u8 = 100;
 
 /// Sends initiations with random keys from unused addresses.
 fn flood(space: &Space, stop: &Arc<AtomicBool>, sent: &Arc<AtomicU64>) -> JoinHandle<()> {
-    let public = PublicKey::from(key(1, 0).public().0);
-    let packets: Vec<Vec<u8>> = (0..20_u8).map(|it| initiation(it, public)).collect();
+    let packets = Vec::from_iter((100..120).map(|it| initiation(&mut tunn(Key([it; 32]), 1))));
     let sockets = space.run(|| {
         let sockets = (0..ADDRESSES).map(|it| {
             let fd =
@@ -298,21 +279,12 @@ fn flood(space: &Space, stop: &Arc<AtomicBool>, sent: &Arc<AtomicU64>) -> JoinHa
     })
 }
 
-fn initiation(number: u8, to: PublicKey) -> Vec<u8> {
-    let secret = StaticSecret::from([number + 100; 32]);
-    let mut tunn = Tunn::new(secret, to, None, None, 1, None);
-    match tunn.format_handshake_initiation(&mut [0; 256], false) {
-        TunnResult::WriteToNetwork(message) => message.to_vec(),
-        other => panic!("{other:?}"),
-    }
-}
-
 #[test]
 fn handshake_flood_does_not_affect_other_nodes() {
     let mut world = World::new(3, 1);
     let space = world.stranger(BAD);
     let [a, b, _] = &world.hosts[..] else { unreachable!() };
-    wait_until("they have met", || a.guest.pings(&b.inner()) && b.guest.pings(&a.inner()));
+    a.meet(b);
     let (stop, sent) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
     let attack = flood(&space, &stop, &sent);
     let flow = Numbered::start(b, a, 6001);
@@ -328,8 +300,7 @@ fn handshake_flood_does_not_affect_other_nodes() {
     let [a, _, c] = &world.hosts[..] else { unreachable!() };
     wait_until("a node that was restarted is back", || c.guest.pings(&a.inner()));
     assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
-    let (there, came) = flow.finish();
-    assert_eq!(there, came);
+    flow.finish();
     stop.store(true, Ordering::Relaxed);
     attack.join().unwrap();
     let status = a.status();

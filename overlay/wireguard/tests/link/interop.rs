@@ -3,15 +3,13 @@
 
 use std::{
     io::Write,
-    process::{Child, Command, Stdio},
-    thread,
+    process::{Command, Stdio},
 };
 
 use weft_wireguard::Key;
 
-use crate::lab::{
-    Host, PORT, Space, TAP, VNI, World, check_stream, key, mac, send_stream, tunnel, wait_until,
-};
+use crate::lab::{Host, PORT, TAP, VNI, World, flow, key, mac, tunnel, wait_until};
+use crate::space::Process;
 
 const FLOW: usize = 4 << 20;
 /// Characters of base64.
@@ -28,28 +26,13 @@ fn base64(key: &Key) -> String {
     text
 }
 
-/// A running `wireguard-go`, stopped when this value is dropped.
-struct Foreign(Child);
-
-impl Drop for Foreign {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Starts another WireGuard implementation on the second node.
-fn start(host: &Host, peer: &Key) -> Foreign {
+fn start(host: &Host, peer: &Key) -> Process {
     let device = format!("wt{}", std::process::id());
-    let name = device.clone();
-    let child = host.host.run(move || {
-        let mut command = Command::new("wireguard-go");
-        command
-            .args(["--foreground", &name])
-            .env("WG_I_PREFER_BUGGY_USERSPACE_TO_POLISHED_KMOD", "1");
-        command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("wireguard-go")
-    });
-    let foreign = Foreign(child);
+    let mut command = Command::new("wireguard-go");
+    command.args(["--foreground", &device]).stderr(Stdio::null());
+    command.env("WG_I_PREFER_BUGGY_USERSPACE_TO_POLISHED_KMOD", "1");
+    let foreign = host.host.spawn(command);
     wait_until("its device is there", || host.host.try_sh(&format!("wg show {device}")).is_ok());
     let mut secret = tempfile::NamedTempFile::new().unwrap();
     writeln!(secret, "{}", base64(&key(2, 0))).unwrap();
@@ -79,15 +62,6 @@ fn vxlan(ours: u8, theirs: u8) -> String {
     )
 }
 
-fn flow(from: &Space, to: &Space, address: &str) {
-    let listener = to.listen(&format!("{address}:5001"));
-    let stream = from.connect(&format!("{address}:5001"));
-    let (accepted, _) = listener.accept().unwrap();
-    let sender = thread::spawn(move || send_stream(stream, 1, |sent| sent < FLOW));
-    assert_eq!(check_stream(accepted, 1), FLOW);
-    sender.join().unwrap();
-}
-
 #[test]
 fn interoperates_with_wireguard_go_and_kernel_vxlan() {
     let mut world = World::without_engines(2, 1);
@@ -97,7 +71,7 @@ fn interoperates_with_wireguard_go_and_kernel_vxlan() {
     a.client().set(world.config(1)).unwrap();
     wait_until("it answers", || a.guest.pings(&b.inner()));
     wait_until("and over IPv6", || b.guest.pings(&a.inner6()));
-    flow(&a.guest, &b.guest, &b.inner());
-    flow(&b.guest, &a.guest, &a.inner());
+    flow(a, b, &b.inner(), 5001, FLOW).join().unwrap();
+    flow(b, a, &a.inner(), 5001, FLOW).join().unwrap();
     assert!(a.status().peers[&2].received > FLOW as u64);
 }

@@ -77,13 +77,14 @@ impl Numbered {
         wait_until("datagrams have come", || self.got.load(Ordering::Relaxed) >= goal);
     }
 
-    /// Returns how many datagrams were sent, and how many were received.
-    pub fn finish(self) -> (u32, u32) {
+    /// Checks that every datagram that was sent has arrived.
+    #[track_caller]
+    pub fn finish(self) {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads {
             thread.join().unwrap();
         }
-        (self.sent.load(Ordering::Relaxed), self.got.load(Ordering::Relaxed))
+        assert_eq!(self.sent.load(Ordering::Relaxed), self.got.load(Ordering::Relaxed));
     }
 }
 
@@ -111,10 +112,8 @@ fn rotate(world: &mut World, from: u8, to: u8, flow: &Numbered) {
 fn rotation_under_load_loses_no_packets() {
     let mut world = World::new(2, 2);
     let [a, b] = &world.hosts[..] else { unreachable!() };
-    wait_until("they have met", || a.guest.pings(&b.inner()) && b.guest.pings(&a.inner()));
-    let listener = b.guest.listen("10.0.0.2:5001");
-    let stream = a.guest.connect("10.0.0.2:5001");
-    let (accepted, _) = listener.accept().unwrap();
+    a.meet(b);
+    let (stream, accepted) = a.connect(b, "10.0.0.2:5001");
     let stop = Arc::new(AtomicBool::new(false));
     let told = Arc::clone(&stop);
     let sender = thread::spawn(move || {
@@ -134,44 +133,37 @@ fn rotation_under_load_loses_no_packets() {
         rotate(&mut world, from, to, &there);
         back.pass(50);
     }
-    let (there, back) = (there.finish(), back.finish());
+    there.finish();
+    back.finish();
     stop.store(true, Ordering::Relaxed);
     sender.join().unwrap();
     assert!(receiver.join().unwrap() > 0);
-    assert_eq!(there.0, there.1, "datagrams sent and received by the node that keeps its key");
-    assert_eq!(back.0, back.1, "datagrams sent and received by the node that changes its key");
-}
-
-/// Runs all phases of a rotation of the first node's key without any delay between them.
-fn rotate_at_once(world: &mut World, from: u8, to: u8) {
-    for keys in [vec![from, to], vec![to, from], vec![to]] {
-        world.hosts[0].keys = keys;
-        world.configure();
-    }
 }
 
 #[test]
 fn rotation_phases_without_delay_lose_no_packets() {
     let mut world = World::new(2, 1);
     let [a, b] = &world.hosts[..] else { unreachable!() };
-    wait_until("they have met", || a.guest.pings(&b.inner()) && b.guest.pings(&a.inner()));
+    a.meet(b);
     let there = Numbered::start(a, b, 6004);
     let back = Numbered::start(b, a, 6005);
     for from in 0..ROTATIONS {
         there.pass(20);
         back.pass(20);
-        rotate_at_once(&mut world, from, from + 1);
+        for keys in [vec![from, from + 1], vec![from + 1, from], vec![from + 1]] {
+            world.hosts[0].keys = keys;
+            world.configure();
+        }
     }
-    let (there, back) = (there.finish(), back.finish());
-    assert_eq!(there.0, there.1, "datagrams sent and received by the node that keeps its key");
-    assert_eq!(back.0, back.1, "datagrams sent and received by the node that changes its key");
+    there.finish();
+    back.finish();
 }
 
 #[test]
 fn lost_early_handshake_is_repeated_before_old_keys_are_removed() {
     let mut world = World::new(2, 1);
     let [a, b] = &world.hosts[..] else { unreachable!() };
-    wait_until("they have met", || a.guest.pings(&b.inner()) && b.guest.pings(&a.inner()));
+    a.meet(b);
     let there = Numbered::start(a, b, 6006);
     let back = Numbered::start(b, a, 6007);
     there.pass(20);
@@ -194,16 +186,15 @@ fn lost_early_handshake_is_repeated_before_old_keys_are_removed() {
     }
     there.pass(20);
     back.pass(20);
-    let (there, back) = (there.finish(), back.finish());
-    assert_eq!(there.0, there.1, "datagrams sent and received by the node that keeps its key");
-    assert_eq!(back.0, back.1, "datagrams sent and received by the node that changes its key");
+    there.finish();
+    back.finish();
 }
 
 #[test]
 fn adding_a_node_does_not_affect_others() {
     let mut world = World::new(3, 1);
     let [a, b, _] = &world.hosts[..] else { unreachable!() };
-    wait_until("they have met", || a.guest.pings(&b.inner()) && b.guest.pings(&a.inner()));
+    a.meet(b);
     let flow = Numbered::start(a, b, 6003);
     flow.pass(50);
     let third = world.hosts.pop().unwrap();
@@ -212,8 +203,7 @@ fn adding_a_node_does_not_affect_others() {
     world.hosts.push(third);
     world.configure();
     flow.pass(50);
-    let (sent, got) = flow.finish();
-    assert_eq!(sent, got);
+    flow.finish();
     let [a, _, c] = &world.hosts[..] else { unreachable!() };
     wait_until("the third is reached", || a.guest.pings(&c.inner()));
 }

@@ -6,16 +6,19 @@ use std::{
     net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket},
     os::unix::process::CommandExt,
     path::Path,
-    process::{Child, Command, Stdio},
-    time::{Duration, Instant},
+    process::Command,
+    thread::{self, JoinHandle},
+    time::Duration,
 };
 
+use boringtun::noise::{Tunn, TunnResult};
 use nix::sys::signal::{SigSet, Signal};
 use weft_wireguard::{
     Client, Config, Identity, Key, Mac, Member, Network, Node, PeerIdentity, Status,
 };
 
-pub use crate::space::Space;
+use crate::space::{PATIENCE, Process};
+pub use crate::space::{Space, wait_until};
 
 /// The network that all containers are on.
 pub const VNI: u32 = 65_536;
@@ -23,8 +26,6 @@ pub const VNI: u32 = 65_536;
 pub const TAP: &str = "wt010000";
 /// Environment variable with the run directory of the engine's process.
 pub const RUN_DIR: &str = "WEFT_WIRE_TEST_DIR";
-/// Longest wait for an event, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
 /// Port of the first lane with a key of an even generation.
 pub const PORT: u16 = 51_820;
 
@@ -35,26 +36,17 @@ impl Space {
         socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
         socket
     }
-
-    pub fn listen(&self, bind: &str) -> TcpListener {
-        let bind: SocketAddr = bind.parse().unwrap();
-        self.run(move || TcpListener::bind(bind).unwrap())
-    }
-
-    pub fn connect(&self, to: &str) -> TcpStream {
-        let to: SocketAddr = to.parse().unwrap();
-        self.run(move || TcpStream::connect_timeout(&to, PATIENCE).unwrap())
-    }
 }
 
 /// A node with its host, its container and its engine.
 pub struct Host {
     pub number: u8,
+    /// Declared before the namespaces, so that it is killed first.
+    engine: Option<Process>,
     pub host: Space,
     pub guest: Space,
     /// Generations of its keys; packets are sent with the first.
     pub keys: Vec<u8>,
-    engine: Option<Child>,
     dir: tempfile::TempDir,
 }
 
@@ -72,23 +64,29 @@ impl Host {
         format!("fd00::{}", self.number)
     }
 
-    pub fn mac(&self) -> Mac {
-        mac(self.number)
+    /// Waits until the containers of both nodes reach each other.
+    pub fn meet(&self, other: &Self) {
+        let reaches = |from: &Self, to: &Self| from.guest.pings(&to.inner());
+        wait_until("they have met", || reaches(self, other) && reaches(other, self));
+    }
+
+    /// Returns both ends of a connection to the container of another node.
+    pub fn connect(&self, to: &Self, address: &str) -> (TcpStream, TcpStream) {
+        let address: SocketAddr = address.parse().unwrap();
+        let listener = to.guest.run(move || TcpListener::bind(address).unwrap());
+        let near = self.guest.run(move || TcpStream::connect_timeout(&address, PATIENCE).unwrap());
+        (near, listener.accept().unwrap().0)
     }
 
     /// Starts the engine without a configuration.
     pub fn start(&mut self) {
-        let dir = self.dir.path().to_owned();
-        self.engine = Some(self.host.run(move || spawn_engine(&dir)));
+        self.engine = Some(self.host.spawn(engine(self.dir.path())));
         wait_until("the engine is there", || Client::connect(self.dir.path()).is_ok());
     }
 
     /// Kills the engine, like a crash.
     pub fn kill(&mut self) {
-        if let Some(mut engine) = self.engine.take() {
-            engine.kill().unwrap();
-            engine.wait().unwrap();
-        }
+        self.engine = None;
     }
 
     pub fn client(&self) -> Client {
@@ -100,12 +98,12 @@ impl Host {
     }
 
     pub fn pid(&self) -> u32 {
-        self.engine.as_ref().unwrap().id()
+        self.engine.as_ref().unwrap().0.id()
     }
 
     /// Waits until the engine has stopped by itself.
     pub fn wait(&mut self) -> std::process::ExitStatus {
-        self.engine.take().unwrap().wait().unwrap()
+        self.engine.take().unwrap().0.wait().unwrap()
     }
 
     pub fn status(&self) -> Status {
@@ -120,24 +118,15 @@ impl Host {
     }
 }
 
-impl Drop for Host {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
-/// Runs this program as an engine. The threads of its test harness do not block the signals that
+/// Returns this program as an engine. The threads of its test harness do not block the signals that
 /// stop the engine, unlike those of the real program, so they are blocked before it starts.
-fn spawn_engine(dir: &Path) -> Child {
+fn engine(dir: &Path) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command
-        .args(["--exact", "engine_process", "--ignored", "--nocapture"])
-        .env(RUN_DIR, dir)
-        .stdout(Stdio::null());
+    command.args(["--exact", "engine_process", "--ignored", "--nocapture"]).env(RUN_DIR, dir);
     let block = || Ok(SigSet::from_iter([Signal::SIGTERM]).thread_block()?);
     // SAFETY: between fork and exec it does nothing but one system call.
     unsafe { command.pre_exec(block) };
-    command.spawn().unwrap()
+    command
 }
 
 /// All nodes, and the switch.
@@ -151,9 +140,7 @@ impl World {
     /// Creates nodes 1 to `count`, each with a configured engine.
     pub fn new(count: u8, lanes: u16) -> Self {
         let mut world = Self::without_engines(count, lanes);
-        for host in &mut world.hosts {
-            host.start();
-        }
+        world.hosts.iter_mut().for_each(Host::start);
         world.configure();
         world
     }
@@ -191,7 +178,7 @@ impl World {
             identities: host.keys.iter().map(|it| self.peer(host.number, *it)).collect(),
             keepalive: None,
         };
-        let members = others().map(|host| (host.mac(), member(host.number))).collect();
+        let members = others().map(|host| (mac(host.number), member(host.number))).collect();
         Config {
             identities: of(own).keys.iter().map(identity).collect(),
             nodes: others().map(|host| (host.number.into(), node(host))).collect(),
@@ -220,7 +207,7 @@ fn host(number: u8, switch: &Space) -> Host {
     host.sh("ip link add br0 type bridge mcast_snooping 0
          sysctl -qw net.ipv6.conf.br0.disable_ipv6=1
          ip link set br0 up");
-    host.sh(&format!("ip link add v0 type veth peer name eth0 netns {}", name(&guest)));
+    host.sh(&format!("ip link add v0 type veth peer name eth0 netns {}", guest.path));
     host.sh("ip link set v0 master br0 addrgenmode none up");
     guest.sh(&format!(
         "sysctl -qw net.ipv6.conf.eth0.accept_dad=0
@@ -236,18 +223,26 @@ fn host(number: u8, switch: &Space) -> Host {
 }
 
 fn plug(space: &Space, number: u8, switch: &Space) {
-    switch.sh(&format!("ip link add p{number} type veth peer name u0 netns {}", name(space)));
+    switch.sh(&format!("ip link add p{number} type veth peer name u0 netns {}", space.path));
     switch.sh(&format!("ip link set p{number} master br0 up"));
     space.sh(&format!("ip address add 10.99.0.{number}/24 dev u0; ip link set u0 up"));
 }
 
-/// Returns a thread ID, which `ip` accepts in place of a namespace.
-fn name(space: &Space) -> String {
-    space.path.split('/').nth(4).unwrap().to_owned()
-}
-
 pub fn key(number: u8, generation: u8) -> Key {
     Key([number * 16 + generation + 1; 32])
+}
+
+/// Returns the state of a peer of the first node that has this private key.
+pub fn tunn(secret: Key, index: u32) -> Tunn {
+    Tunn::new(secret.0.into(), key(1, 0).public().0.into(), None, None, index, None)
+}
+
+/// Starts a handshake, whether or not there is a session.
+pub fn initiation(tunn: &mut Tunn) -> Vec<u8> {
+    match tunn.format_handshake_initiation(&mut [0; 256], true) {
+        TunnResult::WriteToNetwork(message) => message.to_vec(),
+        other => panic!("{other:?}"),
+    }
 }
 
 pub fn tunnel(number: u8, generation: u8) -> [u8; 4] {
@@ -263,23 +258,11 @@ pub fn member(number: u8) -> Member {
     Member { node: number.into(), addresses: vec![[10, 0, 0, number].into(), v6] }
 }
 
-pub fn wait_until(what: &str, mut is: impl FnMut() -> bool) {
-    let end = Instant::now() + PATIENCE;
-    while !is() {
-        assert!(Instant::now() < end, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
 /// Pseudorandom bytes that are the same in each run.
-pub struct Stream(u64);
+struct Stream(u64);
 
 impl Stream {
-    pub fn new(seed: u64) -> Self {
-        Self(seed | 1)
-    }
-
-    pub fn fill(&mut self, buffer: &mut [u8]) {
+    fn fill(&mut self, buffer: &mut [u8]) {
         for bytes in buffer.chunks_mut(8) {
             self.0 ^= self.0 << 13;
             self.0 ^= self.0 >> 7;
@@ -294,7 +277,7 @@ const PIECE: usize = 65_536;
 
 /// Sends `length` bytes of a stream, or fewer if `more` returns false.
 pub fn send_stream(mut to: TcpStream, seed: u64, mut more: impl FnMut(usize) -> bool) {
-    let (mut stream, mut piece, mut sent) = (Stream::new(seed), vec![0; PIECE], 0);
+    let (mut stream, mut piece, mut sent) = (Stream(seed | 1), vec![0; PIECE], 0);
     while more(sent) {
         stream.fill(&mut piece);
         to.write_all(&piece).unwrap();
@@ -305,7 +288,7 @@ pub fn send_stream(mut to: TcpStream, seed: u64, mut more: impl FnMut(usize) -> 
 /// Reads a stream to its end, compares every byte, and returns how many there were.
 pub fn check_stream(mut from: TcpStream, seed: u64) -> usize {
     from.set_read_timeout(Some(PATIENCE)).unwrap();
-    let (mut stream, mut piece, mut wanted) = (Stream::new(seed), vec![0; PIECE], vec![0; PIECE]);
+    let (mut stream, mut piece, mut wanted) = (Stream(seed | 1), vec![0; PIECE], vec![0; PIECE]);
     let mut total = 0;
     loop {
         match from.read_exact(&mut piece) {
@@ -317,4 +300,15 @@ pub fn check_stream(mut from: TcpStream, seed: u64) -> usize {
         assert!(piece == wanted, "other bytes than were sent, after {total}");
         total += PIECE;
     }
+}
+
+/// Sends a stream from one container to another, and compares it there.
+pub fn flow(from: &Host, to: &Host, address: &str, port: u16, bytes: usize) -> JoinHandle<()> {
+    let seed = u64::from(port) * 7919;
+    let (stream, accepted) = from.connect(to, &format!("{address}:{port}"));
+    let sender = thread::spawn(move || send_stream(stream, seed, |sent| sent < bytes));
+    thread::spawn(move || {
+        assert_eq!(check_stream(accepted, seed), bytes);
+        sender.join().unwrap();
+    })
 }

@@ -10,9 +10,7 @@ use crate::lab::{TAP, VNI, World, check_stream, send_stream, wait_until};
 fn flows_survive_a_killed_engine() {
     let mut world = World::new(2, 1);
     let [a, b] = &world.hosts[..] else { unreachable!() };
-    let listener = b.guest.listen("10.0.0.2:5001");
-    let stream = a.guest.connect("10.0.0.2:5001");
-    let (accepted, _) = listener.accept().unwrap();
+    let (stream, accepted) = a.connect(b, "10.0.0.2:5001");
     const BYTES: usize = 8 << 20;
     let (half, reached) = std::sync::mpsc::channel();
     let (go, gone) = std::sync::mpsc::channel::<()>();
@@ -103,9 +101,7 @@ fn invalid_configuration_changes_nothing() {
 fn missing_device_is_opened_later() {
     let mut world = World::without_engines(2, 2);
     world.hosts[0].host.sh(&format!("ip link delete {TAP}"));
-    for host in &mut world.hosts {
-        host.start();
-    }
+    world.hosts.iter_mut().for_each(|host| host.start());
     world.configure();
     let [a, b] = &world.hosts[..] else { unreachable!() };
     wait_until("the status says so", || a.status().devices.contains_key(&VNI));

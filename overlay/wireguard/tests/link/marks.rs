@@ -1,7 +1,7 @@
 //! Routers may mark packets instead of dropping them, and the containers see the marks: explicit
 //! congestion notification (RFC 3168) through the tunnel (RFC 6040).
 
-use std::{io::IoSliceMut, net::UdpSocket, os::fd::AsRawFd, thread};
+use std::{io::IoSliceMut, net::UdpSocket, os::fd::AsRawFd};
 
 use nix::{
     cmsg_space,
@@ -12,7 +12,7 @@ use nix::{
 };
 use weft_wireguard::Reason;
 
-use crate::lab::{Host, World, check_stream, send_stream, wait_until};
+use crate::lab::{Host, World, flow};
 
 /// ECN marks: not supported by the flow; supported; a router was congested.
 const NONE: u8 = 0;
@@ -37,7 +37,7 @@ fn world(underlay: &str) -> World {
         host.client().set(config).unwrap();
     }
     let [a, b] = &world.hosts[..] else { unreachable!() };
-    wait_until("they have met", || a.guest.pings(&b.inner()) && b.guest.pings(&a.inner()));
+    a.meet(b);
     world
 }
 
@@ -130,12 +130,7 @@ fn tcp_flows_see_congestion_and_arrive_complete() {
             host.host.sh(&format!("ip link set u0 mtu {mtu}"));
         }
         congest(b, "ip ecn ect0 ip ecn set ce");
-        let listener = b.guest.listen("10.0.0.2:5001");
-        let stream = a.guest.connect("10.0.0.2:5001");
-        let (accepted, _) = listener.accept().unwrap();
-        let sender = thread::spawn(move || send_stream(stream, 1, |sent| sent < FLOW));
-        assert_eq!(check_stream(accepted, 1), FLOW);
-        sender.join().unwrap();
+        flow(a, b, &b.inner(), 5001, FLOW).join().unwrap();
         assert!(congested(b) > 0, "no packet was marked; MTU {mtu}");
     }
 }

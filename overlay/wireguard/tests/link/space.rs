@@ -3,11 +3,15 @@
 //! Each namespace is held by a thread of the test. When the test ends, for whatever reason, the
 //! threads end too and the kernel removes everything in them. Nothing leaves the machine.
 
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
+
+/// Longest wait for an event, on a busy machine.
+pub const PATIENCE: Duration = Duration::from_secs(30);
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -27,12 +31,8 @@ impl Space {
             // Mounts are private to the thread, and removed with it.
             let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
             mount(None::<&str>, "/", None::<&str>, private, None::<&str>).unwrap();
-            tell.send(format!(
-                "/proc/{}/task/{}/ns/net",
-                std::process::id(),
-                nix::unistd::gettid()
-            ))
-            .unwrap();
+            let (process, thread) = (std::process::id(), nix::unistd::gettid());
+            tell.send(format!("/proc/{process}/task/{thread}/ns/net")).unwrap();
             receiver.into_iter().for_each(|job| job());
         });
         let path = told.recv().unwrap();
@@ -46,6 +46,11 @@ impl Space {
         let job: Job = Box::new(move || drop(tell.send(work())));
         self.jobs.as_ref().unwrap().send(job).unwrap();
         told.recv().expect("the job panicked")
+    }
+
+    /// Starts a program in the namespace, and discards its standard output.
+    pub fn spawn(&self, mut command: Command) -> Process {
+        self.run(move || Process(command.stdout(Stdio::null()).spawn().unwrap()))
     }
 
     /// Runs a shell command in the namespace; returns its output if it succeeds.
@@ -77,5 +82,23 @@ impl Drop for Space {
     fn drop(&mut self) {
         self.jobs = None;
         let _ = self.thread.take().map(std::thread::JoinHandle::join);
+    }
+}
+
+/// A program that is killed when this value is dropped.
+pub struct Process(pub Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let killed = self.0.kill().and_then(|()| self.0.wait());
+        assert!(killed.is_ok() || std::thread::panicking(), "{killed:?}");
+    }
+}
+
+pub fn wait_until(what: &str, mut is: impl FnMut() -> bool) {
+    let end = Instant::now() + PATIENCE;
+    while !is() {
+        assert!(Instant::now() < end, "timed out waiting until {what}");
+        std::thread::sleep(Duration::from_millis(10));
     }
 }

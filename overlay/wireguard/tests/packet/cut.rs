@@ -6,7 +6,7 @@ use weft_wireguard::packet::{
 };
 
 use crate::model::{
-    ACK, Checksum, Flow, Load, Network, Piece, Transport, bytes, cases, flow, load, plain_flow,
+    ACK, Checksum, Flow, Load, Network, Transport, bytes, cases, flow, load, plain_flow,
 };
 use crate::tunnel::{outer, unpacked};
 
@@ -26,17 +26,6 @@ pub fn cut(header: VnetHeader, frame: &[u8]) -> Vec<Vec<u8>> {
     frames.reverse();
     assert_eq!(segments.write(segments.count(), &outer(), &mut [0; 70_000]), None);
     frames
-}
-
-/// Returns one packet of this flow, with a complete or a partial checksum.
-fn one(flow: &Flow, payload: &[u8], checksum: Checksum) -> Vec<u8> {
-    flow.frame(&Piece {
-        identification: flow.identification(),
-        sequence: flow.sequence(),
-        flags: flow.flags(),
-        payload,
-        checksum,
-    })
 }
 
 proptest! {
@@ -59,13 +48,9 @@ proptest! {
     fn verified_checksum_is_accepted(flow in flow(), load in load()) {
         let payload = load.payload(&flow);
         let (header, _) = flow.large(&payload, load.size);
-        let frame = one(&flow, &payload, Checksum::Right);
+        let frame = flow.one( &payload, Checksum::Right);
         let verified = VnetHeader { partial: None, verified: true, ..header };
-        let bare = match &flow.network {
-            Network::V6 { extensions, .. } => extensions.is_empty(),
-            Network::V4 { options, .. } => options.is_empty(),
-        };
-        if bare {
+        if flow.network.is_bare() {
             prop_assert_eq!(cut(verified, &frame), flow.packets(&payload, load.size));
         } else {
             prop_assert_eq!(Segments::new(verified, &frame).err(), Some(BadFrame::Offload));
@@ -84,8 +69,8 @@ proptest! {
         let payload = bytes(length, seed);
         let (header, _) = flow.large(&payload, 1);
         let header = VnetHeader { gso: None, ..header };
-        let wanted = one(&flow, &payload, Checksum::Right);
-        let mut got = cut(header, &one(&flow, &payload, Checksum::Partial)).remove(0);
+        let wanted = flow.one( &payload, Checksum::Right);
+        let mut got = cut(header, &flow.one( &payload, Checksum::Partial)).remove(0);
         // A checksum of zero is written as its complement for TCP too, as the kernel does.
         let field = usize::from(header.partial.unwrap().start + header.partial.unwrap().offset);
         if wanted[field..field + 2] == [0, 0] && got[field..field + 2] == [0xff, 0xff] {
@@ -98,7 +83,7 @@ proptest! {
     #[test]
     fn frames_without_offloading_are_unchanged(flow in flow(), length in 0usize..3_000, seed: u64) {
         for checksum in [Checksum::Right, Checksum::Wrong] {
-            let frame = one(&flow, &bytes(length, seed), checksum);
+            let frame = flow.one( &bytes(length, seed), checksum);
             prop_assert_eq!(cut(VnetHeader::default(), &frame), vec![frame]);
         }
     }
@@ -156,10 +141,10 @@ fn wrong_transport_headers_are_rejected() {
         // and past the end.
         (Transport::Udp, 38, [0, 107]),
         (Transport::Udp, 38, [0, 109]),
-        (tcp(vec![]), 46, [0x4f, ACK]),
-        (tcp(vec![1; 40]), 46, [0xf0, ACK]),
+        (Transport::tcp(1, ACK, vec![]), 46, [0x4f, ACK]),
+        (Transport::tcp(1, ACK, vec![1; 40]), 46, [0xf0, ACK]),
     ] {
-        let flow = v4_flow(transport);
+        let flow = Flow::new(Network::v4(true), transport);
         let length = if flow.protocol() == 17 { 100 } else { 0 };
         let (header, mut frame) = flow.large(&vec![7; length], 10);
         assert!(Segments::new(header, &frame).is_ok());
@@ -173,44 +158,13 @@ fn wrong_transport_headers_are_rejected() {
     }
 }
 
-fn tcp(options: Vec<u8>) -> Transport {
-    Transport::Tcp {
-        sequence: 1,
-        acknowledgment: 2,
-        reserved: 0,
-        flags: ACK,
-        window: 3,
-        urgent: 0,
-        options,
-    }
-}
-
-fn v4_flow(transport: Transport) -> Flow {
-    Flow {
-        destination_mac: [2; 6],
-        source_mac: [4; 6],
-        tags: vec![],
-        network: Network::V4 {
-            source: [10, 0, 0, 2],
-            destination: [10, 0, 0, 3],
-            identification: 0,
-            dont_fragment: true,
-            options: vec![],
-        },
-        class: 0,
-        life: 64,
-        source_port: 40_000,
-        destination_port: 80,
-        transport,
-    }
-}
-
 #[test]
 fn flows_use_different_ports() {
     let mut ports = std::collections::BTreeSet::new();
     for port in 0..1_000 {
-        let flow = Flow { source_port: 32_768 + port, ..v4_flow(Transport::Udp) };
-        ports.insert(flow_hash(&one(&flow, b"data", Checksum::Right)) % 16_384);
+        let flow =
+            Flow { source_port: 32_768 + port, ..Flow::new(Network::v4(true), Transport::Udp) };
+        ports.insert(flow_hash(&flow.one(b"data", Checksum::Right)) % 16_384);
     }
     // With a thousand flows and 16,384 ports, about thirty collisions are expected.
     assert!(ports.len() > 900, "{} ports for 1,000 flows", ports.len());
@@ -250,30 +204,8 @@ fn oversized_frames_are_rejected() {
 /// One byte each: the largest number of packets that a frame can be split into.
 #[test]
 fn frame_is_cut_into_segments_of_one_byte() {
-    let flow = Flow {
-        destination_mac: [2; 6],
-        source_mac: [4; 6],
-        tags: vec![7],
-        network: Network::V6 {
-            source: [0xfd; 16],
-            destination: [0xfe; 16],
-            label: 5,
-            extensions: vec![],
-        },
-        class: 1,
-        life: 1,
-        source_port: 1,
-        destination_port: 2,
-        transport: Transport::Tcp {
-            sequence: u32::MAX - 100,
-            acknowledgment: 3,
-            reserved: 0,
-            flags: ACK | 0x8f,
-            window: 9,
-            urgent: 0,
-            options: vec![1; 40],
-        },
-    };
+    let tcp = Transport::tcp(u32::MAX - 100, ACK | 0x8f, vec![1; 40]);
+    let flow = Flow { tags: vec![7], class: 1, life: 1, ..Flow::new(Network::v6(5), tcp) };
     let load = Load { length: 65_000, size: 1, seed: 3 };
     let payload = load.payload(&flow);
     let (header, frame) = flow.large(&payload, 1);

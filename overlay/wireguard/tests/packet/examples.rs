@@ -104,17 +104,7 @@ struct Pair {
 
 impl Pair {
     fn new(network: Network, transport: Transport) -> Self {
-        let flow = Flow {
-            destination_mac: [2, 0, 0, 0, 0, 2],
-            source_mac: [2, 0, 0, 0, 0, 1],
-            tags: vec![],
-            network,
-            class: 2,
-            life: 64,
-            source_port: 40_000,
-            destination_port: 80,
-            transport,
-        };
+        let flow = Flow::new(network, transport);
         Self {
             flows: [flow.clone(), flow],
             identifications: [7, 8],
@@ -127,17 +117,7 @@ impl Pair {
     }
 
     fn tcp() -> Self {
-        let options = hex("0101080a0000000100000002");
-        let transport = Transport::Tcp {
-            sequence: 0,
-            acknowledgment: 5,
-            reserved: 0,
-            flags: 0,
-            window: 500,
-            urgent: 0,
-            options,
-        };
-        Self::new(v4(true), transport)
+        Self::new(Network::v4(true), Transport::tcp(0, ACK, hex("0101080a0000000100000002")))
     }
 
     fn udp(network: Network) -> Self {
@@ -161,22 +141,9 @@ impl Pair {
     }
 }
 
-fn v4(dont_fragment: bool) -> Network {
-    Network::V4 {
-        source: [10, 0, 0, 1],
-        destination: [10, 0, 0, 2],
-        identification: 0,
-        dont_fragment,
-        options: vec![],
-    }
-}
-
-fn v6(label: u32) -> Network {
-    Network::V6 { source: [0xfd; 16], destination: [0xfe; 16], label, extensions: vec![] }
-}
-
-/// Returns the number of frames after merging two.
-fn written(pair: &Pair) -> usize {
+/// Returns the number of frames after merging two, which `change` has modified.
+fn written(mut pair: Pair, change: Change) -> usize {
+    change(&mut pair);
     let frames = pair.frames();
     let written = merged(&mut Coalescer::default(), &frames);
     if written.len() == 2 {
@@ -204,12 +171,10 @@ fn packets_that_are_merged() {
         }),
     ];
     for (name, change) in tcp {
-        let mut pair = Pair::tcp();
-        change(&mut pair);
-        assert_eq!(written(&pair), 1, "{name}");
+        assert_eq!(written(Pair::tcp(), change), 1, "{name}");
     }
-    assert_eq!(written(&Pair::udp(v4(false))), 1, "UDP");
-    assert_eq!(written(&Pair::udp(v6(3))), 1, "UDP over IPv6");
+    assert_eq!(written(Pair::udp(Network::v4(false)), |_| {}), 1, "UDP");
+    assert_eq!(written(Pair::udp(Network::v6(3)), |_| {}), 1, "UDP over IPv6");
 }
 
 #[test]
@@ -250,10 +215,10 @@ fn packets_that_are_not_merged() {
         ("another port", |pair| pair.flows[1].source_port += 1),
         ("another MAC", |pair| pair.flows[1].source_mac[5] += 1),
         ("an identification left out", |pair| pair.identifications[1] = 9),
-        ("one of them may be fragmented", |pair| pair.flows[1].network = v4(false)),
+        ("one of them may be fragmented", |pair| pair.flows[1].network = Network::v4(false)),
         ("one identification, fragmentation allowed", |pair| {
             pair.identifications = [7; 2];
-            pair.flows.iter_mut().for_each(|flow| flow.network = v4(false));
+            pair.flows.iter_mut().for_each(|flow| flow.network = Network::v4(false));
         }),
         ("the first is wrong", |pair| pair.checksums[0] = Checksum::Wrong),
         ("the second is wrong", |pair| pair.checksums[1] = Checksum::Wrong),
@@ -264,9 +229,7 @@ fn packets_that_are_not_merged() {
         }),
     ];
     for (name, change) in tcp {
-        let mut pair = Pair::tcp();
-        change(&mut pair);
-        assert_eq!(written(&pair), 2, "{name}");
+        assert_eq!(written(Pair::tcp(), change), 2, "{name}");
     }
     let udp: [(&str, Change); 8] = [
         ("a longer one", |pair| pair.lengths[1] = 101),
@@ -278,16 +241,13 @@ fn packets_that_are_not_merged() {
         ("the second is wrong", |pair| pair.checksums[1] = Checksum::Wrong),
         ("the first IP header is wrong", |pair| pair.mangle = |frames| frames[0][24] ^= 1),
         ("the second IP header is wrong", |pair| pair.mangle = |frames| frames[1][24] ^= 1),
-        ("IPv6", |pair| pair.flows[1].network = v6(0)),
+        ("IPv6", |pair| pair.flows[1].network = Network::v6(0)),
     ];
     for (name, change) in udp {
-        let mut pair = Pair::udp(v4(true));
-        change(&mut pair);
-        assert_eq!(written(&pair), 2, "UDP: {name}");
+        assert_eq!(written(Pair::udp(Network::v4(true)), change), 2, "UDP: {name}");
     }
-    let mut labels = Pair::udp(v6(1));
-    labels.flows[1].network = v6(2);
-    assert_eq!(written(&labels), 2, "another flow label");
+    let relabel: Change = |pair| pair.flows[1].network = Network::v6(2);
+    assert_eq!(written(Pair::udp(Network::v6(1)), relabel), 2, "another flow label");
 }
 
 /// A shorter packet ends a merged frame, even if the next one has the size of the first.
@@ -305,7 +265,7 @@ fn nothing_is_merged_after_a_short_packet() {
 /// A datagram without checksum is not changed, even if its checksum would have been zero.
 #[test]
 fn datagram_without_checksum_is_not_merged() {
-    let mut pair = Pair::udp(v4(true));
+    let mut pair = Pair::udp(Network::v4(true));
     pair.lengths = [2; 2];
     pair.mangle = |frames| {
         for frame in frames {
@@ -317,13 +277,13 @@ fn datagram_without_checksum_is_not_merged() {
             frame[40..42].fill(0);
         }
     };
-    assert_eq!(written(&pair), 2);
+    assert_eq!(written(pair, |_| {}), 2);
 }
 
 /// A fragment may belong to any flow, so nothing is merged across it.
 #[test]
 fn nothing_is_merged_across_a_fragment() {
-    let mut pair = Pair::udp(v4(true));
+    let mut pair = Pair::udp(Network::v4(true));
     pair.identifications = [7; 2];
     let [first, second] = pair.frames();
     let mut fragment = first.clone();
@@ -344,15 +304,12 @@ fn counts(flow: &Flow, packets: usize, size: usize) -> Vec<usize> {
 
 #[test]
 fn merged_frames_are_limited() {
-    let mut flow = Pair::tcp().flows[0].clone();
-    if let Transport::Tcp { flags, .. } = &mut flow.transport {
-        *flags = ACK;
-    }
+    let [flow, _] = Pair::tcp().flows;
     // 14 + 20 + 32 bytes of headers: 65,469 are left.
     assert_eq!(counts(&flow, 48, 1_395), [46, 2]);
     assert_eq!(counts(&flow, 94, 1_393), [46, 46, 2]);
     assert_eq!(counts(&flow, 7, 10_911), [6, 1]);
     assert_eq!(counts(&flow, 7, 10_912), [5, 2]);
     assert_eq!(counts(&flow, 1_100, 1), [1_023, 77], "pieces of one write");
-    assert_eq!(counts(&Pair::udp(v4(true)).flows[0], 100, 10), [64, 36], "datagrams");
+    assert_eq!(counts(&Pair::udp(Network::v4(true)).flows[0], 100, 10), [64, 36], "datagrams");
 }

@@ -98,7 +98,53 @@ pub fn plain_sum(parts: &[&[u8]]) -> u16 {
     sum as u16
 }
 
+impl Network {
+    pub fn v4(dont_fragment: bool) -> Self {
+        let (source, destination) = ([10, 0, 0, 1], [10, 0, 0, 2]);
+        Self::V4 { source, destination, identification: 0, dont_fragment, options: vec![] }
+    }
+
+    pub fn v6(label: u32) -> Self {
+        Self::V6 { source: [0xfd; 16], destination: [0xfe; 16], label, extensions: vec![] }
+    }
+
+    /// Returns whether the header has neither options nor extensions.
+    pub fn is_bare(&self) -> bool {
+        match self {
+            Self::V4 { options, .. } => options.is_empty(),
+            Self::V6 { extensions, .. } => extensions.is_empty(),
+        }
+    }
+}
+
+impl Transport {
+    pub fn tcp(sequence: u32, flags: u8, options: Vec<u8>) -> Self {
+        let (acknowledgment, window) = (5, 500);
+        Self::Tcp { sequence, acknowledgment, reserved: 0, flags, window, urgent: 0, options }
+    }
+}
+
 impl Flow {
+    pub fn new(network: Network, transport: Transport) -> Self {
+        Self {
+            destination_mac: [2, 0, 0, 0, 0, 2],
+            source_mac: [2, 0, 0, 0, 0, 1],
+            tags: vec![],
+            network,
+            class: 2,
+            life: 64,
+            source_port: 40_000,
+            destination_port: 80,
+            transport,
+        }
+    }
+
+    /// Returns the payload as one packet.
+    pub fn one(&self, payload: &[u8], checksum: Checksum) -> Vec<u8> {
+        let (identification, sequence) = (self.identification(), self.sequence());
+        self.frame(&Piece { identification, sequence, flags: self.flags(), payload, checksum })
+    }
+
     pub fn protocol(&self) -> u8 {
         match self.transport {
             Transport::Tcp { .. } => 6,
@@ -108,15 +154,11 @@ impl Flow {
 
     /// Returns whether its packets can be merged.
     pub fn is_plain(&self) -> bool {
-        let bare = match &self.network {
-            Network::V4 { options, .. } => options.is_empty(),
-            Network::V6 { extensions, .. } => extensions.is_empty(),
-        };
         let usual = match &self.transport {
             Transport::Tcp { flags, .. } => flags & (SYN | URG | ACK) == ACK,
             Transport::Udp => true,
         };
-        self.tags.is_empty() && bare && usual
+        self.tags.is_empty() && self.network.is_bare() && usual
     }
 
     pub fn flags(&self) -> u8 {
@@ -128,14 +170,7 @@ impl Flow {
 
     /// Returns the payload as one frame, with its virtio-net header.
     pub fn large(&self, payload: &[u8], size: u16) -> (VnetHeader, Vec<u8>) {
-        let piece = Piece {
-            identification: self.identification(),
-            sequence: self.sequence(),
-            flags: self.flags(),
-            payload,
-            checksum: Checksum::Partial,
-        };
-        let frame = self.frame(&piece);
+        let frame = self.one(payload, Checksum::Partial);
         let (kind, offset) = match (&self.transport, &self.network) {
             (Transport::Tcp { .. }, Network::V4 { .. }) => (GsoKind::Tcp4, 16),
             (Transport::Tcp { .. }, Network::V6 { .. }) => (GsoKind::Tcp6, 16),
@@ -208,9 +243,7 @@ impl Flow {
     }
 
     fn link_bytes(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        bytes.extend(self.destination_mac);
-        bytes.extend(self.source_mac);
+        let mut bytes = [self.destination_mac, self.source_mac].concat();
         for (at, tag) in self.tags.iter().enumerate() {
             // The outer one of two tags is the provider's.
             let kind: u16 = if at + 1 < self.tags.len() { 0x88a8 } else { 0x8100 };
@@ -265,9 +298,7 @@ impl Flow {
     }
 
     fn transport_bytes(&self, piece: &Piece<'_>) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        bytes.extend(self.source_port.to_be_bytes());
-        bytes.extend(self.destination_port.to_be_bytes());
+        let mut bytes = [self.source_port, self.destination_port].map(u16::to_be_bytes).concat();
         let field = match &self.transport {
             Transport::Tcp { acknowledgment, reserved, window, urgent, options, .. } => {
                 bytes.extend(piece.sequence.to_be_bytes());
@@ -302,22 +333,16 @@ impl Flow {
     }
 
     fn pseudo_bytes(&self, length: usize) -> Vec<u8> {
-        let mut bytes = Vec::new();
+        let protocol = self.protocol();
         match &self.network {
             Network::V4 { source, destination, .. } => {
-                bytes.extend(source);
-                bytes.extend(destination);
-                bytes.extend([0, self.protocol()]);
-                bytes.extend((length as u16).to_be_bytes());
+                [&source[..], destination, &[0, protocol], &(length as u16).to_be_bytes()].concat()
             }
             Network::V6 { source, destination, .. } => {
-                bytes.extend(source);
-                bytes.extend(destination);
-                bytes.extend((length as u32).to_be_bytes());
-                bytes.extend([0, 0, 0, self.protocol()]);
+                let length = (length as u32).to_be_bytes();
+                [&source[..], destination, &length, &[0, 0, 0, protocol]].concat()
             }
         }
-        bytes
     }
 }
 
@@ -362,29 +387,23 @@ fn network() -> impl Strategy<Value = Network> {
         let some = (1..=most).prop_flat_map(|words| prop::collection::vec(any::<u8>(), words * 4));
         prop_oneof![4 => Just(vec![]), 1 => some]
     };
-    let v4 = (any::<[u8; 4]>(), any::<[u8; 4]>(), any::<u16>(), any::<bool>(), words(10)).prop_map(
-        |(source, destination, identification, dont_fragment, options)| Network::V4 {
-            source,
-            destination,
-            identification,
-            dont_fragment,
-            options,
-        },
-    );
+    let v4 = (any::<([u8; 4], [u8; 4], u16, bool)>(), words(10));
+    let v4 = v4.prop_map(|((source, destination, identification, dont_fragment), options)| {
+        Network::V4 { source, destination, identification, dont_fragment, options }
+    });
     let kind = prop_oneof![Just(0u8), Just(43), Just(60)];
     let extension = (kind, 0usize..4).prop_flat_map(|(kind, units)| {
         prop::collection::vec(any::<u8>(), 6 + units * 8)
             .prop_map(move |body| Extension(kind, body))
     });
     let extensions = prop_oneof![4 => Just(vec![]), 1 => prop::collection::vec(extension, 1..4)];
-    let v6 = (any::<[u8; 16]>(), any::<[u8; 16]>(), any::<u32>(), extensions).prop_map(
-        |(source, destination, label, extensions)| Network::V6 {
-            source,
-            destination,
-            label,
-            extensions,
-        },
-    );
+    let v6 = (any::<([u8; 16], [u8; 16], u32)>(), extensions);
+    let v6 = v6.prop_map(|((source, destination, label), extensions)| Network::V6 {
+        source,
+        destination,
+        label,
+        extensions,
+    });
     prop_oneof![v4, v6]
 }
 

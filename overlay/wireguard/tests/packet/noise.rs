@@ -6,7 +6,7 @@ use weft_wireguard::packet::{
 };
 
 use crate::model::{bytes, cases, flow, load};
-use crate::tunnel::outer;
+use crate::tunnel::{outer, packed};
 
 #[derive(Clone, Debug)]
 enum Spoil {
@@ -161,9 +161,7 @@ proptest! {
                 device_bytes[at % 12] = *byte;
             }
         }
-        for spoil in &spoils {
-            spoil.apply(&mut frame);
-        }
+        spoils.iter().for_each(|spoil| spoil.apply(&mut frame));
         read(&frame)?;
         cut(header, &frame)?;
         cut(VnetHeader { gso: None, ..header }, &frame)?;
@@ -183,9 +181,7 @@ proptest! {
         for (index, spoils) in spoils {
             let place = index.index(frames.len());
             let mut frame = frames[place].clone();
-            for spoil in &spoils {
-                spoil.apply(&mut frame);
-            }
+            spoils.iter().for_each(|spoil| spoil.apply(&mut frame));
             frames.insert(place, frame);
         }
         merge(&frames)?;
@@ -194,12 +190,8 @@ proptest! {
     #[test]
     fn corrupted_packets_cause_no_panic(flow in flow(), length in 0usize..300, spoils in spoils()) {
         let (_, frame) = flow.large(&bytes(length, 1), u16::MAX);
-        let segments = Segments::new(VnetHeader::default(), &frame).unwrap();
-        let mut packet = vec![0; segments.length(0)];
-        segments.write(0, &outer(), &mut packet).unwrap();
-        for spoil in &spoils {
-            spoil.apply(&mut packet);
-        }
+        let mut packet = packed(&frame);
+        spoils.iter().for_each(|spoil| spoil.apply(&mut packet));
         if let Ok(received) = receive(&packet) {
             prop_assert!(received.frame.end <= packet.len() && received.frame.len() >= 14);
             prop_assert!(received.vni < 1 << 24);

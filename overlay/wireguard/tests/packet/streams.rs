@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
+use proptest::sample::select;
 use weft_wireguard::packet::Coalescer;
 
 use crate::cut::cut;
@@ -44,39 +45,11 @@ enum Step {
 
 fn step() -> impl Strategy<Value = Step> {
     use Step::*;
-    let flags = prop_oneof![
-        Just(PSH),
-        Just(FIN),
-        Just(SYN),
-        Just(URG),
-        Just(CWR),
-        Just(ECE),
-        Just(CWR | PSH),
-        Just(0x04),
-    ];
-    let odd = prop_oneof![
-        Just(Short),
-        Just(Long),
-        flags.prop_map(Flags),
-        Just(Acknowledgment),
-        Just(Gap),
-        Just(Skip),
-        Just(SameIdentification),
-        Just(Again),
-        Just(Class),
-        Just(Life),
-        Just(Window),
-        Just(Options),
-        Just(DontFragment),
-        Just(Wrong),
-        Just(WrongHeader),
-        Just(NoChecksum),
-        Just(Padded),
-        Just(Fragment),
-        Just(Mac),
-        Just(Echo),
-    ];
-    prop_oneof![4 => Just(Data), 1 => odd]
+    let flags = select(vec![PSH, FIN, SYN, URG, CWR, ECE, CWR | PSH, 0x04]).prop_map(Flags);
+    let order = select(vec![Short, Long, Acknowledgment, Gap, Skip, SameIdentification, Again]);
+    let fields = select(vec![Class, Life, Window, Options, DontFragment, Mac]);
+    let damage = select(vec![Wrong, WrongHeader, NoChecksum, Padded, Fragment, Echo]);
+    prop_oneof![80 => Just(Data), 1 => flags, 7 => order, 6 => fields, 6 => damage]
 }
 
 /// A flow with its current state.

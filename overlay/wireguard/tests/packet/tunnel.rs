@@ -7,18 +7,17 @@ use weft_wireguard::packet::{
     CongestionLost, Ecn, NotVxlan, Outer, Received, Segments, VnetHeader, leave_tunnel, receive,
 };
 
-use crate::model::{Checksum, Flow, Network, Piece, bytes, cases, flow, plain_sum};
+use crate::model::{Checksum, Flow, Network, bytes, cases, flow, plain_sum};
 
 const SOURCE: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 2);
 const DESTINATION: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 5);
 const VNI: u32 = 0xab_cdef;
 
 /// Packs a frame that needs no offloading.
-fn packed(frame: &[u8]) -> Vec<u8> {
+pub fn packed(frame: &[u8]) -> Vec<u8> {
     let segments = Segments::new(VnetHeader::default(), frame).unwrap();
     let mut out = vec![0xee; segments.length(0)];
-    let outer = Outer::new(SOURCE, DESTINATION, VNI);
-    assert_eq!(segments.write(0, &outer, &mut out), Some(frame.len() + 36));
+    assert_eq!(segments.write(0, &outer(), &mut out), Some(frame.len() + 36));
     out
 }
 
@@ -165,13 +164,7 @@ proptest! {
     #[test]
     fn merged_marks_are_written(flow in flow(), outer in 0u8..4, seed: u64) {
         let payload = bytes(100, seed);
-        let piece = |flow: &Flow| flow.frame(&Piece {
-            identification: flow.identification(),
-            sequence: flow.sequence(),
-            flags: 0x10,
-            payload: &payload,
-            checksum: Checksum::Right,
-        });
+        let piece = |flow: &Flow| flow.one(&payload, Checksum::Right);
         let (outer, inner) = (Ecn::of_class(outer), Ecn::of_class(flow.class));
         let mut frame = piece(&flow);
         match inner.after(outer) {

@@ -4,7 +4,7 @@ use super::{LinuxKernel, Results, sandbox, sockets};
 use crate::kernel::codec::Message;
 use crate::kernel::route::{child, link};
 use crate::kernel::socket::Socket;
-use crate::kernel::state::{Link, LinkKind, Netns, Object, Op, Setting, Verb};
+use crate::kernel::state::{Link, LinkKind, Netns, Object, Op, Verb};
 use crate::kernel::{KernelError, sysctl, tap, wireguard};
 use crate::names;
 
@@ -158,7 +158,7 @@ fn make_tunnelled(
     };
     let invalid = || KernelError::InvalidOperation { op: name.to_owned() };
     let create = link::create_in(name, link, born).ok_or_else(invalid)?;
-    answered(route, create)?.map_err(|errno| match link.kind {
+    route.answer("rtnetlink", create)?.map_err(|errno| match link.kind {
         LinkKind::WireGuard => wireguard::refusal(errno),
         _ => KernelError::errno("creating a VXLAN device in the tunnel's namespace", errno),
     })?;
@@ -170,17 +170,17 @@ fn make_tunnelled(
 fn disable_ipv6(name: &str) -> Result<(), KernelError> {
     let path = format!("net/ipv6/conf/{name}/disable_ipv6");
     // A device has no such parameter without IPv6 in the kernel, or with too small an MTU.
-    if sysctl::read([&path]).is_empty() {
+    if sysctl::read(&path).is_none() {
         return Ok(());
     }
-    sysctl::write(&path, &Setting::Is("1".to_owned()))
+    sysctl::write(&path, "1")
 }
 
 /// Creates a persistent TAP device.
 fn make_tap(route: &mut Socket, name: &str, link: &Link) -> Result<(), KernelError> {
     let device = tap::make(name)?;
     let index = link::find(route, name)?;
-    let marked = answered(route, link::mark(index, &link.alias))?;
+    let marked = route.answer("rtnetlink", link::mark(index, &link.alias))?;
     marked.map_err(|errno| KernelError::errno("marking a TAP device", errno))?;
     device.keep()
 }
@@ -204,7 +204,7 @@ fn make_child(
     let parent = link::find(&mut host.route, parent)?;
     let create = link::creation(link::described(child::device(&born, link, parent), link, target));
     let refusal = |errno| child::refusal(link, errno);
-    answered(&mut host.route, create)?.map_err(refusal)?;
+    host.route.answer("rtnetlink", create)?.map_err(refusal)?;
     match netns {
         Netns::Host | Netns::Tunnel => Ok(()),
         Netns::Sandbox(_) => rename(&mut sockets(kernel, netns)?.route, &born, name, refusal),
@@ -219,18 +219,11 @@ fn rename(
     refusal: impl Fn(i32) -> KernelError,
 ) -> Result<(), KernelError> {
     let index = link::find(route, born)?;
-    let renamed = answered(route, link::rename(index, name))?;
+    let renamed = route.answer("rtnetlink", link::rename(index, name))?;
     if renamed.is_err() {
         // The error of the rename is more useful than that of the removal, which the next look
         // retries.
-        let _ = answered(route, link::delete(born))?;
+        let _ = route.answer("rtnetlink", link::delete(born))?;
     }
     renamed.map_err(refusal)
-}
-
-/// Sends one request, and returns the kernel's answer.
-fn answered(route: &mut Socket, request: Message) -> Result<Result<(), i32>, KernelError> {
-    let answers = route.request(vec![request]);
-    let answers = answers.map_err(|error| KernelError::io("rtnetlink", &error))?;
-    Ok(answers.into_iter().find(Result::is_err).unwrap_or(Ok(())))
 }

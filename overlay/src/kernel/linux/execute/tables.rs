@@ -1,7 +1,6 @@
 //! Operations of nftables, sent in transactions.
 
 use crate::kernel::KernelError;
-use crate::kernel::codec::Message;
 use crate::kernel::nft::{element, ruleset::Skeletons, transaction::send};
 use crate::kernel::socket::Socket;
 use crate::kernel::state::{Element, Object, Op, Verb};
@@ -23,40 +22,26 @@ pub(super) fn execute(
 
 fn commit(socket: &mut Socket, skeletons: &Skeletons, ops: &[&Op]) -> Result<(), KernelError> {
     let mut messages = Vec::new();
-    let mut rest = ops;
-    while let Some((first, after)) = rest.split_first() {
-        rest = match &first.object {
-            Object::Element(kind) => {
-                let same = |op: &&&Op| match &op.object {
-                    Object::Element(other) => other.set == kind.set && op.verb == first.verb,
-                    _ => false,
-                };
-                let count = rest.iter().take_while(same).count();
-                messages.extend(elements(first, &rest[..count]));
-                &rest[count..]
-            }
-            _ => {
-                let invalid = || KernelError::InvalidOperation { op: first.to_string() };
-                let changes = first.object.nft_changes(&first.verb, socket, skeletons)?;
-                messages.extend(changes.ok_or_else(invalid)?);
-                after
-            }
-        };
+    // Neighbouring elements of one set share their messages.
+    let is_alike = |a: &&Op, b: &&Op| {
+        a.verb == b.verb && element_of(a).zip(element_of(b)).is_some_and(|(a, b)| a.set == b.set)
+    };
+    for run in ops.chunk_by(is_alike) {
+        let first = run[0];
+        if let Some(Element { set, .. }) = element_of(first) {
+            let kind =
+                if first.verb == Verb::Remove { NFT_MSG_DELSETELEM } else { NFT_MSG_NEWSETELEM };
+            let list: Vec<&Element> = run.iter().copied().filter_map(element_of).collect();
+            messages.extend(element::change(kind, *set, &list));
+        } else {
+            let invalid = || KernelError::InvalidOperation { op: first.to_string() };
+            let changes = first.object.nft_changes(&first.verb, socket, skeletons)?;
+            messages.extend(changes.ok_or_else(invalid)?);
+        }
     }
     send(socket, messages)
 }
 
-fn elements(first: &Op, run: &[&Op]) -> Vec<Message> {
-    let kind = match first.verb {
-        Verb::Remove => NFT_MSG_DELSETELEM,
-        Verb::Add | Verb::AddPair { .. } | Verb::Change => NFT_MSG_NEWSETELEM,
-    };
-    let list: Vec<&Element> = run
-        .iter()
-        .filter_map(|op| match &op.object {
-            Object::Element(element) => Some(element),
-            _ => None,
-        })
-        .collect();
-    list.first().map_or_else(Vec::new, |element| element::change(kind, element.set, &list))
+fn element_of(op: &Op) -> Option<&Element> {
+    if let Object::Element(element) = &op.object { Some(element) } else { None }
 }

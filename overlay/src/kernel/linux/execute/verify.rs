@@ -24,8 +24,8 @@ pub(super) fn name_conflicts(kernel: &mut LinuxKernel, ops: &[Op], results: &mut
         else {
             continue;
         };
-        let (taken, port_taken) =
-            (matches!(*errno, libc::EEXIST | libc::EADDRINUSE), *errno == libc::EADDRINUSE);
+        let port_taken = *errno == libc::EADDRINUSE;
+        let taken = port_taken || *errno == libc::EEXIST;
         if op.netns != Netns::Host || op.verb == Verb::Remove || !taken {
             continue;
         }
@@ -68,24 +68,15 @@ fn conflict(name: &str, link: &Link, other: &RawLink, port_taken: bool) -> Optio
 pub(super) fn wait_for_carrier(kernel: &mut LinuxKernel, ops: &[Op], results: &Results) {
     let end = Instant::now() + CARRIER_PATIENCE;
     let mut bridges = BTreeSet::new();
-    for (op, _) in
-        ops.iter().zip(results).filter(|(op, result)| result.is_ok() && op.verb != Verb::Remove)
+    for (op, _) in ops.iter().zip(results).filter(|(op, it)| it.is_ok() && op.verb != Verb::Remove)
     {
-        match &op.object {
-            Object::Link(
-                name,
-                Link {
-                    kind: LinkKind::Inner { .. } | LinkKind::PointToPointLink, up: true, ..
-                },
-            ) => {
-                wait_for_one(kernel, &op.netns, name, end);
-            }
-            Object::Link(name, Link { kind: LinkKind::Veth, up: true, master, .. }) => {
-                wait_for_one(kernel, &op.netns, name, end);
-                bridges.extend(master);
-            }
-            _ => {}
+        let Object::Link(name, Link { kind, up: true, master, .. }) = &op.object else { continue };
+        match kind {
+            LinkKind::Inner { .. } | LinkKind::PointToPointLink => {}
+            LinkKind::Veth => bridges.extend(master),
+            _ => continue,
         }
+        wait_for_one(kernel, &op.netns, name, end);
     }
     // A bridge has a carrier once one of its ports has one.
     for bridge in bridges {
