@@ -18,4 +18,4 @@ pub use membership::{ProofError, prove_member, valid_roots};
 pub use own::{OwnError, sign_own};
 pub use rotation::{ExternalRoot, RotationError, next_root};
 pub use throttle::Throttle;
-pub use tokens::{Grant, JoinRefused, RefusalReason, check_token, join_token, new_secret};
+pub use tokens::{JoinRefused, RefusalReason, check_token, join_token, new_secret};

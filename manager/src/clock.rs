@@ -19,10 +19,8 @@ pub trait Clock: Send + Sync + 'static {
 pub struct SystemClock;
 
 impl Clock for SystemClock {
-    /// Returns the current time; a clock set before 1970 counts as 1970.
     fn now(&self) -> Time {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Time::default() + since
+        model_time(SystemTime::now())
     }
 }
 

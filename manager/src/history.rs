@@ -10,7 +10,7 @@ use std::{
 
 use tokio::sync::watch;
 use weft_model::{Network, Node, Service, State, Task, state::Pair};
-use weft_proto::convert::seen;
+use weft_proto::{convert::seen, v1::WatchKind};
 
 use crate::store::Store;
 
@@ -25,16 +25,9 @@ pub(crate) enum Object {
     Task(Arc<Task>),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Created,
-    Updated,
-    Removed,
-}
-
 #[derive(Clone, Debug)]
 pub(crate) struct Event {
-    pub(crate) kind: Kind,
+    pub(crate) kind: WatchKind,
     pub(crate) object: Object,
 }
 
@@ -68,13 +61,8 @@ pub(crate) enum Next {
 impl History {
     pub(crate) fn new(state: Arc<State>) -> Self {
         let revision = state.revision();
-        let first = Step {
-            revision,
-            until: revision,
-            events: Arc::new([]),
-            before: Arc::clone(&state),
-            after: state,
-        };
+        let (events, before) = (Arc::new([]), Arc::clone(&state));
+        let first = Step { revision, until: revision, events, before, after: state };
         Self { steps: RwLock::new(VecDeque::from([first])), newest: watch::channel(revision).0 }
     }
 
@@ -166,7 +154,7 @@ fn shown_otherwise(before: &State, after: &State) -> Vec<Event> {
         .filter(|(old, new)| seen::changes_tasks(old, new))
         .flat_map(|(_, node)| after.tasks_on(node.id))
         .filter(|task| !task.status.state.is_final() && before.task(task.id) == Some(*task))
-        .map(|task| Event { kind: Kind::Updated, object: Object::Task(Arc::clone(task)) })
+        .map(|task| Event { kind: WatchKind::Updated, object: Object::Task(Arc::clone(task)) })
         .collect()
 }
 
@@ -178,13 +166,13 @@ fn compare<T: PartialEq>(
     let mut note = |kind, it: &Arc<T>| events.push(Event { kind, object: object(Arc::clone(it)) });
     for pair in pairs {
         match (pair.old, pair.new) {
-            (None, Some(new)) => note(Kind::Created, new),
-            (Some(old), Some(new)) if old != new => note(Kind::Updated, new),
+            (None, Some(new)) => note(WatchKind::Created, new),
+            (Some(old), Some(new)) if old != new => note(WatchKind::Updated, new),
             _ => {}
         }
     }
     for gone in pairs.iter().filter(|pair| pair.new.is_none()).flat_map(Pair::any) {
-        note(Kind::Removed, gone);
+        note(WatchKind::Removed, gone);
     }
 }
 
@@ -251,7 +239,7 @@ mod tests {
         }
         let Next::Step(step) = history.after(5) else { panic!("a step") };
         assert_eq!(step.events.len(), 1);
-        assert_eq!(step.events[0].kind, Kind::Updated);
+        assert_eq!(step.events[0].kind, WatchKind::Updated);
         assert_eq!((step.before.revision(), step.after.revision()), (5, 9));
     }
 
@@ -273,9 +261,9 @@ mod tests {
         let (before, after) = (with_cluster(1), State::default());
         let kinds =
             |a: &State, b: &State| changes(a, b).iter().map(|event| event.kind).collect::<Vec<_>>();
-        assert_eq!(kinds(&after, &before), [Kind::Created]);
+        assert_eq!(kinds(&after, &before), [WatchKind::Created]);
         assert_eq!(kinds(&before, &before), []);
-        assert_eq!(kinds(&before, &relabelled(&before, 2)), [Kind::Updated]);
-        assert_eq!(kinds(&before, &after), [Kind::Removed]);
+        assert_eq!(kinds(&before, &relabelled(&before, 2)), [WatchKind::Updated]);
+        assert_eq!(kinds(&before, &after), [WatchKind::Removed]);
     }
 }

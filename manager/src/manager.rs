@@ -89,15 +89,19 @@ impl Manager {
         node: NewNode,
     ) -> Result<(), StartError> {
         cluster.spec.check().map_err(Rejected::from)?;
-        let store = &self.core.store;
-        store.initialize(address).await?;
-        let mut leadership = store.leadership();
-        leadership.wait_for(Leadership::is_leader).await.map_err(|_| StartError::Stopped)?;
-        let command = Command::CreateCluster { cluster: Box::new(cluster), node };
-        let now = self.core.clock.now();
-        let proposal = Proposal { request: None, now, commands: vec![command] };
-        let (_, outcome) = store.propose(proposal).await?;
-        outcome.into_result()?;
+        self.core.store.initialize(address).await?;
+        self.until_leader().await?;
+        self.write(vec![Command::CreateCluster { cluster: Box::new(cluster), node }]).await
+    }
+
+    async fn until_leader(&self) -> Result<(), StartError> {
+        let mut leadership = self.core.store.leadership();
+        leadership.wait_for(Leadership::is_leader).await.map(drop).map_err(|_| StartError::Stopped)
+    }
+
+    async fn write(&self, commands: Vec<Command>) -> Result<(), StartError> {
+        let proposal = Proposal { request: None, now: self.core.clock.now(), commands };
+        self.core.store.propose(proposal).await?.1.into_result()?;
         Ok(())
     }
 
@@ -140,17 +144,10 @@ impl Manager {
     }
 
     async fn demote_others(self, address: std::net::SocketAddr) -> Result<Self, StartError> {
-        let core = &self.core;
-        let mut leadership = core.store.leadership();
-        leadership.wait_for(Leadership::is_leader).await.map_err(|_| StartError::Stopped)?;
-        let state = core
-            .current()
-            .await
-            .map_err(|status| StartError::Alone(status.message().to_owned()))?;
-        let commands = recovery::single_manager_commands(&state, core.node, address);
-        let (now, request) = (core.clock.now(), None);
-        let (_, outcome) = core.store.propose(Proposal { request, now, commands }).await?;
-        outcome.into_result()?;
+        self.until_leader().await?;
+        let state =
+            self.current().await.map_err(|status| StartError::Alone(status.message().into()))?;
+        self.write(recovery::single_manager_commands(&state, self.node(), address)).await?;
         Ok(self)
     }
 

@@ -41,11 +41,8 @@ pub(crate) fn single_manager_commands(
         }
         if node.spec.role == Role::Manager {
             // Former managers are marked in the state.
-            commands.push(set(
-                node.id,
-                NodeState::Unknown,
-                "was a manager before the cluster was recovered",
-            ));
+            let message = "was a manager before the cluster was recovered";
+            commands.push(set(node.id, NodeState::Unknown, message));
             let spec = NodeSpec { role: Role::Worker, ..node.spec.clone() };
             demotions.push(Command::UpdateNode { id: node.id, expect: None, spec });
         }
@@ -113,17 +110,13 @@ mod tests {
         };
         let node = |number| new_node(number, Role::Manager);
         let founded = cluster(Default::default(), now);
-        let secret = founded.tokens.manager;
+        let (id, secret) = (node_id(3), founded.tokens.manager);
         apply(&|_| {
             vec![
                 Command::CreateCluster { cluster: Box::new(founded.clone()), node: node(1) },
                 Command::AddNode { node: node(2), secret },
                 Command::AddNode { node: node(3), secret },
-                Command::SetNodeState {
-                    id: node_id(3),
-                    state: NodeState::Down,
-                    message: "".into(),
-                },
+                Command::SetNodeState { id, state: NodeState::Down, message: String::new() },
             ]
         });
         apply(&|state| single_manager_commands(state, node_id(2), node(2).description.address));

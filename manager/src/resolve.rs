@@ -22,10 +22,6 @@ pub(crate) const NAME_SHOWN: usize = 64;
 /// Minimum length of an ID prefix that identifies a secret.
 const SECRET_PREFIX_MIN: usize = 4;
 
-struct Kind {
-    word: &'static str,
-}
-
 /// An object with its full ID and names.
 struct Candidate<'a, T> {
     id: String,
@@ -35,6 +31,12 @@ struct Candidate<'a, T> {
     object: &'a Arc<T>,
 }
 
+impl<'a, T> Candidate<'a, T> {
+    fn new(id: impl ToString, name: &str, object: &'a Arc<T>) -> Self {
+        Self { id: id.to_string(), names: vec![name.to_owned()], live: true, object }
+    }
+}
+
 /// Finds a network by name, ID or unique ID prefix.
 pub(crate) fn network(state: &State, text: &str) -> Result<Arc<Network>, Status> {
     // An ID comes before a name; both spare the copies of all names.
@@ -42,13 +44,8 @@ pub(crate) fn network(state: &State, text: &str) -> Result<Arc<Network>, Status>
     if let Some(found) = by_id.or_else(|| state.networks().find(|it| it.spec.name == text)) {
         return Ok(Arc::clone(found));
     }
-    let all = state.networks().map(|network| Candidate {
-        id: network.id.to_string(),
-        names: vec![network.spec.name.clone()],
-        live: true,
-        object: network,
-    });
-    find(&Kind { word: "network" }, text, all.collect())
+    let all = state.networks().map(|it| Candidate::new(it.id, &it.spec.name, it));
+    find("network", text, all.collect())
 }
 
 /// Finds a service by name, ID or unique ID prefix.
@@ -57,13 +54,8 @@ pub(crate) fn service(state: &State, text: &str) -> Result<Arc<Service>, Status>
     if let Some(found) = by_id.or_else(|| state.service_named(text)) {
         return Ok(Arc::clone(found));
     }
-    let all = state.services().map(|service| Candidate {
-        id: service.id.to_string(),
-        names: vec![service.spec.name.clone()],
-        live: true,
-        object: service,
-    });
-    find(&Kind { word: "service" }, text, all.collect())
+    let all = state.services().map(|it| Candidate::new(it.id, &it.spec.name, it));
+    find("service", text, all.collect())
 }
 
 /// Finds a secret or config by name, ID or unique ID prefix.
@@ -72,13 +64,9 @@ pub(crate) fn secret(state: &State, kind: SecretKind, text: &str) -> Result<Arc<
     let is_candidate = |secret: &&Arc<Secret>| {
         text.len() >= SECRET_PREFIX_MIN || secret.spec.name.eq_ignore_ascii_case(text)
     };
-    let all = state.secrets(kind).filter(is_candidate).map(|secret| Candidate {
-        id: secret.id.to_string(),
-        names: vec![secret.spec.name.clone()],
-        live: true,
-        object: secret,
-    });
-    find(&Kind { word: kind.word() }, text, all.collect())
+    let all =
+        state.secrets(kind).filter(is_candidate).map(|it| Candidate::new(it.id, &it.spec.name, it));
+    find(kind.word(), text, all.collect())
 }
 
 /// Finds a node by host name, ID or unique ID prefix; "self" means `asked`.
@@ -86,24 +74,14 @@ pub(crate) fn node(state: &State, text: &str, asked: Option<NodeId>) -> Result<A
     if let Some(own) = asked.filter(|_| text == "self").and_then(|own| state.node(own)) {
         return Ok(Arc::clone(own));
     }
-    let all = state.nodes().map(|node| Candidate {
-        id: node.id.to_string(),
-        names: vec![node.description.hostname.clone()],
-        live: true,
-        object: node,
-    });
-    find(&Kind { word: "node" }, text, all.collect())
+    let all = state.nodes().map(|it| Candidate::new(it.id, &it.description.hostname, it));
+    find("node", text, all.collect())
 }
 
 /// Finds a removed node that still holds resources.
 pub(crate) fn removed_node(state: &State, text: &str) -> Result<Arc<RemovedNode>, Status> {
-    let all = state.removed_nodes().map(|node| Candidate {
-        id: node.id.to_string(),
-        names: vec![node.hostname.clone()],
-        live: true,
-        object: node,
-    });
-    find(&Kind { word: "removed node" }, text, all.collect())
+    let all = state.removed_nodes().map(|it| Candidate::new(it.id, &it.hostname, it));
+    find("removed node", text, all.collect())
 }
 
 /// Finds a task by name (`web.1`), container name, ID or unique ID prefix, and then by the ID that
@@ -125,7 +103,7 @@ pub(crate) fn task(state: &State, text: &str) -> Result<Arc<Task>, Status> {
             live: task.is_live(),
             object: task,
         });
-        find(&Kind { word: "task" }, text, all.collect())
+        find("task", text, all.collect())
     };
     match by(|id| id) {
         Err(status) if status.code() == Code::NotFound => by(swarm_task_id),
@@ -133,7 +111,7 @@ pub(crate) fn task(state: &State, text: &str) -> Result<Arc<Task>, Status> {
     }
 }
 
-fn find<T>(kind: &Kind, text: &str, all: Vec<Candidate<'_, T>>) -> Result<Arc<T>, Status> {
+fn find<T>(kind: &str, text: &str, all: Vec<Candidate<'_, T>>) -> Result<Arc<T>, Status> {
     let by_id = all.iter().find(|candidate| candidate.id.eq_ignore_ascii_case(text));
     if let Some(found) = by_id {
         return Ok(Arc::clone(found.object));
@@ -152,14 +130,14 @@ fn find<T>(kind: &Kind, text: &str, all: Vec<Candidate<'_, T>>) -> Result<Arc<T>
         |candidate: &&Candidate<'_, T>| !lower.is_empty() && candidate.id.starts_with(&lower);
     let by_prefix: Vec<_> = all.iter().filter(begins).collect();
     only(kind, text, by_prefix)?.ok_or_else(|| {
-        let (kind, name) = (kind.word.to_owned(), shown(text));
+        let (kind, name) = (kind.to_owned(), shown(text));
         refused(&Rejected::NotFound { kind, name })
     })
 }
 
 /// Returns the only candidate, `None`, or an error that lists them.
 fn only<T>(
-    kind: &Kind,
+    kind: &str,
     text: &str,
     found: Vec<&Candidate<'_, T>>,
 ) -> Result<Option<Arc<T>>, Status> {
@@ -175,7 +153,7 @@ fn only<T>(
             if many.len() > CANDIDATES_SHOWN {
                 names += &format!(" and {} more", many.len() - CANDIDATES_SHOWN);
             }
-            let message = format!("{} {} is ambiguous: {names}", kind.word, shown(text));
+            let message = format!("{kind} {} is ambiguous: {names}", shown(text));
             Err(hinted(Code::InvalidArgument, message, Some("use more digits of the ID")))
         }
     }

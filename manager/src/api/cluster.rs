@@ -112,16 +112,14 @@ pub async fn token(
         let reason = "rotates the permanent token and cannot be combined with --ttl or --uses";
         return Err(invalid(&Invalid::new(Field::Rotate, "true", reason)));
     }
-    let state = manager.current().await?;
+    let mut state = manager.current().await?;
     if extra {
         return create_extra_token(manager, role, ttl, &request).await;
     }
     if request.rotate {
-        let secret = new_secret();
-        let choice = |_: &State, _: &mut dyn IdSource| Ok(Command::RotateToken { role, secret });
-        let (_, state) = manager.decide(named(&request)?, choice).await?;
-        // Return the stored secret: a repeated request does not rotate again.
-        return answer(manager, &state, permanent_token(&state, role)?, None);
+        let command = Command::RotateToken { role, secret: new_secret() };
+        // The stored secret is returned: a repeated request does not rotate again.
+        (_, state) = manager.decide(named(&request)?, |_, _| Ok(command.clone())).await?;
     }
     answer(manager, &state, permanent_token(&state, role)?, None)
 }
@@ -216,11 +214,9 @@ pub async fn client_certificate(
         client_role: role,
         former_root: false,
     };
-    let note = |_: &State, _: &mut dyn IdSource| {
-        Ok(Command::NoteClient { certificate: certificate.clone() })
-    };
-    let (serial, state) = manager.decide(write, note).await?;
-    if serial != certificate.serial {
+    let note = Command::NoteClient { certificate };
+    let (serial, state) = manager.decide(write, |_, _| Ok(note.clone())).await?;
+    if serial != issued.peer.serial {
         let first = state.client(&serial).ok_or_else(|| refused(&Rejected::OtherRequest))?;
         let life = (system_time(first.issued), system_time(first.expires));
         let again = authority.sign_again(&request.csr, &subject, &serial, life);

@@ -27,8 +27,8 @@ use weft_proto::{
 use crate::{
     api::{Answer, Api, caller_of, cluster, origin_of},
     ca::{
-        Grant, IssueError, JoinRefused, MAX_VALIDITY, RefusalReason, Subject, check_token,
-        csr::proven_key, prove_member, valid_roots,
+        IssueError, JoinRefused, MAX_VALIDITY, Subject, check_token, csr::proven_key, prove_member,
+        valid_roots,
     },
     clock::system_time,
     dispatcher::other_machines_at,
@@ -58,8 +58,7 @@ impl JoinService for Api {
         check_throttle(&manager, source)?;
         let request = request.into_inner();
         let token = parse_token(&request.token)?;
-        let response = admit_node(&manager, &token, request, source).await?;
-        Ok(Response::new(response))
+        admit_node(&manager, &token, request, source).await.map(Response::new)
     }
 
     async fn renew_certificate(
@@ -71,8 +70,7 @@ impl JoinService for Api {
         let id =
             id.ok_or_else(|| Status::permission_denied("only nodes can renew a node certificate"))?;
         let state = manager.current().await?;
-        let response = renew(&manager, &state, &id.to_string(), &request.get_ref().csr)?;
-        Ok(Response::new(response))
+        renew(&manager, &state, &id.to_string(), &request.get_ref().csr).map(Response::new)
     }
 
     async fn renew_expired_certificate(
@@ -83,8 +81,7 @@ impl JoinService for Api {
         let source = origin_of(&request)?.source;
         let state = manager.current().await?;
         let id = identify_expired(&manager, &state, request.get_ref(), source)?;
-        let response = renew(&manager, &state, &id, &request.get_ref().csr)?;
-        Ok(Response::new(response))
+        renew(&manager, &state, &id, &request.get_ref().csr).map(Response::new)
     }
 }
 
@@ -116,7 +113,7 @@ pub async fn check_newcomer(
         let _ = tokio::time::timeout(TOKEN_LAG, known).await;
         check_throttle(manager, Some(source))?;
     }
-    Ok(grant(manager, &manager.view(), &token, Some(source))?.role)
+    grant(manager, &manager.view(), &token, Some(source))
 }
 
 /// Returns the managers, for a node that joins.
@@ -156,8 +153,7 @@ fn identify_expired(
     source: Option<IpAddr>,
 ) -> Result<String, Status> {
     check_throttle(manager, source)?;
-    let missing = || Status::unavailable("the cluster is still being created");
-    let cluster = state.cluster().ok_or_else(missing)?;
+    let cluster = &*super::networks::cluster(state)?;
     if let Some(denied) = refuse_former_root(state, cluster, &request.certificate) {
         return Err(denied.into());
     }
@@ -195,11 +191,11 @@ async fn admit_node(
     let (id, state) = match earlier {
         Some(Ok(applied)) => (applied.id, state),
         Some(Err(_)) | None => {
-            let grant = grant(manager, &state, token, source)?;
+            let role = grant(manager, &state, token, source)?;
             // Check the key first: a request that cannot be signed must not add a node.
             proven_key(&request.csr)
                 .map_err(|error| cluster::not_signed(&IssueError::Csr(error)))?;
-            let node = new_node(manager, &state, &grant, &request)?;
+            let node = new_node(manager, &state, role, &request)?;
             let aside = other_machines_at(&state, &node.description);
             if !aside.is_empty() {
                 manager.core.write(aside).await?;
@@ -245,19 +241,19 @@ fn join_request_id(
         .ok_or_else(|| Status::internal("cannot derive a request ID from the digest"))
 }
 
-/// Returns what the token grants. A wrong secret counts against the source.
+/// Returns the role that the token grants. A wrong secret counts against the source.
 fn grant(
     manager: &Manager,
     state: &State,
     token: &JoinToken,
     source: Option<IpAddr>,
-) -> Result<Grant, Status> {
-    let missing = || Status::unavailable("the cluster is still being created");
-    let cluster = state.cluster().ok_or_else(missing)?;
+) -> Result<Role, Status> {
+    let cluster = &*super::networks::cluster(state)?;
     let now = manager.core.clock.now().max(state.now());
+    let pins_former_root = || cluster.former_roots.iter().any(|it| token.pins(&it.certificate));
     check_token(token, &cluster.root_certificate, &cluster.tokens, now).map_err(|error| match error
     {
-        JoinRefused::OtherCluster if pins_former_root(cluster, token) => {
+        JoinRefused::OtherCluster if pins_former_root() => {
             let hint = "get a new one on a manager: weft cluster join-token worker|manager";
             let message = "the join token is older than the root certificate, which was rotated";
             hinted(Code::Unauthenticated, message, Some(hint))
@@ -267,14 +263,12 @@ fn grant(
             hinted(Code::Unauthenticated, error.to_string(), Some(hint))
         }
         JoinRefused::Secret(reason) => {
-            log_wrong_token(manager, source, reason);
+            if count_failure(manager, source) {
+                warn!(?source, ?reason, "too many invalid join tokens; throttling this source");
+            }
             refused(&Rejected::Token)
         }
     })
-}
-
-fn pins_former_root(cluster: &Cluster, token: &JoinToken) -> bool {
-    cluster.former_roots.iter().any(|former| token.pins(&former.certificate))
 }
 
 /// Refuses a source that has sent too many wrong tokens, without checking the token.
@@ -289,12 +283,6 @@ fn check_throttle(manager: &Manager, source: Option<IpAddr>) -> Result<(), Statu
     })
 }
 
-fn log_wrong_token(manager: &Manager, source: Option<IpAddr>, reason: RefusalReason) {
-    if count_failure(manager, source) {
-        warn!(?source, ?reason, "too many invalid join tokens; throttling this source");
-    }
-}
-
 /// Counts a wrong secret or proof; returns true for the one that exhausts the burst.
 fn count_failure(manager: &Manager, source: Option<IpAddr>) -> bool {
     let mut throttle = manager.core.wrong_tokens.lock().expect("lock is not poisoned");
@@ -305,7 +293,7 @@ fn count_failure(manager: &Manager, source: Option<IpAddr>) -> bool {
 fn new_node(
     manager: &Manager,
     state: &State,
-    grant: &Grant,
+    role: Role,
     request: &IssueCertificateRequest,
 ) -> Result<NewNode, Status> {
     let missing = || Status::invalid_argument("the request has no node description");
@@ -314,11 +302,8 @@ fn new_node(
     let own = state.node(manager.node()).map(|node| node.description.address.ip());
     check_addresses(&description, own).map_err(|error| invalid(&error))?;
     let availability = availability_of(request.availability).map_err(|error| invalid(&error))?;
-    let spec = NodeSpec {
-        role: grant.role,
-        availability: availability.unwrap_or_default(),
-        labels: std::collections::BTreeMap::new(),
-    };
+    let spec =
+        NodeSpec { role, availability: availability.unwrap_or_default(), ..Default::default() };
     Ok(NewNode { id: NodeId::from_bytes([0; 32]), spec, description })
 }
 

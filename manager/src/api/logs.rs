@@ -130,22 +130,22 @@ async fn merge(
         };
         let is_settling = is_job && logs.is_empty() && !known.is_empty();
         tokio::select! {
-                   Some(result) = logs.next() => {
-        last_end = Instant::now();
-        errors.extend(result.err());
+            Some(result) = logs.next() => {
+                last_end = Instant::now();
+                errors.extend(result.err());
+            }
+            changed = changed, if is_followed => {
+                changed.map_err(|_| Status::unavailable("this manager is shutting down"))?;
+                next_search = Instant::now() + PACE;
+                let tasks = target.tasks(&manager.view());
+                let now = tasks.iter().map(|task| task.id).collect();
+                let new = tasks.into_iter().filter(|task| !known.contains(&task.id));
+                logs.extend(new.map(|task| read(task, None)));
+                known = now;
+                check_count(logs.len())?;
+            }
+            () = sleep_until(last_end + JOB_SETTLED), if is_settling => break,
         }
-                   changed = changed, if is_followed => {
-                       changed.map_err(|_| Status::unavailable("this manager is shutting down"))?;
-                       next_search = Instant::now() + PACE;
-                       let tasks = target.tasks(&manager.view());
-                       let now = tasks.iter().map(|task| task.id).collect();
-                       let new = tasks.into_iter().filter(|task| !known.contains(&task.id));
-                       logs.extend(new.map(|task| read(task, None)));
-                       known = now;
-                       check_count(logs.len())?;
-                   }
-                   () = sleep_until(last_end + JOB_SETTLED), if is_settling => break,
-               }
     }
     let Some(first) = errors.first() else { return Ok(()) };
     let words: Vec<_> = errors.iter().map(Status::message).collect();

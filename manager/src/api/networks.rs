@@ -6,7 +6,7 @@ mod local_names;
 use std::sync::Arc;
 
 use tonic::{Request, Response, Status};
-use weft_manager_controller::choose;
+use weft_manager_controller::{choose, ids::IdSource};
 use weft_model::{Command, NetworkId, Rejected, State, spec::Driver};
 use weft_proto::{
     convert::{
@@ -39,7 +39,7 @@ impl NetworkService for Api {
         let spec = spec_of(&spec.unwrap_or_default()).map_err(|error| invalid(&error))?;
         spec.check().map_err(|error| invalid(&error))?;
         refuse_local_names(&manager, &[&spec.name]).await?;
-        let (own, specs) = (crate::manager::Manager::clone(&manager), vec![spec.clone()]);
+        let (own, specs) = (manager.clone(), vec![spec.clone()]);
         let decide = move |allocated: Arc<Allocated>| {
             let (manager, name, spec) = (own.clone(), name.clone(), spec.clone());
             async move { manager.decide(name, |state, ids| create(state, &spec, ids, &allocated)).await }
@@ -76,7 +76,7 @@ impl NetworkService for Api {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
         let RemoveNetworkRequest { network, .. } = request.into_inner();
-        let choice = |state: &State, _: &mut dyn weft_manager_controller::ids::IdSource| {
+        let choice = |state: &State, _: &mut dyn IdSource| {
             Ok(Command::RemoveNetwork { id: resolve::network(state, &network)?.id })
         };
         let (network_id, _) = manager.decide(name, choice).await?;
@@ -103,7 +103,7 @@ impl NetworkService for Api {
 pub(super) fn create(
     state: &State,
     spec: &weft_model::spec::NetworkSpec,
-    ids: &mut dyn weft_manager_controller::ids::IdSource,
+    ids: &mut dyn IdSource,
     allocated: &Allocated,
 ) -> Result<Command, Status> {
     let id = NetworkId::from_bytes(ids.bytes());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tonic::{Code, Request, Response, Status};
-use weft_manager_controller::{forecast, keys, volumes::notices};
+use weft_manager_controller::{forecast, ids::IdSource, keys, volumes::notices};
 use weft_model::{
     Command, Node, NodeId, Rejected, Rotation, State,
     command::Force,
@@ -68,7 +68,7 @@ impl NodeService for Api {
         {
             votes::wait_for_successors(&manager, &node).await;
         }
-        let choice = |state: &State, _: &mut dyn weft_manager_controller::ids::IdSource| {
+        let choice = |state: &State, _: &mut dyn IdSource| {
             let node = resolve::node(state, &request.node, asked)?;
             let expect = (request.version != 0).then_some(request.version);
             let spec = changes::node(&node.spec, &request).map_err(|error| invalid(&error))?;
@@ -103,7 +103,7 @@ impl NodeService for Api {
         if force == Force::Yes {
             demote_absent(&manager, &node, asked).await?;
         }
-        let choice = |state: &State, _: &mut dyn weft_manager_controller::ids::IdSource| {
+        let choice = |state: &State, _: &mut dyn IdSource| {
             let id = match resolve::node(state, &node, asked) {
                 Ok(found) => found.id,
                 // A node that was already removed may still hold addresses.
@@ -126,7 +126,7 @@ impl NodeService for Api {
         let asked = origin_of(&request)?.asked;
         let name = named(request.get_ref())?;
         let RotateKeyRequest { node, .. } = request.into_inner();
-        let choice = |state: &State, _: &mut dyn weft_manager_controller::ids::IdSource| {
+        let choice = |state: &State, _: &mut dyn IdSource| {
             let node = resolve::node(state, &node, asked)?;
             let generation = node.tunnel.as_ref().map_or(0, |tunnel| tunnel.current.generation);
             // The generation makes a repeated request a no-op.
@@ -224,7 +224,7 @@ async fn demote_absent(manager: &Manager, node: &str, asked: Option<NodeId>) -> 
         return Ok(());
     }
     let (id, spec) = (found.id, NodeSpec { role: Role::Worker, ..found.spec.clone() });
-    let demote = |state: &State, _: &mut dyn weft_manager_controller::ids::IdSource| {
+    let demote = |state: &State, _: &mut dyn IdSource| {
         let checked = votes::check_demotion(state, &manager.store().status(), &found);
         checked.map_err(|rejected| refused(&rejected))?;
         Ok(Command::UpdateNode { id, expect: None, spec: spec.clone() })

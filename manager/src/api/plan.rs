@@ -46,16 +46,12 @@ pub(super) fn applied(state: &State, command: Command) -> Result<State, Status> 
 /// Refuses an update that leads to `next` if it cannot replace a single task.
 pub(super) fn refuse_if_stuck(next: &State, before: &Service) -> Result<(), Status> {
     let after = next.service(before.id).filter(|it| it.spec_version != before.spec_version);
-    match after
-        .and_then(|after| forecast::obstacle(next, after, &mut SeededIds::new(rand::random())))
-    {
-        Some(stuck) => {
-            let message = format!("the update cannot begin: {}", stuck.reason);
-            let hint = format!("{}; with --detach, the update waits for that", stuck.hint);
-            Err(hinted(Code::FailedPrecondition, message, Some(&hint)))
-        }
-        None => Ok(()),
-    }
+    let mut ids = SeededIds::new(rand::random());
+    let stuck = after.and_then(|after| forecast::obstacle(next, after, &mut ids));
+    let Some(stuck) = stuck else { return Ok(()) };
+    let message = format!("the update cannot begin: {}", stuck.reason);
+    let hint = format!("{}; with --detach, the update waits for that", stuck.hint);
+    Err(hinted(Code::FailedPrecondition, message, Some(&hint)))
 }
 
 /// Returns the fields in which two specs differ.

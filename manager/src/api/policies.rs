@@ -3,7 +3,6 @@
 use std::{num::NonZeroU16, sync::Arc};
 
 use tonic::{Request, Response, Status};
-use weft_manager_controller::ids::IdSource;
 use weft_model::{
     Command, Network, Proposal, Service, State,
     spec::{Field, Invalid, Policy, Protocol},
@@ -33,8 +32,7 @@ impl PolicyService for Api {
             let (next, applied) = attempt.map_err(|error| refused(&error))?;
             (applied.id, Arc::new(next))
         } else {
-            let choice = |state: &State, _: &mut dyn IdSource| creation(state, &wire);
-            manager.decide(request_name, choice).await?
+            manager.decide(request_name, |state, _| creation(state, &wire)).await?
         };
         let removed = || Status::not_found(format!("policy {name} has been removed"));
         let (network, policy) = state.policy(&name).ok_or_else(removed)?;
@@ -55,10 +53,8 @@ impl PolicyService for Api {
         request: Request<v1::RemovePolicyRequest>,
     ) -> Answer<v1::RemovePolicyResponse> {
         let request = request.into_inner();
-        let choice = |_: &State, _: &mut dyn IdSource| {
-            Ok(Command::RemovePolicy { name: request.name.clone() })
-        };
-        self.manager()?.decide(named(&request)?, choice).await?;
+        let command = Command::RemovePolicy { name: request.name.clone() };
+        self.manager()?.decide(named(&request)?, |_, _| Ok(command.clone())).await?;
         Ok(Response::new(v1::RemovePolicyResponse {}))
     }
 }

@@ -29,8 +29,7 @@ impl SecretService for Api {
     ) -> Answer<v1::CreateSecretResponse> {
         let name = named(request.get_ref())?;
         let wire = request.into_inner().spec.unwrap_or_default();
-        let choice = |_: &State, ids: &mut dyn IdSource| create(&wire, ids);
-        let (id, state) = self.manager()?.decide(name, choice).await?;
+        let (id, state) = self.manager()?.decide(name, |_, ids| create(&wire, ids)).await?;
         let secret = Some(convert::secret(&state, &*find(&state, wire.kind, &id)?));
         Ok(Response::new(v1::CreateSecretResponse { secret }))
     }

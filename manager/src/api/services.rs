@@ -43,33 +43,27 @@ impl ServiceService for Api {
     ) -> Answer<CreateServiceResponse> {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
-        let CreateServiceRequest { spec, .. } = request.into_inner();
-        let wire = spec.unwrap_or_default();
-        let choice = |state: &State, ids: &mut dyn IdSource| create(state, &wire, ids);
-        let (id, state) = manager.decide(name, choice).await?;
-        let service = Some(changed(&state, &id)?);
-        Ok(Response::new(CreateServiceResponse { service }))
+        let wire = request.into_inner().spec.unwrap_or_default();
+        let (id, state) = manager.decide(name, |state, ids| create(state, &wire, ids)).await?;
+        Ok(Response::new(CreateServiceResponse { service: Some(changed(&state, &id)?) }))
     }
 
     async fn list(&self, request: Request<ListServicesRequest>) -> Answer<ListServicesResponse> {
         let state = self.manager()?.current().await?;
         let ListServicesRequest { page_size, page_token, labels } = request.get_ref();
         let page = (*page_size, page_token.as_str());
-        let (id, wire) = (
-            |service: &Service| service.id.to_string(),
-            |service: &Service| to_wire(&state, service),
-        );
         let wanted =
             state.services().filter(|service| pages::has_labels(&service.spec.labels, labels));
-        let (services, next_page_token) = pages::page(wanted, id, page, wire)?;
+        let (services, next_page_token) =
+            pages::page(wanted, |it| it.id.to_string(), page, |it| to_wire(&state, it))?;
         let services = shown_to(request.extensions(), services);
         Ok(Response::new(ListServicesResponse { services, next_page_token }))
     }
 
     async fn get(&self, request: Request<GetServiceRequest>) -> Answer<GetServiceResponse> {
         let state = self.manager()?.current().await?;
-        let service = shown(&state, &request.get_ref().service)?;
-        let service = Some(shown_to(request.extensions(), service));
+        let service = resolve::service(&state, &request.get_ref().service)?;
+        let service = Some(shown_to(request.extensions(), to_wire(&state, &service)));
         Ok(Response::new(GetServiceResponse { service }))
     }
 
@@ -89,8 +83,7 @@ impl ServiceService for Api {
             Ok(command)
         };
         let (id, state) = manager.decide(name, choice).await?;
-        let service = Some(changed(&state, &id)?);
-        Ok(Response::new(UpdateServiceResponse { service }))
+        Ok(Response::new(UpdateServiceResponse { service: Some(changed(&state, &id)?) }))
     }
 
     async fn plan_update(
@@ -120,8 +113,7 @@ impl ServiceService for Api {
             update(state, &service, previous.clone(), version, UpdateKind::Rollback)
         };
         let (id, state) = manager.decide(name, choice).await?;
-        let service = Some(changed(&state, &id)?);
-        Ok(Response::new(RollbackServiceResponse { service }))
+        Ok(Response::new(RollbackServiceResponse { service: Some(changed(&state, &id)?) }))
     }
 
     async fn remove(
@@ -199,13 +191,7 @@ fn resumes(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
     service.is_paused() && repeated() == *present && state.supports(Task::HANDOVER_LEVEL)
 }
 
-/// Finds a service by name, ID or ID prefix and converts it for the API.
-fn shown(state: &State, text: &str) -> Result<v1::Service, Status> {
-    let service = resolve::service(state, text)?;
-    Ok(to_wire(state, &service))
-}
-
-/// Like [`shown`], for the answer to a change.
+/// Converts a service for the answer to a change.
 fn changed(state: &State, text: &str) -> Result<v1::Service, Status> {
     let service = resolve::service(state, text)?;
     let mut notices = notices::of_service(state, &service);

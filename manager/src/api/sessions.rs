@@ -27,12 +27,13 @@ use weft_proto::{
 
 use super::{
     Answer, Api, caller_of, calling_node, cluster, external, origin_of, probe, root, secrets,
-    stopped, worker_view,
+    stopped,
+    worker_view::{self, network_for},
 };
 use crate::{
     dispatcher::{FromWorker, SessionEnd, Start, ToWorker},
     manager::Manager,
-    recovery,
+    recovery, resolve,
     shared::{Core, write_failed},
 };
 
@@ -95,8 +96,7 @@ impl DispatcherService for Api {
         &self,
         request: Request<ForeignReadyRequest>,
     ) -> Answer<ForeignReadyResponse> {
-        let manager = self.manager()?;
-        let node = calling_node(&request)?;
+        let (manager, node) = (self.manager()?, calling_node(&request)?);
         let id = external::id_of(&request.get_ref().id)?;
         manager.core.write(vec![Command::ExternalReady { node, id }]).await?;
         Ok(Response::new(ForeignReadyResponse {}))
@@ -106,8 +106,7 @@ impl DispatcherService for Api {
         &self,
         request: Request<DetachForeignRequest>,
     ) -> Answer<DetachForeignResponse> {
-        let manager = self.manager()?;
-        let node = calling_node(&request)?;
+        let (manager, node) = (self.manager()?, calling_node(&request)?);
         let id = external::id_of(&request.get_ref().id)?;
         manager.core.write(vec![Command::DetachExternal { node, id }]).await?;
         Ok(Response::new(DetachForeignResponse {}))
@@ -115,8 +114,7 @@ impl DispatcherService for Api {
 
     async fn probe_nodes(&self, request: Request<ProbeNodesRequest>) -> Answer<ProbeNodesResponse> {
         let node = calling_node(&request)?;
-        let answer = probe::nodes(&self.manager()?, node, request.into_inner()).await;
-        Ok(Response::new(answer))
+        Ok(Response::new(probe::nodes(&self.manager()?, node, request.into_inner()).await))
     }
 
     async fn inspect_cluster(
@@ -132,14 +130,15 @@ impl DispatcherService for Api {
         &self,
         request: Request<ListNetworksRequest>,
     ) -> Answer<ListNetworksResponse> {
-        let node = calling_node(&request)?;
-        worker_view::networks(&self.manager()?, node).await.map(Response::new)
+        let (node, state) = (calling_node(&request)?, self.manager()?.current().await?);
+        let networks = state.networks().map(|it| network_for(&state, node, it)).collect();
+        Ok(Response::new(ListNetworksResponse { networks, next_page_token: String::new() }))
     }
 
     async fn get_network(&self, request: Request<GetNetworkRequest>) -> Answer<GetNetworkResponse> {
-        let node = calling_node(&request)?;
-        let name = &request.get_ref().network;
-        worker_view::network(&self.manager()?, node, name).await.map(Response::new)
+        let (node, state) = (calling_node(&request)?, self.manager()?.current().await?);
+        let network = resolve::network(&state, &request.get_ref().network)?;
+        Ok(Response::new(GetNetworkResponse { network: Some(network_for(&state, node, &network)) }))
     }
 
     async fn get_node(&self, request: Request<GetNodeRequest>) -> Answer<GetNodeResponse> {
@@ -175,7 +174,7 @@ async fn leave(manager: &Manager, id: NodeId) -> Result<(), Status> {
         return Err(hinted(Code::FailedPrecondition, message, Some(&hint)));
     }
     manager.core.sessions.close(id);
-    Ok(manager.core.write(vec![Command::NodeCleared { id }]).await?)
+    manager.core.write(vec![Command::NodeCleared { id }]).await
 }
 
 /// Removes a node that has failed to join. A manager that never had a session has no vote.
@@ -187,7 +186,7 @@ async fn remove_newcomer(manager: &Manager, id: NodeId) -> Result<(), Status> {
         manager.core.write(vec![Command::UpdateNode { id, expect: None, spec }]).await?;
     }
     leave(manager, id).await?;
-    Ok(manager.core.write(vec![Command::RemoveNode { id, force: Force::No }]).await?)
+    manager.core.write(vec![Command::RemoveNode { id, force: Force::No }]).await
 }
 
 /// Connects a session to its gRPC streams.

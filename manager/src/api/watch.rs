@@ -26,7 +26,7 @@ use weft_proto::{
 
 use super::{Answer, Api, nodes};
 use crate::{
-    history::{Event, Kind, Next, Object, Step, listing},
+    history::{Event, Next, Object, Step, listing},
     manager::Manager,
     resolve,
     shared::no_leader,
@@ -63,9 +63,10 @@ impl WatchService for Api {
             bookmarks: request.bookmarks,
             ended: false,
         };
-        match request.from_revision {
-            0 => watching.list(),
-            _ => watching.check()?,
+        if watching.seen == 0 {
+            watching.list();
+        } else if matches!(watching.manager.core.history.after(watching.seen), Next::Lost) {
+            return Err(lost(watching.seen));
         }
         let changes = stream::unfold(watching, |mut watching| async move {
             let next = watching.next().await?;
@@ -94,11 +95,8 @@ impl Filter {
             "" => None,
             text => Some(resolve::service(state, text)?.id),
         };
-        Ok(Self {
-            objects: request.objects.clone(),
-            service,
-            skip_other_services: request.skip_other_services,
-        })
+        let skip_other_services = request.skip_other_services;
+        Ok(Self { objects: request.objects.clone(), service, skip_other_services })
     }
 
     fn wants(&self, event: &Event) -> bool {
@@ -139,13 +137,8 @@ impl OpenWatch {
     /// must start again.
     fn list(&mut self) {
         let state = self.manager.core.history.newest();
-        let events = listing(&state);
-        let wanted = events.iter().filter(|event| self.filter.wants(event));
-        let queued = |event: &Event| Queued::Change {
-            event: event.clone(),
-            state: Arc::clone(&state),
-            revision: 0,
-        };
+        let wanted = listing(&state).into_iter().filter(|event| self.filter.wants(event));
+        let queued = |event| Queued::Change { event, state: Arc::clone(&state), revision: 0 };
         self.ready = wanted.map(queued).collect();
         self.seen = state.revision();
         self.ready.push_back(Queued::Bookmark);
@@ -154,14 +147,6 @@ impl OpenWatch {
     fn bookmark(&self) -> WatchResponse {
         let kind = WatchKind::Bookmark.into();
         WatchResponse { revision: self.seen, kind, object: None }
-    }
-
-    /// Checks that the changes after the requested revision are still kept.
-    fn check(&self) -> Result<(), Status> {
-        match self.manager.core.history.after(self.seen) {
-            Next::Step(_) | Next::Wait => Ok(()),
-            Next::Lost => Err(lost(self.seen)),
-        }
     }
 
     async fn next(&mut self) -> Option<Result<WatchResponse, Status>> {
@@ -221,11 +206,8 @@ impl OpenWatch {
         let last = wanted.len().saturating_sub(1);
         for (index, event) in wanted.into_iter().enumerate() {
             let revision = if index == last { step.revision } else { self.seen };
-            let state = match event.kind {
-                Kind::Created | Kind::Updated => &step.after,
-                // The objects that it refers to may have been removed as well.
-                Kind::Removed => &step.before,
-            };
+            // The objects that a removed one refers to may have been removed as well.
+            let state = if event.kind == WatchKind::Removed { &step.before } else { &step.after };
             let (event, state) = (event.clone(), Arc::clone(state));
             self.ready.push_back(Queued::Change { event, state, revision });
         }
@@ -233,11 +215,6 @@ impl OpenWatch {
     }
 
     fn message(&self, event: &Event, state: &Arc<State>, revision: u64) -> WatchResponse {
-        let kind = match event.kind {
-            Kind::Created => WatchKind::Created,
-            Kind::Updated => WatchKind::Updated,
-            Kind::Removed => WatchKind::Removed,
-        };
         let object = match &event.object {
             Object::Node(node) => {
                 let status = self.manager.store().status();
@@ -247,7 +224,7 @@ impl OpenWatch {
             Object::Service(it) => watch_response::Object::Service(service::service(state, it)),
             Object::Task(it) => watch_response::Object::Task(task::task(state, it)),
         };
-        WatchResponse { revision, kind: kind.into(), object: Some(object) }
+        WatchResponse { revision, kind: event.kind.into(), object: Some(object) }
     }
 }
 

@@ -14,32 +14,12 @@ use weft_proto::{
         task,
     },
     v1::{
-        self, GetNetworkResponse, GetNodeRequest, GetNodeResponse, GetTaskResponse,
-        ListNetworksResponse, ListTasksRequest, ListTasksResponse,
+        self, GetNodeRequest, GetNodeResponse, GetTaskResponse, ListTasksRequest, ListTasksResponse,
     },
 };
 
 use super::{nodes, pages};
 use crate::{manager::Manager, resolve};
-
-pub(crate) async fn networks(
-    manager: &Manager,
-    node: NodeId,
-) -> Result<ListNetworksResponse, Status> {
-    let state = manager.current().await?;
-    let networks = state.networks().map(|network| network_for(&state, node, network)).collect();
-    Ok(ListNetworksResponse { networks, next_page_token: String::new() })
-}
-
-pub(crate) async fn network(
-    manager: &Manager,
-    node: NodeId,
-    name: &str,
-) -> Result<GetNetworkResponse, Status> {
-    let state = manager.current().await?;
-    let network = resolve::network(&state, name)?;
-    Ok(GetNetworkResponse { network: Some(network_for(&state, node, &network)) })
-}
 
 pub(crate) async fn node(
     manager: &Manager,
@@ -105,7 +85,7 @@ fn check_own_node(
     Err(ask_manager(Code::PermissionDenied, "sees only itself and its own tasks", &place))
 }
 
-fn network_for(state: &State, node: NodeId, found: &Network) -> v1::Network {
+pub(super) fn network_for(state: &State, node: NodeId, found: &Network) -> v1::Network {
     let shown = network::network(state, found);
     let takes_part = state.attachments_to(found.id).any(|attachment| attachment.node == Some(node));
     if takes_part || (shown.endpoints.is_empty() && shown.vips.is_empty()) {

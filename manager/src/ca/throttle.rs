@@ -42,12 +42,14 @@ impl Throttle {
     /// logged.
     pub fn failed(&mut self, source: IpAddr, now: Time) -> bool {
         let source = budget::source(source);
-        let before = self.sources.get(&source).map_or(Failures::none(now), |known| known.at(now));
+        let before = self.sources.get(&source).map(|known| known.at(now));
+        // The first refill starts with the first failure.
+        let before = before.filter(|it| it.open > 0).unwrap_or(Failures { open: 0, since: now });
         if !self.sources.contains_key(&source) && self.sources.len() >= MAX_SOURCES {
             self.forget_oldest();
         }
         let open = (before.open + 1).min(BURST);
-        self.sources.insert(source, Failures { open, since: before.since_after(now) });
+        self.sources.insert(source, Failures { open, since: before.since });
         before.open + 1 == BURST
     }
 
@@ -60,20 +62,11 @@ impl Throttle {
 }
 
 impl Failures {
-    fn none(now: Time) -> Self {
-        Self { open: 0, since: now }
-    }
-
     /// Returns the failures that still count at `now`: one less for each refill.
     fn at(self, now: Time) -> Self {
         let refills = now.since(self.since).as_millis() / REFILL.as_millis();
         let forgiven = u32::try_from(refills).unwrap_or(u32::MAX).min(self.open);
         Self { open: self.open - forgiven, since: self.since + REFILL * forgiven }
-    }
-
-    /// The first refill starts with the first failure.
-    fn since_after(self, now: Time) -> Time {
-        if self.open == 0 { now } else { self.since }
     }
 }
 

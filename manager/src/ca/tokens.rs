@@ -1,19 +1,11 @@
 //! Validation of join tokens.
 
-use subtle::{Choice, ConstantTimeEq as _};
+use subtle::ConstantTimeEq as _;
 use thiserror::Error;
 use weft_identity::{JoinToken, ca_digest};
 use weft_model::Time;
 use weft_model::object::{ExtraToken, Secret, Tokens};
 use weft_model::spec::Role;
-
-/// Permissions of a valid token.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Grant {
-    pub role: Role,
-    /// The secret of an extra token, one of whose uses is consumed by joining.
-    pub extra: Option<Secret>,
-}
 
 /// Reasons for refusing a well-formed token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -44,49 +36,38 @@ pub fn join_token(root_pem: &str, secret: Secret) -> JoinToken {
     JoinToken { ca_digest: ca_digest(root_pem), secret }
 }
 
-/// Checks a token. The time taken does not depend on which secret matches, or how much of it.
+/// Returns the role of a token. The time taken does not depend on which secret matches, or how much
+/// of it.
 pub fn check_token(
     shown: &JoinToken,
     root_pem: &str,
     tokens: &Tokens,
     now: Time,
-) -> Result<Grant, JoinRefused> {
+) -> Result<Role, JoinRefused> {
     if shown.ca_digest != ca_digest(root_pem) {
         return Err(JoinRefused::OtherCluster);
     }
     let mut found = Err(RefusalReason::Unknown);
-    for (secret, outcome) in candidates(tokens, now) {
-        if is_shown(shown, &secret).into() {
+    let extra = tokens.extra.iter().map(|token| (token.secret, extra_role(token, now)));
+    // The permanent tokens come last, so that they take precedence over an extra token with the
+    // same secret.
+    let permanent = [(tokens.worker, Ok(Role::Worker)), (tokens.manager, Ok(Role::Manager))];
+    for (secret, outcome) in extra.chain(permanent) {
+        if shown.secret.ct_eq(&secret).into() {
             found = outcome;
         }
     }
     found.map_err(JoinRefused::Secret)
 }
 
-/// Returns each secret with its permissions at `now`. The permanent tokens come last, so that they
-/// take precedence over an extra token with the same secret.
-fn candidates(
-    tokens: &Tokens,
-    now: Time,
-) -> impl Iterator<Item = (Secret, Result<Grant, RefusalReason>)> {
-    let extra = tokens.extra.iter().map(move |token| (token.secret, extra_grant(token, now)));
-    let permanent = [(tokens.worker, Role::Worker), (tokens.manager, Role::Manager)]
-        .map(|(secret, role)| (secret, Ok(Grant { role, extra: None })));
-    extra.chain(permanent)
-}
-
-fn extra_grant(token: &ExtraToken, now: Time) -> Result<Grant, RefusalReason> {
+fn extra_role(token: &ExtraToken, now: Time) -> Result<Role, RefusalReason> {
     if token.expires.is_some_and(|end| now >= end) {
         return Err(RefusalReason::Expired);
     }
     if token.uses == Some(0) {
         return Err(RefusalReason::UsedUp);
     }
-    Ok(Grant { role: token.role, extra: Some(token.secret) })
-}
-
-fn is_shown(shown: &JoinToken, secret: &Secret) -> Choice {
-    shown.secret.ct_eq(secret)
+    Ok(token.role)
 }
 
 #[cfg(test)]
@@ -110,20 +91,15 @@ mod tests {
         Tokens { worker: [1; 16], manager: [2; 16], extra }
     }
 
-    fn check(secret: Secret) -> Result<Grant, JoinRefused> {
+    fn check(secret: Secret) -> Result<Role, JoinRefused> {
         check_token(&join_token(ROOT, secret), ROOT, &tokens(), NOW)
     }
 
     #[test]
     fn the_secret_decides_the_role() {
-        let cases = [
-            (1, Role::Worker, None),
-            (2, Role::Manager, None),
-            (3, Role::Manager, Some([3; 16])),
-            (5, Role::Worker, Some([5; 16])),
-        ];
-        for (first, role, extra) in cases {
-            assert_eq!(check([first; 16]), Ok(Grant { role, extra }), "secret {first}");
+        let cases = [(1, Role::Worker), (2, Role::Manager), (3, Role::Manager), (5, Role::Worker)];
+        for (first, role) in cases {
+            assert_eq!(check([first; 16]), Ok(role), "secret {first}");
         }
     }
 

@@ -92,10 +92,17 @@ impl<L: StateStore> SessionHandler<L> {
             description: hello.description.clone(),
             dirty_since: Some(Instant::now()),
         };
-        match session.run(hello, inbound, outbound).await {
-            Ok(never) => match never {},
-            Err(end) => end,
-        }
+        let Err(end) = session.run(hello, inbound, outbound).await;
+        end
+    }
+
+    fn member(&self, node: NodeId) -> Result<Role, SessionEnd> {
+        let state = self.state_store.view();
+        state.node(node).map(|node| node.spec.role).ok_or(SessionEnd::NotMember { node })
+    }
+
+    fn is_away(&self, node: NodeId) -> bool {
+        self.state_store.view().node(node).is_some_and(|node| !node.in_touch())
     }
 
     async fn write(&self, commands: Vec<Command>) -> Result<(), SessionEnd> {
@@ -321,17 +328,6 @@ impl<L: StateStore> Session<'_, L> {
         self.registered.sent(next.revision);
         self.sent = Some((next, groups));
         Ok(Some(update))
-    }
-}
-
-impl<L: StateStore> SessionHandler<L> {
-    fn member(&self, node: NodeId) -> Result<Role, SessionEnd> {
-        let state = self.state_store.view();
-        state.node(node).map(|node| node.spec.role).ok_or(SessionEnd::NotMember { node })
-    }
-
-    fn is_away(&self, node: NodeId) -> bool {
-        self.state_store.view().node(node).is_some_and(|node| !node.in_touch())
     }
 }
 

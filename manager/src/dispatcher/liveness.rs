@@ -21,9 +21,9 @@ pub struct Liveness {
     /// gives all nodes the full time.
     known: BTreeMap<NodeId, Instant>,
     /// Numbers of the managers that do not answer Raft messages.
-    unreachable: BTreeSet<u64>,
+    pub unreachable: BTreeSet<u64>,
     /// Nodes whose last heartbeat was the report that their daemon is stopped.
-    stopped: BTreeSet<NodeId>,
+    pub stopped: BTreeSet<NodeId>,
 }
 
 /// Changes to write, and the time of the next check.
@@ -40,16 +40,6 @@ impl Liveness {
     pub fn new(silent: Duration, down: Duration) -> Self {
         let (unreachable, stopped) = Default::default();
         Self { silent, down, known: BTreeMap::new(), unreachable, stopped }
-    }
-
-    /// Sets the managers that do not answer Raft messages.
-    pub fn set_unreachable(&mut self, managers: BTreeSet<u64>) {
-        self.unreachable = managers;
-    }
-
-    /// Sets the nodes whose last heartbeat was the report that their daemon is stopped.
-    pub fn set_stopped(&mut self, nodes: BTreeSet<NodeId>) {
-        self.stopped = nodes;
     }
 
     pub fn step(

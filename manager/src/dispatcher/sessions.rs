@@ -6,7 +6,7 @@ use std::{
 };
 
 use tokio::{
-    sync::{Notify, watch},
+    sync::{Notify, oneshot},
     time::Instant,
 };
 use weft_model::NodeId;
@@ -39,24 +39,13 @@ struct Table {
     stopped: BTreeSet<NodeId>,
 }
 
-/// The session that follows one that the manager has ended.
-#[derive(Debug)]
-enum Successor {
-    Session {
-        boot_id: String,
-    },
-    /// The node has left the cluster.
-    None,
-}
-
 #[derive(Debug)]
 struct Entry {
     serial: u64,
     start: Start,
     heard: Instant,
     progress: Progress,
-    /// Signals the boot ID of the session that replaces this one.
-    ended: watch::Sender<Option<Successor>>,
+    ended: oneshot::Sender<SessionEnd>,
 }
 
 /// Progress of a node's data plane.
@@ -83,7 +72,7 @@ pub(super) struct Registered {
     sessions: Sessions,
     node: NodeId,
     serial: u64,
-    ended: watch::Receiver<Option<Successor>>,
+    ended: oneshot::Receiver<SessionEnd>,
 }
 
 impl Sessions {
@@ -97,7 +86,7 @@ impl Sessions {
 
     /// Registers a session of `node`, and ends its previous one.
     pub(super) fn open(&self, node: NodeId, start: Start, now: Instant) -> Registered {
-        let (sender, ended) = watch::channel(None);
+        let (sender, ended) = oneshot::channel();
         let mut table = self.table();
         table.last += 1;
         let serial = table.last;
@@ -106,7 +95,7 @@ impl Sessions {
         table.ended.remove(&node);
         table.stopped.remove(&node);
         if let Some(older) = table.by_node.insert(node, entry) {
-            older.ended.send_replace(Some(Successor::Session { boot_id: boot }));
+            let _ = older.ended.send(SessionEnd::Replaced { boot_id: boot });
         }
         drop(table);
         self.0.heard.notify_one();
@@ -152,7 +141,7 @@ impl Sessions {
         table.ended.remove(&node);
         table.stopped.remove(&node);
         if let Some(entry) = table.by_node.remove(&node) {
-            entry.ended.send_replace(Some(Successor::None));
+            let _ = entry.ended.send(SessionEnd::Left);
         }
     }
 
@@ -209,15 +198,7 @@ impl Registered {
     /// Waits until the manager ends the session, and returns the reason.
     pub(super) async fn ended(&mut self) -> SessionEnd {
         // Without a sender, the manager or the node's daemon is shutting down.
-        let Ok(successor) = self.ended.wait_for(Option::is_some).await else {
-            return SessionEnd::Stopped;
-        };
-        match &*successor {
-            Some(Successor::Session { boot_id }) => {
-                SessionEnd::Replaced { boot_id: boot_id.clone() }
-            }
-            Some(Successor::None) | None => SessionEnd::Left,
-        }
+        (&mut self.ended).await.unwrap_or(SessionEnd::Stopped)
     }
 
     /// Removes the session as if it had never existed, because the node was refused.

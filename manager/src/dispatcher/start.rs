@@ -19,10 +19,7 @@ impl Start {
     /// Returns whether `other` may be a start on another machine. Nodes of 0.1.0 do not send a
     /// machine ID.
     pub(super) fn may_be_elsewhere(&self, other: &Self) -> bool {
-        match are_different(&self.machine, &other.machine) {
-            Some(different) => different,
-            None => self.boot != other.boot,
-        }
+        are_different(&self.machine, &other.machine).unwrap_or(self.boot != other.boot)
     }
 }
 

@@ -102,7 +102,8 @@ pub enum Denied {
     #[error("the certificate of client {name} was revoked (serial {serial})")]
     Revoked { name: String, serial: String },
     /// The certificate was signed by a replaced root.
-    #[error("the certificate of {} {name} was signed by a root certificate that was replaced{}", holder.word(),
+    #[error("the certificate of {} {name} was signed by a root certificate that was replaced{}",
+        if holder.is_client() { "client" } else { "node" },
         if holder.is_client() { "" } else { "; join again: weft cluster leave --force, then weft cluster join" })]
     FormerRoot {
         holder: Holder,
@@ -114,13 +115,6 @@ pub enum Denied {
 }
 
 impl Holder {
-    fn word(self) -> &'static str {
-        match self {
-            Self::Manager | Self::Worker => "node",
-            Self::Client | Self::Reader => "client",
-        }
-    }
-
     fn is_client(self) -> bool {
         matches!(self, Self::Client | Self::Reader)
     }
@@ -283,36 +277,28 @@ fn role_of(holder: Holder) -> Role {
 
 impl From<Denied> for Status {
     fn from(denied: Denied) -> Self {
-        let revoked = |name| format!("issue a new one: weft cluster client-cert {name}");
-        let (code, reason, hint) = match &denied {
-            Denied::NoCertificate => (
-                Code::Unauthenticated,
-                Reason::NoCertificate,
-                "use the unix socket, or weft cluster client-cert NAME".to_owned(),
-            ),
-            Denied::OtherCluster => (
-                Code::PermissionDenied,
-                Reason::OtherCluster,
-                "this address belongs to another cluster".to_owned(),
-            ),
+        use Code::{FailedPrecondition, PermissionDenied, Unauthenticated};
+        let (code, reason) = match &denied {
             Denied::NotMember { .. } => return not_member(denied.to_string()),
-            Denied::NotManager { .. } => (
-                Code::FailedPrecondition,
-                Reason::NotAManager,
-                "it was demoted or removed; run the command on a manager".to_owned(),
-            ),
-            Denied::Revoked { name, .. } => {
-                (Code::PermissionDenied, Reason::CertificateRevoked, revoked(name))
-            }
-            Denied::FormerRoot { holder, name } => {
-                let command = format!("on a manager: weft cluster client-cert {name}");
-                let hint = if holder.is_client() { command } else { String::new() };
-                (Code::PermissionDenied, Reason::FormerRoot, hint)
-            }
-            Denied::NotAllowed { .. } => {
-                (Code::PermissionDenied, Reason::NotAllowed, String::new())
-            }
+            Denied::NoCertificate => (Unauthenticated, Reason::NoCertificate),
+            Denied::OtherCluster => (PermissionDenied, Reason::OtherCluster),
+            Denied::NotManager { .. } => (FailedPrecondition, Reason::NotAManager),
+            Denied::Revoked { .. } => (PermissionDenied, Reason::CertificateRevoked),
+            Denied::FormerRoot { .. } => (PermissionDenied, Reason::FormerRoot),
+            Denied::NotAllowed { .. } => (PermissionDenied, Reason::NotAllowed),
         };
-        with_reason(hinted(code, denied.to_string(), Some(&hint)), reason)
+        let hint = match &denied {
+            Denied::NoCertificate => "use the unix socket, or weft cluster client-cert NAME",
+            Denied::OtherCluster => "this address belongs to another cluster",
+            Denied::NotManager { .. } => "it was demoted or removed; run the command on a manager",
+            Denied::Revoked { name, .. } => {
+                &format!("issue a new one: weft cluster client-cert {name}")
+            }
+            Denied::FormerRoot { holder, name } if holder.is_client() => {
+                &format!("on a manager: weft cluster client-cert {name}")
+            }
+            Denied::FormerRoot { .. } | Denied::NotAllowed { .. } | Denied::NotMember { .. } => "",
+        };
+        with_reason(hinted(code, denied.to_string(), Some(hint)), reason)
     }
 }

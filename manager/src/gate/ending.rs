@@ -16,7 +16,7 @@ use futures::{
     FutureExt as _,
     future::{BoxFuture, Shared},
 };
-use http::HeaderMap;
+use http::{HeaderMap, Response};
 use http_body::{Body as HttpBody, Frame};
 use tonic::{Status, body::Body};
 
@@ -57,16 +57,19 @@ fn stopped() -> Status {
 
 /// Wraps a request body, which ends with an error once `end_signal` is ready.
 pub(super) fn ending_request(body: Body, end_signal: EndSignal) -> Body {
-    Body::new(EndingBody { body, end_signal: Some(end_signal), make_end: |status| Err(status) })
+    Body::new(EndingBody { body, end_signal: Some(end_signal), make_end: Err })
 }
 
-/// Wraps a response body, which ends with the status as its trailers once `end_signal` is ready.
-pub(super) fn ending_response(body: Body, end_signal: EndSignal) -> Body {
-    Body::new(EndingBody {
-        body,
-        end_signal: Some(end_signal),
-        make_end: |status| Ok(Frame::trailers(trailers(&status))),
-    })
+/// Lets a response end with the status as its trailers once `end_signal` is ready.
+pub(super) fn ending_response(
+    response: Response<Body>,
+    end_signal: Option<EndSignal>,
+) -> Response<Body> {
+    if end_signal.is_none() {
+        return response;
+    }
+    let make_end = |status| Ok(Frame::trailers(trailers(&status)));
+    response.map(|body| Body::new(EndingBody { body, end_signal, make_end }))
 }
 
 pub(super) fn trailers(status: &Status) -> HeaderMap {
@@ -76,17 +79,14 @@ pub(super) fn trailers(status: &Status) -> HeaderMap {
     map
 }
 
-struct EndingBody<F> {
+struct EndingBody {
     body: Body,
     /// `None` after it was ready.
     end_signal: Option<EndSignal>,
-    make_end: F,
+    make_end: fn(Status) -> Result<Frame<Bytes>, Status>,
 }
 
-impl<F> HttpBody for EndingBody<F>
-where
-    F: Fn(Status) -> Result<Frame<Bytes>, Status> + Unpin,
-{
+impl HttpBody for EndingBody {
     type Data = Bytes;
     type Error = Status;
 

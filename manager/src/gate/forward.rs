@@ -3,7 +3,6 @@
 
 use std::{
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -106,7 +105,7 @@ pub(super) fn leadership_moving() -> Status {
 
 /// Forwards the request to the manager `to` and returns its response, including trailers.
 pub(super) async fn forward(
-    core: Arc<Core>,
+    core: &Core,
     to: Peer,
     request: Request<Body>,
     origin: &Origin,
@@ -116,7 +115,7 @@ pub(super) async fn forward(
 }
 
 pub(super) async fn to_node(
-    core: Arc<Core>,
+    core: &Core,
     node: &Node,
     request: Request<Body>,
     origin: &Origin,

@@ -132,11 +132,7 @@ where
         Box::pin(async move {
             match gate.authorize(request).await {
                 Ok(Authorized { request, ending }) => {
-                    let response = inner.call(request).await?;
-                    Ok(with_some_reason(match ending {
-                        Some(end_signal) => response.map(|body| ending_response(body, end_signal)),
-                        None => response,
-                    }))
+                    Ok(with_some_reason(ending_response(inner.call(request).await?, ending)))
                 }
                 Err(response) => Ok(with_some_reason(*response)),
             }
@@ -187,8 +183,7 @@ impl AuthorizationLayer {
                 };
                 if let Some(peer) = to {
                     let origin = Origin { detour, ..origin.clone() };
-                    let core = Arc::clone(&manager.core);
-                    return Err(Box::new(forward(core, peer, request, &origin).await));
+                    return Err(Box::new(forward(&manager.core, peer, request, &origin).await));
                 }
                 self.by_leader(rule, &sender, manager).await.map_err(answer)?
             }
@@ -200,12 +195,8 @@ impl AuthorizationLayer {
                 if let Some(node) = node.filter(|node| node.id != manager.node()) {
                     let (request, ending) =
                         with_end_signal(rule, &sender, Some(manager), demotion, request);
-                    let core = Arc::clone(&manager.core);
-                    let response = to_node(core, &node, request, &sender.origin).await;
-                    return Err(Box::new(match ending {
-                        Some(end_signal) => response.map(|body| ending_response(body, end_signal)),
-                        None => response,
-                    }));
+                    let response = to_node(&manager.core, &node, request, &sender.origin).await;
+                    return Err(Box::new(ending_response(response, ending)));
                 }
                 caller
             }
@@ -296,13 +287,11 @@ impl AuthorizationLayer {
         sender: &Sender,
         manager: &Manager,
     ) -> Result<Caller, Status> {
-        match self.by_state(rule, sender, manager) {
-            Ok(caller) => Ok(caller),
-            Err(_) => {
-                let state = manager.current().await?;
-                self.judge(rule, sender, Some(manager), Some(&state))
-            }
+        if let Ok(caller) = self.by_state(rule, sender, manager) {
+            return Ok(caller);
         }
+        let state = manager.current().await?;
+        self.judge(rule, sender, Some(manager), Some(&state))
     }
 
     fn judge(

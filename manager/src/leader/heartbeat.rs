@@ -15,11 +15,10 @@ pub(super) async fn run(core: Arc<Core>) {
     loop {
         changes.mark_unchanged();
         let heard = core.sessions.heard();
-        liveness.set_stopped(core.sessions.stopped());
+        liveness.stopped = core.sessions.stopped();
         let status = core.store.status();
         let others = status.voters.iter().map(|voter| voter.number).filter(|n| *n != status.number);
-        liveness
-            .set_unreachable(others.filter(|number| !status.answering.contains(number)).collect());
+        liveness.unreachable = others.filter(|n| !status.answering.contains(n)).collect();
         let verdict = liveness.step(&core.store.view(), &heard, Instant::now());
         if !verdict.commands.is_empty() {
             write(&core, verdict.commands).await;

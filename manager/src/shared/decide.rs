@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tonic::{Code, Status};
 use weft_manager_controller::ids::IdSource;
 use weft_model::{
-    Command, Named, Outcome, Proposal, Rejected, RequestId, State,
+    Command, Named, Outcome, Proposal, RequestId, State,
     spec::{Field, Invalid},
 };
 use weft_proto::convert::status::{RETRY, hinted, invalid, refused};
@@ -63,7 +63,7 @@ impl Core {
         name: Option<Named>,
         choose: Choose<'_, Vec<Command>>,
     ) -> Result<(String, Arc<State>), Status> {
-        let _deciding = self.lock_decisions().await?;
+        let _deciding = in_turn(self.deciding.write()).await?;
         let mut last = None;
         for _ in 0..CHOICES_MAX {
             let state = self.current().await?;
@@ -79,9 +79,7 @@ impl Core {
             let proposal = Proposal { request: name.clone(), now, commands };
             // Do not log what the state refuses already.
             state.attempt(&proposal).map_err(|error| refused(&error))?;
-            let (_, outcome) =
-                self.store.propose(proposal).await.map_err(|error| write_failed(&error))?;
-            match outcome.into_result() {
+            match self.propose(proposal).await?.into_result() {
                 Ok(applied) => return Ok((applied.id, self.store.view())),
                 Err(rejected) => last = Some(rejected),
             }
@@ -97,7 +95,7 @@ impl Core {
         name: Option<Named>,
         choose: impl FnOnce(&State) -> Vec<Command>,
     ) -> Result<(Outcome, Arc<State>), Status> {
-        let _deciding = self.lock_decisions().await?;
+        let _deciding = in_turn(self.deciding.write()).await?;
         let state = self.current().await?;
         if let Some(outcome) = name.as_ref().and_then(|name| state.repeated(name)) {
             return Ok((outcome, state));
@@ -107,20 +105,17 @@ impl Core {
             return Ok((Outcome::default(), state));
         }
         let proposal = Proposal { request: name, now: self.clock.now(), commands };
-        let (_, outcome) =
-            self.store.propose(proposal).await.map_err(|error| write_failed(&error))?;
-        Ok((outcome, state))
-    }
-
-    async fn lock_decisions(&self) -> Result<tokio::sync::RwLockWriteGuard<'_, ()>, Status> {
-        in_turn(self.deciding.write()).await
+        Ok((self.propose(proposal).await?, state))
     }
 
     /// Writes commands that need no decision and have no request ID.
-    pub(crate) async fn write(&self, commands: Vec<Command>) -> Result<(), WriteError> {
+    pub(crate) async fn write(&self, commands: Vec<Command>) -> Result<(), Status> {
         let proposal = Proposal { request: None, now: self.clock.now(), commands };
-        let (_, outcome) = self.store.propose(proposal).await.map_err(WriteError::Store)?;
-        outcome.into_result().map(drop).map_err(WriteError::Refused)
+        self.propose(proposal).await?.into_result().map(drop).map_err(|error| refused(&error))
+    }
+
+    async fn propose(&self, proposal: Proposal) -> Result<Outcome, Status> {
+        Ok(self.store.propose(proposal).await.map_err(|error| write_failed(&error))?.1)
     }
 }
 
@@ -130,24 +125,6 @@ pub(super) async fn in_turn<F: Future>(lock: F) -> Result<F::Output, Status> {
         let message = format!("timed out after {TURN_WAIT:?} waiting for other changes");
         hinted(Code::Unavailable, message, Some(RETRY))
     })
-}
-
-/// A write that failed, or whose outcome is unknown.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum WriteError {
-    #[error(transparent)]
-    Store(crate::store::ProposeError),
-    #[error(transparent)]
-    Refused(Rejected),
-}
-
-impl From<WriteError> for Status {
-    fn from(error: WriteError) -> Self {
-        match error {
-            WriteError::Store(error) => write_failed(&error),
-            WriteError::Refused(rejected) => refused(&rejected),
-        }
-    }
 }
 
 /// Parses the request ID of a write; `None` if the caller sent none.

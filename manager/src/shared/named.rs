@@ -4,16 +4,7 @@
 use sha2::{Digest as _, Sha256};
 use tonic::Status;
 use weft_model::{Digest, Named};
-use weft_proto::Message;
-use weft_proto::v1::{
-    BindVolumeRequest, ClientCertificateRequest, CreateNetworkRequest, CreatePolicyRequest,
-    CreateSecretRequest, CreateServiceRequest, DeployStackRequest, ForgetVolumeRequest,
-    JoinTokenRequest, PruneNetworksRequest, PruneSecretsRequest, RemoveNetworkRequest,
-    RemoveNodeRequest, RemovePolicyRequest, RemoveSecretRequest, RemoveServiceRequest,
-    RemoveStackRequest, RevokeClientCertificateRequest, RollbackServiceRequest, RotateKeyRequest,
-    RotateRootRequest, UnlockKeyRequest, UpdateClusterRequest, UpdateNodeRequest,
-    UpdateSecretRequest, UpdateServiceRequest,
-};
+use weft_proto::{Message, v1};
 
 use super::parse_request_id;
 
@@ -28,7 +19,7 @@ pub(crate) trait Request: Message {
 
 macro_rules! requests {
     ($($request:ident),* $(,)?) => {$(
-        impl Request for $request {
+        impl Request for v1::$request {
             const KIND: &str = stringify!($request);
 
             fn request_id(&self) -> &str {
@@ -86,7 +77,7 @@ fn digest(kind: &str, bytes: &[u8]) -> Digest {
 
 #[cfg(test)]
 mod tests {
-    use weft_proto::Message as _;
+    use weft_proto::v1::{RemoveNetworkRequest, RemoveServiceRequest, UpdateNodeRequest};
 
     use super::*;
 

@@ -19,23 +19,23 @@ pub(crate) struct ErrorContext {
     pub(crate) fatal: Option<FatalError>,
 }
 
-/// Why this manager did not handle a call.
-enum LeaderLocation {
-    Leader(Option<Peer>),
-    NoQuorum,
-}
-
 impl ErrorContext {
-    fn elsewhere(&self, forward: &ForwardToLeader<TypeConfig>) -> LeaderLocation {
+    /// Converts the reason why this manager did not handle a call.
+    fn elsewhere<E>(
+        &self,
+        forward: &ForwardToLeader<TypeConfig>,
+        no_quorum: E,
+        not_leader: fn(Option<Peer>) -> E,
+    ) -> E {
         match forward.reason {
-            ForwardReason::LeaseExpired => LeaderLocation::NoQuorum,
+            ForwardReason::LeaseExpired => no_quorum,
             ForwardReason::NotLeader | ForwardReason::LeadershipTransfer => {
                 let named = forward.leader_id.zip(forward.leader_node.as_ref());
                 let named =
                     named.map(|(number, record)| Peer { number, address: record.address.clone() });
                 // Never return this manager, which has just refused the call.
                 let leader = named.or_else(|| self.known.clone());
-                LeaderLocation::Leader(leader.filter(|peer| peer.number != self.number))
+                not_leader(leader.filter(|peer| peer.number != self.number))
             }
         }
     }
@@ -56,10 +56,9 @@ pub(crate) fn propose(
 ) -> ProposeError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-            match lead.elsewhere(&forward) {
-                LeaderLocation::Leader(leader) => ProposeError::NotLeader { leader },
-                LeaderLocation::NoQuorum => ProposeError::NoQuorum,
-            }
+            lead.elsewhere(&forward, ProposeError::NoQuorum, |leader| ProposeError::NotLeader {
+                leader,
+            })
         }
         RaftError::APIError(
             error @ (ClientWriteError::LogEntryDiscarded(_)
@@ -78,10 +77,7 @@ pub(crate) fn read(
 ) -> ReadError {
     match error {
         RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
-            match lead.elsewhere(&forward) {
-                LeaderLocation::Leader(leader) => ReadError::NotLeader { leader },
-                LeaderLocation::NoQuorum => ReadError::NoQuorum,
-            }
+            lead.elsewhere(&forward, ReadError::NoQuorum, |leader| ReadError::NotLeader { leader })
         }
         RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => ReadError::NoQuorum,
         RaftError::Fatal(error) => lead.dead(&error).map_or(ReadError::Closed, ReadError::Fatal),
@@ -95,10 +91,9 @@ pub(crate) fn member(
 ) -> MemberError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-            match lead.elsewhere(&forward) {
-                LeaderLocation::Leader(leader) => MemberError::NotLeader { leader },
-                LeaderLocation::NoQuorum => MemberError::NoQuorum,
-            }
+            lead.elsewhere(&forward, MemberError::NoQuorum, |leader| MemberError::NotLeader {
+                leader,
+            })
         }
         RaftError::APIError(ClientWriteError::ChangeMembershipError(
             ChangeMembershipError::InProgress(_),

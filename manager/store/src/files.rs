@@ -4,8 +4,8 @@
 //! after a power failure there is the old file or the new one, never a partial one. The same
 //! operations exist in memory for the simulation.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -54,12 +54,8 @@ impl Files {
     /// Reads a file; `None` if it does not exist.
     pub(crate) fn read(&self, name: &str) -> io::Result<Option<Bytes>> {
         match self {
-            Files::Disk(dir) => match File::open(dir.join(name)) {
-                Ok(mut file) => {
-                    let mut bytes = Vec::new();
-                    file.read_to_end(&mut bytes)?;
-                    Ok(Some(Bytes::from(bytes)))
-                }
+            Files::Disk(dir) => match fs::read(dir.join(name)) {
+                Ok(bytes) => Ok(Some(Bytes::from(bytes))),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
                 Err(error) => Err(error),
             },

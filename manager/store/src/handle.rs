@@ -2,31 +2,41 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
+use openraft::ReadPolicy;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
+use crate::batches::WriteError;
+use crate::codec;
+use crate::disk_space::{Space, majority_has_room};
+use crate::errors::{self, ErrorContext};
+use crate::fence::{Boot, Refusal};
+use crate::message::MAX_PROPOSAL_BYTES;
 use crate::node::RaftNode;
+use crate::types::Blob;
 use crate::{
-    Backend, Boot, FatalError, Incarnation, Leadership, Machine, Member, MemberError, OpenError,
-    Proposals, ProposeError, ReadError, RecoverError, Refusal, Status, StoreConfig, Transport,
+    Backend, FatalError, Leadership, Machine, OpenError, Proposals, ProposeError, ReadError,
+    StoreConfig, Transport,
 };
+
+/// Maximum time for which `shutdown` waits until the library has stopped using the files.
+const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
+const CLOSE_POLL: Duration = Duration::from_millis(2);
 
 /// A replicated store. All clones share it; it stops when the last one is dropped, and cleanly with
 /// [`Store::shutdown`].
+#[derive(Clone)]
 pub struct Store<M: Machine = weft_model::State> {
-    node: Arc<RaftNode<M>>,
-}
-
-impl<M: Machine> Clone for Store<M> {
-    fn clone(&self) -> Self {
-        Store { node: self.node.clone() }
-    }
+    pub(crate) node: Arc<RaftNode<M>>,
 }
 
 impl<M: Machine> fmt::Debug for Store<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Store").field("boot", &self.node.boot()).finish_non_exhaustive()
+        f.debug_struct("Store").field("boot", &self.boot()).finish_non_exhaustive()
     }
 }
 
@@ -51,83 +61,56 @@ impl<M: Machine> Store<M> {
         Ok(Store { node: Arc::new(RaftNode::open(config, backend, transport).await?) })
     }
 
-    /// Makes a closed store the only member of a new cluster, after the majority of the old one is
-    /// lost for good. Everything in its log counts as committed, even entries that never were;
-    /// entries that only the lost managers had are gone. `config.cluster_id` must differ from the
-    /// old cluster's ID, so that managers of the old cluster are refused if they come back. An
-    /// interrupted recovery can be repeated.
-    pub async fn recover(
-        config: StoreConfig,
-        backend: Backend,
-        address: impl Into<String>,
-    ) -> Result<(), RecoverError> {
-        crate::recover::recover(config, backend, address.into()).await
-    }
-
-    /// Creates a store from `state`, the state after the entry at `revision`, as the only member of
-    /// `group`. The directory must be empty. `incarnation` is the one that the state has for this
-    /// store.
-    pub async fn restore(
-        config: StoreConfig,
-        backend: Backend,
-        (address, incarnation): (String, Incarnation),
-        group: String,
-        (revision, state): (u64, M),
-    ) -> Result<(), RecoverError> {
-        crate::recover::restore(config, backend, (address, incarnation), group, (revision, state))
-            .await
-    }
-
-    /// Returns the group that a recovery of the closed store in `backend` creates.
-    pub fn next_group(
-        config: &StoreConfig,
-        backend: &Backend,
-        now: u64,
-    ) -> Result<String, RecoverError> {
-        crate::recover::next_group(config, backend, now)
-    }
-
-    /// Returns the ID of the managers' group; each recovery creates a new one.
-    pub fn group(&self) -> String {
-        self.node.group()
-    }
-
-    /// Excludes this store from the cluster if `group` was created by a later recovery.
-    pub fn superseded_by(&self, group: &str) {
-        self.node.superseded_by(group);
-    }
-
-    /// Makes this store the first and only member of a new cluster; others reach it at `address`.
-    ///
-    /// # Errors
-    /// [`MemberError::AlreadyInitialized`] if it already belongs to a cluster.
-    pub async fn initialize(&self, address: impl Into<String>) -> Result<(), MemberError> {
-        self.node.initialize(address.into()).await
-    }
-
     /// Returns the state as last applied here. Never waits; the state may be behind the leader's.
     pub fn view(&self) -> Arc<M> {
-        self.node.view()
+        self.node.view.state.load_full()
     }
 
     /// Returns the states after each entry applied since the last call, for a single reader. The
     /// oldest are dropped if it is not called for a long time.
     pub fn take_applied_states(&self) -> Vec<Arc<M>> {
-        self.node.take_applied_states()
+        self.node.view.take_applied_states()
     }
 
     /// Watches the index of the last applied entry. Once it changes, `view` has the new state.
     pub fn watch(&self) -> watch::Receiver<u64> {
-        self.node.applied()
+        self.node.view.applied.subscribe()
     }
 
     /// Like [`Self::watch`], but ignores entries that [only change workloads](Machine::is_workload).
     pub fn watch_cluster(&self) -> watch::Receiver<()> {
-        self.node.applied_cluster_changes()
+        self.node.view.cluster_changes.subscribe()
     }
 
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
-        self.node.leadership()
+        self.node.signals.leadership.subscribe()
+    }
+
+    /// Returns the current start of this store; a leader needs its incarnation to add it.
+    pub fn boot(&self) -> Boot {
+        self.node.context.boot
+    }
+
+    /// Returns the ID of the managers' group; each recovery creates a new one.
+    pub fn group(&self) -> String {
+        self.node.context.group()
+    }
+
+    /// Excludes this store from the cluster if `group` was created by a later recovery.
+    pub fn superseded_by(&self, group: &str) {
+        self.node.context.superseded_by(group);
+    }
+
+    /// Watches whether this store is excluded from the cluster, because it was wiped, rolled back
+    /// or copied. It stays readable and refuses everything else.
+    pub fn condemned(&self) -> watch::Receiver<Option<Refusal>> {
+        self.node.context.condemned()
+    }
+
+    /// Handles a message from another manager. `from` is the number that its connection has
+    /// authenticated. The returned bytes must be sent back as the answer, whatever they are.
+    pub async fn handle(&self, from: u64, request: Bytes) -> Bytes {
+        self.node.inbox.handle(from, &request).await
     }
 
     /// Writes a command through the majority; returns its index and outcome. By then the view of
@@ -136,12 +119,96 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// [`ProposeError`]; its variants document whether the command may still take effect.
     pub async fn propose(&self, proposal: M::Proposal) -> Result<(u64, M::Outcome), ProposeError> {
-        self.node.propose(&proposal).await
+        let [asked, failed] = &self.node.proposed;
+        asked.fetch_add(1, Ordering::Relaxed);
+        let result = self.prepare_and_write(&proposal).await;
+        if result.is_err() {
+            failed.fetch_add(1, Ordering::Relaxed);
+        }
+        result
     }
 
     /// Returns the number of commands proposed here, and of those that failed.
     pub fn proposals(&self) -> Proposals {
-        self.node.proposals()
+        let [asked, failed] = &self.node.proposed;
+        Proposals { asked: asked.load(Ordering::Relaxed), failed: failed.load(Ordering::Relaxed) }
+    }
+
+    async fn prepare_and_write(
+        &self,
+        proposal: &M::Proposal,
+    ) -> Result<(u64, M::Outcome), ProposeError> {
+        // Preparing may write another entry first, which can be rejected; the second round detects
+        // that.
+        for _ in 0..2 {
+            match self.view().prepare(proposal) {
+                Ok(None) => break,
+                Ok(Some(first)) => drop(self.write(&first).await?),
+                Err(outcome) => return Ok((*self.node.view.applied.borrow(), outcome)),
+            }
+        }
+        self.write(proposal).await
+    }
+
+    async fn write(&self, proposal: &M::Proposal) -> Result<(u64, M::Outcome), ProposeError> {
+        let bytes = codec::encode("a proposal", proposal)
+            .map_err(|error| ProposeError::Encode { reason: error.to_string() })?;
+        let (size, limit) = (bytes.len(), MAX_PROPOSAL_BYTES);
+        if size > limit {
+            return Err(ProposeError::TooBig { size, limit });
+        }
+        self.check_room()?;
+        let waited = self.node.config.deadline;
+        let until = Instant::now() + waited;
+        let overloaded =
+            ProposeError::Overloaded { limit: self.node.config.proposals_in_flight, waited };
+        let slot = tokio::time::timeout_at(until, self.node.slots.acquire())
+            .await
+            .map_err(|_| overloaded)?
+            .map_err(|_| ProposeError::Closed)?;
+        let writing = self.node.queue.write(Blob(Bytes::from(bytes)));
+        let written = tokio::time::timeout_at(until, writing).await;
+        drop(slot);
+        let written = written.unwrap_or(Err(WriteError::NO_MAJORITY));
+        let answer = written.map_err(|error| match error {
+            WriteError::Raft(error) => errors::propose(error, &self.lead(), waited),
+            WriteError::Unknown(reason) => {
+                let waited = waited - until.saturating_duration_since(Instant::now());
+                let waited = Duration::from_millis(waited.as_millis() as u64);
+                ProposeError::Unknown { waited, reason: reason.to_owned() }
+            }
+        })?;
+        let outcome = codec::decode("an outcome", &answer.response.0)
+            .map_err(|error| ProposeError::Unknown { waited, reason: error.to_string() })?;
+        Ok((answer.log_id.index, outcome))
+    }
+
+    /// Refuses proposals that a majority could not store. Followers leave the check to the leader.
+    fn check_room(&self) -> Result<(), ProposeError> {
+        let short = self.node.context.short_of_room();
+        if short.is_empty() || !self.node.signals.leadership.borrow().is_leader() {
+            return Ok(());
+        }
+        if let Some((free, reserve)) = self.no_room() {
+            return Err(ProposeError::NoRoom { free, reserve });
+        }
+        let managers = self.majority_without_room();
+        managers.map_or(Ok(()), |managers| Err(ProposeError::NoRoomElsewhere { managers }))
+    }
+
+    /// Returns the managers whose disks are nearly full, if the others are no majority.
+    fn majority_without_room(&self) -> Option<Vec<u64>> {
+        let short = self.node.context.short_of_room();
+        let voters: Vec<u64> = self.voters().iter().map(|voter| voter.number).collect();
+        let lacks = !short.is_empty() && !majority_has_room(&voters, &short);
+        lacks.then(|| short.into_iter().collect())
+    }
+
+    /// Returns the free and the reserved bytes while the store's disk is nearly full: proposals are
+    /// refused then, and another manager takes over as leader if it has room.
+    pub fn no_room(&self) -> Option<(u64, u64)> {
+        let room = &self.node.context.room;
+        (room.space() != Space::Enough).then(|| (room.free(), room.reserve))
     }
 
     /// Waits until `view` has everything committed before this call, which requires a majority to
@@ -150,95 +217,34 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// [`ReadError`]; the view may be outdated then.
     pub async fn read_barrier(&self) -> Result<u64, ReadError> {
-        self.node.read_barrier().await
-    }
-
-    /// Handles a message from another manager. `from` is the number that its connection has
-    /// authenticated. The returned bytes must be sent back as the answer, whatever they are.
-    pub async fn handle(&self, from: u64, request: Bytes) -> Bytes {
-        self.node.handle(from, request).await
-    }
-
-    /// Adds a manager without a vote, which starts replicating the log to it. Repeating it is not
-    /// an error. Leader only.
-    pub async fn add_learner(&self, member: Member) -> Result<(), MemberError> {
-        self.node.add_learner(member).await
-    }
-
-    /// Gives a learner a vote once it has caught up. Leader only.
-    pub async fn promote(&self, number: u64) -> Result<(), MemberError> {
-        self.node.promote(number).await
-    }
-
-    /// Completes an interrupted change of the voters. Leader only.
-    pub async fn settle(&self) -> Result<(), MemberError> {
-        self.node.settle().await
-    }
-
-    /// Removes the vote of a manager, which stays as a learner. Leader only.
-    pub async fn demote(&self, number: u64) -> Result<(), MemberError> {
-        self.node.demote(number).await
-    }
-
-    /// Removes a manager. Its number must never be reused. Leader only; a leader that removes
-    /// itself hands over its leadership.
-    pub async fn remove(&self, number: u64) -> Result<(), MemberError> {
-        self.node.remove(number).await
-    }
-
-    /// Changes the address of a member. Leader only.
-    pub async fn set_address(&self, number: u64, address: String) -> Result<(), MemberError> {
-        self.node.set_address(number, address).await
-    }
-
-    /// Transfers leadership to `to`, or to the most up-to-date voter, and waits until another
-    /// manager leads. Leader only.
-    ///
-    /// # Errors
-    /// [`MemberError`]; this manager may still be the leader then.
-    pub async fn transfer_leadership(&self, to: Option<u64>) -> Result<(), MemberError> {
-        self.node.transfer_leadership(to).await
-    }
-
-    /// Returns the voters, according to the last membership in this manager's log.
-    pub fn voters(&self) -> Vec<Member> {
-        self.node.voters()
-    }
-
-    pub fn learners(&self) -> Vec<Member> {
-        self.node.learners()
-    }
-
-    /// Returns the current start of this store; a leader needs its incarnation to add it.
-    pub fn boot(&self) -> Boot {
-        self.node.boot()
+        let waited = self.node.config.deadline;
+        let barrier = self.node.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+        match tokio::time::timeout(waited, barrier).await {
+            Ok(Ok(_)) => Ok(*self.node.view.applied.borrow()),
+            Ok(Err(error)) => Err(errors::read(error, &self.lead())),
+            Err(_) => Err(match self.majority_without_room() {
+                Some(managers) => ReadError::NoRoom { managers },
+                None => ReadError::Timeout { waited },
+            }),
+        }
     }
 
     /// Waits until the Raft engine has failed. It cannot recover by itself; the process must be
     /// restarted. A clean shutdown does not count.
     pub async fn fatal(&self) -> FatalError {
-        self.node.fatal().await
-    }
-
-    /// Watches whether this store is excluded from the cluster, because it was wiped, rolled back
-    /// or copied. It stays readable and refuses everything else.
-    pub fn condemned(&self) -> watch::Receiver<Option<Refusal>> {
-        self.node.condemned()
-    }
-
-    /// Returns the free and the reserved bytes while the store's disk is nearly full: proposals are
-    /// refused then, and another manager takes over as leader if it has room.
-    pub fn no_room(&self) -> Option<(u64, u64)> {
-        self.node.no_room()
-    }
-
-    pub fn status(&self) -> Status {
-        self.node.status()
+        let mut fatal = self.node.signals.fatal.subscribe();
+        let seen = fatal.wait_for(Option::is_some).await.map(|seen| seen.clone());
+        match seen {
+            Ok(Some(error)) => error,
+            // The sender lives as long as `self`, and the condition excludes `None`.
+            Ok(None) | Err(_) => std::future::pending().await,
+        }
     }
 
     /// Starts a snapshot in the background, regardless of the limits.
     pub async fn snapshot_now(&self) -> Result<(), FatalError> {
-        self.node.snapshot_now().await
+        let triggered = self.node.raft.trigger().snapshot().await;
+        triggered.map_err(|error| FatalError { reason: error.to_string() })
     }
 
     /// Rewrites everything on disk with the current key of [`StoreConfig::cipher`]. The log is
@@ -247,11 +253,45 @@ impl<M: Machine> Store<M> {
     /// # Errors
     /// A write failed. The existing data can still be read with the same keys.
     pub async fn encrypt(&self) -> std::io::Result<()> {
-        self.node.encrypt().await
+        let (log, snapshots) = (self.node.log_in_use.clone(), self.node.snapshots.clone());
+        let cipher = self.node.config.cipher.clone();
+        let work = move || log.encrypt(&cipher).and_then(|()| snapshots.encrypt());
+        tokio::task::spawn_blocking(work).await.map_err(std::io::Error::other)?
     }
 
     /// Stops the store and waits until its files are closed.
     pub async fn shutdown(&self) {
-        self.node.shutdown().await;
+        self.node.closed.store(true, Ordering::SeqCst);
+        self.node.signals.closing();
+        self.node.slots.close();
+        if let Err(error) = self.node.raft.shutdown().await {
+            tracing::warn!(%error, "Raft did not shut down cleanly");
+        }
+        let tasks = self.node.tasks.lock().map(|mut tasks| std::mem::take(&mut *tasks));
+        // The guard in a poisoned lock's error must not be held across the await.
+        let mut tasks = tasks.unwrap_or_default();
+        tasks.shutdown().await;
+        let until = Instant::now() + CLOSE_DEADLINE;
+        while (!self.node.snapshots.try_close() || self.node.log_in_use.is_in_use())
+            && Instant::now() < until
+        {
+            tokio::time::sleep(CLOSE_POLL).await;
+        }
+    }
+
+    /// Returns the context for converting errors of the library.
+    pub(super) fn lead(&self) -> ErrorContext {
+        ErrorContext {
+            known: self.node.signals.leadership.borrow().leader.clone(),
+            number: self.node.config.number,
+            closed: self.node.closed.load(Ordering::SeqCst),
+            fatal: self.node.signals.fatal.borrow().clone(),
+        }
+    }
+
+    /// Runs a change with the configured timeout.
+    pub(super) async fn in_time<F: Future>(&self, change: F) -> Result<F::Output, Duration> {
+        let waited = self.node.config.deadline;
+        tokio::time::timeout(waited, change).await.map_err(|_| waited)
     }
 }

@@ -54,28 +54,15 @@ mod tests {
 
     use super::*;
 
-    #[derive(Clone, Copy, Debug)]
-    enum Step {
-        Vote(u64),
-        Flush(u64, u64),
-    }
-
-    fn step() -> impl Strategy<Value = Step> {
-        prop_oneof![
-            (0_u64..6).prop_map(Step::Vote),
-            (0_u64..6, 0_u64..20).prop_map(|(term, index)| Step::Flush(term, index)),
-        ]
-    }
-
     proptest! {
         #[test]
-        fn a_mark_never_goes_back(steps in prop::collection::vec(step(), 0..40)) {
+        fn a_mark_never_goes_back(steps in prop::collection::vec((0_u64..6, prop::option::of(0_u64..20)), 0..40)) {
             let mark = DurableMark::default();
             let mut before = mark.get();
             for step in steps {
                 match step {
-                    Step::Vote(term) => mark.voted(term),
-                    Step::Flush(term, index) => mark.flushed(term, index),
+                    (term, None) => mark.voted(term),
+                    (term, Some(index)) => mark.flushed(term, index),
                 }
                 prop_assert!(mark.get() >= before);
                 before = mark.get();

@@ -35,6 +35,16 @@ pub(super) struct Identity {
     generation: u64,
 }
 
+impl Identity {
+    fn check_number(&self, path: String, number: u64) -> Result<(), IdentityError> {
+        if self.number == number {
+            return Ok(());
+        }
+        let (found, asked) = (self.number.to_string(), number.to_string());
+        Err(IdentityError::Foreign { path, what: "manager", found, asked })
+    }
+}
+
 /// Random numbers for a new or restarted store, drawn by the caller.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RandomIds {
@@ -73,23 +83,17 @@ pub(crate) fn start(
     draws: RandomIds,
 ) -> Result<(String, Boot), IdentityError> {
     let path = files.place(IDENTITY_FILE);
-    let mut identity = match load(files)? {
-        Some(identity) => identity,
-        None => Identity {
-            cluster_id: cluster_id.to_owned(),
-            number,
-            incarnation: Incarnation(draws.incarnation),
-            generation: 0,
-        },
-    };
+    let mut identity = load(files)?.unwrap_or_else(|| Identity {
+        cluster_id: cluster_id.to_owned(),
+        number,
+        incarnation: Incarnation(draws.incarnation),
+        generation: 0,
+    });
     if identity.cluster_id != cluster_id && !succeeds(&identity.cluster_id, cluster_id) {
         let (found, asked) = (identity.cluster_id, cluster_id.to_owned());
         return Err(IdentityError::Foreign { path, what: "cluster", found, asked });
     }
-    if identity.number != number {
-        let (found, asked) = (identity.number.to_string(), number.to_string());
-        return Err(IdentityError::Foreign { path, what: "manager", found, asked });
-    }
+    identity.check_number(path, number)?;
     identity.generation += 1;
     let sealed = sealed(files, IDENTITY_FILE, IDENTITY, &identity)?;
     files
@@ -152,10 +156,7 @@ fn read(files: &Files, number: u64) -> Result<Identity, IdentityError> {
     let Some(identity) = load(files)? else {
         return Err(IdentityError::Missing { path });
     };
-    if identity.number != number {
-        let (found, asked) = (identity.number.to_string(), number.to_string());
-        return Err(IdentityError::Foreign { path, what: "manager", found, asked });
-    }
+    identity.check_number(path, number)?;
     Ok(identity)
 }
 
@@ -180,7 +181,8 @@ pub(crate) fn read_peers(files: &Files) -> Result<Fence, IdentityError> {
 }
 
 pub(crate) fn write_peers(files: &Files, fence: &Fence) -> Result<(), IdentityError> {
-    write_sealed(files, PEERS_FILE, PEERS, fence)
+    let sealed = sealed(files, PEERS_FILE, PEERS, fence)?;
+    files.write(PEERS_FILE, &sealed).map_err(|source| io_error(files, PEERS_FILE, source))
 }
 
 fn read_sealed<T: serde::de::DeserializeOwned>(
@@ -196,16 +198,6 @@ fn read_sealed<T: serde::de::DeserializeOwned>(
 
 fn unsealed<T: serde::de::DeserializeOwned>(kind: Kind, bytes: &[u8]) -> Result<T, CodecError> {
     codec::unseal(kind, bytes).and_then(|body| codec::decode(kind.what, body))
-}
-
-fn write_sealed<T: Serialize>(
-    files: &Files,
-    name: &str,
-    kind: Kind,
-    value: &T,
-) -> Result<(), IdentityError> {
-    let sealed = sealed(files, name, kind, value)?;
-    files.write(name, &sealed).map_err(|source| io_error(files, name, source))
 }
 
 fn sealed<T: Serialize>(

@@ -58,8 +58,7 @@ impl<M: Machine> View<M> {
 
 impl<M: Machine> Default for View<M> {
     fn default() -> Self {
-        let (state, applied) = (ArcSwap::from_pointee(M::default()), watch::Sender::new(0));
-        let (cluster_changes, decoded, trail) = Default::default();
+        let (state, applied, cluster_changes, decoded, trail) = Default::default();
         View { state, applied, cluster_changes, decoded, trail }
     }
 }
@@ -111,7 +110,7 @@ impl<M: Machine> MachineStore<M> {
     }
 
     /// Applies one entry; returns the encoded outcome if a caller waits for it.
-    fn apply_entry(&mut self, entry: &Entry, wanted: Wanted) -> io::Result<Blob> {
+    fn apply_entry(&mut self, entry: &Entry, has_caller: bool) -> io::Result<Blob> {
         let log_id = entry.log_id;
         let mut outcome = Blob::default();
         let mut is_workload = false;
@@ -125,7 +124,7 @@ impl<M: Machine> MachineStore<M> {
                 is_workload = M::is_workload(&proposal);
                 let result = self.apply_proposal(log_id.index, &proposal)?;
                 self.view.note(Arc::new(self.state.clone()));
-                if wanted == Wanted::Yes {
+                if has_caller {
                     let bytes = codec::encode("an outcome", &result).map_err(invalid)?;
                     outcome = Blob(Bytes::from(bytes));
                 }
@@ -150,39 +149,28 @@ impl<M: Machine> MachineStore<M> {
     fn publish(&mut self) {
         self.view.state.store(Arc::new(self.state.clone()));
         let applied = self.applied.map_or(0, |id| id.index);
-        self.view.applied.send_if_modified(|seen| {
-            let moved = *seen != applied;
-            *seen = applied;
-            moved
-        });
+        self.view.applied.send_if_modified(|seen| std::mem::replace(seen, applied) != applied);
         if !std::mem::replace(&mut self.only_workloads, true) {
             self.view.cluster_changes.send_replace(());
         }
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Wanted {
-    Yes,
-    No,
-}
-
 impl<M: Machine> RaftStateMachine<TypeConfig> for MachineStore<M> {
     type SnapshotData = Bytes;
     type SnapshotBuilder = Builder<M>;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<Strm>(&mut self, mut entries: Strm) -> Result<(), io::Error>
+    async fn apply<Strm>(&mut self, mut entries: Strm) -> io::Result<()>
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         let mut answers = Vec::new();
         while let Some((entry, responder)) = entries.try_next().await? {
-            let wanted = if responder.is_some() { Wanted::Yes } else { Wanted::No };
-            let outcome = self.apply_entry(&entry, wanted)?;
+            let outcome = self.apply_entry(&entry, responder.is_some())?;
             answers.extend(responder.map(|responder| (responder, outcome)));
         }
         // Publish first, so that a caller that gets its answer finds the effect in the view.
@@ -205,21 +193,14 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for MachineStore<M> {
         }
     }
 
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        data: Bytes,
-    ) -> Result<(), io::Error> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Bytes) -> io::Result<()> {
         let (snapshots, expected) = (self.snapshots.clone(), meta.clone());
         let state = self
             .work
             .run(move || {
                 let (found, bytes) = snapshot::unpack(&data).map_err(invalid)?;
                 if found != expected {
-                    return Err(io::Error::new(
-                        io::ErrorKind::InvalidData,
-                        "the snapshot has another log position than announced",
-                    ));
+                    return Err(invalid("the snapshot has another log position than announced"));
                 }
                 let state = codec::decode_whole::<M>("the state", &bytes).map_err(invalid)?;
                 snapshots.keep(&found, &data)?;
@@ -235,7 +216,7 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for MachineStore<M> {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let snapshots = self.snapshots.clone();
         self.work.run(move || snapshots.newest()).await
     }
@@ -253,7 +234,7 @@ pub(crate) struct Builder<M> {
 impl<M: Machine> RaftSnapshotBuilder<TypeConfig> for Builder<M> {
     type SnapshotData = Bytes;
 
-    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (state, meta) = (self.state.clone(), self.meta.clone());
         let snapshots = self.snapshots.clone();
         self.work

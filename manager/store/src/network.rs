@@ -144,7 +144,7 @@ impl<T: Transport> Client<T> {
         self.rpc_error(action, &CallError::WrongAnswer { peer: self.target })
     }
 
-    async fn ballot(&self, body: Body) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+    async fn ballot(&self, body: Body) -> Sent<VoteResponse<TypeConfig>> {
         match self.call(body, SHORT_DEADLINE).await {
             Ok(Answer::Vote(response)) => Ok(response),
             Ok(
@@ -155,11 +155,7 @@ impl<T: Transport> Client<T> {
     }
 
     /// Sends a snapshot in pieces; the answer to the last one completes it.
-    async fn send_snapshot(
-        &self,
-        vote: Vote,
-        bytes: &Bytes,
-    ) -> Result<SnapshotResponse<TypeConfig>, RPCError<TypeConfig>> {
+    async fn send_snapshot(&self, vote: Vote, bytes: &Bytes) -> Sent<SnapshotResponse<TypeConfig>> {
         let action = RPCTypes::InstallSnapshot;
         let transfer = {
             use openraft::AsyncRuntime;
@@ -198,7 +194,7 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Client<T> {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Sent<AppendEntriesResponse<TypeConfig>> {
         let action = RPCTypes::AppendEntries;
         match self.call(Body::Append(rpc), SHORT_DEADLINE).await {
             Ok(Answer::Append(response)) => Ok(response),
@@ -234,7 +230,7 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Client<T> {
         &mut self,
         rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Sent<VoteResponse<TypeConfig>> {
         self.ballot(Body::Vote(rpc)).await
     }
 
@@ -242,7 +238,7 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Client<T> {
         &mut self,
         rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Sent<VoteResponse<TypeConfig>> {
         self.ballot(Body::PreVote(rpc)).await
     }
 
@@ -265,7 +261,7 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Client<T> {
         &mut self,
         rpc: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Sent<TransferLeaderResponse<TypeConfig>> {
         let action = RPCTypes::TransferLeader;
         match self.call(Body::Transfer(rpc), SHORT_DEADLINE).await {
             Ok(Answer::Transfer(response)) => Ok(response),

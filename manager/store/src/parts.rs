@@ -1,6 +1,5 @@
 //! Opening and checking a store's files, before the library runs on them.
 
-use std::io;
 use std::path::Path;
 
 use weft_identity::Cipher;
@@ -23,7 +22,8 @@ pub(super) struct Opened {
     pub(super) snapshots: Snapshots,
     pub(super) log: LogStore,
     pub(super) work: Work,
-    pub(super) log_in_use: LogInUse,
+    /// Tells whether the log is still open. Empty for a disk in memory, which has no lock.
+    pub(super) log_in_use: WeakLog,
 }
 
 /// An opened store whose start was counted.
@@ -32,31 +32,6 @@ pub(super) struct Parts {
     pub(super) group: String,
     pub(super) boot: Boot,
     pub(super) fence: Fence,
-}
-
-/// Tells whether the files of a log are still open.
-#[derive(Clone, Debug)]
-pub(super) enum LogInUse {
-    Disk(WeakLog),
-    /// In-memory disks can always be opened again.
-    Never,
-}
-
-impl LogInUse {
-    pub(super) fn is_in_use(&self) -> bool {
-        match self {
-            LogInUse::Disk(log) => log.is_in_use(),
-            LogInUse::Never => false,
-        }
-    }
-
-    /// Encrypts all entries with the current key.
-    pub(super) fn encrypt(&self, cipher: &Cipher) -> io::Result<()> {
-        match self {
-            LogInUse::Disk(log) => log.encrypt(cipher),
-            LogInUse::Never => Ok(()),
-        }
-    }
 }
 
 impl Opened {
@@ -71,7 +46,7 @@ impl Opened {
                 let log = LogStore::new(log, cipher.clone())
                     .map_err(|source| OpenError::Storage { place, source })?;
                 let snapshots = Snapshots::new(files.clone(), cipher.clone());
-                let (work, log_in_use) = (Work::InPlace, LogInUse::Never);
+                let (work, log_in_use) = (Work::InPlace, WeakLog::default());
                 Ok(Opened { files, snapshots, log, work, log_in_use })
             }
         }
@@ -82,7 +57,7 @@ impl Opened {
         let files = Files::Disk(dir.to_owned()).open().map_err(storage)?;
         let images = Files::Disk(dir.join(SNAPSHOT_DIR)).open().map_err(storage)?;
         let log = DiskLog::open(&dir.join(LOG_DIR)).map_err(storage)?;
-        let log_in_use = LogInUse::Disk(log.weak());
+        let log_in_use = log.weak();
         let log = LogStore::new(log::Backend::Disk(log), cipher.clone()).map_err(storage)?;
         let snapshots = Snapshots::new(images, cipher.clone());
         let work = Work::OnBlockingThreads;

@@ -63,10 +63,7 @@ impl Snapshots {
         let Some(bytes) = self.read(&name)? else { return Ok(None) };
         match unpack(&bytes) {
             Ok((meta, _)) => Ok(Some(Snapshot { meta, snapshot: bytes })),
-            Err(error) => {
-                let message = format!("{}: {error}", self.files.place(&name));
-                Err(io::Error::new(io::ErrorKind::InvalidData, message))
-            }
+            Err(error) => Err(invalid(format!("{}: {error}", self.files.place(&name)))),
         }
     }
 
@@ -115,10 +112,7 @@ impl Snapshots {
         match self.cipher.open(name, &stored) {
             Ok(Cow::Borrowed(_)) => Ok(Some(stored)),
             Ok(Cow::Owned(bytes)) => Ok(Some(Bytes::from(bytes))),
-            Err(error) => {
-                let message = format!("{}: {error}", self.files.place(name));
-                Err(io::Error::new(io::ErrorKind::InvalidData, message))
-            }
+            Err(error) => Err(invalid(format!("{}: {error}", self.files.place(name)))),
         }
     }
 

@@ -40,12 +40,8 @@ impl StoreBuilder<TypeConfig, LogStore, Machined, TempDir> for OnDisk {
         let log = DiskLog::open(&dir.path().join("log")).expect("a log");
         let files = Files::Disk(dir.path().join("snapshots")).open().expect("a folder");
         let log = LogStore::new(Backend::Disk(log), cipher.clone()).expect("a log store");
-        let machine = MachineStore::new(
-            Snapshots::new(files, cipher),
-            View::default().into(),
-            Work::OnBlockingThreads,
-        );
-        Ok((dir, log, machine))
+        let (snapshots, work) = (Snapshots::new(files, cipher), Work::OnBlockingThreads);
+        Ok((dir, log, MachineStore::new(snapshots, View::default().into(), work)))
     }
 }
 

@@ -31,21 +31,11 @@ const LOST_AFTER_LEASES: u32 = 2;
 
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Signals {
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) fatal: watch::Sender<Option<FatalError>>,
     closing: AtomicBool,
-}
-
-impl Default for Signals {
-    fn default() -> Self {
-        Signals {
-            leadership: watch::Sender::new(Leadership::default()),
-            fatal: watch::Sender::new(None),
-            closing: AtomicBool::new(false),
-        }
-    }
 }
 
 impl Signals {

@@ -3,23 +3,18 @@
 use tonic::{Code, transport::Channel};
 use weft_model::spec::Role;
 use weft_proto::v1::{
-    AttachForeignRequest, ContainerSpec, CreateNetworkRequest, CreateServiceRequest,
-    DetachForeignRequest, Endpoint, ForeignReadyRequest, GetNetworkRequest, NetworkAttachmentSpec,
-    NetworkSpec, ServiceSpec, dispatcher_service_client::DispatcherServiceClient,
-    network_service_client::NetworkServiceClient, service_service_client::ServiceServiceClient,
+    AttachForeignRequest, DetachForeignRequest, Endpoint, ForeignReadyRequest,
+    dispatcher_service_client::DispatcherServiceClient,
 };
 
-use crate::support::{Node, refused};
+use crate::support::{Node, refused, refused_for, wire};
 
 /// Creates a manager, a worker, and the networks "shop" and "closed".
 async fn cluster() -> (Node, Node) {
     let manager = Node::first().await;
-    let mut networks = NetworkServiceClient::new(manager.local());
-    for (name, attachable) in [("shop", true), ("closed", false)] {
-        let spec = NetworkSpec { name: name.into(), attachable, ..Default::default() };
-        let request = CreateNetworkRequest { spec: Some(spec), request_id: String::new() };
-        networks.create(request).await.unwrap();
-    }
+    let shop = wire!(NetworkSpec { name: "shop", attachable: true });
+    manager.create_network(shop, "").await.unwrap();
+    manager.add_network("closed").await;
     let worker = manager.join("n2", Role::Worker).await;
     (manager, worker)
 }
@@ -33,18 +28,12 @@ fn id(number: u8) -> String {
 }
 
 fn request(number: u8, name: &str) -> AttachForeignRequest {
-    AttachForeignRequest {
-        id: id(number),
-        network: "shop".into(),
-        name: name.into(),
-        ..AttachForeignRequest::default()
-    }
+    wire!(AttachForeignRequest { id: id(number), network: "shop", name })
 }
 
 async fn members(manager: &Node) -> Vec<Endpoint> {
-    let request = GetNetworkRequest { network: "shop".into() };
-    let mut networks = NetworkServiceClient::new(manager.local());
-    networks.get(request).await.unwrap().into_inner().network.unwrap().endpoints
+    let answer = manager.networks().get(wire!(GetNetworkRequest { network: "shop" })).await;
+    answer.unwrap().into_inner().network.unwrap().endpoints
 }
 
 #[tokio::test]
@@ -89,8 +78,7 @@ async fn invalid_attachments_are_refused_with_a_reason() {
     for (code, words, spoil) in cases {
         let mut bad = request(2, "other");
         spoil(&mut bad);
-        let (message, _) = refused(own.attach_foreign(bad).await, code);
-        assert!(message.contains(words), "{message} lacks {words}");
+        refused_for(own.attach_foreign(bad).await, code, words);
     }
     assert_eq!(members(&manager).await.len(), 1, "a refusal changes nothing");
 }
@@ -98,20 +86,9 @@ async fn invalid_attachments_are_refused_with_a_reason() {
 #[tokio::test]
 async fn a_manager_may_answer_for_a_service_and_a_worker_may_not() {
     let (manager, worker) = cluster().await;
-    let network = NetworkAttachmentSpec { network: "shop".into(), ..Default::default() };
-    let container = ContainerSpec {
-        image: "rootfs:/srv".into(),
-        args: vec!["sh".into()],
-        ..Default::default()
-    };
-    let spec = ServiceSpec {
-        name: "web".into(),
-        container: Some(container),
-        networks: vec![network],
-        ..Default::default()
-    };
-    let create = CreateServiceRequest { spec: Some(spec), request_id: String::new() };
-    ServiceServiceClient::new(manager.local()).create(create).await.unwrap();
+    let networks = [wire!(NetworkAttachmentSpec { network: "shop" })];
+    let container = wire!(ContainerSpec { image: "rootfs:/srv", args: ["sh".to_owned()] });
+    manager.create_service(wire!(ServiceSpec { name: "web", container, networks })).await.unwrap();
     let wish = AttachForeignRequest { service: "web".into(), ..request(1, "helper") };
     let mut of_worker = as_node(&worker, &manager);
     let (message, hint) =

@@ -7,21 +7,16 @@ use weft_identity::{Identity, LiveIdentity, NodeKey};
 use weft_manager::api;
 use weft_model::spec::Role;
 use weft_proto::v1::{
-    self, ClientCertificateRequest, CreateNetworkRequest, GetNodeRequest, ListNodesRequest,
-    NetworkSpec, RemoveNodeRequest, RevokeClientCertificateRequest, Role as WireRole,
-    UpdateNodeRequest, WatchRequest, network_service_client::NetworkServiceClient,
+    self, ClientCertificateRequest, ListNodesRequest, Role as WireRole, WatchRequest,
     node_service_client::NodeServiceClient, watch_service_client::WatchServiceClient,
 };
 
-use crate::support::{Node, PATIENCE, Session, host_port, refused, wait_for};
-
-struct Cluster {
-    nodes: Vec<Node>,
-    _sessions: Vec<Session>,
-}
+use crate::support::{
+    Node, PATIENCE, Session, error_of, list_nodes, refused, refused_for, until, wait_for, wire,
+};
 
 /// Starts three managers with a vote each.
-async fn three() -> Cluster {
+async fn three() -> (Vec<Node>, Vec<Session>) {
     let first = Node::first().await;
     let mut sessions = vec![first.session(&first).await.unwrap()];
     let mut nodes = vec![first];
@@ -31,28 +26,25 @@ async fn three() -> Cluster {
         nodes.push(node);
     }
     let store = nodes[0].manager().store().clone();
-    wait_for("three voters", || async { (store.voters().len() == 3).then_some(()) }).await;
-    Cluster { nodes, _sessions: sessions }
+    until("three voters", || store.voters().len() == 3).await;
+    (nodes, sessions)
 }
 
 async fn create(node: &Node, name: &str, request_id: &str) -> Result<String, tonic::Status> {
-    let spec = NetworkSpec { name: name.to_owned(), ..Default::default() };
-    let request = CreateNetworkRequest { spec: Some(spec), request_id: request_id.to_owned() };
-    let answer = NetworkServiceClient::new(node.local()).create(request).await?;
-    Ok(answer.into_inner().network.unwrap().id)
+    Ok(node.create_network(wire!(NetworkSpec { name }), request_id).await?.id)
 }
 
 #[tokio::test]
 async fn any_manager_accepts_any_call() {
-    let Cluster { nodes, _sessions } = three().await;
+    let (nodes, _sessions) = three().await;
     let id = create(&nodes[1], "net", "0123456789abcdef").await.unwrap();
     // A retry through another manager is recognized.
     assert_eq!(create(&nodes[2], "net", "0123456789abcdef").await.unwrap(), id);
     let (what, hint) = refused(create(&nodes[2], "net", "").await, Code::AlreadyExists);
     assert!(what.contains("already exists") && !hint.is_empty(), "trailers come through: {what}");
     for node in &nodes {
-        let mut client = NodeServiceClient::new(node.local());
-        let own = client.get(GetNodeRequest { node: "self".into() }).await.unwrap();
+        let mut client = node.nodes();
+        let own = client.get(wire!(GetNodeRequest { node: "self" })).await.unwrap();
         assert_eq!(own.into_inner().node.unwrap().id, node.id.to_string(), "of the node asked");
         let list = client.list(ListNodesRequest::default()).await.unwrap().into_inner().nodes;
         let managers: Vec<_> = list.iter().filter_map(|node| node.manager.as_ref()).collect();
@@ -74,37 +66,31 @@ async fn any_manager_accepts_any_call() {
 
 #[tokio::test]
 async fn a_follower_forwards_more_calls_than_a_connection_has_streams() {
-    let Cluster { nodes, _sessions } = three().await;
+    let (nodes, _sessions) = three().await;
     let follower = nodes.iter().find(|node| !node.manager().is_leader()).unwrap();
     let mut watches = Vec::new();
     for _ in 0..3 {
         // Use a new client for every hundred streams, because the follower limits the streams of a
         // connection.
-        let mut client = WatchServiceClient::new(follower.local());
+        let mut client = follower.watches();
         for _ in 0..100 {
             watches.push(client.watch(WatchRequest::default()).await.unwrap());
         }
     }
-    let mut client = NodeServiceClient::new(follower.local());
-    let list = tokio::time::timeout(PATIENCE, client.list(ListNodesRequest::default())).await;
-    assert_eq!(list.expect("no stream is free").unwrap().into_inner().nodes.len(), 3);
+    let list = tokio::time::timeout(PATIENCE, list_nodes(follower.local())).await;
+    assert_eq!(list.expect("no stream is free").unwrap().len(), 3);
 }
 
 #[tokio::test]
 async fn a_dead_leader_is_replaced_and_a_retry_changes_nothing_twice() {
-    let Cluster { nodes, _sessions } = three().await;
+    let (nodes, _sessions) = three().await;
     let id = create(&nodes[1], "net", "0123456789abcdef").await.unwrap();
     let dead = nodes.iter().position(|node| node.manager().is_leader()).unwrap();
     nodes[dead].manager().shutdown().await;
     let alive = nodes.iter().enumerate().find(|(index, _)| *index != dead).unwrap().1;
     let again = wait_for("a new leader", || async {
-        match create(alive, "net", "0123456789abcdef").await {
-            Ok(id) => Some(id),
-            Err(status) => {
-                assert_eq!(status.code(), Code::Unavailable, "{status:?}");
-                None
-            }
-        }
+        let answer = create(alive, "net", "0123456789abcdef").await;
+        answer.inspect_err(|status| assert_eq!(status.code(), Code::Unavailable, "{status:?}")).ok()
     })
     .await;
     assert_eq!(again, id);
@@ -112,32 +98,21 @@ async fn a_dead_leader_is_replaced_and_a_retry_changes_nothing_twice() {
 
 #[tokio::test]
 async fn a_demoted_manager_loses_its_vote_and_a_promoted_worker_gets_one() {
-    let Cluster { nodes, _sessions } = three().await;
-    let set_role = async |node: &str, role: WireRole| {
-        let request = UpdateNodeRequest {
-            node: node.to_owned(),
-            role: Some(role.into()),
-            ..Default::default()
-        };
-        NodeServiceClient::new(nodes[0].local()).update(request).await.unwrap();
-    };
+    let (nodes, _sessions) = three().await;
     let voters = |node: &Node| {
         let voters = node.manager().store().voters();
         voters.iter().map(|voter| voter.number).collect::<BTreeSet<_>>()
     };
-    set_role("n3", WireRole::Worker).await;
-    wait_for("two voters", || async { (voters(&nodes[0]) == [1, 2].into()).then_some(()) }).await;
+    nodes[0].set_role("n3", WireRole::Worker).await.unwrap();
+    until("two voters", || voters(&nodes[0]) == [1, 2].into()).await;
     let worker = nodes[0].join("w", Role::Worker).await;
-    set_role("w", WireRole::Manager).await;
-    assert_eq!(worker.renew(&nodes[0]).await.unwrap(), Role::Manager);
+    nodes[0].set_role("w", WireRole::Manager).await.unwrap();
+    assert_eq!(worker.renew(&nodes[0]).await.unwrap(), weft_identity::Role::Manager);
     worker.become_manager().await;
     let _session = worker.session(&nodes[0]).await.unwrap();
-    wait_for("its vote", || async {
-        (voters(&nodes[0]) == [1, 2, worker.number].into()).then_some(())
-    })
-    .await;
-    wait_for("its copy of the state", || async {
-        (voters(&worker).len() == 3 && worker.manager().view().cluster().is_some()).then_some(())
+    until("its vote", || voters(&nodes[0]) == [1, 2, worker.number].into()).await;
+    until("its copy of the state", || {
+        voters(&worker).len() == 3 && worker.manager().view().cluster().is_some()
     })
     .await;
 }
@@ -147,64 +122,53 @@ async fn the_only_voter_is_not_demoted() {
     let first = Node::first().await;
     // Without a session the second manager never reports its store.
     let _second = first.join("n2", Role::Manager).await;
-    let request = UpdateNodeRequest {
-        node: first.id.to_string(),
-        role: Some(WireRole::Worker.into()),
-        ..Default::default()
-    };
-    let demoted = NodeServiceClient::new(first.local()).update(request).await;
-    let (what, _) = refused(demoted, Code::FailedPrecondition);
-    assert!(what.contains("without a vote: n2"), "{what}");
+    let demoted = first.set_role(&first.id.to_string(), WireRole::Worker).await;
+    refused_for(demoted, Code::FailedPrecondition, "without a vote: n2");
 }
 
 #[tokio::test]
 async fn the_leader_completes_an_interrupted_change_of_the_voters() {
-    let Cluster { nodes, _sessions } = three().await;
+    let (nodes, _sessions) = three().await;
     let store = nodes[0].manager().store().clone();
-    wait_for("the last vote", || async { store.status().settled.then_some(()) }).await;
+    until("the last vote", || store.status().settled).await;
     let before = store.status().last_log;
     // The caller writes the second of the two entries, so dropping the call leaves the first.
     assert!(futures::FutureExt::now_or_never(store.demote(nodes[2].number)).is_none());
-    wait_for("the demotion to complete, and the manager to get its vote back", || async {
+    until("the demotion to complete, and the manager to get its vote back", || {
         let status = store.status();
-        (status.last_log >= before + 4 && status.settled && status.voters.len() == 3).then_some(())
+        status.last_log >= before + 4 && status.settled && status.voters.len() == 3
     })
     .await;
 }
 
 #[tokio::test]
 async fn a_demoted_leader_transfers_its_leadership_first() {
-    let Cluster { nodes, mut _sessions } = three().await;
+    let (nodes, mut sessions) = three().await;
     let leader = nodes.iter().position(|node| node.manager().is_leader()).unwrap();
     let other = &nodes[(leader + 1) % 3];
-    let request = UpdateNodeRequest {
-        node: nodes[leader].id.to_string(),
-        role: Some(WireRole::Worker.into()),
-        ..Default::default()
-    };
-    NodeServiceClient::new(other.local()).update(request).await.unwrap();
-    wait_for("another leader and two voters", || async {
+    other.set_role(&nodes[leader].id.to_string(), WireRole::Worker).await.unwrap();
+    until("another leader and two voters", || {
         let store = other.manager().store().clone();
         let voters: Vec<_> = store.voters().iter().map(|voter| voter.number).collect();
         let leads = store.leadership().borrow().leader.as_ref().map(|leader| leader.number);
         let gone = nodes[leader].number;
-        (voters.len() == 2 && !voters.contains(&gone) && leads != Some(gone)).then_some(())
+        voters.len() == 2 && !voters.contains(&gone) && leads != Some(gone)
     })
     .await;
     create(other, "after", "").await.unwrap();
     // The former leader's sessions have ended, so that the nodes look for the new one.
-    let end = _sessions.remove(0).end().await;
+    let end = sessions.remove(0).end().await;
     assert_eq!(end.code(), Code::Unavailable, "{end:?}");
 }
 
 #[tokio::test]
 async fn a_removed_node_is_disconnected_from_followers_too() {
-    let Cluster { nodes, _sessions } = three().await;
+    let (nodes, _sessions) = three().await;
     let follower = nodes.iter().find(|node| !node.manager().is_leader()).unwrap();
     let worker = follower.join("w", Role::Worker).await;
     let session = worker.session(follower).await.unwrap();
-    let request = RemoveNodeRequest { node: "w".into(), force: true, request_id: String::new() };
-    NodeServiceClient::new(follower.local()).remove(request).await.unwrap();
+    let request = wire!(RemoveNodeRequest { node: "w", force: true });
+    follower.nodes().remove(request).await.unwrap();
     let end = tokio::time::timeout(std::time::Duration::from_secs(2), session.end()).await;
     let end = end.expect("the session goes on after the node was removed");
     assert_eq!(end.code(), Code::PermissionDenied, "{end:?}");
@@ -213,7 +177,7 @@ async fn a_removed_node_is_disconnected_from_followers_too() {
 pub(crate) async fn client(leader: &Node, name: &str) -> LiveIdentity {
     let key = NodeKey::generate().unwrap();
     let csr = key.csr_der().unwrap();
-    let request = ClientCertificateRequest { name: name.to_owned(), csr, ..Default::default() };
+    let request = wire!(ClientCertificateRequest { name, csr });
     let answer = api::cluster::client_certificate(&leader.manager(), request).await.unwrap();
     let identity = Identity::from_pem(&answer.certificate, &key.pem(), &answer.root_certificate);
     LiveIdentity::new(identity.unwrap())
@@ -223,12 +187,8 @@ pub(crate) async fn client(leader: &Node, name: &str) -> LiveIdentity {
 async fn a_retry_returns_the_same_certificate_and_read_only_ones_need_new_nodes() {
     let node = Node::first().await;
     let key = NodeKey::generate().unwrap();
-    let request = ClientCertificateRequest {
-        name: "alice".into(),
-        csr: key.csr_der().unwrap(),
-        request_id: "0123456789abcdef".into(),
-        ..Default::default()
-    };
+    let (csr, request_id) = (key.csr_der().unwrap(), "0123456789abcdef");
+    let request = wire!(ClientCertificateRequest { name: "alice", csr, request_id });
     let ask = async |request| api::cluster::client_certificate(&node.manager(), request).await;
     let peer = |answer: v1::ClientCertificateResponse| {
         let pem = (&answer.certificate, &answer.root_certificate);
@@ -241,48 +201,33 @@ async fn a_retry_returns_the_same_certificate_and_read_only_ones_need_new_nodes(
     // A manager of 0.1.0 would treat a read-only client as one with full access.
     let role = v1::ClientRole::Read.into();
     let reader = ClientCertificateRequest { role, request_id: String::new(), ..request };
-    let (what, _) = refused(ask(reader).await, Code::FailedPrecondition);
-    assert!(what.contains("on every node"), "{what}");
+    refused_for(ask(reader).await, Code::FailedPrecondition, "on every node");
 }
 
 #[tokio::test]
 async fn a_revoked_client_is_refused_by_all_managers_and_its_streams_end() {
-    let Cluster { nodes, _sessions } = three().await;
+    let (nodes, _sessions) = three().await;
     let leader = nodes.iter().find(|node| node.manager().is_leader()).unwrap();
     let (mallory, alice) = (client(leader, "mallory").await, client(leader, "alice").await);
     let serial = alice.subject().serial;
-    let channel =
-        |who: &LiveIdentity, node: &Node| weft_identity::channel(who, &host_port(node.address));
-    let list = async |who: &LiveIdentity, node: &Node| {
-        NodeServiceClient::new(channel(who, node)).list(ListNodesRequest::default()).await
-    };
+    let list = |who: &LiveIdentity, node: &Node| list_nodes(node.channel_of(who));
     let mut watches = Vec::new();
     for node in &nodes {
-        let mut client = WatchServiceClient::new(channel(&mallory, node));
+        let mut client = WatchServiceClient::new(node.channel_of(&mallory));
         watches.push(client.watch(WatchRequest::default()).await.unwrap().into_inner());
     }
     let revoke = async |certificate: &str| {
-        let certificate = certificate.to_owned();
-        let request = RevokeClientCertificateRequest { certificate, request_id: String::new() };
+        let request = wire!(RevokeClientCertificateRequest { certificate });
         api::cluster::revoke_client(&leader.manager(), request).await
     };
     assert_eq!(revoke("mallory").await.unwrap().serials, [mallory.subject().serial.clone()]);
     for watch in &mut watches {
-        let end = tokio::time::timeout(PATIENCE, async {
-            loop {
-                match watch.message().await {
-                    Ok(Some(_)) => {}
-                    Ok(None) => panic!("it ends without a reason"),
-                    Err(status) => return status,
-                }
-            }
-        });
-        let end = end.await.expect("the stream goes on after the certificate was revoked");
+        let end = error_of(watch).await;
         assert_eq!(end.code(), Code::PermissionDenied, "{end:?}");
     }
     for node in &nodes {
-        let (what, hint) = refused(list(&mallory, node).await, Code::PermissionDenied);
-        assert!(what.contains("mallory was revoked"), "{what}");
+        let hint =
+            refused_for(list(&mallory, node).await, Code::PermissionDenied, "mallory was revoked");
         assert!(hint.contains("client-cert"), "{hint}");
         list(&alice, node).await.expect("others are not meant");
     }

@@ -24,20 +24,22 @@ use weft_manager::{
     store::ProposeError,
 };
 use weft_model::{
-    Assignments, ClusterId, Command, NodeId, Outcome, Proposal, PublicKey, Rotation, State,
-    TaskState, Time, TunnelReport, WireguardBackend,
+    Assignments, ClusterId, Command, NodeId, Outcome, Proposal, PublicKey, Rotation, State, Time,
+    TunnelReport, WireguardBackend,
     assignments::{Item, Key},
-    command::{Force, NewNode, TaskReport},
+    command::{Force, NewNode},
     object::{ClusterSpec, NodeDescription, NodeState},
     spec::{NodeSpec, Role},
 };
 use weft_proto::convert::session::{AssignmentsUpdate, Reports};
 
+use crate::support::running;
+
 const MANAGER: NodeId = NodeId::from_bytes([1; 32]);
 const WORKER: NodeId = NodeId::from_bytes([2; 32]);
 
 /// A state with one manager and one worker, to which changes are applied immediately.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct PlainStore {
     state: Arc<Mutex<Arc<State>>>,
     revision: Arc<watch::Sender<u64>>,
@@ -46,11 +48,7 @@ struct PlainStore {
 
 impl PlainStore {
     fn new() -> Self {
-        let plain = Self {
-            state: Arc::default(),
-            revision: Arc::new(watch::channel(0).0),
-            written: Arc::default(),
-        };
+        let plain = Self::default();
         let id = ClusterId::from_bytes([7; 32]);
         let authority = Authority::create(&id.to_string(), std::time::SystemTime::now()).unwrap();
         let cluster = new_cluster(id, &authority, ClusterSpec::default(), Time(1));
@@ -79,8 +77,11 @@ impl PlainStore {
         outcome
     }
 
-    fn state_of(&self, node: NodeId) -> NodeState {
-        self.view().node(node).unwrap().state
+    fn set_roles(&self, roles: &[Role]) {
+        for &role in roles {
+            let spec = NodeSpec { role, ..NodeSpec::default() };
+            self.write(Command::UpdateNode { id: WORKER, expect: None, spec });
+        }
     }
 }
 
@@ -114,13 +115,6 @@ fn new_node(id: NodeId, role: Role) -> NewNode {
     NewNode { id, spec, description: description(id) }
 }
 
-fn relabel(node: NodeId, value: &str) -> Command {
-    let role = if node == MANAGER { Role::Manager } else { Role::Worker };
-    let labels = [("l".to_owned(), value.to_owned())].into();
-    let spec = NodeSpec { role, labels, ..NodeSpec::default() };
-    Command::UpdateNode { id: node, expect: None, spec }
-}
-
 struct Worker {
     to_manager: mpsc::Sender<FromWorker>,
     from_manager: mpsc::Receiver<ToWorker>,
@@ -128,7 +122,7 @@ struct Worker {
 }
 
 struct Fixture {
-    state_store: PlainStore,
+    store: PlainStore,
     sessions: Sessions,
     handler: SessionHandler<PlainStore>,
     clock: Arc<ManualClock>,
@@ -139,13 +133,12 @@ impl Fixture {
         Self::over(PlainStore::new())
     }
 
-    fn over(state_store: PlainStore) -> Self {
+    fn over(store: PlainStore) -> Self {
         let sessions = Sessions::default();
         let clock = Arc::new(ManualClock::at(Time(1_000)));
         let timings = ManagerTimings::default();
-        let handler =
-            SessionHandler::new(state_store.clone(), sessions.clone(), clock.clone(), timings);
-        Self { state_store, sessions, handler, clock }
+        let handler = SessionHandler::new(store.clone(), sessions.clone(), clock.clone(), timings);
+        Self { store, sessions, handler, clock }
     }
 
     fn connect(&self, room: usize) -> Worker {
@@ -168,6 +161,14 @@ impl Fixture {
 }
 
 impl Worker {
+    async fn say(&self, message: FromWorker) {
+        self.to_manager.send(message).await.unwrap();
+    }
+
+    async fn end(self) -> SessionEnd {
+        self.session.await.unwrap()
+    }
+
     async fn hello(&self, boot_id: &str) {
         self.hello_as(boot_id, description(WORKER)).await;
     }
@@ -175,7 +176,7 @@ impl Worker {
     async fn hello_as(&self, boot_id: &str, description: NodeDescription) {
         let (boot_id, raft_incarnation) = (boot_id.to_owned(), Some("0123".into()));
         let hello = Hello { description, boot_id, raft_incarnation };
-        self.to_manager.send(FromWorker::Hello(hello)).await.unwrap();
+        self.say(FromWorker::Hello(hello)).await;
     }
 
     /// Returns whether the answer is a welcome, and how long it took.
@@ -197,19 +198,16 @@ impl Worker {
 async fn a_manager_demoted_and_promoted_unnoticed_keeps_its_store() {
     let fixture = Fixture::new();
     let (worker, ..) = fixture.connected().await;
-    let store = || fixture.state_store.view().node(WORKER).unwrap().raft_incarnation.clone();
-    let mut revision = fixture.state_store.watch();
-    for role in [Role::Manager, Role::Worker, Role::Manager] {
-        let spec = NodeSpec { role, ..NodeSpec::default() };
-        fixture.state_store.write(Command::UpdateNode { id: WORKER, expect: None, spec });
-    }
+    let store = || fixture.store.view().node(WORKER).unwrap().raft_incarnation.clone();
+    let mut revision = fixture.store.watch();
+    fixture.store.set_roles(&[Role::Manager, Role::Worker, Role::Manager]);
     // The worker may be about to close the store that it has reported, which would end its session.
-    worker.to_manager.send(FromWorker::Heartbeat).await.unwrap();
+    worker.say(FromWorker::Heartbeat).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(store(), None);
     fixture.clock.advance(Duration::from_secs(15));
     revision.mark_unchanged();
-    worker.to_manager.send(FromWorker::Heartbeat).await.unwrap();
+    worker.say(FromWorker::Heartbeat).await;
     revision.changed().await.unwrap();
     assert_eq!(store().as_deref(), Some("0123"));
 }
@@ -222,22 +220,21 @@ async fn complete_assignments_are_followed_by_differences() {
     assert_eq!(welcome.managers, [(1, MANAGER, "10.0.0.1:2377".to_owned())]);
     assert_eq!(welcome.role, Role::Worker);
     assert!(complete.complete && complete.applies_to == 0);
-    assert_eq!(fixture.state_store.state_of(WORKER), NodeState::Ready);
+    assert_eq!(fixture.store.view().node(WORKER).unwrap().state, NodeState::Ready);
     // Workers cannot report a Raft store.
-    assert_eq!(fixture.state_store.view().node(WORKER).unwrap().raft_incarnation, None);
+    assert_eq!(fixture.store.view().node(WORKER).unwrap().raft_incarnation, None);
 
     let mut known = Assignments::default();
     known.take(complete.changes, complete.results_in);
     for role in [Role::Manager, Role::Worker] {
-        let spec = NodeSpec { role, ..NodeSpec::default() };
-        fixture.state_store.write(Command::UpdateNode { id: WORKER, expect: None, spec });
+        fixture.store.set_roles(&[role]);
         let update = worker.update().await;
         assert!(!update.complete);
         assert_eq!(update.applies_to, known.revision);
         known.take(update.changes, update.results_in);
         let Some(Item::Node(own)) = known.items.get(&Key::Node) else { panic!("no node item") };
         assert_eq!(own.role, role);
-        assert_eq!(known, fixture.state_store.view().assignments(WORKER));
+        assert_eq!(known, fixture.store.view().assignments(WORKER));
     }
 }
 
@@ -245,25 +242,21 @@ async fn complete_assignments_are_followed_by_differences() {
 async fn simultaneous_changes_are_sent_together_and_unrelated_ones_skipped() {
     let fixture = Fixture::new();
     let (mut worker, _, complete) = fixture.connected().await;
-    worker.to_manager.send(FromWorker::Applied(complete.results_in)).await.unwrap();
+    worker.say(FromWorker::Applied(complete.results_in)).await;
     for value in ["a", "b", "c"] {
-        fixture.state_store.write(relabel(WORKER, value));
+        let spec = NodeSpec { labels: [("l".into(), value.into())].into(), ..NodeSpec::default() };
+        fixture.store.write(Command::UpdateNode { id: WORKER, expect: None, spec });
     }
-    assert!(
-        timeout(Duration::from_secs(5), worker.from_manager.recv()).await.is_err(),
-        "labels are not told"
-    );
+    let told = timeout(Duration::from_secs(5), worker.from_manager.recv()).await;
+    assert!(told.is_err(), "labels are not told");
     // There was nothing to apply, so the node has applied the newest revision.
-    assert_eq!(fixture.sessions.applied(WORKER), Some(fixture.state_store.view().revision()));
-    for role in [Role::Manager, Role::Worker, Role::Manager] {
-        let spec = NodeSpec { role, ..NodeSpec::default() };
-        fixture.state_store.write(Command::UpdateNode { id: WORKER, expect: None, spec });
-    }
+    assert_eq!(fixture.sessions.applied(WORKER), Some(fixture.store.view().revision()));
+    fixture.store.set_roles(&[Role::Manager, Role::Worker, Role::Manager]);
     let update = worker.update().await;
-    assert_eq!(update.results_in, fixture.state_store.view().revision());
+    assert_eq!(update.results_in, fixture.store.view().revision());
     assert!(timeout(Duration::from_secs(5), worker.from_manager.recv()).await.is_err());
     assert_eq!(fixture.sessions.applied(WORKER), Some(complete.results_in), "not yet applied");
-    worker.to_manager.send(FromWorker::Applied(update.results_in)).await.unwrap();
+    worker.say(FromWorker::Applied(update.results_in)).await;
     tokio::time::sleep(Duration::from_millis(1)).await;
     assert_eq!(fixture.sessions.applied(WORKER), Some(update.results_in));
 }
@@ -272,21 +265,11 @@ async fn simultaneous_changes_are_sent_together_and_unrelated_ones_skipped() {
 async fn reports_are_acknowledged_and_written_only_if_new() {
     let fixture = Fixture::new();
     let (mut worker, _, _) = fixture.connected().await;
-    fixture.state_store.written.lock().unwrap().clear();
-    let report = TaskReport {
-        task: weft_model::TaskId::from_bytes([9; 32]),
-        state: TaskState::Running,
-        message: String::new(),
-        error: String::new(),
-        exit_code: None,
-        pid: 1,
-        released: false,
-        unhealthy: false,
-        prepared: false,
-    };
+    fixture.store.written.lock().unwrap().clear();
+    let report = running(weft_model::TaskId::from_bytes([9; 32]));
     for number in 1..=3 {
         let reports = Reports { number, reports: vec![report.clone()] };
-        worker.to_manager.send(FromWorker::Reports(reports)).await.unwrap();
+        worker.say(FromWorker::Reports(reports)).await;
     }
     let mut taken = 0;
     while taken < 3 {
@@ -296,11 +279,7 @@ async fn reports_are_acknowledged_and_written_only_if_new() {
         assert!(number > taken);
         taken = number;
     }
-    assert_eq!(
-        *fixture.state_store.written.lock().unwrap(),
-        [],
-        "a task that nobody knows is no news"
-    );
+    assert_eq!(*fixture.store.written.lock().unwrap(), [], "a task that nobody knows is no news");
 }
 
 #[tokio::test(start_paused = true)]
@@ -318,7 +297,7 @@ async fn a_copy_of_a_node_is_refused_until_the_node_is_gone() {
     });
     let copy = fixture.connect(16);
     copy.hello_as("2", on("second")).await;
-    let end = copy.session.await.unwrap();
+    let end = copy.end().await;
     assert!(matches!(&end, SessionEnd::Copy { hostname } if hostname == "n2"), "{end}");
     assert!(!first.session.is_finished());
 
@@ -333,7 +312,7 @@ async fn a_copy_of_a_node_is_refused_until_the_node_is_gone() {
     assert_eq!(restarted.welcomed().await, (true, Duration::ZERO));
 
     // The next leader has no sessions, but knows the machine ID.
-    let next = Fixture::over(fixture.state_store.clone());
+    let next = Fixture::over(fixture.store.clone());
     let mut copy = next.connect(16);
     copy.hello_as("1", on("first")).await;
     let (welcome, after) = copy.welcomed().await;
@@ -344,25 +323,22 @@ async fn a_copy_of_a_node_is_refused_until_the_node_is_gone() {
 async fn a_node_may_return_with_the_address_of_an_unreachable_one() {
     const OTHER: NodeId = NodeId::from_bytes([3; 32]);
     let fixture = Fixture::new();
-    let moved = NodeDescription {
-        address: "10.0.0.3:2377".parse().unwrap(),
-        data_path: "10.0.0.3".parse().unwrap(),
-        ..description(WORKER)
-    };
-    let secret = fixture.state_store.view().cluster().unwrap().tokens.worker;
+    let (address, data_path) = (([10, 0, 0, 3], 2377).into(), [10, 0, 0, 3].into());
+    let moved = NodeDescription { address, data_path, ..description(WORKER) };
+    let secret = fixture.store.view().cluster().unwrap().tokens.worker;
     let node = NewNode { description: moved.clone(), ..new_node(OTHER, Role::Worker) };
-    fixture.state_store.write(Command::AddNode { node, secret });
+    fixture.store.write(Command::AddNode { node, secret });
     let set = |state| Command::SetNodeState { id: OTHER, state, message: String::new() };
-    fixture.state_store.write(set(NodeState::Ready));
+    fixture.store.write(set(NodeState::Ready));
     let refused = fixture.connect(16);
     refused.hello_as("1", moved.clone()).await;
-    assert!(matches!(refused.session.await.unwrap(), SessionEnd::Refused(_)));
+    assert!(matches!(refused.end().await, SessionEnd::Refused(_)));
     assert_eq!(fixture.sessions.heard().get(&WORKER), None, "who is refused is not in touch");
-    fixture.state_store.write(set(NodeState::Silent));
+    fixture.store.write(set(NodeState::Silent));
     let mut worker = fixture.connect(16);
     worker.hello_as("1", moved.clone()).await;
     assert!(worker.welcomed().await.0);
-    let state = fixture.state_store.view();
+    let state = fixture.store.view();
     assert_eq!(state.node(WORKER).unwrap().description, moved);
     assert_eq!(state.node(OTHER).unwrap().description.data_path.to_string(), "240.0.0.3");
     assert_eq!(state.check(), vec![]);
@@ -372,16 +348,14 @@ async fn a_node_may_return_with_the_address_of_an_unreachable_one() {
 async fn every_end_of_a_session_has_its_reason() {
     let fixture = Fixture::new();
     let silent = fixture.connect(16);
-    assert!(matches!(silent.session.await.unwrap(), SessionEnd::NoHello));
+    assert!(matches!(silent.end().await, SessionEnd::NoHello));
     let rude = fixture.connect(16);
-    rude.to_manager.send(FromWorker::Heartbeat).await.unwrap();
-    assert!(matches!(rude.session.await.unwrap(), SessionEnd::NoHello));
+    rude.say(FromWorker::Heartbeat).await;
+    assert!(matches!(rude.end().await, SessionEnd::NoHello));
 
     let (older, _, _) = fixture.connected().await;
     let (newer, _, _) = fixture.connected().await;
-    assert!(
-        matches!(older.session.await.unwrap(), SessionEnd::Replaced { boot_id } if boot_id == "boot")
-    );
+    assert!(matches!(older.end().await, SessionEnd::Replaced { boot_id } if boot_id == "boot"));
     drop(newer.to_manager);
     assert!(matches!(newer.session.await.unwrap(), SessionEnd::Closed));
     assert_eq!(fixture.sessions.applied(WORKER), None, "a session that ended is forgotten");
@@ -389,16 +363,14 @@ async fn every_end_of_a_session_has_its_reason() {
     // There is room for the welcome, but it is never read.
     let stuck = fixture.connect(1);
     stuck.hello("stuck").await;
-    assert!(matches!(stuck.session.await.unwrap(), SessionEnd::Lagging { .. }));
+    assert!(matches!(stuck.end().await, SessionEnd::Lagging { .. }));
 
     let (member, _, _) = fixture.connected().await;
-    fixture.state_store.write(Command::RemoveNode { id: WORKER, force: Force::Yes });
-    assert!(
-        matches!(member.session.await.unwrap(), SessionEnd::NotMember { node } if node == WORKER)
-    );
+    fixture.store.write(Command::RemoveNode { id: WORKER, force: Force::Yes });
+    assert!(matches!(member.end().await, SessionEnd::NotMember { node } if node == WORKER));
     let stranger = fixture.connect(16);
     stranger.hello("again").await;
-    assert!(matches!(stranger.session.await.unwrap(), SessionEnd::NotMember { .. }));
+    assert!(matches!(stranger.end().await, SessionEnd::NotMember { .. }));
 }
 
 #[test]
@@ -434,7 +406,7 @@ fn liveness_follows_the_timeouts() {
         plain.write(Command::SetNodeState { id: WORKER, state: before, message });
         let mut liveness = Liveness::new(silent, down);
         let number = plain.view().node(WORKER).unwrap().number;
-        liveness.set_unreachable([number].into());
+        liveness.unreachable = [number].into();
         liveness.step(&plain.view(), &BTreeMap::new(), start);
         let mut heard_at: BTreeMap<_, _> =
             heard.map(|heard| (WORKER, at(heard))).into_iter().collect();
@@ -493,37 +465,34 @@ async fn reported_keys_are_written_only_if_needed() {
         lanes: 1,
         keys: generations.iter().map(|generation| key(*generation)).collect(),
     };
-    let rotation = || {
-        let node = fixture.state_store.view().node(WORKER).unwrap().clone();
-        node.tunnel.clone().map(|tunnel| tunnel.rotation)
-    };
+    let rotation = || Some(fixture.store.view().node(WORKER)?.tunnel.as_ref()?.rotation);
     let written = || {
-        let written = fixture.state_store.written.lock().unwrap();
+        let written = fixture.store.written.lock().unwrap();
         written.iter().filter(|command| matches!(command, Command::ReportTunnel { .. })).count()
     };
     // All other tasks are idle when this returns.
     let pause = || tokio::time::sleep(Duration::from_millis(100));
-    worker.to_manager.send(FromWorker::Tunnel(report(&[1, 2]))).await.unwrap();
-    worker.to_manager.send(FromWorker::Tunnel(report(&[1, 2]))).await.unwrap();
+    worker.say(FromWorker::Tunnel(report(&[1, 2]))).await;
+    worker.say(FromWorker::Tunnel(report(&[1, 2]))).await;
     pause().await;
     assert_eq!((rotation(), written()), (Some(Rotation::Idle), 1), "repeated");
     let from = Rotation::Idle;
-    fixture.state_store.write(Command::RotateKey { id: WORKER, generation: 2, from });
-    worker.to_manager.send(FromWorker::Tunnel(report(&[2]))).await.unwrap();
+    fixture.store.write(Command::RotateKey { id: WORKER, generation: 2, from });
+    worker.say(FromWorker::Tunnel(report(&[2]))).await;
     pause().await;
     assert_eq!((rotation(), written()), (Some(Rotation::Wanted), 1), "it says nothing new");
-    worker.to_manager.send(FromWorker::Tunnel(report(&[2, 3]))).await.unwrap();
+    worker.say(FromWorker::Tunnel(report(&[2, 3]))).await;
     pause().await;
     assert!(matches!(rotation(), Some(Rotation::Distributed { .. })));
     // The worker already has the next key when it is needed, and does not report it again.
     for generation in [2, 3] {
         let from = rotation().unwrap();
-        fixture.state_store.write(Command::RotateKey { id: WORKER, generation, from });
+        fixture.store.write(Command::RotateKey { id: WORKER, generation, from });
     }
-    worker.to_manager.send(FromWorker::Tunnel(report(&[3, 4]))).await.unwrap();
+    worker.say(FromWorker::Tunnel(report(&[3, 4]))).await;
     pause().await;
     assert_eq!(rotation(), Some(Rotation::Idle));
-    fixture.state_store.write(Command::RotateKey { id: WORKER, generation: 3, from });
+    fixture.store.write(Command::RotateKey { id: WORKER, generation: 3, from });
     pause().await;
     assert!(matches!(rotation(), Some(Rotation::Distributed { .. })), "{:?}", rotation());
 }

@@ -8,12 +8,15 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use arc_swap::ArcSwapOption;
 use http::{Request, Response};
 use prost_types::FileDescriptorSet;
 use tonic::{Code, Status, body::Body};
 use tower::{Layer as _, Service as _};
-use weft_identity::{ConnectionInfo, Peer, Signer, UnixConnected};
+use weft_identity::{
+    ConnectionInfo, Peer,
+    Role::{Client, Manager, Reader, Worker},
+    Signer, UnixConnected,
+};
 use weft_manager::{
     ca::authority::BACKDATE,
     clock::{Clock as _, SystemClock},
@@ -111,15 +114,16 @@ fn the_table_has_every_method_and_no_other() {
     assert_eq!(rules, methods());
 }
 
-/// A manager with members of every kind.
+const WORKER: NodeId = NodeId::from_bytes([1; 32]);
+const MANAGER: NodeId = NodeId::from_bytes([2; 32]);
+const DEMOTED: NodeId = NodeId::from_bytes([3; 32]);
+const PROMOTED: NodeId = NodeId::from_bytes([4; 32]);
+const REMOVED: NodeId = NodeId::from_bytes([5; 32]);
+const HOLDING: NodeId = NodeId::from_bytes([6; 32]);
+
+/// A manager with the members above.
 struct Members {
     node: Node,
-    worker: NodeId,
-    manager: NodeId,
-    demoted: NodeId,
-    promoted: NodeId,
-    removed: NodeId,
-    holding: NodeId,
 }
 
 impl Members {
@@ -127,23 +131,15 @@ impl Members {
         let node = Node::first().await;
         let state = node.manager().view();
         let tokens = state.cluster().unwrap().tokens.clone();
-        let mut members = Self {
-            node,
-            worker: NodeId::from_bytes([1; 32]),
-            manager: NodeId::from_bytes([2; 32]),
-            demoted: NodeId::from_bytes([3; 32]),
-            promoted: NodeId::from_bytes([4; 32]),
-            removed: NodeId::from_bytes([5; 32]),
-            holding: NodeId::from_bytes([6; 32]),
-        };
-        members.add(members.worker, Role::Worker, tokens.worker, 1).await;
-        members.add(members.manager, Role::Manager, tokens.manager, 2).await;
-        members.add(members.demoted, Role::Manager, tokens.manager, 3).await;
-        members.add(members.promoted, Role::Worker, tokens.worker, 4).await;
-        members.add(members.removed, Role::Worker, tokens.worker, 5).await;
-        members.set_role(members.demoted, Role::Worker).await;
-        members.set_role(members.promoted, Role::Manager).await;
-        members.write(Command::RemoveNode { id: members.removed, force: Force::Yes }).await;
+        let members = Self { node };
+        members.add(WORKER, Role::Worker, tokens.worker, 1).await;
+        members.add(MANAGER, Role::Manager, tokens.manager, 2).await;
+        members.add(DEMOTED, Role::Manager, tokens.manager, 3).await;
+        members.add(PROMOTED, Role::Worker, tokens.worker, 4).await;
+        members.add(REMOVED, Role::Worker, tokens.worker, 5).await;
+        members.set_role(DEMOTED, Role::Worker).await;
+        members.set_role(PROMOTED, Role::Manager).await;
+        members.node.write(Command::RemoveNode { id: REMOVED, force: Force::Yes }).await;
         let now = SystemClock.now();
         for serial in ["1", REVOKED] {
             let certificate = ClientCertificate {
@@ -155,18 +151,18 @@ impl Members {
                 client_role: ClientRole::Admin,
                 former_root: false,
             };
-            members.write(Command::NoteClient { certificate }).await;
+            members.node.write(Command::NoteClient { certificate }).await;
         }
-        members.write(Command::RevokeClient { serials: vec![REVOKED.into()] }).await;
-        members.add(members.holding, Role::Worker, tokens.worker, 6).await;
-        members.remove_while_it_holds(members.holding).await;
+        members.node.write(Command::RevokeClient { serials: vec![REVOKED.into()] }).await;
+        members.add(HOLDING, Role::Worker, tokens.worker, 6).await;
+        members.remove_while_it_holds(HOLDING).await;
         members
     }
 
-    async fn add(&mut self, id: NodeId, role: Role, secret: Secret, port: u16) {
+    async fn add(&self, id: NodeId, role: Role, secret: Secret, port: u16) {
         let description = describe("n", ([127, 0, 0, 1], port).into());
         let spec = NodeSpec { role, ..NodeSpec::default() };
-        self.write(Command::AddNode { node: NewNode { id, spec, description }, secret }).await;
+        self.node.write(Command::AddNode { node: NewNode { id, spec, description }, secret }).await;
     }
 
     /// Removes a node that is down and has an attachment.
@@ -184,7 +180,7 @@ impl Members {
             resting: BTreeMap::default(),
         };
         let (vni, subnets) = (Some(65_536), vec![subnet]);
-        self.write(Command::CreateNetwork { id: network, spec, vni, subnets }).await;
+        self.node.write(Command::CreateNetwork { id: network, spec, vni, subnets }).await;
         let external = NewExternalAttachment {
             id: AttachmentId::from_bytes([1; 32]),
             network,
@@ -194,22 +190,19 @@ impl Members {
             service: None,
             addresses: vec!["10.0.1.9".parse().unwrap()],
         };
-        self.write(Command::AttachExternal { external }).await;
+        self.node.write(Command::AttachExternal { external }).await;
         let message = "not heard of".to_owned();
-        self.write(Command::SetNodeState { id, state: NodeState::Down, message }).await;
-        self.write(Command::RemoveNode { id, force: Force::No }).await;
+        self.node.write(Command::SetNodeState { id, state: NodeState::Down, message }).await;
+        self.node.write(Command::RemoveNode { id, force: Force::No }).await;
     }
 
     async fn set_role(&self, id: NodeId, role: Role) {
         let spec = NodeSpec { role, ..NodeSpec::default() };
-        self.write(Command::UpdateNode { id, expect: None, spec }).await;
+        self.node.write(Command::UpdateNode { id, expect: None, spec }).await;
     }
 
-    async fn write(&self, command: Command) {
-        let now = SystemClock.now();
-        let proposal = Proposal { request: None, now, commands: vec![command] };
-        let (_, outcome) = self.node.manager().store().propose(proposal).await.unwrap();
-        outcome.into_result().unwrap();
+    fn gate(&self) -> AuthorizationLayer {
+        AuthorizationLayer::new(self.node.slot.clone(), Arc::new(ClusterFacts::default))
     }
 
     /// Returns a certificate that was signed an hour ago.
@@ -227,54 +220,45 @@ impl Members {
 
     /// Returns every kind of caller with its letter in [`allowed`]; `-` for none.
     fn callers(&self) -> Vec<(&'static str, char, Option<Peer>)> {
-        use weft_identity::Role::{Client, Manager, Reader, Worker};
         let foreign = |mut peer: Peer| {
             peer.cluster_id = "f".repeat(64);
             Some(peer)
         };
+        let revoked = Peer { serial: REVOKED.into(), ..self.certificate(Client, "alice") };
         let some = |role, id: &NodeId| Some(self.certificate(role, id));
         vec![
             ("local", 'L', None),
             ("anonymous", 'A', None),
-            ("worker", 'W', some(Worker, &self.worker)),
-            ("manager", 'M', some(Manager, &self.manager)),
+            ("worker", 'W', some(Worker, &WORKER)),
+            ("manager", 'M', some(Manager, &MANAGER)),
             ("client", 'C', Some(self.certificate(Client, "alice"))),
             ("client that may only read", 'V', Some(self.certificate(Reader, "alice"))),
-            (
-                "revoked client",
-                '-',
-                Some(Peer { serial: REVOKED.into(), ..self.certificate(Client, "alice") }),
-            ),
-            ("removed", '-', some(Worker, &self.removed)),
-            ("removed, and holding an address", 'R', some(Worker, &self.holding)),
+            ("revoked client", '-', Some(revoked)),
+            ("removed", '-', some(Worker, &REMOVED)),
+            ("removed, and holding an address", 'R', some(Worker, &HOLDING)),
             ("unknown manager", '-', some(Manager, &NodeId::from_bytes([9; 32]))),
-            ("manager of another cluster", '-', foreign(self.certificate(Manager, self.manager))),
+            ("manager of another cluster", '-', foreign(self.certificate(Manager, MANAGER))),
             ("client of another cluster", '-', foreign(self.certificate(Client, "alice"))),
-            ("demoted, with the certificate of before", 'W', some(Manager, &self.demoted)),
-            ("worker with a manager's certificate", 'W', some(Manager, &self.worker)),
-            ("promoted, with the certificate of before", 'W', some(Worker, &self.promoted)),
+            ("demoted, with the certificate of before", 'W', some(Manager, &DEMOTED)),
+            ("worker with a manager's certificate", 'W', some(Manager, &WORKER)),
+            ("promoted, with the certificate of before", 'W', some(Worker, &PROMOTED)),
             ("no node at all", '-', Some(self.certificate(Manager, "alice"))),
         ]
     }
 }
 
-/// Sends an empty request through the layer to a service that answers with a header.
-async fn reach(
-    gate: &AuthorizationLayer,
-    path: &str,
-    letter: char,
-    peer: Option<Peer>,
-) -> Result<(), Status> {
-    let request = Request::builder().uri(path).body(Body::empty()).unwrap();
-    send(gate, request, letter, peer).await
+fn get(path: &str) -> http::request::Builder {
+    Request::builder().uri(path)
 }
 
+/// Sends an empty request through the layer to a service that answers with a header.
 async fn send(
     gate: &AuthorizationLayer,
-    mut request: Request<Body>,
+    request: http::request::Builder,
     letter: char,
     peer: Option<Peer>,
 ) -> Result<(), Status> {
+    let mut request = request.body(Body::empty()).unwrap();
     let inner = tower::service_fn(|_request: Request<Body>| async {
         let response = Response::builder().header("reached", "yes").body(Body::empty());
         Ok::<_, Infallible>(response.unwrap())
@@ -295,7 +279,7 @@ async fn send(
 #[tokio::test]
 async fn every_caller_is_authorized_as_expected() {
     let members = Members::new().await;
-    let gate = AuthorizationLayer::new(members.node.slot.clone(), Arc::new(ClusterFacts::default));
+    let gate = members.gate();
     let callers = members.callers();
     let mut wrong = Vec::new();
     for rule in RULES {
@@ -303,7 +287,7 @@ async fn every_caller_is_authorized_as_expected() {
             let expected = allowed(rule.path).contains(*letter);
             let denied =
                 if *letter == 'A' { Code::Unauthenticated } else { Code::PermissionDenied };
-            match (reach(&gate, rule.path, *letter, peer.clone()).await, expected) {
+            match (send(&gate, get(rule.path), *letter, peer.clone()).await, expected) {
                 (Ok(()), true) => {}
                 (Err(status), false) if status.code() == denied => {}
                 (found, _) => wrong.push((rule.path, *name, expected, found)),
@@ -311,18 +295,17 @@ async fn every_caller_is_authorized_as_expected() {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
-    let unknown = reach(&gate, "/weft.v1.NodeService/Drop", 'L', None).await.unwrap_err();
+    let unknown = send(&gate, get("/weft.v1.NodeService/Drop"), 'L', None).await.unwrap_err();
     assert_eq!(unknown.code(), Code::Unimplemented);
 }
 
 #[tokio::test]
 async fn a_forwarded_call_needs_a_valid_origin() {
     let members = Members::new().await;
-    let gate = AuthorizationLayer::new(members.node.slot.clone(), Arc::new(ClusterFacts::default));
+    let gate = members.gate();
     let forwarded = async |note: &str| {
-        let request = Request::builder().uri("/weft.v1.NodeService/List");
-        let request = request.header("weft-origin", note).body(Body::empty()).unwrap();
-        let manager = members.certificate(weft_identity::Role::Manager, members.manager);
+        let request = get("/weft.v1.NodeService/List").header("weft-origin", note);
+        let manager = members.certificate(Manager, MANAGER);
         send(&gate, request, 'M', Some(manager)).await
     };
     forwarded(r#"{"credential":"Local","source":null,"asked":null}"#).await.unwrap();
@@ -337,18 +320,13 @@ async fn a_forwarded_call_needs_a_valid_origin() {
 #[tokio::test]
 async fn a_worker_names_its_managers() {
     let ask = async |cluster_facts: ClusterFacts| {
-        let slot = Arc::new(ArcSwapOption::empty());
-        let gate = AuthorizationLayer::new(slot, Arc::new(move || cluster_facts.clone()));
+        let gate = AuthorizationLayer::new(Arc::default(), Arc::new(move || cluster_facts.clone()));
         let here = |rule: &&Rule| matches!(rule.place, CallTarget::Node | CallTarget::Named);
         for rule in RULES.iter().filter(here) {
-            assert_eq!(
-                reach(&gate, rule.path, 'L', None).await.is_ok(),
-                allowed(rule.path).contains('L'),
-                "{}",
-                rule.path
-            );
+            let answer = send(&gate, get(rule.path), 'L', None).await;
+            assert_eq!(answer.is_ok(), allowed(rule.path).contains('L'), "{}", rule.path);
         }
-        let status = reach(&gate, "/weft.v1.NodeService/List", 'L', None).await.unwrap_err();
+        let status = send(&gate, get("/weft.v1.NodeService/List"), 'L', None).await.unwrap_err();
         assert_eq!(status.code(), Code::FailedPrecondition);
         (format!("{}: {}", sent(&status).reason, status.message()), hint_of(&status).unwrap())
     };
@@ -373,11 +351,10 @@ async fn a_worker_accepts_container_calls_forwarded_by_managers() {
         revoked: [REVOKED.to_owned()].into(),
         ..ClusterFacts::default()
     };
-    let slot = Arc::new(ArcSwapOption::empty());
-    let gate = AuthorizationLayer::new(slot, Arc::new(move || cluster_facts.clone()));
+    let gate = AuthorizationLayer::new(Arc::default(), Arc::new(move || cluster_facts.clone()));
     let list = "/weft.v1.ContainerService/List";
-    let client = members.certificate(weft_identity::Role::Client, "alice");
-    let status = reach(&gate, list, 'C', Some(client.clone())).await.unwrap_err();
+    let client = members.certificate(Client, "alice");
+    let status = send(&gate, get(list), 'C', Some(client.clone())).await.unwrap_err();
     assert_eq!(status.code(), Code::FailedPrecondition, "{status:?}");
     assert!(hint_of(&status).unwrap().contains("10.0.0.1:2377"), "{status:?}");
 
@@ -389,9 +366,9 @@ async fn a_worker_accepts_container_calls_forwarded_by_managers() {
             "source": null,
             "asked": null,
         });
-        let request = Request::builder().uri(path).header("weft-origin", note.to_string());
-        let manager = members.certificate(weft_identity::Role::Manager, members.manager);
-        send(&gate, request.body(Body::empty()).unwrap(), 'M', Some(manager)).await
+        let request = get(path).header("weft-origin", note.to_string());
+        let manager = members.certificate(Manager, MANAGER);
+        send(&gate, request, 'M', Some(manager)).await
     };
     forwarded(list, "Client").await.unwrap();
     forwarded(list, "Reader").await.unwrap();
@@ -400,13 +377,13 @@ async fn a_worker_accepts_container_calls_forwarded_by_managers() {
 
     // Revoked certificates are refused even for calls that the worker answers itself.
     let info = "/weft.v1.ClusterService/Info";
-    reach(&gate, info, 'C', Some(client.clone())).await.unwrap();
+    send(&gate, get(info), 'C', Some(client.clone())).await.unwrap();
     let revoked = Peer { serial: REVOKED.into(), ..client };
-    let status = reach(&gate, info, 'C', Some(revoked)).await.unwrap_err();
+    let status = send(&gate, get(info), 'C', Some(revoked)).await.unwrap_err();
     assert_eq!(sent(&status).reason, "CERTIFICATE_REVOKED", "{status:?}");
 
-    let request = Request::builder().uri(list).header("weft-node", "n2").body(Body::empty());
-    let status = send(&gate, request.unwrap(), 'L', None).await.unwrap_err();
+    let request = get(list).header("weft-node", "n2");
+    let status = send(&gate, request, 'L', None).await.unwrap_err();
     assert_eq!(status.code(), Code::FailedPrecondition, "only managers reach other nodes");
 }
 
@@ -421,42 +398,39 @@ async fn a_worker_obeys_only_the_managers_in_its_assignments() {
             .obeying(known.subscribe())
     };
     let call = async |path, node, adrift| {
-        let peer = members.certificate(weft_identity::Role::Manager, node);
-        reach(&gate(adrift), path, 'M', Some(peer)).await.map_err(|status| status.code())
+        let peer = members.certificate(Manager, node);
+        send(&gate(adrift), get(path), 'M', Some(peer)).await.map_err(|status| status.code())
     };
     let (exec, follow) = ("/weft.v1.AgentService/Exec", "/weft.v1.RecoveryService/Follow");
     tokio::time::pause();
 
-    known.send_replace(KnownManagers { ids: Some([members.manager].into()), confirmed: false });
-    assert_eq!(call(exec, members.manager, false).await, Err(Code::Unavailable));
-    assert_eq!(call(follow, members.manager, false).await, Ok(()));
+    known.send_replace(KnownManagers { ids: Some([MANAGER].into()), confirmed: false });
+    assert_eq!(call(exec, MANAGER, false).await, Err(Code::Unavailable));
+    assert_eq!(call(follow, MANAGER, false).await, Ok(()));
 
     known.send_modify(|known| known.confirmed = true);
-    assert_eq!(call(exec, members.manager, false).await, Ok(()));
+    assert_eq!(call(exec, MANAGER, false).await, Ok(()));
     let of_node = |rule: &&Rule| matches!(rule.place, CallTarget::Node | CallTarget::Named);
     // A demoted manager is a worker, and needs to learn its public address like any other.
     let reflect = "/weft.v1.AddressService/Reflect";
-    assert_eq!(call(reflect, members.demoted, false).await, Ok(()));
+    assert_eq!(call(reflect, DEMOTED, false).await, Ok(()));
     for rule in RULES.iter().filter(of_node).filter(|rule| rule.path != reflect) {
-        let refused = call(rule.path, members.demoted, false).await;
+        let refused = call(rule.path, DEMOTED, false).await;
         assert_eq!(refused, Err(Code::FailedPrecondition), "{}", rule.path);
     }
-    assert_eq!(call(follow, members.demoted, true).await, Ok(()));
-    assert_eq!(call(exec, members.demoted, true).await, Err(Code::FailedPrecondition));
+    assert_eq!(call(follow, DEMOTED, true).await, Ok(()));
+    assert_eq!(call(exec, DEMOTED, true).await, Err(Code::FailedPrecondition));
 }
 
 #[tokio::test]
 async fn a_removed_forwarder_does_not_make_a_worker_think_that_it_was_removed() {
     let members = Members::new().await;
-    let gate = AuthorizationLayer::new(members.node.slot.clone(), Arc::new(ClusterFacts::default));
-    let worker =
-        Credential::of_peer(&members.certificate(weft_identity::Role::Worker, members.worker), "");
+    let gate = members.gate();
+    let worker = Credential::of_peer(&members.certificate(Worker, WORKER), "");
     let note = serde_json::json!({"credential": worker, "source": null, "asked": null});
-    let request = Request::builder()
-        .uri("/weft.v1.DispatcherService/Session")
-        .header("weft-origin", note.to_string());
-    let gone = members.certificate(weft_identity::Role::Manager, NodeId::from_bytes([99; 32]));
-    let status = send(&gate, request.body(Body::empty()).unwrap(), 'M', Some(gone)).await;
+    let request = get("/weft.v1.DispatcherService/Session").header("weft-origin", note.to_string());
+    let gone = members.certificate(Manager, NodeId::from_bytes([99; 32]));
+    let status = send(&gate, request, 'M', Some(gone)).await;
     assert_eq!(sent(&status.unwrap_err()).reason, "NOT_A_MANAGER");
 }
 
@@ -481,9 +455,9 @@ async fn a_certificate_newer_than_the_state_is_accepted() {
     assert!(judge(&show(Holder::Manager, unknown, later)).is_ok());
     assert_eq!(judge(&show(Holder::Manager, unknown, state.now())), not_member);
     // Promoted after this state; and demoted, with an older certificate.
-    assert!(judge(&show(Holder::Manager, members.worker, later)).is_ok());
-    let demotion = state.node(members.demoted).unwrap().meta.updated;
-    assert!(judge(&show(Holder::Manager, members.demoted, demotion)).is_err());
+    assert!(judge(&show(Holder::Manager, WORKER, later)).is_ok());
+    let demotion = state.node(DEMOTED).unwrap().meta.updated;
+    assert!(judge(&show(Holder::Manager, DEMOTED, demotion)).is_err());
     // A manager that was not added to the cluster yet has an empty state.
     let empty = State::default();
     let credential = show(Holder::Manager, unknown, Time(0));

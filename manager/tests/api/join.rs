@@ -4,7 +4,7 @@ use tonic::Code;
 use weft_identity::{Identity, JoinToken, LiveIdentity, NodeKey, anonymous_channel};
 use weft_manager::ca::{join_token, new_secret, throttle::BURST};
 use weft_model::{
-    Command, Proposal,
+    Command,
     command::Force,
     object::{NodeDescription, NodeState},
     spec::Role,
@@ -12,12 +12,13 @@ use weft_model::{
 use weft_proto::{
     convert::{node::description, status::is_not_member},
     v1::{
-        ListNodesRequest, RenewExpiredCertificateRequest, Role as WireRole, UpdateNodeRequest,
-        join_service_client::JoinServiceClient, node_service_client::NodeServiceClient,
+        RenewExpiredCertificateRequest, Role as WireRole, join_service_client::JoinServiceClient,
     },
 };
 
-use crate::support::{Node, describe, host_port, refused, wait_for};
+use crate::support::{
+    Node, describe, host_port, list_nodes, refused, refused_for, until, wait_for,
+};
 
 #[tokio::test]
 async fn a_token_gives_its_role_and_a_retry_the_same_node() {
@@ -35,11 +36,8 @@ async fn a_token_gives_its_role_and_a_retry_the_same_node() {
     assert_eq!(node.manager().view().nodes().count(), 2);
     // Another key means another node, which must have another address.
     let other = NodeKey::generate().unwrap();
-    let (what, _) = refused(
-        node.issue(node.join_request(&other, Role::Worker, &about)).await,
-        Code::FailedPrecondition,
-    );
-    assert!(what.contains("node w "), "{what}");
+    let answer = node.issue(node.join_request(&other, Role::Worker, &about)).await;
+    refused_for(answer, Code::FailedPrecondition, "node w ");
 }
 
 #[tokio::test]
@@ -53,11 +51,7 @@ async fn another_machine_may_join_at_the_address_of_a_node_that_is_down() {
     let first = join(&about).await;
     let find = |number| node.manager().view().nodes().find(|node| node.number == number).cloned();
     let id = find(first).unwrap().id;
-    let (state, message) = (NodeState::Down, String::new());
-    let command = Command::SetNodeState { id, state, message };
-    let proposal = Proposal { commands: vec![command], ..Default::default() };
-    let (_, outcome) = node.manager().store().propose(proposal).await.unwrap();
-    outcome.into_result().unwrap();
+    node.write(Command::SetNodeState { id, state: NodeState::Down, message: String::new() }).await;
     let second = join(&describe("other", about.address)).await;
     assert_eq!(find(second).unwrap().description.address, about.address);
     let kept = find(first).expect("containers may still run on the first");
@@ -73,17 +67,14 @@ async fn wrong_tokens_and_descriptions_are_refused_and_change_nothing() {
     let root = node.manager().view().cluster().unwrap().root_certificate.clone();
     let mut bad = good.clone();
     bad.token = "WFTKN-1-abc".into();
-    let (what, _) = refused(node.issue(bad.clone()).await, Code::InvalidArgument);
-    assert!(what.contains("parts"), "{what}");
+    refused_for(node.issue(bad.clone()).await, Code::InvalidArgument, "parts");
     bad.token = JoinToken { ca_digest: [9; 32], secret: new_secret() }.to_string();
-    let (what, _) = refused(node.issue(bad.clone()).await, Code::Unauthenticated);
-    assert!(what.contains("another cluster"), "{what}");
+    refused_for(node.issue(bad.clone()).await, Code::Unauthenticated, "another cluster");
     let mut odd = about.clone();
     odd.address = "0.0.0.0:2377".parse().unwrap();
     let mut unspecified = good.clone();
     unspecified.description = Some(description(&odd));
-    let (what, _) = refused(node.issue(unspecified).await, Code::InvalidArgument);
-    assert!(what.contains("--advertise-addr"), "{what}");
+    refused_for(node.issue(unspecified).await, Code::InvalidArgument, "--advertise-addr");
     let mut garbage = good.clone();
     garbage.csr = vec![0x30, 0];
     // The node must not be added before its key is known to be valid.
@@ -105,31 +96,22 @@ async fn wrong_tokens_and_descriptions_are_refused_and_change_nothing() {
 async fn the_state_limits_the_role_of_a_certificate() {
     let node = Node::first().await;
     let worker = node.join("w", Role::Worker).await;
-    let list = async |from: &Node| {
-        let mut client = NodeServiceClient::new(from.channel_to(&node));
-        client.list(ListNodesRequest::default()).await
-    };
+    let list = |from: &Node| list_nodes(from.channel_to(&node));
     refused(list(&worker).await, Code::PermissionDenied);
     let session = worker.session(&node).await.unwrap();
     assert_eq!(session.welcome.role(), WireRole::Worker);
 
-    let set_role = async |role: WireRole| {
-        let mut client = NodeServiceClient::new(node.local());
-        let request =
-            UpdateNodeRequest { node: "w".into(), role: Some(role.into()), ..Default::default() };
-        client.update(request).await.unwrap();
-    };
-    set_role(WireRole::Manager).await;
+    node.set_role("w", WireRole::Manager).await.unwrap();
     // The old certificate still has the worker role.
     refused(list(&worker).await, Code::PermissionDenied);
-    assert_eq!(worker.renew(&node).await.unwrap(), Role::Manager);
-    assert_eq!(list(&worker).await.unwrap().into_inner().nodes.len(), 2);
-    set_role(WireRole::Worker).await;
+    assert_eq!(worker.renew(&node).await.unwrap(), weft_identity::Role::Manager);
+    assert_eq!(list(&worker).await.unwrap().len(), 2);
+    node.set_role("w", WireRole::Worker).await.unwrap();
     // Now the newer certificate has the manager role, but counts as a worker's.
     wait_for("the demotion to count", || async { list(&worker).await.is_err().then_some(()) })
         .await;
     refused(list(&worker).await, Code::PermissionDenied);
-    assert_eq!(worker.renew(&node).await.unwrap(), Role::Worker);
+    assert_eq!(worker.renew(&node).await.unwrap(), weft_identity::Role::Worker);
 }
 
 #[tokio::test]
@@ -137,10 +119,7 @@ async fn a_removed_node_is_disconnected_at_once() {
     let node = Node::first().await;
     let worker = node.join("w", Role::Worker).await;
     let session = worker.session(&node).await.unwrap();
-    let command = Command::RemoveNode { id: worker.id, force: Force::Yes };
-    let proposal = Proposal { commands: vec![command], ..Default::default() };
-    let (_, outcome) = node.manager().store().propose(proposal).await.unwrap();
-    outcome.into_result().unwrap();
+    node.write(Command::RemoveNode { id: worker.id, force: Force::Yes }).await;
     let end = tokio::time::timeout(std::time::Duration::from_secs(2), session.end()).await;
     let end = end.expect("the session goes on after the node was removed");
     assert_eq!(end.code(), Code::PermissionDenied, "{end:?}");
@@ -163,10 +142,7 @@ async fn a_newer_session_replaces_the_older_and_silence_is_detected() {
     let state = || manager.view().node(worker.id).unwrap().state;
     assert_eq!(state(), NodeState::Ready);
     drop(newer);
-    wait_for("the silence to be noticed", || async {
-        (state() == NodeState::Silent).then_some(())
-    })
-    .await;
+    until("the silence to be noticed", || state() == NodeState::Silent).await;
     let _back = worker.session_of(&node, "third").await.unwrap();
     assert_eq!(state(), NodeState::Ready, "back at once");
 }
@@ -197,9 +173,6 @@ async fn an_expired_certificate_and_its_key_are_enough_to_renew() {
     bad.certificate.clear();
     refused(client.renew_expired_certificate(bad).await, Code::Unauthenticated);
     let id = answer.node_id.parse().unwrap();
-    let command = Command::RemoveNode { id, force: Force::Yes };
-    let proposal = Proposal { commands: vec![command], ..Default::default() };
-    let (_, outcome) = node.manager().store().propose(proposal).await.unwrap();
-    outcome.into_result().unwrap();
+    node.write(Command::RemoveNode { id, force: Force::Yes }).await;
     refused(client.renew_expired_certificate(good).await, Code::PermissionDenied);
 }

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use tonic::{Code, Status};
-use weft_manager::clock::{Clock as _, SystemClock};
 use weft_model::{
-    AttachmentId, Command, NetworkId, Proposal, PublicKey, TunnelReport, WireguardBackend,
+    AttachmentId, Command, NetworkId, PublicKey, TunnelReport, WireguardBackend,
     assignments::{Item, Key},
     command::NewExternalAttachment,
     spec::Role,
@@ -13,14 +12,12 @@ use weft_model::{
 use weft_proto::{
     convert::{session::tunnel_to_wire, value::duration},
     v1::{
-        CreateNetworkRequest, GetNodeRequest, KeyRotation, Network, NetworkSpec, NodeLinksRequest,
-        NodeTunnel, RemoveNodeRequest, RotateKeyRequest, SessionRequest, TunnelEngine,
-        UpdateClusterRequest, network_service_client::NetworkServiceClient,
-        node_service_client::NodeServiceClient, session_request::Request,
+        KeyRotation, Network, NodeTunnel, SessionRequest, TunnelEngine, UpdateClusterRequest,
+        session_request::Request,
     },
 };
 
-use crate::support::{Node, Session, refused, wait_for};
+use crate::support::{Node, Session, refused, refused_for, wait_for, wire};
 
 fn key(name: u8, generation: u64) -> PublicKey {
     let mut key = [name; 32];
@@ -41,22 +38,14 @@ async fn say(session: &Session, name: u8, generations: &[u64]) {
 }
 
 async fn tunnel(node: &Node, of: &str) -> Option<NodeTunnel> {
-    let mut client = NodeServiceClient::new(node.local());
-    let request = GetNodeRequest { node: of.to_owned() };
-    client.get(request).await.unwrap().into_inner().node.unwrap().tunnel
+    let answer = node.nodes().get(wire!(GetNodeRequest { node: of })).await;
+    answer.unwrap().into_inner().node.unwrap().tunnel
 }
 
 async fn create(node: &Node, name: &str, option: Option<&str>) -> Result<Network, Status> {
     let options = option.map(|value| ("encrypted".to_owned(), value.to_owned()));
-    let spec = NetworkSpec {
-        name: name.to_owned(),
-        attachable: true,
-        options: options.into_iter().collect(),
-        ..Default::default()
-    };
-    let request = CreateNetworkRequest { spec: Some(spec), request_id: String::new() };
-    let answer = NetworkServiceClient::new(node.local()).create(request).await?;
-    Ok(answer.into_inner().network.unwrap())
+    let options = std::collections::BTreeMap::from_iter(options);
+    node.create_network(wire!(NetworkSpec { name, attachable: true, options }), "").await
 }
 
 async fn attach(manager: &Node, node: &Node, network: NetworkId) {
@@ -70,10 +59,7 @@ async fn attach(manager: &Node, node: &Node, network: NetworkId) {
         service: None,
         addresses: state.choose_addresses(network).unwrap(),
     };
-    let commands = vec![Command::AttachExternal { external }];
-    let proposal = Proposal { request: None, now: SystemClock.now(), commands };
-    let (_, outcome) = manager.manager().store().propose(proposal).await.unwrap();
-    outcome.into_result().unwrap();
+    manager.write(Command::AttachExternal { external }).await;
 }
 
 /// Reads assignments until the other nodes have these keys, the current one first.
@@ -102,8 +88,8 @@ async fn a_key_rotation_waits_for_all_affected_nodes() {
     let mut first = one.session(&node).await.unwrap();
     let mut second = two.session(&node).await.unwrap();
     assert_eq!(tunnel(&node, "one").await, None);
-    let mut client = NodeServiceClient::new(node.local());
-    let rotate = RotateKeyRequest { node: "one".into(), request_id: String::new() };
+    let mut client = node.nodes();
+    let rotate = wire!(RotateKeyRequest { node: "one" });
     let (what, hint) = refused(client.rotate_key(rotate.clone()).await, Code::FailedPrecondition);
     assert!(what.contains("not reported one yet") && hint.contains("node inspect one"), "{what}");
 
@@ -124,10 +110,8 @@ async fn a_key_rotation_waits_for_all_affected_nodes() {
 
     let began = client.rotate_key(rotate.clone()).await.unwrap().into_inner().node.unwrap();
     let began = began.tunnel.unwrap();
-    assert_eq!(
-        (began.rotation(), &began.waiting_for[..]),
-        (KeyRotation::Wanted, &["one".into()][..])
-    );
+    assert_eq!(began.rotation(), KeyRotation::Wanted);
+    assert_eq!(began.waiting_for, ["one"]);
     while generations(&first) != [1, 2] {
         first.next().await.unwrap();
     }
@@ -151,7 +135,7 @@ async fn a_key_rotation_waits_for_all_affected_nodes() {
     assert_eq!((shown.rotation(), shown.generation), (KeyRotation::Idle, 2));
     assert_eq!((shown.port, &shown.public_key[..]), (51_820, &key(1, 2).0[..]));
 
-    let request = RemoveNodeRequest { node: "one".into(), force: true, request_id: String::new() };
+    let request = wire!(RemoveNodeRequest { node: "one", force: true });
     client.remove(request).await.unwrap();
     until_known(&mut second, &[]).await;
 }
@@ -175,25 +159,24 @@ async fn the_key_of_another_node_is_refused_and_the_session_ends_with_the_reason
 async fn links_are_read_from_the_node_and_an_unreachable_one_is_named() {
     let node = Node::first().await;
     let worker = node.join("w1", Role::Worker).await;
-    let mut client = NodeServiceClient::new(node.local());
-    let links = || NodeLinksRequest { node: "w1".into() };
-    let (what, hint) = refused(client.links(links()).await, Code::Unavailable);
-    assert!(what.contains("cannot reach node w1: it is unknown"), "{what}");
+    let mut client = node.nodes();
+    let links = || wire!(NodeLinksRequest { node: "w1" });
+    let answer = client.links(links()).await;
+    let hint = refused_for(answer, Code::Unavailable, "cannot reach node w1: it is unknown");
     assert_eq!(hint, "check the node: weft node inspect w1");
     let _session = worker.session(&node).await.unwrap();
     let answer = client.links(links()).await.unwrap().into_inner();
     assert_eq!(answer.peers[0].hostname, "a peer of the agent");
-    refused(client.links(NodeLinksRequest { node: "w2".into() }).await, Code::NotFound);
+    refused(client.links(wire!(NodeLinksRequest { node: "w2" })).await, Code::NotFound);
     // The leader can be queried like any other node.
     let _own = node.session(&node).await.unwrap();
-    client.links(NodeLinksRequest { node: "self".into() }).await.unwrap();
+    client.links(wire!(NodeLinksRequest { node: "self" })).await.unwrap();
     // No manager has a connection to this node; open ones would survive the drop.
     let other = node.join("w3", Role::Worker).await;
     let _other = other.session(&node).await.unwrap();
     drop(other);
-    let request = NodeLinksRequest { node: "w3".into() };
-    let (what, _) = refused(client.links(request).await, Code::Unavailable);
-    assert!(what.contains("cannot reach node w3"), "{what}");
+    let request = wire!(NodeLinksRequest { node: "w3" });
+    refused_for(client.links(request).await, Code::Unavailable, "cannot reach node w3");
 }
 
 #[tokio::test]
@@ -201,29 +184,24 @@ async fn encryption_follows_the_network_option_or_the_cluster_default() {
     let node = Node::first().await;
     let manager = node.manager();
     let update = async |request| weft_manager::api::cluster::update(&manager, request).await;
-    let change =
-        |encrypt| UpdateClusterRequest { encrypt_overlays: Some(encrypt), ..Default::default() };
+    let change = |encrypt| wire!(UpdateClusterRequest { encrypt_overlays: Some(encrypt) });
     assert!(!create(&node, "plain", None).await.unwrap().encrypted);
     assert!(create(&node, "secret", Some("true")).await.unwrap().encrypted);
     update(change(true)).await.unwrap();
     assert!(create(&node, "usual", None).await.unwrap().encrypted);
     assert!(!create(&node, "open", Some("false")).await.unwrap().encrypted);
     let (what, hint) = refused(create(&node, "plain", Some("")).await, Code::AlreadyExists);
-    assert!(
-        what.contains("network plain already exists") && what.contains("not encrypted"),
-        "{what}"
-    );
+    assert!(what.contains("network plain already exists"), "{what}");
+    assert!(what.contains("not encrypted"), "{what}");
     assert!(hint.contains("--network-add NEW --network-rm plain"), "{hint}");
 
     let port = UpdateClusterRequest { wireguard_port: Some(4500), ..Default::default() };
     let (what, hint) = refused(update(port).await, Code::FailedPrecondition);
     assert!(what.contains("is encrypted") && hint.contains("remove"), "{what}; {hint}");
-    let age = |seconds| UpdateClusterRequest {
-        key_rotation: Some(duration(Duration::from_secs(seconds))),
-        ..Default::default()
+    let age = |seconds| {
+        wire!(UpdateClusterRequest { key_rotation: duration(Duration::from_secs(seconds)) })
     };
-    let (what, _) = refused(update(age(59)).await, Code::InvalidArgument);
-    assert!(what.contains("--key-rotation"), "{what}");
+    refused_for(update(age(59)).await, Code::InvalidArgument, "--key-rotation");
     let spec = update(age(60)).await.unwrap().cluster.unwrap().spec.unwrap();
     assert_eq!(spec.key_rotation, Some(duration(Duration::from_secs(60))));
     let spec = update(age(0)).await.unwrap().cluster.unwrap().spec.unwrap();

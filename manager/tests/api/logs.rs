@@ -5,18 +5,13 @@ use std::collections::BTreeSet;
 
 use tonic::{Code, Status};
 use weft_model::spec::Role;
-use weft_proto::v1::{
-    GetContainerRequest, ServiceLogsRequest, ServiceLogsResponse,
-    service_service_client::ServiceServiceClient,
-    task_container_service_client::TaskContainerServiceClient,
-};
+use weft_proto::v1::{GetContainerRequest, ServiceLogsResponse};
 
-use crate::support::{Node, refused};
+use crate::support::{Node, refused, wire};
 
 async fn lines(node: &Node, target: &str) -> (Vec<ServiceLogsResponse>, Option<Status>) {
-    let mut client = ServiceServiceClient::new(node.local());
-    let request = ServiceLogsRequest { target: target.to_owned(), ..Default::default() };
-    let mut stream = client.logs(request).await.unwrap().into_inner();
+    let request = wire!(ServiceLogsRequest { target });
+    let mut stream = node.services().logs(request).await.unwrap().into_inner();
     let mut lines = Vec::new();
     loop {
         match stream.message().await {
@@ -53,9 +48,8 @@ async fn logs_come_from_all_nodes_and_an_unreachable_one_is_named() {
     let (of_task, end) = lines(&node, &all[0].task_id[..12]).await;
     assert!(end.is_none(), "{end:?}");
     assert_eq!(of_task.len(), 2);
-    let mut client = ServiceServiceClient::new(node.local());
-    let request = ServiceLogsRequest { target: "nothing".into(), ..Default::default() };
-    refused(client.logs(request).await, Code::NotFound);
+    let request = wire!(ServiceLogsRequest { target: "nothing" });
+    refused(node.services().logs(request).await, Code::NotFound);
 }
 
 #[tokio::test]
@@ -64,10 +58,10 @@ async fn followers_of_a_node_are_limited_and_leave_room_for_commands() {
     let workers = [node.join("w1", Role::Worker).await];
     let _session = workers[0].session(&node).await.unwrap();
     node.runs_on_all("web", &workers, &[]).await;
-    let request = ServiceLogsRequest { target: "web".into(), follow: true, ..Default::default() };
+    let request = wire!(ServiceLogsRequest { target: "web", follow: true });
     let (mut followers, mut task) = (Vec::new(), String::new());
     for _ in 0..30 {
-        let client = ServiceServiceClient::new(node.local());
+        let client = node.services();
         let follow = async |_| {
             let mut stream = client.clone().logs(request.clone()).await.unwrap().into_inner();
             (stream.message().await.unwrap().unwrap(), stream)
@@ -79,6 +73,5 @@ async fn followers_of_a_node_are_limited_and_leave_room_for_commands() {
         }
     }
     assert_eq!(lines(&node, "web").await.1.unwrap().code(), Code::ResourceExhausted);
-    let mut containers = TaskContainerServiceClient::new(node.local());
-    containers.get(GetContainerRequest { container: task }).await.unwrap();
+    node.containers().get(GetContainerRequest { container: task }).await.unwrap();
 }

@@ -47,22 +47,15 @@ impl Fixture {
         let cluster = new_cluster(cluster, &authority, spec, powered_off);
         let tokens = cluster.tokens.clone();
         let mut fixture = Self { state: State::default(), authority, powered_off };
-        let node = new_node(1, Role::Manager);
-        fixture.write(
-            fixture.powered_off,
-            Command::CreateCluster { cluster: Box::new(cluster), node },
-        );
-        for (n, role, secret) in
-            [(2, Role::Manager, tokens.manager), (3, Role::Worker, tokens.worker)]
-        {
-            let node = new_node(n, role);
-            fixture.write(fixture.powered_off, Command::AddNode { node, secret });
-        }
+        let (node, secret) = (new_node(1, Role::Manager), tokens.manager);
+        fixture.write(Command::CreateCluster { cluster: Box::new(cluster), node });
+        fixture.write(Command::AddNode { node: new_node(2, Role::Manager), secret });
+        fixture.write(Command::AddNode { node: new_node(3, Role::Worker), secret: tokens.worker });
         fixture
     }
 
-    fn write(&mut self, now: Time, command: Command) {
-        let index = self.state.revision() + 1;
+    fn write(&mut self, command: Command) {
+        let (index, now) = (self.state.revision() + 1, self.powered_off);
         let proposal = Proposal { request: None, now, commands: vec![command] };
         self.state.apply(index, &proposal).into_result().unwrap();
     }
@@ -103,10 +96,10 @@ fn a_removed_managers_own_certificate_is_refused() {
     let mut others = Fixture { state: fixture.state.clone(), ..fixture };
     let spec = NodeSpec { role: Role::Worker, ..NodeSpec::default() };
     let demote = Command::UpdateNode { id: id(2), expect: None, spec };
-    others.write(others.powered_off, demote);
+    others.write(demote);
     let denied = Denied::NotAllowed { caller: "worker", method: "/weft.v1.RaftService/Call" };
     assert_eq!(others.judge(&own), Err(denied));
-    others.write(others.powered_off, Command::RemoveNode { id: id(2), force: Force::Yes });
+    others.write(Command::RemoveNode { id: id(2), force: Force::Yes });
     assert_eq!(others.judge(&own), Err(Denied::NotMember { node: id(2).to_string() }));
 }
 
@@ -115,14 +108,10 @@ fn only_managers_can_renew_their_own_certificate() {
     let fixture = Fixture::new();
     let now = SystemTime::now();
     let refused = |expired: &Identity, state: &State| sign_own(state, expired, now).unwrap_err();
-    assert!(
-        matches!(refused(&fixture.expired(3), &fixture.state), OwnError::NotManager { .. }),
-        "worker"
-    );
-    assert!(
-        matches!(refused(&fixture.expired(9), &fixture.state), OwnError::NotManager { .. }),
-        "nobody"
-    );
+    for (n, who) in [(3, "a worker"), (9, "no member")] {
+        let error = refused(&fixture.expired(n), &fixture.state);
+        assert!(matches!(error, OwnError::NotManager { .. }), "{who}");
+    }
     assert!(matches!(refused(&fixture.expired(2), &State::default()), OwnError::NoCluster));
     let other = Fixture::new();
     assert!(matches!(refused(&other.expired(2), &fixture.state), OwnError::Certificate(_)));

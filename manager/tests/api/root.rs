@@ -4,29 +4,20 @@ use tonic::{Code, Status};
 use weft_identity::{LiveIdentity, NodeKey};
 use weft_manager::api;
 use weft_model::{
-    Command, Proposal,
+    Command,
     object::{NodeDescription, NodeState},
     schema::VERSION,
     spec::Role,
 };
 use weft_proto::{
     convert::status::is_not_member,
-    v1::{
-        ListNodesRequest, RemoveNodeRequest, RootRotation, RotateRootRequest, WatchRequest,
-        node_service_client::NodeServiceClient, watch_service_client::WatchServiceClient,
-    },
+    v1::{RootRotation, RotateRootRequest, WatchRequest, watch_service_client::WatchServiceClient},
 };
 
 use crate::{
     cluster::client,
-    support::{Node, PATIENCE, describe, host_port, refused, wait_for},
+    support::{Node, PATIENCE, describe, list_nodes, refused, refused_for, wait_for, wire},
 };
-
-async fn write(manager: &Node, command: Command) {
-    let proposal = Proposal { commands: vec![command], ..Default::default() };
-    let (_, outcome) = manager.manager().store().propose(proposal).await.unwrap();
-    outcome.into_result().unwrap();
-}
 
 /// Reports the node's current certificate to the managers.
 async fn report_certificate(node: &Node, manager: &Node) {
@@ -38,7 +29,7 @@ async fn report_certificate(node: &Node, manager: &Node) {
         ..node.description.clone()
     };
     let describe = Command::DescribeNode { id: node.id, description, raft_incarnation: None };
-    write(manager, describe).await;
+    manager.write(describe).await;
 }
 
 async fn rotate(manager: &Node, request: RotateRootRequest) -> Result<RootRotation, Status> {
@@ -78,17 +69,14 @@ async fn root_rotation_keeps_streams_open_and_refuses_old_certificates() {
     }
     let waiting = progress(&first).await.unwrap().without_certificate;
     assert_eq!(waiting.iter().map(|node| node.hostname.as_str()).collect::<Vec<_>>(), ["away"]);
-    let list = async |who: &LiveIdentity| {
-        let channel = weft_identity::channel(who, &host_port(first.address));
-        NodeServiceClient::new(channel).list(ListNodesRequest::default()).await
-    };
+    let list = |who: &LiveIdentity| list_nodes(first.channel_of(who));
     list(&ci).await.expect("the old root counts until the end");
     let new_ci = client(&first, "ci").await;
 
     let (id, message) = (away.id, String::new());
-    write(&first, Command::SetNodeState { id, state: NodeState::Down, message }).await;
-    let remove = RemoveNodeRequest { node: "away".into(), ..Default::default() };
-    NodeServiceClient::new(first.local()).remove(remove).await.unwrap();
+    first.write(Command::SetNodeState { id, state: NodeState::Down, message }).await;
+    let remove = wire!(RemoveNodeRequest { node: "away" });
+    first.nodes().remove(remove).await.unwrap();
     let manager = first.manager();
     let cluster = wait_for("the end of the rotation", || async {
         manager.view().cluster().filter(|cluster| cluster.root_rotation.is_none()).cloned()
@@ -103,17 +91,14 @@ async fn root_rotation_keeps_streams_open_and_refuses_old_certificates() {
         node.live.replace(next).unwrap();
     }
 
-    let (what, hint) = refused(list(&ci).await, Code::PermissionDenied);
-    assert!(
-        what.contains("client ci was signed by a root certificate that was replaced"),
-        "{what}"
-    );
+    let words = "client ci was signed by a root certificate that was replaced";
+    let hint = refused_for(list(&ci).await, Code::PermissionDenied, words);
     assert_eq!(hint, "on a manager: weft cluster client-cert ci");
     list(&new_ci).await.unwrap();
     let removed = away.session(&first).await.err().expect("it was removed");
     assert!(is_not_member(&removed), "{removed:?}");
-    let (what, hint) = refused(first.issue(late).await, Code::Unauthenticated);
-    assert!(what.contains("older than the root certificate"), "{what}");
+    let answer = first.issue(late).await;
+    let hint = refused_for(answer, Code::Unauthenticated, "older than the root certificate");
     assert!(hint.contains("weft cluster join-token"), "{hint}");
     worker.renew(&first).await.unwrap();
     let about = NodeDescription {
@@ -131,19 +116,13 @@ async fn root_rotation_keeps_streams_open_and_refuses_old_certificates() {
 async fn bad_root_certificates_are_refused_and_change_nothing() {
     let first = Node::first().await;
     report_certificate(&first, &first).await;
-    let request = |certificate: &str, key: &str| RotateRootRequest {
-        ca_certificate: certificate.to_owned(),
-        ca_key: key.to_owned(),
-        ..Default::default()
-    };
-    for (certificate, key, wanted) in [
+    for (ca_certificate, ca_key, wanted) in [
         ("x", "", "--ca-cert"),
         ("", "x", "--ca-key"),
         ("x", "x", "must have exactly one certificate in PEM"),
     ] {
-        let (what, hint) =
-            refused(rotate(&first, request(certificate, key)).await, Code::InvalidArgument);
-        assert!(what.contains(wanted) && !hint.is_empty(), "{what}: {hint}");
+        let answer = rotate(&first, wire!(RotateRootRequest { ca_certificate, ca_key })).await;
+        assert_ne!(refused_for(answer, Code::InvalidArgument, wanted), "");
     }
     assert_eq!(progress(&first).await, None);
 }

@@ -2,19 +2,17 @@
 //! loopback interface and on unix sockets, but only the parts of a daemon that the services need.
 
 use std::{
-    collections::BTreeSet,
     future::Future,
     net::SocketAddr,
-    pin::Pin,
     sync::{Arc, Mutex},
     time::{Duration, SystemTime},
 };
 
-use arc_swap::ArcSwapOption;
+use futures::stream::BoxStream;
 use tempfile::TempDir;
 use tokio::{net::TcpListener, sync::mpsc, task::JoinSet, time::Instant};
-use tokio_stream::{Stream, StreamExt as _, wrappers::ReceiverStream};
-use tonic::{Code, Request, Status, Streaming, service::Routes, transport::Channel};
+use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
+use tonic::{Code, Request, Response, Status, Streaming, service::Routes, transport::Channel};
 use weft_identity::{
     AcceptLimits, HostPort, Identity, LiveIdentity, NodeKey, bind_unix, serve, unix_channel,
     unix_incoming,
@@ -28,8 +26,8 @@ use weft_manager::{
     manager::new_cluster,
 };
 use weft_model::{
-    Assignments, ClusterId, NodeId,
-    command::NewNode,
+    Assignments, ClusterId, Command, NodeId, Proposal, TaskId, TaskState,
+    command::{NewNode, TaskReport},
     object::{ClusterSpec, NodeDescription},
     spec::{NodeSpec, Role},
 };
@@ -40,22 +38,44 @@ use weft_proto::{
         status::hint_of,
     },
     v1::{
-        AgentLinksRequest, AgentLogsRequest, Container, ContainerSpec, CreateServiceRequest,
-        DoctorRequest, DoctorResponse, ExecRequest, ExecResponse, GetContainerRequest,
-        GetContainerResponse, IssueCertificateRequest, IssueCertificateResponse,
-        KillContainerRequest, KillContainerResponse, LogRecord, LogStream, NetworkAttachmentSpec,
-        NodeLinksResponse, ProbeRequest, ProbeResponse, ProbedPort, RenewCertificateRequest,
-        ServiceMode, ServiceSpec, SessionRequest, SessionResponse, StopContainerRequest,
-        StopContainerResponse, TunnelPeer,
+        self, AgentLinksRequest, AgentLogsRequest, Container, DoctorRequest, DoctorResponse,
+        ExecRequest, ExecResponse, GetContainerRequest, GetContainerResponse,
+        IssueCertificateRequest, IssueCertificateResponse, KillContainerRequest,
+        KillContainerResponse, LogRecord, LogStream, NodeLinksResponse, ProbeRequest,
+        ProbeResponse, ProbedPort, RenewCertificateRequest, SessionRequest, SessionResponse,
+        StopContainerRequest, StopContainerResponse, TunnelPeer,
         agent_service_server::{AgentService, AgentServiceServer},
         dispatcher_service_client::DispatcherServiceClient,
         exec_request, exec_response,
         join_service_client::JoinServiceClient,
         service_mode::{Global, Mode},
-        service_service_client::ServiceServiceClient,
         session_request, session_response,
     },
 };
+
+/// Builds a message of the API: the given fields are converted with `into`, the others are empty.
+macro_rules! wire {
+    ($message:ident { $($field:ident $(: $value:expr)?),* $(,)? }) => {{
+        #[allow(unused_mut)]
+        let mut message = weft_proto::v1::$message::default();
+        $(message.$field = wire!(@ $field $($value)?).into();)*
+        message
+    }};
+    (@ $field:ident) => { $field };
+    (@ $field:ident $value:expr) => { $value };
+}
+pub(crate) use wire;
+
+/// Defines methods that return clients of a node's local administrator.
+macro_rules! clients {
+    ($($method:ident: $module:ident::$client:ident,)*) => {$(
+        pub fn $method(&self) -> v1::$module::$client<Channel> {
+            v1::$module::$client::new(self.local())
+        }
+    )*};
+}
+
+type Answer<T> = Result<Response<T>, Status>;
 
 /// Timeout of all waits, far above the time needed on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(20);
@@ -87,13 +107,10 @@ struct Agent;
 
 #[tonic::async_trait]
 impl AgentService for Agent {
-    type LogsStream = Pin<Box<dyn Stream<Item = Result<LogRecord, Status>> + Send>>;
-    type ExecStream = Pin<Box<dyn Stream<Item = Result<ExecResponse, Status>> + Send>>;
+    type LogsStream = BoxStream<'static, Result<LogRecord, Status>>;
+    type ExecStream = BoxStream<'static, Result<ExecResponse, Status>>;
 
-    async fn logs(
-        &self,
-        request: Request<AgentLogsRequest>,
-    ) -> Result<tonic::Response<Self::LogsStream>, Status> {
+    async fn logs(&self, request: Request<AgentLogsRequest>) -> Answer<Self::LogsStream> {
         let AgentLogsRequest { task_id: task, follow, .. } = request.into_inner();
         let line = |stream: LogStream, text: String| {
             Ok(LogRecord { stream: stream.into(), data: text.into_bytes(), ..Default::default() })
@@ -104,76 +121,64 @@ impl AgentService for Agent {
         ];
         let rest = futures::StreamExt::take(futures::stream::pending(), follow.into());
         let lines = futures::StreamExt::chain(tokio_stream::iter(lines), rest);
-        Ok(tonic::Response::new(Box::pin(lines)))
+        Ok(Response::new(Box::pin(lines)))
     }
 
     async fn get_container(
         &self,
         request: Request<GetContainerRequest>,
-    ) -> Result<tonic::Response<GetContainerResponse>, Status> {
+    ) -> Answer<GetContainerResponse> {
         let container = Container { id: request.into_inner().container, ..Container::default() };
-        Ok(tonic::Response::new(GetContainerResponse { container: Some(container) }))
+        Ok(Response::new(GetContainerResponse { container: Some(container) }))
     }
 
     async fn stop_container(
         &self,
         request: Request<StopContainerRequest>,
-    ) -> Result<tonic::Response<StopContainerResponse>, Status> {
+    ) -> Answer<StopContainerResponse> {
         let container_id = request.into_inner().container;
-        Ok(tonic::Response::new(StopContainerResponse { container_id }))
+        Ok(Response::new(StopContainerResponse { container_id }))
     }
 
     async fn kill_container(
         &self,
         request: Request<KillContainerRequest>,
-    ) -> Result<tonic::Response<KillContainerResponse>, Status> {
+    ) -> Answer<KillContainerResponse> {
         let KillContainerRequest { container, signal, .. } = request.into_inner();
         let container_id = format!("{container} {signal}");
-        Ok(tonic::Response::new(KillContainerResponse { container_id }))
+        Ok(Response::new(KillContainerResponse { container_id }))
     }
 
     /// Simulates a command that copies its input to its output until the input ends.
-    async fn exec(
-        &self,
-        request: Request<Streaming<ExecRequest>>,
-    ) -> Result<tonic::Response<Self::ExecStream>, Status> {
+    async fn exec(&self, request: Request<Streaming<ExecRequest>>) -> Answer<Self::ExecStream> {
         use exec_request::Request as Said;
-        use exec_response::Response as Answer;
+        use exec_response::Response as Reply;
         let answer = |answer| Ok(ExecResponse { response: Some(answer) });
         let answers = request.into_inner().map(move |said| match said?.request {
-            Some(Said::Start(start)) => answer(Answer::Stderr(start.container.into_bytes())),
-            Some(Said::Stdin(data)) => answer(Answer::Stdout(data)),
-            Some(Said::StdinClosed(_)) => answer(Answer::ExitCode(7)),
-            Some(Said::Signal(number)) => answer(Answer::ExitCode(number.cast_signed())),
-            Some(Said::Resize(_)) | None => answer(Answer::Started(true)),
+            Some(Said::Start(start)) => answer(Reply::Stderr(start.container.into_bytes())),
+            Some(Said::Stdin(data)) => answer(Reply::Stdout(data)),
+            Some(Said::StdinClosed(_)) => answer(Reply::ExitCode(7)),
+            Some(Said::Signal(number)) => answer(Reply::ExitCode(number.cast_signed())),
+            Some(Said::Resize(_)) | None => answer(Reply::Started(true)),
         });
-        Ok(tonic::Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(answers)))
     }
 
-    async fn links(
-        &self,
-        _: Request<AgentLinksRequest>,
-    ) -> Result<tonic::Response<NodeLinksResponse>, Status> {
+    async fn links(&self, _: Request<AgentLinksRequest>) -> Answer<NodeLinksResponse> {
         let hostname = "a peer of the agent".to_owned();
         let peers = vec![TunnelPeer { hostname, ..TunnelPeer::default() }];
-        Ok(tonic::Response::new(NodeLinksResponse { peers, ..NodeLinksResponse::default() }))
+        Ok(Response::new(NodeLinksResponse { peers, ..NodeLinksResponse::default() }))
     }
 
-    async fn probe(
-        &self,
-        request: Request<ProbeRequest>,
-    ) -> Result<tonic::Response<ProbeResponse>, Status> {
+    async fn probe(&self, request: Request<ProbeRequest>) -> Answer<ProbeResponse> {
         let fix = format!("for {}", request.get_ref().address);
         let port = |port: &u32| ProbedPort { port: *port, fix: fix.clone(), ..Default::default() };
         let own_ports = request.get_ref().own_ports.iter().map(port).collect();
-        Ok(tonic::Response::new(ProbeResponse { own_ports }))
+        Ok(Response::new(ProbeResponse { own_ports }))
     }
 
-    async fn doctor(
-        &self,
-        _: Request<DoctorRequest>,
-    ) -> Result<tonic::Response<DoctorResponse>, Status> {
-        Ok(tonic::Response::new(DoctorResponse::default()))
+    async fn doctor(&self, _: Request<DoctorRequest>) -> Answer<DoctorResponse> {
+        Ok(Response::new(DoctorResponse::default()))
     }
 }
 
@@ -200,6 +205,39 @@ pub async fn wait_for<T, F: Future<Output = Option<T>>>(
     }
 }
 
+pub async fn until(what: &str, holds: impl Fn() -> bool) {
+    wait_for(what, || std::future::ready(holds().then_some(()))).await;
+}
+
+/// Returns the error with which a stream ends.
+pub async fn error_of<T>(stream: &mut Streaming<T>) -> Status {
+    let end = async {
+        while stream.message().await?.is_some() {}
+        Ok::<_, Status>(())
+    };
+    let end = tokio::time::timeout(PATIENCE, end).await.expect("the stream goes on");
+    end.expect_err("the stream ends without a reason")
+}
+
+pub async fn list_nodes(channel: Channel) -> Result<Vec<v1::Node>, Status> {
+    let mut client = v1::node_service_client::NodeServiceClient::new(channel);
+    Ok(client.list(wire!(ListNodesRequest {})).await?.into_inner().nodes)
+}
+
+pub fn running(task: TaskId) -> TaskReport {
+    TaskReport {
+        task,
+        state: TaskState::Running,
+        message: "started".into(),
+        error: String::new(),
+        exit_code: None,
+        pid: 42,
+        released: false,
+        unhealthy: false,
+        prepared: false,
+    }
+}
+
 /// Returns the description of a test node, with its own loopback address.
 pub fn describe(name: &str, address: SocketAddr) -> NodeDescription {
     // Members must have different VTEPs; nothing is sent to them here.
@@ -223,27 +261,43 @@ pub fn refused<T: std::fmt::Debug>(result: Result<T, Status>, code: Code) -> (St
     (status.message().to_owned(), hint_of(&status).unwrap_or_default())
 }
 
+/// Checks the code of an error and that its message contains `words`; returns the hint.
+#[track_caller]
+pub fn refused_for<T: std::fmt::Debug>(
+    result: Result<T, Status>,
+    code: Code,
+    words: &str,
+) -> String {
+    let (message, hint) = refused(result, code);
+    assert!(message.contains(words), "{message} lacks {words}");
+    hint
+}
+
 impl Node {
+    clients! {
+        nodes: node_service_client::NodeServiceClient,
+        networks: network_service_client::NetworkServiceClient,
+        services: service_service_client::ServiceServiceClient,
+        tasks: task_service_client::TaskServiceClient,
+        containers: task_container_service_client::TaskContainerServiceClient,
+        watches: watch_service_client::WatchServiceClient,
+    }
+
     pub async fn first() -> Self {
         Self::first_of(ClusterSpec::default()).await
     }
 
     pub async fn first_of(spec: ClusterSpec) -> Self {
-        let (cluster, id) = (ClusterId::from_bytes(random_id()), NodeId::from_bytes(random_id()));
+        let cluster = ClusterId::from_bytes(rand::random());
+        let id = NodeId::from_bytes(rand::random());
         let now = SystemTime::now();
         let authority = Authority::create(&cluster.to_string(), now).unwrap();
         let subject = Subject { role: weft_identity::Role::Manager, node_id: id.to_string() };
         let identity = authority.issue_identity(&subject, VALIDITY, now).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let node = Self::serve(
-            id,
-            1,
-            cluster,
-            LiveIdentity::new(identity),
-            describe("n1", address),
-            listener,
-        );
+        let (live, description) = (LiveIdentity::new(identity), describe("n1", address));
+        let node = Self::serve(id, 1, cluster, live, description, listener);
         let spec_of_node = NodeSpec { role: Role::Manager, ..NodeSpec::default() };
         let new = NewNode { id, spec: spec_of_node, description: node.description.clone() };
         let made = new_cluster(cluster, &authority, spec, SystemClock.now());
@@ -280,13 +334,9 @@ impl Node {
             Role::Worker => cluster.tokens.worker,
             Role::Manager => cluster.tokens.manager,
         };
-        IssueCertificateRequest {
-            token: join_token(&cluster.root_certificate, secret).to_string(),
-            csr: key.csr_der().unwrap(),
-            description: Some(description(node)),
-            availability: 0,
-            request_id: String::new(),
-        }
+        let token = join_token(&cluster.root_certificate, secret).to_string();
+        let csr = key.csr_der().unwrap();
+        wire!(IssueCertificateRequest { token, csr, description: description(node) })
     }
 
     /// Requests a certificate with a join token, like a new node.
@@ -298,7 +348,7 @@ impl Node {
         let token = join_token(&root, new_secret());
         let channel = weft_identity::bootstrap_channel(&token, &host_port(self.address));
         let mut client = JoinServiceClient::new(channel);
-        client.issue_certificate(request).await.map(tonic::Response::into_inner)
+        client.issue_certificate(request).await.map(Response::into_inner)
     }
 
     pub fn identity_of(&self, answer: &IssueCertificateResponse, key: &NodeKey) -> Identity {
@@ -308,26 +358,18 @@ impl Node {
 
     /// Opens an empty store, which the leader then adds to the cluster.
     pub async fn become_manager(&self) {
-        let manager = Manager::open(self.config()).await.unwrap();
-        self.slot.store(Some(Arc::new(manager)));
+        self.slot.store(Some(Arc::new(Manager::open(self.config()).await.unwrap())));
     }
 
     /// Renews the certificate through `via` and returns its role.
-    pub async fn renew(&self, via: &Self) -> Result<Role, Status> {
+    pub async fn renew(&self, via: &Self) -> Result<weft_identity::Role, Status> {
         let key = NodeKey::generate().unwrap();
         let mut client = JoinServiceClient::new(self.channel_to(via));
-        let csr = key.csr_der().unwrap();
-        let request = RenewCertificateRequest { csr };
+        let request = RenewCertificateRequest { csr: key.csr_der().unwrap() };
         let answer = client.renew_certificate(request).await?.into_inner();
         let identity =
             Identity::from_pem(&answer.certificate, &key.pem(), &answer.root_certificate).unwrap();
-        let role = match identity.subject().role {
-            weft_identity::Role::Manager => Role::Manager,
-            weft_identity::Role::Worker => Role::Worker,
-            weft_identity::Role::Client | weft_identity::Role::Reader => {
-                panic!("a node got the certificate of a client")
-            }
-        };
+        let role = identity.subject().role;
         self.live.replace(identity).unwrap();
         Ok(role)
     }
@@ -340,7 +382,7 @@ impl Node {
         description: NodeDescription,
         listener: TcpListener,
     ) -> Self {
-        let slot: ManagerSlot = Arc::new(ArcSwapOption::empty());
+        let slot = ManagerSlot::default();
         let address = description.address;
         let managers = Arc::<Mutex<Vec<SocketAddr>>>::default();
         let (known, own) = (managers.clone(), live.clone());
@@ -365,46 +407,59 @@ impl Node {
     }
 
     fn config(&self) -> ManagerConfig {
-        let mut config = ManagerConfig::new(
-            self.dir.path().join("raft"),
-            self.id,
-            self.number,
-            self.cluster,
-            self.address,
-            self.live.clone(),
-        );
+        let (dir, live) = (self.dir.path().join("raft"), self.live.clone());
+        let mut config =
+            ManagerConfig::new(dir, self.id, self.number, self.cluster, self.address, live);
         config.timings.bookmark = BOOKMARK;
         config
     }
 
     /// Creates a global service on these networks, and waits until `workers` have a task.
     pub async fn runs_on_all(&self, name: &str, workers: &[Self], networks: &[&str]) {
-        let usage = |network: &&str| NetworkAttachmentSpec {
-            network: (*network).to_owned(),
-            aliases: Vec::new(),
-        };
-        let spec = ServiceSpec {
-            name: name.to_owned(),
-            container: Some(ContainerSpec {
-                image: "rootfs:/x".into(),
-                args: vec!["sh".into()],
-                env: vec!["PASSWORD=tulip".into()],
-                ..Default::default()
-            }),
-            mode: Some(ServiceMode { mode: Some(Mode::Global(Global {})) }),
-            networks: networks.iter().map(usage).collect(),
-            ..Default::default()
-        };
-        let mut client = ServiceServiceClient::new(self.local());
-        let request = CreateServiceRequest { spec: Some(spec), ..Default::default() };
-        client.create(request).await.unwrap();
-        let manager = self.manager();
-        wait_for("a task on each worker", || async {
-            let state = manager.view();
-            let nodes: BTreeSet<_> = state.tasks().filter_map(|task| task.node).collect();
-            workers.iter().all(|worker| nodes.contains(&worker.id)).then_some(())
-        })
-        .await;
+        let usage = |network: &&str| wire!(NetworkAttachmentSpec { network: *network });
+        let (args, env) = (["sh".to_owned()], ["PASSWORD=tulip".to_owned()]);
+        let container = wire!(ContainerSpec { image: "rootfs:/x", args, env });
+        let mode = wire!(ServiceMode { mode: Mode::Global(Global {}) });
+        let networks: Vec<_> = networks.iter().map(usage).collect();
+        self.create_service(wire!(ServiceSpec { name, container, mode, networks })).await.unwrap();
+        let has_task =
+            |worker: &Self| self.manager().view().tasks().any(|task| task.node == Some(worker.id));
+        until("a task on each worker", || workers.iter().all(has_task)).await;
+    }
+
+    pub async fn create_service(&self, spec: v1::ServiceSpec) -> Result<v1::Service, Status> {
+        let answer = self.services().create(wire!(CreateServiceRequest { spec })).await?;
+        Ok(answer.into_inner().service.unwrap())
+    }
+
+    pub async fn create_network(
+        &self,
+        spec: v1::NetworkSpec,
+        request_id: &str,
+    ) -> Result<v1::Network, Status> {
+        let answer =
+            self.networks().create(wire!(CreateNetworkRequest { spec, request_id })).await?;
+        Ok(answer.into_inner().network.unwrap())
+    }
+
+    pub async fn add_network(&self, name: &str) -> v1::Network {
+        self.create_network(wire!(NetworkSpec { name }), "").await.unwrap()
+    }
+
+    pub async fn set_role(&self, node: &str, role: v1::Role) -> Result<(), Status> {
+        let request = wire!(UpdateNodeRequest { node, role: i32::from(role) });
+        self.nodes().update(request).await.map(drop)
+    }
+
+    /// Writes a command to the store, past the API.
+    pub async fn write(&self, command: Command) {
+        let proposal = Proposal { request: None, now: SystemClock.now(), commands: vec![command] };
+        self.manager().store().propose(proposal).await.unwrap().1.into_result().unwrap();
+    }
+
+    /// Connects to this node with the certificate of an API client.
+    pub fn channel_of(&self, client: &LiveIdentity) -> Channel {
+        weft_identity::channel(client, &host_port(self.address))
     }
 
     pub fn manager(&self) -> Manager {
@@ -436,14 +491,6 @@ impl Node {
         };
         Session::open(self.channel_to(via), hello).await
     }
-}
-
-fn random_id() -> [u8; 32] {
-    let (a, b) = (new_secret(), new_secret());
-    let mut id = [0; 32];
-    id[..16].copy_from_slice(&a);
-    id[16..].copy_from_slice(&b);
-    id
 }
 
 pub fn host_port(address: SocketAddr) -> HostPort {

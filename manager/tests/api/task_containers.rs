@@ -5,13 +5,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request};
 use weft_model::spec::Role;
 use weft_proto::v1::{
-    ContainerLogsRequest, ExecRequest, GetContainerRequest, KillContainerRequest,
+    ExecRequest, GetContainerRequest, KillContainerRequest,
     exec_request::{Request as Said, Start},
     exec_response::Response as Answer,
     task_container_service_client::TaskContainerServiceClient,
 };
 
-use crate::support::{Node, refused};
+use crate::support::{Node, refused, refused_for, wire};
 
 fn start(container: &str) -> ExecRequest {
     let start = Start { container: container.to_owned(), ..Default::default() };
@@ -36,7 +36,7 @@ async fn any_manager_reaches_a_tasks_container_on_its_node() {
     drop(workers.pop());
 
     for manager in [&node, &other] {
-        let mut client = TaskContainerServiceClient::new(manager.local());
+        let mut client = manager.containers();
         for container in [name.clone(), id.clone(), id[..12].to_owned(), task.container_name()] {
             let found = client.get(GetContainerRequest { container }).await.unwrap().into_inner();
             let found = found.container.unwrap();
@@ -46,7 +46,7 @@ async fn any_manager_reaches_a_tasks_container_on_its_node() {
             KillContainerRequest { container: name.clone(), signal: 10, ..Default::default() };
         let killed = client.kill(kill).await.unwrap().into_inner();
         assert_eq!(killed.container_id, format!("{id} 10"));
-        let logs = ContainerLogsRequest { container: name.clone(), ..Default::default() };
+        let logs = wire!(ContainerLogsRequest { container: name.clone() });
         let mut lines = client.logs(logs).await.unwrap().into_inner();
         let line = lines.message().await.unwrap().unwrap().data;
         assert_eq!(line, format!("out of {id}").into_bytes());
@@ -67,14 +67,13 @@ async fn any_manager_reaches_a_tasks_container_on_its_node() {
         }
     }
 
-    let mut client = TaskContainerServiceClient::new(node.local());
-    let none = client.get(GetContainerRequest { container: "nothing.1".into() }).await;
+    let mut client = node.containers();
+    let none = client.get(wire!(GetContainerRequest { container: "nothing.1" })).await;
     refused(none, Code::NotFound);
     let mut from_worker = TaskContainerServiceClient::new(workers[0].channel_to(&node));
     let denied = from_worker.exec(tokio_stream::iter([start(&name)])).await;
     refused(denied, Code::PermissionDenied);
     let lost = client.exec(tokio_stream::iter([start(&away.name())])).await;
-    let (why, _) = refused(lost, Code::Unavailable);
-    assert!(why.contains("runs on node w2"), "{why}");
+    refused_for(lost, Code::Unavailable, "runs on node w2");
     drop((sessions, of_workers));
 }

@@ -9,12 +9,12 @@ use weft_model::spec::Role;
 use weft_proto::{
     convert::value::duration,
     v1::{
-        ClientCertificateRequest, InfoResponse, JoinTokenRequest, ListNodesRequest,
-        Role as WireRole, UpdateClusterRequest, node_service_client::NodeServiceClient,
+        ClientCertificateRequest, InfoResponse, JoinTokenRequest, Role as WireRole,
+        UpdateClusterRequest,
     },
 };
 
-use crate::support::{Node, describe, host_port, refused};
+use crate::support::{Node, describe, list_nodes, refused, refused_for, wire};
 
 #[tokio::test]
 async fn tokens_are_shown_rotated_created_and_used_up() {
@@ -62,32 +62,20 @@ async fn a_client_certificate_opens_the_api_and_no_more() {
     let node = Node::first().await;
     let manager = node.manager();
     let key = NodeKey::generate().unwrap();
-    let request = ClientCertificateRequest {
-        name: "alice".into(),
-        ttl: Some(duration(Duration::from_secs(3600))),
-        csr: key.csr_der().unwrap(),
-        ..Default::default()
-    };
+    let (csr, hour) = (key.csr_der().unwrap(), duration(Duration::from_secs(3600)));
+    let request = wire!(ClientCertificateRequest { name: "alice", ttl: hour, csr });
     let answer = cluster::client_certificate(&manager, request.clone()).await.unwrap();
     let identity =
         Identity::from_pem(&answer.certificate, &key.pem(), &answer.root_certificate).unwrap();
     assert_eq!(identity.subject().role, weft_identity::Role::Client);
-    let live = LiveIdentity::new(identity);
-    let channel = weft_identity::channel(&live, &host_port(node.address));
-    let nodes = NodeServiceClient::new(channel).list(ListNodesRequest::default()).await.unwrap();
-    assert_eq!(nodes.into_inner().nodes.len(), 1);
-    for spoil in [
-        |request: &mut ClientCertificateRequest| request.name = "Alice!".into(),
-        |request: &mut ClientCertificateRequest| request.csr.truncate(20),
-        |request: &mut ClientCertificateRequest| {
-            request.ttl = Some(duration(Duration::from_secs(1)));
-        },
-        |request: &mut ClientCertificateRequest| {
-            request.ttl = Some(duration(Duration::from_secs(500 * 86_400)));
-        },
+    assert_eq!(list_nodes(node.channel_of(&LiveIdentity::new(identity))).await.unwrap().len(), 1);
+    let ttl = |seconds| Some(duration(Duration::from_secs(seconds)));
+    for bad in [
+        ClientCertificateRequest { name: "Alice!".into(), ..request.clone() },
+        ClientCertificateRequest { csr: request.csr[..20].to_vec(), ..request.clone() },
+        ClientCertificateRequest { ttl: ttl(1), ..request.clone() },
+        ClientCertificateRequest { ttl: ttl(500 * 86_400), ..request.clone() },
     ] {
-        let mut bad = request.clone();
-        spoil(&mut bad);
         refused(cluster::client_certificate(&manager, bad).await, Code::InvalidArgument);
     }
 }
@@ -107,9 +95,9 @@ async fn settings_are_shown_and_changed() {
     let longest = 87_600 * 3600;
     for seconds in [60, longest + 1] {
         let cert_expiry = Some(duration(Duration::from_secs(seconds)));
-        let update = UpdateClusterRequest { cert_expiry, ..Default::default() };
-        let (what, _) = refused(cluster::update(&manager, update).await, Code::InvalidArgument);
-        assert!(what.contains("--cert-expiry"), "{what}");
+        let update = wire!(UpdateClusterRequest { cert_expiry });
+        let answer = cluster::update(&manager, update).await;
+        refused_for(answer, Code::InvalidArgument, "--cert-expiry");
     }
     let mut info = InfoResponse::default();
     cluster::describe(&manager, &mut info);

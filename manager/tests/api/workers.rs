@@ -7,14 +7,12 @@ use weft_model::spec::Role;
 use weft_proto::{
     convert::status::place_of,
     v1::{
-        CreateNetworkRequest, GetNetworkRequest, GetNodeRequest, GetTaskRequest,
-        ListNetworksRequest, ListNodesRequest, ListTasksRequest, NetworkSpec,
-        network_service_client::NetworkServiceClient, node_service_client::NodeServiceClient,
-        task_service_client::TaskServiceClient,
+        GetTaskRequest, ListNetworksRequest, ListNodesRequest, ListTasksRequest,
+        network_service_client::NetworkServiceClient,
     },
 };
 
-use crate::support::{Node, refused};
+use crate::support::{Node, refused, wire};
 
 #[track_caller]
 fn names_manager(status: &Status, manager: &Node) {
@@ -25,14 +23,8 @@ fn names_manager(status: &Status, manager: &Node) {
 #[tokio::test]
 async fn a_worker_sees_its_own_objects_and_an_outline_of_the_rest() {
     let node = Node::first().await;
-    let mut networks = NetworkServiceClient::new(node.local());
-    for name in ["shop", "back"] {
-        let spec = NetworkSpec { name: name.to_owned(), ..Default::default() };
-        networks
-            .create(CreateNetworkRequest { spec: Some(spec), ..Default::default() })
-            .await
-            .unwrap();
-    }
+    node.add_network("shop").await;
+    node.add_network("back").await;
     let first = node.join("w1", Role::Worker).await;
     let session = first.session(&node).await.unwrap();
     let workers = [first];
@@ -42,9 +34,7 @@ async fn a_worker_sees_its_own_objects_and_an_outline_of_the_rest() {
     let second = node.join("w2", Role::Worker).await;
 
     let list = async |node: &Node| {
-        let answer =
-            NetworkServiceClient::new(node.local()).list(ListNetworksRequest::default()).await;
-        let mut networks = answer.unwrap().into_inner().networks;
+        let mut networks = crate::networks::list(node).await;
         networks.sort_by_key(|network| network.spec.as_ref().map(|spec| spec.name.clone()));
         networks
     };
@@ -57,13 +47,13 @@ async fn a_worker_sees_its_own_objects_and_an_outline_of_the_rest() {
         assert_eq!(shop.ipam.len(), 1);
     }
 
-    let mut tasks = TaskServiceClient::new(first.local());
-    let request = ListTasksRequest { node: first.id.to_string(), ..Default::default() };
+    let mut tasks = first.tasks();
+    let request = wire!(ListTasksRequest { node: first.id.to_string() });
     let own = tasks.list(request).await.unwrap().into_inner().tasks;
     assert!(own.len() == 1 && own[0].container.as_ref().unwrap().env.len() == 1, "{own:?}");
-    let mut elsewhere = TaskServiceClient::new(second.local());
+    let mut elsewhere = second.tasks();
     for word in [&own[0].name, &own[0].id, &own[0].id[..12]] {
-        let request = GetTaskRequest { task: word.to_owned() };
+        let request = wire!(GetTaskRequest { task: word });
         let task = elsewhere.get(request).await.unwrap().into_inner().task.unwrap();
         assert_eq!(task.node_hostname, "w1");
         assert!(task.container.is_none() && task.attachments.is_empty(), "{task:?}");
@@ -73,21 +63,19 @@ async fn a_worker_sees_its_own_objects_and_an_outline_of_the_rest() {
     let few = GetTaskRequest { task: own[0].id[..2].to_owned() };
     refused(elsewhere.get(few).await, Code::NotFound);
 
-    let mut nodes = NodeServiceClient::new(second.local());
-    let itself = nodes.get(GetNodeRequest { node: "self".into() }).await.unwrap().into_inner();
+    let mut nodes = second.nodes();
+    let itself = nodes.get(wire!(GetNodeRequest { node: "self" })).await.unwrap().into_inner();
     assert_eq!(itself.node.unwrap().hostname, "w2");
     for refusal in [
-        nodes.get(GetNodeRequest { node: "w1".into() }).await.map(drop).unwrap_err(),
+        nodes.get(wire!(GetNodeRequest { node: "w1" })).await.map(drop).unwrap_err(),
         nodes.list(ListNodesRequest::default()).await.map(drop).unwrap_err(),
         elsewhere.list(ListTasksRequest::default()).await.map(drop).unwrap_err(),
     ] {
         names_manager(&refusal, &node);
     }
     // A worker's certificate alone gives no access to the API.
-    let direct = NetworkServiceClient::new(second.channel_to(&node))
-        .list(ListNetworksRequest::default())
-        .await;
-    refused(direct, Code::PermissionDenied);
+    let mut direct = NetworkServiceClient::new(second.channel_to(&node));
+    refused(direct.list(ListNetworksRequest::default()).await, Code::PermissionDenied);
     drop(session);
 }
 
@@ -95,7 +83,7 @@ async fn a_worker_sees_its_own_objects_and_an_outline_of_the_rest() {
 async fn unreachable_and_outdated_managers_are_named() {
     let node = Node::first().await;
     let worker = node.join("w1", Role::Worker).await;
-    let mut networks = NetworkServiceClient::new(worker.local());
+    let mut networks = worker.networks();
     // A server without any of the methods.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let old = listener.local_addr().unwrap();
@@ -107,7 +95,7 @@ async fn unreachable_and_outdated_managers_are_named() {
 
     let mut ask = async |managers: &[_]| {
         *worker.managers.lock().unwrap() = managers.to_vec();
-        networks.get(GetNetworkRequest { network: "shop".into() }).await
+        networks.get(wire!(GetNetworkRequest { network: "shop" })).await
     };
     let (why, _) = refused(ask(&[gone]).await, Code::Unavailable);
     assert!(why.contains(&gone.to_string()), "{why}");

@@ -5,16 +5,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tonic::Status;
 use weft_manager_controller::choose;
-use weft_model::{
-    Command, NetworkId, Proposal, State, Subnet, object::Allocation, spec::NetworkSpec,
-};
-use weft_proto::convert::{
-    details::reason_of,
-    reason::Reason,
-    status::{is_outcome_unknown, refused},
-};
+use weft_model::{Command, NetworkId, State, Subnet, object::Allocation, spec::NetworkSpec};
+use weft_proto::convert::{details::reason_of, reason::Reason, status::is_outcome_unknown};
 
-use crate::manager::Manager;
+use crate::{api::plan::applied, manager::Manager};
 
 /// Maximum number of attempts if other networks take the subnets while a plugin is called.
 const ATTEMPTS: usize = 8;
@@ -58,11 +52,9 @@ impl Allocated {
             if draft.network_named(&spec.name).is_ok_and(|it| it.spec.name == spec.name) {
                 continue;
             }
-            let trial = |ids: &mut dyn weft_manager_controller::ids::IdSource| {
-                super::create(&draft, spec, ids, &Self::trial())
-            };
-            let mut command = manager.core.with_ids(trial)?;
-            let mut next = with(&draft, &command)?;
+            let mut command =
+                manager.core.with_ids(|ids| super::create(&draft, spec, ids, &Self::trial()))?;
+            let mut next = applied(&draft, command.clone())?;
             if let Command::CreatePluginNetwork { id, subnets, allocation, .. } = &mut command {
                 let (plugins, used) = (manager.core.plugins()?, choose::in_use(&draft, &[]));
                 let made = plugins.allocate(*id, spec, subnets.clone(), &used).await;
@@ -70,7 +62,7 @@ impl Allocated {
                 (*subnets, *allocation) = (made.0, Arc::new(made.1));
                 let made = (*id, subnets.clone(), Arc::clone(allocation));
                 self.networks.insert(spec.name.clone(), made);
-                next = with(&draft, &command)?;
+                next = applied(&draft, command.clone())?;
             }
             draft = next;
         }
@@ -86,13 +78,6 @@ impl Allocated {
             }
         }
     }
-}
-
-/// Returns the state after a command, which all nodes must support.
-fn with(state: &State, command: &Command) -> Result<State, Status> {
-    let proposal = Proposal { request: None, now: state.now(), commands: vec![command.clone()] };
-    state.raise_for(&proposal).map_err(|error| refused(&error))?;
-    Ok(state.attempt(&proposal).map_err(|error| refused(&error))?.0)
 }
 
 /// Allocates the networks of `specs` at their plugins, and lets `decide` create them.

@@ -64,9 +64,7 @@ impl Draft {
             if let Some(service) = change.id.parse().ok().and_then(|id| self.state.service(id)) {
                 change.notices = notices::of_service(&self.state, service);
                 let ports = &service.spec.ports;
-                change
-                    .notices
-                    .extend(weft_proto::convert::port::passed_firewalls(&self.state, ports));
+                change.notices.extend(convert::port::passed_firewalls(&self.state, ports));
             }
         }
         self.remove(&request.prune, obsolete)?;
@@ -241,14 +239,12 @@ fn names(request: &v1::DeployStackRequest) -> Result<BTreeSet<String>, Status> {
     let secrets = request.secrets.iter().map(|wire| (kind_of(wire), &wire.name));
     let services = request.services.iter().map(|wire| ("service", &wire.name));
     let mut names = BTreeSet::new();
-    match networks
-        .chain(secrets)
-        .chain(services)
-        .find(|(kind, name)| !names.insert(key(kind, name)))
-    {
-        Some((kind, name)) => Err(about(kind, name)(Status::invalid_argument("is given twice"))),
-        None => Ok(names),
+    for (kind, name) in networks.chain(secrets).chain(services) {
+        if !names.insert(key(kind, name)) {
+            return Err(about(kind, name)(Status::invalid_argument("is given twice")));
+        }
     }
+    Ok(names)
 }
 
 /// Puts the object in front of the message of an error.

@@ -54,13 +54,8 @@ fn objects(state: &State, stack: &str) -> Vec<(Command, StackChange)> {
     }
     let secrets = state.secrets(SecretKind::Secret).chain(state.secrets(SecretKind::Config));
     for (id, spec) in secrets.map(|secret| (secret.id, &secret.spec)) {
-        add(
-            spec.kind.word(),
-            &spec.name,
-            id.to_string(),
-            &spec.labels,
-            Command::RemoveSecret { id },
-        );
+        let command = Command::RemoveSecret { id };
+        add(spec.kind.word(), &spec.name, id.to_string(), &spec.labels, command);
     }
     for (id, spec) in state.networks().map(|network| (network.id, &network.spec)) {
         add("network", &spec.name, id.to_string(), &spec.labels, Command::RemoveNetwork { id });

@@ -262,7 +262,7 @@ fn copy(
 }
 
 /// A handle that does not keep the log open.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct WeakLog(Weak<Shared>);
 
 impl WeakLog {

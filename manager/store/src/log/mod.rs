@@ -31,7 +31,7 @@ use memory::MemoryLog;
 use tail::Tail;
 
 /// Size of the entries read for one replication message; at least one entry is always read. It
-/// keeps append messages below [`super::wire::MAX_MESSAGE_BYTES`].
+/// keeps append messages below [`super::message::MAX_MESSAGE_BYTES`].
 const REPLICATION_READ_BYTES: usize = 1024 * 1024;
 
 /// State of a log besides its entries.
@@ -125,7 +125,7 @@ fn sealed(cipher: &Cipher, id: LogId, payload: Vec<u8>) -> Bytes {
 
 fn opened<'a>(cipher: &Cipher, id: LogId, stored: &'a [u8]) -> io::Result<Cow<'a, [u8]>> {
     let place = place(id);
-    cipher.open(&place, stored).map_err(|error| invalid_text(format!("{place}: {error}")))
+    cipher.open(&place, stored).map_err(|error| invalid(format!("{place}: {error}")))
 }
 
 /// Identifies an entry for encryption, so that it cannot be moved to another position.
@@ -133,11 +133,7 @@ fn place(id: LogId) -> String {
     format!("log entry {}-{}", id.leader_id.term, id.index)
 }
 
-fn invalid_text(text: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, text)
-}
-
-pub(crate) fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
+pub(crate) fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
@@ -160,7 +156,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, io::Error> {
+    ) -> io::Result<Vec<Entry>> {
         let (from, to) = bounds(&range);
         self.read(from, to, usize::MAX).await
     }
@@ -169,7 +165,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(from, to, REPLICATION_READ_BYTES).await
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
         Ok(self.summary()?.vote)
     }
 }
@@ -177,7 +173,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let summary = self.summary()?;
         Ok(LogState { last_purged_log_id: summary.purged, last_log_id: summary.last })
     }
@@ -186,7 +182,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         match &self.backend {
             Backend::Disk(log) => log.save_vote(*vote).await?,
             Backend::Memory(log) => log.save_vote(*vote).await?,
@@ -195,7 +191,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
         match &self.backend {
             Backend::Disk(log) => log.save_committed(committed),
@@ -203,15 +199,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.summary()?.committed)
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: IOFlushed<TypeConfig>,
-    ) -> Result<(), io::Error>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -239,7 +231,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
     }
 
-    async fn truncate_after(&mut self, keep: Option<LogId>) -> Result<(), io::Error> {
+    async fn truncate_after(&mut self, keep: Option<LogId>) -> io::Result<()> {
         *self.tail() = Tail::default();
         match &self.backend {
             Backend::Disk(log) => log.truncate_after(keep).await,
@@ -247,7 +239,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
     }
 
-    async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
+    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         *self.tail() = Tail::default();
         match &self.backend {
             Backend::Disk(log) => log.purge(upto).await,

@@ -9,24 +9,20 @@ use crate::support::{Cluster, Write, eventually};
 
 #[tokio::test(start_paused = true)]
 async fn three_managers_replicate_writes() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
+    let cluster = Cluster::of(3).await;
     let (index, count) =
         cluster.leader().await.propose(Write("a".into())).await.expect("committed");
     assert_eq!(count, 1);
     let last = cluster.write("b").await;
     assert!(last > index);
     cluster.settled(last).await;
-    for number in 1..=3 {
-        assert_eq!(cluster.store(number).view().texts(), ["a", "b"], "manager {number}");
-    }
+    cluster.assert_texts(&["a", "b"]);
     cluster.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn every_manager_has_the_state_after_each_entry() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
+    let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let lines = (0..30).map(|number| leader.propose(Write(number.to_string())));
     let written = futures::future::join_all(lines).await;
@@ -42,8 +38,7 @@ async fn every_manager_has_the_state_after_each_entry() {
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_names_the_leader() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
+    let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await.boot();
     for node in cluster.nodes.values().filter(|node| node.store.boot() != leader) {
         eventually("the follower knows its leader", || {
@@ -62,8 +57,7 @@ async fn a_follower_names_the_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn a_killed_leader_is_replaced_and_nothing_is_lost() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
+    let mut cluster = Cluster::of(3).await;
     cluster.write("before").await;
     let old = cluster.leader().await.status().number;
     cluster.kill(old).await;
@@ -73,9 +67,7 @@ async fn a_killed_leader_is_replaced_and_nothing_is_lost() {
     assert!(took < Duration::from_millis(1500), "replaced after {took:?}");
     cluster.start(old).await;
     cluster.settled(last).await;
-    for number in 1..=3 {
-        assert_eq!(cluster.store(number).view().texts(), ["before", "after"]);
-    }
+    cluster.assert_texts(&["before", "after"]);
     eventually("the old leader follows", || {
         cluster.store(old).leadership().borrow().role == Role::Follower
     })
@@ -85,21 +77,15 @@ async fn a_killed_leader_is_replaced_and_nothing_is_lost() {
 
 #[tokio::test]
 async fn all_restart_from_disk() {
-    let mut cluster = Cluster::on_disk(|_| {});
-    cluster.grow(3).await;
-    for n in 0..20 {
-        cluster.write(&format!("line {n}")).await;
-    }
+    let mut cluster = Cluster::on_disk(|_| {}).grown(3).await;
+    cluster.write_lines(20).await;
     let before = cluster.leader().await.view().texts();
-    for number in 1..=3 {
-        cluster.kill(number).await;
-    }
+    cluster.kill_all().await;
     for number in 1..=3 {
         let store = cluster.start(number).await;
         assert_eq!(store.voters().len(), 3, "it knows the members at once");
     }
-    let last = cluster.write("after").await;
-    cluster.settled(last).await;
+    cluster.replicate("after").await;
     let mut expected = before;
     expected.push("after".into());
     for number in 1..=3 {
@@ -113,8 +99,7 @@ async fn all_restart_from_disk() {
 /// power. It must not continue in its old term with a log that is shorter than what it committed.
 #[tokio::test(start_paused = true)]
 async fn a_restarted_leader_does_not_reuse_a_log_index() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
+    let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let number = leader.status().number;
     cluster.memory(number).set_sync_time(Duration::from_secs(3600));
@@ -125,8 +110,6 @@ async fn a_restarted_leader_does_not_reuse_a_log_index() {
     let next = cluster.write("after").await;
     assert!(next > index, "place {index} was given twice");
     cluster.settled(next).await;
-    for number in 1..=3 {
-        assert_eq!(cluster.store(number).view().texts(), ["by the others", "after"]);
-    }
+    cluster.assert_texts(&["by the others", "after"]);
     cluster.close().await;
 }

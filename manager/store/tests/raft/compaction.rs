@@ -32,9 +32,8 @@ async fn write_past_a_purge(cluster: &Cluster, tag: &str) -> u64 {
 
 #[tokio::test]
 async fn a_lagging_manager_and_a_new_one_get_the_snapshot() {
-    let mut cluster = Cluster::in_memory(eager);
-    cluster.grow(3).await;
-    let lagging = if cluster.leader().await.status().number == 3 { 2 } else { 3 };
+    let mut cluster = Cluster::in_memory(eager).grown(3).await;
+    let lagging = cluster.follower().await;
     cluster.net.isolate(lagging);
     let last = write_past_a_purge(&cluster, "line").await;
     cluster.net.heal();
@@ -50,25 +49,18 @@ async fn a_lagging_manager_and_a_new_one_get_the_snapshot() {
 
 #[tokio::test]
 async fn all_restart_after_compaction() {
-    let mut cluster = Cluster::on_disk(eager);
-    cluster.grow(3).await;
+    let mut cluster = Cluster::on_disk(eager).grown(3).await;
     write_past_a_purge(&cluster, "line").await;
     // Twice, because a restart must also work after a restart.
     for round in 0..2 {
-        let expected = {
-            let last = cluster.write(&format!("round {round}")).await;
-            cluster.settled(last).await;
-            cluster.leader().await.view().texts()
-        };
-        for number in 1..=3 {
-            cluster.kill(number).await;
-        }
+        cluster.replicate(&format!("round {round}")).await;
+        let expected = cluster.leader().await.view().texts();
+        cluster.kill_all().await;
         for number in 1..=3 {
             let store = cluster.start(number).await;
             eventually("the purge point was kept", || store.status().purged > 0).await;
         }
-        let last = cluster.write("again").await;
-        cluster.settled(last).await;
+        cluster.replicate("again").await;
         for number in 1..=3 {
             let texts = cluster.store(number).view().texts();
             assert_eq!(texts[..texts.len() - 1], expected, "manager {number}");
@@ -79,9 +71,8 @@ async fn all_restart_after_compaction() {
 
 #[tokio::test]
 async fn a_manager_recovers_from_power_loss_during_snapshot_installation() {
-    let mut cluster = Cluster::in_memory(eager);
-    cluster.grow(3).await;
-    let lagging = if cluster.leader().await.status().number == 3 { 2 } else { 3 };
+    let mut cluster = Cluster::in_memory(eager).grown(3).await;
+    let lagging = cluster.follower().await;
     cluster.net.isolate(lagging);
     let last = write_past_a_purge(&cluster, "line").await;
     // Slow syncs extend the time between installing, purging and saving the commit point.
@@ -102,11 +93,12 @@ async fn a_manager_recovers_from_power_loss_during_snapshot_installation() {
 /// snapshot, must not stop the engine.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn applying_and_purging_at_once_does_not_stop_the_engine() {
-    let mut cluster = Cluster::in_memory(|config| {
+    let cluster = Cluster::in_memory(|config| {
         config.limits.snapshot_after = 50;
         config.limits.keep = 1000;
-    });
-    cluster.grow(3).await;
+    })
+    .grown(3)
+    .await;
     let leader = cluster.leader().await;
     let follower = if leader.status().number == 3 { 2 } else { 3 };
     for round in 0..3 {
@@ -126,8 +118,7 @@ async fn applying_and_purging_at_once_does_not_stop_the_engine() {
         cluster.net.heal();
         writers.join_all().await;
     }
-    let last = cluster.write("the end").await;
-    cluster.settled(last).await;
+    cluster.replicate("the end").await;
     assert!(cluster.leader().await.status().purged > 0, "nothing was purged: no race was run");
     for node in cluster.nodes.values() {
         assert!(tokio::time::timeout(Duration::ZERO, node.store.fatal()).await.is_err());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use weft_manager_store::{OpenError, ProposeError, StoreConfig, SyncFails};
 
-use crate::support::{Cluster, Link, Net, PATIENCE, POISON, TestStore, Write, eventually};
+use crate::support::{Cluster, Link, Net, PATIENCE, POISON, TestStore, Write, caught_up};
 
 fn files_in(dir: &Path, suffix: &str) -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> = fs::read_dir(dir)
@@ -25,11 +25,8 @@ async fn reopen(dir: &Path) -> Result<TestStore, OpenError> {
 
 /// Returns a single manager that has written some lines and was shut down.
 async fn used_store(tune: fn(&mut StoreConfig), lines: usize) -> (Cluster, PathBuf) {
-    let mut cluster = Cluster::on_disk(tune);
-    cluster.grow(1).await;
-    for n in 0..lines {
-        cluster.write(&format!("line {n}")).await;
-    }
+    let mut cluster = Cluster::on_disk(tune).grown(1).await;
+    cluster.write_lines(lines).await;
     let dir = cluster.home.as_ref().expect("on disk").path().join("1");
     cluster.kill(1).await;
     (cluster, dir)
@@ -62,8 +59,7 @@ async fn a_torn_last_record_is_removed() {
         for _ in 0..2 {
             let store = reopen(&copy).await.expect("opens without the torn record");
             let lines = ["line 0", "line 1", "line 2", "line 3", "line 4"];
-            eventually("it leads again", || store.leadership().borrow().is_leader()).await;
-            store.read_barrier().await.expect("leads");
+            caught_up(&store).await;
             let texts = store.view().texts();
             assert!(texts.len() > 1, "{torn} torn bytes cost {} lines", 5 - texts.len());
             assert_eq!(texts, lines[..texts.len()], "nothing is made up");
@@ -123,8 +119,7 @@ async fn a_log_without_its_identity_is_not_opened() {
 
 #[tokio::test]
 async fn a_directory_cannot_be_opened_twice() {
-    let mut cluster = Cluster::on_disk(|_| {});
-    cluster.grow(1).await;
+    let cluster = Cluster::on_disk(|_| {}).grown(1).await;
     let dir = cluster.home.as_ref().expect("on disk").path().join("1");
     let error = reopen(&dir).await.expect_err("in use");
     assert!(matches!(error, OpenError::Storage { .. }), "{error:?}");
@@ -168,8 +163,7 @@ async fn the_stores_files_are_private() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_sync_stops_the_store_and_loses_nothing_acknowledged() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
+    let mut cluster = Cluster::of(3).await;
     cluster.write("acknowledged").await;
     let leader = cluster.leader().await;
     let number = leader.status().number;
@@ -201,16 +195,14 @@ async fn trailing_zeros_in_the_log_are_removed() {
     let len = file.metadata().expect("exists").len();
     file.set_len(len + 300).expect("grows");
     let store = reopen(&dir).await.expect("opens");
-    eventually("it leads again", || store.leadership().borrow().is_leader()).await;
-    store.read_barrier().await.expect("leads");
+    caught_up(&store).await;
     assert_eq!(store.view().lines.len(), 5);
     store.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_entry_that_panics_stops_the_engine_and_is_named() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(1).await;
+    let cluster = Cluster::of(1).await;
     let index = cluster.write("good").await;
     let store = cluster.store(1).clone();
     let refused = store.propose(Write(POISON.into())).await;

@@ -18,8 +18,7 @@ async fn refused(store: &TestStore) -> ProposeError {
 
 #[tokio::test(start_paused = true)]
 async fn a_single_manager_with_a_full_disk_still_reads_and_recovers() {
-    let mut cluster = cluster();
-    cluster.grow(1).await;
+    let cluster = cluster().grown(1).await;
     let store = cluster.store(1).clone();
     cluster.write("before").await;
     for free in [LOW, 0] {
@@ -36,8 +35,7 @@ async fn a_single_manager_with_a_full_disk_still_reads_and_recovers() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_with_a_full_disk_transfers_leadership() {
-    let mut cluster = cluster();
-    cluster.grow(3).await;
+    let cluster = cluster().grown(3).await;
     cluster.write("before").await;
     let full = cluster.leader().await.status().number;
     cluster.memory(full).set_free(LOW);
@@ -53,16 +51,14 @@ async fn a_leader_with_a_full_disk_transfers_leadership() {
     cluster.memory(full).set_free(0);
     cluster.write("without it").await;
     cluster.memory(full).set_free(RESERVE);
-    let last = cluster.write("after").await;
-    cluster.settled(last).await;
+    cluster.replicate("after").await;
     assert_eq!(stays_full.view().texts(), ["before", "meanwhile", "without it", "after"]);
     cluster.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn without_a_majority_with_disk_space_the_full_disks_are_named() {
-    let mut cluster = cluster();
-    cluster.grow(3).await;
+    let cluster = cluster().grown(3).await;
     cluster.write("before").await;
     let leader = cluster.leader().await;
     let number = leader.status().number;
@@ -90,10 +86,8 @@ async fn without_a_majority_with_disk_space_the_full_disks_are_named() {
 
 #[tokio::test(start_paused = true)]
 async fn reads_continue_after_an_election_between_full_disks() {
-    let mut cluster = cluster();
-    cluster.grow(3).await;
-    let last = cluster.write("before").await;
-    cluster.settled(last).await;
+    let cluster = cluster().grown(3).await;
+    cluster.replicate("before").await;
     let old = cluster.leader().await;
     for number in 1..=3 {
         cluster.memory(number).set_free(0);

@@ -9,11 +9,15 @@ use crate::support::{Cluster, Distance};
 /// A line between continents with 20 Mbit/s.
 const FAR: Distance = Distance { delay: Duration::from_millis(75), rate: 2_500_000 };
 
+async fn three_regions() -> Cluster {
+    let cluster = Cluster::in_memory(|_| {});
+    cluster.net.set_distance(FAR);
+    cluster.grown(3).await
+}
+
 #[tokio::test(start_paused = true)]
 async fn managers_of_three_regions_keep_their_leader() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.net.set_distance(FAR);
-    cluster.grow(3).await;
+    let cluster = three_regions().await;
     let term = cluster.leader().await.leadership().borrow().term;
     let started = Instant::now();
     // About the size of the entries of a service with 2,000 replicas.
@@ -29,9 +33,7 @@ async fn managers_of_three_regions_keep_their_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn managers_of_three_regions_replace_a_dead_leader() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.net.set_distance(FAR);
-    cluster.grow(3).await;
+    let mut cluster = three_regions().await;
     for round in 0..10 {
         let old = cluster.leader().await.status().number;
         cluster.kill(old).await;

@@ -1,17 +1,11 @@
 //! Stores that were wiped, rolled back or copied must be excluded without affecting the others.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
-use weft_manager_store::{Backend, Incarnation, Member, MemberError, MemoryDisk, Refusal};
+use weft_manager_store::{Incarnation, Member, MemberError, MemoryDisk, Refusal};
 
 use crate::support::{Cluster, Link, TestStore, eventually};
-
-fn other_than(number: u64) -> u64 {
-    if number == 3 { 2 } else { 3 }
-}
 
 /// Checks that the cluster still works.
 async fn assert_healthy(cluster: &Cluster) {
@@ -22,23 +16,19 @@ async fn assert_healthy(cluster: &Cluster) {
 }
 
 async fn condemned(store: &TestStore) -> Refusal {
-    let mut condemned = store.condemned();
-    eventually("the store is told that it must not take part", || condemned.borrow().is_some())
-        .await;
-    let refusal = condemned.borrow_and_update().clone();
-    refusal.expect("just seen")
+    let condemned = store.condemned();
+    eventually("the store is excluded", || condemned.borrow().is_some()).await;
+    condemned.borrow().clone().expect("just seen")
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_wiped_manager_is_refused_without_affecting_the_leader() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
+    let mut cluster = Cluster::of(3).await;
     cluster.write("line").await;
-    let victim = other_than(cluster.leader().await.status().number);
+    let victim = cluster.follower().await;
     let expected = cluster.store(victim).boot().incarnation;
     cluster.kill(victim).await;
-    cluster.disks.insert(victim, Backend::Memory(MemoryDisk::default()));
-    let wiped = cluster.start(victim).await;
+    let wiped = cluster.start_on(victim, MemoryDisk::default()).await;
     let shown = wiped.boot().incarnation;
     assert_ne!(expected, shown);
     let reason = condemned(&wiped).await;
@@ -52,17 +42,14 @@ async fn a_wiped_manager_is_refused_without_affecting_the_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn a_store_from_an_image_before_its_last_start_is_refused() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
-    let victim = other_than(cluster.leader().await.status().number);
+    let mut cluster = Cluster::of(3).await;
+    let victim = cluster.follower().await;
     let image = cluster.memory(victim).image();
     cluster.kill(victim).await;
     cluster.start(victim).await;
-    let last = cluster.write("line").await;
-    cluster.settled(last).await;
+    cluster.replicate("line").await;
     cluster.kill(victim).await;
-    cluster.disks.insert(victim, Backend::Memory(image));
-    let restored = cluster.start(victim).await;
+    let restored = cluster.start_on(victim, image).await;
     let reason = condemned(&restored).await;
     assert!(matches!(reason, Refusal::Copied { number, .. } if number == victim), "{reason}");
     assert_healthy(&cluster).await;
@@ -71,18 +58,13 @@ async fn a_store_from_an_image_before_its_last_start_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn a_store_rolled_back_within_its_last_run_is_refused() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
-    let last = cluster.write("in the image").await;
-    cluster.settled(last).await;
-    let leader = cluster.leader().await.status().number;
-    let victim = other_than(leader);
+    let mut cluster = Cluster::of(3).await;
+    cluster.replicate("in the image").await;
+    let victim = cluster.follower().await;
     let image = cluster.memory(victim).image();
-    let last = cluster.write("not in the image").await;
-    cluster.settled(last).await;
+    cluster.replicate("not in the image").await;
     cluster.kill(victim).await;
-    cluster.disks.insert(victim, Backend::Memory(image));
-    let restored = cluster.start(victim).await;
+    let restored = cluster.start_on(victim, image).await;
     let reason = condemned(&restored).await;
     assert!(matches!(reason, Refusal::RolledBack { number, .. } if number == victim), "{reason}");
     assert_healthy(&cluster).await;
@@ -91,10 +73,9 @@ async fn a_store_rolled_back_within_its_last_run_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn a_rolled_back_manager_does_not_help_a_stale_one_to_lead() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
+    let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await.status().number;
-    let stale = other_than(leader);
+    let stale = cluster.follower().await;
     let victim = 6 - leader - stale;
     let image = cluster.memory(victim).image();
     let first = cluster.write("seen by all").await;
@@ -110,8 +91,7 @@ async fn a_rolled_back_manager_does_not_help_a_stale_one_to_lead() {
     cluster.kill(victim).await;
     cluster.kill(leader).await;
     cluster.net.heal();
-    cluster.disks.insert(victim, Backend::Memory(image));
-    let restored = cluster.start(victim).await;
+    let restored = cluster.start_on(victim, image).await;
     condemned(&restored).await;
     // Two of three managers are running, but there must be no leader, because one has lost a
     // committed entry.
@@ -130,18 +110,14 @@ async fn a_rolled_back_manager_does_not_help_a_stale_one_to_lead() {
 
 #[tokio::test(start_paused = true)]
 async fn of_two_copies_one_is_excluded() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
-    let last = cluster.write("line").await;
-    cluster.settled(last).await;
-    let victim = other_than(cluster.leader().await.status().number);
+    let mut cluster = Cluster::of(3).await;
+    cluster.replicate("line").await;
+    let victim = cluster.follower().await;
     let original = cluster.nodes.remove(&victim).expect("runs");
     let image = cluster.memory(victim).image();
-    cluster.disks.insert(victim, Backend::Memory(image));
     // The copy takes over the address; the original is still running and can send.
-    let copy = cluster.start(victim).await;
-    let last = cluster.write("to the copy").await;
-    cluster.settled(last).await;
+    let copy = cluster.start_on(victim, image).await;
+    cluster.replicate("to the copy").await;
     let reason = condemned(&original.store).await;
     assert!(matches!(reason, Refusal::OldStart { number, .. } if number == victim), "{reason}");
     assert_eq!(*copy.condemned().borrow(), None);
@@ -150,8 +126,7 @@ async fn of_two_copies_one_is_excluded() {
 
 #[tokio::test(start_paused = true)]
 async fn a_manager_of_another_cluster_is_refused() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(1).await;
+    let cluster = Cluster::of(1).await;
     let mut foreign = Cluster::in_memory(|config| config.cluster_id = "foreign".into());
     foreign.net = cluster.net.clone();
     let stranger = foreign.start(7).await;
@@ -173,10 +148,8 @@ async fn a_manager_of_another_cluster_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn a_manager_cannot_impersonate_another_one() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(2).await;
-    let last = cluster.write("line").await;
-    cluster.settled(last).await;
+    let mut cluster = Cluster::of(2).await;
+    cluster.replicate("line").await;
     let leader = cluster.leader().await.status().number;
     let follower = 3 - leader;
     // The leader's connection authenticates another number than its messages claim.
@@ -193,8 +166,7 @@ async fn a_manager_cannot_impersonate_another_one() {
 
 #[tokio::test(start_paused = true)]
 async fn a_number_cannot_be_reused_for_another_store() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(1).await;
+    let mut cluster = Cluster::of(1).await;
     let store = cluster.learn(2).await;
     let incarnation = store.boot().incarnation;
     let leader = cluster.leader().await;
@@ -210,12 +182,10 @@ async fn a_number_cannot_be_reused_for_another_store() {
 
 #[tokio::test]
 async fn a_directory_of_another_manager_is_not_opened() {
-    let mut cluster = Cluster::on_disk(|_| {});
-    cluster.grow(1).await;
+    let mut cluster = Cluster::on_disk(|_| {}).grown(1).await;
     cluster.kill(1).await;
     let home = cluster.home.as_ref().expect("on disk").path().join("1");
-    let alive = Arc::new(AtomicBool::new(true));
-    let link = Link { from: 2, alive, ..Link::new(2, cluster.net.clone()) };
+    let link = Link::new(2, cluster.net.clone());
     let config = weft_manager_store::StoreConfig::new(home, 2, "test", 5);
     let error = TestStore::open(config, link).await.expect_err("refused");
     let text = format!("{:?}", error);

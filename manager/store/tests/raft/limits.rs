@@ -9,8 +9,7 @@ use crate::support::{Cluster, Write};
 
 #[tokio::test(start_paused = true)]
 async fn a_proposal_over_the_limit_is_refused_with_its_size() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(1).await;
+    let cluster = Cluster::of(1).await;
     let refused = cluster.store(1).propose(Write("x".repeat(MAX_PROPOSAL_BYTES))).await;
     let Err(ProposeError::TooBig { size, limit: MAX_PROPOSAL_BYTES }) = refused else {
         panic!("{refused:?}");
@@ -24,16 +23,16 @@ async fn no_message_is_over_the_limit() {
     let mut cluster = Cluster::in_memory(|config| {
         config.limits.snapshot_after = 10;
         config.limits.keep = 5;
-    });
-    cluster.grow(2).await;
+    })
+    .grown(2)
+    .await;
     let big = "x".repeat(MAX_PROPOSAL_BYTES - 64);
     // A learner that starts late gets a long log, or a snapshot of many megabytes.
     for _ in 0..12 {
         cluster.write(&big).await;
     }
     cluster.learn(3).await;
-    let last = cluster.write("the end").await;
-    cluster.settled(last).await;
+    cluster.replicate("the end").await;
     assert_eq!(cluster.store(3).view().lines.len(), 13);
     for node in cluster.nodes.values() {
         let largest = node.link.largest.load(Ordering::Relaxed);
@@ -44,11 +43,12 @@ async fn no_message_is_over_the_limit() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_queue_refuses_proposals() {
-    let mut cluster = Cluster::in_memory(|config| {
+    let cluster = Cluster::in_memory(|config| {
         config.proposals_in_flight = 1;
         config.deadline = Duration::from_millis(300);
-    });
-    cluster.grow(1).await;
+    })
+    .grown(1)
+    .await;
     let store = cluster.leader().await;
     cluster.memory(1).set_sync_time(Duration::from_millis(250));
     let slow: Vec<_> = (0..4)
@@ -69,8 +69,7 @@ async fn a_full_queue_refuses_proposals() {
 
 #[tokio::test(start_paused = true)]
 async fn a_closed_store_refuses_proposals() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(1).await;
+    let cluster = Cluster::of(1).await;
     let store = cluster.store(1).clone();
     cluster.close().await;
     assert_eq!(store.propose(Write("x".into())).await, Err(ProposeError::Closed));

@@ -12,11 +12,9 @@ fn numbers(members: &[weft_manager_store::Member]) -> Vec<u64> {
 
 #[tokio::test(start_paused = true)]
 async fn a_learner_replicates_the_log_without_a_vote() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(1).await;
+    let mut cluster = Cluster::of(1).await;
     cluster.learn(2).await;
-    let last = cluster.write("line").await;
-    cluster.settled(last).await;
+    cluster.replicate("line").await;
     let leader = cluster.leader().await;
     assert_eq!((numbers(&leader.voters()), numbers(&leader.learners())), (vec![1], vec![2]));
     assert_eq!(cluster.store(2).leadership().borrow().role, Role::Learner);
@@ -27,15 +25,11 @@ async fn a_learner_replicates_the_log_without_a_vote() {
 
 #[tokio::test(start_paused = true)]
 async fn a_learner_far_behind_is_not_promoted() {
-    let mut cluster = Cluster::in_memory(|config| config.limits.promote_lag = 3);
-    cluster.grow(1).await;
+    let mut cluster = Cluster::in_memory(|config| config.limits.promote_lag = 3).grown(1).await;
     cluster.learn(2).await;
-    let last = cluster.write("line").await;
-    cluster.settled(last).await;
+    cluster.replicate("line").await;
     cluster.net.isolate(2);
-    for n in 0..10 {
-        cluster.write(&format!("line {n}")).await;
-    }
+    cluster.write_lines(10).await;
     let leader = cluster.leader().await;
     let refused = leader.promote(2).await;
     assert!(
@@ -55,8 +49,7 @@ async fn a_learner_far_behind_is_not_promoted() {
 
 #[tokio::test(start_paused = true)]
 async fn members_can_be_demoted_and_removed() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
+    let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let own = leader.status().number;
     let others: Vec<u64> = (1..=3).filter(|number| *number != own).collect();
@@ -74,8 +67,7 @@ async fn members_can_be_demoted_and_removed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_removes_itself_transfers_leadership() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
+    let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let own = leader.status().number;
     leader.remove(own).await.expect("removes itself");
@@ -88,8 +80,7 @@ async fn a_leader_that_removes_itself_transfers_leadership() {
 
 #[tokio::test(start_paused = true)]
 async fn leadership_is_transferred_on_request() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
+    let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let own = leader.status().number;
     leader.transfer_leadership(None).await.expect("hands over");
@@ -107,22 +98,19 @@ async fn leadership_is_transferred_on_request() {
 
 #[tokio::test(start_paused = true)]
 async fn the_address_of_a_member_can_change() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(2).await;
+    let cluster = Cluster::of(2).await;
     let leader = cluster.leader().await;
     let before = leader.voters()[1].clone();
     leader.set_address(2, "moved".into()).await.expect("changes");
     let after = leader.voters()[1].clone();
     assert_eq!((after.address.as_str(), after.incarnation), ("moved", before.incarnation));
-    let last = cluster.write("line").await;
-    cluster.settled(last).await;
+    cluster.replicate("line").await;
     cluster.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_cluster_is_initialized_once() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(1).await;
+    let cluster = Cluster::of(1).await;
     let store = cluster.store(1).clone();
     assert_eq!(store.initialize("again").await, Err(MemberError::AlreadyInitialized));
     cluster.close().await;
@@ -147,45 +135,36 @@ async fn make_leader(cluster: &Cluster, number: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_store_replays_memberships_with_the_previous_store_of_its_leader() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
+    let mut cluster = Cluster::of(3).await;
     // More than one message holds, so that the past arrives before the present.
-    for n in 0..400 {
-        cluster.write(&format!("line {n}")).await;
-    }
+    cluster.write_lines(400).await;
     make_leader(&cluster, 2).await;
     replace_store(&mut cluster, 1).await;
     make_leader(&cluster, 1).await;
     cluster.net.set_distance(Distance { delay: Duration::from_millis(5), rate: 0 });
     replace_store(&mut cluster, 3).await;
-    let last = cluster.write("after").await;
-    cluster.settled(last).await;
+    cluster.replicate("after").await;
     cluster.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_voter_that_was_away_follows_a_leader_with_a_new_store() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(4).await;
+    let mut cluster = Cluster::of(4).await;
     make_leader(&cluster, 2).await;
-    let last = cluster.write("seen by all").await;
-    cluster.settled(last).await;
+    cluster.replicate("seen by all").await;
     cluster.kill(4).await;
     replace_store(&mut cluster, 1).await;
     make_leader(&cluster, 1).await;
     cluster.start(4).await;
-    let last = cluster.write("after").await;
-    cluster.settled(last).await;
+    cluster.replicate("after").await;
     cluster.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_learner_without_the_current_membership_is_not_promoted() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(1).await;
+    let mut cluster = Cluster::of(1).await;
     cluster.learn(2).await;
-    let last = cluster.write("line").await;
-    cluster.settled(last).await;
+    cluster.replicate("line").await;
     cluster.net.isolate(2);
     let leader = cluster.leader().await;
     leader.set_address(2, "moved".into()).await.expect("changes");

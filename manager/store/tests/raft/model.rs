@@ -6,7 +6,7 @@ use weft_manager_store::{Store, StoreConfig};
 use weft_model::spec::NetworkSpec;
 use weft_model::{Command, NetworkId, Proposal, RequestId, State, Time};
 
-use crate::support::{Link, Net, eventually};
+use crate::support::{Link, Net, caught_up, eventually};
 
 async fn open(dir: &std::path::Path, seed: u64) -> Store {
     let mut config = StoreConfig::new(dir.to_owned(), 1, "test", seed);
@@ -48,8 +48,7 @@ async fn the_store_behaves_like_the_plain_state() {
     }
     store.shutdown().await;
     let store = open(&dir, 2).await;
-    eventually("it leads", || store.leadership().borrow().is_leader()).await;
-    store.read_barrier().await.expect("leads");
+    caught_up(&store).await;
     assert_eq!(*store.view(), expected, "after a restart");
     store.shutdown().await;
 }

@@ -8,8 +8,8 @@ use crate::support::{Cluster, Write, eventually};
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_without_majority_steps_down() {
-    let mut cluster = Cluster::in_memory(|config| config.deadline = Duration::from_secs(1));
-    cluster.grow(3).await;
+    let mut cluster =
+        Cluster::in_memory(|config| config.deadline = Duration::from_secs(1)).grown(3).await;
     cluster.write("before").await;
     let old = cluster.leader().await;
     let number = old.status().number;
@@ -38,8 +38,7 @@ async fn a_leader_without_majority_steps_down() {
     cluster.write("meanwhile").await;
     cluster.nodes.insert(number, alone);
     cluster.net.heal();
-    let last = cluster.write("after").await;
-    cluster.settled(last).await;
+    cluster.replicate("after").await;
     let texts = old.view().texts();
     assert_eq!(texts.first().map(String::as_str), Some("before"));
     assert!(texts.ends_with(&["meanwhile".to_owned(), "after".to_owned()]), "{texts:?}");
@@ -48,8 +47,7 @@ async fn a_leader_without_majority_steps_down() {
 
 #[tokio::test(start_paused = true)]
 async fn a_reconnected_manager_does_not_disturb_the_leader() {
-    let mut cluster = Cluster::in_memory(|_| {});
-    cluster.grow(3).await;
+    let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let term = leader.leadership().borrow().term;
     let away = if leader.status().number == 3 { 2 } else { 3 };
@@ -59,8 +57,7 @@ async fn a_reconnected_manager_does_not_disturb_the_leader() {
     eventually("it has asked for votes several times", || cluster.net.lost(away) >= 2 * 3).await;
     assert_eq!(cut.status().mark.term, term);
     cluster.net.heal();
-    let last = cluster.write("after").await;
-    cluster.settled(last).await;
+    cluster.replicate("after").await;
     assert_eq!(cluster.leader().await.leadership().borrow().term, term, "no election was caused");
     cluster.close().await;
 }

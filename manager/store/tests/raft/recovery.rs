@@ -10,14 +10,10 @@ fn config(number: u64, cluster_id: &str) -> StoreConfig {
 
 #[tokio::test]
 async fn a_survivor_recovers_and_refuses_the_old_managers() {
-    let mut cluster = Cluster::on_disk(|_| {});
-    cluster.grow(3).await;
-    let last = cluster.write("before").await;
-    cluster.settled(last).await;
+    let mut cluster = Cluster::on_disk(|_| {}).grown(3).await;
+    cluster.replicate("before").await;
     let mut old = Cluster::on_disk(|_| {});
-    for number in 1..=3 {
-        cluster.kill(number).await;
-    }
+    cluster.kill_all().await;
     let survivor = cluster.backend(2);
     TestStore::recover(config(2, "test-2"), survivor.clone(), "host-2").await.expect("recovers");
     let again = TestStore::recover(config(2, "test-2"), survivor, "host-2").await;
@@ -41,8 +37,7 @@ async fn a_survivor_recovers_and_refuses_the_old_managers() {
         })
     })
     .await;
-    let last = cluster.write("undisturbed").await;
-    cluster.settled(last).await;
+    cluster.replicate("undisturbed").await;
     assert_eq!(cluster.store(4).view().texts(), ["before", "after", "undisturbed"]);
     old.close().await;
     cluster.close().await;

@@ -32,7 +32,7 @@ async fn run(seed: u64) -> RunResult {
     let mut cluster = Cluster::in_memory(eager);
     cluster.first_seed = seed;
     let begun = tokio::time::Instant::now();
-    cluster.grow(3).await;
+    let mut cluster = cluster.grown(3).await;
     for number in 1..=3 {
         cluster.memory(number).set_sync_time(Duration::from_micros(rng.random_range(0..4000)));
     }
@@ -74,8 +74,7 @@ async fn run(seed: u64) -> RunResult {
     }
     cluster.net.heal();
     cluster.net.stop_faults();
-    let last = cluster.write("the end").await;
-    cluster.settled(last).await;
+    cluster.replicate("the end").await;
     let lines = cluster.store(1).view().texts();
     for number in 2..=3 {
         assert_eq!(cluster.store(number).view().texts(), lines, "seed {seed}: {events:#?}");

@@ -212,6 +212,12 @@ pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
+/// Waits until a single manager leads and has applied its log.
+pub(crate) async fn caught_up<M: Machine>(store: &Store<M>) {
+    eventually("it leads", || store.leadership().borrow().is_leader()).await;
+    store.read_barrier().await.expect("leads");
+}
+
 pub(crate) struct Node {
     pub(crate) store: TestStore,
     pub(crate) link: Link,
@@ -229,6 +235,11 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
+    /// Starts `size` voters in memory, with the default settings.
+    pub(crate) async fn of(size: u64) -> Self {
+        Self::in_memory(|_| {}).grown(size).await
+    }
+
     pub(crate) fn in_memory(tune: fn(&mut StoreConfig)) -> Self {
         Self::new(None, tune)
     }
@@ -270,13 +281,20 @@ impl Cluster {
         store
     }
 
-    pub(crate) async fn grow(&mut self, size: u64) {
+    /// Starts a manager on another disk than its last one.
+    pub(crate) async fn start_on(&mut self, number: u64, disk: MemoryDisk) -> TestStore {
+        self.disks.insert(number, Backend::Memory(disk));
+        self.start(number).await
+    }
+
+    pub(crate) async fn grown(mut self, size: u64) -> Self {
         let first = self.start(1).await;
         first.initialize("host-1").await.expect("initializes");
         self.leader().await;
         for number in 2..=size {
             self.join(number).await;
         }
+        self
     }
 
     /// Starts a new manager and makes it a voter.
@@ -298,11 +316,8 @@ impl Cluster {
     /// Starts a new manager and adds it as a learner.
     pub(crate) async fn learn(&mut self, number: u64) -> TestStore {
         let store = self.start(number).await;
-        let member = Member {
-            number,
-            address: format!("host-{number}"),
-            incarnation: store.boot().incarnation,
-        };
+        let (address, incarnation) = (format!("host-{number}"), store.boot().incarnation);
+        let member = Member { number, address, incarnation };
         self.leader().await.add_learner(member).await.expect("lets in");
         store
     }
@@ -317,6 +332,24 @@ impl Cluster {
             // A directory cannot be opened twice in one process, so its lock must be released.
             Backend::Disk(_) => node.store.shutdown().await,
         }
+    }
+
+    pub(crate) async fn kill_all(&mut self) {
+        for number in Vec::from_iter(self.nodes.keys().copied()) {
+            self.kill(number).await;
+        }
+    }
+
+    #[track_caller]
+    pub(crate) fn assert_texts(&self, expected: &[&str]) {
+        for (number, node) in &self.nodes {
+            assert_eq!(node.store.view().texts(), expected, "manager {number}");
+        }
+    }
+
+    /// Returns a follower in a cluster of three.
+    pub(crate) async fn follower(&self) -> u64 {
+        if self.leader().await.status().number == 3 { 2 } else { 3 }
     }
 
     pub(crate) fn store(&self, number: u64) -> &TestStore {
@@ -351,6 +384,17 @@ impl Cluster {
             }
             assert!(Instant::now() < until, "cannot write {line:.40}");
         }
+    }
+
+    pub(crate) async fn write_lines(&self, count: usize) {
+        for n in 0..count {
+            self.write(&format!("line {n}")).await;
+        }
+    }
+
+    /// Writes a line, and waits until all running managers have it.
+    pub(crate) async fn replicate(&self, line: &str) {
+        self.settled(self.write(line).await).await;
     }
 
     /// Waits until all running managers have applied `index`.

@@ -3,16 +3,11 @@
 use futures::FutureExt as _;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
-use weft_identity::Role::{Client, Manager};
 
 use super::*;
 use crate::support::wait_for;
 
 const LOGS: &str = "/weft.v1.ContainerService/Logs";
-
-fn get(path: &str) -> http::request::Builder {
-    Request::builder().uri(path)
-}
 
 fn from(peer: Peer, signer: Signer) -> ConnectionInfo {
     ConnectionInfo { peer: Some(peer), remote: "192.0.2.9:1".parse().unwrap(), signer }
@@ -35,10 +30,6 @@ fn end_of(stream: &mut Body) -> Option<Code> {
 }
 
 impl Members {
-    fn gate(&self) -> AuthorizationLayer {
-        AuthorizationLayer::new(self.node.slot.clone(), Arc::new(ClusterFacts::default))
-    }
-
     /// Returns the gate of a worker that knows the manager.
     fn worker_gate(&self) -> AuthorizationLayer {
         let (cluster, live) = (Some(self.node.cluster.to_string()), self.node.live.clone());
@@ -61,7 +52,7 @@ async fn a_containers_stream_ends_for_a_revoked_client_and_never_for_an_administ
     let administrator = UnixConnected { uid: 0, gid: 0, pid: None };
     let mut local = open(&gate, get(LOGS).extension(administrator)).await.unwrap();
     assert_eq!(end_of(&mut remote), None);
-    members.write(Command::RevokeClient { serials: vec!["1".into()] }).await;
+    members.node.write(Command::RevokeClient { serials: vec!["1".into()] }).await;
     let code = wait_for("the end of the stream", || std::future::ready(end_of(&mut remote))).await;
     assert_eq!(code, Code::PermissionDenied);
     members.node.manager().shutdown().await;
@@ -72,12 +63,12 @@ async fn a_containers_stream_ends_for_a_revoked_client_and_never_for_an_administ
 async fn a_managers_stream_on_a_worker_ends_with_its_demotion() {
     let members = Members::new().await;
     let listing = |id| KnownManagers { ids: Some([id].into()), confirmed: true };
-    let known = tokio::sync::watch::Sender::new(listing(members.manager));
+    let known = tokio::sync::watch::Sender::new(listing(MANAGER));
     let exec = get("/weft.v1.AgentService/Exec");
-    let exec = exec.extension(members.connection(Manager, members.manager));
+    let exec = exec.extension(members.connection(Manager, MANAGER));
     let mut stream = open(&members.worker_gate().obeying(known.subscribe()), exec).await.unwrap();
     assert_eq!(end_of(&mut stream), None);
-    known.send_replace(listing(members.promoted));
+    known.send_replace(listing(PROMOTED));
     assert_eq!(end_of(&mut stream), Some(Code::FailedPrecondition));
 }
 
@@ -117,7 +108,7 @@ async fn a_new_store_refuses_raft_messages_under_a_replaced_root() {
     let gate = AuthorizationLayer::new(new.slot.clone(), Arc::new(ClusterFacts::default));
     for former in [false, true] {
         let signer = Signer { former, ..Signer::default() };
-        let connection = from(members.certificate(Manager, members.manager), signer);
+        let connection = from(members.certificate(Manager, MANAGER), signer);
         let call = open(&gate, get("/weft.v1.RaftService/Call").extension(connection)).await;
         assert_eq!(call.is_err(), former);
     }
@@ -139,7 +130,7 @@ async fn a_call_for_another_node_is_not_answered_by_the_manager() {
         open(&members.gate(), logs.extension(members.connection(Client, "alice"))).await
     };
     call(members.node.id).await.unwrap();
-    let status = call(members.worker).await.unwrap_err();
+    let status = call(WORKER).await.unwrap_err();
     assert!(status.message().starts_with("cannot reach node n: it is "), "{status:?}");
 }
 
