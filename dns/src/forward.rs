@@ -161,6 +161,6 @@ impl Drop for InFlightGuard {
 }
 
 /// The tables stay usable after a panic of a lock's holder: at worst an entry is missing.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

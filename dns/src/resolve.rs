@@ -9,7 +9,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use crate::codec::{CLASS_IN, rtype};
 use crate::dns_client::{DnsClient, Outside};
-use crate::reverse::{self, Rest, Reverse};
+use crate::reverse::{self, Reverse};
 use crate::zone::{Addresses, Network, Synced, Zones, in_stack};
 
 /// The first label of the names that list every task of a service.
@@ -66,13 +66,9 @@ pub fn resolve<'z>(
 /// may stand in for it.
 pub(crate) fn is_claimed(zones: &Zones, dns_client: &DnsClient, name: &str) -> bool {
     let view = View::new(zones, dns_client);
-    match view.member(name, rtype::A) {
-        Some(_) => true,
-        None => {
-            !view.is_network(name)
-                && matches!(view.unknown(name), Finding::Exists | Finding::Missing)
-        }
-    }
+    view.member(name, rtype::A).is_some()
+        || (!view.is_network(name)
+            && matches!(view.unknown(name), Finding::Exists | Finding::Missing))
 }
 
 /// Result of searching the zones, before the rules for forwarding are applied.
@@ -99,7 +95,7 @@ impl<'z> View<'z> {
     /// If the names of a network are missing, the view is incomplete for this client only.
     fn new(zones: &'z Zones, dns_client: &'z DnsClient) -> Self {
         let complete = dns_client.networks.iter().all(|key| zones.network(key).is_some());
-        let synced = if complete { zones.synced() } else { Synced::NotYet };
+        let synced = if complete { zones.synced } else { Synced::NotYet };
         Self { zones, dns_client, synced }
     }
 
@@ -170,7 +166,7 @@ impl<'z> View<'z> {
 
     /// Returns whether this is the short name of a service of the client's stack, on any network.
     fn is_of_stack(&self, name: &str) -> bool {
-        let is_used = |stack| self.zones.remote_names().contains(&in_stack(stack, name));
+        let is_used = |stack| self.zones.remote_names.contains(&in_stack(stack, name));
         is_label(name) && self.dns_client.stack.as_deref().is_some_and(is_used)
     }
 
@@ -205,7 +201,7 @@ impl<'z> View<'z> {
             let ours = self.synced == Synced::NotYet || members.any(|(member, _)| is_tasks(member));
             return if ours { Finding::Missing } else { Finding::Unclaimed };
         }
-        if is_label(name) && self.zones.remote_names().contains(name) {
+        if is_label(name) && self.zones.remote_names.contains(name) {
             return Finding::Hidden;
         }
         Finding::External
@@ -240,7 +236,7 @@ impl<'z> View<'z> {
             }
         }
         let within = |network: &Network| network.subnets.iter().any(|own| own.contains(&prefix));
-        let empty = prefix.prefix_len() < prefix.max_prefix_len() && reverse.rest == Rest::None;
+        let empty = prefix.prefix_len() < prefix.max_prefix_len() && !reverse.has_rest;
         match self.networks().any(within) {
             true if empty => Finding::Exists,
             true => Finding::Missing,

@@ -15,7 +15,7 @@ mod udp;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{TcpListener, UdpSocket};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use tokio::runtime::Handle;
@@ -27,7 +27,7 @@ use thread::Thread;
 pub use totals::{Origin, Outcome, Totals, WAITS};
 
 use crate::dns_client::DnsClient;
-use crate::forward::Forwarder;
+use crate::forward::{Forwarder, lock};
 use crate::zone::Zones;
 
 #[derive(Debug)]
@@ -78,7 +78,7 @@ impl Server {
     /// not delay answers, and no answer moves between threads.
     pub fn start(zones: Zones) -> io::Result<Self> {
         let thread = Thread::start()?;
-        let server = Self::new(zones, thread.runtime());
+        let server = Self::new(zones, thread.runtime.clone());
         Ok(Self { _thread: Some(thread), ..server })
     }
 
@@ -119,14 +119,16 @@ impl Server {
         udp: UdpSocket,
         tcp: TcpListener,
     ) -> Result<(), ServeError> {
-        let mut running = self.lock();
+        let mut running = lock(&self.running);
         if running.contains_key(key) {
             return Err(ServeError::Exists { key: key.into() });
         }
         // Sockets can only be registered inside the runtime's context.
         let _entered = self.runtime.enter();
         let socket = |source| ServeError::Socket { key: key.into(), source };
-        let (udp, tcp) = adopt(udp, tcp).map_err(socket)?;
+        udp.set_nonblocking(true).and_then(|()| tcp.set_nonblocking(true)).map_err(socket)?;
+        let udp = tokio::net::UdpSocket::from_std(udp).map_err(socket)?;
+        let tcp = tokio::net::TcpListener::from_std(tcp).map_err(socket)?;
         let port = udp.local_addr().map_err(socket)?.port();
         let sandbox = Arc::new(Sandbox::new(self.shared.clone(), dns_client));
         let mut tasks = JoinSet::new();
@@ -138,7 +140,7 @@ impl Server {
 
     /// Changes the identity of a sandbox (its networks and servers), effective with the next query.
     pub fn update(&self, key: &str, dns_client: DnsClient) -> Result<(), ServeError> {
-        let running = self.lock();
+        let running = lock(&self.running);
         let unknown = || ServeError::Unknown { key: key.into() };
         running.get(key).ok_or_else(unknown)?.sandbox.update(dns_client);
         Ok(())
@@ -147,16 +149,16 @@ impl Server {
     /// Stops serving a sandbox and closes its sockets.
     pub fn remove(&self, key: &str) -> Result<(), ServeError> {
         let unknown = || ServeError::Unknown { key: key.into() };
-        self.lock().remove(key).map(drop).ok_or_else(unknown)
+        lock(&self.running).remove(key).map(drop).ok_or_else(unknown)
     }
 
     /// Returns the keys of the served sandboxes, in order.
     pub fn sandboxes(&self) -> Vec<String> {
-        self.lock().keys().cloned().collect()
+        lock(&self.running).keys().cloned().collect()
     }
 
     pub fn stats(&self, key: &str) -> Option<Stats> {
-        self.lock().get(key).map(|running| running.sandbox.counters.read())
+        lock(&self.running).get(key).map(|running| running.sandbox.counters.read())
     }
 
     /// Returns the counters of all sandboxes since the server's start.
@@ -167,23 +169,9 @@ impl Server {
     /// Stops all tasks and waits until all sockets are closed, so that only the next server reads
     /// from them.
     pub async fn shutdown(self) {
-        let all = std::mem::take(&mut *self.lock());
+        let all = std::mem::take(&mut *lock(&self.running));
         for mut running in all.into_values() {
             running.tasks.shutdown().await;
         }
     }
-
-    /// The map is valid after a panic of a lock's holder: each change is a single call.
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Running>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-fn adopt(
-    udp: UdpSocket,
-    tcp: TcpListener,
-) -> io::Result<(tokio::net::UdpSocket, tokio::net::TcpListener)> {
-    udp.set_nonblocking(true)?;
-    tcp.set_nonblocking(true)?;
-    Ok((tokio::net::UdpSocket::from_std(udp)?, tokio::net::TcpListener::from_std(tcp)?))
 }

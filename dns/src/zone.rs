@@ -82,8 +82,8 @@ pub fn remote_name_hash(key: &[u8; 16], label: &str) -> u64 {
 pub struct Zones {
     networks: BTreeMap<String, Network>,
     subnets: BTreeSet<IpNet>,
-    remote_names: RemoteNameFilter,
-    synced: Synced,
+    pub(crate) remote_names: RemoteNameFilter,
+    pub(crate) synced: Synced,
 }
 
 impl Zones {
@@ -108,14 +108,6 @@ impl Zones {
     /// Returns whether the prefix is inside a range of any network of the cluster.
     pub(crate) fn covers(&self, prefix: IpNet) -> bool {
         self.subnets.iter().any(|subnet| subnet.contains(&prefix))
-    }
-
-    pub(crate) fn remote_names(&self) -> &RemoteNameFilter {
-        &self.remote_names
-    }
-
-    pub(crate) fn synced(&self) -> Synced {
-        self.synced
     }
 }
 

@@ -27,7 +27,7 @@ use tracing::{debug, warn};
 use super::backoff::AcceptBackoff;
 use super::budget::{AuthLevel, Budget, Permit, Shares};
 use super::config::server_config;
-use super::connection::{Connection, Timeouts};
+use super::connection::Connection;
 use super::live::LiveIdentity;
 use super::peer::{Peer, PeerError};
 use super::registry::Registry;
@@ -216,9 +216,8 @@ impl<Io: AsyncRead + AsyncWrite + Unpin + Send + 'static> AcceptorContext<Io> {
         let permit = permit.settle(level).ok_or(RejectReason::NoRoom(level))?;
         let life = peer.as_ref().map_or(limits.anonymous, |peer| self.life_left(peer));
         let info = ConnectionInfo { peer, remote, signer };
-        let timeouts = Timeouts { prologue: limits.prologue, life };
         let registration = self.registry.register(info.clone());
-        Ok(Connection::new(io, info, timeouts, registration, permit))
+        Ok(Connection::new(io, info, limits.prologue, life, registration, permit))
     }
 
     /// Returns the subject and the signer of the verified client certificate, if there was one.

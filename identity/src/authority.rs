@@ -38,9 +38,6 @@ pub(super) struct AuthorityFilter {
 /// Position of the next byte in the stream.
 #[derive(Debug)]
 enum ParserState {
-    Preface {
-        left: usize,
-    },
     Header {
         bytes: [u8; FRAME_HEADER],
         have: usize,
@@ -109,7 +106,7 @@ enum Text {
 
 impl Default for AuthorityFilter {
     fn default() -> Self {
-        Self { place: ParserState::Preface { left: PREFACE }, block: Block::Start }
+        Self { place: after(0, PREFACE), block: Block::Start }
     }
 }
 
@@ -127,14 +124,6 @@ impl AuthorityFilter {
     fn step(&mut self, bytes: &mut [u8]) -> usize {
         match &mut self.place {
             ParserState::Lost => bytes.len(),
-            ParserState::Preface { left } => {
-                let used = bytes.len().min(*left);
-                *left -= used;
-                if *left == 0 {
-                    self.place = next_frame();
-                }
-                used
-            }
             ParserState::Header { bytes: header, have } => {
                 header[*have] = bytes[0];
                 *have += 1;
@@ -190,17 +179,11 @@ impl AuthorityFilter {
     }
 }
 
-fn next_frame() -> ParserState {
-    ParserState::Header { bytes: [0; FRAME_HEADER], have: 0 }
-}
-
 fn begin_block(length: usize, flags: u8, padding: usize) -> ParserState {
-    let priority = if flags & PRIORITY != 0 { PRIORITY_FIELDS.min(length) } else { 0 };
-    match priority {
+    let left = if flags & PRIORITY != 0 { PRIORITY_FIELDS.min(length) } else { 0 };
+    match left {
         0 => after(length, padding),
-        _ => {
-            ParserState::Skip { left: priority, then_block: length - priority, then_skip: padding }
-        }
+        _ => ParserState::Skip { left, then_block: length - left, then_skip: padding },
     }
 }
 
@@ -208,7 +191,7 @@ fn begin_block(length: usize, flags: u8, padding: usize) -> ParserState {
 /// frame.
 fn after(block: usize, skip: usize) -> ParserState {
     match (block, skip) {
-        (0, 0) => next_frame(),
+        (0, 0) => ParserState::Header { bytes: [0; FRAME_HEADER], have: 0 },
         (0, left) => ParserState::Skip { left, then_block: 0, then_skip: 0 },
         (left, then_skip) => ParserState::Block { left, then_skip },
     }
@@ -370,26 +353,21 @@ mod tests {
         for authority in ["%2Frun%2Fweft%2Fweft.sock", long.as_str()] {
             let rewritten = authority.replace('%', "-");
             for flags in [0, PADDED, PRIORITY, PADDED | PRIORITY] {
+                let with =
+                    |flag: u8, part: &'static [u8]| if flags & flag != 0 { part } else { &[] };
                 let wrap = |text: &str| {
-                    let mut payload = Vec::new();
-                    if flags & PADDED != 0 {
-                        payload.push(3);
-                    }
-                    if flags & PRIORITY != 0 {
-                        payload.extend([0x41, 3, b'%', b'2', b'F']);
-                    }
-                    payload.extend(block(text.as_bytes()));
-                    if flags & PADDED != 0 {
-                        payload.extend(b"%%%");
-                    }
+                    let payload = [
+                        with(PADDED, b"\x03"),
+                        with(PRIORITY, b"\x41\x03%2F"),
+                        &block(text.as_bytes()),
+                        with(PADDED, b"%%%"),
+                    ]
+                    .concat();
                     connection(&[frame(HEADERS, flags, &payload), frame(0, 0, b"\x41\x03%2F")])
                 };
                 for pieces in [1, 2, 7, 4096] {
-                    assert_eq!(
-                        passed(&wrap(authority), pieces),
-                        wrap(&rewritten),
-                        "{flags} {pieces}"
-                    );
+                    let found = passed(&wrap(authority), pieces);
+                    assert_eq!(found, wrap(&rewritten), "{flags} {pieces}");
                 }
             }
         }

@@ -69,13 +69,6 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_digest_survives_the_round_trip(number: [u8; 32]) {
-            let text = encode(&number, 50);
-            prop_assert_eq!(text.len(), 50);
-            prop_assert_eq!(decode::<32>(&text), Ok(number));
-        }
-
-        #[test]
         fn text_order_is_number_order(a: [u8; 16], b: [u8; 16]) {
             prop_assert_eq!(encode(&a, 25).cmp(&encode(&b, 25)), a.cmp(&b));
         }

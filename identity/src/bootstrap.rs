@@ -9,9 +9,8 @@
 
 use std::sync::Arc;
 
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::ClientConfig;
 use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
-use rustls::{ClientConfig, Error};
 
 use super::config::{client, finish};
 use super::token::ca_digest_of_der;
@@ -31,28 +30,11 @@ pub fn bootstrap_client_config_with_clock(
     ca_digest: [u8; 32],
     clock: Arc<dyn TimeProvider>,
 ) -> Arc<ClientConfig> {
-    finish(client(clock, PinnedRoot { ca_digest }).with_no_client_auth())
-}
-
-/// Accepts a manager whose chain ends in the root with this digest.
-#[derive(Debug)]
-struct PinnedRoot {
-    ca_digest: [u8; 32],
-}
-
-impl ServerCheck for PinnedRoot {
-    fn check(
-        &self,
-        leaf: &CertificateDer<'_>,
-        rest: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        let root = rest
-            .iter()
-            .find(|certificate| ca_digest_of_der(certificate) == self.ca_digest)
-            .ok_or_else(|| refuse(Refused::OtherRoot))?;
+    let check: Box<ServerCheck> = Box::new(move |leaf, rest, name, now| {
+        let root = rest.iter().find(|certificate| ca_digest_of_der(certificate) == ca_digest);
+        let root = root.ok_or_else(|| refuse(Refused::OtherRoot))?;
         let trust = Trust::new(std::slice::from_ref(root)).map_err(refuse)?;
         trust.check_manager(leaf, rest, name, now).map(drop)
-    }
+    });
+    finish(client(clock, check).with_no_client_auth())
 }

@@ -98,9 +98,14 @@ impl Drop for Permit {
 
 impl Counts {
     fn take(&mut self, key: Key, shares: &Shares) -> bool {
+        let most = match key.0 {
+            AuthLevel::Handshaking => usize::MAX,
+            AuthLevel::Anonymous => shares.anonymous,
+            AuthLevel::Proven => shares.proven,
+        };
         let total = self.totals.entry(key.0).or_default();
         let count = self.by_key.get(&key).copied().unwrap_or(0);
-        if *total >= shares.total(key.0) || count >= shares.per_source {
+        if *total >= most || count >= shares.per_source {
             return false;
         }
         *total += 1;
@@ -119,16 +124,6 @@ impl Counts {
         }
         if let Some(total) = self.totals.get_mut(&key.0) {
             *total -= 1;
-        }
-    }
-}
-
-impl Shares {
-    fn total(&self, level: AuthLevel) -> usize {
-        match level {
-            AuthLevel::Handshaking => usize::MAX,
-            AuthLevel::Anonymous => self.anonymous,
-            AuthLevel::Proven => self.proven,
         }
     }
 }

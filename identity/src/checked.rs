@@ -4,52 +4,42 @@ use std::fmt;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer as Der, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 
-use super::provider;
-
-/// Decides which servers are trusted.
-pub(super) trait ServerCheck: fmt::Debug + Send + Sync {
-    /// Checks the certificate and the rest of the chain of a server named `name`.
-    fn check(
-        &self,
-        leaf: &CertificateDer<'_>,
-        rest: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        now: UnixTime,
-    ) -> Result<(), Error>;
-}
+/// Decides whether a server is trusted, by its certificate, the rest of its chain, its name and the
+/// time.
+pub(super) type ServerCheck =
+    dyn Fn(&Der<'_>, &[Der<'_>], &ServerName<'_>, UnixTime) -> Result<(), Error> + Send + Sync;
 
 /// Implements the verifier of rustls with a [`ServerCheck`].
-#[derive(Debug)]
-pub(super) struct Checked<C> {
-    check: C,
-    algorithms: WebPkiSupportedAlgorithms,
+pub(super) struct Checked {
+    pub(super) check: Box<ServerCheck>,
+    pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl<C> Checked<C> {
-    pub(super) fn new(check: C) -> Self {
-        Self { check, algorithms: provider().signature_verification_algorithms }
+impl fmt::Debug for Checked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Checked")
     }
 }
 
-impl<C: ServerCheck> ServerCertVerifier for Checked<C> {
+impl ServerCertVerifier for Checked {
     fn verify_server_cert(
         &self,
-        leaf: &CertificateDer<'_>,
-        rest: &[CertificateDer<'_>],
+        leaf: &Der<'_>,
+        rest: &[Der<'_>],
         name: &ServerName<'_>,
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.check.check(leaf, rest, name, now).map(|()| ServerCertVerified::assertion())
+        (self.check)(leaf, rest, name, now).map(|()| ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        certificate: &CertificateDer<'_>,
+        certificate: &Der<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         verify_tls12_signature(message, certificate, signed, &self.algorithms)
@@ -58,7 +48,7 @@ impl<C: ServerCheck> ServerCertVerifier for Checked<C> {
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        certificate: &CertificateDer<'_>,
+        certificate: &Der<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         verify_tls13_signature(message, certificate, signed, &self.algorithms)

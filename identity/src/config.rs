@@ -12,7 +12,7 @@ use rustls::{ClientConfig, ConfigBuilder, ServerConfig};
 
 use super::checked::{Checked, ServerCheck};
 use super::live::LiveIdentity;
-use super::verify::{ClientVerifier, ServerVerifier};
+use super::verify::{ClientVerifier, own_managers};
 use super::{ALPN_H2, provider};
 
 /// Reason why building a configuration cannot fail: the provider is ring, which implements every
@@ -46,20 +46,21 @@ pub fn anonymous_client_config(live: &LiveIdentity) -> Arc<ClientConfig> {
 }
 
 fn to_managers(live: &LiveIdentity) -> ConfigBuilder<ClientConfig, WantsClientCert> {
-    client(live.clock(), ServerVerifier(live.clone()))
+    client(live.clock(), own_managers(live.clone()))
 }
 
 /// Begins the configuration of a client that accepts the servers that pass `check`.
 pub(super) fn client(
     clock: Arc<dyn TimeProvider>,
-    check: impl ServerCheck + 'static,
+    check: Box<ServerCheck>,
 ) -> ConfigBuilder<ClientConfig, WantsClientCert> {
+    let algorithms = provider().signature_verification_algorithms;
     ClientConfig::builder_with_details(provider(), clock)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect(RING_SPEAKS_TLS13)
         // "Dangerous" is what rustls calls any custom verifier.
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Checked::new(check)))
+        .with_custom_certificate_verifier(Arc::new(Checked { check, algorithms }))
 }
 
 pub(super) fn finish(mut config: ClientConfig) -> Arc<ClientConfig> {

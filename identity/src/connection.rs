@@ -43,32 +43,21 @@ struct Prologue {
     deadline: Pin<Box<Sleep>>,
 }
 
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Timeouts {
-    /// From the handshake to the first bytes of HTTP/2.
-    pub(super) prologue: Duration,
-    /// From the handshake to the end: the remaining lifetime of the certificate, or a short time
-    /// without one. A client with a renewed certificate connects again.
-    pub(super) life: Duration,
-}
-
 impl<Io> Connection<Io> {
+    /// `prologue` is the time until the first bytes of HTTP/2, and `life` the time until the end. A
+    /// client with a renewed certificate connects again.
     pub(super) fn new(
         io: TlsStream<Io>,
         info: ConnectionInfo,
-        timeouts: Timeouts,
+        prologue: Duration,
+        life: Duration,
         registration: Registration,
         permit: Permit,
     ) -> Self {
         let after = |wait| Box::pin(tokio::time::sleep(wait));
-        let prologue =
-            Some(Prologue { missing: PROLOGUE_BYTES, deadline: after(timeouts.prologue) });
-        let end = after(timeouts.life);
+        let prologue = Some(Prologue { missing: PROLOGUE_BYTES, deadline: after(prologue) });
+        let end = after(life);
         Self { io, info, registration, prologue, end, _permit: permit }
-    }
-
-    pub fn info(&self) -> &ConnectionInfo {
-        &self.info
     }
 
     /// Completes with the reason when the connection must be closed. Checked on reads, because the

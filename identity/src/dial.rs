@@ -65,23 +65,22 @@ pub(super) async fn dial(
     connector: &TlsConnector,
     address: &HostPort,
 ) -> Result<TlsStream<TcpStream>, ConnectError> {
-    tokio::time::timeout(CONNECT_TIMEOUT, dial_without_timeout(connector, address))
-        .await
-        .unwrap_or_else(|_| Err(ConnectError::Timeout { address: address.clone() }))
-}
-
-async fn dial_without_timeout(
-    connector: &TlsConnector,
-    address: &HostPort,
-) -> Result<TlsStream<TcpStream>, ConnectError> {
-    let tcp = |source| ConnectError::Tcp { address: address.clone(), source };
-    let stream = connect_any(address).await.map_err(tcp)?;
-    // Small requests must not wait for the delayed acknowledgement of the other side.
-    stream.set_nodelay(true).map_err(tcp)?;
-    // Managers are identified by their role, not by their address: addresses change, and are not in
-    // certificates.
-    let name = ServerName::try_from(Role::Manager.name()).expect("the role is a valid DNS name");
-    connector.connect(name, stream).await.map_err(|error| handshake_failed(address.clone(), error))
+    let attempt = async {
+        let tcp = |source| ConnectError::Tcp { address: address.clone(), source };
+        let stream = connect_any(address).await.map_err(tcp)?;
+        // Small requests must not wait for the delayed acknowledgement of the other side.
+        stream.set_nodelay(true).map_err(tcp)?;
+        // Managers are identified by their role, not by their address: addresses change, and are
+        // not in certificates.
+        let name =
+            ServerName::try_from(Role::Manager.name()).expect("the role is a valid DNS name");
+        connector
+            .connect(name, stream)
+            .await
+            .map_err(|error| handshake_failed(address.clone(), error))
+    };
+    let timed_out = |_| Err(ConnectError::Timeout { address: address.clone() });
+    tokio::time::timeout(CONNECT_TIMEOUT, attempt).await.unwrap_or_else(timed_out)
 }
 
 /// Tries every address of a name in turn, each with its share of the time, so that one that drops

@@ -63,16 +63,18 @@ impl Identity {
         key_pem: &str,
         roots_pem: &str,
     ) -> Result<Self, IdentityError> {
-        let chain = certificates("certificate chain", chain_pem)?;
-        let roots = certificates("list of trusted roots", roots_pem)?;
-        let key = pem::private_key(key_pem)
-            .map_err(|reason| IdentityError::Pem { what: "private key", reason })?;
-        let certified = certified_key(chain, &key)?;
-        let leaf = certified.cert.first().ok_or(IdentityError::NoCertificate)?;
+        let not_pem = |what| move |reason| IdentityError::Pem { what, reason };
+        let chain = pem::certificates(chain_pem).map_err(not_pem("certificate chain"))?;
+        let roots = pem::certificates(roots_pem).map_err(not_pem("list of trusted roots"))?;
+        let key = pem::private_key(key_pem).map_err(not_pem("private key"))?;
+        let (leaf, rest) = chain.split_first().ok_or(IdentityError::NoCertificate)?;
+        let signer =
+            rustls::crypto::ring::sign::any_ecdsa_type(&key).map_err(IdentityError::Key)?;
+        let certified = CertifiedKey::new(chain.clone(), signer);
+        certified.keys_match().map_err(IdentityError::Key)?;
         let subject = Peer::from_der(leaf)?;
         let trust = Trust::new(&roots)?;
         trust.check_own(&certified.cert, subject.not_before)?;
-        let (leaf, rest) = certified.cert.split_first().ok_or(IdentityError::NoCertificate)?;
         let certificate_root = signer_among(leaf, &[rest, &roots].concat());
         let trusted_root = roots.first().map(id_of).transpose()?.unwrap_or_default();
         Ok(Self(Arc::new(Parts {
@@ -138,24 +140,4 @@ impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Identity").field("subject", &self.0.subject).finish_non_exhaustive()
     }
-}
-
-fn certified_key(
-    chain: Vec<CertificateDer<'static>>,
-    key: &PrivateKeyDer<'static>,
-) -> Result<CertifiedKey, IdentityError> {
-    if chain.is_empty() {
-        return Err(IdentityError::NoCertificate);
-    }
-    let signer = rustls::crypto::ring::sign::any_ecdsa_type(key).map_err(IdentityError::Key)?;
-    let certified = CertifiedKey::new(chain, signer);
-    certified.keys_match().map_err(IdentityError::Key)?;
-    Ok(certified)
-}
-
-fn certificates(
-    what: &'static str,
-    text: &str,
-) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
-    pem::certificates(text).map_err(|reason| IdentityError::Pem { what, reason })
 }

@@ -60,12 +60,11 @@ impl LiveIdentity {
     /// Creates a live identity that checks certificates by `clock`, in all configurations made from
     /// it.
     pub fn with_clock(identity: Identity, clock: Arc<dyn TimeProvider>) -> Self {
-        let (changed, _) = watch::channel(());
         Self(Arc::new(Inner {
             current: ArcSwap::from_pointee(identity),
             former_roots: ArcSwap::default(),
             private_paths: ArcSwap::default(),
-            changed,
+            changed: watch::Sender::new(()),
             clock,
         }))
     }

@@ -4,7 +4,6 @@ use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use thiserror::Error;
-use x509_parser::certificate::X509Certificate;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
 /// Maximum length of an ID in a certificate: that of common and organization names (RFC 5280
@@ -34,10 +33,6 @@ impl Role {
             // Release 0.1.0 does not know this role, and rejects its holder.
             Self::Reader => "weft-reader",
         }
-    }
-
-    fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|role| role.name() == name)
     }
 }
 
@@ -112,13 +107,11 @@ impl Peer {
         if !rest.is_empty() {
             return Err(PeerError::Syntax);
         }
-        Self::from_certificate(&certificate)
-    }
-
-    fn from_certificate(certificate: &X509Certificate<'_>) -> Result<Self, PeerError> {
         let subject = certificate.subject();
         let unit = only(subject.iter_organizational_unit(), "OU")?;
-        let role = Role::from_name(unit)
+        let role = Role::ALL
+            .into_iter()
+            .find(|role| role.name() == unit)
             .ok_or_else(|| PeerError::Role { found: unit.chars().take(MAX_ID_LENGTH).collect() })?;
         let validity = certificate.validity();
         Ok(Self {
@@ -188,13 +181,14 @@ fn time(unix_seconds: i64) -> Result<SystemTime, PeerError> {
 mod tests {
     use super::*;
     use rcgen::DnType::{CommonName, OrganizationName, OrganizationalUnitName};
-    use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SerialNumber};
+    use rcgen::{CertificateParams, DistinguishedName, KeyPair, SerialNumber};
 
-    fn certificate(subject: &[(DnType, &str)]) -> Vec<u8> {
+    fn certificate(values: [&str; 3]) -> Vec<u8> {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
-        for (field, value) in subject {
-            params.distinguished_name.push(field.clone(), *value);
+        let fields = [CommonName, OrganizationalUnitName, OrganizationName].into_iter();
+        for (field, value) in fields.zip(values).filter(|(_, value)| !value.is_empty()) {
+            params.distinguished_name.push(field, value);
         }
         params.serial_number = Some(SerialNumber::from_slice(&[0xfe, 1]));
         params.not_before = rcgen::date_time_ymd(2030, 1, 1);
@@ -204,8 +198,7 @@ mod tests {
 
     #[test]
     fn subject_becomes_a_peer() {
-        let unit = (OrganizationalUnitName, "weft-worker");
-        let der = certificate(&[(CommonName, "0a1b"), unit, (OrganizationName, "c1")]);
+        let der = certificate(["0a1b", "weft-worker", "c1"]);
         let peer = Peer::from_der(&der).unwrap();
         assert_eq!(peer.role, Role::Worker);
         assert_eq!((peer.node_id.as_str(), peer.cluster_id.as_str()), ("0a1b", "c1"));
@@ -219,31 +212,18 @@ mod tests {
 
     #[test]
     fn invalid_subjects_are_errors() {
-        let unit = || (OrganizationalUnitName, "weft-worker");
         let long = "a".repeat(MAX_ID_LENGTH + 1);
-        let cases: Vec<(Vec<(DnType, &str)>, PeerError)> = vec![
-            (vec![unit(), (OrganizationName, "c")], PeerError::Field { field: "CN" }),
-            (vec![(CommonName, "n"), unit()], PeerError::Field { field: "O" }),
-            (vec![(CommonName, "n"), (OrganizationName, "c")], PeerError::Field { field: "OU" }),
-            (
-                vec![(CommonName, "n"), (OrganizationalUnitName, "root"), (OrganizationName, "c")],
-                PeerError::Role { found: "root".into() },
-            ),
-            (
-                vec![(CommonName, "N"), unit(), (OrganizationName, "c")],
-                PeerError::Id { field: "CN" },
-            ),
-            (
-                vec![(CommonName, "n"), unit(), (OrganizationName, "c/d")],
-                PeerError::Id { field: "O" },
-            ),
-            (
-                vec![(CommonName, &long), unit(), (OrganizationName, "c")],
-                PeerError::Id { field: "CN" },
-            ),
-        ];
-        for (subject, expected) in cases {
-            assert_eq!(Peer::from_der(&certificate(&subject)), Err(expected));
+        // An empty text stands for a missing field.
+        for (values, expected) in [
+            (["", "weft-worker", "c"], PeerError::Field { field: "CN" }),
+            (["n", "weft-worker", ""], PeerError::Field { field: "O" }),
+            (["n", "", "c"], PeerError::Field { field: "OU" }),
+            (["n", "root", "c"], PeerError::Role { found: "root".into() }),
+            (["N", "weft-worker", "c"], PeerError::Id { field: "CN" }),
+            (["n", "weft-worker", "c/d"], PeerError::Id { field: "O" }),
+            ([&long, "weft-worker", "c"], PeerError::Id { field: "CN" }),
+        ] {
+            assert_eq!(Peer::from_der(&certificate(values)), Err(expected));
         }
     }
 

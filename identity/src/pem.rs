@@ -62,13 +62,9 @@ pub(super) fn private_key_pem(pkcs8_der: &[u8]) -> String {
 fn encode(label: &str, der: &[u8]) -> String {
     let text = STANDARD.encode(der);
     let mut pem = format!("-----BEGIN {label}-----\n");
-    let mut rest = text.as_str();
-    while !rest.is_empty() {
-        // Base 64 is ASCII, so any offset is a character boundary.
-        let (line, tail) = rest.split_at(rest.len().min(LINE));
-        pem.push_str(line);
+    for line in text.as_bytes().chunks(LINE) {
+        pem.extend(line.iter().copied().map(char::from));
         pem.push('\n');
-        rest = tail;
     }
     pem.push_str(&format!("-----END {label}-----\n"));
     pem

@@ -72,7 +72,7 @@ impl Registration {
         // Register the waker first: a cut between the two lines is seen by the load, a later one
         // wakes the task.
         self.switch.waker.register(cx.waker());
-        if self.switch.cut.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
+        if self.is_cut() { Poll::Ready(()) } else { Poll::Pending }
     }
 
     pub(super) fn is_cut(&self) -> bool {

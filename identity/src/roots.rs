@@ -79,6 +79,6 @@ impl FormerRoots {
         leaf: &CertificateDer<'_>,
         now: UnixTime,
     ) -> Option<ClientCertVerified> {
-        self.0.iter().find_map(|(_, trust)| trust.verify_client(leaf, &[], now).ok())
+        self.0.iter().find_map(|(_, trust)| trust.clients.verify_client_cert(leaf, &[], now).ok())
     }
 }

@@ -125,9 +125,8 @@ pub fn erase(directory: &Path) -> Result<(), StoreError> {
         remove(&path).map_err(failed("remove", &path))?;
     }
     match File::open(directory) {
-        Ok(opened) => opened.sync_all(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error),
+        opened => opened.and_then(|opened| opened.sync_all()),
     }
     .map_err(failed("sync", directory))
 }
@@ -173,7 +172,8 @@ fn create(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).create_new(true).mode(FILE_MODE).open(path)
 }
 
-fn remove(path: &Path) -> io::Result<()> {
+/// Removes a file, if it exists.
+pub(super) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),

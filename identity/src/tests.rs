@@ -16,6 +16,7 @@ use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 use tower::Layer as _;
+use weft_model::error::chain as full_message;
 
 use super::accept::{AcceptLimits, Listener, incoming};
 use super::address::HostPort;
@@ -65,7 +66,7 @@ impl TestServer {
     }
 
     fn host_port(&self) -> HostPort {
-        self.address.to_string().parse().unwrap()
+        self.address.into()
     }
 
     /// Returns the caller of the next request.
@@ -79,18 +80,6 @@ async fn call(channel: &Channel) -> Result<(), tonic::Status> {
     let call = HealthClient::new(channel.clone());
     tokio::time::timeout(DEADLINE, async { { call }.check(request).await }).await.unwrap()?;
     Ok(())
-}
-
-/// Returns the message of an error with all of its sources.
-fn full_message(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(error) = source {
-        text.push_str(": ");
-        text.push_str(&error.to_string());
-        source = error.source();
-    }
-    text
 }
 
 /// Polls until `condition` holds.

@@ -195,6 +195,7 @@ mod tests {
         use TokenFormatError as E;
         use TokenPart::{Digest, Secret};
         let length = |part, expected, found| E::Length { part, expected, found };
+        let third_letter = |part| E::Alphabet { part, position: 2 };
         let cases = [
             (String::new(), E::Prefix),
             (format!("SWMTKN-1-{DIGEST}-{SECRET}"), E::Prefix),
@@ -210,15 +211,9 @@ mod tests {
             (format!("WFTKN-1-0{DIGEST}-{SECRET}"), length(Digest, 50, 51)),
             (format!("WFTKN-1-{DIGEST}-{}", &SECRET[..24]), length(Secret, 25, 24)),
             (format!("WFTKN-1-{DIGEST}-{SECRET}0"), length(Secret, 25, 26)),
-            (
-                format!("WFTKN-1-{}-{SECRET}", DIGEST.to_uppercase()),
-                E::Alphabet { part: Digest, position: 2 },
-            ),
-            (
-                // A Cyrillic letter that looks like `a` takes two bytes.
-                format!("WFTKN-1-{DIGEST}-00\u{430}{}", &SECRET[4..]),
-                E::Alphabet { part: Secret, position: 2 },
-            ),
+            (format!("WFTKN-1-{}-{SECRET}", DIGEST.to_uppercase()), third_letter(Digest)),
+            // A Cyrillic letter that looks like `a` takes two bytes.
+            (format!("WFTKN-1-{DIGEST}-00\u{430}{}", &SECRET[4..]), third_letter(Secret)),
             (format!("WFTKN-1-{}-{SECRET}", "z".repeat(50)), E::OutOfRange { part: Digest }),
             (format!("WFTKN-1-{DIGEST}-{}", "z".repeat(25)), E::OutOfRange { part: Secret }),
         ];

@@ -9,10 +9,7 @@ use rustls::{
     CertificateError, Error, OtherError, RootCertStore,
     client::{WebPkiServerVerifier, danger::ServerCertVerifier as _},
     pki_types::{CertificateDer, ServerName, UnixTime},
-    server::{
-        WebPkiClientVerifier,
-        danger::{ClientCertVerified, ClientCertVerifier},
-    },
+    server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 use thiserror::Error;
 
@@ -67,19 +64,7 @@ impl Trust {
         let (leaf, rest) = chain.split_first().ok_or(TrustError::Empty)?;
         let at =
             UnixTime::since_unix_epoch(valid_at.duration_since(UNIX_EPOCH).unwrap_or_default());
-        match self.clients.verify_client_cert(leaf, rest, at) {
-            Ok(_) => Ok(()),
-            Err(error) => Err(TrustError::Unsigned(error)),
-        }
-    }
-
-    pub(super) fn verify_client(
-        &self,
-        leaf: &CertificateDer<'_>,
-        rest: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        self.clients.verify_client_cert(leaf, rest, now)
+        self.clients.verify_client_cert(leaf, rest, at).map(drop).map_err(TrustError::Unsigned)
     }
 
     /// Verifies the chain of a manager that this node connects to.
@@ -92,12 +77,10 @@ impl Trust {
     ) -> Result<Peer, Error> {
         self.servers.verify_server_cert(leaf, rest, name, &[], now)?;
         let peer = subject(leaf)?;
-        match peer.role {
-            Role::Manager => Ok(peer),
-            role @ (Role::Worker | Role::Client | Role::Reader) => {
-                Err(refuse(Refused::NotManager { role }))
-            }
+        if peer.role != Role::Manager {
+            return Err(refuse(Refused::NotManager { role: peer.role }));
         }
+        Ok(peer)
     }
 }
 

@@ -70,12 +70,7 @@ pub fn bind_unix(path: &Path) -> Result<UnixListener, BindError> {
     let mut next = path.as_os_str().to_owned();
     next.push(".next");
     let next = PathBuf::from(next);
-    match fs::remove_file(&next) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(failed("remove the temporary file of")(error));
-        }
-        Ok(()) | Err(_) => {}
-    }
+    super::store::remove(&next).map_err(failed("remove the temporary file of"))?;
     let listener = UnixListener::bind(&next).map_err(failed("bind"))?;
     fs::set_permissions(&next, fs::Permissions::from_mode(SOCKET_MODE))
         .and_then(|()| fs::rename(&next, path))
@@ -150,11 +145,6 @@ where
         let stream = connect();
         async move { stream.await.map(TokioIo::new) }
     }))
-}
-
-/// Returns the caller of a request, if it came over a unix socket.
-pub fn caller_of<T>(request: &tonic::Request<T>) -> Option<&UnixConnected> {
-    request.extensions().get::<UnixConnected>()
 }
 
 async fn accept_loop(

@@ -5,7 +5,7 @@
 //! new configuration.
 
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
@@ -47,7 +47,7 @@ impl ClientCertVerifier for ClientVerifier {
         rest: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let trusted = self.0.trust().verify_client(leaf, rest, now);
+        let trusted = self.0.trust().clients.verify_client_cert(leaf, rest, now);
         let verified =
             trusted.or_else(|error| self.0.former_roots().verify(leaf, now).ok_or(error))?;
         same_cluster(&self.0, &subject(leaf)?)?;
@@ -78,18 +78,8 @@ impl ClientCertVerifier for ClientVerifier {
 }
 
 /// Accepts managers of the same cluster.
-#[derive(Debug)]
-pub(super) struct ServerVerifier(pub(super) LiveIdentity);
-
-impl ServerCheck for ServerVerifier {
-    fn check(
-        &self,
-        leaf: &CertificateDer<'_>,
-        rest: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        let peer = self.0.trust().check_manager(leaf, rest, name, now)?;
-        same_cluster(&self.0, &peer)
-    }
+pub(super) fn own_managers(live: LiveIdentity) -> Box<ServerCheck> {
+    Box::new(move |leaf, rest, name, now| {
+        same_cluster(&live, &live.trust().check_manager(leaf, rest, name, now)?)
+    })
 }

@@ -76,6 +76,13 @@ fn json<T: serde::de::DeserializeOwned>(path: &str, bytes: &[u8]) -> Result<T, E
     crate::json::from_slice(bytes).map_err(|source| Error::Json { path: path.to_owned(), source })
 }
 
+/// Returns the diff IDs of a config, which must be as many as the image's layers.
+fn diff_ids(path: &str, config: &[u8], layers: usize) -> Result<Vec<Digest>, Error> {
+    let diff_ids = json::<crate::config::ImageConfig>(path, config)?.rootfs.diff_ids;
+    let listed = diff_ids.len();
+    if listed == layers { Ok(diff_ids) } else { Err(Error::LayerCount { layers, listed }) }
+}
+
 fn blob_path(digest: &Digest) -> String {
     format!("blobs/sha256/{}", digest.hex())
 }

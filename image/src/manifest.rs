@@ -73,9 +73,6 @@ pub struct Index {
 
 impl Index {
     /// Returns the entry with the highest variant that runs on the platform `wanted`.
-    ///
-    /// # Errors
-    /// `NoMatch` with the platforms of the index.
     pub fn select(&self, wanted: &Platform) -> Result<&Descriptor, PlatformError> {
         let best = self.candidates(wanted).first().copied();
         best.ok_or_else(|| PlatformError::NoMatch {

@@ -195,9 +195,9 @@ mod tests {
         Index { manifests: entries.collect(), ..Index::default() }
     }
 
-    fn selected(wanted: &str, platforms: &[&str]) -> Option<Digest> {
-        let wanted: Platform = wanted.parse().unwrap();
-        index(platforms).select(&wanted).ok().map(|entry| entry.digest)
+    fn selected<'a>(wanted: &str, platforms: &[&'a str]) -> &'a str {
+        let digest = index(platforms).select(&wanted.parse().unwrap()).unwrap().digest;
+        platforms.iter().find(|text| Digest::of(text.as_bytes()) == digest).unwrap()
     }
 
     #[test]
@@ -219,28 +219,17 @@ mod tests {
             ("linux/arm", "linux/arm/v7"),
             ("linux/arm64", "linux/arm64/v8"),
         ] {
-            assert_eq!(selected(wanted, &all), Some(Digest::of(expected.as_bytes())), "{wanted}");
+            assert_eq!(selected(wanted, &all), expected, "{wanted}");
         }
     }
 
     #[test]
     fn programs_for_32_bits_and_for_extensions_are_a_second_choice() {
-        for (wanted, offered, expected) in [
-            ("linux/amd64", &["linux/386", "linux/amd64"][..], "linux/amd64"),
-            ("linux/amd64", &["linux/arm64", "linux/386"], "linux/386"),
-            ("linux/arm64", &["linux/arm/v6", "linux/arm/v7"], "linux/arm/v7"),
-            (
-                "linux/arm64",
-                &["linux/arm64/v9.1", "linux/arm64/v8.2", "linux/arm64"],
-                "linux/arm64",
-            ),
-        ] {
-            assert_eq!(
-                selected(wanted, offered),
-                Some(Digest::of(expected.as_bytes())),
-                "{offered:?}"
-            );
-        }
+        assert_eq!(selected("linux/amd64", &["linux/386", "linux/amd64"]), "linux/amd64");
+        assert_eq!(selected("linux/amd64", &["linux/arm64", "linux/386"]), "linux/386");
+        assert_eq!(selected("linux/arm64", &["linux/arm/v6", "linux/arm/v7"]), "linux/arm/v7");
+        let extended = ["linux/arm64/v9.1", "linux/arm64/v8.2", "linux/arm64"];
+        assert_eq!(selected("linux/arm64", &extended), "linux/arm64");
     }
 
     #[test]
@@ -265,8 +254,8 @@ mod tests {
 
     #[test]
     fn entry_without_platform_is_used_last() {
-        assert_eq!(selected("linux/amd64", &["", "linux/arm64"]), Some(Digest::of(b"")));
-        assert!(selected("linux/amd64", &["", "linux/amd64"]) != Some(Digest::of(b"")));
+        assert_eq!(selected("linux/amd64", &["", "linux/arm64"]), "");
+        assert_eq!(selected("linux/amd64", &["", "linux/amd64"]), "linux/amd64");
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use bytes::Bytes;
@@ -22,13 +22,10 @@ use crate::{
     digest::Digest,
     manifest::Descriptor,
     platform::Platform,
-    pull::{self, Error, LayerEvent, LayerState},
+    pull::{self, Error, LayerEvent, LayerState, REPORT_INTERVAL},
     registry::Repository,
     store::{self, NewImage, Store},
 };
-
-/// Minimum time between two progress reports of a layer.
-const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A plugin in a registry.
 pub struct Remote {

@@ -24,7 +24,6 @@ use crate::{
     digest::Digest,
     json,
     manifest::{Descriptor, ManifestError},
-    name::ImageName,
     platform::{Platform, PlatformError},
     registry::{self, Repository},
     store::{self, NewImage, Store},
@@ -33,7 +32,7 @@ use crate::{
 /// Layers downloaded in parallel. More of them would only use more memory.
 pub const PARALLEL_LAYERS: usize = 2;
 /// Minimum time between two progress reports of a layer.
-const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -112,22 +111,13 @@ pub async fn pull(
     }
     let id = manifest.config.digest;
     let new = !names.iter().all(|name| store.resolve(&name.to_string()).is_ok_and(|is| is == id));
-    commit(store.clone(), config, bytes, names).await?;
-    drop(hold);
-    Ok(Pulled { id, digest, new })
-}
-
-async fn commit(
-    store: Arc<Store>,
-    config: Bytes,
-    manifest: Bytes,
-    names: Vec<ImageName>,
-) -> Result<(), Error> {
+    let to = store.clone();
     let commit = move || {
-        store.commit_pulled(&NewImage { config: &config, manifest: Some(&manifest), names: &names })
+        to.commit_pulled(&NewImage { config: &config, manifest: Some(&bytes), names: &names })
     };
     tokio::task::spawn_blocking(commit).await.map_err(|_| Error::Panicked)??;
-    Ok(())
+    drop(hold);
+    Ok(Pulled { id, digest, new })
 }
 
 pub struct Fetch<'a> {

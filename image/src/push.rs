@@ -103,10 +103,8 @@ pub async fn push(
         }
         None => {
             let config = Descriptor::new(OCI_CONFIG, *id, size);
-            (
-                OCI_MANIFEST.to_owned(),
-                encode(OCI_MANIFEST, config, layers.iter().map(as_oci).collect())?,
-            )
+            let layers = layers.iter().map(as_oci).collect();
+            (OCI_MANIFEST.to_owned(), encode(OCI_MANIFEST, config, layers)?)
         }
     };
     let mut manifest = Bytes::from(manifest);
@@ -186,11 +184,8 @@ impl Work<'_> {
                     report(PushState::Pushed);
                     return Ok((layer, blob));
                 }
-                Err(Error::Registry(error)) => {
-                    if !self.repository.retries_upload(&error, attempt).await {
-                        return Err(error.into());
-                    }
-                }
+                Err(Error::Registry(error))
+                    if self.repository.retries_upload(&error, attempt).await => {}
                 Err(error) => return Err(error),
             }
         }

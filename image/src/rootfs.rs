@@ -92,24 +92,8 @@ mod tests {
     use std::os::unix::fs::MetadataExt;
 
     use super::*;
-    use crate::name::ImageName;
-    use crate::store::testing::{commit, config};
+    use crate::store::testing::{commit, enter_mount_namespace, layer, make_dirs, store};
     use crate::tar::testing::{Entry, archive};
-
-    /// Gives the test its own mount namespace.
-    fn enter_mount_namespace() {
-        unshare(CloneFlags::CLONE_NEWNS).unwrap();
-        let flags = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
-        mount(None::<&str>, "/", None::<&str>, flags, None::<&str>).unwrap();
-    }
-
-    fn make_dirs(base: &Path) -> [PathBuf; 3] {
-        ["upper", "work", "root"].map(|name| {
-            let path = base.join(name);
-            fs::create_dir(&path).unwrap();
-            path
-        })
-    }
 
     fn list(dir: &Path) -> Vec<String> {
         let names = fs::read_dir(dir).unwrap();
@@ -162,8 +146,7 @@ mod tests {
     #[test]
     fn layers_are_merged() {
         enter_mount_namespace();
-        let base = tempfile::tempdir().unwrap();
-        let store = Store::open(&base.path().join("store")).unwrap();
+        let (base, store) = store();
         let id = commit(&store, &layers(), &["a"]);
         let [upper, work, root] = make_dirs(base.path());
         let lower = store.rootfs(&id).unwrap();
@@ -214,22 +197,11 @@ mod tests {
 
     #[test]
     fn repeated_layer_is_mounted_once() {
-        let base = tempfile::tempdir().unwrap();
-        let store = Store::open(base.path()).unwrap();
-        let layers = [archive(&[Entry::file("a", b"")]), archive(&[Entry::file("b", b"")])];
-        let diff_ids = [&layers[0], &layers[1], &layers[0]].map(|bytes| Digest::of(bytes));
-        commit(&store, &layers, &[]);
-        let config = config(&diff_ids);
-        let names: &[ImageName] = &[];
-        let image = crate::store::NewImage { config: &config, manifest: None, names };
-        let lower = store.rootfs(&store.commit(&image).unwrap()).unwrap();
+        let (_dir, store) = store();
+        let lower = store.rootfs(&commit(&store, &["a", "b", "a"].map(layer), &[])).unwrap();
         assert_eq!(lower.len(), 2);
-        assert!(lower[0].to_str().unwrap().contains(&diff_ids[0].hex()));
-        let empty = commit(&store, &[], &[]);
-        assert_eq!(
-            store.rootfs(&empty).unwrap().len(),
-            1,
-            "an image without layers gets an empty one"
-        );
+        assert!(lower[0].to_str().unwrap().contains(&Digest::of(&layer("a")).hex()));
+        let empty = store.rootfs(&commit(&store, &[], &[])).unwrap();
+        assert_eq!(empty.len(), 1, "an image without layers gets an empty one");
     }
 }

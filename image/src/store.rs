@@ -271,11 +271,7 @@ impl Store {
     /// Returns the registry's manifest. Images from `docker save` have none.
     pub fn manifest_bytes(&self, id: &Digest) -> Result<Option<Vec<u8>>, Error> {
         self.image(id)?;
-        let path = self.image_dir(id).join("manifest");
-        match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            bytes => bytes.map(Some).map_err(Error::io("read", &path)),
-        }
+        read_if_exists(&self.image_dir(id).join("manifest"))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -343,6 +339,13 @@ impl Drop for NewDir {
     fn drop(&mut self) {
         // If this fails, the directory is removed when the store is opened next.
         let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, Error> {
+    match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        bytes => bytes.map(Some).map_err(Error::io("read", path)),
     }
 }
 

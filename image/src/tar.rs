@@ -15,7 +15,8 @@ pub(crate) mod xattr;
 
 use std::io;
 
-pub(crate) use header::{BLOCK, is_header, write_header};
+pub use header::write_header;
+pub(crate) use header::{BLOCK, is_header};
 pub(crate) use overlay::is_opaque;
 pub(crate) use read::{Kind, Member, Reader};
 

@@ -11,20 +11,7 @@ const POINTER: u8 = 0xc0;
 /// Returns the end of the uncompressed name at `start`; `None` if it is invalid. A pointer is an
 /// error: the question is the first name of a message, so there is nothing before it to point to.
 pub fn plain_end(message: &[u8], start: usize) -> Option<usize> {
-    let mut at = start;
-    loop {
-        let length = usize::from(*message.get(at)?);
-        if length > LABEL_MAX {
-            return None;
-        }
-        at += 1 + length;
-        if at - start > NAME_MAX || at > message.len() {
-            return None;
-        }
-        if length == 0 {
-            return Some(at);
-        }
-    }
+    Some(start + end(message.get(start..)?, 0)?)
 }
 
 /// Returns the end of the name at `start`, which may be compressed. The complete name is checked:
@@ -74,21 +61,15 @@ pub fn text(wire: &[u8]) -> String {
         if !out.is_empty() {
             out.push('.');
         }
-        tail[..length].iter().for_each(|&byte| push_escaped(&mut out, byte));
+        for &byte in &tail[..length] {
+            match byte.is_ascii_graphic() && byte != b'.' && byte != b'\\' {
+                true => out.push(char::from(byte.to_ascii_lowercase())),
+                false => out.push_str(&format!("\\{byte:03}")),
+            }
+        }
         rest = &tail[length..];
     }
     out
-}
-
-fn push_escaped(out: &mut String, byte: u8) {
-    if byte.is_ascii_graphic() && byte != b'.' && byte != b'\\' {
-        out.push(char::from(byte.to_ascii_lowercase()));
-        return;
-    }
-    out.push('\\');
-    for digit in [byte / 100, byte / 10 % 10, byte % 10] {
-        out.push(char::from(b'0' + digit));
-    }
 }
 
 /// Returns the wire form of a dotted name, without changing its case; `None` if a label is empty or

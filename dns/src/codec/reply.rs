@@ -2,7 +2,7 @@
 //! its name, and our OPT record if the client sent one.
 
 use super::query::{Edns, NotAQuery, Query};
-use super::{CLASS_IN, HEADER, Rcode, flag, rtype};
+use super::{ANSWER_COUNT, CLASS_IN, HEADER, Rcode, flag, rtype};
 use crate::limits::UDP_MAX;
 
 /// A pointer to the name of the question, which always starts after the header.
@@ -11,8 +11,7 @@ const QUESTION_NAME: u16 = 0xc000 | HEADER as u16;
 const RECORD_HEAD: usize = 12;
 /// Length of an OPT record without options.
 pub const OPT: usize = 11;
-/// Offsets of header fields that are set at the end.
-const ANSWERS_AT: usize = 6;
+/// Position of the number of additional records in a message.
 const ADDITIONAL_AT: usize = 10;
 
 pub struct Reply<'b> {
@@ -59,7 +58,7 @@ impl<'b> Reply<'b> {
 
     /// Writes the counts and the OPT record.
     pub fn finish(self) {
-        self.out[ANSWERS_AT..ANSWERS_AT + 2].copy_from_slice(&self.answers.to_be_bytes());
+        self.out[ANSWER_COUNT..ANSWER_COUNT + 2].copy_from_slice(&self.answers.to_be_bytes());
         if let Some(edns) = self.edns {
             push_opt(self.out, Rcode::NoError, edns.dnssec);
             self.out[ADDITIONAL_AT + 1] = 1;
@@ -71,10 +70,7 @@ impl<'b> Reply<'b> {
 /// record, which has the upper bits of the code. Returns false if there is no reply.
 pub fn reject(error: NotAQuery, out: &mut Vec<u8>) -> bool {
     out.clear();
-    let (id, flags, rcode) = match error {
-        NotAQuery::Drop => return false,
-        NotAQuery::Reject { id, flags, rcode } => (id, flags, rcode),
-    };
+    let NotAQuery::Reject { id, flags, rcode } = error else { return false };
     let keep = flags & (flag::OPCODE | flag::RD | flag::CD);
     header(out, id, flag::QR | flag::RA | keep | (rcode as u16 & flag::RCODE), 0);
     if rcode == Rcode::BadVers {

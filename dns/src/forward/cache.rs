@@ -22,23 +22,17 @@ pub(super) struct Key {
 
 impl Key {
     pub(super) fn new(upstreams: &Upstreams, external: &ForwardedQuery) -> Self {
+        // Length bytes are below any letter. The last four bytes, type and class, are numbers.
+        let mut question = external.question.clone();
+        question[..external.question.len().saturating_sub(4)].make_ascii_lowercase();
         let servers = upstreams.servers.iter().chain(&upstreams.behind_stub);
         Self {
-            question: lowered(&external.question),
+            question,
             flags: external.flags & (flag::RD | flag::AD | flag::CD),
             dnssec: external.edns.is_some_and(|edns| edns.dnssec),
             servers: servers.copied().collect(),
         }
     }
-}
-
-/// Returns the question with its name in lower case. Length bytes are below any letter; the last
-/// four bytes, type and class, are numbers and stay unchanged.
-fn lowered(question: &[u8]) -> Vec<u8> {
-    let mut question = question.to_vec();
-    let name = question.len().saturating_sub(4);
-    question[..name].make_ascii_lowercase();
-    question
 }
 
 #[derive(Debug)]
@@ -77,7 +71,7 @@ impl Cache {
 
     /// Adds an answer if it may be cached and is not too large.
     pub(super) fn insert(&mut self, key: Key, relay: Arc<Relay>, now: Instant) {
-        let Some(keep) = relay.keep().filter(|_| relay.len() <= CACHE_MESSAGE) else { return };
+        let Some(keep) = relay.keep.filter(|_| relay.len() <= CACHE_MESSAGE) else { return };
         if let Some(old) = self.entries.get(&key) {
             let used = old.used;
             self.remove(used);
@@ -163,26 +157,18 @@ mod tests {
         let edns = |dnssec| Some(crate::codec::query::Edns { size: 512, dnssec });
         let plain = external(*b"abc");
         let server: SocketAddr = "192.0.2.1:53".parse().unwrap();
-        let key = Key::new(&vec![server].into(), &plain);
+        let key_of = |query: &ForwardedQuery| Key::new(&vec![server].into(), query);
+        let key = key_of(&plain);
         let upper = ForwardedQuery { edns: edns(false), id: 9, ..external(*b"ABC") };
-        assert_eq!(key, Key::new(&vec![server].into(), &upper));
+        assert_eq!(key, key_of(&upper));
         let mut other_type = plain.clone();
         // Types 65 and 97 are the letters A and a.
         other_type.question[QUESTION - 4] = 65;
         let mut lower_type = plain.clone();
         lower_type.question[QUESTION - 4] = 97;
-        assert_ne!(
-            Key::new(&vec![server].into(), &other_type),
-            Key::new(&vec![server].into(), &lower_type)
-        );
+        assert_ne!(key_of(&other_type), key_of(&lower_type));
         assert_ne!(key, Key::new(&Upstreams::default(), &plain));
-        assert_ne!(
-            key,
-            Key::new(&vec![server].into(), &ForwardedQuery { edns: edns(true), ..plain.clone() })
-        );
-        assert_ne!(
-            key,
-            Key::new(&vec![server].into(), &ForwardedQuery { flags: flag::CD, ..plain })
-        );
+        assert_ne!(key, key_of(&ForwardedQuery { edns: edns(true), ..plain.clone() }));
+        assert_ne!(key, key_of(&ForwardedQuery { flags: flag::CD, ..plain }));
     }
 }

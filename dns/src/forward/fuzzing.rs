@@ -12,5 +12,5 @@ pub fn relayed(message: &[u8], external: &ForwardedQuery, age: u32) -> Option<Ve
 
 /// Returns how long such a message may be cached, in seconds.
 pub fn kept_for(message: &[u8], question: usize) -> Option<u64> {
-    Relay::new(message, question)?.keep().map(|keep| keep.as_secs())
+    Relay::new(message, question)?.keep.map(|keep| keep.as_secs())
 }

@@ -40,10 +40,6 @@ impl UnresponsiveServers {
         servers.insert(server);
     }
 
-    fn mark_answered(&self, server: SocketAddr) {
-        lock(&self.servers).remove(&server);
-    }
-
     /// Returns the head start of a server over later ones.
     fn precedence(&self, server: SocketAddr, timeout: Duration) -> Duration {
         match lock(&self.servers).contains(&server) {
@@ -71,12 +67,16 @@ pub(super) async fn ask(
         let turn = silent.turn.fetch_add(1, Ordering::Relaxed) % servers.len();
         servers.rotate_left(turn);
     }
-    let mut round = Round::new(&servers, upstreams, external, silent);
+    let among = |servers| {
+        let (turns, last, asked, open, denial, reached) = Default::default();
+        Round { servers, upstreams, external, silent, turns, last, asked, open, denial, reached }
+    };
+    let mut round = among(&servers);
     let found = round.run().await;
     if found.is_some() || round.reached || upstreams.behind_stub.is_empty() {
         return found;
     }
-    Round::new(&upstreams.behind_stub, upstreams, external, silent).run().await
+    among(&upstreams.behind_stub).run().await
 }
 
 /// Answer of a server, with the server's position in the order.
@@ -100,27 +100,7 @@ struct Round<'a> {
     reached: bool,
 }
 
-impl<'a> Round<'a> {
-    fn new(
-        servers: &'a [SocketAddr],
-        upstreams: &'a Upstreams,
-        external: &'a ForwardedQuery,
-        silent: &'a UnresponsiveServers,
-    ) -> Self {
-        Self {
-            servers,
-            upstreams,
-            external,
-            silent,
-            turns: 0,
-            last: 0,
-            asked: FuturesUnordered::new(),
-            open: BTreeMap::new(),
-            denial: None,
-            reached: false,
-        }
-    }
-
+impl Round<'_> {
     async fn run(&mut self) -> Option<Found> {
         let most = self.servers.len() * self.upstreams.attempts as usize;
         let mut next = Instant::now();
@@ -172,7 +152,7 @@ impl<'a> Round<'a> {
     fn handle_answer(&mut self, at: usize, result: Result<Relay, UpstreamError>) -> Option<Found> {
         if !matches!(result, Err(UpstreamError::UnresponsiveServers { .. })) {
             self.open.remove(&at);
-            self.silent.mark_answered(self.servers[at]);
+            lock(&self.silent.servers).remove(&self.servers[at]);
         }
         self.reached |= !matches!(result, Err(UpstreamError::Io { .. }));
         match result {

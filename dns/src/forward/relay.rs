@@ -27,7 +27,8 @@ pub(crate) struct Relay {
     records: Vec<RecordPosition>,
     /// Number of answer records in `records`; the others are of the authority section.
     answers: usize,
-    keep: Option<Duration>,
+    /// Time for which it may be cached; `None` if not at all.
+    pub(super) keep: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,11 +68,6 @@ impl Relay {
     /// Returns whether it says that the name does not exist.
     pub(super) fn is_denial(&self) -> bool {
         u16_at(&self.bytes, 2).unwrap_or_default() & flag::RCODE == Rcode::NxDomain as u16
-    }
-
-    /// Returns how long it may be cached; `None` if not at all.
-    pub(super) fn keep(&self) -> Option<Duration> {
-        self.keep
     }
 
     pub(super) fn len(&self) -> usize {
@@ -198,7 +194,7 @@ mod tests {
 
     fn seconds(counts: [u8; 3], records: &[Vec<u8>]) -> u64 {
         let relay = Relay::new(&message(counts, &records.concat()), QUESTION.len()).unwrap();
-        relay.keep().map_or(0, |keep| keep.as_secs())
+        relay.keep.map_or(0, |keep| keep.as_secs())
     }
 
     #[test]

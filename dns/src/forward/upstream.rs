@@ -18,8 +18,6 @@ use crate::limits::{UPSTREAM_RETRANSMIT, UPSTREAM_WRONG_REPLIES};
 
 /// Receive buffer: larger than the size that we offer, to detect servers that send more.
 const REPLY_BUFFER: usize = 4096;
-/// Length prefix of a message over TCP, in bytes.
-const LENGTH: usize = 2;
 
 /// Why an answer was not used; the next server is queried then.
 #[derive(Debug, thiserror::Error)]
@@ -173,9 +171,7 @@ impl Sent {
         let mut message = (self.message.len() as u16).to_be_bytes().to_vec();
         message.extend_from_slice(&self.message);
         stream.write_all(&message).await?;
-        let mut length = [0; LENGTH];
-        stream.read_exact(&mut length).await?;
-        let mut message = vec![0; usize::from(u16::from_be_bytes(length))];
+        let mut message = vec![0; usize::from(stream.read_u16().await?)];
         stream.read_exact(&mut message).await?;
         self.parsed(&message).ok_or_else(|| io::ErrorKind::InvalidData.into())
     }

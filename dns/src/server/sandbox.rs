@@ -129,36 +129,25 @@ impl Sandbox {
     }
 }
 
-/// Counts since the sandbox was added.
-#[derive(Debug, Default)]
-pub(crate) struct Counters {
-    queries: AtomicU64,
-    query_bytes: AtomicU64,
-    replies: AtomicU64,
-    reply_bytes: AtomicU64,
-    external: AtomicU64,
-    cached: AtomicU64,
-    refused: AtomicU64,
-    closed: AtomicU64,
-}
-
 /// Counters of a sandbox since it was added.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stats {
-    pub queries: u64,
-    pub query_bytes: u64,
-    pub replies: u64,
+pub struct Stats<N = u64> {
+    pub queries: N,
+    pub query_bytes: N,
+    pub replies: N,
     /// Together with `query_bytes`, the amplification that an attacker would get.
-    pub reply_bytes: u64,
+    pub reply_bytes: N,
     /// Queries for names outside the cluster.
-    pub external: u64,
+    pub external: N,
     /// External queries answered from the cache.
-    pub cached: u64,
+    pub cached: N,
     /// External queries refused because of `FORWARD_WAITING`.
-    pub refused: u64,
+    pub refused: N,
     /// TCP connections closed because of a limit.
-    pub closed: u64,
+    pub closed: N,
 }
+
+pub(crate) type Counters = Stats<AtomicU64>;
 
 impl Counters {
     fn add(counter: &AtomicU64, more: impl TryInto<u64>) {

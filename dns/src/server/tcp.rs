@@ -14,8 +14,6 @@ use super::sandbox::{Sandbox, Step};
 use crate::answer::Transport;
 use crate::limits::{ACCEPT_PAUSE, TCP_CONNECTIONS, TCP_OUTPUT, TCP_STALL};
 
-/// Length prefix of each message, in bytes.
-const LENGTH: usize = 2;
 const READ: usize = 4096;
 
 /// Serves until the future is dropped.
@@ -26,7 +24,10 @@ pub(super) async fn serve(sandbox: Arc<Sandbox>, listener: TcpListener) {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) if connections.len() < TCP_CONNECTIONS => {
-                    connections.spawn(Connection::new(sandbox.clone(), stream).run());
+                    let (input, output, forwarded) = Default::default();
+                    let (sandbox, rng) = (sandbox.clone(), rand::make_rng());
+                    let connection = Connection { sandbox, stream, rng, input, output, forwarded };
+                    connections.spawn(connection.run());
                 }
                 Ok(_) => sandbox.counters.closed(),
                 Err(error) => {
@@ -58,17 +59,6 @@ enum CloseReason {
 }
 
 impl Connection {
-    fn new(sandbox: Arc<Sandbox>, stream: TcpStream) -> Self {
-        Self {
-            sandbox,
-            stream,
-            rng: rand::make_rng(),
-            input: Vec::new(),
-            output: Vec::new(),
-            forwarded: JoinSet::new(),
-        }
-    }
-
     async fn run(mut self) {
         let end = self.process().await;
         if matches!(end, CloseReason::Limit) {
@@ -168,7 +158,6 @@ impl Connection {
 
 /// Splits off the first message, if it is complete.
 fn split(input: &[u8]) -> Option<(&[u8], &[u8])> {
-    let length = usize::from(u16::from_be_bytes(input.get(..LENGTH)?.try_into().ok()?));
-    let end = LENGTH + length;
-    Some((input.get(LENGTH..end)?, &input[end..]))
+    let (length, rest) = input.split_first_chunk()?;
+    rest.split_at_checked(u16::from_be_bytes(*length).into())
 }

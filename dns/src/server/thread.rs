@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 /// A running thread. Dropping it stops the thread and all tasks on it.
 #[derive(Debug)]
 pub(super) struct Thread {
-    runtime: Handle,
+    pub(super) runtime: Handle,
     /// Dropping the sender stops the thread.
     _alive: oneshot::Sender<()>,
 }
@@ -25,9 +25,5 @@ impl Thread {
         };
         std::thread::Builder::new().name("weft-names".to_owned()).spawn(run)?;
         Ok(Self { runtime: handle, _alive: alive })
-    }
-
-    pub(super) fn runtime(&self) -> Handle {
-        self.runtime.clone()
     }
 }

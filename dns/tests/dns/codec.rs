@@ -8,18 +8,13 @@ use hickory_proto::rr::{Name, RData, RecordType};
 use proptest::prelude::*;
 use weft_dns::answer::{Answer, Transport};
 use weft_dns::codec::query;
-use weft_dns::{DnsClient, NetworkNames, RemoteNameFilter, Synced, Zones};
+use weft_dns::{Synced, Zones};
 
-use crate::support::{ask, dns_client, message, network, with_edns, zones};
+use crate::support::{ask, crowd, dns_client, message, network, only, with_edns, zones};
 
-fn reply(
-    zones: &Zones,
-    dns_client: &DnsClient,
-    query: &Message,
-    transport: Transport,
-    seed: u64,
-) -> Message {
-    let (answer, out) = ask(zones, dns_client, &query.to_vec().unwrap(), transport, seed);
+/// Returns the reply to a client on the network `n1`.
+fn reply(zones: &Zones, query: &Message, transport: Transport, seed: u64) -> Message {
+    let (answer, out) = ask(zones, &dns_client(&["n1"]), &query.to_vec().unwrap(), transport, seed);
     assert_eq!(answer, Answer::Reply);
     Message::from_vec(&out).unwrap()
 }
@@ -31,7 +26,7 @@ fn addresses(message: &Message) -> Vec<IpAddr> {
 #[test]
 fn reply_keeps_the_case_of_the_question_and_has_a_short_ttl() {
     let query = message("WeB.fRONT.", RecordType::A);
-    let reply = reply(&zones(Synced::Complete), &dns_client(&["n1"]), &query, Transport::Udp, 1);
+    let reply = reply(&zones(Synced::Complete), &query, Transport::Udp, 1);
     let head = &reply.metadata;
     assert_eq!(
         (head.id, head.message_type, head.op_code),
@@ -48,8 +43,7 @@ fn reply_keeps_the_case_of_the_question_and_has_a_short_ttl() {
 #[test]
 fn pointer_any_and_no_data() {
     let zones = zones(Synced::Complete);
-    let ask =
-        |name, rtype| reply(&zones, &dns_client(&["n1"]), &message(name, rtype), Transport::Udp, 1);
+    let ask = |name, rtype| reply(&zones, &message(name, rtype), Transport::Udp, 1);
     let pointer = ask("10.1.0.10.in-addr.arpa.", RecordType::PTR);
     assert_eq!(pointer.answers[0].data.to_string(), "Web.Front.");
     let any = ask("web.", RecordType::ANY);
@@ -61,15 +55,6 @@ fn pointer_any_and_no_data() {
     assert_eq!(missing.metadata.response_code, ResponseCode::NXDomain);
     let transfer = ask("front.", RecordType::AXFR);
     assert_eq!(transfer.metadata.response_code, ResponseCode::Refused);
-}
-
-/// Returns a service with `count` tasks, with IPv4 and IPv6.
-fn crowd(count: u16) -> Zones {
-    let mut names = network("n1", "front", &["10.0.0.0/8"], &[]);
-    let v4 = (0..count).map(|at| IpAddr::from([10, 0, (at >> 8) as u8, at as u8]));
-    let v6 = (0..count).map(|at| IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, at]));
-    names.names.insert("crowd".into(), v4.chain(v6).collect());
-    Zones::new([names], RemoteNameFilter::default(), Synced::Complete)
 }
 
 #[test]
@@ -85,19 +70,14 @@ fn thousand_addresses_are_truncated_over_udp_and_complete_over_tcp() {
             (with_edns(plain.clone(), 65535), 1232),
         ] {
             let (_, bytes) = ask(&zones, &dns_client, &query.to_vec().unwrap(), Transport::Udp, 3);
-            assert!(
-                bytes.len() <= limit && bytes.len() + record > limit,
-                "{} of {limit}",
-                bytes.len()
-            );
+            let length = bytes.len();
+            assert!(length <= limit && length + record > limit, "{length} of {limit}");
             assert!(Message::from_vec(&bytes).unwrap().metadata.truncation);
         }
-        let one: BTreeSet<_> =
-            addresses(&reply(&zones, &dns_client, &plain, Transport::Udp, 1)).into_iter().collect();
-        let two: BTreeSet<_> =
-            addresses(&reply(&zones, &dns_client, &plain, Transport::Udp, 2)).into_iter().collect();
-        assert_ne!(one, two, "another choice each time");
-        let full = reply(&zones, &dns_client, &plain, Transport::Tcp, 1);
+        let choice =
+            |seed| BTreeSet::from_iter(addresses(&reply(&zones, &plain, Transport::Udp, seed)));
+        assert_ne!(choice(1), choice(2), "another choice each time");
+        let full = reply(&zones, &plain, Transport::Tcp, 1);
         assert!(!full.metadata.truncation);
         assert_eq!(addresses(&full).into_iter().collect::<BTreeSet<_>>().len(), 1000);
     }
@@ -105,23 +85,16 @@ fn thousand_addresses_are_truncated_over_udp_and_complete_over_tcp() {
 
 #[test]
 fn answer_with_more_tasks_than_fit_is_cut() {
-    let full = reply(
-        &crowd(5000),
-        &dns_client(&["n1"]),
-        &message("crowd.", RecordType::A),
-        Transport::Tcp,
-        1,
-    );
+    let full = reply(&crowd(5000), &message("crowd.", RecordType::A), Transport::Tcp, 1);
     assert!(full.metadata.truncation && full.answers.len() > 4000);
 }
 
 #[test]
 fn every_address_is_first_equally_often() {
-    let (zones, dns_client) = (crowd(3), dns_client(&["n1"]));
+    let zones = crowd(3);
     let mut first = std::collections::BTreeMap::new();
     for seed in 0..3000 {
-        let reply =
-            reply(&zones, &dns_client, &message("crowd.", RecordType::A), Transport::Udp, seed);
+        let reply = reply(&zones, &message("crowd.", RecordType::A), Transport::Udp, seed);
         *first.entry(addresses(&reply)[0]).or_insert(0) += 1;
     }
     assert_eq!(first.len(), 3);
@@ -131,12 +104,10 @@ fn every_address_is_first_equally_often() {
 
 #[test]
 fn invalid_dns_names_are_left_out() {
-    let mut names = NetworkNames { key: "n1".into(), name: "front".into(), ..Default::default() };
-    names.subnets.push("10.0.0.0/8".parse().unwrap());
+    let mut names = network("n1", "front", &["10.0.0.0/8"], &[]);
     names.reverse.insert("10.0.0.1".parse().unwrap(), format!("{}.front", "x".repeat(64)));
-    let zones = Zones::new([names], RemoteNameFilter::default(), Synced::Complete);
     let query = message("1.0.0.10.in-addr.arpa.", RecordType::PTR);
-    let reply = reply(&zones, &dns_client(&["n1"]), &query, Transport::Udp, 1);
+    let reply = reply(&only(names), &query, Transport::Udp, 1);
     assert_eq!(reply.metadata.response_code, ResponseCode::NXDomain);
 }
 

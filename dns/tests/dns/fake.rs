@@ -1,6 +1,6 @@
 //! Upstream servers that misbehave on purpose, and clients for the server under test.
 
-use std::cell::OnceCell;
+use std::cell::Cell;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
@@ -8,15 +8,17 @@ use std::time::Duration;
 
 use hickory_proto::op::Message;
 use hickory_proto::rr::rdata::{A, TXT};
-use hickory_proto::rr::{RData, Record};
+use hickory_proto::rr::{RData, Record, RecordType};
 use nix::sched::{CloneFlags, unshare};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{self, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinSet;
 use weft_dns::answer::Transport;
 use weft_dns::dns_client::Outside;
 use weft_dns::{DnsClient, Server, Zones};
+
+use crate::support::message;
 
 /// Longest time that a test waits; only a failure takes this long.
 pub const PATIENCE: Duration = Duration::from_secs(10);
@@ -84,15 +86,13 @@ pub async fn slow(
 
 /// Moves the test into its own network namespace. Only this thread and those that it starts later
 /// are in it, so tests with upstream servers need a single-threaded runtime.
-fn enter_own_network() {
-    thread_local!(static ENTERED: OnceCell<()> = const { OnceCell::new() });
-    ENTERED.with(|entered| {
-        entered.get_or_init(|| {
-            unshare(CloneFlags::CLONE_NEWNET).expect("the tests run as root");
-            let up = Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap();
-            assert!(up.success());
-        });
-    });
+pub fn enter_own_network() {
+    thread_local!(static ENTERED: Cell<bool> = const { Cell::new(false) });
+    if !ENTERED.get() {
+        unshare(CloneFlags::CLONE_NEWNET).expect("the tests run as root");
+        assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
+        ENTERED.set(true);
+    }
 }
 
 /// A UDP socket and a TCP listener on the same loopback port, as in a container.
@@ -115,13 +115,9 @@ pub fn good(query: &Message, ttl: u32, addresses: &[[u8; 4]]) -> Message {
     reply.metadata.recursion_desired = query.metadata.recursion_desired;
     reply.metadata.recursion_available = true;
     reply.add_query(query.queries[0].clone());
-    for address in addresses {
+    for &[a, b, c, d] in addresses {
         let name = query.queries[0].name().clone();
-        reply.add_answer(Record::from_rdata(
-            name,
-            ttl,
-            RData::A(A::from(std::net::Ipv4Addr::from(*address))),
-        ));
+        reply.add_answer(Record::from_rdata(name, ttl, RData::A(A::new(a, b, c, d))));
     }
     reply
 }
@@ -175,24 +171,27 @@ pub async fn ask_udp(server: SocketAddr, query: &Message) -> Message {
     Message::from_vec(&reply).unwrap()
 }
 
+/// Asks over UDP for the IPv4 addresses of a name.
+pub async fn lookup(server: SocketAddr, name: &str) -> Message {
+    ask_udp(server, &message(name, RecordType::A)).await
+}
+
 pub async fn ask_tcp(server: SocketAddr, query: &Message) -> Message {
     let mut stream = TcpStream::connect(server).await.unwrap();
     write_tcp(&mut stream, &query.to_vec().unwrap()).await.unwrap();
     Message::from_vec(&read_tcp(&mut stream).await.expect("a reply in time")).unwrap()
 }
 
-pub async fn write_tcp(stream: &mut TcpStream, message: &[u8]) -> std::io::Result<()> {
+pub async fn write_tcp(stream: &mut (impl AsyncWrite + Unpin), message: &[u8]) -> io::Result<()> {
     let mut bytes = (message.len() as u16).to_be_bytes().to_vec();
     bytes.extend_from_slice(message);
     stream.write_all(&bytes).await
 }
 
 /// Reads one message; `None` if the connection ends first.
-pub async fn read_tcp(stream: &mut TcpStream) -> Option<Vec<u8>> {
+pub async fn read_tcp(stream: &mut (impl AsyncRead + Unpin)) -> Option<Vec<u8>> {
     let read = async {
-        let mut length = [0; 2];
-        stream.read_exact(&mut length).await.ok()?;
-        let mut message = vec![0; usize::from(u16::from_be_bytes(length))];
+        let mut message = vec![0; usize::from(stream.read_u16().await.ok()?)];
         stream.read_exact(&mut message).await.ok()?;
         Some(message)
     };

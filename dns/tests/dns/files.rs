@@ -31,33 +31,28 @@ fn resolv_conf(host: &str, overrides: &Overrides) -> String {
 fn resolv_conf_names_our_resolver_and_applies_the_overrides() {
     let host = "nameserver 10.1.1.1\nsearch ex.com\noptions edns0";
     let none = overrides(&[], &[], &[]);
+    let all = overrides(&["9.9.9.9"], &["x.org"], &["ndots:1", "timeout:1"]);
+    let lines = overrides(&[], &["a.com\nnameserver 6.6.6.6", "b.com"], &["debug #"]);
     let table = [
-        (host, none.clone(), "nameserver 127.0.0.11\nsearch ex.com\noptions edns0 ndots:0\n"),
-        ("", none.clone(), "nameserver 127.0.0.11\noptions ndots:0\n"),
+        (host, &none, "search ex.com\noptions edns0 ndots:0\n"),
+        ("", &none, "options ndots:0\n"),
         (
             "# c\n; c\ndomain old.com\nsearch a.com b.com\noptions ndots:2\noptions rotate\nsortlist 1.2.3.4",
-            none.clone(),
-            "nameserver 127.0.0.11\nsearch a.com b.com\noptions ndots:2 rotate\nsortlist 1.2.3.4\n",
+            &none,
+            "search a.com b.com\noptions ndots:2 rotate\nsortlist 1.2.3.4\n",
         ),
-        ("options ndots:x", none.clone(), "nameserver 127.0.0.11\noptions ndots:0\n"),
-        ("options ndots:-1 debug", none.clone(), "nameserver 127.0.0.11\noptions debug ndots:0\n"),
-        ("options ndots", none.clone(), "nameserver 127.0.0.11\noptions ndots:0\n"),
-        ("nameserver\nsearch\noptions", none, "nameserver 127.0.0.11\noptions ndots:0\n"),
-        (
-            host,
-            overrides(&["9.9.9.9"], &["x.org"], &["ndots:1", "timeout:1"]),
-            "nameserver 127.0.0.11\nsearch x.org\noptions ndots:1 timeout:1\n",
-        ),
-        (host, overrides(&[], &["."], &[]), "nameserver 127.0.0.11\noptions edns0 ndots:0\n"),
+        ("options ndots:x", &none, "options ndots:0\n"),
+        ("options ndots:-1 debug", &none, "options debug ndots:0\n"),
+        ("options ndots", &none, "options ndots:0\n"),
+        ("nameserver\nsearch\noptions", &none, "options ndots:0\n"),
+        (host, &all, "search x.org\noptions ndots:1 timeout:1\n"),
+        (host, &overrides(&[], &["."], &[]), "options edns0 ndots:0\n"),
         // A word cannot become a line.
-        (
-            host,
-            overrides(&[], &["a.com\nnameserver 6.6.6.6", "b.com"], &["debug #"]),
-            "nameserver 127.0.0.11\nsearch b.com\noptions ndots:0\n",
-        ),
+        (host, &lines, "search b.com\noptions ndots:0\n"),
     ];
-    for (host, overrides, expected) in table {
-        assert_eq!(body(&resolv_conf(host, &overrides)), expected, "{host:?} {overrides:?}");
+    for (host, overrides, rest) in table {
+        let expected = format!("nameserver 127.0.0.11\n{rest}");
+        assert_eq!(body(&resolv_conf(host, overrides)), expected, "{host:?} {overrides:?}");
     }
 }
 

@@ -12,10 +12,11 @@ use hickory_proto::rr::{Name, RData, Record, RecordType};
 use weft_dns::answer::Transport;
 use weft_dns::dns_client::Outside;
 use weft_dns::limits::{FORWARD_IN_FLIGHT, FORWARD_WAITING};
-use weft_dns::{DnsClient, Synced, Upstreams};
+use weft_dns::{DnsClient, Server, Synced, Upstreams};
 
 use crate::fake::{
-    Fake, PATIENCE, add, ask_tcp, ask_udp, client, fake, good, large, receive, serve, slow, sockets,
+    Fake, PATIENCE, add, ask_tcp, ask_udp, client, fake, good, large, lookup, receive, serve, slow,
+    sockets,
 };
 use crate::support::{dns_client, ip, message, with_edns, zones};
 
@@ -28,6 +29,33 @@ fn with(servers: &[SocketAddr]) -> DnsClient {
 
 fn asking(upstreams: Upstreams) -> DnsClient {
     DnsClient { upstreams, ..dns_client(&["n1"]) }
+}
+
+fn forwarding_to(servers: &[SocketAddr]) -> (Server, SocketAddr) {
+    serve(zones(Synced::Complete), with(servers))
+}
+
+/// Returns a reply with this code and no records.
+fn failure(query: &Message, code: ResponseCode) -> Vec<u8> {
+    let mut reply = good(query, 60, &[]);
+    reply.metadata.response_code = code;
+    reply.to_vec().unwrap()
+}
+
+fn truncated(query: &Message, addresses: &[[u8; 4]]) -> Vec<u8> {
+    let mut reply = good(query, 60, addresses);
+    reply.metadata.truncation = true;
+    reply.to_vec().unwrap()
+}
+
+fn answer(query: &Message, ttl: u32) -> Vec<u8> {
+    good(query, ttl, &[[192, 0, 2, 7]]).to_vec().unwrap()
+}
+
+fn lowered(query: &Message) -> Message {
+    let mut lowered = query.clone();
+    lowered.queries[0].set_name(query.queries[0].name().to_lowercase());
+    lowered
 }
 
 /// Starts a server that knows no name.
@@ -56,7 +84,7 @@ fn has_upper(query: &Message) -> bool {
 const LETTERS: &str = "a-name-of-many-letters-so-that-some-are-always-capitals.example.";
 
 async fn working(ttl: u32) -> Fake {
-    fake(move |query, _| vec![good(query, ttl, &[[192, 0, 2, 7]]).to_vec().unwrap()]).await
+    fake(move |query, _| vec![answer(query, ttl)]).await
 }
 
 fn code(message: &Message) -> ResponseCode {
@@ -73,7 +101,7 @@ async fn only_question_and_answer_are_relayed() {
         vec![reply.to_vec().unwrap()]
     })
     .await;
-    let (_server, address) = serve(zones(Synced::Complete), with(&[upstream.address]));
+    let (_server, address) = forwarding_to(&[upstream.address]);
     let mut query = with_edns(message("A-Long-Name-With-Letters.Example.COM.", RecordType::A), 900);
     query.edns.as_mut().unwrap().options_mut().insert(EdnsOption::Unknown(10, vec![7; 8]));
     let reply = ask_udp(address, &query).await;
@@ -94,65 +122,32 @@ async fn only_question_and_answer_are_relayed() {
 #[tokio::test]
 async fn next_server_is_queried_after_a_failure() {
     type Behaviour = fn(&Message, Transport) -> Vec<Vec<u8>>;
-    let servfail: Behaviour = |query, _| {
-        let mut reply = good(query, 60, &[]);
-        reply.metadata.response_code = ResponseCode::ServFail;
-        vec![reply.to_vec().unwrap()]
-    };
-    let refused: Behaviour = |query, _| {
-        let mut reply = good(query, 60, &[]);
-        reply.metadata.response_code = ResponseCode::Refused;
-        vec![reply.to_vec().unwrap()]
-    };
-    let mute: Behaviour = |_, _| vec![];
-    let wrong_id: Behaviour = |query, _| {
+    fn damaged(query: &Message, damage: fn(&mut Vec<u8>)) -> Vec<u8> {
         let mut bytes = good(query, 60, &[[6, 6, 6, 6]]).to_vec().unwrap();
-        bytes[0] ^= 1;
-        vec![bytes; 20]
-    };
-    let wrong_question: Behaviour = |query, _| {
-        let mut bytes = good(query, 60, &[[6, 6, 6, 6]]).to_vec().unwrap();
-        bytes[13] ^= 1;
-        vec![bytes; 20]
-    };
-    let a_query: Behaviour = |query, _| vec![query.to_vec().unwrap(); 20];
-    let noise: Behaviour = |_, _| vec![vec![0xff; 40]; 20];
-    let cut_short: Behaviour = |query, _| {
-        let mut bytes = good(query, 60, &[[6, 6, 6, 6]]).to_vec().unwrap();
-        bytes.pop();
-        vec![bytes]
-    };
-    let bad_cname: Behaviour = |query, _| {
-        let mut bytes = good(query, 60, &[[6, 6, 6, 6]]).to_vec().unwrap();
+        damage(&mut bytes);
+        bytes
+    }
+    fn point_past_the_end(bytes: &mut [u8]) {
         let answer = bytes.len() - 16;
-        // A CNAME that points past the end of the message.
         bytes[answer + 2..answer + 4].copy_from_slice(&[0, 5]);
         bytes[answer + 12..].copy_from_slice(&[0xff, 0xff, 0, 0]);
-        vec![bytes]
-    };
-    let cut_everywhere: Behaviour = |query, _| {
-        let mut reply = good(query, 60, &[]);
-        reply.metadata.truncation = true;
-        let mut bytes = reply.to_vec().unwrap();
-        bytes.truncate(20);
-        vec![bytes]
-    };
-    let table = [
-        ("servfail", servfail),
-        ("refused", refused),
-        ("mute", mute),
-        ("wrong id", wrong_id),
-        ("wrong question", wrong_question),
-        ("a query", a_query),
-        ("noise", noise),
-        ("cut short", cut_short),
-        ("bad cname", bad_cname),
-        ("cut everywhere", cut_everywhere),
+    }
+    let table: [(&str, Behaviour); 10] = [
+        ("servfail", |query, _| vec![failure(query, ResponseCode::ServFail)]),
+        ("refused", |query, _| vec![failure(query, ResponseCode::Refused)]),
+        ("mute", |_, _| vec![]),
+        ("wrong id", |query, _| vec![damaged(query, |bytes| bytes[0] ^= 1); 20]),
+        ("wrong question", |query, _| vec![damaged(query, |bytes| bytes[13] ^= 1); 20]),
+        ("a query", |query, _| vec![query.to_vec().unwrap(); 20]),
+        ("noise", |_, _| vec![vec![0xff; 40]; 20]),
+        ("cut short", |query, _| vec![damaged(query, |bytes| bytes.truncate(bytes.len() - 1))]),
+        ("bad cname", |query, _| vec![damaged(query, |bytes| point_past_the_end(bytes))]),
+        ("cut everywhere", |query, _| vec![truncated(query, &[])[..20].to_vec()]),
     ];
     for (what, behaviour) in table {
         let (bad, fine) = (fake(behaviour).await, working(60).await);
-        let (_server, address) = serve(zones(Synced::Complete), with(&[bad.address, fine.address]));
-        let reply = ask_udp(address, &message("example.com.", RecordType::A)).await;
+        let (_server, address) = forwarding_to(&[bad.address, fine.address]);
+        let reply = lookup(address, "example.com.").await;
         assert_eq!(reply.answers.len(), 1, "{what}");
         assert_eq!(reply.answers[0].data.ip_addr(), Some(ip("192.0.2.7")), "{what}");
         assert!(bad.seen() > 0, "{what}: the bad one is asked first");
@@ -162,18 +157,17 @@ async fn next_server_is_queried_after_a_failure() {
 #[tokio::test]
 async fn no_server_answers() {
     let (nobody, mute) = (nobody(), fake(|_, _| vec![]).await);
-    let (_server, address) =
-        serve(zones(Synced::Complete), with(&[nobody, mute.address, mute.address]));
+    let (_server, address) = forwarding_to(&[nobody, mute.address, mute.address]);
     let start = Instant::now();
-    let reply = ask_udp(address, &message("example.com.", RecordType::A)).await;
+    let reply = lookup(address, "example.com.").await;
     assert_eq!(code(&reply), ResponseCode::ServFail);
     assert!(start.elapsed() < 2 * TIMEOUT + Duration::from_secs(2));
     let ids: BTreeSet<_> = mute.seen.lock().unwrap().iter().map(|m| [m[0], m[1]]).collect();
     assert_eq!(ids.len(), 4, "each that is listed is asked twice");
     // Failures are not cached.
-    let (_server, address) = serve(zones(Synced::Complete), with(&[nobody]));
+    let (_server, address) = forwarding_to(&[nobody]);
     for _ in 0..2 {
-        let reply = ask_udp(address, &message("example.com.", RecordType::A)).await;
+        let reply = lookup(address, "example.com.").await;
         assert_eq!(code(&reply), ResponseCode::ServFail);
     }
 }
@@ -181,15 +175,11 @@ async fn no_server_answers() {
 #[tokio::test]
 async fn truncated_answer_is_fetched_over_tcp() {
     let upstream = fake(|query, transport| match transport {
-        Transport::Udp => {
-            let mut reply = good(query, 60, &[]);
-            reply.metadata.truncation = true;
-            vec![reply.to_vec().unwrap()]
-        }
+        Transport::Udp => vec![truncated(query, &[])],
         Transport::Tcp => vec![large(query)],
     })
     .await;
-    let (_server, address) = serve(zones(Synced::Complete), with(&[upstream.address]));
+    let (_server, address) = forwarding_to(&[upstream.address]);
     let query = message("big.example.com.", RecordType::TXT);
     let small = ask_udp(address, &query).await;
     assert!(small.metadata.truncation);
@@ -205,15 +195,11 @@ async fn truncated_answer_is_fetched_over_tcp() {
 #[tokio::test]
 async fn truncated_answer_of_a_server_without_tcp_is_relayed() {
     let upstream = fake(|query, transport| match transport {
-        Transport::Udp => {
-            let mut reply = good(query, 60, &[[192, 0, 2, 7], [192, 0, 2, 8]]);
-            reply.metadata.truncation = true;
-            vec![reply.to_vec().unwrap()]
-        }
+        Transport::Udp => vec![truncated(query, &[[192, 0, 2, 7], [192, 0, 2, 8]])],
         Transport::Tcp => vec![],
     })
     .await;
-    let (_server, address) = serve(zones(Synced::Complete), with(&[upstream.address]));
+    let (_server, address) = forwarding_to(&[upstream.address]);
     let query = message("big.example.com.", RecordType::A);
     for reply in [ask_udp(address, &query).await, ask_tcp(address, &query).await] {
         assert_eq!(code(&reply), ResponseCode::NoError);
@@ -223,30 +209,18 @@ async fn truncated_answer_of_a_server_without_tcp_is_relayed() {
 
 #[tokio::test]
 async fn server_that_changes_the_case_is_asked_again() {
-    let lowered = |query: &Message| {
-        let mut lowered = query.clone();
-        let name = query.queries[0].name().to_lowercase();
-        lowered.queries[0].set_name(name);
-        lowered
-    };
-    let answer = |query: &Message| good(query, 60, &[[192, 0, 2, 7]]).to_vec().unwrap();
-    let failing = |query: &Message, code| {
-        let mut reply = good(query, 60, &[]);
-        reply.metadata.response_code = code;
-        reply.to_vec().unwrap()
-    };
-    let answers_in_lower_case = fake(move |query, _| vec![answer(&lowered(query))]).await;
+    let answers_in_lower_case = fake(move |query, _| vec![answer(&lowered(query), 60)]).await;
     let mut servers = vec![answers_in_lower_case];
     for code in [ResponseCode::NXDomain, ResponseCode::Refused, ResponseCode::NoError] {
         let knows_lower_case = move |query: &Message, _| match has_upper(query) {
-            true => vec![failing(query, code)],
-            false => vec![answer(query)],
+            true => vec![failure(query, code)],
+            false => vec![answer(query, 60)],
         };
         servers.push(fake(knows_lower_case).await);
     }
     for upstream in servers {
-        let (_server, address) = serve(zones(Synced::Complete), with(&[upstream.address]));
-        let reply = ask_udp(address, &message(LETTERS, RecordType::A)).await;
+        let (_server, address) = forwarding_to(&[upstream.address]);
+        let reply = lookup(address, LETTERS).await;
         assert_eq!(reply.answers[0].data.ip_addr(), Some(ip("192.0.2.7")));
         assert_eq!(upstream.seen(), 2);
     }
@@ -256,16 +230,13 @@ async fn server_that_changes_the_case_is_asked_again() {
 #[tokio::test]
 async fn forged_answer_in_another_letter_case_is_rejected() {
     let upstream = fake(|query, _| {
-        let mut forged = query.clone();
-        let name = query.queries[0].name().to_lowercase();
-        forged.queries[0].set_name(name);
-        let forged = has_upper(query).then(|| good(&forged, 60, &[[6, 6, 6, 6]]));
+        let forged = has_upper(query).then(|| good(&lowered(query), 60, &[[6, 6, 6, 6]]));
         let honest = good(query, 60, &[[192, 0, 2, 7]]);
         forged.into_iter().chain([honest]).map(|reply| reply.to_vec().unwrap()).collect()
     })
     .await;
-    let (_server, address) = serve(zones(Synced::Complete), with(&[upstream.address]));
-    let reply = ask_udp(address, &message(LETTERS, RecordType::A)).await;
+    let (_server, address) = forwarding_to(&[upstream.address]);
+    let reply = lookup(address, LETTERS).await;
     assert_eq!(reply.answers[0].data.ip_addr(), Some(ip("192.0.2.7")));
 }
 
@@ -288,7 +259,7 @@ async fn server_that_rejects_edns_is_asked_without_it() {
             vec![reply.to_vec().unwrap()]
         })
         .await;
-        let (_server, address) = serve(zones(Synced::Complete), with(&[upstream.address]));
+        let (_server, address) = forwarding_to(&[upstream.address]);
         let reply = ask_udp(address, &with_edns(message(LETTERS, RecordType::A), 1232)).await;
         assert_eq!(reply.answers.len(), 1, "{code} {with_question}");
         assert!(reply.edns.is_some());
@@ -301,12 +272,12 @@ async fn lost_datagram_is_repeated() {
     let count = AtomicUsize::new(0);
     let upstream = fake(move |query, _| match count.fetch_add(1, Ordering::Relaxed) {
         0 => vec![],
-        _ => vec![good(query, 60, &[[192, 0, 2, 7]]).to_vec().unwrap()],
+        _ => vec![answer(query, 60)],
     })
     .await;
     let upstreams = Upstreams { attempts: 1, ..vec![upstream.address].into() };
     let (_server, address) = serve(zones(Synced::Complete), asking(upstreams));
-    let reply = ask_udp(address, &message("example.com.", RecordType::A)).await;
+    let reply = lookup(address, "example.com.").await;
     assert_eq!(reply.answers.len(), 1);
     let seen = upstream.seen.lock().unwrap();
     assert!(seen.len() == 2 && seen[0] == seen[1], "another id would be easier to guess");
@@ -321,7 +292,7 @@ async fn first_server_takes_precedence() {
     let upstreams =
         Upstreams { timeout: Duration::from_secs(4), ..vec![first.address, second.address].into() };
     let (_server, address) = serve(zones(Synced::Complete), asking(upstreams));
-    let reply = ask_udp(address, &message("git.corp.example.", RecordType::A)).await;
+    let reply = lookup(address, "git.corp.example.").await;
     assert_eq!(reply.answers[0].data.ip_addr(), Some(ip("10.9.9.9")));
     assert!(second.seen() > 0, "it was asked meanwhile");
 }
@@ -330,11 +301,11 @@ async fn first_server_takes_precedence() {
 async fn denial_of_the_second_server_counts_if_the_first_is_silent_but_is_not_cached() {
     let (mute, second) = (fake(|_, _| vec![]).await, denying().await);
     let servers = [mute.address, second.address];
-    let (_server, address) = serve(zones(Synced::Complete), with(&servers));
+    let (_server, address) = forwarding_to(&servers);
     let mut times = Vec::new();
     for _ in 0..2 {
         let (start, before) = (Instant::now(), second.seen());
-        let reply = ask_udp(address, &message("nope.com.", RecordType::A)).await;
+        let reply = lookup(address, "nope.com.").await;
         assert_eq!(code(&reply), ResponseCode::NXDomain);
         assert!(second.seen() > before, "the first server may know it when it is back");
         times.push(start.elapsed());
@@ -350,7 +321,7 @@ async fn rotate_uses_each_server_in_turn() {
     let upstreams = Upstreams { rotate: true, ..addresses.into() };
     let (_server, address) = serve(zones(Synced::Complete), asking(upstreams));
     for at in 0..4 {
-        ask_udp(address, &message(&format!("n{at}.example.com."), RecordType::A)).await;
+        lookup(address, &format!("n{at}.example.com.")).await;
     }
     assert_eq!(servers.map(|server| server.seen()), [2, 2]);
 }
@@ -364,17 +335,12 @@ async fn servers_behind_a_stopped_stub_are_used() {
         asking(Upstreams { behind_stub, timeout: TIMEOUT, ..vec![stub].into() })
     };
     let (_server, address) = serve(zones(Synced::Complete), with_stub(nobody()));
-    let reply = ask_udp(address, &message("example.com.", RecordType::A)).await;
+    let reply = lookup(address, "example.com.").await;
     assert_eq!(reply.answers.len(), 1);
     // A running stub decides: it may know that an answer was forged.
-    let stub = fake(|query, _| {
-        let mut reply = good(query, 60, &[]);
-        reply.metadata.response_code = ResponseCode::ServFail;
-        vec![reply.to_vec().unwrap()]
-    })
-    .await;
+    let stub = fake(|query, _| vec![failure(query, ResponseCode::ServFail)]).await;
     let (_server, address) = serve(zones(Synced::Complete), with_stub(stub.address));
-    let reply = ask_udp(address, &message("example.com.", RecordType::A)).await;
+    let reply = lookup(address, "example.com.").await;
     assert_eq!(code(&reply), ResponseCode::ServFail);
     assert_eq!(behind.seen(), 1);
 }
@@ -382,16 +348,15 @@ async fn servers_behind_a_stopped_stub_are_used() {
 #[tokio::test]
 async fn cached_answers_are_shared_by_clients_with_the_same_servers() {
     let (one, two) = (working(60).await, working(60).await);
-    let (server, first) = serve(zones(Synced::Complete), with(&[one.address]));
+    let (server, first) = forwarding_to(&[one.address]);
     let same = add(&server, "same", with(&[one.address]));
     let other = add(&server, "other", with(&[two.address]));
-    let ask = |address, name| async move { ask_udp(address, &message(name, RecordType::A)).await };
-    ask(first, "example.com.").await;
-    let again = ask(same, "EXAMPLE.com.").await;
+    lookup(first, "example.com.").await;
+    let again = lookup(same, "EXAMPLE.com.").await;
     assert_eq!(again.queries[0].name().to_ascii(), "EXAMPLE.com.");
     assert!(again.answers[0].ttl <= 60);
     assert_eq!((one.seen(), two.seen()), (1, 0));
-    ask(other, "example.com.").await;
+    lookup(other, "example.com.").await;
     assert_eq!((one.seen(), two.seen()), (1, 1));
     ask_udp(first, &message("example.com.", RecordType::AAAA)).await;
     assert_eq!(one.seen(), 2, "another type is another question");
@@ -403,17 +368,12 @@ async fn cached_answers_are_shared_by_clients_with_the_same_servers() {
 async fn uncacheable_answers_are_fetched_again() {
     let zero = working(0).await;
     let huge = working(1 << 31).await;
-    let bare_no = fake(|query, _| {
-        let mut reply = good(query, 60, &[]);
-        reply.metadata.response_code = ResponseCode::NXDomain;
-        vec![reply.to_vec().unwrap()]
-    })
-    .await;
+    let bare_no = fake(|query, _| vec![failure(query, ResponseCode::NXDomain)]).await;
     for upstream in [&zero, &huge, &bare_no] {
-        let (_server, address) = serve(zones(Synced::Complete), with(&[upstream.address]));
+        let (_server, address) = forwarding_to(&[upstream.address]);
         for _ in 0..2 {
             let before = upstream.seen();
-            ask_udp(address, &message("example.com.", RecordType::A)).await;
+            lookup(address, "example.com.").await;
             assert!(upstream.seen() > before);
         }
     }
@@ -422,10 +382,10 @@ async fn uncacheable_answers_are_fetched_again() {
 #[tokio::test]
 async fn negative_answers_are_cached_for_the_time_in_the_soa() {
     let upstream = denying().await;
-    let (_server, address) = serve(zones(Synced::Complete), with(&[upstream.address]));
+    let (_server, address) = forwarding_to(&[upstream.address]);
     let mut seen = BTreeSet::new();
     for _ in 0..2 {
-        let reply = ask_udp(address, &message("nope.com.", RecordType::A)).await;
+        let reply = lookup(address, "nope.com.").await;
         assert_eq!(code(&reply), ResponseCode::NXDomain);
         assert!(reply.authorities[0].ttl <= 300, "no promise beyond what we keep");
         seen.insert(upstream.seen());
@@ -438,11 +398,8 @@ async fn negative_answers_are_cached_for_the_time_in_the_soa() {
 async fn all_of_3000_lookups_from_32_threads_resolve() {
     const THREADS: usize = 32;
     const LOOKUPS: usize = 3_000;
-    let upstream = slow(Duration::from_millis(5), |query, _| {
-        vec![good(query, 0, &[[192, 0, 2, 7]]).to_vec().unwrap()]
-    })
-    .await;
-    let (server, address) = serve(zones(Synced::Complete), with(&[upstream.address]));
+    let upstream = slow(Duration::from_millis(5), |query, _| vec![answer(query, 0)]).await;
+    let (server, address) = forwarding_to(&[upstream.address]);
     let resolve = move |thread: usize| {
         let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.connect(address).unwrap();
@@ -466,7 +423,7 @@ async fn all_of_3000_lookups_from_32_threads_resolve() {
 }
 
 /// Sends a query for each number, as fast as the server accepts them.
-async fn flood(server: &weft_dns::Server, socket: &tokio::net::UdpSocket, count: usize) {
+async fn flood(server: &Server, socket: &tokio::net::UdpSocket, count: usize) {
     for at in 0..count {
         let query = message(&format!("n{at}.example.com."), RecordType::A);
         socket.send(&query.to_vec().unwrap()).await.unwrap();
@@ -491,10 +448,10 @@ async fn queued_queries_do_not_affect_other_sandboxes() {
     let first = Message::from_vec(&receive(&socket).await.unwrap()).unwrap();
     assert_eq!(code(&first), ResponseCode::Refused);
     assert_eq!(server.stats("c1").unwrap().refused, 1);
-    let reply = ask_udp(other, &message("example.com.", RecordType::A)).await;
+    let reply = lookup(other, "example.com.").await;
     assert_eq!(reply.answers.len(), 1);
     // The cluster's own names need no slot.
-    let reply = ask_udp(address, &message("web.", RecordType::A)).await;
+    let reply = lookup(address, "web.").await;
     assert_eq!(reply.answers.len(), 1);
 }
 
@@ -503,7 +460,7 @@ async fn queued_queries_do_not_affect_other_sandboxes() {
 async fn identical_queries_are_forwarded_once() {
     let (mute, fine) = (fake(|_, _| vec![]).await, working(60).await);
     let servers = [mute.address, fine.address];
-    let (server, address) = serve(zones(Synced::Complete), with(&servers));
+    let (server, address) = forwarding_to(&servers);
     let neighbour = add(&server, "neighbour", with(&servers));
     let (socket, other) = (client(address).await, client(neighbour).await);
     // More than may be in flight, and all before the second server is queried.
@@ -531,7 +488,7 @@ async fn identical_queries_are_forwarded_once() {
 async fn shared_query_survives_the_removal_of_its_first_client() {
     let (mute, fine) = (fake(|_, _| vec![]).await, working(60).await);
     let servers = [mute.address, fine.address];
-    let (server, address) = serve(zones(Synced::Complete), with(&servers));
+    let (server, address) = forwarding_to(&servers);
     let neighbour = add(&server, "neighbour", with(&servers));
     let (first, second) = (client(address).await, client(neighbour).await);
     let query = message("example.com.", RecordType::A).to_vec().unwrap();

@@ -19,11 +19,7 @@ fn header(flags: u16, counts: [u16; 4]) -> Vec<u8> {
 }
 
 fn query(name: &[u8], tail: &[u8], additional: u16) -> Vec<u8> {
-    let mut out = header(0x0100, [1, 0, 0, additional]);
-    out.extend(name);
-    out.extend([0, 1, 0, 1]);
-    out.extend(tail);
-    out
+    [&header(0x0100, [1, 0, 0, additional]), name, &[0, 1, 0, 1], tail].concat()
 }
 
 fn opt(version: u8, size: u16, data: &[u8]) -> Vec<u8> {
@@ -35,10 +31,13 @@ fn opt(version: u8, size: u16, data: &[u8]) -> Vec<u8> {
     out
 }
 
+fn answer_to(message: &[u8]) -> (Answer, Vec<u8>) {
+    ask(&zones(Synced::Complete), &dns_client(&["n1"]), message, Transport::Udp, 1)
+}
+
 /// Returns the code of the answer; `None` if there is none.
 fn rcode(message: &[u8]) -> Option<u8> {
-    let (answer, out) =
-        ask(&zones(Synced::Complete), &dns_client(&["n1"]), message, Transport::Udp, 1);
+    let (answer, out) = answer_to(message);
     match answer {
         Answer::Silence => None,
         Answer::Reply => {
@@ -90,12 +89,7 @@ fn records_in_the_wrong_section_are_rejected() {
 
 #[test]
 fn invalid_names_get_formerr() {
-    let mut long = Vec::new();
-    for _ in 0..5 {
-        long.push(60);
-        long.extend([b'a'; 60]);
-    }
-    long.push(0);
+    let long = [[&[60][..], &[b'a'; 60]].concat().repeat(5), vec![0]].concat();
     let table: &[(&str, &[u8])] = &[
         ("pointer to itself", &[0xc0, 12]),
         ("pointer into the header", &[0xc0, 0]),
@@ -175,7 +169,7 @@ fn invalid_edns_is_rejected() {
     assert_eq!(rcode(&query(WEB, &opt(0, 0, &options), 1)), Some(0));
     // BADVERS is 16: zero in the header, one in the upper bits of the OPT record.
     let message = query(WEB, &opt(1, 1232, &[]), 1);
-    let (_, out) = ask(&zones(Synced::Complete), &dns_client(&["n1"]), &message, Transport::Udp, 1);
+    let (_, out) = answer_to(&message);
     let reply = hickory_proto::op::Message::from_vec(&out).unwrap();
     // TSIG calls the same number BADSIG.
     assert_eq!(u16::from(reply.metadata.response_code), 16);
@@ -186,8 +180,7 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes_cause_no_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        let zones = zones(Synced::Complete);
-        let (answer, out) = ask(&zones, &dns_client(&["n1"]), &bytes, Transport::Udp, 1);
+        let (answer, out) = answer_to(&bytes);
         if answer == Answer::Reply {
             prop_assert!(out.len() <= 512 && out[..2] == bytes[..2]);
         }
@@ -202,8 +195,7 @@ proptest! {
         let at = at % message.len();
         message[at] = value;
         message.truncate(message.len().saturating_sub(cut / 4));
-        let zones = zones(Synced::Complete);
-        let (answer, out) = ask(&zones, &dns_client(&["n1"]), &message, Transport::Udp, 1);
+        let (answer, out) = answer_to(&message);
         if answer == Answer::Reply {
             prop_assert!(out.len() <= 1232);
             prop_assert!(hickory_proto::op::Message::from_vec(&out).is_ok());

@@ -1,23 +1,19 @@
 //! Sockets bound in a container's network namespace and served from the host's.
 
 use std::net::{TcpListener, UdpSocket};
-use std::process::Command;
 use std::sync::mpsc;
 
 use hickory_proto::op::Message;
 use hickory_proto::rr::RecordType;
-use nix::sched::{CloneFlags, unshare};
 use weft_dns::{Server, Synced};
 
-use crate::fake::PATIENCE;
+use crate::fake::{PATIENCE, enter_own_network};
 use crate::support::{dns_client, ip, message, zones};
 
 /// The part that runs in the namespace, which ends with its thread and its sockets. It passes its
 /// sockets to the server, and sends queries once it is notified through `served`.
 fn container(hand_over: mpsc::Sender<(UdpSocket, TcpListener)>, served: mpsc::Receiver<()>) {
-    unshare(CloneFlags::CLONE_NEWNET).expect("the tests run as root");
-    let up = Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap();
-    assert!(up.success());
+    enter_own_network();
     let udp = UdpSocket::bind("127.0.0.11:40053").unwrap();
     let tcp = TcpListener::bind("127.0.0.11:40053").unwrap();
     hand_over.send((udp, tcp)).unwrap();

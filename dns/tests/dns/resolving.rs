@@ -23,134 +23,114 @@ fn said(zones: &Zones, dns_client: &DnsClient, asked: &str, rtype: u16) -> Strin
         Resolution::V4(all) => join(all.iter().map(ToString::to_string).collect()),
         Resolution::V6(all) => join(all.iter().map(ToString::to_string).collect()),
         Resolution::Pointer(wire) => name::text(wire),
-        Resolution::Minimal => "minimal".into(),
-        Resolution::NoData => "nodata".into(),
-        Resolution::NxDomain => "nxdomain".into(),
-        Resolution::Forward => "forward".into(),
-        Resolution::Refuse => "refuse".into(),
-        Resolution::ServFail => "servfail".into(),
+        other => format!("{other:?}").to_lowercase(),
     }
 }
 
 fn check(zones: &Zones, dns_client: &DnsClient, table: &[(&str, u16, &str)]) {
     for (name, rtype, expected) in table {
-        assert_eq!(
-            said(zones, dns_client, name, *rtype),
-            *expected,
-            "{name} type {rtype}, {dns_client:?}"
-        );
+        let said = said(zones, dns_client, name, *rtype);
+        assert_eq!(said, *expected, "{name} type {rtype}, {dns_client:?}");
     }
 }
 
 #[test]
 fn names_resolve_in_the_order_of_the_clients_networks() {
     let zones = zones(Synced::Complete);
-    check(
-        &zones,
-        &dns_client(&["n1", "n2"]),
-        &[
-            ("web", A, "10.0.1.10"),
-            ("web", AAAA, "fd00:1::10"),
-            ("web.front", A, "10.0.1.10"),
-            ("web.1", A, "10.0.1.11"),
-            ("web.1.front", A, "10.0.1.11"),
-            ("a.b", A, "10.0.1.30"),
-            ("a.b.front", A, "10.0.1.30"),
-            ("tasks.web", A, "10.0.1.11,10.0.1.12"),
-            ("tasks.web.front", A, "10.0.1.11,10.0.1.12"),
-            // The client's first network wins; the other one is reached by its name.
-            ("db", A, "10.0.1.20"),
-            ("db.back.end", A, "10.0.17.20"),
-            ("db.front", A, "10.0.1.20"),
-            ("only", A, "10.0.17.9"),
-            // The first network has the name only in the other address family.
-            ("six", A, "10.0.17.6"),
-            ("six", AAAA, "fd00:1::6"),
-            ("db", AAAA, "nodata"),
-            ("db", MX, "nodata"),
-            ("web", HTTPS, "nodata"),
-            ("web", PTR, "nodata"),
-            ("web", ANY, "minimal"),
-            ("_http._tcp.web", SRV, "nodata"),
-            ("_http._tcp.example.com", SRV, "forward"),
-            // The name of a network exists without records, so that resolvers accept names below
-            // it.
-            ("front", A, "nodata"),
-            ("back.end", A, "nodata"),
-        ],
-    );
-    check(
-        &zones,
-        &dns_client(&["n2", "n1"]),
-        &[("db", A, "10.0.17.20"), ("db.front", A, "10.0.1.20")],
-    );
+    let table = [
+        ("web", A, "10.0.1.10"),
+        ("web", AAAA, "fd00:1::10"),
+        ("web.front", A, "10.0.1.10"),
+        ("web.1", A, "10.0.1.11"),
+        ("web.1.front", A, "10.0.1.11"),
+        ("a.b", A, "10.0.1.30"),
+        ("a.b.front", A, "10.0.1.30"),
+        ("tasks.web", A, "10.0.1.11,10.0.1.12"),
+        ("tasks.web.front", A, "10.0.1.11,10.0.1.12"),
+        // The client's first network wins; the other one is reached by its name.
+        ("db", A, "10.0.1.20"),
+        ("db.back.end", A, "10.0.17.20"),
+        ("db.front", A, "10.0.1.20"),
+        ("only", A, "10.0.17.9"),
+        // The first network has the name only in the other address family.
+        ("six", A, "10.0.17.6"),
+        ("six", AAAA, "fd00:1::6"),
+        ("db", AAAA, "nodata"),
+        ("db", MX, "nodata"),
+        ("web", HTTPS, "nodata"),
+        ("web", PTR, "nodata"),
+        ("web", ANY, "minimal"),
+        ("_http._tcp.web", SRV, "nodata"),
+        ("_http._tcp.example.com", SRV, "forward"),
+        // The name of a network exists without records, so that resolvers accept names below
+        // it.
+        ("front", A, "nodata"),
+        ("back.end", A, "nodata"),
+    ];
+    check(&zones, &dns_client(&["n1", "n2"]), &table);
+    let table = [("db", A, "10.0.17.20"), ("db.front", A, "10.0.1.20")];
+    check(&zones, &dns_client(&["n2", "n1"]), &table);
 }
 
 #[test]
 fn cluster_names_are_never_forwarded() {
     let zones = zones(Synced::Complete);
-    check(
-        &zones,
-        &dns_client(&["n1", "n2"]),
-        &[
-            ("tasks.nope", A, "nxdomain"),
-            ("tasks.nope.front", A, "nxdomain"),
-            ("9.web", A, "nxdomain"),
-            ("web.9", A, "nxdomain"),
-            ("0123456789ab.web", A, "nxdomain"),
-            // A network may have the name of a top-level domain.
-            ("nope.front", A, "forward"),
-            ("www.example.front", AAAA, "forward"),
-            ("nope.back.end", A, "forward"),
-            ("secret", A, "nxdomain"),
-            ("hidden", AAAA, "nxdomain"),
-            ("secret.other", A, "forward"),
-            ("end", A, "forward"),
-            ("example.com", A, "forward"),
-            ("tasks.google.com", A, "forward"),
-            ("printer", A, "forward"),
-            ("", 2, "forward"),
-            // The answer to ANY must not distinguish hidden from unknown names.
-            ("secret", ANY, "minimal"),
-            ("printer", ANY, "minimal"),
-        ],
-    );
+    let table = [
+        ("tasks.nope", A, "nxdomain"),
+        ("tasks.nope.front", A, "nxdomain"),
+        ("9.web", A, "nxdomain"),
+        ("web.9", A, "nxdomain"),
+        ("0123456789ab.web", A, "nxdomain"),
+        // A network may have the name of a top-level domain.
+        ("nope.front", A, "forward"),
+        ("www.example.front", AAAA, "forward"),
+        ("nope.back.end", A, "forward"),
+        ("secret", A, "nxdomain"),
+        ("hidden", AAAA, "nxdomain"),
+        ("secret.other", A, "forward"),
+        ("end", A, "forward"),
+        ("example.com", A, "forward"),
+        ("tasks.google.com", A, "forward"),
+        ("printer", A, "forward"),
+        ("", 2, "forward"),
+        // The answer to ANY must not distinguish hidden from unknown names.
+        ("secret", ANY, "minimal"),
+        ("printer", ANY, "minimal"),
+    ];
+    check(&zones, &dns_client(&["n1", "n2"]), &table);
 }
 
 #[test]
 fn reverse_names_of_the_cluster_are_never_forwarded() {
     let zones = zones(Synced::Complete);
     let six = "0.1.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.1.0.0.0.0.0.d.f.ip6.arpa";
-    check(
-        &zones,
-        &dns_client(&["n1", "n2"]),
-        &[
-            ("10.1.0.10.in-addr.arpa", PTR, "web.front"),
-            ("20.17.0.10.in-addr.arpa", PTR, "db.back.end"),
-            (six, PTR, "web.front"),
-            (&six[2..], PTR, "nodata"),
-            ("10.1.0.10.in-addr.arpa", A, "nodata"),
-            ("10.1.0.10.in-addr.arpa", ANY, "minimal"),
-            ("77.1.0.10.in-addr.arpa", PTR, "nxdomain"),
-            ("1.31.0.10.in-addr.arpa", PTR, "nxdomain"),
-            ("1.32.0.10.in-addr.arpa", PTR, "forward"),
-            ("1.0.10.in-addr.arpa", 6, "nodata"),
-            ("junk.1.0.10.in-addr.arpa", PTR, "nxdomain"),
-            ("300.1.0.10.in-addr.arpa", PTR, "nxdomain"),
-            ("1.2.10.1.0.10.in-addr.arpa", PTR, "nxdomain"),
-            // A range of a network that the client is not on.
-            ("9.99.0.10.in-addr.arpa", PTR, "nxdomain"),
-            ("8.99.0.10.in-addr.arpa", PTR, "nxdomain"),
-            ("9.99.0.10.in-addr.arpa", ANY, "minimal"),
-            // Larger than any network, or public.
-            ("10.in-addr.arpa", PTR, "forward"),
-            ("0.10.in-addr.arpa", PTR, "forward"),
-            ("8.8.8.8.in-addr.arpa", PTR, "forward"),
-            ("in-addr.arpa", PTR, "forward"),
-            ("ip6.arpa", PTR, "forward"),
-            ("notin-addr.arpa", PTR, "forward"),
-        ],
-    );
+    let table = [
+        ("10.1.0.10.in-addr.arpa", PTR, "web.front"),
+        ("20.17.0.10.in-addr.arpa", PTR, "db.back.end"),
+        (six, PTR, "web.front"),
+        (&six[2..], PTR, "nodata"),
+        ("10.1.0.10.in-addr.arpa", A, "nodata"),
+        ("10.1.0.10.in-addr.arpa", ANY, "minimal"),
+        ("77.1.0.10.in-addr.arpa", PTR, "nxdomain"),
+        ("1.31.0.10.in-addr.arpa", PTR, "nxdomain"),
+        ("1.32.0.10.in-addr.arpa", PTR, "forward"),
+        ("1.0.10.in-addr.arpa", 6, "nodata"),
+        ("junk.1.0.10.in-addr.arpa", PTR, "nxdomain"),
+        ("300.1.0.10.in-addr.arpa", PTR, "nxdomain"),
+        ("1.2.10.1.0.10.in-addr.arpa", PTR, "nxdomain"),
+        // A range of a network that the client is not on.
+        ("9.99.0.10.in-addr.arpa", PTR, "nxdomain"),
+        ("8.99.0.10.in-addr.arpa", PTR, "nxdomain"),
+        ("9.99.0.10.in-addr.arpa", ANY, "minimal"),
+        // Larger than any network, or public.
+        ("10.in-addr.arpa", PTR, "forward"),
+        ("0.10.in-addr.arpa", PTR, "forward"),
+        ("8.8.8.8.in-addr.arpa", PTR, "forward"),
+        ("in-addr.arpa", PTR, "forward"),
+        ("ip6.arpa", PTR, "forward"),
+        ("notin-addr.arpa", PTR, "forward"),
+    ];
+    check(&zones, &dns_client(&["n1", "n2"]), &table);
     check(&zones, &dns_client(&["n3"]), &[("10.1.0.10.in-addr.arpa", PTR, "nxdomain")]);
 }
 
@@ -190,16 +170,13 @@ fn sandbox_without_external_access_forwards_nothing() {
 fn ndots_prevents_forwarding_of_single_labels() {
     let zones = zones(Synced::Complete);
     let with = |ndots| DnsClient { ndots, ..dns_client(&["n1"]) };
-    check(
-        &zones,
-        &with(Some(2)),
-        &[
-            ("printer", A, "nodata"),
-            ("secret", A, "nodata"),
-            ("web", A, "10.0.1.10"),
-            ("example.com", A, "forward"),
-        ],
-    );
+    let table = [
+        ("printer", A, "nodata"),
+        ("secret", A, "nodata"),
+        ("web", A, "10.0.1.10"),
+        ("example.com", A, "forward"),
+    ];
+    check(&zones, &with(Some(2)), &table);
     check(&zones, &with(Some(0)), &[("printer", A, "forward")]);
 }
 
@@ -207,11 +184,8 @@ fn ndots_prevents_forwarding_of_single_labels() {
 fn zone_transfers_and_other_classes_are_refused() {
     let zones = zones(Synced::Complete);
     for rtype in [249, 250, 251, 252, 253, 254, rtype::OPT] {
-        check(
-            &zones,
-            &dns_client(&["n1"]),
-            &[("web", rtype, "refuse"), ("example.com", rtype, "refuse")],
-        );
+        let table = [("web", rtype, "refuse"), ("example.com", rtype, "refuse")];
+        check(&zones, &dns_client(&["n1"]), &table);
     }
     for class in [3, 4, 254, 255] {
         let question = Question { name: "web", rtype: A, class };

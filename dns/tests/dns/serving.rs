@@ -8,13 +8,13 @@ use nix::sys::socket::{setsockopt, sockopt::UdpGroSegment};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use weft_dns::dns_client::Outside;
-use weft_dns::{DnsClient, RemoteNameFilter, ServeError, Server, Synced, Zones};
+use weft_dns::{DnsClient, ServeError, Server, Synced};
 
 use crate::fake::{
-    PATIENCE, add, ask_tcp, ask_udp, client, is_closed, read_tcp, receive, serve, sockets,
+    PATIENCE, add, ask_tcp, ask_udp, client, is_closed, lookup, read_tcp, receive, serve, sockets,
     write_tcp,
 };
-use crate::support::{dns_client, ip, message, network, zones};
+use crate::support::{crowd, dns_client, ip, message, network, only, zones};
 
 #[tokio::test]
 async fn answers_over_udp_and_tcp() {
@@ -39,7 +39,7 @@ async fn clients_are_identified_by_socket() {
     server.update("c2", dns_client(&["n1"])).unwrap();
     assert_eq!(ask_udp(two, &query).await.answers[0].data.ip_addr(), Some(ip("10.0.1.20")));
     let names = network("n1", "front", &["10.0.1.0/24"], &[("db", &["10.0.1.99"])]);
-    server.publish(Zones::new([names], RemoteNameFilter::default(), Synced::Complete));
+    server.publish(only(names));
     assert_eq!(ask_udp(one, &query).await.answers[0].data.ip_addr(), Some(ip("10.0.1.99")));
     assert_eq!(server.sandboxes(), ["c1", "c2"]);
 }
@@ -56,6 +56,22 @@ async fn sandboxes_are_added_and_removed() {
     assert!(server.stats("c1").is_none());
 }
 
+/// Sends a query over UDP and one over TCP, and expects their answers only after `start`.
+async fn assert_answered_after(address: std::net::SocketAddr, start: impl FnOnce()) {
+    let query = message("web.", RecordType::A).to_vec().unwrap();
+    let socket = client(address).await;
+    socket.send(&query).await.unwrap();
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    write_tcp(&mut stream, &query).await.unwrap();
+    let none = tokio::time::timeout(Duration::from_millis(100), socket.recv(&mut [0; 512])).await;
+    assert!(none.is_err(), "answered too early");
+    start();
+    for reply in [receive(&socket).await.unwrap(), read_tcp(&mut stream).await.unwrap()] {
+        let reply = Message::from_vec(&reply).unwrap();
+        assert_eq!(reply.answers[0].data.ip_addr(), Some(ip("10.0.1.10")));
+    }
+}
+
 /// A client without networks would be told that its names do not exist.
 #[tokio::test]
 async fn queries_wait_until_the_client_is_known() {
@@ -63,18 +79,7 @@ async fn queries_wait_until_the_client_is_known() {
     let (udp, tcp) = sockets();
     let address = udp.local_addr().unwrap();
     server.add_unknown("c1", udp, tcp).unwrap();
-    let query = message("web.", RecordType::A).to_vec().unwrap();
-    let socket = client(address).await;
-    socket.send(&query).await.unwrap();
-    let mut stream = TcpStream::connect(address).await.unwrap();
-    write_tcp(&mut stream, &query).await.unwrap();
-    let none = tokio::time::timeout(Duration::from_millis(100), socket.recv(&mut [0; 512])).await;
-    assert!(none.is_err(), "answered without knowing whom");
-    server.update("c1", dns_client(&["n1"])).unwrap();
-    for reply in [receive(&socket).await.unwrap(), read_tcp(&mut stream).await.unwrap()] {
-        let reply = Message::from_vec(&reply).unwrap();
-        assert_eq!(reply.answers[0].data.ip_addr(), Some(ip("10.0.1.10")));
-    }
+    assert_answered_after(address, || server.update("c1", dns_client(&["n1"])).unwrap()).await;
 }
 
 /// While no server runs, queries wait in sockets that another process holds too.
@@ -86,21 +91,12 @@ async fn next_server_answers_waiting_queries() {
     let handle = tokio::runtime::Handle::current();
     let first = Server::new(zones(Synced::Complete), handle.clone());
     first.add("c1", dns_client(&["n1"]), udp, tcp).unwrap();
-    let query = message("web.", RecordType::A);
-    ask_udp(address, &query).await;
+    lookup(address, "web.").await;
     first.shutdown().await;
 
-    let socket = client(address).await;
-    socket.send(&query.to_vec().unwrap()).await.unwrap();
-    let mut stream = TcpStream::connect(address).await.unwrap();
-    write_tcp(&mut stream, &query.to_vec().unwrap()).await.unwrap();
-    let none = tokio::time::timeout(Duration::from_millis(100), socket.recv(&mut [0; 512])).await;
-    assert!(none.is_err(), "no server is running");
-
     let second = Server::new(zones(Synced::Complete), handle);
-    second.add("c1", dns_client(&["n1"]), held_udp, held_tcp).unwrap();
-    assert!(receive(&socket).await.is_some());
-    assert!(read_tcp(&mut stream).await.is_some());
+    let take_over = || second.add("c1", dns_client(&["n1"]), held_udp, held_tcp).unwrap();
+    assert_answered_after(address, take_over).await;
 }
 
 /// Waiting queries are answered in batches: each client gets its own answers, in order, once. A
@@ -149,18 +145,12 @@ async fn all_queries_on_one_connection_are_answered_in_order() {
     let writer = tokio::spawn(async move {
         for id in 0..10_000u16 {
             query[..2].copy_from_slice(&id.to_be_bytes());
-            write.write_all(&(query.len() as u16).to_be_bytes()).await.unwrap();
-            write.write_all(&query).await.unwrap();
+            write_tcp(&mut write, &query).await.unwrap();
         }
         write
     });
-    let mut bytes = Vec::new();
     for id in 0..10_000u16 {
-        let mut length = [0; 2];
-        tokio::io::AsyncReadExt::read_exact(&mut read, &mut length).await.unwrap();
-        bytes.resize(usize::from(u16::from_be_bytes(length)), 0);
-        tokio::io::AsyncReadExt::read_exact(&mut read, &mut bytes).await.unwrap();
-        assert_eq!(bytes[..2], id.to_be_bytes());
+        assert_eq!(read_tcp(&mut read).await.unwrap()[..2], id.to_be_bytes());
     }
     writer.await.unwrap();
 }
@@ -190,20 +180,7 @@ async fn idle_and_invalid_connections_are_closed() {
 
 #[tokio::test]
 async fn client_that_never_reads_is_disconnected() {
-    let mut names = network("n1", "front", &["10.0.0.0/8"], &[]);
-    names.names.insert(
-        "crowd".into(),
-        (0..4000u16)
-            .map(|at| {
-                let [high, low] = at.to_be_bytes();
-                std::net::IpAddr::from([10, 0, high, low])
-            })
-            .collect(),
-    );
-    let (server, address) = serve(
-        Zones::new([names], RemoteNameFilter::default(), Synced::Complete),
-        dns_client(&["n1"]),
-    );
+    let (server, address) = serve(crowd(4000), dns_client(&["n1"]));
     let mut stream = TcpStream::connect(address).await.unwrap();
     let query = message("crowd.", RecordType::A).to_vec().unwrap();
     let start = Instant::now();
@@ -212,7 +189,7 @@ async fn client_that_never_reads_is_disconnected() {
         assert!(start.elapsed() < PATIENCE, "never closed");
     }
     assert_eq!(server.stats("c1").unwrap().closed, 1);
-    assert_eq!(ask_udp(address, &message("crowd.", RecordType::AAAA)).await.answers.len(), 0);
+    assert_eq!(ask_udp(address, &message("crowd.", RecordType::MX)).await.answers.len(), 0);
 }
 
 #[tokio::test]

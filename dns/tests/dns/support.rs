@@ -20,6 +20,7 @@ pub fn ip(text: &str) -> IpAddr {
 /// Returns a network; `names` has names with their addresses. Reverse entries are `<first
 /// name>.<network>`.
 pub fn network(key: &str, name: &str, subnets: &[&str], names: &[(&str, &[&str])]) -> NetworkNames {
+    let parse = |all: &[&str]| all.iter().map(|text| ip(text)).collect();
     let mut reverse = BTreeMap::new();
     for (host, addresses) in names {
         for address in *addresses {
@@ -30,10 +31,7 @@ pub fn network(key: &str, name: &str, subnets: &[&str], names: &[(&str, &[&str])
         key: key.into(),
         name: name.into(),
         subnets: subnets.iter().map(|subnet| subnet.parse().unwrap()).collect(),
-        names: names
-            .iter()
-            .map(|(host, all)| (host.to_string(), all.iter().map(|text| ip(text)).collect()))
-            .collect(),
+        names: names.iter().map(|(host, all)| (host.to_string(), parse(all))).collect(),
         reverse,
         ..NetworkNames::default()
     }
@@ -104,4 +102,17 @@ pub fn ask(
     let mut rng = StdRng::seed_from_u64(seed);
     let answer = answer(zones, dns_client, query, transport, &mut rng, &mut out);
     (answer, out)
+}
+
+/// Returns a service `crowd` with `count` tasks, with IPv4 and IPv6.
+pub fn crowd(count: u16) -> Zones {
+    let mut names = network("n1", "front", &["10.0.0.0/8"], &[]);
+    let v4 = (0..count).map(|at| IpAddr::from([10, 0, (at >> 8) as u8, at as u8]));
+    let v6 = (0..count).map(|at| IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, at]));
+    names.names.insert("crowd".into(), v4.chain(v6).collect());
+    only(names)
+}
+
+pub fn only(network: NetworkNames) -> Zones {
+    Zones::new([network], RemoteNameFilter::default(), Synced::Complete)
 }

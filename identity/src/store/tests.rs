@@ -15,6 +15,10 @@ const STEPS: [Step; 7] = [
     Step::SyncDirectory,
 ];
 
+fn manager() -> Identity {
+    TestCa::new("c1").manager("m1")
+}
+
 /// Saves up to the step `crash`, which fails.
 fn save_until(directory: &Path, identity: &Identity, crash: Step) {
     let stopped = save_with_hook(directory, identity, &Cipher::default(), &mut |step| {
@@ -31,16 +35,11 @@ fn loaded_serial(directory: &Path) -> Option<String> {
 fn steps_are_in_crash_safe_order() {
     let directory = tempfile::tempdir().unwrap();
     let mut seen = Vec::new();
-    save_with_hook(
-        directory.path(),
-        &TestCa::new("c1").manager("m1"),
-        &Cipher::default(),
-        &mut |step| {
-            seen.push(step);
-            Ok(())
-        },
-    )
-    .unwrap();
+    let mut record = |step| {
+        seen.push(step);
+        Ok(())
+    };
+    save_with_hook(directory.path(), &manager(), &Cipher::default(), &mut record).unwrap();
     assert_eq!(seen, STEPS);
 }
 
@@ -63,7 +62,7 @@ fn crash_leaves_the_old_or_the_new_identity() {
 
 #[test]
 fn crash_of_the_first_save_leaves_no_partial_identity() {
-    let identity = TestCa::new("c1").manager("m1");
+    let identity = manager();
     for crash in STEPS {
         let directory = tempfile::tempdir().unwrap();
         let state = directory.path().join("state");
@@ -74,7 +73,7 @@ fn crash_of_the_first_save_leaves_no_partial_identity() {
 
 #[test]
 fn saved_identity_is_loaded_and_private() {
-    let identity = TestCa::new("c1").manager("m1");
+    let identity = manager();
     let directory = tempfile::tempdir().unwrap();
     let state = directory.path().join("a/b");
     save(&state, &identity, &Cipher::default()).unwrap();
@@ -92,7 +91,7 @@ fn saved_identity_is_loaded_and_private() {
 
 #[test]
 fn only_the_key_is_encrypted() {
-    let identity = TestCa::new("c1").manager("m1");
+    let identity = manager();
     let directory = tempfile::tempdir().unwrap();
     let cipher = Cipher::default();
     cipher.set(vec![Some(super::super::seal::draw())]);
@@ -108,7 +107,7 @@ fn only_the_key_is_encrypted() {
 
 #[test]
 fn exposed_and_damaged_files_are_rejected() {
-    let identity = TestCa::new("c1").manager("m1");
+    let identity = manager();
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join(FILE);
     let saved = || {
@@ -117,17 +116,13 @@ fn exposed_and_damaged_files_are_rejected() {
     };
     saved();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
-    assert!(matches!(
-        load(directory.path(), &Cipher::default()),
-        Err(StoreError::Exposed { mode: 0o640, .. })
-    ));
+    let exposed = load(directory.path(), &Cipher::default());
+    assert!(matches!(exposed, Err(StoreError::Exposed { mode: 0o640, .. })));
     let text = saved();
     let half = &text[..text.len() / 2];
-    let other_key =
-        TestCa::new("c1").manager("m1").key_pem() + &text[text.find("-----BEGIN C").unwrap()..];
-    let foreign_root = text.split(ROOTS_MARK).next().unwrap().to_owned()
-        + ROOTS_MARK
-        + &TestCa::new("c1").manager("m1").roots_pem();
+    let other_key = manager().key_pem() + &text[text.find("-----BEGIN C").unwrap()..];
+    let foreign_root =
+        text.split(ROOTS_MARK).next().unwrap().to_owned() + ROOTS_MARK + &manager().roots_pem();
     for bad in ["", half, &other_key, &foreign_root, &"x".repeat(300 * 1024)] {
         fs::write(&path, bad).unwrap();
         assert!(load(directory.path(), &Cipher::default()).is_err(), "{} bytes", bad.len());
@@ -145,7 +140,7 @@ fn save_does_not_follow_links() {
     make_directory(&state).unwrap();
     symlink(&victim, state.join(NEXT)).unwrap();
     symlink(&victim, state.join(FILE)).unwrap();
-    save(&state, &TestCa::new("c1").manager("m1"), &Cipher::default()).unwrap();
+    save(&state, &manager(), &Cipher::default()).unwrap();
     assert_eq!(fs::read_to_string(&victim).unwrap(), "untouched");
     assert!(load(&state, &Cipher::default()).unwrap().is_some());
 }

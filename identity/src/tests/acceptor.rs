@@ -72,8 +72,7 @@ async fn invalid_input_does_not_affect_others() {
 
 #[tokio::test]
 async fn stalled_handshake_times_out_without_delaying_others() {
-    let limits = AcceptLimits { handshake: SOON, ..AcceptLimits::default() };
-    let lab = Lab::new(limits).await;
+    let lab = Lab::new(AcceptLimits { handshake: SOON, ..AcceptLimits::default() }).await;
     let silent = lab.tcp().await;
     let mut half = lab.tcp().await;
     half.write_all(&[0x16, 3, 1, 2, 0]).await.unwrap();
@@ -96,8 +95,7 @@ async fn handshakes_over_the_limit_wait() {
 #[tokio::test]
 async fn source_over_its_limit_is_rejected_until_it_disconnects() {
     let shares = Shares { per_source: 2, ..AcceptLimits::default().shares };
-    let limits = AcceptLimits { shares, ..AcceptLimits::default() };
-    let lab = Lab::new(limits).await;
+    let lab = Lab::new(AcceptLimits { shares, ..AcceptLimits::default() }).await;
     let proven = lab.channel();
     call(&proven).await.unwrap();
     let held = [lab.tcp().await, lab.tcp().await];
@@ -114,8 +112,7 @@ async fn source_over_its_limit_is_rejected_until_it_disconnects() {
 
 #[tokio::test]
 async fn client_without_http2_is_disconnected() {
-    let limits = AcceptLimits { prologue: SOON, ..AcceptLimits::default() };
-    let lab = Lab::new(limits).await;
+    let lab = Lab::new(AcceptLimits { prologue: SOON, ..AcceptLimits::default() }).await;
     let name = rustls::pki_types::ServerName::try_from("weft-manager").unwrap();
     let connector = TlsConnector::from(client_config(&lab.worker));
     let mut stream = connector.connect(name, lab.tcp().await).await.unwrap();
@@ -133,16 +130,14 @@ async fn client_without_http2_is_disconnected() {
 
 #[tokio::test]
 async fn connection_without_a_certificate_has_a_short_lifetime() {
-    let limits = AcceptLimits { anonymous: SOON, ..AcceptLimits::default() };
-    let mut lab = Lab::new(limits).await;
+    let mut lab = Lab::new(AcceptLimits { anonymous: SOON, ..AcceptLimits::default() }).await;
     let (known, unknown) = (lab.channel(), anonymous_channel(&lab.worker, &lab.server.host_port()));
     call(&known).await.unwrap();
     assert_eq!(lab.server.next_peer().await, Some(lab.worker.subject()));
     call(&unknown).await.unwrap();
     assert_eq!(lab.server.next_peer().await, None);
-    let registry = lab.server.registry.clone();
-    eventually("the anonymous one is ended", || registry.open().len() == 1).await;
-    assert!(registry.open()[0].peer.is_some());
+    eventually("the anonymous one is ended", || lab.server.registry.open().len() == 1).await;
+    assert!(lab.server.registry.open()[0].peer.is_some());
 }
 
 #[tokio::test]
@@ -157,8 +152,7 @@ async fn connection_ends_with_its_certificate() {
     call(&open).await.unwrap();
     assert_eq!(server.next_peer().await, Some(worker.subject()));
     assert_eq!(server.registry.open().len(), 1);
-    let registry = server.registry.clone();
-    eventually("the connection is over", || registry.open().is_empty()).await;
+    eventually("the connection is over", || server.registry.open().is_empty()).await;
 }
 
 #[tokio::test]
@@ -176,8 +170,7 @@ async fn connections_of_a_removed_node_are_closed() {
     // Sooner than keep-alive would detect it.
     let end = tokio::time::timeout(KEEPALIVE_INTERVAL / 2, stream.message()).await.unwrap();
     assert!(!matches!(end, Ok(Some(_))), "the stream goes on");
-    let registry = lab.server.registry.clone();
-    eventually("it has left the table", || registry.open().len() == 1).await;
+    eventually("it has left the table", || lab.server.registry.open().len() == 1).await;
     call(&other).await.unwrap();
 }
 
@@ -219,12 +212,8 @@ async fn dropping_the_stream_closes_the_listener() {
     let address = lab.server.address;
     let waiting = async { while TcpStream::connect(address).await.is_ok() {} };
     tokio::time::timeout(DEADLINE, waiting).await.unwrap();
-    let error = call(&lab.channel()).await.unwrap_err();
-    assert!(
-        full_message(&error).contains("cannot connect to 127.0.0.1:"),
-        "{}",
-        full_message(&error)
-    );
+    let text = full_message(&call(&lab.channel()).await.unwrap_err());
+    assert!(text.contains("cannot connect to 127.0.0.1:"), "{text}");
 }
 
 #[tokio::test]

@@ -73,16 +73,6 @@ fn refused_by_client(outcome: &Outcome, reason: &str) {
 }
 
 #[tokio::test]
-async fn members_accept_each_other() {
-    let ca = TestCa::new("c1");
-    let (manager, worker) = (live(ca.manager("m1")), ca.worker("w1"));
-    let expected = worker.subject().clone();
-    let outcome = handshake(server_config(&manager), client_config(&live(worker))).await;
-    assert_eq!(outcome.client, Ok(()));
-    assert_eq!(outcome.server, Ok(Some(expected)));
-}
-
-#[tokio::test]
 async fn client_without_a_certificate_is_anonymous() {
     let ca = TestCa::new("c1");
     let manager = server_config(&live(ca.manager("m1")));
@@ -140,23 +130,34 @@ async fn server_must_be_a_manager() {
 }
 
 #[tokio::test]
+async fn only_the_expected_node_is_accepted_in_any_role() {
+    let (ours, other) = (TestCa::new("c1"), TestCa::new("c1"));
+    let client = crate::member_client_config(&live(ours.manager("m1")), "w1");
+    for (server, expected) in [
+        (ours.worker("w1"), true),
+        (ours.manager("w1"), true),
+        (ours.worker("w2"), false),
+        (ours.issue(Role::Client, "w1", "c1", &ours.root_pem), false),
+        (ours.issue(Role::Worker, "w1", "c2", &ours.root_pem), false),
+        (other.worker("w1"), false),
+    ] {
+        let outcome = handshake(server_config(&live(server.clone())), client.clone()).await;
+        assert_eq!(outcome.client.is_ok(), expected, "{server:?}");
+    }
+}
+
+#[tokio::test]
 async fn certificates_are_checked_by_the_given_clock() {
     let ca = TestCa::new("c1");
     let (now, later) = (SystemTime::now(), SystemTime::now() + LIFE);
     let before = now - Duration::from_secs(2 * 3600);
-    for (server_time, client_time, good) in
-        [(now, now, true), (later, now, false), (before, now, false)]
-    {
-        let manager = server_config(&live_at(ca.manager("m1"), server_time));
-        let outcome =
-            handshake(manager, client_config(&live_at(ca.worker("w1"), client_time))).await;
-        if good {
-            assert_eq!(outcome.client, Ok(()));
-        } else {
-            let reason = if server_time == later { "certificate expired" } else { "not valid yet" };
-            refused_by_server(&outcome, reason);
-        }
-    }
+    let worker = live_at(ca.worker("w1"), now);
+    let at =
+        |time| handshake(server_config(&live_at(ca.manager("m1"), time)), client_config(&worker));
+    let outcome = at(now).await;
+    assert_eq!((outcome.server, outcome.client), (Ok(Some(worker.subject())), Ok(())));
+    refused_by_server(&at(later).await, "certificate expired");
+    refused_by_server(&at(before).await, "not valid yet");
     let manager = server_config(&live(ca.manager("m1")));
     let digest = ca.token().ca_digest;
     for client in [
@@ -175,10 +176,8 @@ async fn wrong_clock_is_reported() {
     for now in [SystemTime::now() + LIFE, SystemTime::now() - Duration::from_secs(2 * 3600)] {
         let client = channel(&live_at(ca.worker("w1"), now), &server.host_port());
         let error = call(&client).await.unwrap_err();
-        assert!(
-            is_clock_error(&error) && full_message(&error).contains("compare the clocks"),
-            "{error}"
-        );
+        let text = full_message(&error);
+        assert!(is_clock_error(&error) && text.contains("compare the clocks"), "{text}");
     }
 }
 

@@ -6,16 +6,14 @@ use std::path::Path;
 use tonic::service::interceptor::InterceptedService;
 
 use super::*;
-use crate::unix::{
-    BindError, SOCKET_MODE, UnixConnected, bind_unix, caller_of, unix_channel, unix_incoming,
-};
+use crate::unix::{BindError, SOCKET_MODE, UnixConnected, bind_unix, unix_channel, unix_incoming};
 
 fn serve_on(path: &Path) -> (JoinSet<()>, mpsc::UnboundedReceiver<Option<UnixConnected>>) {
     let incoming = unix_incoming(bind_unix(path).unwrap());
     let (sender, seen) = mpsc::unbounded_channel();
     let (_, health) = tonic_health::server::health_reporter();
     let health = InterceptedService::new(health, move |request: tonic::Request<()>| {
-        sender.send(caller_of(&request).copied()).unwrap();
+        sender.send(request.extensions().get::<UnixConnected>().copied()).unwrap();
         Ok(request)
     });
     let mut serving = JoinSet::new();

@@ -6,9 +6,8 @@ use std::io::{self, Read};
 use serde::Deserialize;
 
 use super::oci::{self, Blobs};
-use super::{DOCKER_LIST, Error, INDEX, Loaded, blob_path, json};
+use super::{DOCKER_LIST, Error, INDEX, Loaded, blob_path, diff_ids, json};
 use crate::compression::{decompress, is_compressed};
-use crate::config::ImageConfig;
 use crate::digest::Digest;
 use crate::manifest::Index;
 use crate::name::ImageName;
@@ -130,12 +129,8 @@ impl<'a> Contents<'a> {
     fn commit_listed(&self, store: &Store, listed: &Listed) -> Result<Loaded, Error> {
         let path = self.resolve(&listed.config);
         let config = self.documents.get(&path).ok_or_else(|| Error::Missing(path.clone()))?;
-        let parsed: ImageConfig = json(&path, config)?;
         let layers = listed.layers.as_deref().unwrap_or_default();
-        let diff_ids = parsed.rootfs.diff_ids;
-        if layers.len() != diff_ids.len() {
-            return Err(Error::LayerCount { layers: layers.len(), listed: diff_ids.len() });
-        }
+        let diff_ids = diff_ids(&path, config, layers.len())?;
         for (path, diff_id) in layers.iter().zip(&diff_ids) {
             self.check(store, path, diff_id)?;
         }

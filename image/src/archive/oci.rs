@@ -1,7 +1,6 @@
 //! Loading of images through an OCI index, from an archive or a directory.
 
-use super::{Error, IMAGE_NAME, Loaded, REF_NAME, blob_path, json};
-use crate::config::ImageConfig;
+use super::{Error, IMAGE_NAME, Loaded, REF_NAME, blob_path, diff_ids};
 use crate::digest::Digest;
 use crate::manifest::{Descriptor, Document, Index};
 use crate::name::ImageName;
@@ -38,12 +37,8 @@ pub(super) fn load(
             Document::Manifest(manifest) => manifest,
         };
         let config = checked(blobs, &manifest.config.digest)?;
-        let parsed: ImageConfig = json(&blob_path(&manifest.config.digest), &config)?;
-        let diff_ids = parsed.rootfs.diff_ids;
-        if diff_ids.len() != manifest.layers.len() {
-            let (layers, listed) = (manifest.layers.len(), diff_ids.len());
-            return Err(Error::LayerCount { layers, listed });
-        }
+        let diff_ids =
+            diff_ids(&blob_path(&manifest.config.digest), &config, manifest.layers.len())?;
         let _hold = store.hold(&diff_ids);
         for (layer, diff_id) in manifest.layers.iter().zip(&diff_ids) {
             blobs.layer(store, &layer.digest, diff_id)?;

@@ -56,11 +56,8 @@ impl Store {
         archive.json(INDEX, &index)?;
         archive.json(DOCKER_LIST, &list)?;
         archive.file(LAYOUT, LAYOUT_VERSION.as_bytes())?;
-        let mut end = || {
-            archive.output.write_all(&[0; 2 * BLOCK])?;
-            archive.output.flush()
-        };
-        end().map_err(Error::Write)
+        archive.output.write_all(&[0; 2 * BLOCK]).map_err(Error::Write)?;
+        archive.output.flush().map_err(Error::Write)
     }
 
     fn save_image(

@@ -1,34 +1,21 @@
 //! Tests of loading and saving archives.
 
 use std::fs;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::Path;
+
+use serde_json::{Value, json};
+use weft_mock_registry::gzip;
 
 use super::*;
 use crate::platform::Platform;
 use crate::store::Store;
-use crate::store::testing::{commit, config};
+use crate::store::testing::{commit, config, layer, store};
 use crate::tar::testing::{Entry, archive};
 use crate::tar::{Limits, Reader};
 
-fn store() -> (tempfile::TempDir, Store) {
-    let dir = tempfile::tempdir().unwrap();
-    let store = Store::open(&dir.path().join("images")).unwrap();
-    (dir, store)
-}
-
 fn platform() -> Platform {
     "linux/amd64".parse().unwrap()
-}
-
-fn layer(name: &str) -> Vec<u8> {
-    archive(&[Entry::file(name, name.as_bytes())])
-}
-
-fn gzip(bytes: &[u8]) -> Vec<u8> {
-    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    gzip.write_all(bytes).unwrap();
-    gzip.finish().unwrap()
 }
 
 fn names(loaded: &Loaded) -> Vec<String> {
@@ -129,28 +116,23 @@ fn old_docker_archive_with_linked_layers_loads() {
 /// An OCI archive with compressed layers for two platforms.
 fn oci(blob: impl Fn(&str) -> Vec<u8>) -> Vec<u8> {
     let mut files: Vec<(String, Vec<u8>)> = Vec::new();
-    let mut add = |bytes: Vec<u8>| -> String {
-        let digest = Digest::of(&bytes);
-        let descriptor = format!(r#""digest":"{digest}","size":{}"#, bytes.len());
-        files.push((blob_path(&digest), bytes));
+    let mut add = |bytes: Vec<u8>| {
+        let descriptor = json!({ "digest": Digest::of(&bytes), "size": bytes.len() });
+        files.push((blob_path(&Digest::of(&bytes)), bytes));
         descriptor
     };
-    let mut manifests = Vec::new();
-    for architecture in ["arm64", "amd64"] {
-        let (layer, blob) = (layer(architecture), blob(architecture));
-        let layer_blob = add(blob);
-        let config = add(config(&[Digest::of(&layer)]));
-        let manifest =
-            format!(r#"{{"schemaVersion":2,"config":{{{config}}},"layers":[{{{layer_blob}}}]}}"#);
-        let manifest = add(manifest.into_bytes());
-        let platform = format!(r#"{{"os":"linux","architecture":"{architecture}"}}"#);
-        manifests.push(format!(r#"{{{manifest},"platform":{platform}}}"#));
-    }
-    let index =
-        add(format!(r#"{{"schemaVersion":2,"manifests":[{}]}}"#, manifests.join(",")).into_bytes());
-    let name = r#""annotations":{"org.opencontainers.image.ref.name":"ghcr.io/a/b:1"}"#;
-    let top = format!(r#"{{"schemaVersion":2,"manifests":[{{{index},{name}}}]}}"#);
-    files.insert(0, (INDEX.to_owned(), top.into_bytes()));
+    let manifests = ["arm64", "amd64"].map(|architecture| {
+        let config = add(config(&[Digest::of(&layer(architecture))]));
+        let layers = [add(blob(architecture))];
+        let manifest = json!({ "schemaVersion": 2, "config": config, "layers": layers });
+        let mut entry = add(manifest.to_string().into_bytes());
+        entry["platform"] = json!({ "os": "linux", "architecture": architecture });
+        entry
+    });
+    let index = |entries: &[Value]| json!({ "schemaVersion": 2, "manifests": entries }).to_string();
+    let mut entry = add(index(&manifests).into_bytes());
+    entry["annotations"] = json!({ "org.opencontainers.image.ref.name": "ghcr.io/a/b:1" });
+    files.insert(0, (INDEX.to_owned(), index(&[entry]).into_bytes()));
     let entries: Vec<Entry<'_>> =
         files.iter().map(|(path, bytes)| Entry::file(path, bytes)).collect();
     archive(&entries)
@@ -172,18 +154,13 @@ fn invalid_archives_are_rejected() {
     let load = |bytes: &[u8]| to.load(bytes, &platform()).unwrap_err().to_string();
     assert!(load(&layer("etc")).contains("docker export"));
     assert!(load(b"<html>").contains("truncated"));
-    assert!(
-        load(&archive(&[Entry::file("manifest.json", b"{")])).contains("invalid manifest.json")
-    );
+    let listing = |list: &[u8]| load(&archive(&[Entry::file("manifest.json", list)]));
+    assert!(listing(b"{").contains("invalid manifest.json"));
     let list = br#"[{"Config":"c","RepoTags":null,"Layers":null}]"#;
-    assert!(
-        load(&archive(&[Entry::file("manifest.json", list)])).contains("missing in the archive: c")
-    );
+    assert!(listing(list).contains("missing in the archive: c"));
     assert!(load(&oci(|_| gzip(&layer("other")))).contains("but the image's config lists"));
-    assert!(
-        to.images().is_empty()
-            && fs::read_dir(_to.path().join("images/layers")).unwrap().count() == 0
-    );
+    assert!(to.images().is_empty());
+    assert_eq!(fs::read_dir(_to.path().join("images/layers")).unwrap().count(), 0);
 }
 
 #[test]

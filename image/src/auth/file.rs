@@ -89,7 +89,8 @@ impl ConfigFile {
         let helper = helper(&config, host);
         let auths = config.entry("auths").or_insert_with(|| json!({}));
         let Some(auths) = auths.as_object_mut() else {
-            return Err(self.invalid("\"auths\" is not an object"));
+            let reason = "\"auths\" is not an object".to_owned();
+            return Err(AuthError::Invalid { path: self.path.clone(), reason });
         };
         let entry = match &helper {
             None => to_entry(credentials),
@@ -141,10 +142,6 @@ impl ConfigFile {
         let mut text = serde_json::to_vec_pretty(config).map_err(|error| failed(error.into()))?;
         text.push(b'\n');
         replace(&path, &text).map_err(failed)
-    }
-
-    fn invalid(&self, reason: &str) -> AuthError {
-        AuthError::Invalid { path: self.path.clone(), reason: reason.to_owned() }
     }
 }
 

@@ -64,20 +64,15 @@ impl<'a, W: Write> Archive<'a, W> {
             return self.builder.append_data(&mut header, path, io::empty());
         }
         let file = File::open(handle(file))?;
-        self.extended_attributes(&file)?;
+        let key = |name: &[u8]| format!("SCHILY.xattr.{}", String::from_utf8_lossy(name));
+        let records = xattr::all_allowed(&file)?.into_iter();
+        let records: Vec<_> = records.map(|(name, value)| (key(&name), value)).collect();
+        self.builder
+            .append_pax_extensions(records.iter().map(|(key, value)| (&**key, &**value)))?;
         let size = if meta.is_file() { meta.len() } else { 0 };
         header.set_size(size);
         // The file may grow or shrink while it is read.
         self.builder.append_data(&mut header, path, file.chain(io::repeat(0)).take(size))
-    }
-
-    fn extended_attributes(&mut self, file: &File) -> io::Result<()> {
-        let mut records = Vec::new();
-        for name in xattr::names(file)?.iter().filter(|name| xattr::allowed(name)) {
-            let key = format!("SCHILY.xattr.{}", String::from_utf8_lossy(name));
-            records.extend(xattr::get(file, name)?.map(|value| (key, value)));
-        }
-        self.builder.append_pax_extensions(records.iter().map(|(key, value)| (&**key, &**value)))
     }
 }
 

@@ -33,11 +33,7 @@ pub(super) fn compress(
     let mut input = Counted { to: GzEncoder::new(output, Compression::default()), done };
     let written = store.write_layer(diff_id, &mut input).and_then(|()| {
         let finished = input.to.finish().and_then(|mut output| output.flush().map(|()| output));
-        finished.map_err(|source| store::Error::Io {
-            action: "send layer",
-            path: diff_id.to_string().into(),
-            source,
-        })
+        finished.map_err(store::Error::io("send layer", diff_id.to_string().as_ref()))
     });
     match written {
         Ok(output) => Ok((output.hasher.finish(), output.size)),

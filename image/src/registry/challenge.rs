@@ -79,19 +79,11 @@ mod tests {
     use super::*;
 
     fn read(values: &[&str]) -> Option<Challenge> {
-        let mut headers = HeaderMap::new();
-        for value in values {
-            headers.append(header::WWW_AUTHENTICATE, value.parse().unwrap());
-        }
-        best(&headers)
+        best(&values.iter().map(|text| (header::WWW_AUTHENTICATE, text.parse().unwrap())).collect())
     }
 
-    fn bearer(realm: &str, service: Option<&str>) -> Option<Challenge> {
-        Some(Challenge::Bearer {
-            realm: realm.into(),
-            service: service.map(Into::into),
-            scope: None,
-        })
+    fn bearer(realm: &str) -> Option<Challenge> {
+        Some(Challenge::Bearer { realm: realm.into(), service: None, scope: None })
     }
 
     #[test]
@@ -102,8 +94,8 @@ mod tests {
             Challenge::Bearer { realm, service: Some(service), scope: Some("a:b,c".into()) };
         assert_eq!(read(&[hub]), Some(expected));
         assert_eq!(read(&["basic realm=\"x, y\""]), Some(Challenge::Basic));
-        assert_eq!(read(&["Basic realm=x, bearer REALM = \"a\\\"b\" "]), bearer("a\"b", None));
-        assert_eq!(read(&["Basic realm=\"x\"", "Bearer realm=y"]), bearer("y", None));
+        assert_eq!(read(&["Basic realm=x, bearer REALM = \"a\\\"b\" "]), bearer("a\"b"));
+        assert_eq!(read(&["Basic realm=\"x\"", "Bearer realm=y"]), bearer("y"));
     }
 
     #[test]

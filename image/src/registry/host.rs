@@ -13,13 +13,8 @@ pub(super) fn server(host: &str) -> &str {
 /// Removes the port: `host` for `host:port`, `[::1]` for `[::1]:5000`.
 pub(super) fn without_port(authority: &str) -> &str {
     match authority.rsplit_once(':') {
-        Some((host, port)) if port.bytes().all(|c| c.is_ascii_digit()) && !host.ends_with(':') => {
-            if host.contains(':') && !host.ends_with(']') {
-                authority
-            } else {
-                host
-            }
-        }
+        Some((host, _)) if host.contains(':') && !host.ends_with(']') => authority,
+        Some((host, port)) if port.bytes().all(|c| c.is_ascii_digit()) => host,
         _ => authority,
     }
 }

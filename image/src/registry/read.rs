@@ -136,9 +136,7 @@ impl Endpoint {
             let mut body = self.send(call).await?.into_body();
             match self.transport.read(&self.host, &mut body, &call.what, limit).await {
                 Ok(bytes) => break bytes,
-                Err(Error::TooLarge { what, limit }) => {
-                    return Err(Error::TooLarge { what, limit });
-                }
+                Err(error @ Error::TooLarge { .. }) => return Err(error),
                 Err(error) if reads == MAX_READS => return Err(error),
                 Err(error) => debug!(what = call.what, %error, "retrying a read"),
             }

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use p521::ecdsa::signature::hazmat::PrehashVerifier as _;
-use ring::digest::{self, SHA256, SHA384, SHA512};
+use ring::digest;
 use rustls::{
     SignatureScheme,
     crypto::WebPkiSupportedAlgorithms,
@@ -19,13 +19,10 @@ pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::ne
 });
 
 /// TLS 1.3 uses only the first. In TLS 1.2, the scheme of P-521 means SHA-512 on any curve.
-const WITH_SHA512: &[&dyn SignatureVerificationAlgorithm] = &[
-    &Ecdsa(Curve::P521, Hash::Sha512),
-    &Ecdsa(Curve::P384, Hash::Sha512),
-    &Ecdsa(Curve::P256, Hash::Sha512),
-];
+const WITH_SHA512: &[&dyn SignatureVerificationAlgorithm] =
+    &[&Ecdsa(Curve::P521, SHA512), &Ecdsa(Curve::P384, SHA512), &Ecdsa(Curve::P256, SHA512)];
 const WITH_OTHERS: &[&dyn SignatureVerificationAlgorithm] =
-    &[&Ecdsa(Curve::P521, Hash::Sha256), &Ecdsa(Curve::P521, Hash::Sha384)];
+    &[&Ecdsa(Curve::P521, SHA256), &Ecdsa(Curve::P521, SHA384)];
 
 #[derive(Debug)]
 enum Curve {
@@ -34,12 +31,12 @@ enum Curve {
     P521,
 }
 
-#[derive(Debug)]
-enum Hash {
-    Sha256,
-    Sha384,
-    Sha512,
-}
+/// A hash function, and the identifier of ECDSA with it.
+type Hash = (&'static digest::Algorithm, AlgorithmIdentifier);
+
+const SHA256: Hash = (&digest::SHA256, alg_id::ECDSA_SHA256);
+const SHA384: Hash = (&digest::SHA384, alg_id::ECDSA_SHA384);
+const SHA512: Hash = (&digest::SHA512, alg_id::ECDSA_SHA512);
 
 #[derive(Debug)]
 struct Ecdsa(Curve, Hash);
@@ -51,11 +48,7 @@ impl SignatureVerificationAlgorithm for Ecdsa {
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), InvalidSignature> {
-        let algorithm = match self.1 {
-            Hash::Sha256 => &SHA256,
-            Hash::Sha384 => &SHA384,
-            Hash::Sha512 => &SHA512,
-        };
+        let Ecdsa(curve, (algorithm, _)) = self;
         let hash = digest::digest(algorithm, message);
         macro_rules! verify {
             ($curve:ident) => {
@@ -65,7 +58,7 @@ impl SignatureVerificationAlgorithm for Ecdsa {
                 })
             };
         }
-        let verified = match self.0 {
+        let verified = match curve {
             Curve::P256 => verify!(p256),
             Curve::P384 => verify!(p384),
             Curve::P521 => verify!(p521),
@@ -82,10 +75,7 @@ impl SignatureVerificationAlgorithm for Ecdsa {
     }
 
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
-        match self.1 {
-            Hash::Sha256 => alg_id::ECDSA_SHA256,
-            Hash::Sha384 => alg_id::ECDSA_SHA384,
-            Hash::Sha512 => alg_id::ECDSA_SHA512,
-        }
+        let Ecdsa(_, (_, id)) = self;
+        *id
     }
 }

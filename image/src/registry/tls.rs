@@ -55,8 +55,7 @@ pub(super) fn settings(
     } else {
         Trust::Any
     };
-    let verifier = Arc::new(Verifier { trust });
-    let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
+    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(trust));
     match own.client {
         None => Ok(builder.with_no_client_auth()),
         Some((path, chain, key)) => builder.with_client_auth_cert(chain, key).map_err(|error| {
@@ -68,7 +67,7 @@ pub(super) fn settings(
 
 /// Returns a verifier that accepts every server.
 pub fn any_certificate() -> Arc<dyn ServerCertVerifier> {
-    Arc::new(Verifier { trust: Trust::Any })
+    Arc::new(Trust::Any)
 }
 
 #[derive(Default)]
@@ -94,15 +93,10 @@ impl HostCertificates {
                 Some("crt") => self.authorities.extend(certificates(&path)?),
                 Some("cert") if self.client.is_none() => {
                     let key = path.with_extension("key");
-                    let pem = fs::read(&key).map_err(|error| {
-                        unreadable(
-                            &key,
-                            format!(
-                                "{error}. If {} is an authority, rename it to ca.crt",
-                                path.display()
-                            ),
-                        )
-                    })?;
+                    let hint =
+                        format!("If {} is an authority, rename it to ca.crt", path.display());
+                    let pem = fs::read(&key)
+                        .map_err(|error| unreadable(&key, format!("{error}. {hint}")))?;
                     // The parser's errors quote lines of the file.
                     let secret = PrivateKeyDer::from_pem_slice(&pem).map_err(|_| {
                         unreadable(&key, "expected a private key in PEM format, with its line breaks and no password")
@@ -137,11 +131,6 @@ enum Trust {
     Checked { roots: RootCertStore, listed: Vec<CertificateDer<'static>> },
 }
 
-#[derive(Debug)]
-struct Verifier {
-    trust: Trust,
-}
-
 fn check_dates(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), CertificateError> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate)
         .map_err(|_| CertificateError::BadEncoding)?;
@@ -159,7 +148,7 @@ fn check_dates(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), Ce
     Ok(())
 }
 
-impl ServerCertVerifier for Verifier {
+impl ServerCertVerifier for Trust {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
@@ -168,7 +157,7 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let Trust::Checked { roots, listed } = &self.trust else {
+        let Trust::Checked { roots, listed } = self else {
             return Ok(ServerCertVerified::assertion());
         };
         let parsed = ParsedCertificate::try_from(leaf).map_err(|error| {
@@ -202,7 +191,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        if matches!(self.trust, Trust::Any) {
+        if matches!(self, Trust::Any) {
             return Ok(HandshakeSignatureValid::assertion());
         }
         verify_tls12_signature(message, certificate, signature, &ALGORITHMS)
@@ -214,7 +203,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        if matches!(self.trust, Trust::Any) {
+        if matches!(self, Trust::Any) {
             return Ok(HandshakeSignatureValid::assertion());
         }
         verify_tls13_signature(message, certificate, signature, &ALGORITHMS)

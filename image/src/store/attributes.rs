@@ -151,11 +151,6 @@ fn find_in_layer(layer: &Layer, path: &[u8]) -> io::Result<(Option<File>, bool)>
 
 fn attributes(directory: &File) -> io::Result<Attributes> {
     let meta = directory.metadata()?;
-    let mut xattrs = Vec::new();
-    for name in xattr::names(directory)?.into_iter().filter(|name| xattr::allowed(name)) {
-        if let Some(value) = xattr::get(directory, &name)? {
-            xattrs.push((name, value));
-        }
-    }
+    let xattrs = xattr::all_allowed(directory)?;
     Ok(Attributes { uid: meta.uid(), gid: meta.gid(), mode: meta.mode() & 0o7777, xattrs })
 }

@@ -4,7 +4,7 @@
 use std::{fs, io};
 
 use super::layers::boot_id;
-use super::{Error, Record, Store};
+use super::{Error, Record, Store, read_if_exists};
 use crate::digest::Digest;
 
 impl Store {
@@ -28,7 +28,9 @@ impl Store {
         let boot = boot_id();
         let mut doubtful = Vec::new();
         for (id, _) in self.entries("images")? {
-            match self.read_record(&id)? {
+            // The record may be missing or incomplete.
+            let json = read_if_exists(&self.image_dir(&id).join("image.json"))?;
+            match json.and_then(|json| serde_json::from_slice::<Record>(&json).ok()) {
                 Some(record) if record.unsynced.is_none() => {
                     self.state().images.insert(id, record);
                 }
@@ -48,15 +50,6 @@ impl Store {
             }
         }
         Ok(())
-    }
-
-    /// Returns `None` if the record is missing or incomplete.
-    fn read_record(&self, id: &Digest) -> Result<Option<Record>, Error> {
-        let path = self.image_dir(id).join("image.json");
-        match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            read => Ok(serde_json::from_slice(&read.map_err(Error::io("read", &path))?).ok()),
-        }
     }
 
     fn is_layer_intact(&self, diff_id: &Digest, boot: &str) -> bool {

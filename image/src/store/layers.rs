@@ -13,7 +13,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, umask};
 use serde::{Deserialize, Serialize};
 
-use super::{Error, Store, write};
+use super::{Error, Store, read_if_exists, write};
 use crate::compression::decompress;
 use crate::digest::{Digest, Hasher};
 use crate::tar::{self, attributes::IMPLIED_MODE, recipe, unpack};
@@ -69,14 +69,9 @@ impl Store {
 
     pub fn layer(&self, diff_id: &Digest) -> Result<Layer, Error> {
         let path = self.layer_dir(diff_id).join("layer.json");
-        match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                Err(Error::MissingLayer(*diff_id))
-            }
-            Err(error) => Err(Error::io("read", &path)(error)),
-            Ok(json) => serde_json::from_slice(&json)
-                .map_err(|error| Error::Damaged { layer: *diff_id, reason: error.to_string() }),
-        }
+        let json = read_if_exists(&path)?.ok_or(Error::MissingLayer(*diff_id))?;
+        serde_json::from_slice(&json)
+            .map_err(|error| Error::Damaged { layer: *diff_id, reason: error.to_string() })
     }
 
     /// Protects layers from removal, including those not unpacked yet. Call this before the first
@@ -126,7 +121,8 @@ impl Store {
         let (digest, unpacked) = thread::scope(|scope| {
             let unpacker = scope.spawn(move || {
                 clear_thread_umask().map_err(tar::Error::Read)?;
-                unpack::unpack(Buffers::new(receiver), recipe, &root, &kept, limits)
+                let buffers = Buffers { next: receiver, now: io::Cursor::default() };
+                unpack::unpack(buffers, recipe, &root, &kept, limits)
             });
             let digest = read_ahead(archive, sender);
             (digest, unpacker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
@@ -182,11 +178,9 @@ impl Store {
     pub(super) fn implied(&self, diff_id: &Digest) -> Result<BTreeSet<Vec<u8>>, Error> {
         let path = self.layer_dir(diff_id).join("implied");
         let list = fs::read(&path).map_err(Error::io("read", &path))?;
-        let mut paths: BTreeSet<Vec<u8>> = BTreeSet::new();
-        if let Some(list) = list.strip_suffix(&[0]) {
-            paths.extend(list.split(|byte| *byte == 0).map(<[u8]>::to_vec));
-        }
-        Ok(paths)
+        let paths =
+            list.strip_suffix(&[0]).into_iter().flat_map(|list| list.split(|byte| *byte == 0));
+        Ok(paths.map(<[u8]>::to_vec).collect())
     }
 }
 
@@ -228,12 +222,6 @@ fn read_ahead(archive: impl Read, unpacker: SyncSender<io::Result<Vec<u8>>>) -> 
 struct Buffers {
     next: Receiver<io::Result<Vec<u8>>>,
     now: io::Cursor<Vec<u8>>,
-}
-
-impl Buffers {
-    fn new(next: Receiver<io::Result<Vec<u8>>>) -> Buffers {
-        Buffers { next, now: io::Cursor::default() }
-    }
 }
 
 impl Read for Buffers {

@@ -1,9 +1,8 @@
 //! Names of images.
 
 use std::collections::BTreeMap;
-use std::{fs, io};
 
-use super::{Error, State, Store, replace};
+use super::{Error, State, Store, read_if_exists, replace};
 use crate::digest::Digest;
 use crate::name::ImageName;
 
@@ -51,13 +50,8 @@ impl Store {
 
     pub(super) fn read_names(&self) -> Result<BTreeMap<ImageName, Digest>, Error> {
         let path = self.dir.join("names.json");
-        match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeMap::new()),
-            Err(error) => Err(Error::io("read", &path)(error)),
-            Ok(json) => {
-                serde_json::from_slice(&json).map_err(|e| Error::io("read", &path)(e.into()))
-            }
-        }
+        let Some(json) = read_if_exists(&path)? else { return Ok(BTreeMap::new()) };
+        serde_json::from_slice(&json).map_err(|e| Error::io("read", &path)(e.into()))
     }
 }
 

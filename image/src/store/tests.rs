@@ -2,21 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::Write;
 
-use super::testing::{commit, config};
+use super::testing::{commit, config, layer, store};
 use super::*;
 use crate::tar::testing::{Entry, archive};
-
-fn layer(name: &str) -> Vec<u8> {
-    archive(&[Entry::file(name, name.as_bytes())])
-}
-
-fn store() -> (tempfile::TempDir, Store) {
-    let dir = tempfile::tempdir().unwrap();
-    let store = Store::open(&dir.path().join("images")).unwrap();
-    (dir, store)
-}
 
 fn count(store: &Store, kind: &str) -> usize {
     fs::read_dir(store.dir.join(kind)).unwrap().count()
@@ -25,9 +14,7 @@ fn count(store: &Store, kind: &str) -> usize {
 #[test]
 fn uncompressed_gzip_and_zstd_layers_are_unpacked() {
     let plain = layer("file");
-    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    gzip.write_all(&plain).unwrap();
-    let gzip = gzip.finish().unwrap();
+    let gzip = weft_mock_registry::gzip(&plain);
     let zstd = zstd::encode_all(&plain[..], 1).unwrap();
     for blob in [&plain, &gzip, &zstd] {
         let (_dir, store) = store();

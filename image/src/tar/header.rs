@@ -116,7 +116,7 @@ pub(super) fn until_nul(bytes: &[u8]) -> &[u8] {
 }
 
 /// Returns the header of a regular file whose path has at most 100 bytes.
-pub(crate) fn write_header(path: &str, size: u64) -> [u8; BLOCK] {
+pub fn write_header(path: &str, size: u64) -> [u8; BLOCK] {
     let mut block = [0; BLOCK];
     let mut put = |at: usize, text: &[u8]| block[at..at + text.len()].copy_from_slice(text);
     put(0, &path.as_bytes()[..path.len().min(100)]);
@@ -130,12 +130,16 @@ pub(crate) fn write_header(path: &str, size: u64) -> [u8; BLOCK] {
         put(128, &size.to_be_bytes());
     }
     put(136, b"00000000000\0");
-    put(148, b"        ");
     put(156, b"0");
     put(257, b"ustar\x0000");
+    set_checksum(&mut block);
+    block
+}
+
+pub(super) fn set_checksum(block: &mut [u8]) {
+    block[148..156].fill(b' ');
     let sum: u32 = block.iter().map(|byte| u32::from(*byte)).sum();
     block[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
-    block
 }
 
 /// Maximum length of an extended header in bytes. Paths and extended attributes take some

@@ -105,8 +105,6 @@ fn read_leading_map(
 }
 
 fn pair(numbers: &[u64]) -> Result<Vec<Piece>, Error> {
-    if !numbers.len().is_multiple_of(2) {
-        return Err(BAD);
-    }
-    Ok(numbers.chunks_exact(2).map(|pair| Piece { offset: pair[0], size: pair[1] }).collect())
+    let (pairs, []) = numbers.as_chunks() else { return Err(BAD) };
+    Ok(pairs.iter().map(|&[offset, size]| Piece { offset, size }).collect())
 }

@@ -1,6 +1,6 @@
 //! Archives for tests.
 
-use super::header::{BLOCK, write_header};
+use super::header::{BLOCK, set_checksum, write_header};
 
 pub(crate) struct Entry<'a> {
     pub path: &'a [u8],
@@ -55,16 +55,13 @@ fn add(bytes: &mut Vec<u8>, entry: &Entry<'_>, data: &[u8]) {
     let mut block = write_header("", data.len() as u64);
     let mut put = |at: usize, text: &[u8]| block[at..at + text.len()].copy_from_slice(text);
     put(0, &entry.path[..entry.path.len().min(100)]);
-    put(
-        100,
-        format!("{:07o}\0{:07o}\0{:07o}\0", entry.mode, entry.owner.0, entry.owner.1).as_bytes(),
-    );
+    let Entry { mode, owner: (uid, gid), .. } = entry;
+    put(100, format!("{mode:07o}\0{uid:07o}\0{gid:07o}\0").as_bytes());
     put(136, format!("{:011o}\0        ", entry.mtime).as_bytes());
     put(156, &[entry.flag]);
     put(157, entry.link.as_bytes());
     put(329, format!("{:07o}\0{:07o}\0", entry.device.0, entry.device.1).as_bytes());
-    let sum: u32 = block.iter().map(|byte| u32::from(*byte)).sum();
-    block[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
+    set_checksum(&mut block);
     bytes.extend(block);
     bytes.extend(data);
     bytes.resize(bytes.len().next_multiple_of(BLOCK), 0);

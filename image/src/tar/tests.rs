@@ -24,10 +24,11 @@ struct Layer {
 impl Layer {
     /// Unpacks an archive, and checks that the recipe rebuilds it.
     fn try_new(bytes: &[u8]) -> Result<Layer, Error> {
-        Layer::in_dir(tempfile::tempdir().unwrap(), bytes, Limits::LAYER)
+        Layer::within(Limits::LAYER, bytes)
     }
 
-    fn in_dir(dir: TempDir, bytes: &[u8], limits: Limits) -> Result<Layer, Error> {
+    fn within(limits: Limits, bytes: &[u8]) -> Result<Layer, Error> {
+        let dir = tempfile::tempdir().unwrap();
         unshare(CloneFlags::CLONE_FS).unwrap();
         umask(Mode::empty());
         let (files, kept) = (dir.path().join("files"), dir.path().join("kept"));
@@ -131,10 +132,7 @@ fn whiteouts_hide_only_lower_layers() {
     ]);
     assert!(layer.is_whiteout("d/gone"));
     assert!(layer.is_opaque("o") && !layer.is_opaque("d"));
-    assert_eq!(
-        (layer.read("o/new"), layer.read("own"), layer.read("dir/f")),
-        ("1".into(), "1".into(), "1".into())
-    );
+    assert_eq!(["o/new", "own", "dir/f"].map(|path| layer.read(path)), ["1"; 3]);
     assert!(layer.is_opaque("dir"), "the directory of lower layers must be hidden");
     assert_eq!(fs::read_dir(layer.path("")).unwrap().count(), 4);
 }
@@ -300,10 +298,7 @@ fn long_and_binary_names_are_unpacked() {
         fs::read(layer.path("").join(std::ffi::OsStr::from_bytes(b"\xff\xfe \n"))).unwrap(),
         b"1"
     );
-    assert_eq!(
-        (layer.read(&long), layer.read(&name), layer.read("a/c")),
-        ("2".into(), "3".into(), "4".into())
-    );
+    assert_eq!([&long, &name, "a/c"].map(|path| layer.read(path)), ["2", "3", "4"]);
     assert!(refused(&[Entry::file(&"n".repeat(256), b"")]).contains("too long"));
 }
 
@@ -361,11 +356,7 @@ fn directories_keep_their_times() {
 #[test]
 fn layer_over_a_limit_is_rejected() {
     let small = Limits { size: 1 << 20, entries: 3, ..Limits::LAYER };
-    let unpack = |bytes: &[u8]| {
-        Layer::in_dir(tempfile::tempdir().unwrap(), bytes, small)
-            .err()
-            .map(|error| error.to_string())
-    };
+    let unpack = |bytes: &[u8]| Layer::within(small, bytes).err().map(|error| error.to_string());
     let files = ["a", "b", "c", "d"].map(|path| Entry::file(path, b""));
     assert_eq!(unpack(&archive(&files)).unwrap(), "the archive has more than 3 entries");
     assert_eq!(unpack(&archive(&files[..3])), None);
@@ -433,10 +424,7 @@ fn arbitrary_headers_cause_no_panic() {
         for _ in 0..=random(3) {
             bytes[at + random(512)] = random(256) as u8;
         }
-        let block = &mut bytes[at..at + 512];
-        block[148..156].fill(b' ');
-        let sum: u32 = block.iter().map(|byte| u32::from(*byte)).sum();
-        block[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
+        super::header::set_checksum(&mut bytes[at..at + 512]);
         drop(Layer::try_new(&bytes));
     }
 }

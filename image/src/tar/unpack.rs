@@ -181,9 +181,7 @@ impl<R: Read, W: Write> Unpacker<'_, R, W> {
                 _ => return Err(Error::unpack(path)(error)),
             },
         };
-        let dir = Rc::new(Dir { path: path.to_owned(), real, fd: fd.into() });
-        self.last = Some(dir.clone());
-        Ok(dir)
+        Ok(self.last.insert(Rc::new(Dir { path: path.to_owned(), real, fd: fd.into() })).clone())
     }
 
     /// Opens a directory whose path has a missing part, a link or a whiteout.
@@ -206,8 +204,7 @@ impl<R: Read, W: Write> Unpacker<'_, R, W> {
                     let real = self.follow(&parent.real, target.as_bytes())?;
                     let fd = self.open_dir(&real)?.fd.try_clone().map_err(Error::unpack(path))?;
                     let dir = Rc::new(Dir { path: path.to_owned(), real, fd });
-                    self.last = Some(dir.clone());
-                    return Ok(dir);
+                    return Ok(self.last.insert(dir).clone());
                 }
                 let hidden = self.whiteouts.remove(&parent.fd, &parent.real, name);
                 if hidden.map_err(Error::unpack(path))? {
@@ -220,9 +217,7 @@ impl<R: Read, W: Write> Unpacker<'_, R, W> {
         }
         let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         let fd = openat(&parent.fd, name, flags, Mode::empty()).map_err(failed)?;
-        let dir = Rc::new(Dir { path: path.to_owned(), real, fd });
-        self.last = Some(dir.clone());
-        Ok(dir)
+        Ok(self.last.insert(Rc::new(Dir { path: path.to_owned(), real, fd })).clone())
     }
 
     /// Returns the real path of a link's target, as a process in the container would find it.

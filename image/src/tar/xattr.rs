@@ -58,6 +58,15 @@ pub(crate) fn names(file: &impl AsFd) -> io::Result<Vec<Vec<u8>>> {
     }
 }
 
+/// Returns the names and values of a file's attributes that are [`allowed`].
+pub(crate) fn all_allowed(file: &impl AsFd) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    let mut all = Vec::new();
+    for name in names(file)?.into_iter().filter(|name| allowed(name)) {
+        all.extend(get(file, &name)?.map(|value| (name, value)));
+    }
+    Ok(all)
+}
+
 /// Reads into a buffer of the largest size that the kernel supports.
 fn read_all(read: impl Fn(&mut [u8]) -> io::Result<usize>) -> io::Result<Vec<u8>> {
     const XATTR_SIZE_MAX: usize = 1 << 16;

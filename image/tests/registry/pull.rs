@@ -44,7 +44,7 @@ pub fn layers(count: usize) -> Vec<Vec<u8>> {
     (0..count).map(layer).collect()
 }
 
-async fn pull_image(server: &Server, name: &str, store: &Arc<Store>) -> Result<Pulled, Error> {
+pub async fn pull_image(server: &Server, name: &str, store: &Arc<Store>) -> Result<Pulled, Error> {
     let repository = client().repository(&server.name(name), password(PASSWORD)).unwrap();
     pull(&repository, store, &Platform::host(), &|_| ()).await
 }

@@ -6,7 +6,6 @@ use http::Method;
 use weft_image::{
     digest::Digest,
     platform::Platform,
-    pull::pull,
     push::{Error, PushEvent, PushState, push},
     registry,
     store::{NewImage, Store},
@@ -14,7 +13,7 @@ use weft_image::{
 
 use crate::{
     client, password,
-    pull::{layers, store},
+    pull::{layers, pull_image, store},
     server::{Login, PASSWORD, Rules, Server},
 };
 
@@ -42,9 +41,7 @@ async fn push_image(
 ) -> (Digest, Vec<PushState>) {
     let repository = client().repository(&server.name(name), password(PASSWORD)).unwrap();
     let last = Mutex::new(std::collections::HashMap::new());
-    let report = |event: PushEvent| {
-        last.lock().unwrap().insert(event.layer, event.state);
-    };
+    let report = |event: PushEvent| _ = last.lock().unwrap().insert(event.layer, event.state);
     let pushed = push(&repository, store, id, &report).await.unwrap();
     let last = last.into_inner().unwrap();
     let layers = store.image(id).unwrap().layers;
@@ -68,8 +65,7 @@ async fn pushed_image_can_be_pulled() {
     assert_eq!(again, (digest, vec![PushState::LayerExists; 4]));
     assert_eq!(server.count(Method::POST, ""), 0);
 
-    let repository = client().repository(&server.name("a/b:1"), password(PASSWORD)).unwrap();
-    let pulled = pull(&repository, &second, &Platform::host(), &|_| ()).await.unwrap();
+    let pulled = pull_image(&server, "a/b:1", &second).await.unwrap();
     assert_eq!((pulled.id, pulled.digest), (id, digest));
 }
 
@@ -78,8 +74,7 @@ async fn layers_of_a_pulled_image_are_not_sent() {
     let server = Server::start(Rules { login: Login::PrivateToken, ..Rules::default() }).await;
     let digest = server.add_image("a:1", &layers(2));
     let (_directory, store) = store();
-    let repository = client().repository(&server.name("a:1"), password(PASSWORD)).unwrap();
-    let id = pull(&repository, &store, &Platform::host(), &|_| ()).await.unwrap().id;
+    let id = pull_image(&server, "a:1", &store).await.unwrap().id;
 
     let again = push_image(&server, "a:2", &store, &id).await;
     assert_eq!(again, (digest, vec![PushState::LayerExists; 2]));
@@ -97,8 +92,7 @@ async fn layers_of_a_pulled_base_image_are_mounted() {
     let server = Server::start(Rules::default()).await;
     server.add_image("base:1", &layers(2));
     let (_directory, store) = store();
-    let repository = client().repository(&server.name("base:1"), None).unwrap();
-    pull(&repository, &store, &Platform::host(), &|_| ()).await.unwrap();
+    pull_image(&server, "base:1", &store).await.unwrap();
 
     let id = local_image(&store, &layers(3));
     let (_, last) = push_image(&server, "app:1", &store, &id).await;

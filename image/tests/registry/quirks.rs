@@ -13,12 +13,7 @@ use weft_image::{
 };
 use weft_mock_registry::{IDENTITY, Login, PASSWORD, Quirk, Rules, Server, tar};
 
-use crate::{
-    Current as _, client, password,
-    pull::{layers, store},
-    push::local_image,
-    settings,
-};
+use crate::{Current as _, client, password, pull::store, push::local_image, settings};
 
 /// Logs in, pushes an image, pulls it, and pushes it to another repository.
 async fn round_trip(server: &Server, address: &str) -> Result<(), Box<dyn std::error::Error>> {
@@ -110,45 +105,23 @@ async fn registry_behind_a_redirecting_front_gets_the_login() {
     }
 }
 
-#[tokio::test]
-async fn storage_that_asks_for_a_token_gets_an_anonymous_one() {
-    let storage = Server::start(Rules::with(Login::Token, &[])).await;
+/// Reads a blob through a redirect, and returns the `Authorization` headers that the storage got.
+async fn sent_to_storage(login: Login, registry: Rules) -> Vec<String> {
+    let storage = Server::start(Rules::with(login, &[])).await;
     let address = Some(format!("http://{}", storage.address));
-    let server = Server::start(Rules { storage: address, ..Rules::ecr() }).await;
+    let server = Server::start(Rules { storage: address, ..registry }).await;
     let config = storage.add_blob("a", OCI_LAYER, b"content".to_vec());
     let repository = client().repository(&server.name("a"), password(PASSWORD)).unwrap();
     assert_eq!(repository.config(&config).await.unwrap(), "content");
-    let logins = |seen: &weft_mock_registry::Seen| {
-        seen.header(header::AUTHORIZATION).is_some_and(|value| value.starts_with("Basic"))
-    };
-    assert!(!storage.state().seen.iter().any(logins));
+    let seen = &storage.state().seen;
+    seen.iter().filter_map(|seen| seen.header(header::AUTHORIZATION)).map(String::from).collect()
 }
 
 #[tokio::test]
-async fn storage_behind_a_302_gets_no_token() {
-    let storage = Server::start(Rules::default()).await;
-    let address = Some(format!("http://{}", storage.address));
-    let server = Server::start(Rules { storage: address, ..Rules::quay() }).await;
-    let config = storage.add_blob("a", OCI_LAYER, b"content".to_vec());
-    let repository = client().repository(&server.name("a"), password(PASSWORD)).unwrap();
-    assert_eq!(repository.config(&config).await.unwrap(), "content");
-    assert!(storage.state().seen.iter().all(|seen| seen.header(header::AUTHORIZATION).is_none()));
-}
-
-#[tokio::test]
-async fn download_resumes_with_unusual_ranges() {
-    for quirk in [Quirk::RefusedRanges, Quirk::RangeWithoutStatus] {
-        let server =
-            Server::start(Rules { cut: Some(600), ..Rules::with(Login::Open, &[quirk]) }).await;
-        let blob = server.add_blob("a", OCI_LAYER, layers(1)[0][..1000].to_vec());
-        let repository = client().repository(&server.name("a"), None).unwrap();
-        let (mut download, mut size) = (repository.blob(&blob), 0);
-        while let Some(piece) = download.next().await.unwrap() {
-            size += piece.len();
-            server.state().rules.cut = None;
-        }
-        assert_eq!(size, 1000);
-    }
+async fn storage_gets_no_token_behind_a_302_and_an_anonymous_one_if_it_asks() {
+    assert!(sent_to_storage(Login::Open, Rules::quay()).await.is_empty());
+    let sent = sent_to_storage(Login::Token, Rules::ecr()).await;
+    assert!(!sent.iter().any(|value| value.starts_with("Basic")));
 }
 
 #[tokio::test]

@@ -102,12 +102,15 @@ async fn private_repository_accepts_all_kinds_of_credentials() {
 
 #[tokio::test]
 async fn login_returns_an_identity_token_if_there_is_one() {
-    for (login, expected) in [
-        (Login::PrivateToken, Some(Credentials::IdentityToken(IDENTITY.into()))),
-        (Login::Basic, None),
-        (Login::Open, None),
+    let identity = Some(Credentials::IdentityToken(IDENTITY.into()));
+    for (rules, expected) in [
+        (Rules::with(Login::PrivateToken, &[]), identity.clone()),
+        // A wrong password gets 403.
+        (Rules::ghcr(), identity),
+        (Rules::with(Login::Basic, &[]), None),
+        (Rules::default(), None),
     ] {
-        let server = Server::start(Rules { login, ..Rules::default() }).await;
+        let (login, server) = (rules.login, Server::start(rules).await);
         let host = server.address.to_string();
         let good = password(PASSWORD).unwrap();
         assert_eq!(client().login(&host, good).await, Ok(expected), "{login:?}");
@@ -156,30 +159,28 @@ async fn long_rate_limit_fails_at_once() {
 async fn broken_download_is_resumed() {
     let (server, result) = fetch(Rules { cut: Some(30_000), ..Rules::default() }).await;
     assert_eq!(result, Ok(content(100_000)));
-    let ranges: Vec<_> = server
-        .state()
-        .seen
-        .iter()
-        .filter_map(|seen| seen.headers.get(header::RANGE).cloned())
-        .collect();
+    let seen = &server.state().seen;
+    let ranges: Vec<_> = seen.iter().filter_map(|seen| seen.header(header::RANGE)).collect();
     assert_eq!(ranges, ["bytes=30000-", "bytes=60000-", "bytes=90000-"]);
 }
 
 #[tokio::test]
-async fn download_resumes_without_range_support() {
-    let server =
-        Server::start(Rules { cut: Some(70_000), no_ranges: true, ..Rules::default() }).await;
-    let blob = server.add_blob("a", OCI_LAYER, content(100_000));
-    let repository = client().repository(&server.name("a"), None).unwrap();
-    let mut stream = repository.blob(&blob);
-    let mut all = Vec::new();
-    while let Some(piece) = stream.next().await.unwrap() {
-        all.extend_from_slice(&piece);
-        if all.len() == 70_000 {
+async fn download_resumes_without_range_support_and_with_unusual_ranges() {
+    for rules in [
+        Rules { no_ranges: true, ..Rules::default() },
+        Rules::with(Login::Open, &[Quirk::RefusedRanges]),
+        Rules::with(Login::Open, &[Quirk::RangeWithoutStatus]),
+    ] {
+        let server = Server::start(Rules { cut: Some(70_000), ..rules }).await;
+        let blob = server.add_blob("a", OCI_LAYER, content(100_000));
+        let repository = client().repository(&server.name("a"), None).unwrap();
+        let (mut stream, mut all) = (repository.blob(&blob), Vec::new());
+        while let Some(piece) = stream.next().await.unwrap() {
+            all.extend_from_slice(&piece);
             server.state().rules.cut = None;
         }
+        assert!(all == content(100_000));
     }
-    assert!(all == content(100_000));
 }
 
 #[tokio::test]
@@ -217,6 +218,11 @@ fn certificate() -> (String, Arc<rustls::ServerConfig>) {
     certificate_for("0.0.0.0")
 }
 
+fn trust(directory: &tempfile::TempDir, host: &str, pem: &str) {
+    std::fs::create_dir(directory.path().join(host)).unwrap();
+    std::fs::write(directory.path().join(host).join("ca.crt"), pem).unwrap();
+}
+
 #[tokio::test]
 async fn server_certificate_is_checked_against_the_host_directory() {
     let (pem, tls) = certificate();
@@ -239,9 +245,7 @@ async fn server_certificate_is_checked_against_the_host_directory() {
     // Loopback addresses need no setting.
     let local = client().repository(&server.name("a:1"), None).unwrap();
     assert_eq!(local.current().await, Ok(digest));
-
-    std::fs::create_dir(directory.path().join(&host)).unwrap();
-    std::fs::write(directory.path().join(&host).join("ca.crt"), pem).unwrap();
+    trust(&directory, &host, &pem);
     assert_eq!(resolve(&checked).await, Ok(digest));
 }
 
@@ -262,9 +266,8 @@ async fn listed_authority_may_be_the_server_within_its_names_and_dates() {
         let digest = server.add_image("a:1", &[]);
         let host = format!("0.0.0.0:{}", server.address.port());
         let directory = tempfile::tempdir().unwrap();
-        std::fs::create_dir(directory.path().join(&host)).unwrap();
         let listed = if is_listed { pem } else { self_signed(&params).0 };
-        std::fs::write(directory.path().join(&host).join("ca.crt"), listed).unwrap();
+        trust(&directory, &host, &listed);
         let client = Client::new(Settings { certificates: directory.path().into(), ..settings() });
         let name = format!("{host}/a:1").parse().unwrap();
         let resolved = client.repository(&name, None).unwrap().current().await;
@@ -288,8 +291,7 @@ async fn certificates_and_insecurity_of_a_registry_apply_to_its_storage() {
     let blob = storage.add_blob("a", OCI_LAYER, content(10));
     let host = format!("0.0.0.0:{}", server.address.port());
     let directory = tempfile::tempdir().unwrap();
-    std::fs::create_dir(directory.path().join(&host)).unwrap();
-    std::fs::write(directory.path().join(&host).join("ca.crt"), pem).unwrap();
+    trust(&directory, &host, &pem);
     for settings in [
         Settings { certificates: directory.path().into(), ..settings() },
         Settings { insecure: vec![host.clone()], ..settings() },

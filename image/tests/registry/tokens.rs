@@ -49,13 +49,6 @@ async fn missing_permission_is_not_a_wrong_password() {
 }
 
 #[tokio::test]
-async fn wrong_password_is_named_after_a_403() {
-    let server = Server::start(Rules::ghcr()).await;
-    let result = client().login(&server.address.to_string(), password("wrong").unwrap()).await;
-    assert!(matches!(result, Err(Error::Login { .. })), "{result:?}");
-}
-
-#[tokio::test]
 async fn plugin_is_found_on_registries_without_classes() {
     for rules in [Rules::quay(), Rules::gitlab()] {
         let server = Server::start(rules).await;

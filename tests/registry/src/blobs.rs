@@ -15,11 +15,8 @@ pub(crate) fn download(state: &State, request: &Seen, repository: &str, digest: 
     let digest: Digest = digest.parse().unwrap();
     if let Some(storage) = &state.rules.storage {
         let to = format!("{storage}/v2/{repository}/blobs/{digest}?signature=a%2Fb");
-        let status = if state.rules.has(Quirk::FoundInStorage) {
-            StatusCode::FOUND
-        } else {
-            StatusCode::TEMPORARY_REDIRECT
-        };
+        let is_found = state.rules.has(Quirk::FoundInStorage);
+        let status = if is_found { StatusCode::FOUND } else { StatusCode::TEMPORARY_REDIRECT };
         return plain(status, &[("Location", &to)], "");
     }
     if !state.links.contains(&(repository.to_owned(), digest)) {
@@ -104,11 +101,8 @@ pub(crate) fn upload(
     }
     received.extend_from_slice(body);
     if *method == Method::PATCH {
-        let status = if rules.has(Quirk::CreatedAfterPatch) {
-            StatusCode::CREATED
-        } else {
-            StatusCode::ACCEPTED
-        };
+        let is_created = rules.has(Quirk::CreatedAfterPatch);
+        let status = if is_created { StatusCode::CREATED } else { StatusCode::ACCEPTED };
         if rules.has(Quirk::NoLocationAfterPatch) {
             return plain(status, &[], "");
         }

@@ -67,6 +67,15 @@ impl State {
     pub fn expire_tokens(&mut self) {
         self.tokens.values_mut().for_each(String::clear);
     }
+
+    fn put_manifest(&mut self, repository: &str, tag: &str, kind: &str, bytes: Bytes) -> Digest {
+        let digest = Digest::of(&bytes);
+        for reference in [tag.to_owned(), digest.to_string()] {
+            let key = (repository.to_owned(), reference);
+            self.manifests.insert(key, (kind.to_owned(), bytes.clone()));
+        }
+        digest
+    }
 }
 
 pub struct Server {
@@ -165,13 +174,7 @@ impl Server {
 
     pub fn add_manifest(&self, name: &str, media_type: &str, text: impl Into<Bytes>) -> Digest {
         let (repository, tag) = name.split_once(':').unwrap();
-        let bytes = text.into();
-        let digest = Digest::of(&bytes);
-        for reference in [tag.to_owned(), digest.to_string()] {
-            let value = (media_type.to_owned(), bytes.clone());
-            self.state().manifests.insert((repository.to_owned(), reference), value);
-        }
-        digest
+        self.state().put_manifest(repository, tag, media_type, text.into())
     }
 }
 
@@ -185,24 +188,7 @@ pub fn gzip(bytes: &[u8]) -> Vec<u8> {
 pub fn tar(files: &[(&str, &[u8])]) -> Vec<u8> {
     let mut archive = Vec::new();
     for (name, content) in files {
-        let mut header = [0; 512];
-        let size = format!("{:011o}\0", content.len());
-        for (at, field) in [
-            (0, *name),
-            (100, "0000644\0"),
-            (108, "0000000\0"),
-            (116, "0000000\0"),
-            (124, &size),
-            (136, "00000000000\0"),
-            (148, "        "),
-            (156, "0"),
-            (257, "ustar\x0000"),
-        ] {
-            header[at..at + field.len()].copy_from_slice(field.as_bytes());
-        }
-        let sum: u32 = header.iter().map(|byte| u32::from(*byte)).sum();
-        header[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
-        archive.extend_from_slice(&header);
+        archive.extend(weft_image::tar::write_header(name, content.len() as u64));
         archive.extend_from_slice(content);
         archive.resize(archive.len().next_multiple_of(512), 0);
     }

@@ -52,11 +52,15 @@ fn route(state: &mut State, request: &Seen, body: &[u8]) -> Answer {
     } else if let Some((repository, digest)) = path.split_once("/blobs/") {
         blobs::download(state, request, repository, digest)
     } else if let Some((repository, reference)) = path.split_once("/manifests/") {
-        if request.method == Method::PUT {
-            put_manifest(state, request, repository, reference, body)
-        } else {
-            manifest(state, request, repository, reference)
+        if request.method != Method::PUT {
+            return manifest(state, request, repository, reference);
         }
+        let media_type = request.header(header::CONTENT_TYPE).unwrap();
+        if media_type == OCI_MANIFEST && state.rules.has(Quirk::OnlyDockerManifests) {
+            return refuse(StatusCode::BAD_REQUEST, "MANIFEST_INVALID", &[]);
+        }
+        let digest = state.put_manifest(repository, reference, media_type, body.to_vec().into());
+        plain(StatusCode::CREATED, &[("Docker-Content-Digest", &digest.to_string())], "")
     } else {
         refuse(StatusCode::NOT_FOUND, "PATH", &[])
     }
@@ -113,23 +117,4 @@ fn manifest(state: &State, request: &Seen, repository: &str, reference: &str) ->
         headers.push(("Docker-Content-Digest", &digest));
     }
     plain(StatusCode::OK, &headers, bytes.clone())
-}
-
-fn put_manifest(
-    state: &mut State,
-    request: &Seen,
-    repository: &str,
-    reference: &str,
-    body: &[u8],
-) -> Answer {
-    let media_type = request.header(header::CONTENT_TYPE).unwrap();
-    if media_type == OCI_MANIFEST && state.rules.has(Quirk::OnlyDockerManifests) {
-        return refuse(StatusCode::BAD_REQUEST, "MANIFEST_INVALID", &[]);
-    }
-    let digest = Digest::of(body).to_string();
-    for reference in [reference.to_owned(), digest.clone()] {
-        let value = (media_type.to_owned(), body.to_vec().into());
-        state.manifests.insert((repository.to_owned(), reference), value);
-    }
-    plain(StatusCode::CREATED, &[("Docker-Content-Digest", &digest)], "")
 }

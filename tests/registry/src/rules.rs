@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use Quirk::*;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Login {
     #[default]
@@ -126,60 +128,52 @@ impl Rules {
     }
 
     pub fn docker_hub() -> Rules {
-        Rules::with(Login::Token, &[Quirk::PlainLimit])
+        Rules::with(Login::Token, &[PlainLimit])
     }
 
     /// Harbor with a public project.
     pub fn harbor() -> Rules {
-        Rules::with(
-            Login::Token,
-            &[Quirk::EmptyAccessToken, Quirk::RefusedMounts, Quirk::BasicAfterToken],
-        )
+        Rules::with(Login::Token, &[EmptyAccessToken, RefusedMounts, BasicAfterToken])
     }
 
     pub fn ghcr() -> Rules {
-        let quirks = [Quirk::ExampleScope, Quirk::ForbiddenLogins, Quirk::ForbiddenAfterToken];
-        Rules::with(Login::Token, &quirks)
+        Rules::with(Login::Token, &[ExampleScope, ForbiddenLogins, ForbiddenAfterToken])
     }
 
     pub fn quay() -> Rules {
-        Rules::with(Login::Token, &[Quirk::NoClasses, Quirk::FoundInStorage])
+        Rules::with(Login::Token, &[NoClasses, FoundInStorage])
     }
 
     /// GitLab as of 2017.
     pub fn gitlab() -> Rules {
-        Rules::with(Login::PrivateToken, &[Quirk::LastScopeOnly])
+        Rules::with(Login::PrivateToken, &[LastScopeOnly])
     }
 
     pub fn ecr_public() -> Rules {
-        let quirks = [Quirk::OwnScope, Quirk::BadRequestAfterToken, Quirk::RefusedBlobHeads];
-        Rules::with(Login::Token, &quirks)
+        Rules::with(Login::Token, &[OwnScope, BadRequestAfterToken, RefusedBlobHeads])
     }
 
     pub fn ecr() -> Rules {
-        Rules::with(Login::Basic, &[Quirk::CreatedAfterPatch, Quirk::NoChunks])
+        Rules::with(Login::Basic, &[CreatedAfterPatch, NoChunks])
     }
 
     pub fn artifact_registry() -> Rules {
-        Rules::with(Login::PrivateToken, &[Quirk::NeedsLength, Quirk::NoChunks])
+        Rules::with(Login::PrivateToken, &[NeedsLength, NoChunks])
     }
 
     pub fn acr() -> Rules {
-        Rules::with(Login::PrivateToken, &[Quirk::OnlyAccessToken])
+        Rules::with(Login::PrivateToken, &[OnlyAccessToken])
     }
 
     pub fn nexus() -> Rules {
-        Rules::with(Login::Basic, &[Quirk::NoDigestHeader, Quirk::NeedsLength])
+        Rules::with(Login::Basic, &[NoDigestHeader, NeedsLength])
     }
 
     pub fn artifactory() -> Rules {
-        let quirks = [
-            Quirk::LocationWithPort,
-            Quirk::HiddenRepositories,
-            Quirk::NeedsJson,
-            Quirk::FoundInStorage,
-        ];
-        Rules::with(Login::PrivateToken, &quirks)
+        Rules::with(
+            Login::PrivateToken,
+            &[LocationWithPort, HiddenRepositories, NeedsJson, FoundInStorage],
+        )
     }
 
     pub(crate) fn has(&self, quirk: Quirk) -> bool {

@@ -27,7 +27,6 @@ pub(super) struct Batch {
     received: Vec<(usize, SocketAddr)>,
     replies: Vec<Vec<u8>>,
     to: Vec<SocketAddr>,
-    order: Vec<usize>,
 }
 
 impl Default for Batch {
@@ -37,7 +36,6 @@ impl Default for Batch {
             received: Vec::with_capacity(UDP_BATCH),
             replies: vec![Vec::new(); UDP_BATCH],
             to: Vec::with_capacity(UDP_BATCH),
-            order: Vec::with_capacity(UDP_BATCH),
         }
     }
 }
@@ -86,24 +84,16 @@ impl Batch {
                 self.to.push(peer);
             }
         }
-        self.arrange();
-        let alone: Vec<usize> = self
-            .order
+        // Replies that can be sent as one packet become adjacent.
+        let mut order = Vec::from_iter(0..self.to.len());
+        order.sort_by_key(|&at| self.key(at));
+        let alone: Vec<usize> = order
             .chunk_by(|&one, &next| self.key(one) == self.key(next))
             .filter(|alike| !self.send_as_one(socket, alike, &mut sent))
             .flatten()
             .copied()
             .collect();
         self.send_each(socket, &alone, sent);
-    }
-
-    /// Sorts the replies, so that those that can be sent as one packet are adjacent.
-    fn arrange(&mut self) {
-        let mut order = std::mem::take(&mut self.order);
-        order.clear();
-        order.extend(0..self.to.len());
-        order.sort_by_key(|&at| self.key(at));
-        self.order = order;
     }
 
     /// Returns the properties that replies in one packet must share.

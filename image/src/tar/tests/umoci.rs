@@ -9,15 +9,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use nix::mount::{MsFlags, mount, umount};
-use nix::sched::{CloneFlags, unshare};
+use nix::mount::{MsFlags, umount};
 use serde_json::{Value, json};
 
 use crate::digest::Digest;
 use crate::manifest::{OCI_CONFIG, OCI_LAYER, OCI_MANIFEST};
 use crate::rootfs::mount_overlay;
 use crate::store::Store;
-use crate::store::testing::{commit, config};
+use crate::store::testing::{commit, config, enter_mount_namespace, make_dirs};
 use crate::tar::xattr;
 
 /// Number of images, unless `WEFT_SEEDS` is set.
@@ -41,9 +40,7 @@ impl Random {
 
 #[test]
 fn random_images_have_the_same_files_as_with_umoci() {
-    unshare(CloneFlags::CLONE_NEWNS).unwrap();
-    let none = None::<&str>;
-    mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).unwrap();
+    enter_mount_namespace();
     let seeds = std::env::var("WEFT_SEEDS").map_or(SEEDS, |count| count.parse().unwrap());
     for seed in 0..seeds {
         let layers = layers::image(&mut Random(seed));
@@ -65,9 +62,7 @@ fn by_weft(base: &Path, layers: &[Vec<u8>]) -> Files {
         // Fails unless the archive can be rebuilt byte for byte.
         store.write_layer(&Digest::of(layer), &mut std::io::sink()).unwrap();
     }
-    let dirs = ["upper", "work", "root"].map(|name| base.join(name));
-    dirs.iter().for_each(|dir| fs::create_dir(dir).unwrap());
-    let [upper, work, root] = &dirs;
+    let [upper, work, root] = &make_dirs(base);
     let lower = store.rootfs(&id).unwrap();
     mount_overlay(&lower, upper, work, root, MsFlags::empty(), &["volatile"]).unwrap();
     let files = describe(root);
